@@ -63,7 +63,7 @@ static int group_write(struct intake *intake, uint32_t count)
         partitions[i] = node_place(&records[i], &hashes[i]);
     for (uint32_t step = 0; step < STORE_PREFETCH_STEPS; step++)
         for (uint32_t i = 0; i < count; i++)
-            store_prefetch(node->store, HERD_COLLECTION, partitions[i], hashes[i], step);
+            store_prefetch_write(node->store, HERD_COLLECTION, partitions[i], hashes[i], step);
     for (uint32_t i = 0; i < count; i++) {
         struct flight *flight = &intake->flights[intake->taken % INTAKE_DEPTH_MAX];
         int status = record_value_matches(&records[i]) ? 0 : KHO_ECHECKSUM;

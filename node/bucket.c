@@ -144,8 +144,8 @@ uint32_t bucket_find(const uint8_t *bucket, struct key_tag tag)
 void bucket_prefetch_prints(const uint8_t *bucket)
 {
     enum { PRINTS_LIKELY = BUCKET_ENTRIES_MAX * 5 / 8 }; /* how many isn't known before they come */
-    __builtin_prefetch(bucket);
-    __builtin_prefetch(bucket + BUCKET_PRINTS + PRINTS_LIKELY - 1);
+    kho_prefetch(bucket);
+    kho_prefetch(bucket + BUCKET_PRINTS + PRINTS_LIKELY - 1);
 }
 
 void bucket_prefetch_entry(const uint8_t *bucket, struct key_tag tag)
@@ -157,8 +157,8 @@ void bucket_prefetch_entry(const uint8_t *bucket, struct key_tag tag)
     if (i == bucket_count(bucket))
         return;
     const uint8_t *entry = bucket + entry_offset(bucket, i);
-    __builtin_prefetch(entry);
-    __builtin_prefetch(entry + INDEX_ENTRY_BYTES - 1);
+    kho_prefetch(entry);
+    kho_prefetch(entry + INDEX_ENTRY_BYTES - 1);
 }
 
 void bucket_prefetch_whole(const uint8_t *bucket)
@@ -166,7 +166,7 @@ void bucket_prefetch_whole(const uint8_t *bucket)
     enum { LINE = 64 };
     const uint8_t *end = bucket + entry_offset(bucket, bucket_count(bucket));
     for (const uint8_t *line = bucket; line < end; line += LINE)
-        __builtin_prefetch(line);
+        kho_prefetch(line);
 }
 
 void bucket_prefetch_growth(const struct cells *cells, const uint8_t *bucket)
@@ -178,8 +178,8 @@ void bucket_prefetch_growth(const struct cells *cells, const uint8_t *bucket)
             cells_prefetch_next(cells, bucket_pool(count + BUCKET_STEP));
         return;
     }
-    __builtin_prefetch(bucket + entry_offset(bucket, count), 1);
-    __builtin_prefetch(bucket + entry_offset(bucket, count + 1) - 1, 1);
+    kho_prefetch_write(bucket + entry_offset(bucket, count));
+    kho_prefetch_write(bucket + entry_offset(bucket, count + 1) - 1);
 }
 
 /* The lowest print above `print`; if there is none, 255. */

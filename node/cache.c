@@ -282,10 +282,10 @@ void cache_prefetch(const struct cache *cache, uint64_t place, int step)
 {
     struct cache_block **bucket = bucket_of(cache, place);
     if (step == 0) {
-        __builtin_prefetch(bucket);
+        kho_prefetch(bucket);
     } else if (*bucket != NULL) {
-        __builtin_prefetch(*bucket);
-        __builtin_prefetch((const uint8_t *)*bucket + 64);
+        kho_prefetch(*bucket);
+        kho_prefetch((const uint8_t *)*bucket + 64);
     }
 }
 

@@ -199,7 +199,7 @@ void cells_prefetch_next(const struct cells *cells, uint32_t number)
     uint32_t cell = slab->free != 0 ? slab->free - 1u : slab->fresh;
     const uint8_t *at = (const uint8_t *)slab + SLAB_HEAD + (size_t)cell * pool->size;
     for (const uint8_t *line = at; line < at + pool->size; line += LINE)
-        __builtin_prefetch(line, 1);
+        kho_prefetch_write(line);
 }
 
 static bool pool_unsettled(const struct cell_pool *pool)

@@ -82,7 +82,7 @@ static inline uint8_t *cell_at(const struct cells *cells, cell_ref ref)
 /* Fetches towards the cache what cells_give() reads of the cell's slab. */
 static inline void cells_prefetch(const struct cells *cells, cell_ref ref)
 {
-    __builtin_prefetch(cells->slabs[ref >> SLAB_PLACE_BITS], 1);
+    kho_prefetch_write(cells->slabs[ref >> SLAB_PLACE_BITS]);
 }
 /* And of the cell that cells_take() is likely to hand out: all that will be written to. */
 void cells_prefetch_next(const struct cells *cells, uint32_t pool);

@@ -105,14 +105,14 @@ void directory_prefetch(const struct directory *directory, struct version versio
     uint64_t hash = version_hash(version);
     uint32_t slot = slot_of(directory, hash), mask = directory->mask;
     if (step == 0) {
-        __builtin_prefetch(&directory->slots[slot]);
+        kho_prefetch(&directory->slots[slot]);
         return;
     }
     const uint8_t *raw = directory_raw(directory);
     for (uint32_t i = 0; i <= mask && directory->slots[slot] != DIRECTORY_UNUSED; i++) {
         if (directory->slots[slot] >> 16 == mark_of(hash)) {
-            __builtin_prefetch(raw + (directory->slots[slot] & 0xFFFF));
-            __builtin_prefetch(raw + (directory->slots[slot] & 0xFFFF) + 64);
+            kho_prefetch(raw + (directory->slots[slot] & 0xFFFF));
+            kho_prefetch(raw + (directory->slots[slot] & 0xFFFF) + 64);
             return;
         }
         slot = (slot + 1) & mask;

@@ -525,10 +525,10 @@ static void run_prefetch(const struct footer_cursor *cursor)
 {
     const struct footer *f = cursor->footer;
     size_t last = (size_t)cursor->at + cursor->left - 1;
-    __builtin_prefetch(f->columns[TAG_HIGH] + 8 * last);
-    __builtin_prefetch(f->columns[TAG_LOW] + last);
+    kho_prefetch(f->columns[TAG_HIGH] + 8 * last);
+    kho_prefetch(f->columns[TAG_LOW] + last);
     for (int k = FIXED; k < FOOTER_COLUMNS; k++)
-        __builtin_prefetch(f->columns[k] + f->head.widths[k - FIXED] * last);
+        kho_prefetch(f->columns[k] + f->head.widths[k - FIXED] * last);
 }
 
 bool footer_run(struct footer_cursor *cursor)

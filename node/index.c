@@ -315,13 +315,13 @@ void index_prefetch(const struct index *index, uint32_t collection, uint32_t par
         return;
     const struct table *table = table_at(index, c, partition);
     if (step == 0) {
-        __builtin_prefetch(table);
+        kho_prefetch(table);
         return;
     }
     if (table == NULL || table->tree.root == 0)
         return;
     if (step == 1) {
-        __builtin_prefetch(tree_slot(&index->cells, &table->tree, tag));
+        kho_prefetch(tree_slot(&index->cells, &table->tree, tag));
         return;
     }
     const uint8_t *bucket = cell_at(&index->cells, tree_bucket(&index->cells, &table->tree, tag));

@@ -70,7 +70,7 @@ void log_look(const struct log *log, uint32_t collection, uint32_t partition, st
 void log_prefetch(const struct log *log, uint32_t collection, uint32_t partition,
                   struct key_tag tag)
 {
-    __builtin_prefetch(bucket_of(log, collection, partition, tag), 1);
+    kho_prefetch_write(bucket_of(log, collection, partition, tag));
 }
 
 static void pending_discard(struct log *log, struct pending *p)

@@ -87,8 +87,8 @@ const struct regroup_item *regroup_first(struct regroup *regroup, const uint8_t 
     *ret_bytes = regroup->raw + item->offset;
     if (item->next != 0) {
         const struct regroup_item *next = &regroup->items[item->next - 1];
-        __builtin_prefetch(next);
-        __builtin_prefetch(regroup->raw + next->offset);
+        kho_prefetch(next);
+        kho_prefetch(regroup->raw + next->offset);
     }
     return item;
 }

@@ -53,8 +53,12 @@ static_assert((int)STORE_PREFETCH_STEPS == (int)INDEX_PREFETCH_STEPS, "the index
 void store_prefetch(const struct store *store, uint32_t collection, uint32_t partition,
                     struct key_hash hash, uint32_t step)
 {
-    if (store->depot.index != NULL)
-        index_prefetch(store->depot.index, collection, partition, key_tag(hash), step);
+    const struct depot *depot = &store->depot;
+    if (depot->index == NULL || partition >= depot->manifest.partitions)
+        return;
+    if (step == 0)
+        kho_prefetch(&depot->manifest.floors[partition]);
+    index_prefetch(depot->index, collection, partition, key_tag(hash), step);
 }
 
 void store_prefetch_write(const struct store *store, uint32_t collection, uint32_t partition,

@@ -52,6 +52,20 @@ static inline uint64_t kho_round_up(uint64_t n, uint64_t power_of_two)
     return (n + power_of_two - 1) & ~(power_of_two - 1);
 }
 
+/* Fetch a line towards the processor's cache; any address will do. gcc takes a function that only
+ * prefetches for one without an effect, and leaves out the calls of it wherever it sees both: the
+ * empty statement is an effect. */
+static inline void kho_prefetch(const void *address)
+{
+    __builtin_prefetch(address);
+    __asm__ volatile("");
+}
+static inline void kho_prefetch_write(const void *address)
+{
+    __builtin_prefetch(address, 1);
+    __asm__ volatile("");
+}
+
 /* Endian loads and stores. memcpy compiles to one move; the swap to nothing on little-endian. */
 #if __BYTE_ORDER__ != __ORDER_LITTLE_ENDIAN__
 #define KHO_LE16(x) __builtin_bswap16(x)
