@@ -410,6 +410,7 @@ static void switch_segment(struct log *log)
     log->current = log->spare;
     log->spare = LOG_NO_SEGMENT;
     log->position = segment_start(manifest_segment(manifest, log->current)->alignment);
+    log->bulk_bytes = 0;
     footer_maker_reset(&log->depot->tail);
 }
 
@@ -436,7 +437,7 @@ static bool choose_place(struct log *log, struct commit *c)
     log->position =
         segment_unit_end(c->offset, c->used, depot->options.alignment, c->used >= SEGMENT_LARGE);
     c->length = (uint32_t)(log->position - c->offset);
-    log->bytes_taken += c->length - kho_min(c->copied, c->length);
+    log_weigh(log, c);
     struct segment *segment = manifest_segment(&depot->manifest, log->current);
     segment->stored += c->used - COMMIT_HEAD;
     segment->weight += c->weight;

@@ -105,6 +105,8 @@ struct log {
     uint32_t current, spare; /* segment slots, or LOG_NO_SEGMENT */
     uint64_t position;       /* in the current one */
     struct log_footer footer;
+    uint32_t commit_bytes_mean; /* of the last commits, without copies */
+    uint64_t bulk_bytes;        /* of the current segment, written while that was large */
     uint64_t idle_since_ns;
     uint64_t awaited_ns;    /* since when a write waits for the first segment; 0: none does */
     uint64_t land_again_ns; /* landing found no memory and is tried again then; 0: it didn't */

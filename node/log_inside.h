@@ -37,6 +37,8 @@ int log_place_check(const struct log *log, uint64_t bytes, uint32_t records, boo
 /* True if the gathering commit doesn't take so many records in so many blocks more, beside the raw
  * block. */
 bool log_gather_full(const struct log *log, uint32_t records, uint32_t blocks);
+/* Counts a commit that has got its place, for the pace of compaction and of zeros. */
+void log_weigh(struct log *log, const struct commit *commit);
 
 /* Only where faults are planted (kho/planted.h). */
 void log_show(struct log *log, struct commit *commit);

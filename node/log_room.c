@@ -143,6 +143,19 @@ static bool ready_lacks_place(const struct log *log)
     return !log_fits_current(log, &load);
 }
 
+/* Zeros save a commit some 100 µs of the file system's journal, and cost the disk as much as the
+ * commit itself: from BULK_BYTES on that is more than they save. */
+void log_weigh(struct log *log, const struct commit *commit)
+{
+    enum { BULK_BYTES = 32 << 10, MEAN_COMMITS = 64 };
+    uint32_t taken = commit->length - (uint32_t)kho_min(commit->copied, commit->length);
+    log->bytes_taken += taken;
+    log->commit_bytes_mean -= log->commit_bytes_mean / MEAN_COMMITS;
+    log->commit_bytes_mean += taken / MEAN_COMMITS;
+    if (log->commit_bytes_mean >= BULK_BYTES && log_wants_segment(log))
+        log->bulk_bytes += commit->length;
+}
+
 uint64_t log_calm_from(const struct log *log)
 {
     uint64_t calm_ns = log->depot->options.calm_ms * 1000000ull;
@@ -163,7 +176,8 @@ uint64_t log_zeros_wanted(const struct log *log, uint64_t size, struct kho_now n
         return LOG_SEGMENT_AT_ONCE;
     if (now.mono_ns >= log_calm_from(log))
         return size;
-    /* All are there when five eighths of the current one are used. */
+    /* All are there when small commits have used half of the current one since the beginning. */
+    begin += log->bulk_bytes;
     uint64_t used = log->position > begin ? log->position - begin : 0;
     return kho_min(size, used * size / (segment->size / 2) + size / 64);
 }

@@ -13,10 +13,11 @@
  * so the first writes don't wait for the zeros.
  *
  * The zeros are paced by the log (maker_pace), since each delays the commits beside it: they are
- * written at full speed while the log is idle, else as its current segment fills. Where the log
- * needs the segment before they are all there, the rest stays allocated and unwritten: it reads as
- * zeros, too, so that torn is told from rotten as well; a synced write there costs about twice as
- * much (the file system's journal), which is less than to wait. */
+ * written at full speed while the log is idle, else as small commits fill its current segment;
+ * large ones gain less than the zeros cost. Where the log needs the segment before they are all
+ * there, the rest stays allocated and unwritten: it reads as zeros, too, so that torn is told from
+ * rotten as well; a synced write there costs about twice as much (the file system's journal), which
+ * is less than to wait. */
 #ifndef KHO_NODE_MAKER_H
 #define KHO_NODE_MAKER_H
 

@@ -374,6 +374,40 @@ static void no_room_for_a_mark(void **state)
         assert_int_equal(check(rig, i, lens[i < counts[0] ? 0 : i < counts[1] ? 1 : 2]), 0);
 }
 
+/* --- Zeros ahead of need ---------------------------------------------------------------------- */
+
+/* Fills four segments with commits of one such value, without a pause. Returns the share of the
+ * last two segments made that was written with zeros, in percent. */
+static uint64_t zeros_beside(struct rig *rig, uint32_t *number, uint32_t len)
+{
+    uint64_t zeroed = 0;
+    for (uint32_t half = 0; half < 2; half++) {
+        uint64_t until = rig_stat(rig, STAT_segments) + 2;
+        zeroed = rig_stat(rig, STAT_zeroed_bytes);
+        while (rig_stat(rig, STAT_segments) < until) {
+            assert_int_equal(put(rig, (*number)++, len), 0);
+            rig_run(rig);
+        }
+    }
+    return (rig_stat(rig, STAT_zeroed_bytes) - zeroed) * 100 / (2 * rig->options.segment_bytes);
+}
+
+/* Large commits don't share the disk with zeros; small ones behind them have theirs again. */
+static void zeros_for_small_commits(void **state)
+{
+    struct rig *rig = *state;
+    uint32_t number = 0;
+    rig->options.calm_ms = 1000;
+    rig_ready(rig);
+    assert_in_range(zeros_beside(rig, &number, 100000), 0, 10);
+    uint32_t large = number;
+    assert_int_equal(zeros_beside(rig, &number, 3000), 100);
+    rig_crash(rig);
+    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    for (uint32_t i = 0; i < number; i++)
+        assert_int_equal(check(rig, i, i < large ? 100000 : 3000), 0);
+}
+
 int main(void)
 {
 #define ROOM_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -388,6 +422,7 @@ int main(void)
         ROOM_TEST(sealed_behind_the_last),
         ROOM_TEST(spare_kept),
         ROOM_TEST(no_room_for_a_mark),
+        ROOM_TEST(zeros_for_small_commits),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
