@@ -13,16 +13,24 @@ enum { PULL_FRAME_BLOCKS = 64 };
 /* Records that a pull looks at in a turn: some 0.2 ms, for which everybody else waits. */
 enum { PULL_UNITS = 1024 };
 
-/* Of what this node is no replica it may have something still, from before: that isn't given. */
+/* Of what this node is no replica it may have something still, from before: that isn't given. The
+ * previous layout is walked beside the table: a search of it for each partition took a millisecond
+ * a page. */
 static void pull_own(const struct serve *serve, uint8_t *wanted)
 {
     const struct map *map = store_map(serve->store);
     uint32_t self = (uint32_t)store_map_self(serve->store);
+    const uint8_t *row = map->previous;
+    const uint8_t *rows_end = row + map->previous_count * map_row_size(map->width);
     for (uint32_t p = 0; p < map->partitions; p++) {
+        bool moves = row < rows_end && kho_load32(row) == p;
         uint32_t rank = 0;
-        while (rank < map->width && !map_is_listed(map, p, rank + 1, self))
+        while (wanted[p] != KHO_PULL_NOTHING && rank < map->width &&
+               map_replica(map, p, rank) != self && !(moves && map_row_replica(row, rank) == self))
             rank++;
         wanted[p] = rank == map->width ? KHO_PULL_NOTHING : (uint8_t)kho_max(wanted[p], rank);
+        if (moves)
+            row += map_row_size(map->width);
     }
 }
 
