@@ -21,8 +21,11 @@ enum {
     LEISURE_ASKED = 5000,    /* records a second: nothing is done at leisure */
     CALM_ASKED = 100,        /* below that, at the whole pace, */
     CALM_FACTOR = 4,         /* and at so much less above: services feel each slice */
-    SMALL_BYTES = 2048,      /* as stored: of records that share their blocks with others */
-    FOOTER_BYTES = 24        /* what a record takes of footers, at most */
+    EASED_FACTOR = 16,       /* the least pace beside services is so much less than the whole */
+    KEEP_UP_FACTOR = 4, /* over what just gives back their writes: walking, packing, a margin */
+    PACKING_FACTOR = 2, /* a byte that is packed counts as so many that are walked */
+    SMALL_BYTES = 2048, /* as stored: of records that share their blocks with others */
+    FOOTER_BYTES = 24   /* what a record takes of footers, at most */
 };
 
 #define OUT_COPIES_BYTES (COMPACT_COPIES * sizeof(struct log_copy))
@@ -236,8 +239,8 @@ static void look_at_services(struct compact *compact, struct kho_now now)
     double rate = (double)(asked - compact->asked) / seconds;
     compact->busy = rate > LEISURE_ASKED;
     compact->calm = rate < CALM_ASKED;
-    compact->outrun = (double)(compact->log->bytes_taken - compact->taken) >
-                      seconds * (double)compact->depot->options.compact_rate / 2;
+    compact->write_rate =
+        (uint64_t)((double)(compact->log->bytes_taken - compact->taken) / seconds);
     compact->asked = asked;
     compact->taken = compact->log->bytes_taken;
     compact->looked_ns = now.mono_ns;
@@ -407,26 +410,53 @@ static bool block_copy(struct compact *compact, const struct walk_block *block, 
     return true;
 }
 
-static void pace(struct compact *compact, double bytes, struct kho_now now)
+/* Bytes of sources a second. Services feel each slice, so beside them it does what their writes
+ * call for, and no more. */
+static uint64_t rate(const struct compact *compact)
 {
     const struct shard_options *options = &compact->depot->options;
-    double rate = (double)(compact->leisure ? options->regroup_rate : options->compact_rate);
-    if (compact->urgent && (compact->outrun || depot_short(compact->depot)))
-        return;
-    if (compact->leisure && !compact->calm)
-        rate /= CALM_FACTOR;
-    uint64_t from = kho_max(compact->next_ns, now.mono_ns - kho_min(now.mono_ns, BURST_NS));
-    compact->next_ns = from + (uint64_t)(bytes * 1e9 / rate);
+    if (compact->leisure)
+        return options->regroup_rate / (compact->calm ? 1 : CALM_FACTOR);
+    if (compact->calm || depot_short(compact->depot))
+        return options->compact_rate;
+    uint64_t needed =
+        compact->write_rate * KEEP_UP_FACTOR * 100 / kho_max(options->compact_dead_percent, 1);
+    return kho_min(kho_max(needed, options->compact_rate / EASED_FACTOR), options->compact_rate);
 }
 
-/* How much a turn is to walk or pack. */
+/* It goes slower than it may, for the sake of services. */
+static bool eased(const struct compact *compact)
+{
+    return compact->leisure ? !compact->calm : rate(compact) < compact->depot->options.compact_rate;
+}
+
+static void pace(struct compact *compact, double bytes, struct kho_now now)
+{
+    bool outrun = compact->write_rate > compact->depot->options.compact_rate / 2;
+    if (compact->urgent && (outrun || depot_short(compact->depot)))
+        return;
+    uint64_t from = kho_max(compact->next_ns, now.mono_ns - kho_min(now.mono_ns, BURST_NS));
+    compact->next_ns = from + (uint64_t)(bytes * 1e9 / (double)kho_max(rate(compact), 1));
+}
+
+/* How much a turn is to walk or pack. A busy shard has too few turns for small slices. */
 static uint64_t slice(const struct compact *compact)
 {
-    return compact->leisure && !compact->calm ? LEISURE_SLICE : COMPACT_SLICE;
+    return eased(compact) && !compact->busy ? EASED_SLICE : COMPACT_SLICE;
 }
 
-/* Packs what is gathered, a slice a turn, at the pace of the source, or four times that where
- * space is to be had: no burst that services would feel. True: all of it. */
+/* What it counts for, in bytes of the source, to pack so many of the `used` bytes that are
+ * gathered: their share of it, or a quarter of that where space is wanted soon. Eased, it is what
+ * services feel: compression and commits, which cost far more than the walk. */
+static double packing_cost(const struct compact *compact, uint32_t packed, uint32_t used)
+{
+    double share = (double)compact->gathered * packed / used;
+    if (eased(compact))
+        return (double)packed * PACKING_FACTOR;
+    return compact->leisure ? share : share / 4;
+}
+
+/* Packs what is gathered, a slice a turn. True: all of it. */
 static bool empty(struct compact *compact, struct kho_now now)
 {
     struct regroup *regroup = &compact->regroup;
@@ -439,7 +469,7 @@ static bool empty(struct compact *compact, struct kho_now now)
         regroup_pass(regroup);
     }
     if (packed > 0)
-        pace(compact, (double)compact->gathered / (compact->leisure ? 1 : 4) * packed / used, now);
+        pace(compact, packing_cost(compact, packed, used), now);
     compact->emptying = item != NULL;
     if (item == NULL)
         compact->gathered = 0;

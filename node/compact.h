@@ -31,11 +31,13 @@
  * others are compacted. What was copied by then stays copied.
  *
  * Pace: options.compact_rate bytes of sources a second, a slice a turn, and none while commits wait
- * for a place in flight. It is urgent while the disk is short or the dead share far above what
- * starts it: copies no longer wait for commits then, and it goes as fast as it can if the disk is
- * short or services write more than half that pace, which would outrun it. At leisure it is
- * options.regroup_rate while nobody asks; a quarter of that, in smaller slices, while services do;
- * and none while more than a few thousand records a second are asked for or written. */
+ * for a place in flight. While services ask it is eased, down to a sixteenth: four times what it
+ * takes to give back as much as they write. It is urgent while the disk is short or the dead share
+ * far above what starts it: copies no longer wait for commits then, and it goes as fast as it can
+ * if the disk is short or services write more than half that pace, which would outrun it. At
+ * leisure it is options.regroup_rate while nobody asks; a quarter of that, in smaller slices, while
+ * services do; and none while more than a few thousand records a second are asked for or written.
+ */
 #ifndef KHO_NODE_COMPACT_H
 #define KHO_NODE_COMPACT_H
 
@@ -47,7 +49,7 @@
 enum {
     COMPACT_OUTS = 8,          /* collections whose blocks are being filled */
     COMPACT_SLICE = 128 << 10, /* bytes of the source a turn */
-    LEISURE_SLICE = 16 << 10,  /* likewise, where services would feel more: a block */
+    EASED_SLICE = 16 << 10,    /* likewise, where services would feel more: a block */
     COMPACT_COPIES = BLOCK_RAW_MAX / (KHO_RECORD_HEAD + 1)
 };
 
@@ -68,8 +70,7 @@ struct compact {
     bool urgent;       /* copies go before commits */
     bool starved;      /* no segment has room for copies */
     bool leisure;      /* the victim has little to give back: only the order of its records */
-    bool busy, calm;   /* services asked for much, or nearly nothing, in the last second, */
-    bool outrun;       /* or wrote more than half the pace */
+    bool busy, calm;   /* services asked for much, or nearly nothing, in the last second */
     bool emptying;     /* what was gathered leaves before more is walked */
     uint32_t victim;   /* slot */
     uint32_t resume;   /* offset in the block under way: what is before it was copied */
@@ -80,6 +81,7 @@ struct compact {
     uint64_t lacks_ns; /* since when there is no memory for the block under way; 0: there is */
     bool lack_told;    /* an event said that a segment was left for that */
     uint64_t looked_ns, asked, taken; /* the last look at services: when, and records, bytes then */
+    uint64_t write_rate;              /* bytes a second that they wrote until then */
     uint64_t gathered;                /* bytes of the source whose records are gathered */
     struct regroup regroup;
     uint8_t *memory;  /* of outs and scratch, while it works */

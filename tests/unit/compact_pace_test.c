@@ -62,6 +62,34 @@ static void paced_no_longer(void **state)
     check_all(rig, &shelf);
 }
 
+/* What it reads of the disk in five seconds, in each of which services read 200 records and write
+ * so many of 30,000 bytes. */
+static uint64_t compacted_beside(struct rig *rig, struct shelf *shelf, uint32_t writes)
+{
+    uint64_t before = rig_stat(rig, STAT_compacted_in);
+    for (uint32_t tick = 0; tick < 1000; tick++) {
+        assert_int_equal(check(rig, shelf, 2, 1), 0);
+        if (tick % 200 < writes)
+            put(rig, shelf, 1, 1, 30000);
+        rig_pass(rig, 5);
+    }
+    return rig_stat(rig, STAT_compacted_in) - before;
+}
+
+/* Beside services that only read it goes at a sixteenth of its pace, and faster as they write. */
+static void eased_beside_services(void **state)
+{
+    enum { RATE = 256 << 10 };
+    struct rig *rig = *state;
+    struct shelf shelf = {0};
+    slow_rate(rig, &shelf, true);
+    rig->store->depot.options.compact_rate = RATE;
+    (void)compacted_beside(rig, &shelf, 0); /* until it has noticed them */
+    assert_in_range(compacted_beside(rig, &shelf, 0) / 5, RATE / 32, RATE / 8);
+    assert_in_range(compacted_beside(rig, &shelf, 1) / 5, RATE / 4, RATE * 5 / 4);
+    check_all(rig, &shelf);
+}
+
 enum { SMALL_RECORDS = 12000, SMALL_LEN = 300 };
 
 /* Full segments of small records, as they were written. */
@@ -232,6 +260,7 @@ int main(void)
         COMPACT_TEST(paced),
         COMPACT_TEST(paced_without_writes),
         COMPACT_TEST(paced_no_longer),
+        COMPACT_TEST(eased_beside_services),
         COMPACT_TEST(at_leisure),
         COMPACT_TEST(at_leisure_beside_services),
         COMPACT_TEST(at_leisure_with_a_warm_cache),
