@@ -2,9 +2,10 @@
  *
  *   to etcd   STAGE: etcd is asked who it is, and given a value under the key (keeper.h). CHANGE:
  *             the home decides the map from which on etcd decides. SETTLE: etcd is given that map.
- *   to etcd, though etcd decides: SETTLE, for a move that was interrupted. With `force`, what etcd
- *             held is lost for good, or it is another etcd: STAGE, then CHANGE, which the etcd
- *             named here decides.
+ *             BRING: so are the nodes, where most of them aren't known to have it.
+ *   to etcd, though etcd decides: SETTLE and BRING, for a move that was interrupted. With `force`,
+ *             what etcd held is lost for good, or it is another etcd: STAGE, then CHANGE, which
+ *             the etcd named here decides.
  *   to a node CHANGE: etcd decides the map from which on that node does.
  *
  * Each step may be interrupted, and the same call again goes on from there: a map in force that
@@ -14,14 +15,15 @@
 
 #define MOVE_PAUSE_NS (200 * CLIENT_MS_NS)
 
-enum move_phase { MOVE_WAIT, MOVE_STAGE, MOVE_CHANGE, MOVE_SETTLE, MOVE_ENDED };
+enum move_phase { MOVE_WAIT, MOVE_STAGE, MOVE_CHANGE, MOVE_SETTLE, MOVE_BRING, MOVE_ENDED };
 
 /* Allowed moves, as bits of the phases that may follow. */
 static const uint8_t move_moves[] = {
     [MOVE_WAIT] = 1u << MOVE_STAGE | 1u << MOVE_CHANGE | 1u << MOVE_SETTLE | 1u << MOVE_ENDED,
     [MOVE_STAGE] = 1u << MOVE_WAIT | 1u << MOVE_CHANGE | 1u << MOVE_ENDED,
     [MOVE_CHANGE] = 1u << MOVE_WAIT | 1u << MOVE_SETTLE | 1u << MOVE_ENDED,
-    [MOVE_SETTLE] = 1u << MOVE_WAIT | 1u << MOVE_ENDED,
+    [MOVE_SETTLE] = 1u << MOVE_WAIT | 1u << MOVE_BRING | 1u << MOVE_ENDED,
+    [MOVE_BRING] = 1u << MOVE_ENDED,
     [MOVE_ENDED] = 0,
 };
 
@@ -30,11 +32,15 @@ struct move {
     enum move_phase phase;
     char home[33]; /* empty: to etcd */
     bool force, forced;
+    bool brought; /* a majority of the nodes has the map that hands over */
     uint64_t etcd_id;
     int cause; /* of the last failure that is tried again */
     struct keeper keeper;
     struct change change;
 };
+
+static void move_change(struct client *client, struct move *move, enum move_phase phase,
+                        struct kho_now now);
 
 static struct move *move_of(struct call *call)
 {
@@ -83,10 +89,13 @@ static void move_again(struct client *client, struct move *move, int status, str
 static void move_settled(struct client *client, struct keeper *keeper, int status,
                          struct kho_now now)
 {
-    if (status == 0)
-        move_end(client, keeper->owner, 0);
+    struct move *move = keeper->owner;
+    if (status != 0)
+        move_again(client, move, status, now);
+    else if (move->brought)
+        move_end(client, move, 0);
     else
-        move_again(client, keeper->owner, status, now);
+        move_change(client, move, MOVE_BRING, now);
 }
 
 static void move_settle(struct client *client, struct move *move)
@@ -107,7 +116,7 @@ static int move_edit(struct client *client, struct change *change, struct change
     struct move *move = change->owner;
     bool kept = map_in_etcd(&client->map);
     if (move->home[0] == '\0') {
-        if (kept && !move->force)
+        if (move->phase == MOVE_BRING || (kept && !move->force))
             return -EALREADY;
         if (kept && client->map.etcd_id == move->etcd_id &&
             client->map.etcd_since == change->proposed_epoch)
@@ -136,7 +145,8 @@ static void move_changed(struct client *client, struct change *change, int statu
     /* Decided, though a majority of the nodes wasn't reached: etcd is given it all the same. */
     bool decided = status == 0 || (status == KHO_EUNAVAILABLE && map_in_etcd(&client->map));
     bool back = status == 0 && !map_in_etcd(&client->map); /* another admin has undone it since */
-    if (!decided || move->home[0] != '\0' || move->forced || back)
+    move->brought = status == 0;
+    if (!decided || move->phase == MOVE_BRING || move->home[0] != '\0' || move->forced || back)
         move_end(client, move, status);
     else
         move_settle(client, move);
@@ -147,9 +157,11 @@ static void move_wake(struct client *client, struct change *change)
     move_timer_set(client, change->owner);
 }
 
-static void move_change(struct client *client, struct move *move, struct kho_now now)
+/* `phase`: CHANGE, or BRING, in which the edit finds nothing left to change. */
+static void move_change(struct client *client, struct move *move, enum move_phase phase,
+                        struct kho_now now)
 {
-    move_to(move, MOVE_CHANGE);
+    move_to(move, phase);
     move->change.edit = move_edit;
     move->change.end = move_changed;
     move->change.wake = move_wake;
@@ -175,7 +187,7 @@ static void move_staged(struct client *client, struct keeper *keeper, int status
     struct move *move = keeper->owner;
     move->etcd_id = keeper->etcd_id;
     if (status == 0)
-        move_change(client, move, now);
+        move_change(client, move, MOVE_CHANGE, now);
     else
         move_again(client, move, status, now);
 }
@@ -199,7 +211,7 @@ static void move_start(struct client *client, struct move *move, struct kho_now 
     bool kept = map_in_etcd(&client->map);
     move->forced = kept && move->force && move->home[0] == '\0';
     if (move->home[0] != '\0')
-        move_change(client, move, now);
+        move_change(client, move, MOVE_CHANGE, now);
     else if (kept && !move->force)
         move_settle(client, move);
     else
@@ -209,7 +221,7 @@ static void move_start(struct client *client, struct move *move, struct kho_now 
 static void move_timer(struct client *client, struct call *call, struct kho_now now)
 {
     struct move *move = move_of(call);
-    if (move->phase == MOVE_CHANGE)
+    if (move->phase == MOVE_CHANGE || move->phase == MOVE_BRING)
         change_tick(client, &move->change, now);
     if (move->phase == MOVE_ENDED)
         return;

@@ -82,6 +82,25 @@ static void test_two_admins(void **state)
     story_end(s);
 }
 
+/* Only the home is there when it hands over: the move isn't done, however often it is asked for,
+ * until most nodes have the map. */
+static void test_move_without_majority(void **state)
+{
+    (void)state;
+    struct story *s = begin(3, 5);
+    node_kill(&s->nodes[1]);
+    node_kill(&s->nodes[2]);
+    assert_int_equal(decide(s->client, NULL), KHO_EUNAVAILABLE);
+    assert_int_equal(decide(s->client, NULL), KHO_EUNAVAILABLE);
+    struct map map = etcd_map(s);
+    assert_true(map_in_etcd(&map));
+    story_start(s, 1);
+    story_run_ms(s, 3000);
+    assert_int_equal(decide(s->client, NULL), 0);
+    assert_int_equal(node_stat(&s->nodes[1], STAT_epoch), map.epoch);
+    story_end(s);
+}
+
 /* The former home is down when etcd gives the office back to it. It comes up with a map in which
  * etcd decides, is brought the newest, and decides. */
 static void test_home_again(void **state)
@@ -242,10 +261,15 @@ static void test_owed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_two_admins),           cmocka_unit_test(test_home_again),
-        cmocka_unit_test(test_home_without_map),     cmocka_unit_test(test_removed_by_oneself),
-        cmocka_unit_test(test_given_back_meanwhile), cmocka_unit_test(test_home_is_away),
-        cmocka_unit_test(test_given_back_unheard),   cmocka_unit_test(test_owed),
+        cmocka_unit_test(test_two_admins),
+        cmocka_unit_test(test_move_without_majority),
+        cmocka_unit_test(test_home_again),
+        cmocka_unit_test(test_home_without_map),
+        cmocka_unit_test(test_removed_by_oneself),
+        cmocka_unit_test(test_given_back_meanwhile),
+        cmocka_unit_test(test_home_is_away),
+        cmocka_unit_test(test_given_back_unheard),
+        cmocka_unit_test(test_owed),
     };
     return cmocka_run_group_tests_name("etcd", tests, NULL, NULL);
 }
