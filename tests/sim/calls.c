@@ -51,7 +51,10 @@ uint8_t *value_make(const struct workload *w, uint64_t id, size_t *ret_len)
         uint64_t random = kho_splitmix(&state);
         uint8_t word[8];
         kho_store64(word, i % 128 < noise ? random : text);
-        memcpy(bytes + i, word, kho_min(len - i, sizeof word));
+        if (len - i >= sizeof word) /* one move, where the other is a call */
+            memcpy(bytes + i, word, sizeof word);
+        else
+            memcpy(bytes + i, word, len - i);
     }
     *ret_len = len;
     return bytes;

@@ -83,17 +83,14 @@ bool decisions_alone(const struct decisions *d, uint64_t call)
 /* Some call wrote the value, which none has replaced for certain since. */
 static bool explained(const struct decisions *d, const struct decision *place, uint32_t value)
 {
-    for (size_t i = 0; i < d->count; i++) {
-        const struct decision *one = &d->list[i];
-        bool replaced = false;
-        if (!same_place(one, place) || one->value != value)
-            continue;
-        for (size_t k = 0; k < d->count; k++)
-            replaced |= same_place(&d->list[k], place) && d->list[k].ended_ns != UINT64_MAX &&
-                        d->list[k].begun_ns > one->ended_ns;
-        if (!replaced)
+    uint64_t last_ns = 0; /* when the last call began that was done */
+    for (size_t i = 0; i < d->count; i++)
+        if (d->list[i].ended_ns != UINT64_MAX && same_place(&d->list[i], place))
+            last_ns = kho_max(last_ns, d->list[i].begun_ns);
+    for (size_t i = 0; i < d->count; i++)
+        if (d->list[i].value == value && d->list[i].ended_ns >= last_ns &&
+            same_place(&d->list[i], place))
             return true;
-    }
     return false;
 }
 

@@ -66,13 +66,26 @@ static void sector_write(struct inode *inode, uint64_t offset, const uint8_t *by
     }
 }
 
+/* The same of bytes within one chunk. Most of all that is written are zeros to where nothing was.
+ */
+static void chunk_write(struct inode *inode, uint64_t offset, const uint8_t *bytes, size_t len,
+                        bool stable, uint64_t now)
+{
+    if (chunk_get(inode, offset) == NULL && all_zero(bytes, len))
+        return;
+    for (size_t done = 0, part; done < len; done += part) {
+        part = (size_t)kho_min(len - done, MEDIUM_SECTOR - (offset + done) % MEDIUM_SECTOR);
+        sector_write(inode, offset + done, bytes + done, part, stable, now);
+    }
+}
+
 void inode_write(struct inode *inode, uint64_t offset, const uint8_t *bytes, size_t len,
                  bool stable, uint64_t now)
 {
     inode_size(inode, offset + len, stable, now);
     while (len > 0) {
-        size_t part = (size_t)kho_min(len, MEDIUM_SECTOR - offset % MEDIUM_SECTOR);
-        sector_write(inode, offset, bytes, part, stable, now);
+        size_t part = (size_t)kho_min(len, CHUNK - offset % CHUNK);
+        chunk_write(inode, offset, bytes, part, stable, now);
         offset += part;
         bytes += part;
         len -= part;
@@ -140,9 +153,12 @@ uint64_t inode_used(const struct inode *inode)
         const struct chunk *chunk = inode->chunks[i];
         if (chunk == NULL || all_zero(chunk->seen, CHUNK))
             continue;
-        for (size_t n = CHUNK; n > 0; n--)
-            if (chunk->seen[n - 1] != 0)
-                return kho_min(i * CHUNK + n, inode->size);
+        size_t n = CHUNK;
+        while (all_zero(chunk->seen + n - MEDIUM_SECTOR, MEDIUM_SECTOR))
+            n -= MEDIUM_SECTOR;
+        while (chunk->seen[n - 1] == 0)
+            n--;
+        return kho_min(i * CHUNK + n, inode->size);
     }
     return 0;
 }
