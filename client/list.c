@@ -61,7 +61,8 @@ struct list {
     struct kho_result *results;
     uint32_t count, capacity;
     struct list_chunk *chunks;
-    uint64_t bytes;
+    uint64_t bytes, complete_bytes; /* used in the chunks; of those, by complete results */
+    int refusal;                    /* why the last try's write-back wasn't taken, or 0 */
 
     /* The range under way. */
     uint32_t collection;
@@ -145,6 +146,22 @@ static uint8_t *list_bytes(struct client *client, struct list *list, size_t len)
     chunk->used += len;
     list->bytes += len;
     return bytes;
+}
+
+/* Forgets the results of a try that failed. Their bytes would fill the page, try by try. */
+static void list_rewind(struct client *client, struct list *list)
+{
+    list->count = list->complete;
+    while (list->bytes > list->complete_bytes) {
+        struct list_chunk *chunk = list->chunks;
+        size_t back = (size_t)kho_min(chunk->used, list->bytes - list->complete_bytes);
+        chunk->used -= back;
+        list->bytes -= back;
+        if (chunk->used == 0) {
+            list->chunks = chunk->next;
+            client_release(client, chunk);
+        }
+    }
 }
 
 /* A place for one more result, in order. False: no memory. */
@@ -262,7 +279,9 @@ static void list_retry(struct client *client, struct list *list, int status, str
 {
     bool late = merge_late(&list->merge);
     list_stop(client, list);
-    list->count = list->complete;
+    list_rewind(client, list);
+    bool refused = status == KHO_EFULL || status == KHO_ENOSPACE || status == KHO_EREADONLY;
+    list->refusal = refused ? status : 0;
     bool fresh_map = status == KHO_EEPOCHOLD;
     if (status == -ENOMEM) {
         list_end(client, list, status);
@@ -380,6 +399,7 @@ static void list_settled(struct list *list)
 {
     const struct merge *merge = &list->merge;
     list->complete = list->count;
+    list->complete_bytes = list->bytes;
     list->at = list->merge_at == merge->count ? merge->next : merge->entries[list->merge_at].place;
 }
 
@@ -530,7 +550,7 @@ static void list_timer(struct client *client, struct call *call, struct kho_now 
     if (now.mono_ns >= call->deadline_ns) {
         int cause =
             !client_has_map(client) && client->map_error != 0 ? client->map_error : KHO_EDEADLINE;
-        list_give_up(client, list, cause);
+        list_give_up(client, list, list->refusal != 0 ? list->refusal : cause);
     } else if (list->phase == LIST_WAIT) {
         list_round(client, list, now);
     } else {

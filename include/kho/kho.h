@@ -250,7 +250,8 @@ enum { KHO_LIST_WITH_VALUES = 1 };
  * deleted appears exactly once. No snapshot, no order by key, no prefixes. A record whose newest
  * value no replica can give is there, too: with status KHO_EDAMAGED and without its key, which lies
  * with the value. KHO_ECOLLECTIONGONE: the pages before were of another collection, which had that
- * name then. */
+ * name then. KHO_EFULL, KHO_ENOSPACE, KHO_EREADONLY: a record is on too few replicas, and the
+ * others refused it until the deadline. */
 KHO_API int kho_list(struct kho *client, const char *collection, const struct kho_cursor *from,
                      size_t limit, unsigned flags, uint32_t deadline_ms, kho_list_cb cb, void *arg,
                      kho_call_id *ret_call);

@@ -164,6 +164,8 @@ static void page_done(struct answer *a, void *arg)
     }
     for (size_t i = 0; i < a->count && !w->sim->failed; i++)
         listing_add(l, &a->results[i]);
+    if (a->list_done == 0 && memcmp(&l->cursor, &a->next, sizeof a->next) == 0)
+        sim_fail(w->sim, "a page of a listing ends well, where it began");
     l->cursor = a->next;
     bool last = a->list_done != 0;
     answer_fini(a);

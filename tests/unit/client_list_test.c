@@ -505,15 +505,42 @@ static void test_no_memory(void **state)
     assert_true(failed > 0 && whole > 0);
 }
 
+/* A large record is on one replica, and the others are full. However often it is read anew, the
+ * page says why it can't go on: an empty one with the same cursor would be asked for again, for
+ * ever. */
+static void test_write_back_refused(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = begin(0);
+    struct page page = {0};
+    char *value = calloc(1, BIG + 1);
+    assert_non_null(value);
+    memset(value, 'v', BIG);
+    place(cluster, 1, 0, 1, value, 1000);
+    cluster->nodes[1].write_status = cluster->nodes[2].write_status = KHO_EFULL;
+    assert_int_equal(list_page(cluster, &page, 10, 10000), KHO_EFULL);
+    cluster->nodes[1].write_status = 0;
+    expect_all(cluster, value, 10, 0, 1);
+    free(value);
+    fake_destroy(cluster);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_refused),         cmocka_unit_test(test_without_a_map),
-        cmocka_unit_test(test_cancelled),       cmocka_unit_test(test_forged_records),
-        cmocka_unit_test(test_lost_values),     cmocka_unit_test(test_hidden_partitions),
-        cmocka_unit_test(test_hidden_and_away), cmocka_unit_test(test_nodes_differ),
-        cmocka_unit_test(test_large_values),    cmocka_unit_test(test_ranges),
-        cmocka_unit_test(test_nodes_go_away),   cmocka_unit_test(test_map_changes),
+        cmocka_unit_test(test_refused),
+        cmocka_unit_test(test_write_back_refused),
+        cmocka_unit_test(test_without_a_map),
+        cmocka_unit_test(test_cancelled),
+        cmocka_unit_test(test_forged_records),
+        cmocka_unit_test(test_lost_values),
+        cmocka_unit_test(test_hidden_partitions),
+        cmocka_unit_test(test_hidden_and_away),
+        cmocka_unit_test(test_nodes_differ),
+        cmocka_unit_test(test_large_values),
+        cmocka_unit_test(test_ranges),
+        cmocka_unit_test(test_nodes_go_away),
+        cmocka_unit_test(test_map_changes),
         cmocka_unit_test(test_no_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
