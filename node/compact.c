@@ -24,6 +24,7 @@ enum {
     EASED_FACTOR = 16,       /* the least pace beside services is so much less than the whole */
     KEEP_UP_FACTOR = 4, /* over what just gives back their writes: walking, packing, a margin */
     PACKING_FACTOR = 2, /* a byte that is packed counts as so many that are walked */
+    COMMIT_SECTORS = 4, /* of a commit of copies, at least */
     SMALL_BYTES = 2048, /* as stored: of records that share their blocks with others */
     FOOTER_BYTES = 24   /* what a record takes of footers, at most */
 };
@@ -96,17 +97,28 @@ void compact_dead(const struct compact *compact, uint64_t *ret_dead, uint64_t *r
     }
 }
 
-/* What the disk would get back if compaction rewrote the segment. Of one that it wrote itself most
- * of what counts as dead may be footers, which the copies would have, too, and the room that the
- * next record was too large for, which is never half a segment. That is no gain: else it would
- * write all records again and again where they are small, or large, or the disk is short. */
+static bool copies_mostly(const struct segment *s)
+{
+    return s->copied >= s->stored / 2;
+}
+
+/* The part of a segment that a rewrite could make smaller. Where compaction wrote it, room at its
+ * end that the next commit may have been too large for would be left again. */
+static uint64_t at_stake(const struct segment *s)
+{
+    bool filled = s->size - s->end <= kho_min(s->size / 2, 2 * (uint64_t)COMMIT_BYTES_MAX);
+    return copies_mostly(s) && filled ? s->end : s->size;
+}
+
+/* What the disk would get back of that. Of a segment that compaction wrote, most of what counts as
+ * dead may be footers, which the copies would have, too. That is no gain: else it would write all
+ * records again and again where they are small, or the disk is short. */
 static uint64_t gain(const struct segment *s)
 {
-    if (s->copied < s->stored / 2)
+    if (!copies_mostly(s))
         return live_dead_bytes(s);
-    uint64_t taken = s->size - s->end > s->size / 2 ? s->size : s->end;
     uint64_t again = live_bytes(s) + s->live_records * FOOTER_BYTES;
-    return taken > again ? taken - again : 0;
+    return at_stake(s) - kho_min(again, at_stake(s));
 }
 
 /* What a start couldn't read may be whole: a disk that was away for a moment, a file that wasn't
@@ -135,7 +147,7 @@ static double dead_percent(const struct compact *compact, struct kho_now now)
         if (!s->sealed || now.mono_ns < s->later_ns || kept(compact->depot, s))
             continue;
         dead += gain(s);
-        total += s->size;
+        total += at_stake(s);
     }
     return total > 0 ? (double)dead * 100 / (double)total : 0;
 }
@@ -201,7 +213,7 @@ static uint32_t choose(const struct compact *compact, struct kho_now now)
 /* Records that share their blocks with others, and mostly lie as they were written. */
 static bool as_written(const struct segment *s)
 {
-    return s->sealed && !s->stays && s->open && s->live_records > 0 && s->copied < s->stored / 2 &&
+    return s->sealed && !s->stays && s->open && s->live_records > 0 && !copies_mostly(s) &&
            live_bytes(s) / s->live_records < SMALL_BYTES;
 }
 
@@ -439,10 +451,23 @@ static void pace(struct compact *compact, double bytes, struct kho_now now)
     compact->next_ns = from + (uint64_t)(bytes * 1e9 / (double)kho_max(rate(compact), 1));
 }
 
-/* How much a turn is to walk or pack. A busy shard has too few turns for small slices. */
+/* How much a turn is to walk or pack. A busy shard has too few turns for small slices, and
+ * without memory to gather in, each would be a commit. */
 static uint64_t slice(const struct compact *compact)
 {
-    return eased(compact) && !compact->busy ? EASED_SLICE : COMPACT_SLICE;
+    bool small = eased(compact) && !compact->busy && compact->regroup.memory != NULL;
+    return small ? EASED_SLICE : COMPACT_SLICE;
+}
+
+/* A turn has packed its slice, and enough for a commit that isn't mostly padding: that is dead from
+ * birth, and would have the copies copied again. */
+static bool packed_enough(const struct compact *compact, uint32_t packed)
+{
+    const struct commit *commit = compact->log->gather;
+    if (packed >= COMPACT_SLICE)
+        return true;
+    return packed >= slice(compact) && commit != NULL &&
+           commit->used >= COMMIT_SECTORS * compact->depot->options.alignment;
 }
 
 /* What it counts for, in bytes of the source, to pack so many of the `used` bytes that are
@@ -463,7 +488,7 @@ static bool empty(struct compact *compact, struct kho_now now)
     const struct regroup_item *item;
     const uint8_t *bytes;
     uint32_t packed = 0, used = regroup->used;
-    while ((item = regroup_first(regroup, &bytes)) != NULL && packed < slice(compact) &&
+    while ((item = regroup_first(regroup, &bytes)) != NULL && !packed_enough(compact, packed) &&
            pack(compact, item->collection, bytes, item->size, &item->copy, now)) {
         packed += item->size;
         regroup_pass(regroup);

@@ -253,6 +253,26 @@ static void smallest_records(void **state)
     }
 }
 
+/* Compaction wrote a segment that was sealed at half, and a sixth of that is dead: the other half,
+ * which it doesn't hope to get back, doesn't make that a twelfth. */
+static void sealed_at_half(void **state)
+{
+    struct rig *rig = *state;
+    rig->options.compact_dead_percent = 10;
+    small_records(rig, SMALL_RECORDS);
+    struct manifest *manifest = &rig->store->depot.manifest;
+    for (uint32_t i = 0; i < manifest->segments.count; i++) {
+        struct segment *s = manifest_segment(manifest, i);
+        if (!s->sealed)
+            continue;
+        s->copied = s->stored = s->end * 5 / 6 - s->live_records * 24;
+        s->size = 2 * s->end;
+    }
+    switch_on(rig);
+    settle(rig);
+    assert_true(rig_stat(rig, STAT_compacted_segments) > 0);
+}
+
 int main(void)
 {
 #define COMPACT_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -266,6 +286,7 @@ int main(void)
         COMPACT_TEST(at_leisure_with_a_warm_cache),
         COMPACT_TEST(new_keys_with_a_warm_cache),
         COMPACT_TEST(smallest_records),
+        COMPACT_TEST(sealed_at_half),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
