@@ -284,7 +284,8 @@ static void reads_merge(struct queue *ret, struct queue *a, struct queue *b)
     queue_append_all(ret, b);
 }
 
-/* Sorts by place; equal ones stay in their order. Run i holds 2^i reads, or none. */
+/* Sorts by place; equal ones stay in their order. Neighbours are mostly asked for in theirs: run i
+ * holds 2^i such rising rows, or none. */
 static void reads_sort(struct queue *reads)
 {
     enum { RUNS = 24 };
@@ -295,6 +296,8 @@ static void reads_sort(struct queue *reads)
         int i = 0;
         queue_init(&carry);
         queue_push(&carry, link);
+        while (!queue_empty(reads) && read_of(reads->next)->place >= read_of(carry.prev)->place)
+            queue_push(&carry, queue_pop(reads));
         for (; i < RUNS - 1 && !queue_empty(&runs[i]); i++) {
             struct queue merged;
             queue_init(&merged);

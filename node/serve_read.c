@@ -244,12 +244,8 @@ static int read_place(struct conn *conn, struct serve_policy *policy, struct wir
 /* The size of what is there now, from the index; a write may change it before it is read. */
 static uint32_t read_size(const struct serve *serve, const struct wire_read_ask *ask)
 {
-    struct wire_list_entry entry;
-    struct key_tag tag = key_tag(ask->hash);
-    if (!store_next(serve->store, ask->collection, ask->partition, tag, &entry) ||
-        key_tag_compare(entry.tag, tag) != 0)
-        return 0;
-    return entry.record_len + KHO_KEY_MAX;
+    uint32_t len = store_record_len(serve->store, ask->collection, ask->partition, ask->hash);
+    return len > 0 ? len + KHO_KEY_MAX : 0;
 }
 
 static void read_fill(struct store_read *read, const struct wire_read_ask *ask)
@@ -285,13 +281,39 @@ static struct read_slot *read_issue(struct request *request, const struct wire_r
     return slot;
 }
 
-/* An entry that was left for later: the number that its answer gives, then the ask. */
-enum { READ_LEFT = 4 };
+/* An entry that was left for later: the number that its answer gives, then the ask with the hash
+ * and the partition that read_place() found. They hold while the job does, which ends with its
+ * epoch. */
+enum { READ_LEFT = 4, READ_LEFT_AHEAD = 16 };
+
+/* Returns the offset behind it. */
+static uint32_t read_left(const struct request *request, uint32_t offset,
+                          struct wire_read_ask *ret_ask)
+{
+    offset += READ_LEFT;
+    int used = wire_read_ask_decode(request->body + offset, request->body_len - offset, ret_ask);
+    KHO_ASSERT(used > 0);
+    return offset + (uint32_t)used;
+}
+
+/* The look-ups of the next entries overlap. Returns the offset behind them. */
+static uint32_t read_prefetch(const struct request *request)
+{
+    const struct store *store = serve_of(request->conn)->store;
+    struct wire_read_ask asks[READ_LEFT_AHEAD];
+    uint32_t count = 0, offset = request->offset;
+    while (count < READ_LEFT_AHEAD && offset < request->body_len)
+        offset = read_left(request, offset, &asks[count++]);
+    for (uint32_t step = 0; step < STORE_PREFETCH_STEPS; step++)
+        for (uint32_t i = 0; i < count; i++)
+            store_prefetch(store, asks[i].collection, asks[i].partition, asks[i].hash, step);
+    return offset;
+}
 
 enum job_result serve_read_step(struct request *request)
 {
     struct serve *serve = serve_of(request->conn);
-    struct serve_policy policy = {0};
+    uint32_t prefetched = 0;
     while (request->offset < request->body_len) {
         const uint8_t *entry = request->body + request->offset;
         struct wire_read_ask ask;
@@ -301,26 +323,17 @@ enum job_result serve_read_step(struct request *request)
             return JOB_BLOCKED;
         if (serve->units == 0)
             return JOB_UNITS;
-        int used = wire_read_ask_decode(entry + READ_LEFT,
-                                        request->body_len - request->offset - READ_LEFT, &ask);
-        KHO_ASSERT(used > 0);
-        int status = read_place(request->conn, &policy, &ask);
-        struct read_slot *slot = status == 0 ? read_issue(request, &ask, &why) : NULL;
-        if (status == 0 && slot == NULL)
+        uint32_t behind = read_left(request, request->offset, &ask);
+        struct read_slot *slot = read_issue(request, &ask, &why);
+        if (slot == NULL)
             return why;
         serve->units--;
-        request->offset += READ_LEFT + (uint32_t)used;
-        bool ended = false;
-        if (slot == NULL) {
-            read_write_refusal(request, kho_load32(entry), &ask, status);
-            ended = read_answered(request);
-        } else {
-            slot->index = kho_load32(entry);
-            slot->reading = true;
-            if (store_read(serve->store, &slot->read, serve->host.now))
-                ended = serve_read_done(slot);
-        }
-        if (ended)
+        request->offset = behind;
+        if (behind >= prefetched)
+            prefetched = read_prefetch(request);
+        slot->index = kho_load32(entry);
+        slot->reading = true;
+        if (store_read(serve->store, &slot->read, serve->host.now) && serve_read_done(slot))
             return JOB_DONE;
     }
     queue_remove(&request->link);

@@ -170,6 +170,9 @@ void store_kept_end(struct store *store, void *kept);
 /* Reads that wait for a buffer or the disk: for tests. */
 uint32_t store_reads_pending(const struct store *store);
 
+/* Bytes of the key's record without its key, as the index has it; 0: there is none. */
+uint32_t store_record_len(const struct store *store, uint32_t collection, uint32_t partition,
+                          struct key_hash hash);
 /* The first entry of (collection, partition) at or after `from`, in order of tags. False: none.
  * record_len is that of the record without its key: the index doesn't know keys. */
 bool store_next(const struct store *store, uint32_t collection, uint32_t partition,

@@ -100,6 +100,22 @@ uint32_t store_reads_pending(const struct store *store)
     return store->reader.pending;
 }
 
+static uint32_t entry_record_len(const struct index_entry *entry)
+{
+    /* The length of exactly 16 MiB counts as one less in the index. */
+    return KHO_RECORD_HEAD + entry->value_bytes + (entry->value_bytes == KHO_VALUE_MAX - 1);
+}
+
+uint32_t store_record_len(const struct store *store, uint32_t collection, uint32_t partition,
+                          struct key_hash hash)
+{
+    const struct index *index = store->depot.index;
+    struct index_entry entry;
+    if (index == NULL || !index_get(index, collection, partition, key_tag(hash), &entry))
+        return 0;
+    return entry_record_len(&entry);
+}
+
 bool store_next(const struct store *store, uint32_t collection, uint32_t partition,
                 struct key_tag from, struct wire_list_entry *ret_entry)
 {
@@ -107,13 +123,11 @@ bool store_next(const struct store *store, uint32_t collection, uint32_t partiti
     if (store->depot.index == NULL ||
         !index_next(store->depot.index, collection, partition, from, &entry))
         return false;
-    /* The length of exactly 16 MiB counts as one less in the index. */
-    uint32_t value = entry.value_bytes + (entry.value_bytes == KHO_VALUE_MAX - 1);
     *ret_entry = (struct wire_list_entry){.partition = partition,
                                           .version = entry.version,
                                           .tag = entry.tag,
                                           .state = entry_state(&entry),
-                                          .record_len = KHO_RECORD_HEAD + value};
+                                          .record_len = entry_record_len(&entry)};
     return true;
 }
 

@@ -402,6 +402,14 @@ uint32_t store_reads_pending(const struct store *store)
 {
     return store->read_count;
 }
+uint32_t store_record_len(const struct store *store, uint32_t collection, uint32_t partition,
+                          struct key_hash hash)
+{
+    struct wire_list_entry entry;
+    if (!store_next(store, collection, partition, key_tag(hash), &entry))
+        return 0;
+    return key_tag_compare(entry.tag, key_tag(hash)) == 0 ? entry.record_len : 0;
+}
 bool store_next(const struct store *store, uint32_t collection, uint32_t partition,
                 struct key_tag from, struct wire_list_entry *ret_entry)
 {
