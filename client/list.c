@@ -428,8 +428,9 @@ static void list_take(struct client *client, struct list *list, struct kho_now n
         return;
     }
     list_settled(list);
+    list->refusal = 0;
     if (list->merge_at == merge->count)
-        list->width = (uint32_t)kho_min(list->width * 2, KHO_PARTITIONS_MAX);
+        list->width = (uint32_t)kho_min((uint64_t)list->width * 2, KHO_PARTITIONS_MAX);
     if (list_full(list))
         list_end(client, list, 0);
     else

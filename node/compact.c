@@ -442,10 +442,15 @@ static bool eased(const struct compact *compact)
     return compact->leisure ? !compact->calm : rate(compact) < compact->depot->options.compact_rate;
 }
 
-static void pace(struct compact *compact, double bytes, struct kho_now now)
+static bool unpaced(const struct compact *compact)
 {
     bool outrun = compact->write_rate > compact->depot->options.compact_rate / 2;
-    if (compact->urgent && (outrun || depot_short(compact->depot)))
+    return compact->urgent && (outrun || depot_short(compact->depot));
+}
+
+static void pace(struct compact *compact, double bytes, struct kho_now now)
+{
+    if (unpaced(compact))
         return;
     uint64_t from = kho_max(compact->next_ns, now.mono_ns - kho_min(now.mono_ns, BURST_NS));
     compact->next_ns = from + (uint64_t)(bytes * 1e9 / (double)kho_max(rate(compact), 1));
@@ -471,13 +476,14 @@ static bool packed_enough(const struct compact *compact, uint32_t packed)
 }
 
 /* What it counts for, in bytes of the source, to pack so many of the `used` bytes that are
- * gathered: their share of it, or a quarter of that where space is wanted soon. Eased, it is what
- * services feel: compression and commits, which cost far more than the walk. */
+ * gathered: their share of it, or a quarter of that where space is wanted soon. Eased it is more,
+ * since services feel compression and commits more than the walk; dead bytes have no part in those.
+ */
 static double packing_cost(const struct compact *compact, uint32_t packed, uint32_t used)
 {
     double share = (double)compact->gathered * packed / used;
     if (eased(compact))
-        return (double)packed * PACKING_FACTOR;
+        return (share < packed ? share : packed) * PACKING_FACTOR;
     return compact->leisure ? share : share / 4;
 }
 
@@ -659,6 +665,8 @@ void compact_turn(struct compact *compact, struct kho_now now)
         if (compact->leisure && compact->phase != PHASE_IDLE)
             compact->leisure = choose(compact, now) == MANIFEST_NO_SLOT;
         compact->urgent = !compact->leisure && urgent(compact, now);
+        if (unpaced(compact)) /* behind a large value an eased pause may last a minute */
+            compact->next_ns = kho_min(compact->next_ns, now.mono_ns);
         if (gives_way(compact, now))
             leave(compact, now.mono_ns + LACK_NS);
     }

@@ -31,13 +31,12 @@
  * others are compacted. What was copied by then stays copied.
  *
  * Pace: options.compact_rate bytes of sources a second, a slice a turn, and none while commits wait
- * for a place in flight. While services ask it is eased, down to a sixteenth: four times what it
- * takes to give back as much as they write. It is urgent while the disk is short or the dead share
- * far above what starts it: copies no longer wait for commits then, and it goes as fast as it can
- * if the disk is short or services write more than half that pace, which would outrun it. At
- * leisure it is options.regroup_rate while nobody asks; a quarter of that, in smaller slices, while
- * services do; and none while more than a few thousand records a second are asked for or written.
- */
+ * for a place in flight. It is urgent while the disk is short or the dead share far above what
+ * starts it: copies no longer wait for commits then, and it goes as fast as it can if the disk is
+ * short or services write more than half that pace, which would outrun it. While services ask and
+ * the disk isn't short it is eased: to what gives back more than they write, a sixteenth at least.
+ * At leisure it is options.regroup_rate while nobody asks; a quarter of that while services do; and
+ * none while more than a few thousand records a second are asked for or written. */
 #ifndef KHO_NODE_COMPACT_H
 #define KHO_NODE_COMPACT_H
 

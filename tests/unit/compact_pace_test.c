@@ -90,6 +90,23 @@ static void eased_beside_services(void **state)
     check_all(rig, &shelf);
 }
 
+/* The disk runs short while it rests for minutes behind a slice: it goes on at once. */
+static void short_ends_a_pause(void **state)
+{
+    struct rig *rig = *state;
+    struct shelf shelf = {0};
+    slow_rate(rig, &shelf, true);
+    rig->store->depot.options.compact_rate = 100;
+    settle(rig);
+    uint64_t before = rig_stat(rig, STAT_compacted_in);
+    settle(rig);
+    assert_int_equal(rig_stat(rig, STAT_compacted_in), before);
+    rig->disk.free_bytes = 1u << 20;
+    settle(rig);
+    assert_true(rig_stat(rig, STAT_compacted_in) > before);
+    check_all(rig, &shelf);
+}
+
 enum { SMALL_RECORDS = 12000, SMALL_LEN = 300 };
 
 /* Full segments of small records, as they were written. */
@@ -281,6 +298,7 @@ int main(void)
         COMPACT_TEST(paced_without_writes),
         COMPACT_TEST(paced_no_longer),
         COMPACT_TEST(eased_beside_services),
+        COMPACT_TEST(short_ends_a_pause),
         COMPACT_TEST(at_leisure),
         COMPACT_TEST(at_leisure_beside_services),
         COMPACT_TEST(at_leisure_with_a_warm_cache),
