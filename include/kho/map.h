@@ -394,11 +394,13 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
     if (length < KHO_MAP_HEAD || kho_load32(bytes) != KHO_MAP_MAGIC ||
         kho_load32(bytes + 76) != length || length > KHO_MAP_SIZE_MAX)
         return KHO_EMALFORMED;
-    if (kho_load16(bytes + 6) > KHO_MAP_FORMAT)
-        return KHO_EVERSION;
     struct kho_id hash = map_hash(bytes, length);
     if (memcmp(hash.bytes, bytes + 32, 16) != 0)
         return KHO_ECHECKSUM;
+    /* All formats keep length and hash as they are: so a flipped bit isn't taken for a newer one.
+     */
+    if (kho_load16(bytes + 6) > KHO_MAP_FORMAT)
+        return KHO_EVERSION;
     struct map m = {
         .bytes = bytes,
         .length = (uint32_t)length,

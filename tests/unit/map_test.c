@@ -140,7 +140,7 @@ static void test_too_long(void **state)
     free(bytes);
 }
 
-/* Each flipped bit is refused. */
+/* Each flipped bit is refused as damage: only under its hash is a format a newer one. */
 static void test_flipped_bits(void **state)
 {
     (void)state;
@@ -150,11 +150,15 @@ static void test_flipped_bits(void **state)
     assert_int_equal(encode_and_decode(&made, &m), 0);
     for (size_t bit = 0; bit < made.length * 8; bit += 3) {
         made.bytes[bit / 8] ^= (uint8_t)(1u << (bit % 8));
-        assert_true(map_decode(made.bytes, made.length, &m) < 0);
+        int status = map_decode(made.bytes, made.length, &m);
+        assert_true(status == KHO_ECHECKSUM || status == KHO_EMALFORMED);
         made.bytes[bit / 8] ^= (uint8_t)(1u << (bit % 8));
     }
     for (size_t len = 0; len < made.length; len += 5)
         assert_int_equal(map_decode(made.bytes, len, &m), KHO_EMALFORMED);
+    kho_store16(made.bytes + 6, KHO_MAP_FORMAT + 1);
+    memcpy(made.bytes + 32, map_hash(made.bytes, made.length).bytes, 16);
+    assert_int_equal(map_decode(made.bytes, made.length, &m), KHO_EVERSION);
     free(made.bytes);
 }
 
