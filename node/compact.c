@@ -627,7 +627,7 @@ static void settle(struct compact *compact, struct kho_now now)
     if (retire_busy(&compact->retire))
         return;
     /* A disk that can't read for a moment reads again: nothing counts as lost at the first look. */
-    if (segment->live_records > 0 && !segment->doubted) {
+    if (segment->live_records > 0 && !segment->doubted && !KHO_PLANTED(compact_frees_early)) {
         segment->doubted = true;
         segment->later_ns = now.mono_ns + LATER_NS;
         end(compact);
