@@ -387,6 +387,7 @@ void trouble_heal(struct workload *w)
         client_start_later(&w->cluster->clients[i], 0);
     }
     w->troubled = -1;
+    w->outage = false;
     w->trouble_count++;
     w->swapped[0] = w->swapped[1] = w->cloned = -1;
     if (!w->sim->failed)

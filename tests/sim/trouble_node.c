@@ -158,6 +158,7 @@ static void trouble_over(void *owner, uint64_t number)
     struct workload *w = owner;
     if (w->quiet || w->sim->failed || w->trouble_count != number)
         return;
+    KHO_ASSERT(w->troubled >= 0);
     struct node *node = &w->cluster->nodes[w->troubled];
     /* A node that refuses writes since one failed needs a start. */
     if (node->up && node_stat(node, STAT_readonly) != 0)
@@ -181,6 +182,7 @@ static void site_over(void *owner, uint64_t round)
         if (!w->cluster->nodes[i].up)
             node_up(w, &w->cluster->nodes[i]);
     w->troubled = -1;
+    w->outage = false;
 }
 
 static void site_power_cut(struct trouble *t)
@@ -190,6 +192,7 @@ static void site_power_cut(struct trouble *t)
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++)
         power_cut(w, &w->cluster->nodes[i]);
     w->troubled = 0;
+    w->outage = true;
     sim_after(w->sim,
               dice_between(&t->dice, 10 * SIM_MS, one_in(&t->dice, 4) ? 3 * SIM_S : 300 * SIM_MS),
               site_over, w, w->round);
@@ -217,6 +220,7 @@ static void zone_power_cut(struct trouble *t, const struct node *one)
         if ((there >> i & 1) != 0)
             power_cut(w, &w->cluster->nodes[i]);
     w->troubled = (int32_t)one->index;
+    w->outage = true;
     sim_after(w->sim, dice_between(&t->dice, 10 * SIM_MS, 3 * SIM_S), site_over, w, w->round);
 }
 
@@ -284,7 +288,7 @@ static bool may_crash(void *owner, struct node *node)
 {
     struct workload *w = owner;
     struct trouble *t = &w->troubles[SIM_FAULT_kill_step];
-    if (w->quiet || w->swapped[0] >= 0 || w->cloned >= 0 ||
+    if (w->quiet || w->outage || w->swapped[0] >= 0 || w->cloned >= 0 ||
         (w->troubled >= 0 && w->troubled != (int32_t)node->index))
         return false;
     if (node->crash_power)

@@ -132,9 +132,10 @@ struct workload {
     int32_t clock;          /* the node whose clock may be far off */
     uint64_t trouble_count; /* of nodes, so far */
     int32_t troubled;       /* the node that is down or worse, -1: none */
-    int32_t swapped[2];     /* nodes with each other's folders, -1: none */
-    int32_t cloned;         /* a node on a copy of another's folder, -1: none */
-    uint64_t asleep_until;  /* a round lasts until a long pause is over */
+    bool outage; /* it stands for a site or a zone without power: no trouble of its own begins */
+    int32_t swapped[2];    /* nodes with each other's folders, -1: none */
+    int32_t cloned;        /* a node on a copy of another's folder, -1: none */
+    uint64_t asleep_until; /* a round lasts until a long pause is over */
     uint64_t ops_ok, ops_failed, ops_doubtful;
     uint64_t reads_damaged;       /* that ended with a typed error of damage */
     uint64_t compacted, recycled; /* segments, since the nodes' last start */

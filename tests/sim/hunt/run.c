@@ -189,6 +189,7 @@ static _Noreturn void child_run(struct apart *apart, run_call run, const struct 
     struct rlimit no_core = {0, 0}, memory = {MEMORY_MAX, MEMORY_MAX};
     setrlimit(RLIMIT_CORE, &no_core);
     mallopt(M_MMAP_THRESHOLD, MEMORY_APART);
+    mallopt(M_TRIM_THRESHOLD, -1);    /* what a node gives back, its next start takes again */
     if (__lsan_do_leak_check == NULL) /* a sanitizer reserves far more than it uses */
         setrlimit(RLIMIT_DATA, &memory);
     dup2(apart->said, STDERR_FILENO);
