@@ -11,6 +11,7 @@ static const char block_magic[4] = "khoB", commit_magic[4] = "khoC";
 
 enum {
     B_FORMAT = 4,
+    B_SEQUENCE = 8,
     B_CLUSTER = 16,
     B_INCARNATION = 32,
     B_SHARD = 48,
@@ -42,6 +43,8 @@ enum {
     C_SEGMENT = 56, /* of a commit's head, which comes before its blocks */
     C_OFFSET = 64,
     C_EPOCH = 80,
+    C_SEQUENCE = 8,
+    C_CHECKSUM = 176,
 
     CODEC_LZ4 = 1,
     FLAG_TOMBSTONE = 1,
@@ -221,7 +224,8 @@ static void records_weigh(struct medium_scan *scan, size_t first, uint64_t store
 static bool commit_begins(const uint8_t *head, uint64_t segment, uint64_t offset)
 {
     return memcmp(head, commit_magic, 4) == 0 && kho_load64(head + C_SEGMENT) == segment &&
-           kho_load64(head + C_OFFSET) == offset;
+           kho_load64(head + C_OFFSET) == offset &&
+           medium_hash_is(head, C_CHECKSUM, 0, head + C_CHECKSUM);
 }
 
 /* Blocks up to the end of a sealed segment: what lies behind it was dropped. `segment`: what the
@@ -239,21 +243,29 @@ static void segment_scan(struct medium_scan *scan, const struct vdisk *disk,
     if (bytes == NULL)
         return;
     size_t whole = len + VALUE_BYTES_MAX / 64, first = scan->count;
-    uint64_t stored = 0, epoch = 0;
+    uint64_t stored = 0, epoch = 0, sequence = 0;
+    size_t headless = first; /* records from here on are of commits whose heads are damaged */
     scan->segments++;
     scan->sealed += sealed;
     scan->sealed_bytes += sealed ? kho_load64(segment + S_SIZE) : 0;
     for (size_t at = FIRST_BLOCK; at < len && at < end && whole - at >= B_HEAD;) {
         uint32_t stored_len = kho_load32(bytes + at + B_STORED);
         size_t before = scan->count;
-        if (commit_begins(bytes + at, id, at))
+        if (commit_begins(bytes + at, id, at)) {
             epoch = kho_load64(bytes + at + C_EPOCH);
+            sequence = kho_load64(bytes + at + C_SEQUENCE);
+            /* A commit or a mark follows each within moments; the one before may be far older. */
+            while (headless < scan->count)
+                scan->records[headless++].epoch = epoch;
+        }
         if (!head_holds(bytes + at, owner, id, at) ||
             vdisk_spoilt(disk, name, at, B_HEAD + (size_t)stored_len)) {
             at += B_ALIGN;
             continue;
         }
         size_t size = block_scan(scan, bytes + at, whole - at);
+        if (kho_load64(bytes + at + B_SEQUENCE) == sequence)
+            headless = scan->count;
         stored += size;
         at += size;
         while (before < scan->count)
