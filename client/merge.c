@@ -87,6 +87,8 @@ static void merge_add(const struct merge *merge, struct merge_entry *entry, uint
 {
     const struct merge_replica *column = &merge->columns[k];
     int order = version_compare(item->entry.version, entry->version);
+    if (item->entry.state == WIRE_VALUE_UNKNOWN)
+        entry->valueless |= column_bit(k);
     if (order < 0)
         return;
     if (order > 0) {

@@ -28,10 +28,11 @@ static inline int place_compare(struct place a, struct place b)
 struct merge_entry {
     struct place place;
     struct version version; /* the highest */
-    uint8_t state;         /* of it: TOMBSTONE, PRESENT, or VALUE_UNKNOWN if nobody has the value */
-    columns_t have;        /* replicas with that version */
-    columns_t whole;       /* of them, those that have its value, too */
-    bool large;            /* the replica that sends records left this one out */
+    uint8_t state;       /* of it: TOMBSTONE, PRESENT, or VALUE_UNKNOWN if nobody has the value */
+    columns_t have;      /* replicas with that version */
+    columns_t whole;     /* of them, those that have its value, too */
+    columns_t valueless; /* replicas that have lost the value of their version, be it a lower one */
+    bool large;          /* the replica that sends records left this one out */
     const uint8_t *record; /* its bytes as a wire record, or NULL */
     uint32_t record_len;
 };

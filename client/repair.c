@@ -263,6 +263,12 @@ static void repair_tell(struct client *client, struct repair *repair, struct kho
     repair->progress_ns = now.mono_ns + REPAIR_PROGRESS_NS;
 }
 
+/* Versions, acknowledged or not. */
+static uint64_t repair_given_up(const struct repair *repair)
+{
+    return repair->result.records_dropped + repair->result.records_accepted;
+}
+
 static void repair_begin_work(struct client *client, struct repair *repair, struct kho_now now)
 {
     repair_move(repair, REPAIR_WORK);
@@ -278,7 +284,7 @@ static void repair_begin_work(struct client *client, struct repair *repair, stru
     repair->next_partition = repair->next_copies = 0;
     repair->result.partitions = repair->result.partitions_done + repair->needs;
     repair->copied_before = repair->result.records_copied;
-    repair->dropped_before = repair->result.records_dropped;
+    repair->dropped_before = repair_given_up(repair);
     repair->closed_before = repair->result.episodes_closed;
     if (repair->pace.bound != 0)
         call_timer_set(client, &repair->call, now.mono_ns + PACE_ASK_NS);
@@ -341,7 +347,7 @@ void repair_looked(struct client *client, struct repair *repair, struct kho_now 
     }
     bool changed = repair->pass == 0 || repair->interrupted || repair->finished ||
                    repair->result.records_copied > repair->copied_before ||
-                   repair->result.records_dropped > repair->dropped_before ||
+                   repair_given_up(repair) > repair->dropped_before ||
                    repair->result.episodes_closed > repair->closed_before;
     bool work = repair->needs > 0 || repair->open_partitions > 0 || repair->forked;
     if (!work || !changed || repair->pass == REPAIR_PASSES + repair->fillings) {

@@ -136,11 +136,14 @@ static int forget_ask(struct client *client, struct repair_unit *unit, uint32_t 
 bool repair_forget(struct client *client, struct repair_unit *unit, struct kho_now now)
 {
     KHO_ASSERT(unit->forgets_waiting == 0);
-    /* Who has a version without its value isn't whole. */
-    for (uint32_t i = 0; i < unit->merge.count; i++)
-        if (unit->merge.entries[i].state == WIRE_VALUE_UNKNOWN &&
-            !forget_may(unit, &unit->merge.entries[i]))
-            unit->lack |= unit->merge.entries[i].have;
+    /* Who keeps a version without its value isn't whole. A lower one than that which is given up
+     * may be the newest then: the next pass sees to it, and needs its episode open. */
+    for (uint32_t i = 0; i < unit->merge.count; i++) {
+        const struct merge_entry *entry = &unit->merge.entries[i];
+        columns_t forgets = forget_may(unit, entry) ? entry->have : 0;
+        if (entry->state == WIRE_VALUE_UNKNOWN)
+            unit->lack |= entry->valueless & (columns_t)~forgets;
+    }
     for (uint32_t k = 0; k < unit->merge.replicas; k++)
         if (forget_ask(client, unit, k, now) != 0) {
             repair_end(client, unit->repair, -ENOMEM);

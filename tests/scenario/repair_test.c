@@ -257,6 +257,41 @@ static void test_lost_record(void **state)
     story_end(s);
 }
 
+/* One replica has lost the value of an older version, and a block besides, so that it tells nothing
+ * of the key; the others lost the newest value. Both versions are given up, one after the other. */
+static void test_two_lost_versions(void **state)
+{
+    (void)state;
+    struct cluster_options options;
+    struct kho_repair_result repaired;
+    struct kho_loss loss;
+    uint8_t value[64];
+    cluster_options_init(&options);
+    options.scrub_ms = 30000;
+    options.compact_rate = 0;
+    struct story *s = story_begin(&options, 6);
+    story_fill(s, "r", options.footer_entries);
+    story_flush(s);
+    story_run_ms(s, 300);
+    story_fill_value("r", 2, value);
+    assert_true(damage_rot(&s->sim, s->nodes[2].disk, value, sizeof value));
+    story_fill(s, "q", 1);
+    story_flush(s);
+    story_run_ms(s, 120000); /* the scrub finds it */
+    assert_int_equal(story_probe(s, 2, "r2").state, WIRE_VALUE_UNKNOWN);
+    story_fill_value("q", 0, value);
+    assert_true(damage_rot(&s->sim, s->nodes[2].disk, value, sizeof value));
+    node_kill(&s->nodes[2]);
+    story_start(s, 2);
+    (void)rotten_put(s, 2);
+    story_run_ms(s, 120000);
+    assert_int_equal(story_probe(s, 2, "r2").state, WIRE_UNKNOWN);
+    assert_int_equal(accept(s, true, &repaired, &loss), 0);
+    story_expect(s, "r2", NULL);
+    story_expect_verified(s);
+    story_end(s);
+}
+
 /* The newest value is rotten on one of its two replicas; the other has it, but also lost a block
  * since a start can't tell which versions, and so votes for nothing. Repair gets it from there. */
 static void test_hidden_holder(void **state)
@@ -644,6 +679,7 @@ int main(void)
         cmocka_unit_test(test_nothing_to_do),
         cmocka_unit_test(test_value_of_nobody),
         cmocka_unit_test(test_lost_record),
+        cmocka_unit_test(test_two_lost_versions),
         cmocka_unit_test(test_hidden_holder),
         cmocka_unit_test(test_overlapping_episodes),
         cmocka_unit_test(test_wiped_home),
