@@ -18,7 +18,7 @@ void ahead_fini(struct ahead *ahead)
     ahead->depot = NULL;
 }
 
-void ahead_open(struct ahead *ahead, int32_t file, uint64_t end)
+void ahead_open(struct ahead *ahead, int32_t file, uint64_t begin, uint64_t end)
 {
     for (int i = 0; i < AHEAD_PIECES; i++) {
         struct ahead_piece *p = &ahead->pieces[i];
@@ -27,6 +27,7 @@ void ahead_open(struct ahead *ahead, int32_t file, uint64_t end)
             p->state = PIECE_FREE;
     }
     ahead->file = file;
+    ahead->begin = begin - begin % ahead->depot->options.alignment;
     ahead->end = end;
     ahead->from = 0;
     ahead->next = 0;
@@ -69,6 +70,8 @@ static void read_ahead(struct ahead *ahead, uint64_t offset)
             return;
         *p = (struct ahead_piece){.offset = ahead->next,
                                   .length = (uint32_t)kho_min(AHEAD_READ, end - ahead->next),
+                                  .reached =
+                                      (uint32_t)(kho_max(ahead->begin, ahead->next) - ahead->next),
                                   .state = PIECE_READING};
         ahead->next += AHEAD_READ;
         ahead->reading++;
@@ -128,6 +131,7 @@ static void join_more(struct ahead *ahead)
 int ahead_need(struct ahead *ahead, uint64_t offset, size_t length, const uint8_t **ret_bytes)
 {
     KHO_ASSERT(length > 0 && offset + length <= kho_round_up(ahead->end, SECTOR));
+    KHO_ASSERT(offset >= ahead->begin);
     if (ahead->error != 0)
         return ahead->error;
     if (ahead->ring == NULL) {

@@ -30,9 +30,10 @@ struct ahead {
     uint8_t *ring; /* AHEAD_PIECES of AHEAD_READ bytes, the place of offset o is o modulo that */
     struct ahead_piece pieces[AHEAD_PIECES];
     int32_t file;
-    uint64_t end;  /* nothing behind it is read */
-    uint64_t from; /* of the first piece that is kept */
-    uint64_t next; /* of the next piece to be read */
+    uint64_t begin; /* aligned; nothing before it is read */
+    uint64_t end;   /* nor behind it */
+    uint64_t from;  /* of the first piece that is kept */
+    uint64_t next;  /* of the next piece to be read */
     uint32_t reading;
     uint8_t *joined; /* bytes that don't lie together in the ring */
     size_t joined_room, joined_length, joined_have;
@@ -43,9 +44,10 @@ struct ahead {
 
 void ahead_init(struct ahead *ahead, struct depot *depot);
 void ahead_fini(struct ahead *ahead);
-/* Begins with another file, of which no more than `end` bytes are read. */
-void ahead_open(struct ahead *ahead, int32_t file, uint64_t end);
-/* The bytes [offset, offset + length) of the file, which lie before its end; offsets don't fall,
+/* Begins with the bytes [begin, end) of a file. Only the units of the alignment that hold them are
+ * read: each try of a bad sector beside them may take a disk seconds. */
+void ahead_open(struct ahead *ahead, int32_t file, uint64_t begin, uint64_t end);
+/* The bytes [offset, offset + length) of the file, which lie within those; offsets don't fall,
  * and what had to be put together isn't asked for with more behind it. 1 with *ret_bytes (good
  * until the next call); 0: being read; -ENOMEM, or why a read failed that says nothing of the
  * bytes. */

@@ -82,7 +82,7 @@ static void gap_close(struct scan *scan)
 /* Blocks from `position` up to `limit` of the slot are read. */
 static void range_begin(struct scan *scan, uint64_t position, uint64_t limit)
 {
-    ahead_open(&scan->ahead, slot_segment(scan, scan->slot)->file, limit);
+    ahead_open(&scan->ahead, slot_segment(scan, scan->slot)->file, position, limit);
     scan->position = position;
     scan->limit = limit;
     gap_close(scan);

@@ -114,7 +114,7 @@ static void any_order(void **state)
     struct bench *b = *state;
     uint32_t asked = 0;
     for (uint32_t round = 0; round < 12; round++) {
-        ahead_open(&b->ahead, (int32_t)(round % FILES), SIZE);
+        ahead_open(&b->ahead, (int32_t)(round % FILES), 0, SIZE);
         uint64_t before = b->ahead.bytes_read;
         for (uint64_t at = 0; at < SIZE; asked++) {
             size_t length = lengths[kho_random_next(&b->random) % KHO_COUNT_OF(lengths)];
@@ -135,7 +135,7 @@ static void across_the_end(void **state)
 {
     struct bench *b = *state;
     uint64_t at = RING - 2 * ALIGNMENT;
-    ahead_open(&b->ahead, 0, SIZE);
+    ahead_open(&b->ahead, 0, 0, SIZE);
     need(b, 0, 64);
     for (int pass = 0; pass < 2; pass++) {
         assert_memory_equal(need(b, at, 4 * ALIGNMENT), b->files[0] + at, 4 * ALIGNMENT);
@@ -151,7 +151,7 @@ static void no_memory(void **state)
     struct bench *b = *state;
     const uint8_t *bytes;
     uint64_t at = RING - ALIGNMENT;
-    ahead_open(&b->ahead, 0, SIZE);
+    ahead_open(&b->ahead, 0, 0, SIZE);
     b->world.memory_max = ALIGNMENT;
     assert_int_equal(ahead_need(&b->ahead, 0, 64, &bytes), -ENOMEM);
     assert_true(queue_empty(&b->world.outbox));
@@ -173,12 +173,12 @@ static void another_file(void **state)
         uint64_t at = round % 3 * AHEAD_READ;
         b->bad_count = round % 2;
         b->bad[0] = round % 5 * AHEAD_READ + 17;
-        ahead_open(&b->ahead, 0, SIZE);
+        ahead_open(&b->ahead, 0, 0, SIZE);
         assert_true(ahead_need(&b->ahead, 0, 64, &bytes) >= 0);
         collect(b);
         for (uint32_t i = 0; i < round % 7; i++)
             end(b, (uint32_t)(kho_random_next(&b->random) % b->held_count));
-        ahead_open(&b->ahead, 1, SIZE);
+        ahead_open(&b->ahead, 1, 0, SIZE);
         assert_memory_equal(need(b, at, 64), b->files[1] + at, 64);
         assert_memory_equal(need(b, at + 5 * AHEAD_READ, AHEAD_READ),
                             b->files[1] + at + 5 * AHEAD_READ, AHEAD_READ);
@@ -192,7 +192,7 @@ static void left_behind(void **state)
 {
     struct bench *b = *state;
     const uint8_t *bytes;
-    ahead_open(&b->ahead, 0, SIZE);
+    ahead_open(&b->ahead, 0, 0, SIZE);
     assert_int_equal(ahead_need(&b->ahead, 0, 64, &bytes), 0);
     assert_int_equal(ahead_need(&b->ahead, RING + AHEAD_READ, 64, &bytes), 0);
     collect(b);
@@ -208,7 +208,7 @@ static void holes(void **state)
                             AHEAD_READ, 3 * AHEAD_READ + 77, RING + 9,      SIZE - 1};
     memcpy(b->bad, bad, sizeof bad);
     b->bad_count = KHO_COUNT_OF(bad);
-    ahead_open(&b->ahead, 0, SIZE);
+    ahead_open(&b->ahead, 0, 0, SIZE);
     uint32_t found = 0;
     for (uint64_t at = 0; at < SIZE; at += ALIGNMENT) {
         const uint8_t *bytes = need(b, at, ALIGNMENT);
@@ -226,12 +226,29 @@ static void holes(void **state)
     print_message("%u reads for %u bad sectors, %u of them failed\n", b->reads, found, b->failed);
 }
 
+/* Stretches of one piece, as a start reads them where footers are damaged: a bad sector before them
+ * isn't tried for each (seed 3008150). */
+static void stretches(void **state)
+{
+    struct bench *b = *state;
+    b->bad[0] = AHEAD_READ + 5;
+    b->bad_count = 1;
+    for (uint64_t i = 1; i <= 20; i++) {
+        uint64_t at = AHEAD_READ + 3 * i * ALIGNMENT + i;
+        ahead_open(&b->ahead, 0, at, at + ALIGNMENT);
+        assert_memory_equal(need(b, at, ALIGNMENT), b->files[0] + at, ALIGNMENT);
+    }
+    assert_int_equal(b->failed, 0);
+    assert_int_equal(b->ahead.bytes_read, 20 * 2 * ALIGNMENT);
+}
+
 int main(void)
 {
 #define AHEAD_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
         AHEAD_TEST(any_order),    AHEAD_TEST(across_the_end), AHEAD_TEST(no_memory),
         AHEAD_TEST(another_file), AHEAD_TEST(left_behind),    AHEAD_TEST(holes),
+        AHEAD_TEST(stretches),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
