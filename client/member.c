@@ -458,6 +458,30 @@ static void parts_back(struct change_parts *parts)
     p->previous_count = 0;
 }
 
+/* The rows that were taken back may have served an earlier change, too, which waited for the same
+ * node: what the nodes still call for is told as left. No round begins, since who takes a change
+ * back wants the old replicas to stand alone. */
+static int member_count_left(struct client *client, struct member *member,
+                             const struct change_parts *parts)
+{
+    const struct map_parts *p = &parts->parts;
+    size_t cells = (size_t)p->partitions * p->width;
+    uint16_t *target = client_allocate(client, cells * sizeof *target);
+    if (target == NULL)
+        return -ENOMEM;
+    int rc = member_target(member, parts, target);
+    member->result = (struct kho_node_change_result){0};
+    for (size_t at = 0; rc == 0 && at < cells; at += p->width) {
+        uint32_t fresh = row_new(target + at, parts->table + at, p->width);
+        member->result.partitions_left += fresh > 0;
+        member->result.replicas += fresh;
+        if (fresh > 0)
+            member_weigh(client, member, (uint32_t)(at / p->width), fresh);
+    }
+    client_release(client, target);
+    return rc == -EINVAL ? 0 : rc; /* too few nodes for any other table */
+}
+
 /* 0: the node of the map in force doesn't answer; `alive`: it does; KHO_EUNAVAILABLE: that isn't
  * known yet. */
 static int member_dead(struct client *client, uint32_t index, int alive, struct kho_now now)
@@ -581,6 +605,8 @@ static int member_edit(struct client *client, struct change *change, struct chan
         rc = member_moves_dead(client, member, member->change.now);
     if (rc == 0 && !back && !told && member->verb != KHO_NODE_REMOVE)
         rc = member_edit_layout(client, member, parts);
+    if (rc == 0 && back)
+        rc = member_count_left(client, member, parts);
     if (rc == 0)
         rc = member_edit_home(client, member, parts, member->change.now);
     return rc == 0 && member_same(client, parts) ? -EALREADY : rc;

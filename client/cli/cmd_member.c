@@ -213,6 +213,9 @@ static void tell_done(const struct args *args, const struct moving *moving,
         members_lost(connection->cluster, before, after))
         printf("export KHO_CLUSTER=%s\n", after);
     tell_zones(connection->client, wanted);
+    if (moving->change.partitions_left > 0)
+        say("%u partitions aren't where weights and zones want them; 'kho node balance' moves them",
+            moving->change.partitions_left);
     free(after);
 }
 

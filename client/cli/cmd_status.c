@@ -53,7 +53,7 @@ static json_t *node_json(const struct kho_node_status *node)
     return json;
 }
 
-static json_t *status_json(const struct kho_cluster_info *info, unsigned zones,
+static json_t *status_json(const struct kho_cluster_info *info, unsigned zones, unsigned sharing,
                            const struct kho_node_status *nodes, size_t count)
 {
     char cluster[33];
@@ -64,6 +64,7 @@ static json_t *status_json(const struct kho_cluster_info *info, unsigned zones,
     json_object_set_new(json, "partitions", json_integer(info->partitions));
     json_object_set_new(json, "replicas", json_integer(info->replicas));
     json_object_set_new(json, "zones", json_integer(zones));
+    json_object_set_new(json, "partitions_sharing_zone", json_integer(sharing));
     json_object_set_new(json, "collections", json_integer((json_int_t)info->collection_count));
     json_object_set_new(json, "write_quorum", json_integer(info->write_quorum));
     json_object_set_new(json, "read_quorum", json_integer(info->read_quorum));
@@ -75,7 +76,7 @@ static json_t *status_json(const struct kho_cluster_info *info, unsigned zones,
     return json;
 }
 
-static void print_status(const struct kho_cluster_info *info, unsigned zones,
+static void print_status(const struct kho_cluster_info *info, unsigned zones, unsigned sharing,
                          const struct kho_node_status *nodes, size_t count)
 {
     char cluster[33];
@@ -101,6 +102,9 @@ static void print_status(const struct kho_cluster_info *info, unsigned zones,
     if (zones < info->replicas)
         printf("\nzones: %u for %u copies of each record, so some share one ('kho node zone')\n",
                zones, info->replicas);
+    else if (sharing > 0)
+        printf("\nzones: %s partitions have two copies in one, and needn't ('kho node balance')\n",
+               human_count(sharing, &partitions));
 }
 
 static void status_cb(struct kho *client, int status, const struct kho_node_status *nodes,
@@ -108,7 +112,7 @@ static void status_cb(struct kho *client, int status, const struct kho_node_stat
 {
     struct asked_status *asked = arg;
     struct kho_cluster_info info;
-    unsigned zones = members_zones(client);
+    unsigned zones = members_zones(client), sharing = members_sharing_zone(client);
     int rc = status != 0 ? status : kho_cluster(client, &info);
     asked->done = true;
     asked->told = rc == 0;
@@ -124,9 +128,9 @@ static void status_cb(struct kho *client, int status, const struct kho_node_stat
             snprintf(asked->home, sizeof asked->home, "%s", info.home);
     }
     if (args_flag(asked->args, "json"))
-        asked->json = status_json(&info, zones, nodes, count);
+        asked->json = status_json(&info, zones, sharing, nodes, count);
     else
-        print_status(&info, zones, nodes, count);
+        print_status(&info, zones, sharing, nodes, count);
 }
 
 /* --- A change under way ----------------------------------------------------------------------- */

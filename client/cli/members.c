@@ -86,3 +86,25 @@ unsigned members_zones(struct kho *client)
     }
     return zones;
 }
+
+static bool shares_zone(const struct map *map, uint32_t partition)
+{
+    struct map_node nodes[KHO_MAP_REPLICAS_MAX];
+    for (uint32_t k = 0; k < map->width; k++) {
+        map_node(map, map_replica(map, partition, k), &nodes[k]);
+        for (uint32_t j = 0; j < k && nodes[k].zone[0] != '\0'; j++)
+            if (strcmp(nodes[j].zone, nodes[k].zone) == 0)
+                return true;
+    }
+    return false;
+}
+
+unsigned members_sharing_zone(struct kho *client)
+{
+    struct map map;
+    uint32_t partitions = take_map(client, &map) ? map.partitions : 0;
+    unsigned sharing = 0;
+    for (uint32_t partition = 0; partition < partitions; partition++)
+        sharing += shares_zone(&map, partition);
+    return sharing;
+}

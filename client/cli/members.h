@@ -14,5 +14,7 @@ bool members_have(struct kho *client, const char *name);
 bool members_lost(const char *wanted, const char *before, const char *after);
 /* In how many zones the nodes stand that take records. */
 unsigned members_zones(struct kho *client);
+/* How many partitions have two replicas in one zone once the round under way has ended. */
+unsigned members_sharing_zone(struct kho *client);
 
 #endif

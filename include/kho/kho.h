@@ -477,7 +477,11 @@ KHO_API int kho_node_readmit(struct kho *client, const char *name, uint32_t dead
  * replicas and their new ones, so that every operation needs a majority of both; kho_repair
  * copies them and decides the map in which the new ones stand alone; KHO_NODE_BALANCE begins the
  * next round, until none is left. Each step may be interrupted at any point and run again, by
- * whomever. */
+ * whomever.
+ *
+ * UNDRAIN of a node that gives partitions away, and REMOVE of one that gets some, take the whole
+ * round under way back and begin none. What weights and zones still call for then is told in
+ * `partitions_left`, for KHO_NODE_BALANCE. */
 enum kho_node_verb {
     KHO_NODE_ADD = 1, /* `name` at `address`, a running node that belongs to no cluster */
     KHO_NODE_DRAIN,   /* `name` gives all it holds to the others; reads and writes go on there */

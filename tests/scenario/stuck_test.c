@@ -268,6 +268,50 @@ static void test_undrained_meanwhile(void **state)
     story_end(s);
 }
 
+/* Takes a drain back; how many partitions are said to be left. */
+static uint32_t undrain(struct story *s, const char *name)
+{
+    struct answer a = {0};
+    struct kho_node_change wanted = {
+        .struct_size = sizeof wanted, .verb = KHO_NODE_UNDRAIN, .name = name};
+    assert_int_equal(answer_member(&a, s->client, &wanted, 10000), 0);
+    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    assert_int_equal(a.status, 0);
+    assert_int_equal(moving(s), 0);
+    uint32_t left = a.member.partitions_left;
+    answer_fini(&a);
+    return left;
+}
+
+/* A change of a zone waits for a node that is away, which is drained, comes back and may stay. That
+ * takes the rows of both changes back: those of the first are told as left (seed 3010416). */
+static void test_two_taken_back(void **state)
+{
+    (void)state;
+    struct story *s = begin(0, 73);
+    struct kho_node_change zone = {.verb = KHO_NODE_SET, .name = "n1", .zone = "x"};
+    assert_int_equal(change(s, zone), 0);
+    assert_int_equal(story_repair(s, NULL), 0);
+    assert_int_equal(change_node(s, KHO_NODE_DRAIN, "n3", NULL, false), 0);
+    assert_int_equal(undrain(s, "n3"), 0);
+    zone.name = "n2";
+    assert_int_equal(change(s, zone), 0);
+    uint32_t rows = moving(s);
+    assert_true(rows > 0);
+    node_kill(&s->nodes[3]);
+    story_run_ms(s, 3000);
+    assert_int_equal(change_node(s, KHO_NODE_DRAIN, "n3", NULL, false), 0);
+    story_start(s, 3);
+    story_run_ms(s, 3000);
+    assert_int_equal(undrain(s, "n3"), rows);
+    assert_int_equal(change_node(s, KHO_NODE_BALANCE, NULL, NULL, false), 0);
+    assert_int_equal(moving(s), rows);
+    assert_int_equal(story_repair(s, NULL), 0);
+    story_expect_filled(s, s->client, "r", RECORDS);
+    story_expect_verified(s);
+    story_end(s);
+}
+
 /* A node that is drained and added again takes its share, as one that takes a lost one's place
  * does.
  */
@@ -600,21 +644,14 @@ static void test_beside_a_full_round(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_home_lost_meanwhile),
-        cmocka_unit_test(test_target_lost),
-        cmocka_unit_test(test_replacing_away),
-        cmocka_unit_test(test_both_lost),
-        cmocka_unit_test(test_drained_comes_again),
-        cmocka_unit_test(test_rot_while_replacing),
-        cmocka_unit_test(test_undrained_meanwhile),
-        cmocka_unit_test(test_not_taken_back),
-        cmocka_unit_test(test_home_and_another_emptied),
-        cmocka_unit_test(test_machines_elsewhere),
-        cmocka_unit_test(test_home_elsewhere),
-        cmocka_unit_test(test_two_new_homes),
-        cmocka_unit_test(test_old_map),
-        cmocka_unit_test(test_home_comes_back),
-        cmocka_unit_test(test_beside_a_full_round),
+        cmocka_unit_test(test_home_lost_meanwhile), cmocka_unit_test(test_target_lost),
+        cmocka_unit_test(test_replacing_away),      cmocka_unit_test(test_both_lost),
+        cmocka_unit_test(test_drained_comes_again), cmocka_unit_test(test_rot_while_replacing),
+        cmocka_unit_test(test_undrained_meanwhile), cmocka_unit_test(test_two_taken_back),
+        cmocka_unit_test(test_not_taken_back),      cmocka_unit_test(test_home_and_another_emptied),
+        cmocka_unit_test(test_machines_elsewhere),  cmocka_unit_test(test_home_elsewhere),
+        cmocka_unit_test(test_two_new_homes),       cmocka_unit_test(test_old_map),
+        cmocka_unit_test(test_home_comes_back),     cmocka_unit_test(test_beside_a_full_round),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

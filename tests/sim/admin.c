@@ -59,6 +59,9 @@ static void errand_done(struct answer *a, void *arg)
         decisions_done(&w->decisions, errand->decision);
     if (a->verb == CLIENT_MOVE && !a->crashed && a->status == 0)
         sim_fault(w->sim, errand->to_etcd ? SIM_FAULT_etcd_move : SIM_FAULT_etcd_home);
+    if (verb == KHO_NODE_UNDRAIN || verb == KHO_NODE_REMOVE)
+        w->taken_back |=
+            member && status == 0 ? a->member.partitions_left > 0 : status != KHO_EMOVING;
     answer_fini(a);
     free(errand);
     if (member)

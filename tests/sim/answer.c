@@ -101,6 +101,9 @@ static void copy_done(struct answer *a, const struct client_done *done)
                                                    .forked = done->node_status.nodes[i].forked};
         }
         break;
+    case CLIENT_MEMBER:
+        a->member = done->member;
+        break;
     case CLIENT_REPAIR:
         a->repair = done->repair;
         if (done->repair.loss_count > 0)

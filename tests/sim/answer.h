@@ -23,6 +23,7 @@ struct answer {
     struct kho_digest *digests;
     struct kho_node_status *nodes; /* names and numbers left out */
     struct kho_repair_result repair;
+    struct kho_node_change_result member;
     struct kho_loss loss; /* the first one */
     struct kho_moving moving;
     char moving_node[33]; /* its node */

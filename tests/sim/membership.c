@@ -80,22 +80,45 @@ static uint32_t zones_count(const struct map *map)
     return count;
 }
 
-void membership_zones_check(struct workload *w)
+/* A partition that has two replicas in a zone though there are zones enough; -1: none. */
+static int zone_shared(const struct workload *w)
 {
     const struct map *map = workload_map(w);
     if (map == NULL || w->cluster->options.zones == 0 || zones_count(map) < map->width)
-        return;
+        return -1;
     for (uint32_t cell = 0; cell < map->partitions * map->width; cell++) {
         uint32_t partition = cell / map->width, k = cell % map->width;
         struct map_node node, other;
         map_node(map, map_replica(map, partition, k), &node);
-        for (uint32_t j = 0; j < k && node.zone[0] != '\0' && !w->sim->failed; j++) {
+        for (uint32_t j = 0; j < k && node.zone[0] != '\0'; j++) {
             map_node(map, map_replica(map, partition, j), &other);
             if (strcmp(node.zone, other.zone) == 0)
-                sim_fail(w->sim, "partition %u has two replicas in zone %s, %s and %s", partition,
-                         node.zone, other.name, node.name);
+                return (int)partition;
         }
     }
+    return -1;
+}
+
+bool membership_balance(struct workload *w, struct client_end *end)
+{
+    const struct kho_node_change next = {.struct_size = sizeof next, .verb = KHO_NODE_BALANCE};
+    struct answer a = {0};
+    bool due = w->taken_back && zone_shared(w) >= 0;
+    w->taken_back = false;
+    if (!due)
+        return false;
+    int rc = answer_member(&a, end, &next, 30000);
+    if (rc != 0 || !answer_wait(&a, end, 60 * SIM_S) || a.status != 0)
+        sim_fail(w->sim, "healed: no next round begins (%d, %d)", rc, a.status);
+    answer_fini(&a);
+    return true;
+}
+
+void membership_zones_check(struct workload *w)
+{
+    int partition = zone_shared(w);
+    if (partition >= 0)
+        sim_fail(w->sim, "partition %d has two replicas in one zone", partition);
 }
 
 /* --- Machines that have left ------------------------------------------------------------------ */

@@ -483,6 +483,8 @@ void verdict(struct workload *w)
         if (!w->sim->failed)
             read_each(w);
     }
+    if (!w->sim->failed && membership_balance(w, end))
+        repair(w, end);
     if (!w->sim->failed)
         repair(w, end);
     /* Rot that caches hid from all reads is met when compaction reads the disk. */

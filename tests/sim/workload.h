@@ -146,6 +146,7 @@ struct workload {
     int32_t joiner;      /* the machine that may be let in this round, -1: none */
     uint32_t members;    /* those that were in a map with the folder that they have */
     uint64_t epoch_seen; /* of the newest map that told so */
+    bool taken_back;     /* a round was, and partitions were told as left; or no answer came */
 };
 
 /* The plan and the cluster that a seed stands for. */
@@ -240,6 +241,9 @@ void admin_change(struct workload *workload, struct client_end *end,
 /* Changes what some node holds, or who belongs to the cluster, where there are more nodes than
  * replicas. */
 void admin_member(struct workload *workload);
+/* Where a round that was taken back left two replicas in a zone, the admin begins the next one, as
+ * he was told to: true. */
+bool membership_balance(struct workload *workload, struct client_end *end);
 /* No partition has two replicas in a zone, while zones last. */
 void membership_zones_check(struct workload *workload);
 /* Such a change has ended. */

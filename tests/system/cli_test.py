@@ -236,7 +236,9 @@ for name, zones in (("a", 3), ("b", 2), ("c", 1)):
     ended = cluster.kho("node", "zone", name, "x")
     check(("in %d zone" % zones in ended.text) == (zones < 3), "what is left: %s" % ended)
 check("zones: 1 for 3 copies" in cluster.kho("status").text, "status tells it, too")
-check(cluster.kho("status", "--json").json()["zones"] == 1, "and as JSON")
+check(status["partitions_sharing_zone"] == 0, "none shared one before: %s" % status)
+status = cluster.kho("status", "--json").json()
+check((status["zones"], status["partitions_sharing_zone"]) == (1, status["partitions"]), "and as JSON")
 for name in cluster.names:
     cluster.kho("node", "zone", name, name)
 check("zones:" not in cluster.kho("status").text, "each its own again")
