@@ -277,6 +277,13 @@ static int member_target(const struct member *member, const struct change_parts 
     return 0;
 }
 
+/* Who has the partition's records: while its replicas change, the old ones. */
+static uint32_t holder(const struct map *map, uint32_t partition, uint32_t k)
+{
+    const uint8_t *previous = map_previous(map, partition);
+    return previous != NULL ? map_row_replica(previous, k) : map_replica(map, partition, k);
+}
+
 /* What the new replicas of a partition have to be sent, as the digests say. */
 static void member_weigh(const struct client *client, struct member *member, uint32_t partition,
                          uint32_t replicas_new)
@@ -287,8 +294,8 @@ static void member_weigh(const struct client *client, struct member *member, uin
         uint64_t records = 0, bytes = 0;
         map_collection(map, c, &collection);
         for (uint32_t k = 0; k < collection.replicas; k++) {
-            const struct wire_digest_entry *entry = survey_find(
-                &member->survey, map_replica(map, partition, k), collection.id, partition);
+            const struct wire_digest_entry *entry =
+                survey_find(&member->survey, holder(map, partition, k), collection.id, partition);
             records = kho_max(records, entry != NULL ? entry->count : 0);
             bytes = kho_max(bytes, entry != NULL ? entry->bytes : 0);
         }
@@ -297,7 +304,7 @@ static void member_weigh(const struct client *client, struct member *member, uin
     }
     bool risk = false;
     for (uint32_t k = 0; member->surveyed && k < map->width; k++)
-        risk |= member->survey.nodes[map_replica(map, partition, k)].status != 0;
+        risk |= member->survey.nodes[holder(map, partition, k)].status != 0;
     member->result.replicas_at_risk += risk;
 }
 
@@ -358,9 +365,6 @@ static int member_round(struct client *client, struct member *member, struct cha
     uint64_t spare = MEMBER_SPARE_BYTES / row;
     room = room > spare ? room - spare : kho_min(room, 1u);
     uint64_t rows = member->rows_max != 0 ? member->rows_max : UINT64_MAX;
-    member->result.partitions = member->result.partitions_left = 0;
-    member->result.replicas = member->result.replicas_at_risk = 0;
-    member->result.records = member->result.bytes = 0;
     p->previous = parts->previous;
     p->previous_count = 0;
     for (uint32_t partition = 0; partition < p->partitions; partition++) {
@@ -389,6 +393,16 @@ static int member_round(struct client *client, struct member *member, struct cha
     return member->result.partitions == 0 && member->result.partitions_left > 0 ? KHO_ETOOLARGE : 0;
 }
 
+static void member_fullest(struct member *member, const struct change_parts *parts,
+                           const uint16_t *target)
+{
+    const struct map_parts *p = &parts->parts;
+    member->result.fullest =
+        placement_fullest(parts->nodes, p->node_count, p->partitions, p->width, parts->table);
+    member->result.fullest_after =
+        placement_fullest(parts->nodes, p->node_count, p->partitions, p->width, target);
+}
+
 static int member_edit_layout(struct client *client, struct member *member,
                               struct change_parts *parts)
 {
@@ -397,12 +411,9 @@ static int member_edit_layout(struct client *client, struct member *member,
     uint16_t *target = client_allocate(client, cells * sizeof *target);
     if (target == NULL)
         return -ENOMEM;
-    member->result.fullest =
-        placement_fullest(parts->nodes, p->node_count, p->partitions, p->width, parts->table);
     int rc = member_target(member, parts, target);
     if (rc == 0) {
-        member->result.fullest_after =
-            placement_fullest(parts->nodes, p->node_count, p->partitions, p->width, target);
+        member_fullest(member, parts, target);
         rc = member_round(client, member, parts, target);
     }
     client_release(client, target);
@@ -470,7 +481,8 @@ static int member_count_left(struct client *client, struct member *member,
     if (target == NULL)
         return -ENOMEM;
     int rc = member_target(member, parts, target);
-    member->result = (struct kho_node_change_result){0};
+    if (rc == 0)
+        member_fullest(member, parts, target);
     for (size_t at = 0; rc == 0 && at < cells; at += p->width) {
         uint32_t fresh = row_new(target + at, parts->table + at, p->width);
         member->result.partitions_left += fresh > 0;
@@ -589,6 +601,7 @@ static int member_edit(struct client *client, struct change *change, struct chan
     struct member *member = change->owner;
     if (member_removed(member, parts))
         return -EALREADY;
+    member->result = (struct kho_node_change_result){0}; /* of a try on another map */
     bool moving = client->map.previous_count > 0;
     bool back = moving && member_is_moved(member, parts);
     bool told = member->verb == KHO_NODE_HOME || member->verb == KHO_NODE_MOVE;

@@ -272,6 +272,9 @@ static int run(const struct args *args, struct kho_node_change *wanted, const ch
         print_plan(args, &moving);
     else if (rc == 0)
         tell_done(args, &moving, wanted, what, before);
+    if (rc == 0 && wanted->plan && wanted->verb == KHO_NODE_REMOVE &&
+        moving.change.partitions_left > 0)
+        say("the removal moves nothing: this is what it leaves to 'kho node balance'");
     connection_close(moving.connection);
     free(before);
     if (rc == KHO_EMAP && had) {
