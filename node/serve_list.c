@@ -211,7 +211,9 @@ static bool list_group_write(struct request *request, const struct store_read *r
     const struct record *record;
     bool there = list_read(read, &entry, &record);
     uint32_t bytes = WIRE_LIST_ENTRY + entry.record_len;
-    uint64_t coming = conn->unsent + conn->frame.len;
+    /* No stricter than slot_begin(): each entry that only a slot may write costs a whole group of
+     * look-ups in vain. */
+    uint64_t coming = conn->unsent;
     if (list_page_full(request) || !serve_may_write(serve_of(conn), bytes) ||
         (coming > 0 && coming + bytes > CONN_UNSENT_MAX))
         return false;

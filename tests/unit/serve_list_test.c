@@ -122,6 +122,38 @@ static void test_list_window(void **state)
     serving_destroy(s);
 }
 
+/* Listings that fill their connection look each record up about once, not a group for each. */
+static void test_list_fills_connection(void **state)
+{
+    (void)state;
+    enum { RECORDS = 700, LISTINGS = 8 };
+    struct serving *s = serving_ready();
+    struct wire_list_ask ask = {
+        .collection = 1, .partition_to = SERVING_PARTITIONS, .ask = KHO_LIST_RECORDS};
+    char key[32];
+    uint32_t entries = 0;
+    for (uint32_t i = 0; i < RECORDS; i++) {
+        serving_key(s, i, true, key, sizeof key);
+        serving_put(s, 0, key, 100, large_value, 1000);
+    }
+    uint64_t before = fake->reads_begun;
+    for (int i = 0; i < LISTINGS; i++) {
+        frame_begin(&frame);
+        wire_list_ask_encode(&ask, frame_add(&frame, WIRE_LIST_ASK));
+        serving_send(s, 0, &frame, WIRE_LIST, 0);
+    }
+    for (int turn = 0; turn < 100; turn++) {
+        struct wire_head head;
+        const uint8_t *body;
+        serving_turn(s);
+        while (serving_answer(s, 0, &head, &body))
+            entries += head.count;
+    }
+    assert_int_equal(entries, RECORDS * LISTINGS);
+    assert_in_range(fake->reads_begun - before, entries, entries + entries / 8);
+    serving_destroy(s);
+}
+
 /* An episode in the listed range is flagged; ranges that the map doesn't have are refused. */
 static void test_list_flags(void **state)
 {
@@ -197,6 +229,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_list),
         cmocka_unit_test(test_list_window),
+        cmocka_unit_test(test_list_fills_connection),
         cmocka_unit_test(test_list_flags),
         cmocka_unit_test(test_digest),
     };
