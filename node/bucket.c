@@ -318,21 +318,22 @@ void bucket_remove(struct cells *cells, cell_ref ref, uint32_t i)
 
 /* --- Splitting -------------------------------------------------------------------------------- */
 
-/* Copies the entries whose next bit is `bit` to another bucket, one bit deeper, that has room. */
-static void half_copy(const uint8_t *bucket, uint8_t bit, uint8_t *half)
+/* Copies each entry to the half that its next bit names, one bit deeper, which has room. That bit
+ * is as good as random, so it is an index and no branch. */
+static void halves_fill(const uint8_t *bucket, uint8_t *const halves[2])
 {
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < bucket_count(bucket); i++) {
-        if (bucket[BUCKET_PRINTS + i] >> 7 != bit)
-            continue;
+    uint32_t count = bucket_count(bucket), depth = bucket[BUCKET_DEPTH] + 1u, ones = 0;
+    for (uint32_t i = 0; i < count; i++) {
         const uint8_t *entry = bucket + entry_offset(bucket, i);
-        struct key_tag tag = entry_tag(entry, entry_top(bucket, i));
-        memcpy(half + entry_offset(half, count), entry, INDEX_ENTRY_BYTES);
-        half[BUCKET_PRINTS + count] = tag_bits(tag, half[BUCKET_DEPTH]);
-        count++;
+        uint32_t bit = bucket[BUCKET_PRINTS + i] >> 7, filled[2] = {i - ones, ones};
+        uint8_t *half = halves[bit];
+        KHO_ASSERT(filled[bit] < half[BUCKET_ROOM]);
+        half[BUCKET_PRINTS + filled[bit]] = tag_bits(entry_tag(entry, entry_top(bucket, i)), depth);
+        memcpy(half + entry_offset(half, filled[bit]), entry, INDEX_ENTRY_BYTES);
+        ones += bit;
     }
-    KHO_ASSERT(count <= half[BUCKET_ROOM]);
-    half[BUCKET_COUNT] = (uint8_t)count;
+    halves[0][BUCKET_COUNT] = (uint8_t)(count - ones);
+    halves[1][BUCKET_COUNT] = (uint8_t)ones;
 }
 
 int bucket_split(struct cells *cells, cell_ref ref, const uint32_t more[2], cell_ref ret_halves[2])
@@ -353,8 +354,7 @@ int bucket_split(struct cells *cells, cell_ref ref, const uint32_t more[2], cell
         bucket_destroy(cells, first);
         return KHO_EFULL;
     }
-    half_copy(bucket, 0, cell_at(cells, first));
-    half_copy(bucket, 1, cell_at(cells, second));
+    halves_fill(bucket, (uint8_t *[]){cell_at(cells, first), cell_at(cells, second)});
     bucket_destroy(cells, ref);
     ret_halves[0] = first;
     ret_halves[1] = second;

@@ -68,6 +68,8 @@ static void groups_sort(struct gather *gather, uint32_t shared, uint32_t bits)
 static void insertion_sort(struct index_entry *entries, uint32_t count)
 {
     for (uint32_t i = 1; i < count; i++) {
+        if (entries[i - 1].tag.high < entries[i].tag.high)
+            continue;
         struct index_entry entry = entries[i];
         uint32_t at = i;
         for (; at > 0 && key_tag_compare(entries[at - 1].tag, entry.tag) > 0; at--)
@@ -102,12 +104,12 @@ const struct index_entry *gather_sort(struct gather *gather, uint32_t shared, ui
     groups_sort(gather, shared, bits);
     for (uint32_t group = 0; group < 1u << bits; group++) {
         uint32_t end = gather->ends[group];
-        if (end - from <= INSERTED_MAX)
-            insertion_sort(gather->sorted + from, end - from);
-        else
+        if (end - from > INSERTED_MAX)
             qsort(gather->sorted + from, end - from, sizeof *gather->sorted, tag_order);
         from = end;
     }
+    /* No entry leaves its group: one pass over all spares a guess at the length of each. */
+    insertion_sort(gather->sorted, gather->count);
     *ret_count = keys_once(gather->sorted, gather->count);
     gather->count = 0;
     return gather->sorted;

@@ -69,18 +69,23 @@ static void digest_change(struct index_digest *digest, const struct index_digest
     digest->sum_high = (uint64_t)(sum >> 64);
 }
 
-/* Adds an entry, or takes it away. It is as the index holds it (bucket_get), so that what is taken
- * away is what was added. */
-static void digest_entry(const struct index *index, struct index_digest *digest,
-                         const struct index_entry *entry, bool add)
+/* What is hashed of an entry. The hash reads words across these fields, and a processor serves such
+ * a read only once the stores have reached its cache: who has much to hash does other work between
+ * this and digest_encoded(). */
+static void digest_encode(const struct index_entry *entry, uint8_t bytes[DIGESTED_BYTES])
 {
-    uint8_t bytes[DIGESTED_BYTES];
     kho_store64(bytes, entry->tag.high);
     bytes[8] = entry->tag.low;
     kho_store64(bytes + DIGESTED_VERSION,
                 entry->version.counter | (entry->tombstone ? TOMBSTONE_BIT : 0));
     kho_store32(bytes + DIGESTED_WRITER, entry->version.writer);
-    XXH128_hash_t hash = XXH3_128bits_withSeed(bytes, sizeof bytes, index->seed);
+}
+
+static void digest_encoded(const struct index *index, struct index_digest *digest,
+                           const struct index_entry *entry, const uint8_t bytes[DIGESTED_BYTES],
+                           bool add)
+{
+    XXH128_hash_t hash = XXH3_128bits_withSeed(bytes, DIGESTED_BYTES, index->seed);
     struct index_digest one = {
         .count = 1,
         .tombstones = entry->tombstone,
@@ -89,6 +94,16 @@ static void digest_entry(const struct index *index, struct index_digest *digest,
         .sum_high = hash.high64,
     };
     digest_change(digest, &one, add);
+}
+
+/* Adds an entry, or takes it away. It is as the index holds it (bucket_get), so that what is taken
+ * away is what was added. */
+static void digest_entry(const struct index *index, struct index_digest *digest,
+                         const struct index_entry *entry, bool add)
+{
+    uint8_t bytes[DIGESTED_BYTES];
+    digest_encode(entry, bytes);
+    digest_encoded(index, digest, entry, bytes, add);
 }
 
 /* What a table has got, or lost. */
@@ -368,11 +383,13 @@ static int put_at(struct index *index, struct collection *c, struct table *table
                   uint32_t partition, cell_ref bucket, const struct index_entry *entry)
 {
     struct index_digest change = {0};
+    uint8_t digested[DIGESTED_BYTES];
+    digest_encode(entry, digested);
     int rc = bucket == 0 ? table_begin(index, c, table, partition) : 0;
     if (rc == 0)
         rc = tree_add(&index->cells, &table->tree, bucket != 0 ? bucket : table->tree.root, entry);
     if (rc == 0) {
-        digest_entry(index, &change, entry, true);
+        digest_encoded(index, &change, entry, digested, true);
         table_change(index, table, &change);
     }
     table_settle(index, c, table);
@@ -489,6 +506,7 @@ static int load_bucket(struct load *load)
     cell_ref ref = tree_bucket(cells, load->tree, load->entries[load->at].tag);
     uint8_t *bucket = cell_at(cells, ref);
     const struct index_entry *fresh[BUCKET_ENTRIES_MAX];
+    uint8_t digested[BUCKET_ENTRIES_MAX][DIGESTED_BYTES];
     uint32_t count = bucket_count(bucket), end = load_end(load, bucket), fresh_count = 0;
     uint32_t more[2] = {0}; /* new ones by their next bit */
     for (uint32_t at = load->at; at < end; at++) {
@@ -499,8 +517,10 @@ static int load_bucket(struct load *load)
             continue;
         }
         more[tag_bits(entry->tag, bucket[BUCKET_DEPTH]) >> 7]++;
-        if (fresh_count < BUCKET_ENTRIES_MAX)
+        if (fresh_count < BUCKET_ENTRIES_MAX) {
+            digest_encode(entry, digested[fresh_count]);
             fresh[fresh_count++] = entry;
+        }
     }
     if (count + more[0] + more[1] > BUCKET_ENTRIES_MAX)
         return tree_split(cells, load->tree, ref, more);
@@ -510,7 +530,7 @@ static int load_bucket(struct load *load)
     bucket = cell_at(cells, ref);
     for (uint32_t i = 0; i < fresh_count; i++) {
         bucket_append(bucket, fresh[i]);
-        digest_entry(load->index, &load->change, fresh[i], true);
+        digest_encoded(load->index, &load->change, fresh[i], digested[i], true);
         load->unknown += fresh[i]->place == PLACE_UNKNOWN;
     }
     load->at = end;
@@ -662,6 +682,7 @@ static void table_scan(struct index *index, uint32_t collection, uint32_t partit
     do {
         struct index_entry entry;
         bucket = cell_at(&index->cells, tree_bucket(&index->cells, &table->tree, from));
+        bucket_prefetch_whole(bucket);
         for (uint32_t i = 0; i < bucket_count(bucket); i++) {
             bucket_get(bucket, i, &entry);
             if (each(arg, collection, partition, &entry))

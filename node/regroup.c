@@ -73,6 +73,19 @@ bool regroup_add(struct regroup *regroup, uint32_t collection, const uint8_t *by
     return true;
 }
 
+/* Fetches the bytes of an item, and the item behind it: that one says where its own lie. */
+static void item_prefetch(const struct regroup *regroup, const struct regroup_item *item)
+{
+    enum { LINE = 64, BYTES_MAX = 8 * LINE }; /* of a longer one the processor guesses the rest */
+    if (item->next != 0) {
+        const uint8_t *behind = (const uint8_t *)&regroup->items[item->next - 1];
+        kho_prefetch(behind);
+        kho_prefetch(behind + sizeof *item - 1);
+    }
+    for (uint32_t at = 0; at < item->size && at < BYTES_MAX; at += LINE)
+        kho_prefetch(regroup->raw + item->offset + at);
+}
+
 const struct regroup_item *regroup_first(struct regroup *regroup, const uint8_t **ret_bytes)
 {
     if (regroup->count == 0)
@@ -85,11 +98,8 @@ const struct regroup_item *regroup_first(struct regroup *regroup, const uint8_t 
     }
     const struct regroup_item *item = &regroup->items[regroup->heads[regroup->partition] - 1];
     *ret_bytes = regroup->raw + item->offset;
-    if (item->next != 0) {
-        const struct regroup_item *next = &regroup->items[item->next - 1];
-        kho_prefetch(next);
-        kho_prefetch(regroup->raw + next->offset);
-    }
+    if (item->next != 0)
+        item_prefetch(regroup, &regroup->items[item->next - 1]);
     return item;
 }
 

@@ -239,8 +239,12 @@ bool tree_next(const struct cells *cells, const struct tree *tree, struct key_ta
                struct index_entry *ret_entry)
 {
     const uint8_t *bucket;
+    bool entered = false;
     do {
         bucket = cell_at(cells, tree_bucket(cells, tree, from));
+        if (entered)
+            bucket_prefetch_whole(bucket); /* who goes from one to the next wants all entries */
+        entered = true;
         uint32_t i = bucket_next(bucket, from);
         if (i < bucket_count(bucket)) {
             bucket_get(bucket, i, ret_entry);
