@@ -104,15 +104,17 @@ static void page_answered(void *owner, const struct wire_head *head, const uint8
         page_ask(requests, head->request);
 }
 
-static void ranges_begin(struct requests *requests)
+/* A round goes on where the one before it stopped, since the cache has what that one read. */
+static void ranges_begin(struct requests *requests, bool all)
 {
     uint32_t each = NODE_PARTITIONS / REQUESTS;
     for (uint32_t i = 0; i < REQUESTS; i++)
-        requests->ranges[i] = (struct range){.ask = {.collection = HERD_COLLECTION,
-                                                     .partition_from = i * each,
-                                                     .partition_to = (i + 1) * each,
-                                                     .ask = KHO_LIST_RECORDS,
-                                                     .limit = PAGE_ENTRIES}};
+        if (all || requests->ranges[i].done)
+            requests->ranges[i] = (struct range){.ask = {.collection = HERD_COLLECTION,
+                                                         .partition_from = i * each,
+                                                         .partition_to = (i + 1) * each,
+                                                         .ask = KHO_LIST_RECORDS,
+                                                         .limit = PAGE_ENTRIES}};
 }
 
 /* --- Rounds ----------------------------------------------------------------------------------- */
@@ -152,7 +154,7 @@ static int round_run(struct requests *requests, struct kind *kind)
     requests->client.on_frame = kind->answered;
     requests->records = requests->bytes = requests->asked = 0;
     requests->asked_max = stored->ask_count;
-    ranges_begin(requests);
+    ranges_begin(requests, false);
     uint64_t cpu_ns = clock_cpu_ns(), began_ns = clock_ns();
     requests->now_ns = began_ns;
     requests->end_ns = began_ns + (uint64_t)(plan.seconds * 1e9);
@@ -172,6 +174,7 @@ static int round_run(struct requests *requests, struct kind *kind)
 static int requests_open(struct requests *requests)
 {
     struct stored *stored = requests->stored;
+    ranges_begin(requests, true);
     if (node_open_shard(&stored->node, stored->path, stored->memory) != 0)
         return -1;
     if (conn_client_open(&requests->client, &stored->node) == 0)

@@ -4,7 +4,7 @@
 
 #include <errno.h>
 
-enum { RESTART_NAMED = 10000000, ASKS_MAX = 10000000 };
+enum { RESTART_NAMED = 10000000, ASKS_MAX = 10000000, FLOOR_BYTES_MIN = 16 << 20 };
 
 /* The node's memory: index and buffers, with a cache that is small beside a large data set. */
 static uint64_t memory_for(uint64_t records)
@@ -87,18 +87,21 @@ static int asks_make(struct stored *stored)
     return 0;
 }
 
-static int reads_run(struct stored *stored)
+/* The floor reads a file of its own, as large as the `bytes` of all blocks. Parts of the node's
+ * files were never written, and the kernel answers for those with zeros, without the disk. */
+static int reads_run(struct stored *stored, uint64_t bytes)
 {
-    char folder[ENGINE_PATH_MAX];
+    char path[ENGINE_PATH_MAX];
     int error = asks_make(stored);
-    engine_path(stored->engine, "stored/shard-000", folder);
+    engine_path(stored->engine, "floor", path);
     if (error == 0)
-        error = floor_open(folder, "segment-", &stored->floor);
+        error = floor_make(path, kho_max(bytes, FLOOR_BYTES_MIN), &stored->floor);
     if (error == 0)
         error = engine_read(stored);
     if (error == 0)
         error = engine_serve(stored);
     floor_close(stored->floor);
+    engine_remove(path);
     free(stored->asks);
     return error;
 }
@@ -131,7 +134,7 @@ int engine_stored(struct engine *engine)
         error = restart_rounds(&stored);
     }
     if (error == 0 && reads)
-        error = reads_run(&stored);
+        error = reads_run(&stored, (uint64_t)(figures.block_bytes * (double)stored.records));
     engine_remove(stored.path);
     return error;
 }

@@ -5,14 +5,12 @@
  * refused, plain ones are used. Any request that fails or is short ends the plan. */
 #include "floor.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <liburing.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include <kho/base.h>
@@ -20,12 +18,11 @@
 #include "clock.h"
 #include "histogram.h"
 
-enum { FILES_MAX = 1024, DEPTH_MAX = 256, MIB = 1 << 20 };
+enum { DEPTH_MAX = 256, MIB = 1 << 20 };
 
 struct floor {
-    int fds[FILES_MAX];
-    uint64_t sizes[FILES_MAX]; /* whole units of FLOOR_ALIGNMENT */
-    uint32_t count;
+    int fd;
+    uint64_t size; /* whole MiB */
     struct histogram latency;
 };
 
@@ -42,9 +39,8 @@ struct run {
     struct request requests[DEPTH_MAX];
     uint8_t *memory;
     bool registered;
-    uint32_t file; /* the next sequential request's place */
-    uint64_t offset;
-    bool ended; /* the last file's end was reached */
+    uint64_t offset; /* of the next sequential request */
+    bool ended;      /* the file's end was reached */
 };
 
 static int complain(const char *what, int error)
@@ -82,9 +78,8 @@ static int make(const char *path, uint64_t bytes, bool filled, struct floor **re
     bytes -= bytes % MIB;
     int fd = open(path, O_RDWR | O_CREAT | O_TRUNC | O_DIRECT | O_CLOEXEC, 0600);
     int error = fd < 0 ? errno : posix_fallocate(fd, 0, (off_t)bytes);
-    floor->fds[0] = fd;
-    floor->sizes[0] = bytes;
-    floor->count = 1;
+    floor->fd = fd;
+    floor->size = bytes;
     if (error == 0 && filled)
         error = file_fill(fd, bytes, 1);
     else if (error == 0 && fsync(fd) != 0)
@@ -107,49 +102,10 @@ int floor_make_new(const char *path, uint64_t bytes, struct floor **ret_floor)
     return make(path, bytes, false, ret_floor);
 }
 
-static int file_add(struct floor *floor, int folder_fd, const char *name)
-{
-    struct stat st;
-    int fd = openat(folder_fd, name, O_RDONLY | O_DIRECT | O_CLOEXEC);
-    if (fd < 0)
-        return errno;
-    floor->fds[floor->count] = fd;
-    if (fstat(fd, &st) != 0) {
-        close(fd);
-        return errno;
-    }
-    floor->sizes[floor->count++] = (uint64_t)st.st_size & ~(uint64_t)(FLOOR_ALIGNMENT - 1);
-    return 0;
-}
-
-int floor_open(const char *folder, const char *prefix, struct floor **ret_floor)
-{
-    struct dirent *entry;
-    DIR *dir = opendir(folder);
-    if (dir == NULL)
-        return complain(folder, errno);
-    struct floor *floor = calloc(1, sizeof *floor);
-    int error = floor == NULL ? ENOMEM : 0;
-    while (error == 0 && floor->count < FILES_MAX && (entry = readdir(dir)) != NULL)
-        if (strncmp(entry->d_name, prefix, strlen(prefix)) == 0 &&
-            strchr(entry->d_name, '.') == NULL)
-            error = file_add(floor, dirfd(dir), entry->d_name);
-    if (error == 0 && floor->count == 0)
-        error = ENOENT;
-    closedir(dir);
-    if (error != 0) {
-        floor_close(floor);
-        return complain(folder, error);
-    }
-    *ret_floor = floor;
-    return 0;
-}
-
 void floor_close(struct floor *floor)
 {
-    for (uint32_t i = 0; floor != NULL && i < floor->count; i++)
-        if (floor->fds[i] >= 0)
-            close(floor->fds[i]);
+    if (floor != NULL && floor->fd >= 0)
+        close(floor->fd);
     free(floor);
 }
 
@@ -181,7 +137,7 @@ static int run_init(struct run *run)
     }
     if (error == 0) {
         run->registered = io_uring_register_buffers(&run->ring, iovecs, plan->depth) == 0;
-        error = -io_uring_register_files(&run->ring, run->floor->fds, run->floor->count);
+        error = -io_uring_register_files(&run->ring, &run->floor->fd, 1);
     }
     if (error != 0) {
         io_uring_queue_exit(&run->ring);
@@ -190,25 +146,18 @@ static int run_init(struct run *run)
     return error;
 }
 
-/* Where the next request goes; files shorter than it were refused. */
-static uint32_t place_choose(struct run *run, uint64_t *ret_offset)
+/* Where the next request goes; a file shorter than it was refused. */
+static uint64_t offset_choose(struct run *run)
 {
-    const struct floor *floor = run->floor;
-    uint32_t bytes = run->plan->bytes;
-    if (run->plan->random) {
-        uint32_t file = (uint32_t)kho_random_below(&run->random, floor->count);
-        uint64_t places = (floor->sizes[file] - bytes) / FLOOR_ALIGNMENT + 1;
-        *ret_offset = kho_random_below(&run->random, places) * FLOOR_ALIGNMENT;
-        return file;
-    }
-    if (run->offset + bytes > floor->sizes[run->file]) {
-        run->file = (run->file + 1) % floor->count;
+    uint64_t bytes = run->plan->bytes, last = run->floor->size - bytes;
+    if (run->plan->random)
+        return kho_random_below(&run->random, last / FLOOR_ALIGNMENT + 1) * FLOOR_ALIGNMENT;
+    if (run->offset > last) {
         run->offset = 0;
-        run->ended = run->plan->once && run->file == 0;
+        run->ended = run->plan->once;
     }
-    *ret_offset = run->offset;
     run->offset += bytes;
-    return run->file;
+    return run->offset - bytes;
 }
 
 /* False: there is no more to be done. */
@@ -216,8 +165,8 @@ static bool request_begin(struct run *run, struct request *request)
 {
     uint32_t bytes = run->plan->bytes;
     int index = (int)(request - run->requests);
-    uint64_t offset;
-    int file = (int)place_choose(run, &offset);
+    const int file = 0; /* among the registered ones */
+    uint64_t offset = offset_choose(run);
     if (run->ended)
         return false;
     struct io_uring_sqe *sqe = io_uring_get_sqe(&run->ring);
@@ -262,9 +211,8 @@ int floor_run(struct floor *floor, const struct floor_plan *plan, struct floor_f
     struct run run = {.floor = floor, .plan = plan};
     uint32_t in_flight = 0;
     KHO_ASSERT(plan->depth >= 1 && plan->depth <= DEPTH_MAX);
-    for (uint32_t i = 0; i < floor->count; i++)
-        if (floor->sizes[i] < plan->bytes)
-            return complain("a file is shorter than the floor's request", EINVAL);
+    if (floor->size < plan->bytes)
+        return complain("a file is shorter than the floor's request", EINVAL);
     int error = run_init(&run);
     if (error != 0)
         return complain("the floor's ring", error);

@@ -1,6 +1,6 @@
 /* floor.h: what the disk gives to bare requests: the yardstick beside which 'engine' measures kho.
  *
- * As fio does it: direct I/O on files that are written already (or on a new one), registered
+ * As fio does it: direct I/O on a file that is written already (or on a new one), registered
  * buffers and files, one submit and one wait a turn, so many requests in flight. Writes are synced
  * (RWF_DSYNC), as kho's are. */
 #ifndef KHO_BENCH_FLOOR_H
@@ -18,16 +18,13 @@ enum { FLOOR_ALIGNMENT = 4096 };
 int floor_make(const char *path, uint64_t bytes, struct floor **ret_floor);
 /* The same, but its blocks are allocated only, and nothing was ever written there. */
 int floor_make_new(const char *path, uint64_t bytes, struct floor **ret_floor);
-/* The files of `folder` whose names begin with `prefix` and have no dot, to read them as they lie
- * there. */
-int floor_open(const char *folder, const char *prefix, struct floor **ret_floor);
-/* Takes NULL. The files stay. */
+/* Takes NULL. The file stays. */
 void floor_close(struct floor *floor);
 
 struct floor_plan {
     bool write;     /* synced */
     bool random;    /* else one after the other, round and round… */
-    bool once;      /* …or up to the end of the last file at most */
+    bool once;      /* …or up to the end of the file at most */
     uint32_t bytes; /* of a request, a multiple of FLOOR_ALIGNMENT, at most 16 MiB + 64 KiB */
     uint32_t depth; /* requests in flight, 1 to 256 */
     uint64_t seed;
