@@ -460,7 +460,8 @@ KHO_API int kho_collection_rename(struct kho *client, const char *name, const ch
                                   int take_over, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
 /* Brings the client's map to the nodes that hold an older one or none. Ends with the first error,
- * or KHO_EUNAVAILABLE where a node couldn't be reached. */
+ * or KHO_EUNAVAILABLE where a node couldn't be reached. A node answers when all its shards have the
+ * map, or a second after the first one: a slow shard follows by itself. */
 KHO_API int kho_map_push(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
 /* Takes a node back whose data folder was made anew: puts its present incarnation into the map,

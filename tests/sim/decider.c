@@ -182,8 +182,22 @@ void decider_change(struct workload *w, struct client_end *end)
     answer_fini(&a);
 }
 
+/* A node answers a push without a shard that takes over a second to store the map: that one has to
+ * follow by itself (seed 4001315). */
+static void slow_shards_await(struct workload *w)
+{
+    uint64_t pushed = w->sim->now_ns, until = pushed + 30 * SIM_S;
+    for (uint32_t n = 0; n < w->cluster->options.nodes; n++) {
+        const struct node *node = &w->cluster->nodes[n];
+        while (node->up && node->map_spread_at != 0 && node->map_spread_at <= pushed &&
+               w->sim->now_ns < until && !w->sim->failed)
+            cluster_run(w->cluster, 100 * SIM_MS);
+    }
+}
+
 void decider_check(struct workload *w)
 {
+    slow_shards_await(w);
     const struct map *map = workload_map(w);
     struct map kept = etcd_map(w);
     if (map == NULL || w->sim->failed)
