@@ -12,8 +12,8 @@
  * just storing one.
  *
  * They fail as change.c and push.c do; readmit with -ENOENT (no such node), -EALREADY (its
- * incarnation is the map's), KHO_ECLUSTER (another cluster's node), -EEXIST (another node of the
- * map answers there), KHO_EINCARNATION (an old folder). */
+ * incarnation is the map's, and it has a map), KHO_ECLUSTER (another cluster's node), -EEXIST
+ * (another node of the map answers there), KHO_EINCARNATION (an old folder). */
 #include "change.h"
 
 #include "epoch.h"
@@ -257,7 +257,10 @@ static void admin_judge(struct client *client, struct admin *admin, struct sessi
     const struct kho_id *named = &session->remote->incarnation;
     const struct wire_hello_node *hello = &session->hello;
     if (kho_id_equal(&hello->incarnation, named)) {
-        if (admin_is_newest(client, admin, now))
+        bool newest = admin_is_newest(client, admin, now);
+        /* The map names it and hasn't reached it: an earlier readmit stopped half-way. */
+        admin->decided = newest && status == 0 && session->epoch == 0;
+        if (newest && !admin->decided)
             admin_end(client, admin, status == 0 || status == KHO_EROLLEDBACK ? -EALREADY : status);
         else
             admin_look_again(client, admin, now);

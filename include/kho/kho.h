@@ -466,8 +466,8 @@ KHO_API int kho_map_push(struct kho *client, uint32_t deadline_ms, kho_done_cb c
 
 /* Takes a node back whose data folder was made anew: puts its present incarnation into the map,
  * every partition of it as an open episode, for kho_repair to close. -ENOENT: no node of that
- * name; -EALREADY: the map names its present incarnation; -EEXIST: another node of the map answers
- * there. */
+ * name; -EALREADY: the map names its present incarnation, and it has a map (where it has none, that
+ * of an interrupted call is brought to all); -EEXIST: another node of the map answers there. */
 KHO_API int kho_node_readmit(struct kho *client, const char *name, uint32_t deadline_ms,
                              kho_done_cb cb, void *arg);
 

@@ -411,6 +411,43 @@ static void test_home_and_another_emptied(void **state)
     story_end(s);
 }
 
+/* The power fails when the home alone has the map of a readmit: no epoch has a majority. The same
+ * command brings it to the others (seed 4004117). */
+static void test_readmit_interrupted(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 74);
+    struct answer a = {0};
+    story_fill(s, "r", RECORDS);
+    story_flush(s);
+    const struct map *map = client_map(s->client->client);
+    unsigned home = map->home, wiped = (home + 1) % 3, other = (home + 2) % 3;
+    uint64_t epoch = map->epoch;
+    wipe(s, wiped);
+    assert_int_equal(answer_readmit(&a, s->client, s->nodes[wiped].name, 3000), 0);
+    while (shard_map(s->nodes[home].shards[0].shard)->epoch == epoch && !a.done)
+        cluster_run(s->cluster, SIM_MS / 1000);
+    node_kill(&s->nodes[wiped]);
+    node_kill(&s->nodes[other]);
+    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    assert_int_not_equal(a.status, 0);
+    answer_fini(&a);
+    story_start(s, wiped);
+    story_start(s, other);
+    story_run_ms(s, 3000);
+    assert_null(shard_map(s->nodes[wiped].shards[0].shard));
+    for (int again = 0; again < 2; again++) {
+        assert_int_equal(answer_readmit(&a, s->client, s->nodes[wiped].name, 20000), 0);
+        assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+        assert_int_equal(a.status, again ? -EALREADY : 0);
+        answer_fini(&a);
+    }
+    story_expect_filled(s, s->client, "r", RECORDS);
+    assert_int_equal(story_repair(s, NULL), 0);
+    story_expect_verified(s);
+    story_end(s);
+}
+
 /* Two of three machines are gone for good, and others stand elsewhere in their names. Then a
  * machine moves with its folder. */
 static void test_machines_elsewhere(void **state)
@@ -644,14 +681,23 @@ static void test_beside_a_full_round(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_home_lost_meanwhile), cmocka_unit_test(test_target_lost),
-        cmocka_unit_test(test_replacing_away),      cmocka_unit_test(test_both_lost),
-        cmocka_unit_test(test_drained_comes_again), cmocka_unit_test(test_rot_while_replacing),
-        cmocka_unit_test(test_undrained_meanwhile), cmocka_unit_test(test_two_taken_back),
-        cmocka_unit_test(test_not_taken_back),      cmocka_unit_test(test_home_and_another_emptied),
-        cmocka_unit_test(test_machines_elsewhere),  cmocka_unit_test(test_home_elsewhere),
-        cmocka_unit_test(test_two_new_homes),       cmocka_unit_test(test_old_map),
-        cmocka_unit_test(test_home_comes_back),     cmocka_unit_test(test_beside_a_full_round),
+        cmocka_unit_test(test_home_lost_meanwhile),
+        cmocka_unit_test(test_target_lost),
+        cmocka_unit_test(test_replacing_away),
+        cmocka_unit_test(test_both_lost),
+        cmocka_unit_test(test_drained_comes_again),
+        cmocka_unit_test(test_rot_while_replacing),
+        cmocka_unit_test(test_undrained_meanwhile),
+        cmocka_unit_test(test_two_taken_back),
+        cmocka_unit_test(test_not_taken_back),
+        cmocka_unit_test(test_home_and_another_emptied),
+        cmocka_unit_test(test_readmit_interrupted),
+        cmocka_unit_test(test_machines_elsewhere),
+        cmocka_unit_test(test_home_elsewhere),
+        cmocka_unit_test(test_two_new_homes),
+        cmocka_unit_test(test_old_map),
+        cmocka_unit_test(test_home_comes_back),
+        cmocka_unit_test(test_beside_a_full_round),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
