@@ -156,12 +156,25 @@ void trouble_etcd(struct trouble *t)
 
 /* --- In the end ------------------------------------------------------------------------------- */
 
+/* A client watches once its map says that etcd decides. Where the admin of the move died before any
+ * has heard of it, it is the next change that has to bring what etcd holds (seed 4006039). */
+static bool somebody_watches(const struct workload *w)
+{
+    for (uint32_t i = 0; i < w->cluster->client_count; i++) {
+        const struct client *client = w->cluster->clients[i].client;
+        const struct map *map = client != NULL ? client_map(client) : NULL;
+        if (map != NULL && map_in_etcd(map) && (w->cluster->options.etcd_unknown >> i & 1) == 0)
+            return true;
+    }
+    return false;
+}
+
 void decider_settle(struct workload *w)
 {
     uint64_t until = w->sim->now_ns + SETTLE_S * SIM_S;
     while (decider_unsettled(w) && w->sim->now_ns < until && !w->sim->failed)
         cluster_run(w->cluster, 100 * SIM_MS);
-    if (decider_unsettled(w) && !w->sim->failed)
+    if (decider_unsettled(w) && somebody_watches(w) && !w->sim->failed)
         sim_fail(w->sim, "etcd decided epoch %llu, and no node has it after %d s",
                  (unsigned long long)etcd_map(w).epoch, SETTLE_S);
 }
