@@ -43,6 +43,19 @@ static void errand_judge(const struct errand *errand, const struct answer *a)
                  made ? "makes" : "removes", made ? "there" : "gone");
 }
 
+/* A round may have been taken back with partitions left: the admin was told so, or can't know. */
+static bool may_leave_partitions(enum kho_node_verb verb, const struct answer *a)
+{
+    if (verb != KHO_NODE_UNDRAIN && verb != KHO_NODE_REMOVE)
+        return false;
+    if (a->crashed)
+        return true;
+    if (a->status == 0)
+        return a->member.partitions_left > 0;
+    return a->status != KHO_EMOVING && a->status != -EBUSY && a->status != -ENOENT &&
+           a->status != -EINVAL;
+}
+
 static void errand_done(struct answer *a, void *arg)
 {
     struct errand *errand = arg;
@@ -59,9 +72,7 @@ static void errand_done(struct answer *a, void *arg)
         decisions_done(&w->decisions, errand->decision);
     if (a->verb == CLIENT_MOVE && !a->crashed && a->status == 0)
         sim_fault(w->sim, errand->to_etcd ? SIM_FAULT_etcd_move : SIM_FAULT_etcd_home);
-    if (verb == KHO_NODE_UNDRAIN || verb == KHO_NODE_REMOVE)
-        w->taken_back |=
-            member && status == 0 ? a->member.partitions_left > 0 : status != KHO_EMOVING;
+    w->taken_back |= may_leave_partitions(verb, a);
     answer_fini(a);
     free(errand);
     if (member)
