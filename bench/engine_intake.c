@@ -10,7 +10,7 @@
 #include "clock.h"
 #include "engine.h"
 
-enum { GROUP = 16, TURN_BYTES = 256 << 10 };
+enum { GROUP = STORE_GROUP, GROUP_BYTES = 16 << 10, TURN_BYTES = 256 << 10 };
 
 struct flight {
     uint64_t sequence, began_ns;
@@ -46,7 +46,7 @@ static uint32_t group_choose(const struct intake *intake, uint64_t *ret_bytes)
     uint64_t bytes = 0;
     uint32_t count = 0;
     while (count < most && intake->next + count < intake->herd->count &&
-           (count == 0 || bytes < TURN_BYTES / GROUP))
+           (count == 0 || bytes < GROUP_BYTES))
         bytes += record_size(&intake->herd->records[intake->next + count++]);
     *ret_bytes = bytes;
     return count;
@@ -56,20 +56,20 @@ static int group_write(struct intake *intake, uint32_t count)
 {
     struct node *node = intake->node;
     const struct record *records = &intake->herd->records[intake->next];
-    struct key_hash hashes[GROUP];
-    uint32_t partitions[GROUP];
+    struct store_entry entries[GROUP];
     uint64_t began_ns = clock_ns();
-    for (uint32_t i = 0; i < count; i++)
-        partitions[i] = node_place(&records[i], &hashes[i]);
-    for (uint32_t step = 0; step < STORE_PREFETCH_STEPS; step++)
-        for (uint32_t i = 0; i < count; i++)
-            store_prefetch_write(node->store, HERD_COLLECTION, partitions[i], hashes[i], step);
+    for (uint32_t i = 0; i < count; i++) {
+        entries[i].record = records[i];
+        entries[i].partition = node_place(&records[i], &entries[i].hash);
+        entries[i].status = 0;
+    }
+    store_prefetch_writes(node->store, entries, count);
     for (uint32_t i = 0; i < count; i++) {
         struct flight *flight = &intake->flights[intake->taken % INTAKE_DEPTH_MAX];
         int status = record_value_matches(&records[i]) ? 0 : KHO_ECHECKSUM;
         if (status == 0)
-            status = store_write(node->store, partitions[i], hashes[i], &records[i], false, 0,
-                                 node->now, &flight->sequence);
+            status = store_write(node->store, entries[i].partition, entries[i].hash, &records[i],
+                                 false, 0, node->now, &flight->sequence);
         if (status != 0)
             return status;
         flight->began_ns = began_ns;

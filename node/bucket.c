@@ -6,6 +6,9 @@
 
 #include <assert.h>
 #include <kho/error.h>
+#ifdef __SSE2__
+#include <emmintrin.h>
+#endif
 
 enum { ENTRY_VERSION = 8, ENTRY_WRITER = 16, ENTRY_PLACE = 20, ENTRY_VALUE = 26 };
 #define TOMBSTONE_BIT (1ull << 63)
@@ -14,6 +17,7 @@ static_assert(ENTRY_VALUE + 3 == INDEX_ENTRY_BYTES, "an entry is as long as it s
 static_assert((int)BUCKET_ENTRIES_MAX < (int)CELL_DIRECTORY, "a count names no directory");
 static_assert(BUCKET_ENTRIES_MAX % 8 == 0 && BUCKET_STEP * (1 + INDEX_ENTRY_BYTES) >= 8,
               "prints are read eight at once, within the cell");
+static_assert(BUCKET_ENTRIES_MAX == 64, "a bit each in a word");
 static_assert(BUCKET_PRINTS % CELL_UNIT == 0, "buckets are whole units");
 static_assert(BUCKET_STEP * (1 + INDEX_ENTRY_BYTES) % CELL_UNIT == 0, "of all rooms");
 static_assert(72 - BUCKET_DEPTH_MAX <= 6, "a bucket of the greatest depth can't be too full");
@@ -104,59 +108,77 @@ void bucket_repoint(uint8_t *bucket, uint32_t i, uint64_t place)
 
 /* --- Finding ---------------------------------------------------------------------------------- */
 
-/* Of eight prints those equal to `print`: the top bit of their bytes. A byte above an equal one may
- * be marked, too; the entry tells. */
-static inline uint64_t prints_equal(const uint8_t *prints, uint8_t print)
+/* Bit i: the i-th of eight prints is `print`. */
+static inline uint64_t eight_equal(const uint8_t *prints, uint8_t print)
 {
-    const uint64_t ones = UINT64_C(0x0101010101010101);
+    const uint64_t ones = UINT64_C(0x0101010101010101), low = 0x7F * ones;
     uint64_t x = kho_load64(prints) ^ (ones * print);
-    return (x - ones) & ~x & (ones << 7);
+    uint64_t zeros = ~(((x & low) + low) | x | low); /* the top bit of each byte that is 0 */
+    return (zeros >> 7) * UINT64_C(0x0102040810204080) >> 56;
 }
 
-/* The next entry from *i on whose print may be that one, *i behind it; count: none. */
-static inline uint32_t print_next(const uint8_t *bucket, uint8_t print, uint32_t *word,
-                                  uint64_t *marks)
+#ifdef __SSE2__
+static inline uint64_t sixteen_equal(const uint8_t *prints, uint8_t print)
 {
+    __m128i equal =
+        _mm_cmpeq_epi8(_mm_loadu_si128((const void *)prints), _mm_set1_epi8((char)print));
+    return (uint64_t)_mm_movemask_epi8(equal);
+}
+#else
+static inline uint64_t sixteen_equal(const uint8_t *prints, uint8_t print)
+{
+    return eight_equal(prints, print) | eight_equal(prints + 8, print) << 8;
+}
+#endif
+
+/* Bit i: entry i has that print. It looks at as many bytes as the largest bucket has prints, where
+ * the cell is so long: a loop up to the count would end where no processor expects it. */
+static inline uint64_t prints_equal(const uint8_t *bucket, uint8_t print)
+{
+    static_assert(8 * (1 + INDEX_ENTRY_BYTES) >= BUCKET_ENTRIES_MAX, "within the cell");
+    const uint8_t *prints = bucket + BUCKET_PRINTS;
     uint32_t count = bucket_count(bucket);
-    while (*marks == 0) {
-        if (*word >= count)
-            return count;
-        *marks = prints_equal(bucket + BUCKET_PRINTS + *word, print);
-        *word += 8;
+    if (count == 0)
+        return 0;
+    uint64_t equal = count <= 8
+                         ? eight_equal(prints, print)
+                         : sixteen_equal(prints, print) | sixteen_equal(prints + 16, print) << 16 |
+                               sixteen_equal(prints + 32, print) << 32 |
+                               sixteen_equal(prints + 48, print) << 48;
+    return equal & UINT64_MAX >> (64 - count);
+}
+
+uint64_t bucket_matches(const uint8_t *bucket, struct key_tag tag)
+{
+    return prints_equal(bucket, tag_bits(tag, bucket[BUCKET_DEPTH]));
+}
+
+uint32_t bucket_find_among(const uint8_t *bucket, struct key_tag tag, uint64_t matches)
+{
+    for (; matches != 0; matches &= matches - 1) {
+        uint32_t i = (uint32_t)__builtin_ctzll(matches);
+        if (kho_load64(bucket + entry_offset(bucket, i)) == tag_rest(tag))
+            return i;
     }
-    uint32_t i = *word - 8 + (uint32_t)__builtin_ctzll(*marks) / 8;
-    *marks &= *marks - 1;
-    return i < count ? i : count;
+    return bucket_count(bucket);
 }
 
 uint32_t bucket_find(const uint8_t *bucket, struct key_tag tag)
 {
-    uint8_t print = tag_bits(tag, bucket[BUCKET_DEPTH]);
-    uint32_t count = bucket_count(bucket), word = 0, i;
-    uint64_t marks = 0;
-    while ((i = print_next(bucket, print, &word, &marks)) < count)
-        if (kho_load64(bucket + entry_offset(bucket, i)) == tag_rest(tag) &&
-            bucket[BUCKET_PRINTS + i] == print)
-            return i;
-    return count;
+    return bucket_find_among(bucket, tag, bucket_matches(bucket, tag));
 }
 
 void bucket_prefetch_prints(const uint8_t *bucket)
 {
-    enum { PRINTS_LIKELY = BUCKET_ENTRIES_MAX * 5 / 8 }; /* how many isn't known before they come */
-    kho_prefetch(bucket);
-    kho_prefetch(bucket + BUCKET_PRINTS + PRINTS_LIKELY - 1);
+    kho_prefetch(bucket + BUCKET_COUNT);
+    kho_prefetch(bucket + BUCKET_PRINTS + BUCKET_ENTRIES_MAX - 1);
 }
 
-void bucket_prefetch_entry(const uint8_t *bucket, struct key_tag tag)
+void bucket_prefetch_match(const uint8_t *bucket, uint64_t matches)
 {
-    uint8_t print = tag_bits(tag, bucket[BUCKET_DEPTH]);
-    uint32_t word = 0;
-    uint64_t marks = 0;
-    uint32_t i = print_next(bucket, print, &word, &marks);
-    if (i == bucket_count(bucket))
+    if (matches == 0)
         return;
-    const uint8_t *entry = bucket + entry_offset(bucket, i);
+    const uint8_t *entry = bucket + entry_offset(bucket, (uint32_t)__builtin_ctzll(matches));
     kho_prefetch(entry);
     kho_prefetch(entry + INDEX_ENTRY_BYTES - 1);
 }
@@ -169,10 +191,12 @@ void bucket_prefetch_whole(const uint8_t *bucket)
         kho_prefetch(line);
 }
 
-void bucket_prefetch_growth(const struct cells *cells, const uint8_t *bucket)
+void bucket_prefetch_growth(const struct cells *cells, cell_ref ref)
 {
+    const uint8_t *bucket = cell_at(cells, ref);
     uint32_t count = bucket_count(bucket);
     if (count == bucket[BUCKET_ROOM]) {
+        cells_prefetch(cells, ref);
         bucket_prefetch_whole(bucket);
         if (count < BUCKET_ENTRIES_MAX)
             cells_prefetch_next(cells, bucket_pool(count + BUCKET_STEP));
@@ -198,11 +222,12 @@ static uint8_t print_above(const uint8_t *bucket, uint8_t print)
  * first 8 bits, so the rest orders them. */
 static uint32_t least_with_print(const uint8_t *bucket, uint8_t print, uint64_t from)
 {
-    uint32_t count = bucket_count(bucket), least = count, word = 0, i;
-    uint64_t marks = 0, least_rest = 0;
-    while ((i = print_next(bucket, print, &word, &marks)) < count) {
+    uint32_t count = bucket_count(bucket), least = count;
+    uint64_t least_rest = 0;
+    for (uint64_t matches = prints_equal(bucket, print); matches != 0; matches &= matches - 1) {
+        uint32_t i = (uint32_t)__builtin_ctzll(matches);
         uint64_t rest = kho_load64(bucket + entry_offset(bucket, i));
-        if (bucket[BUCKET_PRINTS + i] != print || rest < from)
+        if (rest < from)
             continue;
         if (least == count || rest < least_rest) {
             least = i;

@@ -10,7 +10,7 @@
  *     8   n prints    room of them, in the entries' order; 0 behind the last
  *   8+n 29n entries   room of them, INDEX_ENTRY_BYTES each
  *
- * A print is the 8 bits of the tag that follow the bucket's own: a look-up compares prints, eight
+ * A print is the 8 bits of the tag that follow the bucket's own: a look-up compares all prints
  * at once, and goes to the entry that they leave, hardly ever to more. Bits that bucket and print
  * imply aren't stored: an entry keeps the lower 64 bits of its tag of 72, and the first 8 follow
  * from `top` and the print.
@@ -70,6 +70,10 @@ void bucket_destroy(struct cells *cells, cell_ref ref);
 
 /* The number of the entry with that tag, or the bucket's count. The tag has the bucket's bits. */
 uint32_t bucket_find(const uint8_t *bucket, struct key_tag tag);
+/* The same in two steps, between which the entry can be fetched. Bit i of the matches: entry i has
+ * the tag's print. */
+uint64_t bucket_matches(const uint8_t *bucket, struct key_tag tag);
+uint32_t bucket_find_among(const uint8_t *bucket, struct key_tag tag, uint64_t matches);
 /* The number of the entry with the lowest tag at or above `from`, or the bucket's count. `from` has
  * the bucket's bits. */
 uint32_t bucket_next(const uint8_t *bucket, struct key_tag from);
@@ -80,10 +84,10 @@ void bucket_repoint(uint8_t *bucket, uint32_t i, uint64_t place);
 /* Fetches towards the cache what bucket_find() reads: the prints; then, when they have arrived, the
  * first entry that it would look at. */
 void bucket_prefetch_prints(const uint8_t *bucket);
-void bucket_prefetch_entry(const uint8_t *bucket, struct key_tag tag);
+void bucket_prefetch_match(const uint8_t *bucket, uint64_t matches);
 /* What adding an entry touches, when its head has arrived: the place behind the last one, or all of
  * a bucket that is full. */
-void bucket_prefetch_growth(const struct cells *cells, const uint8_t *bucket);
+void bucket_prefetch_growth(const struct cells *cells, cell_ref ref);
 void bucket_prefetch_whole(const uint8_t *bucket);
 
 /* Adds an entry that isn't there, to a bucket that isn't full. The bucket may get another

@@ -100,19 +100,22 @@ bool directory_next(const struct directory *directory, struct directory_search *
     return false;
 }
 
-void directory_prefetch(const struct directory *directory, struct version version, int step)
+void directory_prefetch_slot(const struct directory *directory, struct version version)
 {
+    kho_prefetch(&directory->slots[slot_of(directory, version_hash(version))]);
+}
+
+void directory_prefetch_record(const struct directory *directory, struct version version,
+                               uint32_t bytes)
+{
+    enum { LINE = 64, BYTES_MAX = 512 }; /* from there on a processor fetches ahead by itself */
     uint64_t hash = version_hash(version);
     uint32_t slot = slot_of(directory, hash), mask = directory->mask;
-    if (step == 0) {
-        kho_prefetch(&directory->slots[slot]);
-        return;
-    }
     const uint8_t *raw = directory_raw(directory);
     for (uint32_t i = 0; i <= mask && directory->slots[slot] != DIRECTORY_UNUSED; i++) {
         if (directory->slots[slot] >> 16 == mark_of(hash)) {
-            kho_prefetch(raw + (directory->slots[slot] & 0xFFFF));
-            kho_prefetch(raw + (directory->slots[slot] & 0xFFFF) + 64);
+            for (uint32_t at = 0; at < kho_min(bytes, BYTES_MAX) + LINE; at += LINE)
+                kho_prefetch(raw + (directory->slots[slot] & 0xFFFF) + at);
             return;
         }
         slot = (slot + 1) & mask;

@@ -47,8 +47,10 @@ struct directory_search directory_search(const struct directory *directory, uint
 bool directory_next(const struct directory *directory, struct directory_search *search,
                     struct record *ret_record);
 
-/* Fetch towards the processor's cache what a search of that version will read: its slots at step
- * 0, the first record that it will decode at step 1. */
-void directory_prefetch(const struct directory *directory, struct version version, int step);
+/* Fetch towards the processor's cache what a search of that version will read: its slot; then, when
+ * that has arrived, the first record that it will decode, which has about so many bytes. */
+void directory_prefetch_slot(const struct directory *directory, struct version version);
+void directory_prefetch_record(const struct directory *directory, struct version version,
+                               uint32_t bytes);
 
 #endif

@@ -28,7 +28,7 @@ enum {
 #define TOMBSTONE_BIT (1ull << 63)
 
 struct table {
-    struct tree tree; /* first: in the line that index_prefetch() fetches */
+    struct tree tree;
     struct index_digest digest;
 };
 
@@ -71,7 +71,7 @@ static void digest_change(struct index_digest *digest, const struct index_digest
 
 /* What is hashed of an entry. The hash reads words across these fields, and a processor serves such
  * a read only once the stores have reached its cache: who has much to hash does other work between
- * this and digest_encoded(). */
+ * this and digest_hash(). */
 static void digest_encode(const struct index_entry *entry, uint8_t bytes[DIGESTED_BYTES])
 {
     kho_store64(bytes, entry->tag.high);
@@ -81,9 +81,9 @@ static void digest_encode(const struct index_entry *entry, uint8_t bytes[DIGESTE
     kho_store32(bytes + DIGESTED_WRITER, entry->version.writer);
 }
 
-static void digest_encoded(const struct index *index, struct index_digest *digest,
-                           const struct index_entry *entry, const uint8_t bytes[DIGESTED_BYTES],
-                           bool add)
+static void digest_hash(const struct index *index, struct index_digest *digest,
+                        const struct index_entry *entry, const uint8_t bytes[DIGESTED_BYTES],
+                        bool add)
 {
     XXH128_hash_t hash = XXH3_128bits_withSeed(bytes, DIGESTED_BYTES, index->seed);
     struct index_digest one = {
@@ -103,7 +103,7 @@ static void digest_entry(const struct index *index, struct index_digest *digest,
 {
     uint8_t bytes[DIGESTED_BYTES];
     digest_encode(entry, bytes);
-    digest_encoded(index, digest, entry, bytes, add);
+    digest_hash(index, digest, entry, bytes, add);
 }
 
 /* What a table has got, or lost. */
@@ -322,43 +322,93 @@ bool index_get(const struct index *index, uint32_t collection, uint32_t partitio
     return true;
 }
 
-void index_prefetch(const struct index *index, uint32_t collection, uint32_t partition,
-                    struct key_tag tag, uint32_t step)
+/* --- Groups of keys --------------------------------------------------------------------------- */
+
+/* Where the keys of a group lead. Each step is a loop of its own that reads what the one before has
+ * fetched: the shorter a loop, the more of its misses a processor has under way. */
+struct reach {
+    const struct table *tables[INDEX_GROUP];
+    cell_ref refs[INDEX_GROUP];
+    const uint8_t *buckets[INDEX_GROUP];
+    uint64_t matches[INDEX_GROUP]; /* as bucket_matches() */
+};
+
+/* What a key without a table leads to, so that the steps needn't tell it from the others. */
+static const struct table NO_TABLE;
+static const uint8_t NO_BUCKET[BUCKET_PRINTS + BUCKET_ENTRIES_MAX];
+
+static void reach_tables(const struct index *index, const struct index_key *keys, uint32_t count,
+                         struct reach *reach)
 {
-    const struct collection *c = collection_find(index, collection);
-    if (c == NULL || partition >= index->partitions)
-        return;
-    const struct table *table = table_at(index, c, partition);
-    if (step == 0) {
-        kho_prefetch(table);
-        return;
+    const struct collection *c = NULL;
+    for (uint32_t i = 0; i < count; i++) {
+        if (i == 0 || keys[i].collection != keys[i - 1].collection)
+            c = collection_find(index, keys[i].collection);
+        const struct table *table = c != NULL && keys[i].partition < index->partitions
+                                        ? table_at(index, c, keys[i].partition)
+                                        : NULL;
+        reach->tables[i] = table != NULL ? table : &NO_TABLE;
+        kho_prefetch(reach->tables[i]);
     }
-    if (table == NULL || table->tree.root == 0)
-        return;
-    if (step == 1) {
-        kho_prefetch(tree_slot(&index->cells, &table->tree, tag));
-        return;
-    }
-    const uint8_t *bucket = cell_at(&index->cells, tree_bucket(&index->cells, &table->tree, tag));
-    if (step == 2)
-        bucket_prefetch_prints(bucket);
-    else
-        bucket_prefetch_entry(bucket, tag);
 }
 
-void index_prefetch_growth(const struct index *index, uint32_t collection, uint32_t partition,
-                           struct key_tag tag)
+static void reach_entries(const struct index *index, const struct index_key *keys, uint32_t count,
+                          struct reach *ret_reach)
 {
-    const struct table *table =
-        partition < index->partitions ? table_get(index, collection, partition) : NULL;
-    if (table == NULL)
-        return;
-    cell_ref ref = tree_bucket(&index->cells, &table->tree, tag);
-    const uint8_t *bucket = cell_at(&index->cells, ref);
-    if (bucket_count(bucket) == bucket[BUCKET_ROOM])
-        cells_prefetch(&index->cells, ref);
-    bucket_prefetch_growth(&index->cells, bucket);
+    const struct cells *cells = &index->cells;
+    KHO_ASSERT(count <= INDEX_GROUP);
+    reach_tables(index, keys, count, ret_reach);
+    for (uint32_t i = 0; i < count; i++)
+        tree_prefetch(cells, &ret_reach->tables[i]->tree, keys[i].tag);
+    for (uint32_t i = 0; i < count; i++) {
+        cell_ref ref = tree_bucket(cells, &ret_reach->tables[i]->tree, keys[i].tag);
+        ret_reach->refs[i] = ref;
+        ret_reach->buckets[i] = ref != 0 ? cell_at(cells, ref) : NO_BUCKET;
+    }
+    for (uint32_t i = 0; i < count; i++)
+        bucket_prefetch_prints(ret_reach->buckets[i]);
+    for (uint32_t i = 0; i < count; i++) {
+        ret_reach->matches[i] = bucket_matches(ret_reach->buckets[i], keys[i].tag);
+        bucket_prefetch_match(ret_reach->buckets[i], ret_reach->matches[i]);
+    }
 }
+
+uint32_t index_get_group(const struct index *index, const struct index_key *keys, uint32_t count,
+                         struct index_entry *ret_entries)
+{
+    struct reach reach;
+    uint32_t found = 0;
+    reach_entries(index, keys, count, &reach);
+    for (uint32_t i = 0; i < count; i++) {
+        uint32_t at = bucket_find_among(reach.buckets[i], keys[i].tag, reach.matches[i]);
+        if (at == bucket_count(reach.buckets[i]))
+            continue;
+        bucket_get(reach.buckets[i], at, &ret_entries[i]);
+        found |= 1u << i;
+    }
+    return found;
+}
+
+void index_prefetch(const struct index *index, const struct index_key *keys, uint32_t count)
+{
+    struct reach reach;
+    reach_entries(index, keys, count, &reach);
+}
+
+void index_prefetch_puts(const struct index *index, const struct index_key *keys, uint32_t count)
+{
+    struct reach reach;
+    reach_entries(index, keys, count, &reach);
+    for (uint32_t i = 0; i < count; i++) {
+        kho_prefetch_write(&reach.tables[i]->digest.sum_high);
+        if (reach.refs[i] != 0 &&
+            bucket_find_among(reach.buckets[i], keys[i].tag, reach.matches[i]) ==
+                bucket_count(reach.buckets[i]))
+            bucket_prefetch_growth(&index->cells, reach.refs[i]);
+    }
+}
+
+/* --- One entry -------------------------------------------------------------------------------- */
 
 /* An empty bucket for a table that has none. */
 static int table_begin(struct index *index, struct collection *c, struct table *table,
@@ -389,7 +439,7 @@ static int put_at(struct index *index, struct collection *c, struct table *table
     if (rc == 0)
         rc = tree_add(&index->cells, &table->tree, bucket != 0 ? bucket : table->tree.root, entry);
     if (rc == 0) {
-        digest_encoded(index, &change, entry, digested, true);
+        digest_hash(index, &change, entry, digested, true);
         table_change(index, table, &change);
     }
     table_settle(index, c, table);
@@ -530,7 +580,7 @@ static int load_bucket(struct load *load)
     bucket = cell_at(cells, ref);
     for (uint32_t i = 0; i < fresh_count; i++) {
         bucket_append(bucket, fresh[i]);
-        digest_encoded(load->index, &load->change, fresh[i], digested[i], true);
+        digest_hash(load->index, &load->change, fresh[i], digested[i], true);
         load->unknown += fresh[i]->place == PLACE_UNKNOWN;
     }
     load->at = end;

@@ -23,13 +23,19 @@ struct index;
 
 enum {
     INDEX_ENTRY_BYTES = 29,
-    INDEX_PREFETCH_STEPS = 4,
+    INDEX_GROUP = 32,               /* keys that are looked up together: a bit each in a word */
     INDEX_VALUE_MAX = (1 << 24) - 1 /* a longer value counts as so long */
 };
 
 /* Where a record's block lies: segment slot (20 bits), offset in the segment / 64 (22 bits), size
  * class of the stored block (6 bits): 48 bits. */
 #define PLACE_UNKNOWN 0xFFFFFFFFFFFFu /* the value is damaged; key and version are known (R2) */
+
+/* What the index knows a key by. */
+struct index_key {
+    uint32_t collection, partition;
+    struct key_tag tag;
+};
 
 struct index_entry {
     struct key_tag tag;
@@ -53,16 +59,16 @@ void index_destroy(struct index *index);
 
 bool index_get(const struct index *index, uint32_t collection, uint32_t partition,
                struct key_tag tag, struct index_entry *ret_entry);
-/* Fetches towards the cache what index_get() or index_put_higher() of that key will touch. There
- * are INDEX_PREFETCH_STEPS steps, each of which reads what the one before has fetched: the table,
- * its directory's slot, the bucket's prints, the entry. A look-up that misses the cache costs some
- * 200 to 500 ns; whoever has many ahead goes through the steps for all of them first. */
-void index_prefetch(const struct index *index, uint32_t collection, uint32_t partition,
-                    struct key_tag tag, uint32_t step);
-/* After that, what index_put_higher() of a new key touches beside: its place, or the whole bucket,
- * if that is full. */
-void index_prefetch_growth(const struct index *index, uint32_t collection, uint32_t partition,
-                           struct key_tag tag);
+/* The same of INDEX_GROUP keys at most; one of a partition that there isn't is absent. Bit i of the
+ * answer: ret_entries[i] is that of keys[i]. A look-up waits for memory four times (table, slot,
+ * prints, entry), some 150 ns each: those of a group wait together. */
+uint32_t index_get_group(const struct index *index, const struct index_key *keys, uint32_t count,
+                         struct index_entry *ret_entries);
+/* Fetches towards the cache what index_get() of such a group will touch: for those who look later,
+ * when the index may have changed. */
+void index_prefetch(const struct index *index, const struct index_key *keys, uint32_t count);
+/* The same for index_put_higher(), which moves the bucket of a new key if that is full. */
+void index_prefetch_puts(const struct index *index, const struct index_key *keys, uint32_t count);
 /* True if `entry` takes the place of an older one of its key: unless that has a higher version, or
  * the same one and `entry` no place. */
 static inline bool index_replaces(const struct index_entry *entry, const struct index_entry *old)

@@ -74,23 +74,18 @@ void log_show(struct log *log, struct commit *c)
 }
 #endif
 
-/* The index's cache misses of the entries to come overlap with the work on this one; new keys may
- * move their bucket. */
-static void land_prefetch(const struct log *log, const struct commit *c, uint32_t i)
+/* Fetches towards the cache what the next entries will touch. Returns the number behind theirs. */
+static uint32_t land_prefetch(const struct log *log, const struct commit *c)
 {
-    enum { AHEAD = 4 }; /* entries between two steps */
-    for (uint32_t step = 0; step <= INDEX_PREFETCH_STEPS; step++) {
-        uint32_t ahead = i + (INDEX_PREFETCH_STEPS + 1 - step) * AHEAD;
-        if (ahead >= c->entry_count)
-            continue;
-        const struct pending *p = &c->entries[ahead];
-        if (step == 0)
-            log_prefetch(log, p->collection, p->partition, p->tag);
-        if (step < INDEX_PREFETCH_STEPS)
-            index_prefetch(log->index, p->collection, p->partition, p->tag, step);
-        else if (p->reserved)
-            index_prefetch_growth(log->index, p->collection, p->partition, p->tag);
+    struct index_key keys[INDEX_GROUP];
+    uint32_t count = (uint32_t)kho_min(INDEX_GROUP, c->entry_count - c->landed);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct pending *p = &c->entries[c->landed + i];
+        keys[i] = (struct index_key){p->collection, p->partition, p->tag};
+        log_prefetch(log, p->collection, p->partition, p->tag);
     }
+    index_prefetch_puts(log->index, keys, count);
+    return c->landed + count;
 }
 
 /* Up to where a segment can be read back: a footer under way isn't there yet. */
@@ -105,9 +100,10 @@ static void landed_note(const struct log *log, uint32_t slot, uint64_t end)
 /* False: memory is wanting. Those before `landed` are in the index. */
 static bool land(struct log *log, struct commit *c)
 {
-    for (; c->landed < c->entry_count; c->landed++) {
+    for (uint32_t fetched = c->landed; c->landed < c->entry_count; c->landed++) {
         struct pending *p = &c->entries[c->landed];
-        land_prefetch(log, c, c->landed);
+        if (c->landed == fetched)
+            fetched = land_prefetch(log, c);
         if (p->dead)
             continue;
         if (p->copy) {

@@ -9,8 +9,6 @@
  * told, and the answer is unknown; damaged blocks are fetch.c's. */
 #include "reader_inside.h"
 
-#include <assert.h>
-
 /* --- Life ------------------------------------------------------------------------------------- */
 
 int reader_init(struct reader *reader, struct depot *depot, struct queue *done)
@@ -198,10 +196,11 @@ static uint32_t read_bytes(const struct index_entry *entry)
     return (uint32_t)kho_min(bytes, alone);
 }
 
-/* True where the index alone has the answer; else the place is known. */
-static bool read_look(struct reader *reader, struct store_read *read)
+/* True where the key's entry, or that it has none (NULL), is the whole answer; else the place is
+ * known. */
+static bool read_look(struct reader *reader, struct store_read *read,
+                      const struct index_entry *entry)
 {
-    struct index_entry entry;
     read->status = 0;
     read->state = WIRE_ABSENT;
     read->record = (struct record){.collection = read->collection};
@@ -210,31 +209,32 @@ static bool read_look(struct reader *reader, struct store_read *read)
     read->part = FETCH_SHARED;
     bool hidden = manifest_hides(&reader->depot->manifest, read->partition) != 0 &&
                   !KHO_PLANTED(hidden_partition_votes);
-    bool found = reader->index != NULL && index_get(reader->index, read->collection,
-                                                    read->partition, key_tag(read->hash), &entry);
     /* A partition that may have lost versions says nothing of a key. But who repairs asks by the
      * tag for a version that he knows of, and nobody else may have its value. */
-    if (hidden && (read->key_len > 0 || !found || entry.place == PLACE_UNKNOWN)) {
+    if (hidden && (read->key_len > 0 || entry == NULL || entry->place == PLACE_UNKNOWN)) {
         read_unknown(read, WIRE_UNKNOWN, (struct version){0});
         return true;
     }
-    if (!found)
+    if (entry == NULL)
         return true;
-    if (entry.place == PLACE_UNKNOWN) {
-        read_unknown(read, WIRE_VALUE_UNKNOWN, entry.version);
+    if (entry->place == PLACE_UNKNOWN) {
+        read_unknown(read, WIRE_VALUE_UNKNOWN, entry->version);
         return true;
     }
-    read->record.version = entry.version;
-    read->place = entry.place;
-    read->bytes = read_bytes(&entry);
+    read->record.version = entry->version;
+    read->place = entry->place;
+    read->bytes = read_bytes(entry);
     return false;
 }
 
 bool reader_read(struct reader *reader, struct store_read *read)
 {
+    struct index_entry entry;
+    bool found = reader->index != NULL && index_get(reader->index, read->collection,
+                                                    read->partition, key_tag(read->hash), &entry);
     reader->reads++;
     queue_init(&read->link);
-    if (read_look(reader, read) || read_cached(reader, read))
+    if (read_look(reader, read, found ? &entry : NULL) || read_cached(reader, read))
         return true;
     reader->pending++;
     queue_push(&reader->fresh, &read->link);
@@ -243,7 +243,8 @@ bool reader_read(struct reader *reader, struct store_read *read)
 
 /* The reads that wait for a block which the cache has, of `wanted`: their blocks are pinned, and
  * what will be read of them is on its way from memory. */
-static uint32_t reads_pin(struct reader *reader, struct store_read *reads, uint32_t wanted)
+static uint32_t reads_pin(struct reader *reader, struct store_read *reads,
+                          const struct index_entry *entries, uint32_t wanted)
 {
     uint32_t pinned = 0;
     for (uint32_t rest = wanted; rest != 0; rest &= rest - 1) {
@@ -255,33 +256,36 @@ static uint32_t reads_pin(struct reader *reader, struct store_read *reads, uint3
         if (!read_pin(reader, &reads[i]))
             continue;
         pinned |= 1u << i;
-        directory_prefetch(directory_of(reads[i].pin), reads[i].record.version, 0);
+        directory_prefetch_slot(directory_of(reads[i].pin), entries[i].version);
     }
     for (uint32_t rest = pinned; rest != 0; rest &= rest - 1) {
         uint32_t i = (uint32_t)__builtin_ctz(rest);
-        directory_prefetch(directory_of(reads[i].pin), reads[i].record.version, 1);
+        directory_prefetch_record(directory_of(reads[i].pin), entries[i].version,
+                                  KHO_RECORD_HEAD + reads[i].key_len + entries[i].value_bytes);
     }
     return pinned;
 }
 
 uint32_t reader_read_cached(struct reader *reader, struct store_read *reads, uint32_t count)
 {
-    static_assert(STORE_READS_CACHED <= 32, "a bit each");
-    KHO_ASSERT(count <= STORE_READS_CACHED);
-    uint32_t done = 0, looked = 0;
-    for (uint32_t step = 0; reader->index != NULL && step < INDEX_PREFETCH_STEPS; step++)
-        for (uint32_t i = 0; i < count; i++)
-            index_prefetch(reader->index, reads[i].collection, reads[i].partition,
-                           key_tag(reads[i].hash), step);
+    struct index_key keys[STORE_GROUP];
+    struct index_entry entries[STORE_GROUP];
+    uint32_t found = 0, done = 0, looked = 0;
+    KHO_ASSERT(count <= STORE_GROUP);
+    for (uint32_t i = 0; i < count; i++)
+        keys[i] =
+            (struct index_key){reads[i].collection, reads[i].partition, key_tag(reads[i].hash)};
+    if (reader->index != NULL && count > 0)
+        found = index_get_group(reader->index, keys, count, entries);
     for (uint32_t i = 0; i < count; i++) {
-        if (read_look(reader, &reads[i])) {
+        if (read_look(reader, &reads[i], (found >> i & 1) != 0 ? &entries[i] : NULL)) {
             done |= 1u << i;
             continue;
         }
         looked |= 1u << i;
         cache_prefetch(reader->cache, place_block(reads[i].place), 0);
     }
-    uint32_t pinned = reads_pin(reader, reads, looked);
+    uint32_t pinned = reads_pin(reader, reads, entries, looked);
     for (uint32_t rest = pinned; rest != 0; rest &= rest - 1) {
         struct store_read *read = &reads[__builtin_ctz(rest)];
         read_answer_packed(reader, read, directory_of(read->pin));

@@ -79,7 +79,7 @@ enum { READER_AREAS_MAX = READER_FETCHES + READER_WIDE };
 uint32_t reader_areas(const struct reader *reader, struct io_area *ret_areas);
 /* True: done at once. */
 bool reader_read(struct reader *reader, struct store_read *read);
-/* Of at most STORE_READS_CACHED reads, which are done at once: bit i for reads[i]. */
+/* Of at most STORE_GROUP reads, which are done at once: bit i for reads[i]. */
 uint32_t reader_read_cached(struct reader *reader, struct store_read *reads, uint32_t count);
 void reader_end(struct reader *reader, struct store_read *read);
 /* See store_read_keep(): another reference to the read's page. */

@@ -29,10 +29,12 @@ uint32_t residents_read(const struct depot *depot, const uint8_t *raw, uint32_t 
 
 void residents_prefetch(const struct depot *depot, const struct resident *found, uint32_t count)
 {
-    for (uint32_t step = 0; step < INDEX_PREFETCH_STEPS; step++)
-        for (uint32_t i = 0; i < count; i++)
-            index_prefetch(depot->index, found[i].record.collection, found[i].copy.partition,
-                           found[i].copy.tag, step);
+    struct index_key keys[RESIDENTS_MAX];
+    for (uint32_t i = 0; i < count; i++)
+        keys[i] = (struct index_key){found[i].record.collection, found[i].copy.partition,
+                                     found[i].copy.tag};
+    if (count > 0)
+        index_prefetch(depot->index, keys, count);
 }
 
 bool resident_named(const struct depot *depot, struct resident *found)

@@ -230,11 +230,10 @@ static bool list_at_once(struct request *request)
 {
     struct serve *serve = serve_of(request->conn);
     struct wire_list_ask cursor = request->ask;
-    struct wire_list_entry entries[STORE_READS_CACHED];
-    struct store_read reads[STORE_READS_CACHED] = {{0}};
+    struct wire_list_entry entries[STORE_GROUP];
+    struct store_read reads[STORE_GROUP] = {{0}};
     uint32_t count = 0, written = 0;
-    while (count < STORE_READS_CACHED && cursor.partition_from < cursor.partition_to &&
-           serve->units > 0) {
+    while (count < STORE_GROUP && cursor.partition_from < cursor.partition_to && serve->units > 0) {
         serve->units--;
         if (!list_next(request, &cursor, &entries[count]))
             continue;

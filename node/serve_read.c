@@ -284,7 +284,7 @@ static struct read_slot *read_issue(struct request *request, const struct wire_r
 /* An entry that was left for later: the number that its answer gives, then the ask with the hash
  * and the partition that read_place() found. They hold while the job does, which ends with its
  * epoch. */
-enum { READ_LEFT = 4, READ_LEFT_AHEAD = 16 };
+enum { READ_LEFT = 4 };
 
 /* Returns the offset behind it. */
 static uint32_t read_left(const struct request *request, uint32_t offset,
@@ -300,13 +300,11 @@ static uint32_t read_left(const struct request *request, uint32_t offset,
 static uint32_t read_prefetch(const struct request *request)
 {
     const struct store *store = serve_of(request->conn)->store;
-    struct wire_read_ask asks[READ_LEFT_AHEAD];
+    struct wire_read_ask asks[STORE_GROUP];
     uint32_t count = 0, offset = request->offset;
-    while (count < READ_LEFT_AHEAD && offset < request->body_len)
+    while (count < STORE_GROUP && offset < request->body_len)
         offset = read_left(request, offset, &asks[count++]);
-    for (uint32_t step = 0; step < STORE_PREFETCH_STEPS; step++)
-        for (uint32_t i = 0; i < count; i++)
-            store_prefetch(store, asks[i].collection, asks[i].partition, asks[i].hash, step);
+    store_prefetch_reads(store, asks, count);
     return offset;
 }
 
@@ -344,9 +342,9 @@ enum job_result serve_read_step(struct request *request)
 
 /* Entries that follow one another in a frame, and their reads. */
 struct read_group {
-    struct wire_read_ask asks[STORE_READS_CACHED];
-    struct store_read reads[STORE_READS_CACHED];
-    uint32_t index[STORE_READS_CACHED];
+    struct wire_read_ask asks[STORE_GROUP];
+    struct store_read reads[STORE_GROUP];
+    uint32_t index[STORE_GROUP];
     uint32_t count;
 };
 
@@ -412,7 +410,7 @@ static bool read_at_once(struct request *request, const uint8_t *body, uint32_t 
     uint32_t at = 0, index = 0;
     while (at < len) {
         group.count = 0;
-        for (; at < len && group.count < STORE_READS_CACHED; index++) {
+        for (; at < len && group.count < STORE_GROUP; index++) {
             struct wire_read_ask *ask = &group.asks[group.count];
             int used = wire_read_ask_decode(body + at, len - at, ask);
             KHO_ASSERT(used > 0);

@@ -11,8 +11,6 @@
 
 #include <kho/piece.h>
 
-enum { WRITE_AHEAD = 32 };
-
 /* Decodes all of a frame's entries into serve->entries. 0, or KHO_EMALFORMED. */
 static int write_decode(struct serve *serve, const uint8_t *body, uint32_t len, uint32_t count,
                         bool copy)
@@ -60,24 +58,16 @@ int serve_write_record(struct conn *conn, struct serve_policy *policy, const str
     return status < 0 ? status : write_store(serve_of(conn), &entry, copy, ret_sequence);
 }
 
-/* Admits decoded entries, and fetches what their look-ups will touch, so that the cache misses of a
- * group overlap. Returns how many were refused. */
+/* Returns how many were refused. */
 static uint32_t write_admit_all(struct conn *conn, struct serve_policy *policy,
                                 struct store_entry *entries, uint32_t count)
 {
-    const struct store *store = serve_of(conn)->store;
     uint32_t refused = 0;
     for (uint32_t i = 0; i < count; i++) {
         struct store_entry *e = &entries[i];
         e->status = write_admit(conn, policy, e);
         refused += e->status != 0;
     }
-    for (uint32_t step = 0; step < STORE_PREFETCH_STEPS; step++)
-        for (uint32_t i = 0; i < count; i++) {
-            const struct store_entry *e = &entries[i];
-            if (e->status == 0)
-                store_prefetch_write(store, e->record.collection, e->partition, e->hash, step);
-        }
     return refused;
 }
 
@@ -109,6 +99,9 @@ uint32_t serve_write_entries(struct conn *conn, struct serve_policy *policy, uin
     }
     for (uint32_t i = 0; i < count; i++) {
         int status = entries[i].status;
+        if (i % STORE_GROUP == 0)
+            store_prefetch_writes(serve->store, entries + i,
+                                  (uint32_t)kho_min(STORE_GROUP, count - i));
         if (status == 0) {
             status = value_matches(&entries[i].record, serve->piece)
                          ? write_store(serve, &entries[i], copy, &sequence)
@@ -148,7 +141,6 @@ enum serve_verdict serve_write(struct conn *conn, const struct wire_head *head, 
     struct serve_policy policy = {0};
     bool copy = (head->flags & KHO_FRAME_COPY) != 0;
     uint64_t sequence = 0;
-    uint32_t refused = 0;
     if (write_decode(serve, body, len, head->count, copy) < 0)
         return SERVE_MALFORMED;
     if (!serve_room(conn, len, head->count, copy))
@@ -156,10 +148,7 @@ enum serve_verdict serve_write(struct conn *conn, const struct wire_head *head, 
     struct request *request = request_begin(conn, head);
     if (request == NULL)
         return serve_wait(conn, CONN_WAIT_POOL);
-    for (uint32_t from = 0; from < head->count; from += WRITE_AHEAD) {
-        uint32_t group = (uint32_t)kho_min(WRITE_AHEAD, head->count - from);
-        refused += serve_write_entries(conn, &policy, from, group, copy, NULL, &sequence);
-    }
+    uint32_t refused = serve_write_entries(conn, &policy, 0, head->count, copy, NULL, &sequence);
     serve_write_await(request, sequence, refused);
     return SERVE_DONE;
 }

@@ -21,6 +21,9 @@
 
 struct store;
 
+/* So many keys are looked up together, so that they wait for memory together (index.h). */
+enum { STORE_GROUP = 32 };
+
 /* What all rooms of a shard share: outbox, events, memory in use. */
 struct shard_world {
     struct queue outbox;     /* of struct op.link */
@@ -92,6 +95,10 @@ struct store_entry {
     uint64_t drops; /* the caller's own */
     bool new_key;   /* the store's own */
 };
+/* Fetches towards the cache what store_write() of those with status 0 will touch, of STORE_GROUP
+ * entries at most. */
+void store_prefetch_writes(const struct store *store, const struct store_entry *entries,
+                           uint32_t count);
 enum { STORE_BLOCK_RECORDS = KHO_BLOCK_RAW_MAX / (KHO_RECORD_HEAD + 1) };
 /* Takes records, first-hand or copies, that came compressed together, and stores the block as it
  * came: `stored_len` bytes of LZ4 that unpack to the records of `entries` end to end, `raw_len`
@@ -112,17 +119,13 @@ int store_failed(const struct store *store);
 /* Floor and drop number of a partition; zeros where there is none of that number. */
 void store_floor(const struct store *store, uint32_t partition, uint64_t *ret_floor,
                  uint64_t *ret_drops);
-/* State, version, floor and drop number of a key: what is durable and visible. */
-void store_probe(const struct store *store, uint32_t collection, uint32_t partition,
-                 struct key_hash hash, struct wire_probe_answer *ret_answer);
-
-/* Fetches towards the cache what a probe, or a write, of that key will touch, in so many steps
- * (index.h). */
-enum { STORE_PREFETCH_STEPS = 4 };
-void store_prefetch(const struct store *store, uint32_t collection, uint32_t partition,
-                    struct key_hash hash, uint32_t step);
-void store_prefetch_write(const struct store *store, uint32_t collection, uint32_t partition,
-                          struct key_hash hash, uint32_t step);
+/* State, version, floor and drop number of STORE_GROUP keys at most: what is durable and visible.
+ */
+void store_probe(const struct store *store, const struct wire_probe_ask *asks, uint32_t count,
+                 struct wire_probe_answer *ret_answers);
+/* Fetches towards the cache what the look-ups of so many reads will touch. */
+void store_prefetch_reads(const struct store *store, const struct wire_read_ask *asks,
+                          uint32_t count);
 
 /* One read. The caller fills the first part, which it keeps in place until the read is done, and
  * `key` (lent: kept in place, too) unless the read is by tag (key_len 0). */
@@ -159,8 +162,7 @@ struct store_read {
 bool store_read(struct store *store, struct store_read *read, struct kho_now now);
 /* Does those of the reads that can be done at once, their look-ups overlapping. Bit i of the answer
  * says that reads[i] is done, and wants store_read_end(); the others have not begun. `count` is at
- * most STORE_READS_CACHED. */
-enum { STORE_READS_CACHED = 32 };
+ * most STORE_GROUP. */
 uint32_t store_read_cached(struct store *store, struct store_read *reads, uint32_t count);
 void store_read_end(struct store *store, struct store_read *read);
 /* Keeps the bytes of a read's record, one too large to be packed with others, beyond

@@ -24,49 +24,56 @@ void store_floor(const struct store *store, uint32_t partition, uint64_t *ret_fl
     *ret_drops = there ? manifest->floors[partition].drops : 0;
 }
 
-void store_probe(const struct store *store, uint32_t collection, uint32_t partition,
-                 struct key_hash hash, struct wire_probe_answer *ret_answer)
-{
-    const struct depot *depot = &store->depot;
-    struct wire_probe_answer answer = {.state = WIRE_ABSENT};
-    struct index_entry entry;
-    if (depot->index == NULL || partition >= depot->manifest.partitions) {
-        answer.state = WIRE_UNKNOWN;
-        *ret_answer = answer;
-        return;
-    }
-    answer.floor = depot->manifest.floors[partition].floor;
-    answer.drops = depot->manifest.floors[partition].drops;
-    if (manifest_hides(&depot->manifest, partition) != 0 && !KHO_PLANTED(hidden_partition_votes)) {
-        answer.state = WIRE_UNKNOWN;
-    } else if (index_get(depot->index, collection, partition, key_tag(hash), &entry) &&
-               !(KHO_PLANTED(damage_as_absent) && entry.place == PLACE_UNKNOWN) &&
-               !(KHO_PLANTED(delete_absent) && entry.tombstone)) {
-        answer.version = entry.version;
-        answer.state = entry_state(&entry);
-    }
-    *ret_answer = answer;
-}
+static_assert((int)STORE_GROUP == (int)INDEX_GROUP, "the index's own");
 
-static_assert((int)STORE_PREFETCH_STEPS == (int)INDEX_PREFETCH_STEPS, "the index's own");
-
-void store_prefetch(const struct store *store, uint32_t collection, uint32_t partition,
-                    struct key_hash hash, uint32_t step)
+/* `entry`: the key's, or NULL. */
+static void probe_answer(const struct depot *depot, uint32_t partition,
+                         const struct index_entry *entry, struct wire_probe_answer *ret_answer)
 {
-    const struct depot *depot = &store->depot;
+    *ret_answer = (struct wire_probe_answer){.state = WIRE_UNKNOWN};
     if (depot->index == NULL || partition >= depot->manifest.partitions)
         return;
-    if (step == 0)
-        kho_prefetch(&depot->manifest.floors[partition]);
-    index_prefetch(depot->index, collection, partition, key_tag(hash), step);
+    ret_answer->floor = depot->manifest.floors[partition].floor;
+    ret_answer->drops = depot->manifest.floors[partition].drops;
+    if (manifest_hides(&depot->manifest, partition) != 0 && !KHO_PLANTED(hidden_partition_votes))
+        return;
+    ret_answer->state = WIRE_ABSENT;
+    if (entry == NULL || (KHO_PLANTED(damage_as_absent) && entry->place == PLACE_UNKNOWN) ||
+        (KHO_PLANTED(delete_absent) && entry->tombstone))
+        return;
+    ret_answer->version = entry->version;
+    ret_answer->state = entry_state(entry);
 }
 
-void store_prefetch_write(const struct store *store, uint32_t collection, uint32_t partition,
-                          struct key_hash hash, uint32_t step)
+void store_probe(const struct store *store, const struct wire_probe_ask *asks, uint32_t count,
+                 struct wire_probe_answer *ret_answers)
 {
-    if (step == 0)
-        log_prefetch(&store->log, collection, partition, key_tag(hash));
-    store_prefetch(store, collection, partition, hash, step);
+    const struct depot *depot = &store->depot;
+    struct index_key keys[STORE_GROUP];
+    struct index_entry entries[STORE_GROUP];
+    uint32_t found = 0;
+    KHO_ASSERT(count >= 1 && count <= STORE_GROUP);
+    for (uint32_t i = 0; i < count; i++) {
+        keys[i] = (struct index_key){asks[i].collection, asks[i].partition, key_tag(asks[i].hash)};
+        if (asks[i].partition < depot->manifest.partitions)
+            kho_prefetch(&depot->manifest.floors[asks[i].partition]);
+    }
+    if (depot->index != NULL)
+        found = index_get_group(depot->index, keys, count, entries);
+    for (uint32_t i = 0; i < count; i++)
+        probe_answer(depot, asks[i].partition, (found >> i & 1) != 0 ? &entries[i] : NULL,
+                     &ret_answers[i]);
+}
+
+void store_prefetch_reads(const struct store *store, const struct wire_read_ask *asks,
+                          uint32_t count)
+{
+    struct index_key keys[STORE_GROUP];
+    KHO_ASSERT(count <= STORE_GROUP);
+    for (uint32_t i = 0; i < count; i++)
+        keys[i] = (struct index_key){asks[i].collection, asks[i].partition, key_tag(asks[i].hash)};
+    if (store->depot.index != NULL && count > 0)
+        index_prefetch(store->depot.index, keys, count);
 }
 
 bool store_read(struct store *store, struct store_read *read, struct kho_now now)

@@ -108,30 +108,29 @@ enum verdict {
     VERDICT_TAKE
 };
 
+/* `durable`: the key's entry in the index, or NULL. */
 static int judge(struct store *store, uint32_t partition, struct key_tag tag,
-                 const struct record *record, bool copy, uint64_t drops, struct kho_now now,
-                 bool *ret_new_key, uint64_t *ret_sequence)
+                 const struct index_entry *durable, const struct record *record, bool copy,
+                 uint64_t drops, struct kho_now now, bool *ret_new_key, uint64_t *ret_sequence)
 {
     struct depot *depot = &store->depot;
-    struct index_entry entry = {0};
     struct log_look look;
+    bool there = durable != NULL;
     KHO_ASSERT(partition < depot->map.partitions);
-    /* What was found broken in this turn has no value to answer for any more. */
-    damage_note_list(depot, &store->reader.damaged);
-    bool there = index_get(depot->index, record->collection, partition, tag, &entry);
     log_look(&store->log, record->collection, partition, tag, record, &look);
-    uint64_t known = kho_max(entry.version.counter, look.found ? look.version.counter : 0);
+    uint64_t known =
+        kho_max(there ? durable->version.counter : 0, look.found ? look.version.counter : 0);
     if (!copy && too_far(record->version.counter, known, depot->map.floor, now))
         return KHO_ETOOFAR;
     if (look.same) {
         *ret_sequence = KHO_PLANTED(retry_acked_early) ? store->log.durable : look.same_sequence;
         return look.same_conflict ? KHO_ECONFLICT : VERDICT_THERE;
     }
-    int order = there ? version_compare(record->version, entry.version) : 1;
-    if (order == 0 && same_check(store, tag, record, &entry) != 0)
+    int order = there ? version_compare(record->version, durable->version) : 1;
+    if (order == 0 && same_check(store, tag, record, durable) != 0)
         return KHO_ECONFLICT;
     /* Below a version whose value is unknown it is stored: that value may be nowhere else (R2). */
-    if (order <= 0 && entry.place != PLACE_UNKNOWN && !KHO_PLANTED(lower_replaces)) {
+    if (order <= 0 && durable->place != PLACE_UNKNOWN && !KHO_PLANTED(lower_replaces)) {
         *ret_sequence = store->log.durable;
         return VERDICT_THERE;
     }
@@ -170,11 +169,16 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
 {
     struct depot *depot = &store->depot;
     struct key_tag tag = key_tag(hash);
+    struct index_entry entry;
     bool new_key = false;
     int error = closed(store);
     if (error != 0)
         return error;
-    int verdict = judge(store, partition, tag, record, copy, drops, now, &new_key, ret_sequence);
+    /* What was found broken in this turn has no value to answer for any more. */
+    damage_note_list(depot, &store->reader.damaged);
+    bool there = index_get(depot->index, record->collection, partition, tag, &entry);
+    int verdict = judge(store, partition, tag, there ? &entry : NULL, record, copy, drops, now,
+                        &new_key, ret_sequence);
     if (verdict != VERDICT_TAKE)
         return verdict;
     if (new_key && (!memory_left(store) || index_reserve(depot->index, 1) != 0)) {
@@ -187,6 +191,27 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
     if (error == KHO_EFULL)
         memory_tell(depot, now);
     return error;
+}
+
+/* An entry's key in the index; what is in flight of it is fetched towards the cache meanwhile. */
+static struct index_key key_prefetched(const struct store *store, const struct store_entry *entry)
+{
+    struct index_key key = {entry->record.collection, entry->partition, key_tag(entry->hash)};
+    log_prefetch(&store->log, key.collection, key.partition, key.tag);
+    return key;
+}
+
+void store_prefetch_writes(const struct store *store, const struct store_entry *entries,
+                           uint32_t count)
+{
+    struct index_key keys[STORE_GROUP];
+    uint32_t wanted = 0;
+    KHO_ASSERT(count <= STORE_GROUP);
+    for (uint32_t i = 0; i < count; i++)
+        if (entries[i].status == 0)
+            keys[wanted++] = key_prefetched(store, &entries[i]);
+    if (store->depot.index != NULL && wanted > 0)
+        index_prefetch(store->depot.index, keys, wanted);
 }
 
 int store_copies_refused(const struct store *store)
@@ -235,23 +260,41 @@ static bool key_twice(const struct store_entry *entries, uint32_t count)
     return false;
 }
 
+/* True if all records of a group are to be taken. */
+static bool group_judge(struct store *store, struct store_entry *entries, uint32_t count,
+                        bool copies, struct kho_now now)
+{
+    struct index_key keys[STORE_GROUP];
+    struct index_entry durable[STORE_GROUP];
+    uint64_t sequence;
+    for (uint32_t i = 0; i < count; i++)
+        keys[i] = key_prefetched(store, &entries[i]);
+    uint32_t found = index_get_group(store->depot.index, keys, count, durable);
+    for (uint32_t i = 0; i < count; i++) {
+        struct store_entry *e = &entries[i];
+        if (judge(store, e->partition, keys[i].tag, (found >> i & 1) != 0 ? &durable[i] : NULL,
+                  &e->record, copies, e->drops, now, &e->new_key, &sequence) != VERDICT_TAKE)
+            return false;
+    }
+    return true;
+}
+
 bool store_write_block(struct store *store, struct store_entry *entries, uint32_t count,
                        const uint8_t *stored, uint32_t stored_len, uint32_t raw_len, bool copies,
                        struct kho_now now, uint64_t *ret_sequence)
 {
     struct depot *depot = &store->depot;
     uint32_t new_keys = 0;
-    uint64_t there;
     KHO_ASSERT(count >= 1 && count <= STORE_BLOCK_RECORDS);
     if (closed(store) != 0 || key_twice(entries, count))
         return false;
-    for (uint32_t i = 0; i < count; i++) {
-        struct store_entry *e = &entries[i];
-        if (judge(store, e->partition, key_tag(e->hash), &e->record, copies, e->drops, now,
-                  &e->new_key, &there) != VERDICT_TAKE)
+    damage_note_list(depot, &store->reader.damaged); /* as in store_write() */
+    for (uint32_t i = 0; i < count; i += STORE_GROUP)
+        if (!group_judge(store, entries + i, (uint32_t)kho_min(STORE_GROUP, count - i), copies,
+                         now))
             return false;
-        new_keys += e->new_key;
-    }
+    for (uint32_t i = 0; i < count; i++)
+        new_keys += entries[i].new_key;
     if (new_keys > 0 && (!memory_left(store) || index_reserve(depot->index, new_keys) != 0))
         return false;
     if (log_take_block(&store->log, entries, count, stored, stored_len, raw_len, now,

@@ -58,6 +58,14 @@ static inline const uint8_t *tree_slot(const struct cells *cells, const struct t
            4 * (size_t)(tag.high >> (64 - tree->bits));
 }
 
+/* Fetches that slot towards the cache. A prefetch of NULL would walk the page tables each time. */
+static inline void tree_prefetch(const struct cells *cells, const struct tree *tree,
+                                 struct key_tag tag)
+{
+    if ((tree->root & TREE_DIRECTORY) != 0)
+        kho_prefetch(tree_slot(cells, tree, tag));
+}
+
 /* The bucket for a tag; it isn't touched. */
 static inline cell_ref tree_bucket(const struct cells *cells, const struct tree *tree,
                                    struct key_tag tag)

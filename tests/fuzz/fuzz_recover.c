@@ -439,7 +439,8 @@ static void keys_look(struct image *image, struct store *store, uint8_t mode)
         for (uint32_t i = 0; i < image->record_count; i++)
             if (image->records[i].number == number && image->records[i].sequence <= durable)
                 least = image->records[i].counter;
-        store_probe(store, key.collection, key.partition, key.hash, &probe);
+        store_probe(store, &(struct wire_probe_ask){key.collection, key.partition, key.hash}, 1,
+                    &probe);
         int status = read_key(image, store, &key, &read);
         /* The read may have found damage just now. */
         bool known = store_episode_of(store, key.partition) == 0 && !store_suspect(store);

@@ -353,7 +353,8 @@ int rig_check(struct rig *rig, const struct rig_key *key, uint64_t counter, uint
 uint8_t rig_probe(struct rig *rig, const struct rig_key *key, struct version *ret_version)
 {
     struct wire_probe_answer answer;
-    store_probe(rig->store, key->collection, key->partition, key->hash, &answer);
+    store_probe(rig->store, &(struct wire_probe_ask){key->collection, key->partition, key->hash}, 1,
+                &answer);
     if (ret_version != NULL)
         *ret_version = answer.version;
     return answer.state;

@@ -67,8 +67,8 @@ static void found(void **state)
         struct directory *d = block_make(records, records, counter_own);
         directory_fill(d);
         for (uint32_t i = 0; i < records; i++) {
-            for (int step = 0; step < 2; step++)
-                directory_prefetch(d, (struct version){counter_own(i), 9}, step);
+            directory_prefetch_slot(d, (struct version){counter_own(i), 9});
+            directory_prefetch_record(d, (struct version){counter_own(i), 9}, 300);
             assert_int_equal(search(d, i, counter_own(i), &mine), 1);
             assert_true(mine);
             assert_int_equal(search(d, i, counter_own(i) + 1, &mine), 0);
@@ -100,8 +100,8 @@ static void full(void **state)
         struct directory *d = block_make(records, records, counter_own);
         directory_fill(d);
         for (uint64_t counter = 1; counter < 200; counter++) {
-            for (int step = 0; step < 2; step++)
-                directory_prefetch(d, (struct version){counter, 9}, step);
+            directory_prefetch_slot(d, (struct version){counter, 9});
+            directory_prefetch_record(d, (struct version){counter, 9}, 300);
             assert_int_equal(search(d, 1, counter, &mine), 0);
         }
     }

@@ -309,23 +309,19 @@ int store_failed(const struct store *store)
 {
     return store->failed;
 }
-void store_prefetch(const struct store *store, uint32_t collection, uint32_t partition,
-                    struct key_hash hash, uint32_t step)
+void store_prefetch_reads(const struct store *store, const struct wire_read_ask *asks,
+                          uint32_t count)
 {
     (void)store;
-    (void)collection;
-    (void)partition;
-    (void)hash;
-    (void)step;
+    (void)asks;
+    KHO_ASSERT(count <= STORE_GROUP);
 }
-void store_prefetch_write(const struct store *store, uint32_t collection, uint32_t partition,
-                          struct key_hash hash, uint32_t step)
+void store_prefetch_writes(const struct store *store, const struct store_entry *entries,
+                           uint32_t count)
 {
     (void)store;
-    (void)collection;
-    (void)partition;
-    (void)hash;
-    (void)step;
+    (void)entries;
+    KHO_ASSERT(count <= STORE_GROUP);
 }
 
 void store_floor(const struct store *store, uint32_t partition, uint64_t *ret_floor,
@@ -336,8 +332,8 @@ void store_floor(const struct store *store, uint32_t partition, uint64_t *ret_fl
     *ret_drops = partition;
 }
 
-void store_probe(const struct store *store, uint32_t collection, uint32_t partition,
-                 struct key_hash hash, struct wire_probe_answer *ret_answer)
+static void fake_probe(const struct store *store, uint32_t collection, uint32_t partition,
+                       struct key_hash hash, struct wire_probe_answer *ret_answer)
 {
     memset(ret_answer, 0, sizeof *ret_answer);
     ret_answer->floor = 5;
@@ -350,6 +346,13 @@ void store_probe(const struct store *store, uint32_t collection, uint32_t partit
         ret_answer->version = r->record.version;
         ret_answer->state = record_is_tombstone(&r->record) ? WIRE_TOMBSTONE : WIRE_PRESENT;
     }
+}
+void store_probe(const struct store *store, const struct wire_probe_ask *asks, uint32_t count,
+                 struct wire_probe_answer *ret_answers)
+{
+    KHO_ASSERT(count >= 1 && count <= STORE_GROUP);
+    for (uint32_t i = 0; i < count; i++)
+        fake_probe(store, asks[i].collection, asks[i].partition, asks[i].hash, &ret_answers[i]);
 }
 bool store_read(struct store *store, struct store_read *read, struct kho_now now)
 {
@@ -384,7 +387,7 @@ void store_kept_end(struct store *store, void *kept)
 }
 uint32_t store_read_cached(struct store *store, struct store_read *reads, uint32_t count)
 {
-    KHO_ASSERT(count <= STORE_READS_CACHED);
+    KHO_ASSERT(count <= STORE_GROUP);
     uint32_t done = 0;
     for (uint32_t i = 0; i < count && !store->hold_reads; i++) {
         fake_read_fill(&reads[i]);

@@ -120,6 +120,33 @@ static int put(struct index *index, uint32_t collection, uint32_t partition,
     return rc == 1 ? 0 : rc;
 }
 
+/* A group of keys of several tables, some of which are there, is answered as the model has them. */
+static void group_compare(struct fixture *f, unsigned spread)
+{
+    struct index_key keys[INDEX_GROUP];
+    struct index_entry got[INDEX_GROUP];
+    uint32_t count = 1 + (uint32_t)below(f, INDEX_GROUP);
+    for (uint32_t i = 0; i < count; i++) {
+        keys[i].collection = collections[below(f, KHO_COUNT_OF(collections))];
+        keys[i].partition = (uint32_t)below(f, PARTITIONS);
+        keys[i].tag = tag_draw(f, spread);
+        if (f->count > 0 && below(f, 2) == 0) {
+            const struct model_entry *m = &f->model[below(f, f->count)];
+            keys[i] = (struct index_key){m->collection, m->partition, m->entry.tag};
+        }
+    }
+    index_prefetch_puts(f->index, keys, count);
+    uint64_t found = index_get_group(f->index, keys, count, got);
+    assert_int_equal(found >> count, 0);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct model_entry *m =
+            model_find(f, keys[i].collection, keys[i].partition, keys[i].tag);
+        assert_int_equal(found >> i & 1, m != NULL);
+        if (m != NULL)
+            assert_entry_equal(&got[i], &m->entry);
+    }
+}
+
 static void step(struct fixture *f, unsigned spread, unsigned growth)
 {
     uint32_t collection = collections[below(f, KHO_COUNT_OF(collections))];
@@ -155,6 +182,8 @@ static void step(struct fixture *f, unsigned spread, unsigned growth)
         assert_int_equal(index_get(f->index, collection, partition, tag, &got), m != NULL);
         if (m != NULL)
             assert_entry_equal(&got, &m->entry);
+        if (dice == 90)
+            group_compare(f, spread);
     } else {
         struct index_entry got;
         m = model_next(f, collection, partition, tag);
@@ -563,9 +592,11 @@ static void test_prefetch_of_nothing(void **state)
     assert_int_equal(put(f->index, 2, 1, &e), 0);
     for (uint32_t collection = 0; collection <= 3; collection++)
         for (uint32_t partition = 0; partition <= PARTITIONS; partition++) {
-            for (uint32_t step = 0; step < INDEX_PREFETCH_STEPS; step++)
-                index_prefetch(f->index, collection, partition, e.tag, step);
-            index_prefetch_growth(f->index, collection, partition, e.tag);
+            struct index_key key = {collection, partition, e.tag};
+            index_prefetch(f->index, &key, 1);
+            index_prefetch_puts(f->index, &key, 1);
+            assert_int_equal(index_get_group(f->index, &key, 1, &got),
+                             collection == 2 && partition == 1);
             if (partition < PARTITIONS)
                 assert_int_equal(index_get(f->index, collection, partition, e.tag, &got),
                                  collection == 2 && partition == 1);

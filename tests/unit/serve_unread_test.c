@@ -98,8 +98,7 @@ static void test_unread_at_hand(void **state)
     }
     serving_turn(s);
     /* A group more a frame is looked at before the bound is met. */
-    assert_true(fake->reads_begun - before <=
-                SHARE / BYTES + STORE_READS_CACHED * FRAMES * READERS);
+    assert_true(fake->reads_begun - before <= SHARE / BYTES + STORE_GROUP * FRAMES * READERS);
     assert_int_equal(fake->pinned, 0);
     for (int round = 0; round < 2; round++)
         for (int32_t c = 1; c <= READERS; c++) {

@@ -41,7 +41,7 @@ static void floors(void **state)
     rig_stop(rig);
     floors_set(rig, T0 + 100, 3);
     rig_crash(rig);
-    store_probe(rig->store, 1, absent.partition, absent.hash, &probe);
+    store_probe(rig->store, &(struct wire_probe_ask){1, absent.partition, absent.hash}, 1, &probe);
     assert_int_equal(probe.floor, T0 + 100);
     assert_int_equal(probe.drops, 3);
     assert_int_equal(rig_put(rig, &absent, T0 + 100, 1, 10, false, NULL), KHO_ESTALE);
