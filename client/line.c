@@ -15,7 +15,8 @@ static uint32_t line_bucket(const struct client *client, const struct item *item
 int line_reserve(struct client *client, uint32_t more)
 {
     struct line_table *table = &client->lines;
-    uint64_t wanted = (uint64_t)table->count + more;
+    /* Most chains are empty: each item in one is a miss of the processor's cache. */
+    uint64_t wanted = ((uint64_t)table->count + more) * 4;
     if (table->bucket_count >= wanted && table->bucket_count > 0)
         return 0;
     uint64_t buckets = table->bucket_count == 0 ? 256 : table->bucket_count;

@@ -9,6 +9,11 @@
 
 static_assert(BLOCK_RAW_MAX < 0xFFFF, "an offset fits 16 bits and is never all ones");
 
+static inline struct version version_at(const uint8_t *head)
+{
+    return (struct version){.counter = kho_load64(head + 8), .writer = kho_load32(head + 16)};
+}
+
 static inline uint64_t version_hash(struct version version)
 {
     return (version.counter ^ (uint64_t)version.writer << 32) * 0x9E3779B97F4A7C15u;
@@ -51,8 +56,7 @@ void directory_fill(struct directory *directory)
     uint32_t offset = 0, rest = directory->raw_len, mask = directory->mask;
     for (uint32_t i = 0; i < directory->records && rest >= KHO_RECORD_HEAD; i++) {
         const uint8_t *p = raw + offset;
-        struct version version = {.counter = kho_load64(p + 8), .writer = kho_load32(p + 16)};
-        uint64_t hash = version_hash(version);
+        uint64_t hash = version_hash(version_at(p));
         uint32_t slot = slot_of(directory, hash);
         while (directory->slots[slot] != DIRECTORY_UNUSED)
             slot = (slot + 1) & mask;
@@ -80,7 +84,6 @@ bool directory_next(const struct directory *directory, struct directory_search *
                     struct record *ret_record)
 {
     const uint8_t *raw = directory_raw(directory);
-    struct record r;
     while (search->left > 0) {
         uint32_t slot = directory->slots[search->at];
         if (slot == DIRECTORY_UNUSED)
@@ -88,14 +91,13 @@ bool directory_next(const struct directory *directory, struct directory_search *
         search->at = (search->at + 1) & directory->mask;
         search->left--;
         uint32_t offset = slot & 0xFFFF;
-        if (slot >> 16 != search->mark ||
-            record_decode(raw + offset, directory->raw_len - offset, &r) < 0)
+        if (slot >> 16 != search->mark)
             continue;
-        if (r.collection == search->collection &&
-            version_compare(r.version, search->version) == 0) {
-            *ret_record = r;
+        const uint8_t *head = raw + offset; /* whole: directory_fill() saw to it */
+        if (kho_load32(head) == search->collection &&
+            version_compare(version_at(head), search->version) == 0 &&
+            record_decode(head, directory->raw_len - offset, ret_record) > 0)
             return true;
-        }
     }
     return false;
 }

@@ -56,7 +56,8 @@ struct index {
 
 /* Adds what one entry contributes, or takes it away: the sum is modulo 2^128, so taking away is
  * exact. */
-static void digest_change(struct index_digest *digest, const struct index_digest *one, bool add)
+static inline void digest_change(struct index_digest *digest, const struct index_digest *one,
+                                 bool add)
 {
     uint64_t sign = add ? 1 : UINT64_MAX;
     digest->count += sign * one->count;

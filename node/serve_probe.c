@@ -21,9 +21,12 @@ static void probe_group(struct conn *conn, struct serve_policy *policy, const ui
 {
     struct wire_probe_ask asks[STORE_GROUP];
     struct wire_probe_answer answers[STORE_GROUP];
-    for (uint32_t i = 0; i < count; i++)
+    const struct store *store = serve_of(conn)->store;
+    for (uint32_t i = 0; i < count; i++) {
         wire_probe_ask_decode(body + (size_t)i * WIRE_PROBE_ASK, &asks[i]);
-    store_probe(serve_of(conn)->store, asks, count, answers);
+        map_prefetch(store_map(store), asks[i].partition);
+    }
+    store_probe(store, asks, count, answers);
     for (uint32_t i = 0; i < count; i++) {
         probe_check(conn, policy, &asks[i], &answers[i]);
         wire_probe_answer_encode(&answers[i], to + (size_t)i * WIRE_PROBE_ANSWER);

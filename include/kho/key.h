@@ -71,9 +71,9 @@ static inline int key_tag_compare(struct key_tag a, struct key_tag b)
 static inline struct kho_id content_hash(const void *value, size_t len)
 {
     struct kho_id id;
-    XXH128_canonical_t canonical;
-    XXH128_canonicalFromHash(&canonical, XXH3_128bits(value, len));
-    memcpy(id.bytes, canonical.digest, sizeof id.bytes);
+    XXH128_hash_t hash = XXH3_128bits(value, len);
+    kho_store64(id.bytes, __builtin_bswap64(hash.high64));
+    kho_store64(id.bytes + 8, __builtin_bswap64(hash.low64));
     return id;
 }
 

@@ -164,6 +164,12 @@ static inline uint16_t map_replica(const struct map *m, uint32_t partition, uint
 {
     return kho_load16(m->table + ((size_t)partition * m->width + k) * 2);
 }
+/* Fetches a partition's replicas towards the cache, if there is one of that number. */
+static inline void map_prefetch(const struct map *m, uint32_t partition)
+{
+    if (partition < m->partitions)
+        kho_prefetch(m->table + (size_t)partition * m->width * 2);
+}
 static inline uint32_t map_replica_since(const struct map *m, uint32_t partition, uint32_t k)
 {
     return kho_load32(m->since + ((size_t)partition * m->width + k) * 4);

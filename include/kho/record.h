@@ -93,54 +93,70 @@ static inline size_t record_encode(const struct record *r, uint8_t *to)
     return n + r->stored_len;
 }
 
-/* Decodes head and key from the first bytes of `from`; `value` is left NULL. Returns the bytes of
- * head and key, or KHO_EMALFORMED (the bytes end too early, or a field is out of its range). */
-static inline int record_decode_head(const uint8_t *from, size_t len, struct record *ret)
+/* The bytes of head and key at `from`, or KHO_EMALFORMED: they end too early, or a field is out of
+ * its range. */
+static inline int record_check_head(const uint8_t *from, size_t len)
 {
-    struct record r = {0};
     if (len < KHO_RECORD_HEAD)
         return KHO_EMALFORMED;
-    r.collection = kho_load32(from);
-    r.key_len = kho_load16(from + 4);
-    r.flags = from[6];
-    r.codec = from[7];
-    r.version.counter = kho_load64(from + 8);
-    r.version.writer = kho_load32(from + 16);
-    r.raw_len = kho_load32(from + 20);
-    r.stored_len = kho_load32(from + 24);
-    memcpy(r.hash.bytes, from + 32, 16);
-    if (r.key_len < 1 || r.key_len > KHO_KEY_MAX || (r.flags & ~KHO_RECORD_TOMBSTONE) != 0 ||
-        r.codec > KHO_CODEC_LZ4 || kho_load32(from + 28) != 0)
+    uint32_t key_len = kho_load16(from + 4), flags = from[6], codec = from[7];
+    uint64_t counter = kho_load64(from + 8);
+    uint32_t raw_len = kho_load32(from + 20), stored_len = kho_load32(from + 24);
+    if (key_len < 1 || key_len > KHO_KEY_MAX || (flags & ~KHO_RECORD_TOMBSTONE) != 0 ||
+        codec > KHO_CODEC_LZ4 || kho_load32(from + 28) != 0)
         return KHO_EMALFORMED;
-    if (r.version.counter < 1 || r.version.counter > KHO_COUNTER_MAX)
+    if (counter < 1 || counter > KHO_COUNTER_MAX)
         return KHO_EMALFORMED;
-    if (r.raw_len > KHO_VALUE_MAX || r.stored_len > r.raw_len)
+    if (raw_len > KHO_VALUE_MAX || stored_len > raw_len)
         return KHO_EMALFORMED;
-    if (r.codec == KHO_CODEC_NONE && r.stored_len != r.raw_len)
+    if (codec == KHO_CODEC_NONE && stored_len != raw_len)
         return KHO_EMALFORMED;
     /* What claims more would only make its reader take memory for nothing. */
-    if (r.codec == KHO_CODEC_LZ4 && (r.stored_len == r.raw_len || r.raw_len / 255 >= r.stored_len))
+    if (codec == KHO_CODEC_LZ4 && (stored_len == raw_len || raw_len / 255 >= stored_len))
         return KHO_EMALFORMED;
-    if (record_is_tombstone(&r) && (r.raw_len != 0 || !kho_id_is_zero(&r.hash)))
+    if ((flags & KHO_RECORD_TOMBSTONE) != 0 &&
+        (raw_len != 0 || (kho_load64(from + 32) | kho_load64(from + 40)) != 0))
         return KHO_EMALFORMED;
-    if (len < KHO_RECORD_HEAD + (size_t)r.key_len)
+    if (len < KHO_RECORD_HEAD + (size_t)key_len)
         return KHO_EMALFORMED;
-    r.key = from + KHO_RECORD_HEAD;
-    *ret = r;
-    return (int)(KHO_RECORD_HEAD + r.key_len);
+    return (int)(KHO_RECORD_HEAD + key_len);
+}
+/* The fields of a head that was checked, each straight to its place: a copy of a struct that was
+ * just filled has to wait until all of that has reached the processor's cache. */
+static inline void record_fill(const uint8_t *from, const uint8_t *value, struct record *ret)
+{
+    ret->collection = kho_load32(from);
+    ret->key_len = kho_load16(from + 4);
+    ret->flags = from[6];
+    ret->codec = from[7];
+    ret->version.counter = kho_load64(from + 8);
+    ret->version.writer = kho_load32(from + 16);
+    ret->raw_len = kho_load32(from + 20);
+    ret->stored_len = kho_load32(from + 24);
+    memcpy(ret->hash.bytes, from + 32, 16);
+    ret->key = from + KHO_RECORD_HEAD;
+    ret->value = value;
+}
+/* Decodes head and key from the first bytes of `from`; `value` is left NULL. Returns as
+ * record_check_head(). */
+static inline int record_decode_head(const uint8_t *from, size_t len, struct record *ret)
+{
+    int head = record_check_head(from, len);
+    if (head < 0)
+        return head;
+    record_fill(from, NULL, ret);
+    return head;
 }
 /* Decodes a whole record. Returns its size in bytes, or KHO_EMALFORMED. */
 static inline int record_decode(const uint8_t *from, size_t len, struct record *ret)
 {
-    struct record r;
-    int head = record_decode_head(from, len, &r);
+    int head = record_check_head(from, len);
     if (head < 0)
         return head;
-    if (len - (size_t)head < r.stored_len)
+    if (len - (size_t)head < kho_load32(from + 24))
         return KHO_EMALFORMED;
-    r.value = from + head;
-    *ret = r;
-    return head + (int)r.stored_len;
+    record_fill(from, from + head, ret);
+    return head + (int)ret->stored_len;
 }
 
 /* True where the value bytes have the record's content hash. Only for codec 0 (else: piece.h);
