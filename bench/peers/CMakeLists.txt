@@ -3,6 +3,7 @@
 # left out.
 pkg_check_modules(NGHTTP2 QUIET IMPORTED_TARGET libnghttp2)
 find_library(KHO_ROCKSDB rocksdb)
+find_library(KHO_RADOS rados)
 
 add_custom_target(compare_loads)
 add_library(kho_peer STATIC EXCLUDE_FROM_ALL peer.c)
@@ -20,4 +21,7 @@ if(NGHTTP2_FOUND)
 endif()
 if(KHO_ROCKSDB)
   kho_peer_load(rocksdb_load ${KHO_ROCKSDB})
+endif()
+if(KHO_RADOS)
+  kho_peer_load(rados_load ${KHO_RADOS})
 endif()

@@ -158,7 +158,8 @@ def again(report):
     return """<h2>How to run it again</h2>
 <p>On a Debian 12 machine, from a clone of kho, as root or with sudo:
 <code>bench/compare --rounds %d --seconds %g</code>. It installs what is missing from Debian, builds, and
-writes this page. Settings of the servers are in <code>bench/peers/servers.py</code>, the cases in
+writes this page. Settings of the servers are in <code>bench/peers/servers.py</code> and
+<code>ceph.py</code> (Ceph takes part where it is installed), the cases in
 <code>bench/peers/systems.py</code>, the generators beside them. Every figure of every round is in
 <a href="report.json">report.json</a>.</p>""" % (report["rounds"], report["seconds"])
 

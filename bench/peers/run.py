@@ -16,11 +16,10 @@ import sys
 import tempfile
 
 import page
-import servers
-from systems import CASES, LAST_PUT, READ_RECORDS, SYSTEMS, ceph_note
+from systems import CASES, LAST_PUT, READ_RECORDS, SYSTEMS
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-CASE_SECONDS = 90  # beyond its window a case may take so long
+CASE_SECONDS = 240  # beyond its window a case may take so long
 
 
 def options():
@@ -46,8 +45,9 @@ def options():
 
 def present(o, system):
     """Why a system is left out, or None."""
-    if system.needs and not shutil.which(system.needs):
-        return "%s isn't installed" % system.needs
+    for program in system.needs:
+        if not shutil.which(program):
+            return "%s isn't installed" % program
     if system.server and not os.access(os.path.join(o.bin, system.options[0]), os.X_OK):
         return "its generator isn't built"
     return None
@@ -94,10 +94,10 @@ def measure_peer(o, system, case, folder):
         if server.processes:
             argv += ["--servers", ",".join(str(process.pid) for process in server.processes)]
         rows, machine = run_generator(argv, json_path, o.seconds + CASE_SECONDS)
+        os.remove(json_path)
+        written = server.finish()
     finally:
         server.close()
-    os.remove(json_path)
-    written = servers.written_bytes(folder)
     rows["disk"] = written / rows["stored"] / system.copies
     return rows, machine
 
@@ -141,7 +141,7 @@ def describe(o, systems, skipped):
         "read_records": READ_RECORDS,
         "cases": CASES,
         "last_put": LAST_PUT,
-        "notes": skipped + [ceph_note()],
+        "notes": skipped,
         "systems": [{"name": s.name, "label": s.label, "copies": s.copies, "durable": s.durable,
                      "way": s.way, "version": s.version(), "rounds": {}, "median": {}}
                     for s in systems],

@@ -95,6 +95,23 @@ def _written_in(fd):
         total += at - begin
 
 
+class Servers:
+    """Those of one system, below one folder. `at`: what their generator is told."""
+
+    def __init__(self, folder):
+        self.folder = folder
+        self.processes = []
+
+    def close(self):
+        stop(self.processes)
+        self.processes = []
+
+    def finish(self):
+        """Closes them; the bytes that their records take on the disk."""
+        self.close()
+        return written_bytes(self.folder)
+
+
 # --- Redis ----------------------------------------------------------------------------------------
 
 
@@ -114,12 +131,11 @@ def _redis_ask(port, command):
         return body.decode()
 
 
-class Redis:
+class Redis(Servers):
     """A primary and two replicas, each of which flushes its log before it answers."""
 
     def __init__(self, folder):
-        self.folder = folder
-        self.processes = []
+        super().__init__(folder)
         ports = free_ports(3)
         self.at = "127.0.0.1:%d" % ports[0]
         for i, port in enumerate(ports):
@@ -134,9 +150,6 @@ class Redis:
         wait_until(lambda: _redis_ask(ports[0], "INFO replication").count("state=online") == 2,
                    "redis", self.processes)
 
-    def close(self):
-        stop(self.processes)
-
 
 # --- etcd -----------------------------------------------------------------------------------------
 
@@ -147,12 +160,11 @@ def _etcd_status(port):
         return json.load(it)
 
 
-class Etcd:
+class Etcd(Servers):
     """Three members; `at` is the leader."""
 
     def __init__(self, folder):
-        self.folder = folder
-        self.processes = []
+        super().__init__(folder)
         ports = free_ports(6)
         clients, peers = ports[:3], ports[3:]
         cluster = ",".join("m%d=http://127.0.0.1:%d" % (i, peers[i]) for i in range(3))
@@ -180,17 +192,10 @@ class Etcd:
                 found = "127.0.0.1:%d" % port
         return found if len(leaders) == 1 else None
 
-    def close(self):
-        stop(self.processes)
 
-
-class Library:
+class Library(Servers):
     """A system that lives in its generator: only a folder."""
 
     def __init__(self, folder):
-        self.folder = folder
-        self.processes = []
+        super().__init__(folder)
         self.at = os.path.join(folder, "db")
-
-    def close(self):
-        pass

@@ -1,10 +1,9 @@
 """The systems that are compared, in the order of the report, and what is measured of each: the cases
 and how each system is brought to have so much in flight in its fastest way."""
 
-import glob
-import shutil
 import subprocess
 
+from ceph import Ceph
 from servers import Etcd, Library, Redis
 
 READ_RECORDS = 50000
@@ -35,9 +34,9 @@ def _shape(lanes, flight, batch):
 
 class System:
     """name: of its rows; family: what --only names; copies: how many replicas there are; needs: the
-    program without which it is skipped; cases: the generator's options of each case."""
+    programs without which it is skipped; cases: the generator's options of each case."""
 
-    def __init__(self, name, label, family, copies, durable, way, cases, server=None, needs=None,
+    def __init__(self, name, label, family, copies, durable, way, cases, server=None, needs=(),
                  options=(), version=lambda: ""):
         self.name, self.label, self.family, self.copies = name, label, family, copies
         self.durable, self.way, self.cases, self.server = durable, way, cases, server
@@ -84,7 +83,7 @@ def _redis(replicas):
         "storage. Replication has no majority: after a failover acknowledged writes may be lost. Reads "
         "ask the primary alone."
         % (replicas, "a replica has" if replicas == 1 else "both replicas have", replicas + 1),
-        _REDIS_WAY, cases, server=Redis, needs="redis-server",
+        _REDIS_WAY, cases, server=Redis, needs=["redis-server"],
         options=["redis_load", "--replicas", str(replicas)],
         version=lambda: _package_version("redis-server"))
 
@@ -104,7 +103,7 @@ _ETCD = System(
         "put.batch": _shape(4, 4, 128),
         "get.64": _shape(2, 32, 1) + ["--records", str(READ_RECORDS)],
     },
-    server=Etcd, needs="etcd", options=["etcd_load"],
+    server=Etcd, needs=["etcd"], options=["etcd_load"],
     version=lambda: _package_version("etcd-server"))
 
 _ROCKSDB = System(
@@ -124,12 +123,21 @@ _ROCKSDB = System(
     server=Library, options=["rocksdb_load"],
     version=lambda: _package_version("librocksdb-dev"))
 
-SYSTEMS = [_KHO, _redis(1), _redis(2), _ETCD, _ROCKSDB]
+_CEPH = System(
+    "ceph", "Ceph RADOS", "ceph", 3,
+    "A write is answered when all 3 OSDs have committed it to stable storage, which is more than a "
+    "majority. Reads ask the primary alone. It is made for larger objects, and for disks of its own.",
+    "librados, asynchronous, a record an object; a monitor and three OSDs with BlueStore in files that "
+    "were written beforehand, 32 placement groups, no authentication. It has no batches across objects: "
+    "that case is 2,048 single writes in flight. Its disk is what BlueStore allocated for the objects.",
+    {
+        "put.1": _shape(1, 1, 1),
+        "put.64": _shape(1, 64, 1),
+        "put.512": _shape(1, 512, 1),
+        "put.batch": _shape(1, 2048, 1),
+        "get.64": _shape(1, 64, 1) + ["--records", str(READ_RECORDS)],
+    },
+    server=Ceph, needs=["ceph-osd", "ceph-mon", "ceph", "monmaptool"], options=["rados_load"],
+    version=lambda: _package_version("ceph-osd"))
 
-
-def ceph_note():
-    """Ceph isn't set up here: it would take disks of its own. Says what is there."""
-    if shutil.which("rados") and glob.glob("/etc/ceph/*.conf"):
-        return ("Ceph RADOS: a configuration lies in /etc/ceph, but there is no generator for it here: "
-                "not compared.")
-    return "Ceph RADOS: no cluster on this machine, so it isn't compared."
+SYSTEMS = [_KHO, _redis(1), _redis(2), _ETCD, _CEPH, _ROCKSDB]
