@@ -48,7 +48,7 @@ static bool same_replicas(const struct item *a, const struct item *b)
 
 /* --- Making ----------------------------------------------------------------------------------- */
 
-/* Bytes of the records that could be bundled with the first, at most a frame's. */
+/* Bytes of the records that could be bundled with the first, at most a stride. */
 static uint32_t bytes_at_hand(const struct session *session, const struct item *first)
 {
     uint32_t bytes = 0, walked = 0;
@@ -58,7 +58,7 @@ static uint32_t bytes_at_hand(const struct session *session, const struct item *
             break;
         if (!item_fits(item) || !same_replicas(first, item))
             continue;
-        if (bytes + item_bytes(item) > KHO_FRAME_RAW_MAX)
+        if (bytes + item_bytes(item) > BUNDLE_STRIDE)
             break;
         bytes += item_bytes(item);
     }
@@ -125,7 +125,9 @@ void bundle_make(struct client *client, struct session *session)
         items[count++] = item;
         left -= (uint32_t)kho_min(size, left);
     }
-    if (count > 0)
+    /* A few that are left over begin the next stride. Were they to go one by one, all that waits
+     * behind them would join their frame. */
+    if (used >= BUNDLE_RAW_MIN)
         close_bundle(client, items, count, raw, used);
 }
 
@@ -170,7 +172,7 @@ static void bundle_take(const struct bundle *bundle, struct session *session, st
 }
 
 uint32_t bundle_pack(struct session *session, struct batch *batch, uint32_t max, uint8_t *to,
-                     uint32_t room)
+                     uint32_t room, uint32_t *bundled)
 {
     uint32_t used = 0, raw = 0;
     while (bundle_waits(session)) {
@@ -187,6 +189,7 @@ uint32_t bundle_pack(struct session *session, struct batch *batch, uint32_t max,
         used += size;
         raw += bundle->raw_len;
     }
+    *bundled += raw;
     return used;
 }
 

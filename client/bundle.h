@@ -13,6 +13,11 @@
 
 #include "item.h"
 
+/* Bytes of records that are compressed at a time, in some 200 µs. They are sent before the next
+ * ones are begun, so that client, nodes and disks work at once. Else calls that ended together
+ * would stay together, and each of the three would wait for the other two. */
+enum { BUNDLE_STRIDE = 96 << 10 };
+
 struct bundle {
     uint32_t refs; /* items that point here */
     uint32_t count;
@@ -22,15 +27,16 @@ struct bundle {
     uint8_t *stored;
 };
 
-/* Makes bundles of what waits at the session from the first write on; does nothing where that is
- * too little, in a bundle already, or saves too little. */
+/* Makes bundles of what waits at the session from the first write on, a stride at most; does
+ * nothing where that is too little, in a bundle already, or saves too little. */
 void bundle_make(struct client *client, struct session *session);
 /* True where the first write that waits belongs to a bundle that can be sent whole. */
 bool bundle_waits(const struct session *session);
 /* Moves bundles from the session's queue into a frame of WRITE_BLOCKS with `room` for its body, as
- * many as fit. Returns the bytes written; 0: not even one fits. `max` is of records. */
+ * many as fit. Returns the bytes written; 0: not even one fits. `max` is of records; their bytes
+ * before compression are added to *bundled. */
 uint32_t bundle_pack(struct session *session, struct batch *batch, uint32_t max, uint8_t *to,
-                     uint32_t room);
+                     uint32_t room, uint32_t *bundled);
 /* The item's record isn't that of its bundle any more. Takes an item without one. */
 void bundle_leave(struct client *client, struct item *item);
 

@@ -33,6 +33,7 @@ struct send_block *send_block_take(struct client *client)
     memset(&block->op, 0, sizeof block->op);
     block->next = NULL;
     block->len = 0;
+    block->bundled = 0;
     block->streams = false;
     return block;
 }
@@ -226,12 +227,20 @@ static uint32_t pack_entries(struct session *session, struct batch *batch, uint3
     return used;
 }
 
+/* The block has the better part of a stride (bundle.h): it leaves before more is compressed. */
+static bool pack_has_stride(const struct send_block *block)
+{
+    return block->bundled > BUNDLE_STRIDE / 2;
+}
+
 /* One frame of one kind: 1, 0 where none fits now, -ENOMEM. */
 static int pack_batch(struct client *client, struct session *session, struct send_block *block,
                       enum slot_kind kind, struct kho_now now)
 {
     if (session->waiting_count[kind] == 0 || session->batch_count >= SESSION_BATCHES_MAX ||
         session->bytes_under_way >= SESSION_BYTES_MAX || session->way_count == SESSION_WAYS)
+        return 0;
+    if (kind == SLOT_WRITE && pack_has_stride(block))
         return 0;
     if (kind == SLOT_WRITE)
         bundle_make(client, session);
@@ -261,7 +270,7 @@ static int pack_batch(struct client *client, struct session *session, struct sen
     batch->request.frame = batch_frame;
     batch->request.end = batch_end;
     uint8_t *to = block->bytes + block->len + KHO_FRAME_HEAD;
-    uint32_t used = bundles ? bundle_pack(session, batch, max, to, room)
+    uint32_t used = bundles ? bundle_pack(session, batch, max, to, room, &block->bundled)
                             : pack_entries(session, batch, max, to, room);
     KHO_ASSERT(batch->count > 0);
     struct way *way = request_way(session, &batch->request, KHO_FRAME_HEAD + used, true, now);
@@ -353,5 +362,7 @@ void session_flush(struct client *client, struct session *session, struct kho_no
             return;
         }
         pack_emit(client, session, block);
+        if (pack_has_stride(block))
+            return; /* the end of its send brings the next step */
     }
 }

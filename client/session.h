@@ -102,7 +102,8 @@ struct send_block {
     struct send_block *next; /* in the pool */
     uint64_t serial;         /* of the session's sends */
     uint32_t len;
-    bool streams; /* a part of a large value */
+    uint32_t bundled; /* bytes of the records in its bundles, before compression */
+    bool streams;     /* a part of a large value */
     uint8_t bytes[KHO_FRAME_MAX];
 };
 

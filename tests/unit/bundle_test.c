@@ -2,6 +2,8 @@
  * memory. */
 #include "fake_cluster.h"
 
+#include "client/bundle.h"
+
 enum { COUNT = 120, VALUE = 300 };
 
 /* So many puts of one call; values that compress, or noise. */
@@ -222,6 +224,36 @@ static void test_more_than_a_frame(void **state)
     fake_destroy(cluster);
 }
 
+/* Calls that came together leave stride by stride, one step after the other, and wait for no timer.
+ */
+static void test_stride_by_stride(void **state)
+{
+    enum { CALLS = 8, STRIDE_RECORDS = BUNDLE_STRIDE / (KHO_RECORD_HEAD + 4 + VALUE) };
+    (void)state;
+    static struct bulk bulks[CALLS];
+    struct fake_cluster *cluster = fake_open();
+    uint64_t most = 0;
+    fake_call(cluster, CLIENT_PUT, "warm", "up");
+    for (int c = 0; c < CALLS; c++) {
+        bulk_make(&bulks[c], false);
+        for (int i = 0; i < COUNT; i++)
+            bulks[c].keys[i][0] = (char)('a' + c);
+        bulk_put(cluster, &bulks[c]);
+    }
+    for (int step = 0; step < 40; step++) {
+        uint64_t before = cluster->nodes[0].writes;
+        fake_step(cluster);
+        most = kho_max(most, cluster->nodes[0].writes - before);
+    }
+    assert_in_range(most, STRIDE_RECORDS / 2, STRIDE_RECORDS);
+    for (int c = 0; c < CALLS; c++) {
+        applied(&bulks[c]);
+        for (int n = 0; n < FAKE_NODES; n++)
+            assert_int_equal(bulk_held(cluster, &bulks[c], n), COUNT);
+    }
+    fake_destroy(cluster);
+}
+
 /* Records of two collections, one of which has two replicas of the map's three, wait at the same
  * nodes: what goes to other nodes isn't bundled with it, and each has what is its own and no more.
  */
@@ -281,6 +313,7 @@ int main(void)
         cmocka_unit_test(test_again_after_a_break),     cmocka_unit_test(test_stamped_anew),
         cmocka_unit_test(test_destroyed_in_the_middle), cmocka_unit_test(test_failing_allocations),
         cmocka_unit_test(test_more_than_a_frame),       cmocka_unit_test(test_other_replicas),
+        cmocka_unit_test(test_stride_by_stride),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
