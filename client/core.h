@@ -20,6 +20,7 @@
 #include <kho/wire_codec.h>
 
 #include "client.h"
+#include "spare.h"
 
 #define CLIENT_NEVER UINT64_MAX
 
@@ -206,6 +207,7 @@ struct client {
     struct line_table lines;
     struct block_pool blocks;
     struct small_pool smalls;
+    struct spares spares;
     uint64_t inflight_bytes;
     uint64_t held_bytes;    /* of ended calls with laggards */
     struct queue held;      /* those calls, oldest first */

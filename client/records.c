@@ -77,6 +77,7 @@ void records_pool_free(struct client *client)
         client->smalls.free_blocks = block->next;
         client_release(client, block);
     }
+    spares_free(client);
 }
 
 uint8_t *records_value(struct client *client, struct records *call, size_t len)
@@ -117,7 +118,7 @@ static void records_free(struct client *client, struct records *call)
     if (call->small)
         records_small_give(client, call);
     else
-        client_release(client, call);
+        spare_give(client, (struct spare){call, call->block_bytes});
 }
 
 /* --- Submission ------------------------------------------------------------------------------- */
@@ -224,8 +225,9 @@ static struct records *records_create(struct client *client, enum client_verb ve
     size_t bytes_at = slots_at + count * width * sizeof(struct slot);
     size_t size = bytes_at + (size_t)bytes;
     bool small = size <= RECORDS_SMALL;
-    uint8_t *block =
-        (uint8_t *)(small ? records_small_take(client) : client_allocate(client, size));
+    struct spare memory = small ? (struct spare){records_small_take(client), RECORDS_SMALL}
+                                : spare_take(client, size);
+    uint8_t *block = memory.block;
     if (block == NULL)
         return NULL;
     struct records *call = (struct records *)(void *)block;
@@ -240,6 +242,7 @@ static struct records *records_create(struct client *client, enum client_verb ve
     call->results = (struct kho_result *)(void *)(block + results_at);
     memset(call->results, 0, count * sizeof *call->results);
     call->slots = (struct slot *)(void *)(block + slots_at);
+    call->block_bytes = memory.bytes;
     call->small = small;
     if (small) {
         call->room_at = block + size;

@@ -1,0 +1,31 @@
+/* spare.h: the memory of large calls, kept for the next ones.
+ *
+ * A batch lies in one block of some hundred KiB. Several end at once, and the C library gives so
+ * much back to the system, so that the next ones meet a page fault for every four records. A few
+ * blocks are kept instead: SPARES_MAX of SPARE_BYTES_MAX at most, until the client is closed. */
+#ifndef KHO_CLIENT_SPARE_H
+#define KHO_CLIENT_SPARE_H
+
+#include <stddef.h>
+
+struct client;
+
+enum { SPARES_MAX = 8, SPARE_BYTES_MIN = 32 << 10, SPARE_BYTES_MAX = 1 << 20 };
+
+struct spare {
+    void *block;
+    size_t bytes;
+};
+
+struct spares {
+    struct spare kept[SPARES_MAX]; /* the oldest first */
+    unsigned count;
+};
+
+/* A block of `bytes` at least, not zeroed, the caller's until spare_give(). NULL: no memory. */
+struct spare spare_take(struct client *client, size_t bytes);
+void spare_give(struct client *client, struct spare spare);
+/* Gives all that are kept back to the heap. */
+void spares_free(struct client *client);
+
+#endif
