@@ -144,15 +144,15 @@ static bool ready_lacks_place(const struct log *log)
 }
 
 /* Zeros save a commit some 100 µs of the file system's journal, and cost the disk as much as the
- * commit itself: from BULK_BYTES on that is more than they save. */
+ * commit itself: from SEGMENT_LARGE on that is more than they save. */
 void log_weigh(struct log *log, const struct commit *commit)
 {
-    enum { BULK_BYTES = 32 << 10, MEAN_COMMITS = 64 };
+    enum { MEAN_COMMITS = 64 };
     uint32_t taken = commit->length - (uint32_t)kho_min(commit->copied, commit->length);
     log->bytes_taken += taken;
     log->commit_bytes_mean -= log->commit_bytes_mean / MEAN_COMMITS;
     log->commit_bytes_mean += taken / MEAN_COMMITS;
-    if (log->commit_bytes_mean >= BULK_BYTES && log_wants_segment(log))
+    if (log->commit_bytes_mean >= SEGMENT_LARGE && log_wants_segment(log))
         log->bulk_bytes += commit->length;
 }
 
