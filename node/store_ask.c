@@ -24,6 +24,13 @@ void store_floor(const struct store *store, uint32_t partition, uint64_t *ret_fl
     *ret_drops = there ? manifest->floors[partition].drops : 0;
 }
 
+/* Every answer carries its partition's floor. */
+static void floor_prefetch(const struct store *store, uint32_t partition)
+{
+    if (partition < store->depot.manifest.partitions)
+        kho_prefetch(&store->depot.manifest.floors[partition]);
+}
+
 static_assert((int)STORE_GROUP == (int)INDEX_GROUP, "the index's own");
 
 /* `entry`: the key's, or NULL. */
@@ -55,8 +62,7 @@ void store_probe(const struct store *store, const struct wire_probe_ask *asks, u
     KHO_ASSERT(count >= 1 && count <= STORE_GROUP);
     for (uint32_t i = 0; i < count; i++) {
         keys[i] = (struct index_key){asks[i].collection, asks[i].partition, key_tag(asks[i].hash)};
-        if (asks[i].partition < depot->manifest.partitions)
-            kho_prefetch(&depot->manifest.floors[asks[i].partition]);
+        floor_prefetch(store, asks[i].partition);
     }
     if (depot->index != NULL)
         found = index_get_group(depot->index, keys, count, entries);
@@ -70,8 +76,10 @@ void store_prefetch_reads(const struct store *store, const struct wire_read_ask 
 {
     struct index_key keys[STORE_GROUP];
     KHO_ASSERT(count <= STORE_GROUP);
-    for (uint32_t i = 0; i < count; i++)
+    for (uint32_t i = 0; i < count; i++) {
         keys[i] = (struct index_key){asks[i].collection, asks[i].partition, key_tag(asks[i].hash)};
+        floor_prefetch(store, asks[i].partition);
+    }
     if (store->depot.index != NULL && count > 0)
         index_prefetch(store->depot.index, keys, count);
 }
@@ -84,6 +92,8 @@ bool store_read(struct store *store, struct store_read *read, struct kho_now now
 
 uint32_t store_read_cached(struct store *store, struct store_read *reads, uint32_t count)
 {
+    for (uint32_t i = 0; i < count; i++)
+        floor_prefetch(store, reads[i].partition);
     return reader_read_cached(&store->reader, reads, count);
 }
 
