@@ -7,8 +7,8 @@
 #   KHO_FUZZ      ON: the libFuzzer targets of tests/fuzz (clang only)
 #   KHO_COVERAGE  ON: counts lines and branches (gcc only): what tests/coverage builds with
 #   KHO_TESTS     ON: the tests as well, several times as much: what tests/run builds with
-#   KHO_LTO       ON: kho-node is compiled once more and optimised across its files, 2 to 3 % off what a
-#                 put costs: for what is installed
+#   KHO_LTO       ON: the node is compiled once more and optimised across its files, 2 to 3 % off what a
+#                 put costs: for what is installed, and for what kho-bench measures of it
 cmake_minimum_required(VERSION 3.18)
 project(kho VERSION 0.1.0 LANGUAGES C DESCRIPTION "Replicated record storage of a data centre")
 

@@ -23,8 +23,9 @@ add_executable(kho-bench main.c dictionary.c hanoi.c local.c phase.c load.c
   churn.c churn_load.c churn_node.c
   engine.c engine_node.c engine_conn.c engine_intake.c engine_append.c engine_fill.c
   engine_stored.c engine_read.c engine_serve.c engine_compact.c floor.c floor_pack.c)
-target_link_libraries(kho-bench PRIVATE kho_flags kho_bench_lib kho_static kho_node_driver
+target_link_libraries(kho-bench PRIVATE kho_flags kho_bench_lib kho_static kho_node_whole
   PkgConfig::UV)
+set_target_properties(kho-bench PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${KHO_NODE_WHOLE})
 install(TARGETS kho-bench RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
 
 add_subdirectory(peers)

@@ -17,16 +17,20 @@ target_link_libraries(kho_node_driver PRIVATE kho_flags
 
 # What ships is compiled once more and optimised across its files, which takes 2 to 3 % off what a put
 # costs; the tests link the libraries, whose objects need no such link.
-add_executable(kho-node main.c)
-target_link_libraries(kho-node PRIVATE kho_flags)
 if(KHO_NODE_WHOLE)
-  target_sources(kho-node PRIVATE ${KHO_NODE_CORE} ${KHO_NODE_DRIVER})
-  set_target_properties(kho-node PROPERTIES INTERPROCEDURAL_OPTIMIZATION ON)
-  target_link_libraries(kho-node PRIVATE PkgConfig::LZ4 PkgConfig::XXHASH PkgConfig::URING
-    PkgConfig::INIH Threads::Threads)
+  add_library(kho_node_whole STATIC ${KHO_NODE_CORE} ${KHO_NODE_DRIVER})
+  set_target_properties(kho_node_whole PROPERTIES INTERPROCEDURAL_OPTIMIZATION ON)
+  target_compile_options(kho_node_whole PRIVATE -fno-semantic-interposition)
+  target_include_directories(kho_node_whole PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
+  target_link_libraries(kho_node_whole PRIVATE kho_flags PUBLIC PkgConfig::LZ4 PkgConfig::XXHASH
+    PkgConfig::URING PkgConfig::INIH Threads::Threads)
 else()
-  target_link_libraries(kho-node PRIVATE kho_node_driver)
+  add_library(kho_node_whole ALIAS kho_node_driver)
 endif()
+
+add_executable(kho-node main.c)
+target_link_libraries(kho-node PRIVATE kho_flags kho_node_whole)
+set_target_properties(kho-node PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${KHO_NODE_WHOLE})
 install(TARGETS kho-node RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
 
 # For systemd: the unit, its user, and a configuration to begin with.
