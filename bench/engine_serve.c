@@ -3,7 +3,7 @@
  *
  * A multi-get asks for records that were written one after another, from a random one on; the scan
  * lists the collection with its records, several ranges of partitions at a time, page after page.
- */
+ * 'scan.log' takes the records in the order of the disk, as a repair does that fills a replica. */
 #include "clock.h"
 #include "engine_conn.h"
 #include "engine_stored.h"
@@ -12,6 +12,7 @@ enum {
     REQUESTS = 8, /* under way at once */
     NEIGHBOURS = 256,
     PAGE_ENTRIES = 4096,
+    PULL_PAGE_BYTES = 8 << 20,
     FLOOR_BYTES = 1 << 20,
     FLOOR_DEPTH = 8
 };
@@ -30,6 +31,7 @@ struct requests {
     uint64_t records, bytes, missing;
     uint64_t asked, asked_max; /* multi-get: records of this round */
     struct range ranges[REQUESTS];
+    struct wire_pull_place pulled; /* where the pass over the log goes on */
 };
 
 static bool open_still(const struct requests *requests)
@@ -117,18 +119,56 @@ static void ranges_begin(struct requests *requests, bool all)
                                                          .limit = PAGE_ENTRIES}};
 }
 
+/* --- The log ---------------------------------------------------------------------------------- */
+
+static void pull_ask(struct requests *requests, uint64_t request)
+{
+    struct wire_pull_ask ask = {
+        .from = requests->pulled, .limit = PULL_PAGE_BYTES, .frame = KHO_FRAME_RAW_MAX};
+    uint8_t *body = conn_client_body(&requests->client, WIRE_PULL_ASK + NODE_PARTITIONS);
+    wire_pull_ask_encode(&ask, body);
+    memset(body + WIRE_PULL_ASK, 0, NODE_PARTITIONS); /* all are wanted */
+    conn_client_send(&requests->client, WIRE_PULL, request, 1, WIRE_PULL_ASK + NODE_PARTITIONS);
+    requests->under_way++;
+}
+
+/* The shard has unpacked each block and looked up its records; it hands the block on as it is
+ * stored. */
+static void pull_answered(void *owner, const struct wire_head *head, const uint8_t *body)
+{
+    struct requests *requests = owner;
+    struct wire_pull_head next;
+    uint32_t len = head->length - KHO_FRAME_HEAD;
+    for (uint32_t at = WIRE_PULL_HEAD; at < len;) {
+        struct wire_block_head block;
+        int used = wire_block_head_decode(body + at, len - at, &block);
+        KHO_ASSERT(used > 0);
+        at += (uint32_t)used;
+        requests->records += block.records;
+        requests->bytes += block.raw_len;
+    }
+    if ((head->flags & KHO_FRAME_MORE) != 0)
+        return;
+    requests->under_way--;
+    wire_pull_head_decode(body, &next);
+    requests->pulled = next.done ? (struct wire_pull_place){0} : next.next;
+    if (open_still(requests))
+        pull_ask(requests, head->request);
+}
+
 /* --- Rounds ----------------------------------------------------------------------------------- */
 
 /* A kind of request: what asks, and what takes the answers. */
 struct kind {
     struct engine_row row;
+    bool alone; /* a shard takes one at a time */
     void (*ask)(struct requests *requests, uint64_t request);
     void (*answered)(void *owner, const struct wire_head *head, const uint8_t *body);
 };
 
 static int requests_run(struct requests *requests, const struct kind *kind)
 {
-    for (uint64_t i = 0; i < REQUESTS; i++)
+    for (uint64_t i = 0; i < (kind->alone ? 1 : REQUESTS); i++)
         kind->ask(requests, i);
     while (requests->under_way > 0) {
         requests->now_ns = clock_ns();
@@ -175,6 +215,7 @@ static int requests_open(struct requests *requests)
 {
     struct stored *stored = requests->stored;
     ranges_begin(requests, true);
+    requests->pulled = (struct wire_pull_place){0};
     if (node_open_shard(&stored->node, stored->path, stored->memory) != 0)
         return -1;
     if (conn_client_open(&requests->client, &stored->node) == 0)
@@ -247,6 +288,10 @@ int engine_serve(struct stored *stored)
                               .answered = neighbours_answered};
     struct kind scan = {
         .row = {.name = "scan", .unit = "MB/s"}, .ask = page_ask, .answered = page_answered};
+    struct kind log = {.row = {.name = "scan.log", .unit = "MB/s"},
+                       .alone = true,
+                       .ask = pull_ask,
+                       .answered = pull_answered};
     requests = (struct requests){.stored = stored};
     kho_random_init(&requests.random, 7);
     struct kind regrouped = {.row = {.name = "scan.regrouped", .unit = "MB/s"},
@@ -255,6 +300,8 @@ int engine_serve(struct stored *stored)
     int error = kind_rounds(&requests, &neighbours);
     if (error == 0)
         error = kind_rounds(&requests, &scan);
+    if (error == 0)
+        error = kind_rounds(&requests, &log);
     if (error != 0 || !engine_options_want(stored->engine->options, regrouped.row.name))
         return error;
     return regroup(stored) == 0 ? kind_rounds(&requests, &regrouped) : -1;
