@@ -16,7 +16,7 @@ set(KHO_SANITIZE "" CACHE STRING "Sanitizers to build with, comma-separated")
 option(KHO_FUZZ "Build the fuzzers (clang)" OFF)
 option(KHO_COVERAGE "Count what is run (gcc)" OFF)
 option(KHO_TESTS "Build the tests" OFF)
-option(KHO_LTO "Optimise kho-node across its files (Release)" OFF)
+option(KHO_LTO "Optimise the node across its files (Release)" OFF)
 
 if(NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYPES)
   set(CMAKE_BUILD_TYPE Release CACHE STRING "" FORCE)
@@ -96,7 +96,7 @@ function(kho_install_conf file)
     endif()")
 endfunction()
 
-# Only what ships gains by it, and only it pays for the link.
+# Only what ships or is measured gains by it, and only that pays for the link.
 set(KHO_NODE_WHOLE OFF)
 if(KHO_LTO AND CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT KHO_SANITIZE AND NOT KHO_COVERAGE)
   check_ipo_supported(RESULT KHO_NODE_WHOLE OUTPUT KHO_LTO_ERROR LANGUAGES C)

@@ -116,8 +116,13 @@ int log_room(const struct log *log, uint64_t bytes, uint32_t records)
                 c->block_count + blocks + 2 <= LOG_COMMIT_BLOCKS;
     if (!fits && queue_empty(&log->free))
         return -EAGAIN;
-    /* Record by record it may be rounded up once more. */
-    return log_place_check(log, bound + log->depot->options.alignment, records, false);
+    /* Record by record it may be rounded up once more, and to a page once it is large; and the
+     * commit that its first record opens is counted beside the one that the next may need. */
+    uint32_t alignment = log->depot->options.alignment;
+    uint32_t footers = (uint32_t)kho_min(log->depot->tail.ref_count + log->slots, FOOTERS_MAX);
+    bound +=
+        alignment + segment_slack(alignment) + (fits ? 0 : footer_bytes(0, footers, alignment));
+    return log_place_check(log, bound, records, false);
 }
 
 /* --- The next segment ------------------------------------------------------------------------- */

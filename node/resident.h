@@ -12,7 +12,7 @@
 #include "log.h"
 #include "place.h"
 
-enum { RESIDENTS_MAX = INDEX_GROUP }; /* looked up at once: most of a block */
+enum { RESIDENTS_MAX = INDEX_GROUP }; /* looked up at once */
 
 struct resident {
     struct record record; /* lent by the block */

@@ -63,7 +63,7 @@ enum {
     SEGMENT_FORMAT = 1,
     SEGMENT_UNIT = 1 << 20,
     SEGMENT_PAGE = 4096,
-    SEGMENT_LARGE = 32 << 10, /* from there on commits get no zeros ahead of them (log_weigh) */
+    SEGMENT_LARGE = 32 << 10, /* such commits end with a page, and want no zeros ahead of them */
     SECTOR = 512,
     COMMIT_HEAD = 192,
     COMMIT_FORMAT = 1,

@@ -119,7 +119,7 @@ int store_failed(const struct store *store);
 /* Floor and drop number of a partition; zeros where there is none of that number. */
 void store_floor(const struct store *store, uint32_t partition, uint64_t *ret_floor,
                  uint64_t *ret_drops);
-/* State, version, floor and drop number of STORE_GROUP keys at most: what is durable and visible.
+/* State, version, floor and drop number of 1 to STORE_GROUP keys: what is durable and visible.
  */
 void store_probe(const struct store *store, const struct wire_probe_ask *asks, uint32_t count,
                  struct wire_probe_answer *ret_answers);

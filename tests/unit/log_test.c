@@ -1,7 +1,9 @@
 /* log_test.c: how records become commits: gathered, bounded, never across segments, with room that
  * is promised before it is taken. */
 #include "node/footer.h"
+#include "node/log_inside.h"
 #include "node/place.h"
+#include "node/store_inside.h"
 #include "rig.h"
 
 #include <errno.h>
@@ -304,6 +306,37 @@ static void same_key_in_flight(void **state)
     assert_int_equal(rig_check(rig, &key, T0 + 9, 3, RIG_TOMBSTONE), 0);
 }
 
+/* What room was promised for has it, however little is left of the last segment: also where the
+ * commit becomes large on the way, and so ends with a page. */
+static void room_for_padding(void **state)
+{
+    enum { SIZE = SEGMENT_LARGE + 1000, BOTH = 2 * SIZE };
+    struct rig *rig = *state;
+    uint32_t promised = 0, refused = 0;
+    rig->options.alignment = SECTOR;
+    rig_ready(rig);
+    for (uint32_t left = BOTH; left < 2 * BOTH; left += SECTOR) {
+        struct log log = rig->store->log;
+        queue_init(&log.ready);
+        log.spare = LOG_NO_SEGMENT;
+        log.position = manifest_segment(&log.depot->manifest, log.current)->size - left;
+        for (uint32_t before = 0; before <= 1; before++) { /* records that are gathered already */
+            struct commit commit = {.used = COMMIT_HEAD + before * 512, .entry_count = before};
+            log.gather = before > 0 ? &commit : NULL;
+            if (log_room(&log, BOTH, 2) != 0) {
+                refused++;
+                continue;
+            }
+            promised++;
+            commit.used += (uint32_t)block_span(SIZE);
+            commit.entry_count++;
+            log.gather = &commit;
+            assert_int_equal(log_place_check(&log, block_span(SIZE) + BLOCK_ALIGN, 1, false), 0);
+        }
+    }
+    assert_true(promised > 0 && refused > 0);
+}
+
 /* Where a fifth of the memory holds fewer commits, fewer are in flight, and all goes on. */
 static void little_memory(void **state)
 {
@@ -374,7 +407,7 @@ int main(void)
         LOG_TEST(room_is_kept),       LOG_TEST(chain),
         LOG_TEST(chain_of_sectors),   LOG_TEST(large_values),
         LOG_TEST(same_key_in_flight), LOG_TEST(little_memory),
-        LOG_TEST(failure_in_flight),
+        LOG_TEST(failure_in_flight),  LOG_TEST(room_for_padding),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
