@@ -9,7 +9,7 @@ import uuid
 import servers
 
 OSDS = 3
-OSD_MIB = 1024
+OSD_MIB = 1024  # some 200,000 records: a minute of writes
 PLACEMENT_GROUPS = 32
 
 _CONFIGURATION = """[global]
@@ -46,6 +46,13 @@ class Ceph(servers.Servers):
         fsid, port = str(uuid.uuid4()), servers.free_ports(1)[0]
         with open(self.at, "w") as file:
             file.write(_CONFIGURATION.format(fsid=fsid, port=port, folder=folder, bytes=OSD_MIB << 20))
+        try:
+            self._start_all(fsid, port)
+        except BaseException:
+            self.close()
+            raise
+
+    def _start_all(self, fsid, port):
         self._start_monitor(fsid, port)
         for _ in range(OSDS):
             self._start_osd()
