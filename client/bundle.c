@@ -96,11 +96,11 @@ static void close_bundle(struct client *client, struct item **items, uint32_t co
         items[i]->bundle = bundle;
 }
 
-void bundle_make(struct client *client, struct session *session)
+bool bundle_make(struct client *client, struct session *session)
 {
     const struct slot *head = slot_first(session);
     if (head == NULL || !item_fits(head->item))
-        return;
+        return false;
     const struct item *first = head->item;
     uint32_t left = bytes_at_hand(session, first);
     uint8_t raw[KHO_BLOCK_RAW_MAX];
@@ -129,6 +129,7 @@ void bundle_make(struct client *client, struct session *session)
      * behind them would join their frame. */
     if (used >= BUNDLE_RAW_MIN)
         close_bundle(client, items, count, raw, used);
+    return true;
 }
 
 /* --- Sending ---------------------------------------------------------------------------------- */

@@ -15,7 +15,8 @@
 
 /* Bytes of records that are compressed at a time, in some 200 µs. They are sent before the next
  * ones are begun, so that client, nodes and disks work at once. Else calls that ended together
- * would stay together, and each of the three would wait for the other two. */
+ * would stay together, and each of the three would wait for the other two. (Where records of
+ * several sets of replicas wait in turns, a stride of each may be begun.) */
 enum { BUNDLE_STRIDE = 96 << 10 };
 
 struct bundle {
@@ -28,8 +29,9 @@ struct bundle {
 };
 
 /* Makes bundles of what waits at the session from the first write on, a stride at most; does
- * nothing where that is too little, in a bundle already, or saves too little. */
-void bundle_make(struct client *client, struct session *session);
+ * nothing where that is too little, in a bundle already, or saves too little. False: it has not
+ * looked, since the first is none for a new bundle. */
+bool bundle_make(struct client *client, struct session *session);
 /* True where the first write that waits belongs to a bundle that can be sent whole. */
 bool bundle_waits(const struct session *session);
 /* Moves bundles from the session's queue into a frame of WRITE_BLOCKS with `room` for its body, as

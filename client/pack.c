@@ -4,7 +4,7 @@
  * of the large value that is being streamed, whole-frame requests, then items, many to a frame,
  * kind by kind. Two sends are in flight at most, so what gathers meanwhile goes out in larger
  * frames: batching without a timer. Frames under way are bounded by number and bytes; the rest
- * waits.
+ * waits. A stride of bundles (bundle.h) ends the block, and what the step sends on its session.
  *
  * How it fails: only memory can run out; then the session breaks and what waits goes on waiting. */
 #include "bundle.h"
@@ -199,8 +199,9 @@ static const uint8_t pack_types[SLOT_KINDS] = {
     [SLOT_READ] = WIRE_READ,
 };
 
-static uint32_t pack_entries(struct session *session, struct batch *batch, uint32_t max,
-                             uint8_t *to, uint32_t room)
+/* `tried`: as bundle_make() said. Once a frame is enough, since it walks all that waits. */
+static uint32_t pack_entries(struct client *client, struct session *session, struct batch *batch,
+                             bool tried, uint32_t max, uint8_t *to, uint32_t room)
 {
     bool write = batch->kind == SLOT_WRITE || batch->kind == SLOT_COPY;
     uint32_t used = 0, values = 0;
@@ -211,6 +212,8 @@ static uint32_t pack_entries(struct session *session, struct batch *batch, uint3
             break;
         if (write && slot->item->value_len > KHO_FRAME_VALUES_MAX - values)
             break;
+        if (batch->kind == SLOT_WRITE && !tried)
+            tried = bundle_make(client, session);
         /* One of a bundle that is whole here begins a frame of its own. */
         if (batch->kind == SLOT_WRITE && batch->count > 0 && bundle_waits(session))
             break;
@@ -242,8 +245,7 @@ static int pack_batch(struct client *client, struct session *session, struct sen
         return 0;
     if (kind == SLOT_WRITE && pack_has_stride(block))
         return 0;
-    if (kind == SLOT_WRITE)
-        bundle_make(client, session);
+    bool tried = kind == SLOT_WRITE && bundle_make(client, session);
     const struct slot *first = KHO_CONTAINER_OF(session->waiting[kind].next, struct slot, link);
     uint32_t room = pack_room(block);
     if (room < KHO_FRAME_HEAD || pack_entry_size(first) > room - KHO_FRAME_HEAD)
@@ -271,7 +273,7 @@ static int pack_batch(struct client *client, struct session *session, struct sen
     batch->request.end = batch_end;
     uint8_t *to = block->bytes + block->len + KHO_FRAME_HEAD;
     uint32_t used = bundles ? bundle_pack(session, batch, max, to, room, &block->bundled)
-                            : pack_entries(session, batch, max, to, room);
+                            : pack_entries(client, session, batch, tried, max, to, room);
     KHO_ASSERT(batch->count > 0);
     struct way *way = request_way(session, &batch->request, KHO_FRAME_HEAD + used, true, now);
     KHO_ASSERT(way != NULL);

@@ -93,6 +93,26 @@ static void test_not_worth_it(void **state)
     fake_destroy(cluster);
 }
 
+/* A value that goes alone doesn't take those behind it along. */
+static void test_behind_a_large_one(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open();
+    static struct bulk bulk;
+    static uint8_t large[CLIENT_COMPRESS_MIN];
+    bulk_make(&bulk, false);
+    bulk.items[0].value = large;
+    bulk.items[0].value_len = sizeof large;
+    bulk_put(cluster, &bulk);
+    fake_run(cluster, 5000, NULL);
+    applied(&bulk);
+    for (int n = 0; n < FAKE_NODES; n++) {
+        assert_int_equal(cluster->nodes[n].blocks, 3);
+        assert_int_equal(bulk_held(cluster, &bulk, n), COUNT - 1);
+    }
+    fake_destroy(cluster);
+}
+
 /* A node that is away gets the same blocks when it is back, and a connection that breaks in the
  * middle sends them again. */
 static void test_again_after_a_break(void **state)
@@ -313,7 +333,7 @@ int main(void)
         cmocka_unit_test(test_again_after_a_break),     cmocka_unit_test(test_stamped_anew),
         cmocka_unit_test(test_destroyed_in_the_middle), cmocka_unit_test(test_failing_allocations),
         cmocka_unit_test(test_more_than_a_frame),       cmocka_unit_test(test_other_replicas),
-        cmocka_unit_test(test_stride_by_stride),
+        cmocka_unit_test(test_stride_by_stride),        cmocka_unit_test(test_behind_a_large_one),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
