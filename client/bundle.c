@@ -125,8 +125,7 @@ bool bundle_make(struct client *client, struct session *session)
         items[count++] = item;
         left -= (uint32_t)kho_min(size, left);
     }
-    /* A few that are left over begin the next stride. Were they to go one by one, all that waits
-     * behind them would join their frame. */
+    /* A few that are left over begin the next stride, rather than go one by one. */
     if (used >= BUNDLE_RAW_MIN)
         close_bundle(client, items, count, raw, used);
     return true;

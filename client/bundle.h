@@ -30,7 +30,7 @@ struct bundle {
 
 /* Makes bundles of what waits at the session from the first write on, a stride at most; does
  * nothing where that is too little, in a bundle already, or saves too little. False: it has not
- * looked, since the first is none for a new bundle. */
+ * looked, since the first write can't join a new bundle. */
 bool bundle_make(struct client *client, struct session *session);
 /* True where the first write that waits belongs to a bundle that can be sent whole. */
 bool bundle_waits(const struct session *session);

@@ -74,7 +74,7 @@ void log_show(struct log *log, struct commit *c)
 }
 #endif
 
-/* Fetches towards the cache what the next entries will touch. Returns the number behind theirs. */
+/* Fetches towards the cache what a group of entries will touch. Returns where the next begins. */
 static uint32_t land_prefetch(const struct log *log, const struct commit *c)
 {
     struct index_key keys[INDEX_GROUP];
