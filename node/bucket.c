@@ -186,9 +186,10 @@ void bucket_prefetch_match(const uint8_t *bucket, uint64_t matches)
 void bucket_prefetch_whole(const uint8_t *bucket)
 {
     enum { LINE = 64 };
-    const uint8_t *end = bucket + entry_offset(bucket, bucket_count(bucket));
-    for (const uint8_t *line = bucket; line < end; line += LINE)
+    const uint8_t *last = bucket + entry_offset(bucket, bucket_count(bucket)) - 1;
+    for (const uint8_t *line = bucket; line < last; line += LINE)
         kho_prefetch(line);
+    kho_prefetch(last); /* a bucket begins anywhere in a line */
 }
 
 void bucket_prefetch_growth(const struct cells *cells, cell_ref ref)
@@ -206,16 +207,26 @@ void bucket_prefetch_growth(const struct cells *cells, cell_ref ref)
     kho_prefetch_write(bucket + entry_offset(bucket, count + 1) - 1);
 }
 
-/* The lowest print above `print`; if there is none, 255. */
-static uint8_t print_above(const uint8_t *bucket, uint8_t print)
+/* The lowest of `count` prints above `print`; if there is none, 255. It reads `bytes` of them:
+ * where that is a constant, compilers compare sixteen at once. */
+static inline uint8_t least_above(const uint8_t *prints, uint8_t count, uint8_t bytes,
+                                  uint8_t print)
 {
-    const uint8_t *prints = bucket + BUCKET_PRINTS;
     uint8_t least = UINT8_MAX;
-    for (uint32_t i = 0; i < bucket_count(bucket); i++) {
-        uint8_t above = prints[i] > print ? prints[i] : UINT8_MAX;
+    for (uint8_t i = 0; i < bytes; i++) {
+        uint8_t above = prints[i] | (uint8_t) - ((i >= count) | (prints[i] <= print));
         least = above < least ? above : least;
     }
     return least;
+}
+
+static uint8_t print_above(const uint8_t *bucket, uint8_t print)
+{
+    const uint8_t *prints = bucket + BUCKET_PRINTS;
+    uint8_t count = bucket[BUCKET_COUNT];
+    /* Within the cell, as in prints_equal(). */
+    return count <= 8 ? least_above(prints, count, count, print)
+                      : least_above(prints, count, BUCKET_ENTRIES_MAX, print);
 }
 
 /* The entry with the lowest tag at or above `from` among those with that print. They share the
@@ -288,9 +299,11 @@ static cell_ref bucket_resize(struct cells *cells, cell_ref ref, uint32_t entrie
         return 0;
     uint8_t *to = cell_at(cells, to_ref);
     to[BUCKET_COUNT] = (uint8_t)count;
-    memcpy(to + BUCKET_PRINTS, from + BUCKET_PRINTS, count);
-    memcpy(to + entry_offset(to, 0), from + entry_offset(from, 0),
-           (size_t)count * INDEX_ENTRY_BYTES);
+    /* Of a memcpy whose length has a bound gcc makes `rep movs`, which is slow between odd places.
+     */
+    memmove(to + BUCKET_PRINTS, from + BUCKET_PRINTS, count);
+    memmove(to + entry_offset(to, 0), from + entry_offset(from, 0),
+            (size_t)count * INDEX_ENTRY_BYTES);
     bucket_destroy(cells, ref);
     cells_moved(cells, ref, to_ref);
     return to_ref;

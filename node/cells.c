@@ -200,6 +200,7 @@ void cells_prefetch_next(const struct cells *cells, uint32_t number)
     const uint8_t *at = (const uint8_t *)slab + SLAB_HEAD + (size_t)cell * pool->size;
     for (const uint8_t *line = at; line < at + pool->size; line += LINE)
         kho_prefetch_write(line);
+    kho_prefetch_write(at + pool->size - 1);
 }
 
 static bool pool_unsettled(const struct cell_pool *pool)

@@ -219,6 +219,7 @@ static void widths_choose(const struct footer_maker *maker, struct footer_head *
     for (uint32_t i = 0; i < maker->count; i++) {
         const struct footer_entry *e = &maker->entries[i];
         const uint64_t values[4] = {e->version.counter, e->version.writer, size_of(e), e->place};
+#pragma GCC unroll 4 /* so that all stays in registers */
         for (int k = 0; k < 4; k++) {
             low[k] = kho_min(low[k], values[k]);
             high[k] = kho_max(high[k], values[k]);
