@@ -208,7 +208,7 @@ static void on_timer(uv_poll_t *poll, int status, int events)
         c->due_ns = schedule_next(&c->schedule);
     }
     /* Until a place is free, or the next is due; now and then it looks whether it is over. */
-    uint64_t at_ns = now_ns + (c->due_ns <= now_ns ? RETRY_MS : LOOK_MS) * 1000000;
+    uint64_t at_ns = now_ns + (c->due_ns <= now_ns ? RETRY_MS : LOOK_MS) * UINT64_C(1000000);
     wake_at(c, c->due_ns > now_ns && c->due_ns < at_ns ? c->due_ns : at_ns);
 }
 

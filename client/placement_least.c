@@ -121,7 +121,7 @@ static bool ring_find(struct rings *r)
         r->work += (uint64_t)r->size * r->size;
         for (uint32_t from = 0; from < r->size; from++)
             for (uint32_t to = 0; to < r->size; to++) {
-                int cost = r->cost[(size_t)from * r->size + to];
+                int cost = (int)r->cost[(size_t)from * r->size + to];
                 if (cost == NO_WAY || r->sum[from] + cost >= r->sum[to])
                     continue;
                 r->sum[to] = r->sum[from] + cost;

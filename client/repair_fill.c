@@ -65,13 +65,13 @@ struct repair_fill {
 
 static void stream_stop(struct client *client, struct fill_stream *stream)
 {
-    struct queue *link;
     request_drop(client, &stream->pull);
-    while ((link = queue_pop(&stream->writes)) != NULL) {
+    QUEUE_FOREACH_SAFE (link, &stream->writes) {
         struct fill_write *write = KHO_CONTAINER_OF(link, struct fill_write, link);
         request_drop(client, &write->request);
         client_release(client, write);
     }
+    queue_init(&stream->writes);
     client_release(client, stream->ask);
     stream->ask = NULL;
 }
@@ -322,7 +322,7 @@ void repair_fill_plan(struct client *client, struct repair *repair, struct kho_n
         while (n <= COLUMNS_MAX &&
                ((there >> n & 1) == 0 || !plan_copies(client, repair, copies, n, n, now)))
             n++;
-        repair->fill_copies = (uint32_t)kho_min(n, COLUMNS_MAX);
+        repair->fill_copies = (uint32_t)kho_min(n, (uint64_t)COLUMNS_MAX);
         if (n > COLUMNS_MAX && there != 0)
             (void)plan_copies(client, repair, copies, 0, COLUMNS_MAX, now);
     }
@@ -441,9 +441,9 @@ static void pull_ended(struct client *client, struct request *request, int statu
     const struct wire_pull_place *from = &ask.from, *to = &stream->at.next;
     bool further =
         to->segment > from->segment || (to->segment == from->segment && to->offset > from->offset);
-    /* Another repair pulls from it, or it has no memory: the next pass does without. */
+    /* Many others pull from it, or it has no memory: the next pass does without. */
     stream->over |= status != 0 || stream->at.done || !further;
-    pace_took(&repair->pace, kho_min(stream->at.looked, 2 * ask.limit) / FILL_LOOKED);
+    pace_took(&repair->pace, kho_min(stream->at.looked, UINT64_C(2) * ask.limit) / FILL_LOOKED);
     fill_go_on(client, repair, now);
 }
 

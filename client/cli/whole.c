@@ -71,7 +71,7 @@ int whole_open(struct whole *whole, const char *file)
         return 0;
     int rc = -errno;
     forget(whole);
-    return rc;
+    return rc != 0 ? rc : -EIO;
 }
 
 /* What was written is on the disk. */
