@@ -52,10 +52,12 @@ const char engine_help[] =
     "in\n"
     "                           flight: uncompressed bytes, over sequential reads of 1 MiB\n"
     "  scan                     the collection listed with its records, likewise\n"
+    "  scan.sweep               its records in the order of the disk, as kho_scan takes them "
+    "where\n"
+    "                           nothing was overwritten: checked, handed on, and unpacked\n"
     "  scan.log                 its records in the order of the disk, as a repair takes them:\n"
     "                           unpacked, looked up, and handed on as they are stored\n"
-    "  scan.regrouped           the same once the node has put them in the order of partitions, "
-    "as\n"
+    "  scan.regrouped           scan, once the node has put them in the order of partitions, as\n"
     "                           it does when it has little else to do\n"
     "  compact.overwrite        at most 2,000,000 of --records overwritten at random, half of the "
     "log\n"
@@ -75,31 +77,19 @@ const char engine_help[] =
     "Exit codes: 0 done, 1 something failed, 2 wrong use.\n";
 
 static const char *const known_rows[] = {
-    "append.1m",
-    "append.64k",
-    "append.16k",
-    "append.1k",
-    "append.new.1m",
-    "append.new.64k",
-    "append.new.16k",
-    "append.new.1k",
-    "overwrite.1m",
-    "overwrite.64k",
-    "append.300.qd1",
-    "append.300.qd64",
-    "append.300.qd4096",
-    "append.300.core",
-    "memory.per_record",
-    "disk.over_lz4",
-    "disk.footers",
-    "restart.10m",
-    "read.cold.qd32",
-    "read.cached",
-    "multiget.neighbours",
-    "scan",
-    "scan.log",
-    "scan.regrouped",
-    "compact.overwrite",
+    "append.1m",           "append.64k",
+    "append.16k",          "append.1k",
+    "append.new.1m",       "append.new.64k",
+    "append.new.16k",      "append.new.1k",
+    "overwrite.1m",        "overwrite.64k",
+    "append.300.qd1",      "append.300.qd64",
+    "append.300.qd4096",   "append.300.core",
+    "memory.per_record",   "disk.over_lz4",
+    "disk.footers",        "restart.10m",
+    "read.cold.qd32",      "read.cached",
+    "multiget.neighbours", "scan",
+    "scan.sweep",          "scan.log",
+    "scan.regrouped",      "compact.overwrite",
     "compact.foreground",
 };
 

@@ -3,10 +3,13 @@
  *
  * A multi-get asks for records that were written one after another, from a random one on; the scan
  * lists the collection with its records, several ranges of partitions at a time, page after page.
- * 'scan.log' takes the records in the order of the disk, as a repair does that fills a replica. */
+ * 'scan.log' takes the records in the order of the disk, as a repair does that fills a replica;
+ * 'scan.sweep' as kho_scan does, and unpacks them on the same core. */
 #include "clock.h"
 #include "engine_conn.h"
 #include "engine_stored.h"
+
+#include <lz4.h>
 
 enum {
     REQUESTS = 8, /* under way at once */
@@ -32,6 +35,7 @@ struct requests {
     uint64_t asked, asked_max; /* multi-get: records of this round */
     struct range ranges[REQUESTS];
     struct wire_pull_place pulled; /* where the pass over the log goes on */
+    bool sweeps;                   /* it is that of a scan */
 };
 
 static bool open_still(const struct requests *requests)
@@ -125,15 +129,24 @@ static void pull_ask(struct requests *requests, uint64_t request)
 {
     struct wire_pull_ask ask = {
         .from = requests->pulled, .limit = PULL_PAGE_BYTES, .frame = KHO_FRAME_RAW_MAX};
-    uint8_t *body = conn_client_body(&requests->client, WIRE_PULL_ASK + NODE_PARTITIONS);
+    size_t len = WIRE_PULL_ASK + NODE_PARTITIONS + WIRE_PULL_COLLECTION;
+    uint8_t *body = conn_client_body(&requests->client, len);
     wire_pull_ask_encode(&ask, body);
     memset(body + WIRE_PULL_ASK, 0, NODE_PARTITIONS); /* all are wanted */
-    conn_client_send(&requests->client, WIRE_PULL, request, 1, WIRE_PULL_ASK + NODE_PARTITIONS);
+    kho_store32(body + WIRE_PULL_ASK + NODE_PARTITIONS, requests->sweeps ? HERD_COLLECTION : 0);
+    conn_client_send(&requests->client, WIRE_PULL, request, 1, len);
     requests->under_way++;
 }
 
-/* The shard has unpacked each block and looked up its records; it hands the block on as it is
- * stored. */
+static bool block_unpacks(const struct wire_block_head *block, const uint8_t *stored)
+{
+    static char raw[KHO_BLOCK_RAW_MAX];
+    return LZ4_decompress_safe((const char *)stored, raw, (int)block->stored_len, sizeof raw) ==
+           (int)block->raw_len;
+}
+
+/* Blocks come as they are stored. For a repair the shard has unpacked each and looked up its
+ * records; for a scan, who takes them unpacks them. */
 static void pull_answered(void *owner, const struct wire_head *head, const uint8_t *body)
 {
     struct requests *requests = owner;
@@ -143,6 +156,8 @@ static void pull_answered(void *owner, const struct wire_head *head, const uint8
         struct wire_block_head block;
         int used = wire_block_head_decode(body + at, len - at, &block);
         KHO_ASSERT(used > 0);
+        if (requests->sweeps && !block_unpacks(&block, body + at + WIRE_BLOCK_HEAD))
+            requests->missing += block.records;
         at += (uint32_t)used;
         requests->records += block.records;
         requests->bytes += block.raw_len;
@@ -162,6 +177,7 @@ static void pull_answered(void *owner, const struct wire_head *head, const uint8
 struct kind {
     struct engine_row row;
     bool alone; /* a shard takes one at a time */
+    bool sweeps;
     void (*ask)(struct requests *requests, uint64_t request);
     void (*answered)(void *owner, const struct wire_head *head, const uint8_t *body);
 };
@@ -190,6 +206,7 @@ static int round_run(struct requests *requests, struct kind *kind)
                               .depth = FLOOR_DEPTH,
                               .seed = 6,
                               .seconds = stored->engine->options->seconds};
+    requests->sweeps = kind->sweeps;
     requests->client.owner = requests;
     requests->client.on_frame = kind->answered;
     requests->records = requests->bytes = requests->asked = 0;
@@ -292,6 +309,11 @@ int engine_serve(struct stored *stored)
                        .alone = true,
                        .ask = pull_ask,
                        .answered = pull_answered};
+    struct kind sweep = {.row = {.name = "scan.sweep", .unit = "MB/s"},
+                         .alone = true,
+                         .sweeps = true,
+                         .ask = pull_ask,
+                         .answered = pull_answered};
     requests = (struct requests){.stored = stored};
     kho_random_init(&requests.random, 7);
     struct kind regrouped = {.row = {.name = "scan.regrouped", .unit = "MB/s"},
@@ -300,6 +322,8 @@ int engine_serve(struct stored *stored)
     int error = kind_rounds(&requests, &neighbours);
     if (error == 0)
         error = kind_rounds(&requests, &scan);
+    if (error == 0)
+        error = kind_rounds(&requests, &sweep);
     if (error == 0)
         error = kind_rounds(&requests, &log);
     if (error != 0 || !engine_options_want(stored->engine->options, regrouped.row.name))

@@ -115,6 +115,7 @@ int engine_stored(struct engine *engine)
                  engine_options_want(engine->options, "read.cached") ||
                  engine_options_want(engine->options, "multiget.neighbours") ||
                  engine_options_want(engine->options, "scan") ||
+                 engine_options_want(engine->options, "scan.sweep") ||
                  engine_options_want(engine->options, "scan.log") ||
                  engine_options_want(engine->options, "scan.regrouped");
     char count[24], restart[48];

@@ -246,7 +246,8 @@ static uint32_t choose_at_leisure(const struct compact *compact, struct kho_now 
 /* How much services asked for since the last look. */
 static void look_at_services(struct compact *compact, struct kho_now now)
 {
-    uint64_t asked = compact->log->records_taken + compact->retire.reader->reads;
+    uint64_t asked =
+        compact->log->records_taken + compact->retire.reader->reads + compact->depot->scanned;
     double seconds = (double)(now.mono_ns - compact->looked_ns) / 1e9;
     double rate = (double)(asked - compact->asked) / seconds;
     compact->busy = rate > LEISURE_ASKED;
@@ -360,10 +361,10 @@ static struct compact_out *out_for(struct compact *compact, uint32_t collection,
 }
 
 /* True if the index names the record at this very place, or its version without a value. */
-static bool wanted(const struct compact *compact, struct resident *found,
+static bool wanted(const struct compact *compact, const struct resident *found,
                    const struct block_head *head)
 {
-    return resident_named(compact->depot, found) &&
+    return found->named &&
            (found->copy.from == PLACE_UNKNOWN || resident_at(found, compact->victim, head->offset));
 }
 
@@ -413,7 +414,7 @@ static bool block_copy(struct compact *compact, const struct walk_block *block, 
     }
     while ((count = residents_read(compact->depot, raw, head->raw_len, compact->resume, found)) >
            0) {
-        residents_prefetch(compact->depot, found, count);
+        residents_look(compact->depot, found, count);
         for (uint32_t i = 0; i < count; compact->resume = found[i++].end)
             if (wanted(compact, &found[i], head) && !found_copy(compact, &found[i], raw, head, now))
                 return false;

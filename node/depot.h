@@ -59,6 +59,7 @@ struct depot {
     bool reserve_told;        /* an event said that less than the reserve is free */
     uint64_t memory_full_ns;  /* when a new key was last refused for want of memory; 0: long ago */
     uint64_t values_unknown;
+    uint64_t scanned;     /* records that scans have passed: a service's work, as reads are */
     uint64_t rewriting;   /* the number of the compaction that is under way; 0: none is */
     uint64_t kept;        /* a retired segment whose file becomes another one; 0: none */
     bool recycling_fails; /* the file system can't make a file zeros again */

@@ -16,6 +16,7 @@
 #define KHO_NODE_INDEX_H
 
 #include <kho/key.h>
+#include <kho/record.h>
 #include <kho/version.h>
 
 struct shard_world;
@@ -44,6 +45,12 @@ struct index_entry {
     uint64_t place;
     uint32_t value_bytes; /* uncompressed length */
 };
+
+/* Bytes of the entry's record without its key, at most. */
+static inline uint32_t index_record_len(const struct index_entry *entry)
+{
+    return KHO_RECORD_HEAD + entry->value_bytes + (entry->value_bytes == INDEX_VALUE_MAX);
+}
 
 struct index_digest {
     uint64_t count;

@@ -1,4 +1,4 @@
-/* pull.c: one pass over the log, for those who fill a replica (pull.h).
+/* pull.c: one pass over the log, for those who fill a replica or scan (pull.h).
  *
  * The happy path: the walk gives one block after the other; its records are looked up together; a
  * block all of whose records are wanted is handed on as the window has it, still compressed, else
@@ -14,6 +14,7 @@
 
 enum {
     WHOLE_MIN = BLOCK_RAW_MAX / 2, /* smaller blocks are packed with others */
+    UNOPENED_UNITS = 4, /* a block that isn't unpacked costs as much as so many records */
     GATHERED_MAX = 2 * BLOCK_RAW_MAX,
     PACKED_MAX = LZ4_COMPRESSBOUND(BLOCK_RAW_MAX),
     MEMORY = BLOCK_RAW_MAX + GATHERED_MAX + PACKED_MAX
@@ -52,7 +53,7 @@ static uint8_t *packed(const struct pull *pull)
 /* --- Pages ------------------------------------------------------------------------------------ */
 
 int pull_begin(struct pull *pull, void *owner, const uint8_t *wanted,
-               const struct wire_pull_place *from, uint64_t limit)
+               const struct wire_pull_ask *ask)
 {
     if (pull->owner != NULL || pull->walk.waits)
         return KHO_EBUSY;
@@ -61,12 +62,14 @@ int pull_begin(struct pull *pull, void *owner, const uint8_t *wanted,
     if (pull->memory == NULL)
         return -ENOMEM;
     /* Where the page before ended, the window may still have what comes next. */
-    if (from->segment != pull->at.segment || from->offset != pull->at.offset)
+    if (ask->from.segment != pull->at.segment || ask->from.offset != pull->at.offset)
         pull->open = false;
-    pull->at = *from;
+    pull->at = ask->from;
     pull->owner = owner;
     pull->wanted = wanted;
-    pull->limit = limit;
+    pull->collection = ask->collection;
+    pull->everywhere = ask->everywhere;
+    pull->limit = ask->limit;
     pull->looked = pull->used = 0;
     pull->woke = pull->done = pull->failed = false;
     return 0;
@@ -136,7 +139,7 @@ static bool segment_open(struct pull *pull)
         walk_open(&pull->walk, i);
         /* Whatever a peer asks for. */
         bool inside = s->id == pull->at.segment && pull->at.offset > start &&
-                      pull->at.offset < pull->walk.end && pull->at.offset % BLOCK_ALIGN == 0;
+                      pull->at.offset <= pull->walk.end && pull->at.offset % BLOCK_ALIGN == 0;
         pull->walk.position = inside ? pull->at.offset : start;
         pull->at.segment = s->id;
         pull->at.offset = pull->walk.position;
@@ -180,6 +183,12 @@ static uint32_t copies_of(const struct map *map, uint32_t collection)
     return c.replicas;
 }
 
+/* `collection` 0: of a block that has several. */
+static bool may_want(const struct pull *pull, uint32_t collection)
+{
+    return pull->collection == 0 || collection == 0 || collection == pull->collection;
+}
+
 /* Leaves of the records those that who pulls wants, as far as their keys tell. */
 static uint32_t sift(const struct pull *pull, struct resident *found, uint32_t count)
 {
@@ -189,7 +198,7 @@ static uint32_t sift(const struct pull *pull, struct resident *found, uint32_t c
         const struct record *record = &found[i].record;
         if (record->collection != collection) {
             collection = record->collection;
-            copies = copies_of(map, collection);
+            copies = may_want(pull, collection) ? copies_of(map, collection) : 0;
         }
         if (record->codec == KHO_CODEC_NONE && pull->wanted[found[i].copy.partition] < copies)
             found[left++] = found[i];
@@ -206,10 +215,9 @@ static uint32_t gather(struct pull *pull, const struct block_head *head, const u
     while ((count = residents_read(pull->depot, raw, head->raw_len, offset, found)) > 0) {
         offset = found[count - 1].end;
         count = sift(pull, found, count);
-        residents_prefetch(pull->depot, found, count);
+        residents_look(pull->depot, found, count);
         for (uint32_t i = 0; i < count; i++) {
-            if (!resident_named(pull->depot, &found[i]) ||
-                !resident_at(&found[i], pull->slot, head->offset))
+            if (!resident_at(&found[i], pull->slot, head->offset))
                 continue;
             uint32_t size = (uint32_t)record_size(&found[i].record);
             memcpy(gathered(pull) + pull->used, raw + found[i].end - size, size);
@@ -220,27 +228,36 @@ static uint32_t gather(struct pull *pull, const struct block_head *head, const u
     return wanted;
 }
 
-/* Looks at a block. True: it goes as it is stored. */
-static bool look(struct pull *pull, const struct walk_block *block, struct store_pulled_block *ret)
+/* True if all records of a block are wanted, whichever they are: a scan wants all partitions of
+ * their collection, and nothing in the segment was overwritten, as is the rule with events. */
+static bool wanted_unopened(const struct pull *pull, const struct block_head *head)
+{
+    const struct segment *segment = manifest_segment(&pull->depot->manifest, pull->slot);
+    return pull->everywhere && pull->collection != 0 && head->collection == pull->collection &&
+           segment->live_weight == segment->weight;
+}
+
+/* Looks at a block. True: it goes as it is stored. *ret_units: what that cost. */
+static bool look(struct pull *pull, const struct walk_block *block, uint32_t *ret_units)
 {
     const struct block_head *head = &block->head;
     const uint8_t *raw = block->body;
     uint32_t before = pull->used;
-    if (!block->whole || head->raw_len > BLOCK_RAW_MAX)
+    *ret_units = UNOPENED_UNITS;
+    if (!block->whole || head->raw_len > BLOCK_RAW_MAX || !may_want(pull, head->collection))
         return false;
+    if (head->codec == KHO_CODEC_LZ4 && wanted_unopened(pull, head))
+        return true;
+    *ret_units = head->records;
     if (head->codec != KHO_CODEC_NONE) {
         if (block_unpack(head, block->body, unpacked(pull)) != 0)
             return false;
         raw = unpacked(pull);
     }
-    uint32_t wanted = gather(pull, head, raw);
-    if (wanted < head->records || head->codec != KHO_CODEC_LZ4 || head->raw_len < WHOLE_MIN)
+    if (gather(pull, head, raw) < head->records || head->codec != KHO_CODEC_LZ4 ||
+        head->raw_len < WHOLE_MIN)
         return false;
     pull->used = before;
-    *ret = (struct store_pulled_block){.stored = block->body,
-                                       .stored_len = head->stored_len,
-                                       .raw_len = head->raw_len,
-                                       .records = head->records};
     return true;
 }
 
@@ -277,9 +294,16 @@ static enum store_pulled step(struct pull *pull, uint32_t *units, struct store_p
     /* Sequences rise through the log: nothing behind it belongs to the pull, either. */
     pull->done = found == WALK_BLOCK && block.head.sequence > pull->at.until;
     if (found == WALK_BLOCK && !pull->done) {
-        whole = look(pull, &block, ret);
+        uint32_t cost;
+        whole = look(pull, &block, &cost);
+        if (whole)
+            *ret = (struct store_pulled_block){.stored = block.body,
+                                               .stored_len = block.head.stored_len,
+                                               .raw_len = block.head.raw_len,
+                                               .records = block.head.records};
         walk_pass(&pull->walk, &block, &budget);
-        *units -= (uint32_t)kho_min(*units, block.head.records);
+        *units -= (uint32_t)kho_min(*units, cost);
+        pull->depot->scanned += pull->collection != 0 ? block.head.records : 0;
     }
     pull->looked += pull->walk.passed - before;
     pull->at.offset = pull->walk.position;

@@ -1,5 +1,5 @@
 /* pull.h: the small records of many partitions, block by block in the order in which they lie on
- * the disk: what a replica that lacks most of them is filled with.
+ * the disk: what a replica that lacks most of them is filled with, and what a scan reads.
  *
  * To look up one record after the other costs a read of a block each, or a walk over the index; a
  * pass over the log reads every block once, in large pieces. A block that holds nothing else goes
@@ -8,9 +8,12 @@
  * collection.
  *
  * Left out, to be listed and read one by one: records too large to share a block, values that their
- * writers compressed, what doesn't compress, and what can't be read. Only what was durable when it
- * began belongs to a pull, or what compaction moves behind it would come twice; what is moved
- * before it has come there is left out, too. None of these is an error.
+ * writers compressed (a scan may get some), what doesn't compress, and what can't be read. Only
+ * what was durable when it began belongs to a pull, or what compaction moves behind it would come
+ * twice; what is moved before it has come there is left out, too. None of these is an error.
+ *
+ * A scan doesn't mind a record twice, and goes on to the log's end. It gets blocks unopened where
+ * their segment's counts (live.h) say that the index names all that is in it.
  *
  * One pull at a time. Where it rests between two pages, its window over the log is kept for a
  * while.
@@ -28,6 +31,8 @@ struct pull {
     struct walk walk;
     void *owner;           /* who pulls; NULL: nobody does */
     const uint8_t *wanted; /* a byte a partition (wire.h), lent until pull_end() */
+    uint32_t collection;   /* that alone is wanted; 0: all are */
+    bool everywhere;       /* all partitions are */
     uint64_t limit, looked;
     struct wire_pull_place at;
     bool open; /* the walk is in the segment `at.segment`, */
@@ -41,11 +46,11 @@ struct pull {
 
 void pull_init(struct pull *pull, struct depot *depot);
 void pull_fini(struct pull *pull);
-/* Goes on at `from` (segment 0: at the begin), up to the sequence from->until, for about `limit`
+/* Goes on at ask->from (segment 0: at the begin), up to its `until`, for about ask->limit
  * bytes of the log. 0; KHO_EBUSY: another's pull is under way, or a read of one that ended;
  * -ENOMEM. */
 int pull_begin(struct pull *pull, void *owner, const uint8_t *wanted,
-               const struct wire_pull_place *from, uint64_t limit);
+               const struct wire_pull_ask *ask);
 /* The next block, lent until the next call. *units: records that may be looked at in this turn;
  * those that were are taken off. */
 enum store_pulled pull_next(struct pull *pull, uint32_t *units, struct store_pulled_block *ret);

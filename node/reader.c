@@ -196,14 +196,15 @@ static uint32_t read_bytes(const struct index_entry *entry)
     return (uint32_t)kho_min(bytes, alone);
 }
 
-/* True where the key's entry, or that it has none (NULL), is the whole answer; else the place is
- * known. */
-static bool read_look(struct reader *reader, struct store_read *read,
+/* Leaves record_len 0 where the key's entry, or that it has none (NULL), is the whole answer; else
+ * the place is known. */
+static void read_look(struct reader *reader, struct store_read *read,
                       const struct index_entry *entry)
 {
     read->status = 0;
     read->state = WIRE_ABSENT;
     read->record = (struct record){.collection = read->collection};
+    read->record_len = 0;
     read->pin = NULL;
     read->paged = false;
     read->part = FETCH_SHARED;
@@ -213,28 +214,57 @@ static bool read_look(struct reader *reader, struct store_read *read,
      * tag for a version that he knows of, and nobody else may have its value. */
     if (hidden && (read->key_len > 0 || entry == NULL || entry->place == PLACE_UNKNOWN)) {
         read_unknown(read, WIRE_UNKNOWN, (struct version){0});
-        return true;
+        return;
     }
     if (entry == NULL)
-        return true;
+        return;
     if (entry->place == PLACE_UNKNOWN) {
         read_unknown(read, WIRE_VALUE_UNKNOWN, entry->version);
-        return true;
+        return;
     }
     read->record.version = entry->version;
     read->place = entry->place;
     read->bytes = read_bytes(entry);
-    return false;
+    read->record_len = index_record_len(entry);
+}
+
+/* Returns those that want their block: bit i for reads[i]. */
+static uint32_t reads_look(struct reader *reader, struct store_read *reads, uint32_t count)
+{
+    struct index_key keys[STORE_GROUP];
+    struct index_entry entries[STORE_GROUP];
+    uint32_t found = 0, wanted = 0;
+    KHO_ASSERT(count <= STORE_GROUP);
+    for (uint32_t i = 0; i < count; i++)
+        keys[i] =
+            (struct index_key){reads[i].collection, reads[i].partition, key_tag(reads[i].hash)};
+    if (reader->index != NULL && count > 0)
+        found = index_get_group(reader->index, keys, count, entries);
+    for (uint32_t i = 0; i < count; i++) {
+        read_look(reader, &reads[i], (found >> i & 1) != 0 ? &entries[i] : NULL);
+        if (reads[i].record_len == 0)
+            continue;
+        wanted |= 1u << i;
+        cache_prefetch(reader->cache, place_block(reads[i].place), 0);
+    }
+    return wanted;
+}
+
+void reader_look(struct reader *reader, struct store_read *reads, uint32_t count)
+{
+    reads_look(reader, reads, count);
+    for (uint32_t i = 0; i < count; i++)
+        reads[i].looked = true;
 }
 
 bool reader_read(struct reader *reader, struct store_read *read)
 {
-    struct index_entry entry;
-    bool found = reader->index != NULL && index_get(reader->index, read->collection,
-                                                    read->partition, key_tag(read->hash), &entry);
+    if (!read->looked)
+        reads_look(reader, read, 1);
+    read->looked = false;
     reader->reads++;
     queue_init(&read->link);
-    if (read_look(reader, read, found ? &entry : NULL) || read_cached(reader, read))
+    if (read->record_len == 0 || read_cached(reader, read))
         return true;
     reader->pending++;
     queue_push(&reader->fresh, &read->link);
@@ -243,8 +273,7 @@ bool reader_read(struct reader *reader, struct store_read *read)
 
 /* The reads that wait for a block which the cache has, of `wanted`: their blocks are pinned, and
  * what will be read of them is on its way from memory. */
-static uint32_t reads_pin(struct reader *reader, struct store_read *reads,
-                          const struct index_entry *entries, uint32_t wanted)
+static uint32_t reads_pin(struct reader *reader, struct store_read *reads, uint32_t wanted)
 {
     uint32_t pinned = 0;
     for (uint32_t rest = wanted; rest != 0; rest &= rest - 1) {
@@ -256,42 +285,26 @@ static uint32_t reads_pin(struct reader *reader, struct store_read *reads,
         if (!read_pin(reader, &reads[i]))
             continue;
         pinned |= 1u << i;
-        directory_prefetch_slot(directory_of(reads[i].pin), entries[i].version);
+        directory_prefetch_slot(directory_of(reads[i].pin), reads[i].record.version);
     }
     for (uint32_t rest = pinned; rest != 0; rest &= rest - 1) {
         uint32_t i = (uint32_t)__builtin_ctz(rest);
-        directory_prefetch_record(directory_of(reads[i].pin), entries[i].version,
-                                  KHO_RECORD_HEAD + reads[i].key_len + entries[i].value_bytes);
+        directory_prefetch_record(directory_of(reads[i].pin), reads[i].record.version,
+                                  reads[i].key_len + reads[i].record_len);
     }
     return pinned;
 }
 
 uint32_t reader_read_cached(struct reader *reader, struct store_read *reads, uint32_t count)
 {
-    struct index_key keys[STORE_GROUP];
-    struct index_entry entries[STORE_GROUP];
-    uint32_t found = 0, done = 0, looked = 0;
-    KHO_ASSERT(count <= STORE_GROUP);
-    for (uint32_t i = 0; i < count; i++)
-        keys[i] =
-            (struct index_key){reads[i].collection, reads[i].partition, key_tag(reads[i].hash)};
-    if (reader->index != NULL && count > 0)
-        found = index_get_group(reader->index, keys, count, entries);
-    for (uint32_t i = 0; i < count; i++) {
-        if (read_look(reader, &reads[i], (found >> i & 1) != 0 ? &entries[i] : NULL)) {
-            done |= 1u << i;
-            continue;
-        }
-        looked |= 1u << i;
-        cache_prefetch(reader->cache, place_block(reads[i].place), 0);
-    }
-    uint32_t pinned = reads_pin(reader, reads, entries, looked);
+    uint32_t wanted = reads_look(reader, reads, count);
+    uint32_t pinned = reads_pin(reader, reads, wanted);
     for (uint32_t rest = pinned; rest != 0; rest &= rest - 1) {
         struct store_read *read = &reads[__builtin_ctz(rest)];
         read_answer_packed(reader, read, directory_of(read->pin));
     }
     reader->cache_hits += (uint32_t)__builtin_popcount(pinned);
-    done |= pinned;
+    uint32_t done = ((uint32_t)((UINT64_C(1) << count) - 1) & ~wanted) | pinned;
     reader->reads += (uint32_t)__builtin_popcount(done);
     return done;
 }

@@ -77,6 +77,8 @@ void reader_fini(struct reader *reader);
 /* What blocks are read into: READER_AREAS_MAX. Returns how many. */
 enum { READER_AREAS_MAX = READER_FETCHES + READER_WIDE };
 uint32_t reader_areas(const struct reader *reader, struct io_area *ret_areas);
+/* See store_look(). */
+void reader_look(struct reader *reader, struct store_read *reads, uint32_t count);
 /* True: done at once. */
 bool reader_read(struct reader *reader, struct store_read *read);
 /* Of at most STORE_GROUP reads, which are done at once: bit i for reads[i]. */

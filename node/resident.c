@@ -27,23 +27,17 @@ uint32_t residents_read(const struct depot *depot, const uint8_t *raw, uint32_t 
     return count;
 }
 
-void residents_prefetch(const struct depot *depot, const struct resident *found, uint32_t count)
+void residents_look(const struct depot *depot, struct resident *found, uint32_t count)
 {
     struct index_key keys[RESIDENTS_MAX];
+    struct index_entry entries[RESIDENTS_MAX];
     for (uint32_t i = 0; i < count; i++)
         keys[i] = (struct index_key){found[i].record.collection, found[i].copy.partition,
                                      found[i].copy.tag};
-    if (count > 0)
-        index_prefetch(depot->index, keys, count);
-}
-
-bool resident_named(const struct depot *depot, struct resident *found)
-{
-    struct index_entry entry;
-    if (!index_get(depot->index, found->record.collection, found->copy.partition, found->copy.tag,
-                   &entry) ||
-        version_compare(entry.version, found->copy.version) != 0)
-        return false;
-    found->copy.from = entry.place;
-    return true;
+    uint32_t there = count > 0 ? index_get_group(depot->index, keys, count, entries) : 0;
+    for (uint32_t i = 0; i < count; i++) {
+        found[i].named = (there >> i & 1) != 0 &&
+                         version_compare(entries[i].version, found[i].copy.version) == 0;
+        found[i].copy.from = found[i].named ? entries[i].place : PLACE_UNKNOWN;
+    }
 }

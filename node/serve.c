@@ -128,7 +128,7 @@ void request_end(struct request *request)
     struct serve *serve = serve_of(conn);
     KHO_ASSERT(request->reads == 0 && queue_empty(&request->window));
     if (request->type == WIRE_PULL)
-        store_pull_end(serve->store, request, serve->host.now);
+        serve_pull_end(request);
     if (conn->frame.owner == request)
         conn_frame_close(conn);
     request_body_release(request);

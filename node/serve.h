@@ -19,6 +19,7 @@ enum {
     SERVE_LIST_WINDOW = 128,        /* reads ahead of one LIST */
     SERVE_LIST_BYTES_MAX = 1 << 20, /* records of one page */
     SERVE_REQUESTS_MAX = 16384,     /* in flight in the shard */
+    SERVE_PULLS_MAX = 8,            /* one under way, and those that wait for it */
     SERVE_WORK_UNITS = 4096,        /* entries that jobs may look at in a turn */
     SERVE_MALFORMED_EVENTS = 4      /* log lines on malformed messages in a second */
 };
@@ -60,6 +61,16 @@ struct request {
     uint32_t replicas; /* LIST: of its collection */
     uint64_t drops;    /* WRITE_LARGE */
     bool done;         /* LIST: nothing more to issue */
+};
+
+/* Pages of pulls, in the order of their coming: the store has one at a time. */
+struct pull_line {
+    struct pull_page {
+        struct request *request;
+        struct wire_pull_ask ask;
+        bool begun;
+    } pages[SERVE_PULLS_MAX];
+    uint32_t count;
 };
 
 /* A read under way. */
@@ -127,6 +138,7 @@ struct serve {
     struct store_entry *entries; /* KHO_FRAME_ENTRIES_MAX: of the frame at hand */
     uint8_t *raw;                /* KHO_FRAME_RAW_MAX bytes: its blocks, unpacked */
     uint8_t *piece;              /* KHO_PIECE_MAX bytes: of a value, unpacked */
+    struct pull_line pulls;
 };
 
 /* --- For the shard ---------------------------------------------------------------------------- */
@@ -312,6 +324,8 @@ void serve_list_done(struct read_slot *slot);
 enum serve_verdict serve_pull(struct conn *conn, const struct wire_head *head, const uint8_t *body,
                               uint32_t len);
 enum job_result serve_pull_step(struct request *request);
+/* The request ends, in its turn or before. */
+void serve_pull_end(struct request *request);
 /* serve_digest.c */
 enum serve_verdict serve_digest(struct conn *conn, const struct wire_head *head,
                                 const uint8_t *body, uint32_t len);

@@ -71,7 +71,8 @@ struct read_slot *slot_begin(struct request *request, uint32_t record_bytes, uin
     struct queue *link = queue_pop(&serve->free_slots);
     struct read_slot *slot = KHO_CONTAINER_OF(link, struct read_slot, link);
     serve->slots_free--;
-    memset(slot, 0, sizeof *slot);
+    static const struct read_slot blank;
+    *slot = blank;
     queue_init(&slot->link);
     slot->request = request;
     slot->pinned = pinned;

@@ -1,11 +1,12 @@
 /* serve_pull.c: PULL: small records of many partitions, in the order of the disk, for who fills a
- * replica (pull.h).
+ * replica or scans a collection (pull.h).
  *
  * Happy path: the ask's partitions are kept with the request; a job takes one block after the other
  * from the store and writes it into the frame as it is; the page ends when the log was looked at
- * for as long as was asked, and its last frame says where to go on. What may fail: another pull is
- * under way, or there is no memory for one (KHO_EBUSY), also in the middle of a page: what was sent
- * until then counts, and the client goes on where the page began. */
+ * for as long as was asked, and its last frame says where to go on. Pages of several who pull take
+ * turns. What may fail: too many wait already, or there is no memory for one (KHO_EBUSY), also in
+ * the middle of a page: what was sent until then counts, and the client goes on where the page
+ * began. */
 #include "serve.h"
 
 /* Each frame becomes one of WRITE_BLOCKS, which takes no more. */
@@ -34,19 +35,37 @@ static void pull_own(const struct serve *serve, uint8_t *wanted)
     }
 }
 
+static bool all_zero(const uint8_t *bytes, size_t len)
+{
+    return bytes[0] == 0 && memcmp(bytes, bytes + 1, len - 1) == 0;
+}
+
+static int pull_allowed(const struct conn *conn, uint32_t collection)
+{
+    struct serve_policy policy = {0};
+    if (collection != 0)
+        return serve_policy(conn, &policy, collection, SERVE_VERB_LIST);
+    return serve_allowed(conn, KHO_ALL, SERVE_VERB_LIST) ? 0 : KHO_EDENIED;
+}
+
 enum serve_verdict serve_pull(struct conn *conn, const struct wire_head *head, const uint8_t *body,
                               uint32_t len)
 {
     struct serve *serve = serve_of(conn);
     const struct map *map = store_map(serve->store);
     struct wire_pull_ask ask;
-    if (len != WIRE_PULL_ASK + map->partitions)
+    uint32_t behind = WIRE_PULL_ASK + map->partitions;
+    if (len != behind && len != behind + WIRE_PULL_COLLECTION)
         return SERVE_MALFORMED;
     wire_pull_ask_decode(body, &ask);
     if (ask.frame < KHO_BLOCK_RAW_MAX || ask.frame > KHO_FRAME_RAW_MAX)
         return SERVE_MALFORMED;
-    if (!serve_allowed(conn, KHO_ALL, SERVE_VERB_LIST)) {
-        serve_answer(conn, head->type, head->request, KHO_EDENIED);
+    if (len > behind)
+        ask.collection = kho_load32(body + behind);
+    int status =
+        serve->pulls.count < SERVE_PULLS_MAX ? pull_allowed(conn, ask.collection) : KHO_EBUSY;
+    if (status != 0) {
+        serve_answer(conn, head->type, head->request, status);
         return SERVE_DONE;
     }
     struct request *request = request_begin(conn, head);
@@ -59,15 +78,28 @@ enum serve_verdict serve_pull(struct conn *conn, const struct wire_head *head, c
         return serve_wait(conn, CONN_WAIT_SHARE);
     }
     memcpy(request->body, body + WIRE_PULL_ASK, map->partitions);
+    ask.everywhere = all_zero(request->body, map->partitions);
     pull_own(serve, request->body);
     request->ask.limit = ask.frame;
-    if (store_pull(serve->store, request, &ask, request->body) != 0) {
-        request_answer(request, KHO_EBUSY);
-        request_end(request);
-        return SERVE_DONE;
-    }
+    serve->pulls.pages[serve->pulls.count++] = (struct pull_page){.request = request, .ask = ask};
     job_begin(request);
     return SERVE_DONE;
+}
+
+void serve_pull_end(struct request *request)
+{
+    struct serve *serve = serve_of(request->conn);
+    struct pull_line *line = &serve->pulls;
+    uint32_t kept = 0;
+    store_pull_end(serve->store, request, serve->host.now);
+    for (uint32_t i = 0; i < line->count; i++)
+        if (line->pages[i].request != request)
+            line->pages[kept++] = line->pages[i];
+    line->count = kept;
+    if (kept == 0)
+        return;
+    serve_ready(line->pages[0].request->conn);
+    serve->more_work = true; /* a connection may go when the turn's jobs are over */
 }
 
 /* page_bytes and page_entries are of the open frame: bytes that it unpacks to, and blocks. */
@@ -138,6 +170,12 @@ static enum job_result pull_go_on(struct request *request, uint32_t *units)
 enum job_result serve_pull_step(struct request *request)
 {
     struct serve *serve = serve_of(request->conn);
+    struct pull_page *first = &serve->pulls.pages[0];
+    if (first->request != request)
+        return JOB_BLOCKED;
+    if (!first->begun && store_pull(serve->store, request, &first->ask, request->body) != 0)
+        return pull_finish(request, KHO_EBUSY);
+    first->begun = true;
     uint32_t units = (uint32_t)kho_min(serve->units, PULL_UNITS);
     serve->units -= units;
     enum job_result result = pull_go_on(request, &units);

@@ -241,15 +241,10 @@ static int read_place(struct conn *conn, struct serve_policy *policy, struct wir
     return serve_is_replica(serve, ask->partition, policy->replicas) ? 0 : KHO_ENOTREPLICA;
 }
 
-/* The size of what is there now, from the index; a write may change it before it is read. */
-static uint32_t read_size(const struct serve *serve, const struct wire_read_ask *ask)
-{
-    uint32_t len = store_record_len(serve->store, ask->collection, ask->partition, ask->hash);
-    return len > 0 ? len + KHO_KEY_MAX : 0;
-}
-
 static void read_fill(struct store_read *read, const struct wire_read_ask *ask)
 {
+    static const struct store_read blank;
+    *read = blank;
     read->collection = ask->collection;
     read->partition = ask->partition;
     read->hash = ask->hash;
@@ -257,12 +252,12 @@ static void read_fill(struct store_read *read, const struct wire_read_ask *ask)
     read->key_len = ask->key_len;
 }
 
-/* Issues one entry. NULL with *ret_why: not now. */
+/* Issues one entry, which was looked up. NULL with *ret_why: not now. */
 static struct read_slot *read_issue(struct request *request, const struct wire_read_ask *ask,
-                                    enum job_result *ret_why)
+                                    const struct store_read *read, enum job_result *ret_why)
 {
     struct conn *conn = request->conn;
-    uint32_t size = read_size(serve_of(conn), ask);
+    uint32_t size = read->record_len > 0 ? read->record_len + KHO_KEY_MAX : 0;
     bool large = size > READ_DATA_MAX && ask->ask != KHO_READ_HEAD;
     bool large_busy = conn->large != NULL || !queue_empty(&conn->large_wait);
     if (large && (large_busy || request->reads > 0)) {
@@ -277,7 +272,8 @@ static struct read_slot *read_issue(struct request *request, const struct wire_r
         return NULL;
     slot->ask = ask->ask;
     request->alone = large;
-    read_fill(&slot->read, ask);
+    slot->read = *read;
+    slot->read.owner = slot;
     return slot;
 }
 
@@ -286,50 +282,56 @@ static struct read_slot *read_issue(struct request *request, const struct wire_r
  * epoch. */
 enum { READ_LEFT = 4 };
 
-/* Returns the offset behind it. */
-static uint32_t read_left(const struct request *request, uint32_t offset,
-                          struct wire_read_ask *ret_ask)
-{
-    offset += READ_LEFT;
-    int used = wire_read_ask_decode(request->body + offset, request->body_len - offset, ret_ask);
-    KHO_ASSERT(used > 0);
-    return offset + (uint32_t)used;
-}
-
-/* The look-ups of the next entries overlap. Returns the offset behind them. */
-static uint32_t read_prefetch(const struct request *request)
-{
-    const struct store *store = serve_of(request->conn)->store;
+/* Entries that follow one another in a frame, and their reads. */
+struct read_group {
     struct wire_read_ask asks[STORE_GROUP];
-    uint32_t count = 0, offset = request->offset;
-    while (count < STORE_GROUP && offset < request->body_len)
-        offset = read_left(request, offset, &asks[count++]);
-    store_prefetch_reads(store, asks, count);
-    return offset;
+    struct store_read reads[STORE_GROUP];
+    uint32_t index[STORE_GROUP];
+    uint32_t count;
+};
+
+/* Looks up the next entries that are left: no more than may be read at once. */
+static void read_left(const struct request *request, struct read_group *ret_group)
+{
+    struct serve *serve = serve_of(request->conn);
+    uint64_t room = kho_min(SERVE_READS_PER_REQUEST - request->reads, serve->slots_free);
+    uint64_t most = kho_max(kho_min(room, STORE_GROUP), 1);
+    uint32_t count = 0;
+    for (uint32_t at = request->offset; count < most && at < request->body_len; count++) {
+        ret_group->index[count] = kho_load32(request->body + at);
+        at += READ_LEFT;
+        int used = wire_read_ask_decode(request->body + at, request->body_len - at,
+                                        &ret_group->asks[count]);
+        KHO_ASSERT(used > 0);
+        at += (uint32_t)used;
+        read_fill(&ret_group->reads[count], &ret_group->asks[count]);
+    }
+    ret_group->count = count;
+    store_look(serve->store, ret_group->reads, count);
 }
 
 enum job_result serve_read_step(struct request *request)
 {
     struct serve *serve = serve_of(request->conn);
-    uint32_t prefetched = 0;
-    while (request->offset < request->body_len) {
-        const uint8_t *entry = request->body + request->offset;
-        struct wire_read_ask ask;
+    struct read_group group;
+    group.count = 0;
+    for (uint32_t i = 0; request->offset < request->body_len; i++) {
         enum job_result why = JOB_BLOCKED;
         /* What is behind a large value would hold its slots until that is sent. */
         if (request->large != NULL || (request->alone && request->reads > 0))
             return JOB_BLOCKED;
         if (serve->units == 0)
             return JOB_UNITS;
-        uint32_t behind = read_left(request, request->offset, &ask);
-        struct read_slot *slot = read_issue(request, &ask, &why);
+        if (i == group.count) {
+            read_left(request, &group);
+            i = 0;
+        }
+        struct read_slot *slot = read_issue(request, &group.asks[i], &group.reads[i], &why);
         if (slot == NULL)
             return why;
         serve->units--;
-        request->offset = behind;
-        if (behind >= prefetched)
-            prefetched = read_prefetch(request);
-        slot->index = kho_load32(entry);
+        request->offset += READ_LEFT + WIRE_READ_ASK + group.asks[i].key_len;
+        slot->index = group.index[i];
         slot->reading = true;
         if (store_read(serve->store, &slot->read, serve->host.now) && serve_read_done(slot))
             return JOB_DONE;
@@ -339,14 +341,6 @@ enum job_result serve_read_step(struct request *request)
 }
 
 /* --- At once ---------------------------------------------------------------------------------- */
-
-/* Entries that follow one another in a frame, and their reads. */
-struct read_group {
-    struct wire_read_ask asks[STORE_GROUP];
-    struct store_read reads[STORE_GROUP];
-    uint32_t index[STORE_GROUP];
-    uint32_t count;
-};
 
 /* True if so many bytes more may be written now. */
 static bool read_room(const struct serve *serve, const struct conn *conn, uint32_t bytes)
@@ -361,6 +355,8 @@ static uint32_t read_group_answer(struct request *request, struct read_group *gr
 {
     struct conn *conn = request->conn;
     struct serve *serve = serve_of(conn);
+    for (uint32_t i = 0; i < group->count; i++)
+        read_fill(&group->reads[i], &group->asks[i]);
     uint32_t done = store_read_cached(serve->store, group->reads, group->count);
     uint32_t left = 0;
     for (uint32_t i = 0; i < group->count; i++) {
@@ -408,6 +404,7 @@ static bool read_at_once(struct request *request, const uint8_t *body, uint32_t 
     struct serve_policy policy = {0};
     struct read_group group;
     uint32_t at = 0, index = 0;
+    bool cold = false; /* nothing of a whole group was at hand: the rest is looked up once, later */
     while (at < len) {
         group.count = 0;
         for (; at < len && group.count < STORE_GROUP; index++) {
@@ -422,15 +419,13 @@ static bool read_at_once(struct request *request, const uint8_t *body, uint32_t 
                     return false;
                 continue;
             }
-            group.index[group.count] = index;
-            group.reads[group.count] = (struct store_read){0};
-            read_fill(&group.reads[group.count], ask);
-            group.count++;
+            group.index[group.count++] = index;
         }
         uint32_t left = group.count == 0 ? 0 : UINT32_MAX >> (32 - group.count);
-        if (serve->units >= group.count && read_room(serve, conn, WIRE_READ_ANSWER)) {
+        if (!cold && serve->units >= group.count && read_room(serve, conn, WIRE_READ_ANSWER)) {
             serve->units -= group.count;
             left = read_group_answer(request, &group);
+            cold = left == UINT32_MAX;
         }
         if (conn->phase == CONN_CLOSING ||
             !read_keep(request, &group, left, len + READ_LEFT * request->count))

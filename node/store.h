@@ -123,12 +123,9 @@ void store_floor(const struct store *store, uint32_t partition, uint64_t *ret_fl
  */
 void store_probe(const struct store *store, const struct wire_probe_ask *asks, uint32_t count,
                  struct wire_probe_answer *ret_answers);
-/* Fetches towards the cache what the look-ups of so many reads will touch. */
-void store_prefetch_reads(const struct store *store, const struct wire_read_ask *asks,
-                          uint32_t count);
 
-/* One read. The caller fills the first part, which it keeps in place until the read is done, and
- * `key` (lent: kept in place, too) unless the read is by tag (key_len 0). */
+/* One read. The caller zeroes it and fills the first part, which it keeps in place until the read
+ * is done, and `key` (lent: kept in place, too) unless the read is by tag (key_len 0). */
 struct store_read {
     uint32_t collection;
     uint32_t partition;
@@ -146,7 +143,10 @@ struct store_read {
     uint8_t state;
     struct record record;
 
+    uint32_t record_len; /* by store_look(): of the record without its key; 0: none is read */
+
     /* The store's own. */
+    bool looked; /* by store_look() */
     struct queue link;
     void *pin;
     uint64_t place;
@@ -160,6 +160,9 @@ struct store_read {
  * needed. Never fails for want of memory: a read that finds no buffer waits for one. What is begun
  * in a turn goes to the disk at its end, sorted by place, neighbours with one read. */
 bool store_read(struct store *store, struct store_read *read, struct kho_now now);
+/* Looks up STORE_GROUP reads at most together, and begins none. Each may be copied, and is either
+ * forgotten or handed to store_read() before anything is written, completed or dropped. */
+void store_look(struct store *store, struct store_read *reads, uint32_t count);
 /* Does those of the reads that can be done at once, their look-ups overlapping. Bit i of the answer
  * says that reads[i] is done, and wants store_read_end(); the others have not begun. `count` is at
  * most STORE_GROUP. */
@@ -172,9 +175,6 @@ void store_kept_end(struct store *store, void *kept);
 /* Reads that wait for a buffer or the disk: for tests. */
 uint32_t store_reads_pending(const struct store *store);
 
-/* Bytes of the key's record without its key, as the index has it; 0: there is none. */
-uint32_t store_record_len(const struct store *store, uint32_t collection, uint32_t partition,
-                          struct key_hash hash);
 /* The first entry of (collection, partition) at or after `from`, in order of tags. False: none.
  * record_len is that of the record without its key: the index doesn't know keys. */
 bool store_next(const struct store *store, uint32_t collection, uint32_t partition,

@@ -71,17 +71,11 @@ void store_probe(const struct store *store, const struct wire_probe_ask *asks, u
                      &ret_answers[i]);
 }
 
-void store_prefetch_reads(const struct store *store, const struct wire_read_ask *asks,
-                          uint32_t count)
+void store_look(struct store *store, struct store_read *reads, uint32_t count)
 {
-    struct index_key keys[STORE_GROUP];
-    KHO_ASSERT(count <= STORE_GROUP);
-    for (uint32_t i = 0; i < count; i++) {
-        keys[i] = (struct index_key){asks[i].collection, asks[i].partition, key_tag(asks[i].hash)};
-        floor_prefetch(store, asks[i].partition);
-    }
-    if (store->depot.index != NULL && count > 0)
-        index_prefetch(store->depot.index, keys, count);
+    for (uint32_t i = 0; i < count; i++)
+        floor_prefetch(store, reads[i].partition);
+    reader_look(&store->reader, reads, count);
 }
 
 bool store_read(struct store *store, struct store_read *read, struct kho_now now)
@@ -117,22 +111,6 @@ uint32_t store_reads_pending(const struct store *store)
     return store->reader.pending;
 }
 
-static uint32_t entry_record_len(const struct index_entry *entry)
-{
-    /* The length of exactly 16 MiB counts as one less in the index. */
-    return KHO_RECORD_HEAD + entry->value_bytes + (entry->value_bytes == KHO_VALUE_MAX - 1);
-}
-
-uint32_t store_record_len(const struct store *store, uint32_t collection, uint32_t partition,
-                          struct key_hash hash)
-{
-    const struct index *index = store->depot.index;
-    struct index_entry entry;
-    if (index == NULL || !index_get(index, collection, partition, key_tag(hash), &entry))
-        return 0;
-    return entry_record_len(&entry);
-}
-
 bool store_next(const struct store *store, uint32_t collection, uint32_t partition,
                 struct key_tag from, struct wire_list_entry *ret_entry)
 {
@@ -144,7 +122,7 @@ bool store_next(const struct store *store, uint32_t collection, uint32_t partiti
                                           .version = entry.version,
                                           .tag = entry.tag,
                                           .state = entry_state(&entry),
-                                          .record_len = entry_record_len(&entry)};
+                                          .record_len = index_record_len(&entry)};
     return true;
 }
 
@@ -183,10 +161,10 @@ uint32_t store_collections(const struct store *store, uint32_t partition, uint32
 int store_pull(struct store *store, void *owner, const struct wire_pull_ask *ask,
                const uint8_t *wanted)
 {
-    struct wire_pull_place from = ask->from;
-    if (from.segment == 0)
-        from.until = store->log.durable;
-    return pull_begin(&store->pull, owner, wanted, &from, ask->limit);
+    struct wire_pull_ask page = *ask;
+    if (page.from.segment == 0)
+        page.from.until = store->log.durable;
+    return pull_begin(&store->pull, owner, wanted, &page);
 }
 
 enum store_pulled store_pull_next(struct store *store, uint32_t *units,

@@ -130,20 +130,21 @@
  *           ttl_ms 0 gives it back. held 0: another one's, `name`, for left_ms more. The shard
  *           that is asked keeps it in memory: it is advice, and nothing is refused for want of
  *           it.
- *   PULL    { segment 8, offset 8, until 8, limit 4, frame 4, wanted 1 x partitions of the map },
- *           count 1: small records of many partitions, in the order in which they lie on the
- *           disk, for a replica that lacks most of them. `wanted` has a byte for each partition:
- *           records of collections with more copies than that are wanted, 255: none. The first
- *           page begins at segment 0, offset 0, until 0, others where the one before ended. A
- *           page looks at some `limit` bytes of the log; its frames unpack to at most `frame`
- *           each, at least KHO_BLOCK_RAW_MAX
+ *   PULL    { segment 8, offset 8, until 8, limit 4, frame 4, wanted 1 x partitions of the map,
+ *           collection 4 or nothing }, count 1: small records of many partitions, in the order in
+ *           which they lie on the disk: of all collections for a replica that lacks most of them,
+ *           of one for a scan. `wanted` has a byte for each partition: records of collections
+ *           with more copies than that are wanted, 255: none. The first page begins at segment 0,
+ *           offset 0, until 0, others where the one before ended; who doesn't mind a record twice
+ *           may raise `until`. A page looks at some `limit` bytes of the log; its frames unpack to
+ *           at most `frame` each, at least KHO_BLOCK_RAW_MAX
  *        -> each frame: { segment 8, offset 8, until 8, looked 4, done 1, reserved 3 }, then
  *           blocks as in WRITE_BLOCKS; `count` is of their records. In the last frame stands
  *           where to go on and how many bytes were looked at; done 1: all that was there at the
  *           first page was (`until`: the durable sequence then). Not every record comes: those
  *           that are large, compressed by their writers, or were moved within the log meanwhile
- *           are left to LIST and READ. KHO_EBUSY: the shard is pulled from by another request, or
- *           has no memory for it.
+ *           are left to LIST and READ. Pages of several requests take turns. KHO_EBUSY: too many
+ *           wait (without KHO_FEATURE_SCAN: one is under way), or there is no memory for it.
  */
 #ifndef KHO_WIRE_H
 #define KHO_WIRE_H
@@ -179,7 +180,8 @@
 #define KHO_FEATURE_LEASE  1u /* LEASE */
 #define KHO_FEATURE_ACCEPT 2u /* `accepted` in EPISODE_CLOSE and FORGET */
 #define KHO_FEATURE_PULL   4u /* PULL, and WRITE_BLOCKS of copies */
-#define KHO_FEATURES       (KHO_FEATURE_LEASE | KHO_FEATURE_ACCEPT | KHO_FEATURE_PULL)
+#define KHO_FEATURE_SCAN   8u /* PULL of one collection */
+#define KHO_FEATURES       (KHO_FEATURE_LEASE | KHO_FEATURE_ACCEPT | KHO_FEATURE_PULL | KHO_FEATURE_SCAN)
 
 /* Frame flags. */
 #define KHO_FRAME_MORE      1u  /* more frames of this answer, or of this value, follow */
@@ -345,7 +347,8 @@ enum {
     WIRE_LEASE_ASK = 64,
     WIRE_LEASE_ANSWER = 48,
     WIRE_MAP_PUSH_HEAD = 24,
-    WIRE_PULL_ASK = 32, /* before the partitions */
+    WIRE_PULL_ASK = 32,       /* before the partitions */
+    WIRE_PULL_COLLECTION = 4, /* behind them */
     WIRE_PULL_HEAD = 32
 };
 
@@ -455,6 +458,9 @@ struct wire_pull_ask {
     struct wire_pull_place from;
     uint32_t limit;
     uint32_t frame;
+    /* What stands behind the WIRE_PULL_ASK bytes says: */
+    bool everywhere;     /* `wanted` is 0 for all partitions */
+    uint32_t collection; /* 0: all */
 };
 struct wire_pull_head {
     struct wire_pull_place next;

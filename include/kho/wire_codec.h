@@ -489,6 +489,8 @@ static inline void wire_pull_ask_decode(const uint8_t *from, struct wire_pull_as
     wire_pull_place_decode(from, &ret->from);
     ret->limit = kho_load32(from + 24);
     ret->frame = kho_load32(from + 28);
+    ret->everywhere = false;
+    ret->collection = 0;
 }
 static inline void wire_pull_head_encode(const struct wire_pull_head *e, uint8_t *to)
 {

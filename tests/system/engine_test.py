@@ -35,6 +35,7 @@ ROWS = {
     "read.cached": False,
     "multiget.neighbours": True,
     "scan": True,
+    "scan.sweep": True,
     "scan.log": True,
     "scan.regrouped": True,
     "compact.overwrite": True,

@@ -309,13 +309,6 @@ int store_failed(const struct store *store)
 {
     return store->failed;
 }
-void store_prefetch_reads(const struct store *store, const struct wire_read_ask *asks,
-                          uint32_t count)
-{
-    (void)store;
-    (void)asks;
-    KHO_ASSERT(count <= STORE_GROUP);
-}
 void store_prefetch_writes(const struct store *store, const struct store_entry *entries,
                            uint32_t count)
 {
@@ -405,13 +398,16 @@ uint32_t store_reads_pending(const struct store *store)
 {
     return store->read_count;
 }
-uint32_t store_record_len(const struct store *store, uint32_t collection, uint32_t partition,
-                          struct key_hash hash)
+void store_look(struct store *store, struct store_read *reads, uint32_t count)
 {
-    struct wire_list_entry entry;
-    if (!store_next(store, collection, partition, key_tag(hash), &entry))
-        return 0;
-    return key_tag_compare(entry.tag, key_tag(hash)) == 0 ? entry.record_len : 0;
+    KHO_ASSERT(count <= STORE_GROUP);
+    for (uint32_t i = 0; i < count; i++) {
+        struct wire_list_entry entry;
+        struct key_tag tag = key_tag(reads[i].hash);
+        bool there = store_next(store, reads[i].collection, reads[i].partition, tag, &entry) &&
+                     key_tag_compare(entry.tag, tag) == 0;
+        reads[i].record_len = there ? entry.record_len : 0;
+    }
 }
 bool store_next(const struct store *store, uint32_t collection, uint32_t partition,
                 struct key_tag from, struct wire_list_entry *ret_entry)

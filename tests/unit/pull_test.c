@@ -17,6 +17,7 @@ struct basket {
 };
 
 static uint8_t wanted[RIG_PARTITIONS];
+static uint32_t scanned; /* the collection; 0: all are pulled */
 
 static void open_block(const struct store_pulled_block *block, struct basket *basket)
 {
@@ -47,7 +48,10 @@ static void open_block(const struct store_pulled_block *block, struct basket *ba
 /* Pulls all there is, page by page; between pages the pull rests for so long. */
 static int pull_all(struct rig *rig, struct basket *basket, uint64_t rest_ms)
 {
-    struct wire_pull_ask ask = {.limit = PAGE};
+    struct wire_pull_ask ask = {.limit = PAGE,
+                                .collection = scanned,
+                                .everywhere =
+                                    memchr(wanted, KHO_PULL_NOTHING, sizeof wanted) == NULL};
     struct wire_pull_head head = {0};
     memset(basket, 0, sizeof *basket);
     while (!head.done) {
@@ -254,12 +258,43 @@ static void from_nowhere(void **state)
         }
 }
 
+/* A scan gets its collection alone, out of blocks of one or of both; and once something in a
+ * segment is overwritten, no block of it goes unopened. */
+static void one_collection(void **state)
+{
+    struct rig *rig = *state;
+    struct basket basket;
+    rig_ready(rig);
+    for (uint32_t i = 0; i < KEYS; i++) {
+        struct rig_key key = rig_key(1 + (i < KEYS / 2 ? i : i / 40) % 2, i);
+        assert_int_equal(rig_put(rig, &key, T0 + 1, i, 200, false, NULL), 0);
+        if (i % 40 == 39)
+            rig_run(rig);
+    }
+    for (uint32_t pass = 0; pass < 3; pass++) {
+        uint32_t to = pass == 1 ? 5 : RIG_PARTITIONS, changed = (KEYS / 80 - 1) * 80;
+        struct rig_key key = rig_key(1, changed);
+        if (pass == 2)
+            assert_int_equal(rig_put(rig, &key, T0 + 2, 0, 200, false, NULL), 0);
+        rig_run(rig);
+        want(0, to);
+        scanned = 1;
+        assert_int_equal(pull_all(rig, &basket, 1), 0);
+        scanned = 0;
+        for (uint32_t i = 0; i < KEYS; i++) {
+            bool there = (i < KEYS / 2 ? i : i / 40) % 2 == 0 && rig_key(1, i).partition < to;
+            assert_int_equal(basket.versions[0][i], there + (pass == 2 && i == changed));
+            assert_int_equal(basket.versions[1][i], 0);
+        }
+    }
+}
+
 int main(void)
 {
 #define PULL_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        PULL_TEST(every_record_once), PULL_TEST(as_stored),    PULL_TEST(beside_compaction),
-        PULL_TEST(failing_reads),     PULL_TEST(from_nowhere),
+        PULL_TEST(every_record_once), PULL_TEST(one_collection), PULL_TEST(as_stored),
+        PULL_TEST(beside_compaction), PULL_TEST(failing_reads),  PULL_TEST(from_nowhere),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

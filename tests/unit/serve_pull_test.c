@@ -2,6 +2,8 @@
  * node takes whole, one pull at a time. Over the fake store. */
 #include "serving.h"
 
+#include "node/serve.h"
+
 #include <lz4.h>
 
 static struct serving_frame frame;
@@ -41,13 +43,17 @@ static void test_frames(void **state)
     const uint8_t *body;
     uint32_t count = 0;
     blocks(30);
+    fake->pull_stop = STORE_PULLED_WAITS;
     uint64_t request = ask(s, 3 * RAW + 100, SERVING_PARTITIONS);
+    serving_turn(s);
     assert_int_equal(fake->pull_ask.from.offset, 4096);
     assert_int_equal(fake->pull_ask.limit, 1u << 20);
     for (uint32_t i = 0; i < SERVING_PARTITIONS - 1; i++)
         assert_int_equal(fake->pull_wanted[i], i);
     /* The last one is others'. */
     assert_int_equal(fake->pull_wanted[SERVING_PARTITIONS - 1], KHO_PULL_NOTHING);
+    fake->pull_stop = 0;
+    fake_done((struct store_done){.kind = STORE_DONE_PULL, .owner = fake->puller});
     serving_turn(s);
     while (serving_answer(s, 0, &head, &body)) {
         uint32_t at = WIRE_PULL_HEAD, len = head.length - KHO_FRAME_HEAD, raw = 0;
@@ -75,7 +81,8 @@ static void test_frames(void **state)
     serving_destroy(s);
 }
 
-/* A second one is refused while the first waits for the disk, which then goes on. */
+/* While the first waits for the disk others wait for it, and follow in their order; one too many is
+ * refused. */
 static void test_one_at_a_time(void **state)
 {
     (void)state;
@@ -84,15 +91,19 @@ static void test_one_at_a_time(void **state)
     blocks(1);
     fake->pull_stop = STORE_PULLED_WAITS;
     uint64_t first = ask(s, RAW, SERVING_PARTITIONS);
-    uint64_t second = ask(s, RAW, SERVING_PARTITIONS);
+    uint64_t others[SERVE_PULLS_MAX];
+    for (int i = 0; i < SERVE_PULLS_MAX; i++)
+        others[i] = ask(s, RAW, SERVING_PARTITIONS);
     serving_turn(s);
-    serving_expect(s, 0, second, KHO_EBUSY, &head);
+    serving_expect(s, 0, others[SERVE_PULLS_MAX - 1], KHO_EBUSY, &head);
     serving_expect_nothing(s, 0);
     fake->pull_stop = 0;
     fake_done((struct store_done){.kind = STORE_DONE_PULL, .owner = fake->puller});
     serving_turn(s);
     serving_expect(s, 0, first, 0, &head);
     assert_int_equal(head.count, RECORDS);
+    for (int i = 0; i < SERVE_PULLS_MAX - 1; i++)
+        serving_expect(s, 0, others[i], 0, &head);
     /* It fails in between: told, and another may come. */
     fake->pull_stop = STORE_PULLED_FAILED;
     first = ask(s, RAW, SERVING_PARTITIONS);
@@ -109,6 +120,7 @@ static void test_client_gone(void **state)
     struct serving *s = serving_ready();
     blocks(1);
     fake->pull_stop = STORE_PULLED_WAITS;
+    ask(s, RAW, SERVING_PARTITIONS);
     ask(s, RAW, SERVING_PARTITIONS);
     serving_turn(s);
     assert_non_null(fake->puller);
