@@ -22,7 +22,16 @@ typedef int (*records_call)(struct kho *client, const char *collection,
                             const struct kho_item *items, size_t count, uint32_t deadline_ms,
                             kho_records_cb cb, void *arg, kho_call_id *ret_call);
 
-enum job_kind { JOB_OPEN = 1, JOB_RECORDS, JOB_LIST, JOB_FLUSH, JOB_CREATE, JOB_CLOSE };
+enum job_kind {
+    JOB_OPEN = 1,
+    JOB_RECORDS,
+    JOB_LIST,
+    JOB_SCAN,
+    JOB_SCAN_CLOSE,
+    JOB_FLUSH,
+    JOB_CREATE,
+    JOB_CLOSE
+};
 
 struct job {
     struct queue link;
@@ -31,7 +40,8 @@ struct job {
     records_call call;
     const char *collection;
     const struct kho_item *items;
-    size_t count; /* or the limit of a page */
+    size_t count;          /* or the limit of a page, or the memory of a scan */
+    struct kho_scan *scan; /* NULL: it is yet to be opened */
     const struct kho_cursor *from;
     unsigned flags;
     int separator;
@@ -177,6 +187,20 @@ static void on_list(struct kho *client, int status, const struct kho_result *rec
     job_end(job, status);
 }
 
+static void on_scan(struct kho *client, int status, const struct kho_result *records, size_t count,
+                    int done, void *arg)
+{
+    on_list(client, status, records, count, &(struct kho_cursor){{0}}, done, arg);
+}
+
+static int job_scan(struct job *job, uint32_t deadline_ms)
+{
+    struct kho *client = job->blocking->client;
+    int error =
+        job->scan == NULL ? kho_scan_open(client, job->collection, job->count, &job->scan) : 0;
+    return error != 0 ? error : kho_scan_next(client, job->scan, deadline_ms, on_scan, job, NULL);
+}
+
 static void on_patience(uv_timer_t *timer);
 
 static void blocking_shut(struct kho_blocking *b)
@@ -200,6 +224,12 @@ static int job_start(struct job *job)
     case JOB_LIST:
         return kho_list(b->client, job->collection, job->from, job->count, job->flags, left_ms,
                         on_list, job, NULL);
+    case JOB_SCAN:
+        return job_scan(job, left_ms);
+    case JOB_SCAN_CLOSE:
+        kho_scan_close(b->client, job->scan);
+        job_end(job, 0);
+        return 0;
     case JOB_FLUSH:
         return kho_flush(b->client, left_ms, on_done, job);
     case JOB_CREATE:
@@ -522,6 +552,35 @@ int kho_blocking_list(struct kho_blocking *client, const char *collection,
     }
     *ret_results = &job.results->shown;
     return 0;
+}
+
+int kho_blocking_scan(struct kho_blocking *client, const char *collection, size_t memory_max,
+                      uint32_t deadline_ms, kho_blocking_scan_cb each, void *arg)
+{
+    struct job closing = {.kind = JOB_SCAN_CLOSE, .blocking = client};
+    int status = 0, done = 0;
+    if (!usable(client))
+        return KHO_ECLOSED;
+    if (collection == NULL || each == NULL)
+        return -EINVAL;
+    while (status == 0 && done == 0) {
+        struct job job = {.kind = JOB_SCAN,
+                          .blocking = client,
+                          .collection = collection,
+                          .count = memory_max,
+                          .scan = closing.scan};
+        status = job_run(&job, deadline_ms);
+        closing.scan = job.scan;
+        if (status != 0)
+            break;
+        const struct kho_results *page = &job.results->shown;
+        done = page->done;
+        if (page->count > 0)
+            status = each(page->records, page->count, arg);
+        api_release(&client->heap, job.results);
+    }
+    (void)job_run(&closing, KHO_DEADLINE_MAX_MS); /* else it goes with the client */
+    return status;
 }
 
 int kho_blocking_flush(struct kho_blocking *client, uint32_t deadline_ms)

@@ -105,6 +105,12 @@ void call_end(struct client *client, struct call *call, int status)
     queue_push(&client->ended, &call->link);
 }
 
+struct client_done *call_untold(struct client *client, kho_call_id id)
+{
+    struct call *call = call_find(client, id);
+    return call != NULL && call->ended && !queue_empty(&call->link) ? &call->done : NULL;
+}
+
 void client_cancel(struct client *client, kho_call_id id, struct kho_now now)
 {
     struct call *call = call_find(client, id);

@@ -63,6 +63,7 @@ int client_create(const struct kho_options *options, uint64_t seed, struct kho_n
     queue_init(&client->ended);
     queue_init(&client->told);
     queue_init(&client->ready);
+    queue_init(&client->scans);
     queue_init(&client->held);
     queue_init(&client->flushes);
     queue_init(&client->room.link);
@@ -114,6 +115,7 @@ void client_destroy(struct client *client)
     watch_destroy(client);
     client_destroy_calls(client, &client->calls, false);
     client_destroy_calls(client, &client->ended, false);
+    scans_destroy(client);
     route_destroy(client);
     client_destroy_held(client);
     client_destroy_calls(client, &client->calls, true);

@@ -54,6 +54,7 @@ enum client_verb {
     CLIENT_GET,
     CLIENT_STAT, /* records */
     CLIENT_LIST,
+    CLIENT_SCAN,
     CLIENT_FLUSH,
     CLIENT_OPENED,
     CLIENT_STATUS,
@@ -80,6 +81,11 @@ int client_records(struct client *client, enum client_verb verb, const char *col
 int client_list(struct client *client, const char *collection, const struct kho_cursor *from,
                 size_t limit, unsigned flags, uint32_t deadline_ms, void *context,
                 struct kho_now now, kho_call_id *ret_call);
+int client_scan_open(struct client *client, const char *collection, size_t memory_max,
+                     struct kho_scan **ret_scan);
+int client_scan_next(struct client *client, struct kho_scan *scan, uint32_t deadline_ms,
+                     void *context, struct kho_now now, kho_call_id *ret_call);
+void client_scan_close(struct client *client, struct kho_scan *scan, struct kho_now now);
 int client_flush(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
                  kho_call_id *ret_call);
 /* Done once the map is there, or with KHO_EDEADLINE or the last cause. */

@@ -82,6 +82,8 @@ void call_timer_set(struct client *client, struct call *call, uint64_t mono_ns);
 void call_end(struct client *client, struct call *call, int status);
 /* Gives back the id and the timer's place; done for all but lasting calls before release. */
 void call_forget(struct client *client, struct call *call);
+/* The done of a call that has ended and isn't told yet, or NULL. */
+struct client_done *call_untold(struct client *client, kho_call_id id);
 /* Hands out a done before the end (repair's progress): `done` is copied; last is made false. It is
  * dropped silently when memory is short. */
 void call_progress(struct client *client, struct call *call);
@@ -89,6 +91,7 @@ void call_progress(struct client *client, struct call *call);
 /* For client.c. */
 void call_timers_run(struct client *client, struct kho_now now);
 uint64_t call_timers_next(const struct client *client);
+void scans_destroy(struct client *client);
 
 /* --- The client ------------------------------------------------------------------------------- */
 
@@ -202,6 +205,7 @@ struct client {
     struct call_table table;
     uint32_t call_serial;
     struct queue ready; /* items whose turn came within this step */
+    struct queue scans; /* that are open (scan.c) */
 
     /* records */
     struct line_table lines;
@@ -283,7 +287,7 @@ static inline bool client_has_map(const struct client *client)
  * is higher: remotes and sessions follow, requests under way end with KHO_EEPOCHOLD (those of MAP,
  * MAP_PUSH, STATUS go on), items start again, calls get map_changed. `bytes` are copied. Returns 1
  * when it is in force now, 0 when it is the one in force or older, or an error: KHO_ECLUSTER,
- * KHO_EMAP (same epoch, another hash), -ENOMEM, or map_decode's. */
+ * KHO_EMAP (same epoch, another hash; other partitions), -ENOMEM, or map_decode's. */
 int route_map_install(struct client *client, const uint8_t *bytes, size_t len, struct kho_now now);
 /* The same for a map of our epoch with another hash, which the caller has shown to be the one that
  * was decided, or that neither was (change.c). */

@@ -17,6 +17,8 @@
  * complete by then is a page that ends there; an error is told only where nothing is. A record
  * whose newest value nobody can give is a result without a key, status KHO_EDAMAGED: a listing
  * never skips it silently. */
+#include "list.h"
+
 #include "mend.h"
 #include "quorum.h"
 
@@ -27,6 +29,9 @@
 #define LIST_PAGE_BYTES  (4u << 20)  /* a page ends behind the record that passes it */
 #define LIST_ROUND_BYTES (1u << 20)  /* records of one range, about */
 #define LIST_CHUNK       (64u << 10) /* of results' bytes */
+#define LIST_HELD_BYTES  (8u << 20)  /* of a page, beyond which no batch is settled at once */
+#define LIST_PASSED_MAX  65536u      /* entries without a result, behind which a page ends */
+#define LIST_PART_LIMIT  4096u
 #define LIST_PAUSE_NS    (100 * CLIENT_MS_NS)
 #define LIST_HEDGE_NS    (500 * CLIENT_MS_NS)
 #define LIST_ASK_NS      (3000 * CLIENT_MS_NS)
@@ -53,6 +58,7 @@ struct list {
     char name[KHO_NAME_MAX + 1];
     bool values;
     uint32_t limit;
+    struct list_part *part; /* NULL: all is listed */
 
     struct place from; /* where the page began */
     /* What is complete lies before `at`. */
@@ -60,6 +66,7 @@ struct list {
     uint32_t complete; /* results before `at` */
     struct kho_result *results;
     uint32_t count, capacity;
+    uint32_t passed; /* entries that had no result */
     struct list_chunk *chunks;
     uint64_t bytes, complete_bytes; /* used in the chunks; of those, by complete results */
     int refusal;                    /* why the last try's write-back wasn't taken, or 0 */
@@ -70,12 +77,14 @@ struct list {
     uint8_t replicas, write_quorum, read_quorum;
     uint32_t width; /* partitions of the next range, at most: 1 behind damage, then more again */
     uint32_t reach;
+    uint64_t hedge_ns; /* from when on the other replicas are asked, though all are answering */
     struct merge merge;
     uint32_t merge_at; /* entries before it have their results */
     struct mend mend;
     struct mend_entry batch[LIST_BATCH];
     uint32_t batch_results[LIST_BATCH]; /* where each result goes */
-    uint32_t batch_count;
+    uint32_t batch_count, batch_max;
+    bool overflows; /* the values of the batch are too large to be held together */
     bool out_of_memory;
 };
 
@@ -215,6 +224,15 @@ static void list_stop(struct client *client, struct list *list)
     mend_stop(client, &list->mend);
 }
 
+static void list_part_end(struct list *list, int status)
+{
+    if (status == 0)
+        list->part->at = list->at;
+    else
+        list->call.done.records.count = 0; /* they come again */
+    list->part->ended(list->part);
+}
+
 static void list_end(struct client *client, struct list *list, int status)
 {
     list_stop(client, list);
@@ -227,15 +245,21 @@ static void list_end(struct client *client, struct list *list, int status)
     list->call.done.records.results = list->results;
     list->call.done.records.count = kept;
     list_cursor_encode(list->at, list->mark, &list->call.done.records.next);
-    list->call.done.records.done =
-        client_has_map(client) && list->at.partition >= client->map.partitions;
+    if (list->part == NULL)
+        list->call.done.records.done =
+            client_has_map(client) && list->at.partition >= client->map.partitions;
+    else
+        list_part_end(list, status);
     call_end(client, &list->call, status);
 }
 
-/* Tells what is complete; the cause only where nothing is. */
+/* Tells what is complete; the cause only where nothing is. Time that went on passing over entries
+ * was no failure. */
 static void list_give_up(struct client *client, struct list *list, int status)
 {
-    list_end(client, list, list->complete > 0 ? 0 : status);
+    bool went_on =
+        status == KHO_EDEADLINE && list->passed > 0 && place_compare(list->at, list->from) > 0;
+    list_end(client, list, list->complete > 0 || went_on ? 0 : status);
 }
 
 /* Can Q replicas of the partition under way be reached, as far as is known? */
@@ -307,15 +331,32 @@ static void list_mended_record(struct client *client, struct mend *mend, uint32_
                                const struct record *record, struct kho_now now)
 {
     struct list *list = mend->owner;
-    (void)now;
-    if (!record_is_tombstone(record) &&
-        !list_fill(client, list, list->batch_results[index], record))
+    if (list->batch_count > 1 && list->bytes >= LIST_HELD_BYTES) {
+        list->overflows = true;
+        if (list->part != NULL)
+            list->part->ways[list->batch[index].place.partition] = LIST_WAY_RECORDS;
+        call_timer_set(client, &list->call, now.mono_ns); /* a mend isn't stopped from within */
+    } else if (!record_is_tombstone(record) &&
+               !list_fill(client, list, list->batch_results[index], record)) {
         list->out_of_memory = true;
+    }
+}
+
+/* Where no records came along, only reading tells which are large. */
+static void list_one_by_one(struct client *client, struct list *list, struct kho_now now)
+{
+    list_stop(client, list);
+    list_rewind(client, list);
+    list->overflows = false;
+    list->batch_max = 1;
+    list_round(client, list, now);
 }
 
 static void list_mended(struct client *client, struct mend *mend, int status, struct kho_now now)
 {
     struct list *list = mend->owner;
+    if (list->overflows)
+        return; /* the timer is due */
     if (list->out_of_memory)
         status = -ENOMEM;
     for (uint32_t i = 0; i < list->batch_count && status == 0; i++) {
@@ -377,11 +418,15 @@ static enum list_verdict list_entry(struct client *client, struct list *list,
     struct record record = {0};
     uint32_t index;
     bool enough = layouts_have(list->merge.layouts, entry->have, list->write_quorum);
-    if (enough && entry->state == WIRE_TOMBSTONE)
+    bool settled = enough && entry->state == WIRE_PRESENT;
+    if ((enough && entry->state == WIRE_TOMBSTONE) ||
+        (list->part != NULL && list->part->passes(client, list->part, entry, settled))) {
+        list->passed++;
         return LIST_PASSED;
+    }
     if (!list_result(client, list, &index))
         return LIST_NO_MEMORY;
-    if (enough && entry->state == WIRE_PRESENT && list_record(client, list, entry, &record))
+    if (settled && list_record(client, list, entry, &record))
         return list_fill(client, list, index, &record) ? LIST_TAKEN : LIST_NO_MEMORY;
     list->batch[list->batch_count] = (struct mend_entry){.place = entry->place};
     list->batch_results[list->batch_count++] = index;
@@ -409,7 +454,7 @@ static void list_take(struct client *client, struct list *list, struct kho_now n
     struct merge *merge = &list->merge;
     list->batch_count = 0;
     list_settled(list);
-    while (list->merge_at < merge->count && list->batch_count < LIST_BATCH) {
+    while (list->merge_at < merge->count && list->batch_count < list->batch_max) {
         const struct merge_entry *entry = &merge->entries[list->merge_at];
         if (list_full(list))
             break;
@@ -431,7 +476,7 @@ static void list_take(struct client *client, struct list *list, struct kho_now n
     list->refusal = 0;
     if (list->merge_at == merge->count)
         list->width = (uint32_t)kho_min((uint64_t)list->width * 2, KHO_PARTITIONS_MAX);
-    if (list_full(list))
+    if (list_full(list) || list->passed >= LIST_PASSED_MAX)
         list_end(client, list, 0);
     else
         list_round(client, list, now);
@@ -458,6 +503,11 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
 }
 
 /* --- Ranges ----------------------------------------------------------------------------------- */
+
+static uint8_t list_way(const struct list *list, uint32_t partition)
+{
+    return list->part != NULL ? list->part->ways[partition] : LIST_WAY_RECORDS;
+}
 
 /* Does the partition have the same replicas, in either layout, as the first of the range? */
 static bool list_same_replicas(const struct list *list, const struct map *map, uint32_t partition)
@@ -494,6 +544,7 @@ static void list_range(struct list *list, const struct map *map)
     merge->partition_to = list->at.partition + 1;
     while (wide && merge->partition_to < map->partitions &&
            merge->partition_to - list->at.partition < list->width &&
+           list_way(list, merge->partition_to) == list_way(list, list->at.partition) &&
            list_same_replicas(list, map, merge->partition_to))
         merge->partition_to++;
 }
@@ -507,6 +558,9 @@ static void list_round(struct client *client, struct list *list, struct kho_now 
         list_give_up(client, list, KHO_ENOCOLLECTION);
         return;
     }
+    while (list->at.partition < map->partitions &&
+           list_way(list, list->at.partition) == LIST_WAY_NOT)
+        list->at = (struct place){list->at.partition + 1, {0}};
     if (list->at.partition >= map->partitions) {
         list->at = (struct place){map->partitions, {0}};
         list_end(client, list, 0);
@@ -531,7 +585,7 @@ static void list_round(struct client *client, struct list *list, struct kho_now 
     merge->from = list->at;
     merge->limit = (uint32_t)kho_min(list->reach, list->limit - list->count);
     merge->votes = list->read_quorum;
-    merge->records = true;
+    merge->records = list_way(list, list->at.partition) == LIST_WAY_RECORDS;
     merge->deadline_ns = kho_min(list->call.deadline_ns, now.mono_ns + LIST_ASK_NS);
     merge->end = list_merged;
     merge->owner = list;
@@ -539,8 +593,18 @@ static void list_round(struct client *client, struct list *list, struct kho_now 
         list_retry(client, list, -ENOMEM, now);
         return;
     }
-    call_timer_set(client, &list->call,
-                   kho_min(now.mono_ns + LIST_HEDGE_NS, list->call.deadline_ns));
+    list->hedge_ns = kho_min(now.mono_ns + LIST_HEDGE_NS, list->call.deadline_ns);
+    uint64_t silence_ns = kho_min(client->hedge_ns, LIST_HEDGE_NS);
+    call_timer_set(client, &list->call, kho_min(now.mono_ns + silence_ns, list->hedge_ns));
+}
+
+/* A replica that says nothing is hedged as a get's is; one that is reading records has longer. */
+static void list_hedge(struct client *client, struct list *list, struct kho_now now)
+{
+    bool late = now.mono_ns >= list->hedge_ns;
+    if (late || merge_silent(&list->merge))
+        merge_hedge(client, &list->merge, now);
+    call_timer_set(client, &list->call, late ? list->call.deadline_ns : list->hedge_ns);
 }
 
 /* --- The call --------------------------------------------------------------------------------- */
@@ -552,11 +616,12 @@ static void list_timer(struct client *client, struct call *call, struct kho_now 
         int cause =
             !client_has_map(client) && client->map_error != 0 ? client->map_error : KHO_EDEADLINE;
         list_give_up(client, list, list->refusal != 0 ? list->refusal : cause);
+    } else if (list->overflows) {
+        list_one_by_one(client, list, now);
     } else if (list->phase == LIST_WAIT) {
         list_round(client, list, now);
     } else {
-        merge_hedge(client, &list->merge, now);
-        call_timer_set(client, call, call->deadline_ns);
+        list_hedge(client, list, now);
     }
 }
 
@@ -598,6 +663,30 @@ static const struct call_kind list_kind = {
     .release = list_release,
 };
 
+static int list_begin(struct client *client, enum client_verb verb, const char *collection,
+                      struct place at, uint32_t deadline_ms, void *context, struct kho_now now,
+                      struct list **ret_list)
+{
+    struct list *list = client_allocate_zeroed(client, sizeof *list);
+    if (list == NULL)
+        return -ENOMEM;
+    list->phase = LIST_WAIT;
+    memcpy(list->name, collection, strlen(collection) + 1);
+    list->from = list->at = at;
+    list->reach = 256;
+    list->width = KHO_PARTITIONS_MAX;
+    list->batch_max = LIST_BATCH;
+    int rc = call_begin(client, &list->call, &list_kind, verb, deadline_ms, context, now);
+    if (rc != 0) {
+        client_release(client, list);
+        return rc;
+    }
+    if (client_has_map(client))
+        call_timer_set(client, &list->call, now.mono_ns);
+    *ret_list = list;
+    return 0;
+}
+
 int client_list(struct client *client, const char *collection, const struct kho_cursor *from,
                 size_t limit, unsigned flags, uint32_t deadline_ms, void *context,
                 struct kho_now now, kho_call_id *ret_call)
@@ -610,25 +699,30 @@ int client_list(struct client *client, const char *collection, const struct kho_
         return -EINVAL;
     if (collection == NULL || !key_name_valid(collection, strlen(collection)))
         return KHO_ECOLLECTIONNAME;
-    struct list *list = client_allocate_zeroed(client, sizeof *list);
-    if (list == NULL)
-        return -ENOMEM;
-    list->phase = LIST_WAIT;
-    memcpy(list->name, collection, strlen(collection) + 1);
+    struct list *list;
+    rc = list_begin(client, CLIENT_LIST, collection, at, deadline_ms, context, now, &list);
+    if (rc != 0)
+        return rc;
     list->values = (flags & KHO_LIST_WITH_VALUES) != 0;
     list->limit = (uint32_t)limit;
-    list->from = list->at = at;
     list->mark = mark;
-    list->reach = 256;
-    list->width = KHO_PARTITIONS_MAX;
-    rc = call_begin(client, &list->call, &list_kind, CLIENT_LIST, deadline_ms, context, now);
-    if (rc != 0) {
-        client_release(client, list);
-        return rc;
-    }
     if (ret_call != NULL)
         *ret_call = list->call.done.call;
-    if (client_has_map(client))
-        call_timer_set(client, &list->call, now.mono_ns);
+    return 0;
+}
+
+int list_part_page(struct client *client, struct list_part *part, uint32_t deadline_ms,
+                   void *context, struct kho_now now, struct call **ret_call)
+{
+    struct list *list;
+    int rc =
+        list_begin(client, CLIENT_SCAN, part->name, part->at, deadline_ms, context, now, &list);
+    if (rc != 0)
+        return rc;
+    list->part = part;
+    list->values = true;
+    list->limit = LIST_PART_LIMIT;
+    list->mark = list_mark(part->collection);
+    *ret_call = &list->call;
     return 0;
 }

@@ -175,12 +175,13 @@ static uint32_t merge_asked(const struct merge *merge, bool only_waiting)
     return count;
 }
 
-static bool merge_enough(const struct merge *merge)
+/* `hoping`: as if those who are yet to answer had voted. */
+static bool merge_enough(const struct merge *merge, bool hoping)
 {
     columns_t votes = 0, told = 0;
     for (uint32_t k = 0; k < merge->replicas; k++) {
         const struct merge_replica *column = &merge->columns[k];
-        if (!column->ended || column->status != 0 || column->episode)
+        if (!(hoping ? column->asked : column->ended) || column->status != 0 || column->episode)
             continue;
         told |= column_bit(k);
         if (!column->suspect)
@@ -205,6 +206,16 @@ static int merge_cause(const struct merge *merge)
         status = column->status;
     }
     return damaged ? KHO_EUNKNOWN : status;
+}
+
+bool merge_silent(const struct merge *merge)
+{
+    for (uint32_t k = 0; k < merge->replicas; k++) {
+        const struct merge_replica *column = &merge->columns[k];
+        if (column->asked && !column->ended && column->count == 0)
+            return true;
+    }
+    return false;
 }
 
 bool merge_late(const struct merge *merge)
@@ -244,9 +255,10 @@ static bool merge_ask_next(struct client *client, struct merge *merge, struct kh
 static void merge_check(struct client *client, struct merge *merge, struct kho_now now)
 {
     int rc;
-    if (merge->votes > 0 && !merge_enough(merge)) {
+    if (merge->votes > 0 && !merge_enough(merge, false)) {
         uint32_t waiting = merge_asked(merge, true);
-        if (merge_ask_next(client, merge, now) || waiting > 0)
+        /* One more would outrun the replica that reads the records, and leave the page without. */
+        if (merge_enough(merge, true) || merge_ask_next(client, merge, now) || waiting > 0)
             return;
         merge_end(client, merge, merge_cause(merge), now);
         return;
@@ -259,8 +271,8 @@ static void merge_check(struct client *client, struct merge *merge, struct kho_n
 
 void merge_hedge(struct client *client, struct merge *merge, struct kho_now now)
 {
-    if (merge->active)
-        (void)merge_ask_next(client, merge, now);
+    while (merge->active && merge_ask_next(client, merge, now))
+        ;
 }
 
 /* --- One replica's answer --------------------------------------------------------------------- */

@@ -99,8 +99,10 @@ struct merge {
 
 /* 0, or -ENOMEM: nothing happened. Frees the results of the page before. */
 int merge_start(struct client *client, struct merge *merge, struct kho_now now);
-/* A replica is slow: asks one more, if one is left. */
+/* A replica is slow: asks those that are left. */
 void merge_hedge(struct client *client, struct merge *merge, struct kho_now now);
+/* Has a replica that is waited for sent no entry yet? */
+bool merge_silent(const struct merge *merge);
 /* Has a replica failed that may well answer the next time? */
 bool merge_late(const struct merge *merge);
 /* Forgets what is under way, frees everything. Takes a zeroed one. */

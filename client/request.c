@@ -261,7 +261,8 @@ static int request_refused(struct client *client, struct session *session,
     case KHO_ESTOPPING:
     case KHO_EBUSY:
     case -ENOMEM:
-        session_hold(session, now);
+        if (head->type != WIRE_PULL) /* puts and gets don't wait for those who pull */
+            session_hold(session, now);
         return 0;
     case KHO_ECLUSTER:
     case KHO_EINCARNATION:

@@ -260,6 +260,11 @@ static int route_map_force(struct client *client, const uint8_t *bytes, size_t l
     memcpy(copy, bytes, len);
     int status = map_decode(copy, len, &map);
     KHO_ASSERT(status == 0);
+    /* Their number is the cluster's for good: calls under way keep tables by partition. */
+    if (client_has_map(client) && map.partitions != client->map.partitions) {
+        client_release(client, copy);
+        return KHO_EMAP;
+    }
     struct remote **remotes = route_remotes(client, &map);
     if (remotes == NULL) {
         client_release(client, copy);

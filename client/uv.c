@@ -19,6 +19,7 @@ struct callback {
         kho_done_cb done;
         kho_records_cb records;
         kho_list_cb list;
+        kho_scan_cb scan;
         kho_status_cb status;
         kho_digests_cb digests;
         kho_verify_cb verify;
@@ -160,6 +161,8 @@ static void deliver_records(struct kho *client, const struct client_done *d, str
         if (cb.list != NULL)
             cb.list(client, d->status, d->records.results, d->records.count, &d->records.next,
                     d->records.done, cb.arg);
+    } else if (d->verb == CLIENT_SCAN) {
+        cb.scan(client, d->status, d->records.results, d->records.count, d->records.done, cb.arg);
     } else if (cb.records != NULL) {
         cb.records(client, d->records.results, d->records.count, cb.arg);
     }
@@ -210,7 +213,7 @@ static void deliver_one(struct kho *client, const struct client_done *d)
         if (d->last)
             callback_give(client, d->context);
     }
-    if (d->verb >= CLIENT_PUT && d->verb <= CLIENT_LIST)
+    if (d->verb >= CLIENT_PUT && d->verb <= CLIENT_SCAN)
         deliver_records(client, d, cb);
     else
         deliver_admin(client, d, cb);
@@ -437,6 +440,39 @@ int kho_list(struct kho *client, const char *collection, const struct kho_cursor
     int error = client_list(client->core, collection, from != NULL ? from : &start, limit, flags,
                             deadline_ms, r, api_now(), &call);
     return requested(client, r, error, call, ret_call);
+}
+
+int kho_scan_open(struct kho *client, const char *collection, size_t memory_max,
+                  struct kho_scan **ret_scan)
+{
+    if (!usable(client))
+        return KHO_ECLOSED;
+    if (collection == NULL || ret_scan == NULL)
+        return -EINVAL;
+    return client_scan_open(client->core, collection, memory_max, ret_scan);
+}
+
+int kho_scan_next(struct kho *client, struct kho_scan *scan, uint32_t deadline_ms, kho_scan_cb cb,
+                  void *arg, kho_call_id *ret_call)
+{
+    kho_call_id call = 0;
+    if (!usable(client))
+        return KHO_ECLOSED;
+    if (scan == NULL || cb == NULL)
+        return -EINVAL;
+    struct callback *r = request(client, (struct callback){.scan = cb, .arg = arg});
+    if (r == NULL)
+        return -ENOMEM;
+    int error = client_scan_next(client->core, scan, deadline_ms, r, api_now(), &call);
+    return requested(client, r, error, call, ret_call);
+}
+
+void kho_scan_close(struct kho *client, struct kho_scan *scan)
+{
+    if (scan == NULL || !usable(client))
+        return;
+    client_scan_close(client->core, scan, api_now());
+    net_touch(&client->net);
 }
 
 /* --- The cluster ----------------------------------------------------------------------------- */

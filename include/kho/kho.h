@@ -50,6 +50,7 @@ extern "C" {
 struct uv_loop_s;
 struct kho;
 struct kho_blocking;
+struct kho_scan;
 
 /* The order of writes to one key: by counter, then by writer. Counters hold milliseconds since 1970
  * times 2^20 as long as nothing pushed them ahead. */
@@ -255,6 +256,34 @@ enum { KHO_LIST_WITH_VALUES = 1 };
 KHO_API int kho_list(struct kho *client, const char *collection, const struct kho_cursor *from,
                      size_t limit, unsigned flags, uint32_t deadline_ms, kho_list_cb cb, void *arg,
                      kho_call_id *ret_call);
+
+/* --- Scanning --------------------------------------------------------------------------------- */
+
+/* For who wants all records of a collection with their values, in any order: small ones come as
+ * they lie on a node's disk, many times as fast as a listing finds them. As there, a record
+ * acknowledged before the scan began and not deleted appears exactly once, in that version or a
+ * newer one, which W replicas have; it is no snapshot. Unlike a cursor, a scan lives in its client
+ * and can't be taken up by another.
+ *
+ * It remembers 30 bytes of each record that it reads from one shard (and of each delete that the
+ * shard still knows), up to `memory_max` bytes (0: 512 MiB), beside the pages on their way. With
+ * less than a shard needs, that is read several times; with less than a 32nd, it is listed. Errors:
+ * KHO_ECOLLECTIONNAME, KHO_ECLOSED, -ENOMEM, -EINVAL. */
+KHO_API int kho_scan_open(struct kho *client, const char *collection, size_t memory_max,
+                          struct kho_scan **ret_scan);
+
+typedef void (*kho_scan_cb)(struct kho *client, int status, const struct kho_result *results,
+                            size_t count, int done, void *arg);
+
+/* The next page: up to some thousand records, or none though it isn't `done`. Results and statuses
+ * are those of kho_list. A page that fails or is cancelled has no records and loses none: the scan
+ * may go on. Errors of the call: -EALREADY (the page before hasn't ended), KHO_ECLOSED, -ENOMEM,
+ * -EINVAL. */
+KHO_API int kho_scan_next(struct kho *client, struct kho_scan *scan, uint32_t deadline_ms,
+                          kho_scan_cb cb, void *arg, kho_call_id *ret_call);
+/* Cancels a page whose callback is yet to run, and frees the scan, done or not; within its
+ * callback, too. Takes NULL. Scans that are still open go with their client. */
+KHO_API void kho_scan_close(struct kho *client, struct kho_scan *scan);
 
 /* --- The cluster ------------------------------------------------------------------------------ */
 
@@ -647,6 +676,13 @@ KHO_API int kho_blocking_stat(struct kho_blocking *client, const char *collectio
 KHO_API int kho_blocking_list(struct kho_blocking *client, const char *collection,
                               const struct kho_cursor *from, size_t limit, unsigned flags,
                               uint32_t deadline_ms, struct kho_results **ret_results);
+/* A whole scan (kho_scan_open); the deadline is of each page. `each` runs on the caller's thread
+ * with records that are lent until it returns, and may call the client. Returns 0, the error of a
+ * page, or what `each` returned if not 0, which ends the scan. */
+typedef int (*kho_blocking_scan_cb)(const struct kho_result *results, size_t count, void *arg);
+KHO_API int kho_blocking_scan(struct kho_blocking *client, const char *collection,
+                              size_t memory_max, uint32_t deadline_ms, kho_blocking_scan_cb each,
+                              void *arg);
 KHO_API int kho_blocking_flush(struct kho_blocking *client, uint32_t deadline_ms);
 KHO_API int kho_blocking_collection_create(struct kho_blocking *client, const char *name,
                                            int separator, unsigned replicas, uint32_t deadline_ms);

@@ -7,6 +7,7 @@
 #include "fuzz.h"
 
 #include <errno.h>
+#include <lz4.h>
 
 #include "client/client.h"
 #include <kho/wire_codec.h>
@@ -37,6 +38,7 @@ struct conn {
 struct ended {
     uint32_t calls[CALLS];
     bool closed;
+    bool scanned; /* to its end */
 };
 
 static struct client *g_client;
@@ -50,6 +52,7 @@ static uint64_t g_live;
 static uint32_t g_said;
 static uint8_t g_frame[KHO_FRAME_MAX];
 static struct ended g_ended;
+static bool g_scans;
 
 /* --- World ------------------------------------------------------------------------------------ */
 
@@ -218,6 +221,21 @@ static size_t list_answer(const uint8_t *body, uint8_t *to, uint16_t *ret_count)
     return used + WIRE_LIST_ENTRY + entry.record_len;
 }
 
+/* A block that has the record twice. */
+static size_t pull_answer(uint8_t *to)
+{
+    uint8_t raw[256];
+    struct wire_block_head block = {.records = 2};
+    for (uint32_t i = 0; i < block.records; i++)
+        block.raw_len += (uint32_t)record_put(raw + block.raw_len,
+                                              &(struct wire_read_ask){.collection = 1}, false);
+    block.stored_len = (uint32_t)LZ4_compress_default(
+        (char *)raw, (char *)to + WIRE_PULL_HEAD + WIRE_BLOCK_HEAD, (int)block.raw_len, sizeof raw);
+    wire_pull_head_encode(&(struct wire_pull_head){.done = true}, to);
+    wire_block_head_encode(&block, to + WIRE_PULL_HEAD);
+    return WIRE_PULL_HEAD + WIRE_BLOCK_HEAD + block.stored_len;
+}
+
 /* The body of what a good node would say; its length. */
 static size_t answer_well(struct wire_head *head, const uint8_t *body, size_t len, uint8_t *to)
 {
@@ -242,6 +260,9 @@ static size_t answer_well(struct wire_head *head, const uint8_t *body, size_t le
         used = list_answer(body, to, &count);
         head->count = count;
         return used;
+    case WIRE_PULL:
+        head->count = 2;
+        return pull_answer(to);
     case WIRE_WRITE:
     case WIRE_WRITE_BLOCKS:
     case WIRE_EPISODE_CLOSE:
@@ -264,6 +285,8 @@ static size_t answer_well(struct wire_head *head, const uint8_t *body, size_t le
         return WIRE_STATUS_ANSWER;
     case WIRE_DIGEST: {
         struct wire_digest_entry entry = {.collection = 1, .partition = 1, .count = 1, .bytes = 70};
+        if (g_scans)
+            entry.partition = (uint32_t)key_hash(1, "key", 3, 77).low % PARTITIONS;
         wire_digest_entry_encode(&entry, to);
         head->count = 1;
         return WIRE_DIGEST_ENTRY;
@@ -371,6 +394,7 @@ static void hello(int at, int node)
                                     .epoch = kho_load64(g_map + 24),
                                     .map_hash = kho_load64(g_map + 32),
                                     .durable = 10,
+                                    .features = KHO_FEATURE_SCAN,
                                     .wall_ms = g_now.wall_ms};
     wire_hello_node_encode(&hello, bytes);
     g_conns[at].greeted = true;
@@ -472,7 +496,8 @@ static void dones(void)
         uint32_t *call = done.context;
         KHO_ASSERT(*call == 0);
         ++*call;
-        if (done.verb == CLIENT_GET || done.verb == CLIENT_LIST)
+        g_ended.scanned |= done.verb == CLIENT_SCAN && done.records.done != 0;
+        if (done.verb == CLIENT_GET || done.verb == CLIENT_LIST || done.verb == CLIENT_SCAN)
             for (size_t i = 0; i < done.records.count; i++) {
                 const struct kho_result *r = &done.records.results[i];
                 if (r->status == 0 && r->value != NULL) {
@@ -627,6 +652,19 @@ static void repair(void)
     KHO_ASSERT(ended == 1);
 }
 
+/* Its first pages, whatever they end with. It goes with the client. */
+static void scan(void)
+{
+    struct kho_scan *scan;
+    kho_call_id call;
+    KHO_ASSERT(client_scan_open(g_client, "people", 1 << 15, &scan) == 0);
+    for (int i = 0; i < 12 && !g_ended.scanned; i++) {
+        g_ended.calls[0] = 0;
+        KHO_ASSERT(client_scan_next(g_client, scan, DEADLINE_MS, g_ended.calls, g_now, &call) == 0);
+        run(1, false, g_now.mono_ns + 60 * 1000000000ull);
+    }
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     struct fuzz_input in = {bytes, len};
@@ -643,6 +681,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         g_map = map_make(1, &g_map_len);
     KHO_ASSERT(client_create(&options, 42, g_now, &g_client) == 0);
     uint8_t first = (uint8_t)fuzz_take(&in, 1), second = (uint8_t)fuzz_take(&in, 1);
+    g_scans = second % 16 == 7;
     if (call_make(first, &g_ended.calls[count]) == 0)
         count++;
     if (second % 16 < 15 && call_make(second, &g_ended.calls[count]) == 0)
@@ -652,6 +691,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     KHO_ASSERT(g_now.mono_ns <= 1000000000ull + (DEADLINE_MS + SAID_MAX * 70 + 1000) * 1000000ull);
     if (second % 16 == 15)
         repair();
+    if (g_scans)
+        scan();
     g_in->len = 0;
     client_close(g_client, NULL, g_now);
     run(count, true, UINT64_MAX - 1);

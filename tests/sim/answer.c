@@ -72,6 +72,7 @@ static void copy_done(struct answer *a, const struct client_done *done)
     case CLIENT_GET:
     case CLIENT_STAT:
     case CLIENT_LIST:
+    case CLIENT_SCAN:
         copy_records(a, done);
         break;
     case CLIENT_VERIFY:
@@ -276,6 +277,14 @@ int answer_list(struct answer *a, struct client_end *end, const char *collection
     take_back(&name);
     take_back(&cursor);
     return begun(a, end, rc);
+}
+
+int answer_scan(struct answer *a, struct client_end *end, struct kho_scan *scan,
+                uint32_t deadline_ms)
+{
+    begin(a, end, CLIENT_SCAN);
+    return begun(
+        a, end, client_scan_next(end->client, scan, deadline_ms, a, client_end_now(end), &a->call));
 }
 
 int answer_compare(struct answer *a, struct client_end *end, enum client_verb verb,

@@ -41,6 +41,8 @@ int answer_records(struct answer *answer, struct client_end *end, enum client_ve
                    uint32_t deadline_ms);
 int answer_list(struct answer *answer, struct client_end *end, const char *collection,
                 const struct kho_cursor *from, size_t limit, unsigned flags, uint32_t deadline_ms);
+int answer_scan(struct answer *answer, struct client_end *end, struct kho_scan *scan,
+                uint32_t deadline_ms);
 int answer_compare(struct answer *answer, struct client_end *end, enum client_verb verb,
                    const char *collection, uint32_t deadline_ms);
 int answer_status(struct answer *answer, struct client_end *end, uint32_t deadline_ms);

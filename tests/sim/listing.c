@@ -1,7 +1,7 @@
 /* listing.c: a listing's pages one after the other, and its judgement. */
 #include "listing.h"
 
-enum { PAGE_MAX = 24 };
+enum { PAGE_MAX = 24, SCAN_FAILURES_MAX = 3, SCAN_MEMORY_LITTLE = 1000 };
 
 static struct listed *listed_of(struct listing *l, uint32_t key)
 {
@@ -137,10 +137,25 @@ void listing_fini(struct listing *l)
     free(l->listed);
 }
 
+/* NULL: it has crashed, and a scan has gone with it. */
+static struct client_end *listing_client(const struct listing *l)
+{
+    struct client_end *end = &l->w->cluster->clients[l->client];
+    return end->client != NULL && (l->scan == NULL || end->life == l->life) ? end : NULL;
+}
+
+static const char *listing_collection(const struct listing *l)
+{
+    return l->event ? "events" : "records";
+}
+
 static void listing_over(struct listing *l)
 {
     struct workload *w = l->w;
     uint32_t client = l->client;
+    struct client_end *end = listing_client(l);
+    if (l->scan != NULL && end != NULL && !l->answer.crashed)
+        client_scan_close(end->client, l->scan, client_end_now(end));
     listing_fini(l);
     free(l);
     workload_call_over(w, client);
@@ -158,13 +173,14 @@ static void page_done(struct answer *a, void *arg)
 {
     struct listing *l = arg;
     struct workload *w = l->w;
-    if (a->crashed || w->sim->failed || a->status != 0) {
+    l->failures += a->status != 0;
+    if (a->crashed || w->sim->failed || l->failures > (l->scan != NULL ? SCAN_FAILURES_MAX : 0)) {
         listing_over(l); /* what was told so far promises nothing */
         return;
     }
     for (size_t i = 0; i < a->count && !w->sim->failed; i++)
         listing_add(l, &a->results[i]);
-    if (a->list_done == 0 && memcmp(&l->cursor, &a->next, sizeof a->next) == 0)
+    if (l->scan == NULL && a->list_done == 0 && memcmp(&l->cursor, &a->next, sizeof a->next) == 0)
         sim_fail(w->sim, "a page of a listing ends well, where it began");
     l->cursor = a->next;
     bool last = a->list_done != 0;
@@ -181,12 +197,13 @@ static void page_done(struct answer *a, void *arg)
 static void page_ask(struct listing *l)
 {
     struct workload *w = l->w;
-    struct client_end *end = &w->cluster->clients[l->client];
-    l->page_ns = w->sim->now_ns;
+    struct client_end *end = listing_client(l);
+    l->page_ns = l->scan != NULL ? l->begun_ns : w->sim->now_ns;
     l->answer = (struct answer){.then = page_done, .arg = l};
-    if (w->sim->failed || end->client == NULL ||
-        answer_list(&l->answer, end, l->event ? "events" : "records", &l->cursor, l->limit,
-                    l->flags, w->plan.deadline_ms) != 0)
+    if (w->sim->failed || end == NULL ||
+        (l->scan != NULL ? answer_scan(&l->answer, end, l->scan, w->plan.deadline_ms)
+                         : answer_list(&l->answer, end, listing_collection(l), &l->cursor, l->limit,
+                                       l->flags, w->plan.deadline_ms)) != 0)
         listing_over(l);
 }
 
@@ -200,5 +217,11 @@ void listing_start(struct workload *w, uint32_t client)
                           .begun_ns = w->sim->now_ns,
                           .limit = 1 + dice_below(&w->list_dice, PAGE_MAX),
                           .flags = dice_below(&w->list_dice, 2) == 0 ? KHO_LIST_WITH_VALUES : 0};
+    struct client_end *end = &w->cluster->clients[client];
+    size_t memory =
+        dice_below(&w->list_dice, 2) == 0 ? 0 : dice_below(&w->list_dice, SCAN_MEMORY_LITTLE);
+    l->life = end->life;
+    if (dice_below(&w->list_dice, 2) == 0)
+        (void)client_scan_open(end->client, listing_collection(l), memory, &l->scan);
     page_ask(l);
 }

@@ -1,6 +1,8 @@
 /* listing.h: listings while writes go on, page by page, and what they must have told: a record
  * acknowledged before the listing began and not deleted exactly once, none that was deleted
- * before, nothing older than what was acknowledged before its page was asked for. */
+ * before, nothing older than what was acknowledged before its page was asked for. Some are
+ * scans, which tell nothing older than what was before they began, and go on behind pages that
+ * fail. */
 #ifndef KHO_SIM_LISTING_H
 #define KHO_SIM_LISTING_H
 
@@ -23,6 +25,9 @@ struct listing {
     size_t limit;
     unsigned flags;
     struct kho_cursor cursor;
+    struct kho_scan *scan; /* NULL: it goes by the cursor */
+    uint64_t life;         /* of the client whose scan it is */
+    uint32_t failures;     /* of the scan's pages */
     struct listed *listed;
     size_t room;
     uint32_t damaged; /* told without a key, since their value is */

@@ -204,6 +204,24 @@ static void append(struct worker *w)
     kho_results_free(stored);
 }
 
+enum { SCAN_ENOUGH = 1 };
+
+static int scanned(const struct kho_result *results, size_t count, void *arg)
+{
+    size_t *left = arg;
+    *left -= count < *left ? count : *left;
+    return results[0].status != 0 ? results[0].status : *left == 0 ? SCAN_ENOUGH : 0;
+}
+
+/* Some are broken off. */
+static void scan(struct worker *w)
+{
+    size_t left = w->number % 2 == 0 ? 1 : SIZE_MAX;
+    int status = kho_blocking_scan(w->client, w->collection, 0, 0, scanned, &left);
+    if (status != (left == 0 ? SCAN_ENOUGH : 0))
+        complain(w, "scan", "", status);
+}
+
 static void list(struct worker *w)
 {
     struct kho_results *results;
@@ -245,6 +263,7 @@ static void *work(void *arg)
         batch.items[0] = (struct kho_item){.key = batch.names[0], .key_len = (size_t)len};
         look(w, &batch, true);
     }
+    scan(w);
     return NULL;
 }
 

@@ -525,6 +525,39 @@ static void test_write_back_refused(void **state)
     fake_destroy(cluster);
 }
 
+/* The replica that reads the records answers last: nobody is asked in its place, and nothing is
+ * read again. One that says nothing holds up the page no longer than a get. */
+static void test_records_come_last(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = begin(50);
+    cluster->nodes[0].delay_ns = 20 * CLIENT_MS_NS;
+    expect_all(cluster, "v", 100, 0, 50);
+    assert_int_equal(cluster->nodes[2].lists, 0);
+    for (int i = 0; i < FAKE_NODES; i++)
+        assert_int_equal(cluster->nodes[i].reads, 0);
+    cluster->nodes[1].mute = true;
+    uint64_t since_ns = cluster->now.mono_ns;
+    expect_all(cluster, "v", 100, 0, 50);
+    assert_true(fake_elapsed_ms(cluster, since_ns) < 100);
+    fake_destroy(cluster);
+}
+
+/* More deletes in a row than can be passed over within a deadline are pages without records. */
+static void test_many_deletes(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = begin(1);
+    struct page page = {.value = "v"};
+    place(cluster, 7, 1, KEYS_MAX, NULL, 1000);
+    for (int i = 0; i < FAKE_NODES; i++)
+        cluster->nodes[i].delay_ns = 10 * CLIENT_MS_NS;
+    while (page.end == 0)
+        assert_int_equal(list_page(cluster, &page, 5, 95), 0);
+    assert_int_equal(page.count, 1);
+    fake_destroy(cluster);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -542,6 +575,8 @@ int main(void)
         cmocka_unit_test(test_nodes_go_away),
         cmocka_unit_test(test_map_changes),
         cmocka_unit_test(test_no_memory),
+        cmocka_unit_test(test_records_come_last),
+        cmocka_unit_test(test_many_deletes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

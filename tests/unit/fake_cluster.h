@@ -139,7 +139,7 @@ static void fake_dones(struct fake_cluster *cluster)
         to->come = true;
         if (done.verb == CLIENT_STATUS)
             fake_keep_nodes(to);
-        if (done.verb == CLIENT_LIST && to->listed != NULL)
+        if (to->listed != NULL)
             to->listed(to);
         if (done.verb > CLIENT_STAT)
             continue;

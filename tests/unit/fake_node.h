@@ -98,7 +98,7 @@ struct fake_done {
     struct kho_node_status nodes[FAKE_NODES];
     uint64_t stats[FAKE_NODES][STAT_COUNT];
     size_t node_count;
-    /* NULL, or sees the results of a LIST while they are there. */
+    /* NULL, or sees the results of a page while they are there. */
     void (*listed)(struct fake_done *done);
     bool come;
 };
@@ -121,6 +121,10 @@ struct fake_cluster {
     uint32_t busy_pushes; /* so many maps are pushed while nodes store another */
     bool (*provide)(struct fake_cluster *cluster);
     void *provider;
+    uint64_t features; /* that the nodes tell */
+    /* NULL, or answers DIGEST and PULL. */
+    void (*source)(struct fake_cluster *cluster, struct fake_conn *conn,
+                   const struct wire_head *head);
 };
 
 /* --- Map -------------------------------------------------------------------------------------- */
@@ -666,6 +670,8 @@ static void fake_frame(struct fake_cluster *cluster, struct fake_conn *conn, con
         fake_list(cluster, conn, &head, body);
     else if (head.type == WIRE_WRITE_LARGE || head.type == WIRE_DATA)
         fake_large(cluster, conn, &head, body, len);
+    else if ((head.type == WIRE_DIGEST || head.type == WIRE_PULL) && cluster->source != NULL)
+        cluster->source(cluster, conn, &head);
     else if (head.type == WIRE_DIGEST)
         fake_answer(cluster, conn, &head, head.type, 0, 0, 0, NULL, 0);
     else
@@ -681,6 +687,7 @@ static void fake_hello(struct fake_cluster *cluster, struct fake_conn *conn)
     struct wire_hello_node hello = {
         .protocol = KHO_PROTOCOL,
         .shard_count = cluster->shards,
+        .features = cluster->features,
         .incarnation = node->incarnation,
         .durable = node->durable,
         .wall_ms = node->wall_ms,
