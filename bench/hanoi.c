@@ -2,8 +2,9 @@
  *
  * Three local nodes are started; citizens, identity files and activation events are loaded at
  * quorum durability, one citizen in a hundred moves, every record is read back and compared with
- * what the generator says (computed anew), then flushed, verified on all replicas, and measured.
- * Any record that fails or differs, any replica that differs, makes it fail. */
+ * what the generator says (computed anew), the citizens once more by a scan; then all is flushed,
+ * verified on all replicas, and measured. Any record that fails or differs, any replica that
+ * differs, makes it fail. */
 #include "hanoi.h"
 
 #include <errno.h>
@@ -14,6 +15,7 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include <kho/hash.h>
 #include <kho/kho.h>
 
 #include "citizen.h"
@@ -38,6 +40,11 @@ static const struct {
     const char *name;
 } latencies[LATENCIES] = {{50, "p50"}, {99, "p99"}, {99.9, "p999"}};
 
+/* Of records in any order. */
+struct tally {
+    uint64_t records, bytes, sum;
+};
+
 struct hanoi {
     const struct hanoi_options *options;
     struct census census;
@@ -51,6 +58,8 @@ struct hanoi {
     struct phase_figures *phases;
     size_t phase_count;
     uint64_t wrong, missing;
+    struct tally read, scanned; /* the citizens */
+    bool scan_done;
     int failures;
     /* What the call that is waited for brought. */
     bool waited;
@@ -161,10 +170,20 @@ static bool take_equal(struct hanoi *h, const struct kho_result *result, size_t 
     return false;
 }
 
+/* The library has checked the value against its hash. */
+static void tally_add(struct tally *tally, const struct kho_result *result)
+{
+    tally->records++;
+    tally->bytes += result->value_len;
+    tally->sum += XXH3_64bits_withSeed(result->hash, sizeof result->hash,
+                                       XXH3_64bits(result->key, result->key_len));
+}
+
 static bool take_citizen(void *owner, uint64_t i, const struct kho_result *result)
 {
     struct hanoi *h = owner;
     unsigned revision = citizen_moves(&h->census, i) ? 1 : 0;
+    tally_add(&h->read, result);
     return take_equal(h, result, citizen_record(&h->census, i, revision, h->expected));
 }
 
@@ -293,6 +312,38 @@ static int collections_make(struct hanoi *h)
         return -1;
     }
     return 0;
+}
+
+static void on_scanned(struct kho *client, int status, const struct kho_result *results,
+                       size_t count, int done, void *arg)
+{
+    struct hanoi *h = arg;
+    for (size_t i = 0; i < count; i++)
+        tally_add(&h->scanned, &results[i]);
+    h->scan_done = done != 0;
+    on_done(client, status, arg);
+}
+
+static void scan_citizens(struct hanoi *h)
+{
+    struct kho_scan *scan = NULL;
+    uint64_t began_ns = uv_hrtime();
+    int error = kho_scan_open(h->client, "population", 0, &scan);
+    while (error == 0 && !h->scan_done && !interrupted)
+        error = wait_done(h, kho_scan_next(h->client, scan, 0, on_scanned, h, NULL));
+    kho_scan_close(h->client, scan);
+    double seconds = (double)(uv_hrtime() - began_ns) / 1e9;
+    if (error != 0)
+        complain(h, "scan", error);
+    if (!h->scan_done)
+        return;
+    report_row(&h->report, "scan.rate", (double)h->scanned.records / seconds, "records/s");
+    report_row(&h->report, "scan.bandwidth", (double)h->scanned.bytes / 1e6 / seconds, "MB/s");
+    if (h->scanned.records != h->read.records || h->scanned.sum != h->read.sum) {
+        fprintf(stderr, "kho-bench: scan: its %llu citizens aren't the %llu that were read back\n",
+                (unsigned long long)h->scanned.records, (unsigned long long)h->read.records);
+        h->failures++;
+    }
 }
 
 static void on_verified(struct kho *client, int status, const struct kho_verify_result *results,
@@ -508,6 +559,7 @@ static void work(struct hanoi *h)
     if (client_open(h) != 0 || collections_make(h) != 0)
         return;
     phases_run(h);
+    scan_citizens(h);
     if (interrupted) {
         fprintf(stderr, "kho-bench: stopped by signal %d\n", interrupted);
         h->failures++;

@@ -1,5 +1,5 @@
-/* cmd_export.c: export: writes the records of a collection, in listing order, in a format that
- * import reads back.
+/* cmd_export.c: export: writes the records of a collection, by a scan or in listing order, in a
+ * format that import reads back.
  *
  * A record whose bytes don't make a record of the format is told and left out; the export goes on
  * and ends with EXIT_OTHER. */
@@ -14,7 +14,7 @@
 #include "progress.h"
 #include "whole.h"
 
-enum { PAGE = 500, TOLD_MAX = 10 };
+enum { PAGE = 2000, TOLD_MAX = 10 };
 
 struct exporting {
     const struct args *args;
@@ -22,7 +22,9 @@ struct exporting {
     struct splitter judge;
     struct progress progress;
     FILE *out;
-    struct kho_cursor cursor;
+    struct kho_scan *scan;    /* NULL: it is listed, */
+    struct kho_cursor cursor; /* from here on */
+    uint64_t memory;          /* of the scan; 0: the default */
     uint64_t records, bytes, unfit, other_keys, failed;
     bool header_due;
     bool page_done, end;
@@ -86,7 +88,8 @@ static void export_record(struct exporting *ex, const struct kho_result *result)
                                    .key_len = result->key_len,
                                    .value = result->value,
                                    .value_len = result->value_len};
-    enum format_fit fit = format_fit(&ex->judge, &record);
+    enum format_fit fit = ex->format == &format_records ? FORMAT_FITS /* any bytes do */
+                                                        : format_fit(&ex->judge, &record);
     if (fit == FORMAT_UNFIT) {
         char cause[FORMAT_MESSAGE_MAX + 80];
         ex->unfit++;
@@ -110,7 +113,7 @@ static void export_record(struct exporting *ex, const struct kho_result *result)
 }
 
 static void page_cb(struct kho *client, int status, const struct kho_result *results, size_t count,
-                    const struct kho_cursor *next, int done, void *arg)
+                    int done, void *arg)
 {
     struct exporting *ex = arg;
     (void)client;
@@ -118,27 +121,43 @@ static void page_cb(struct kho *client, int status, const struct kho_result *res
     ex->status = status;
     for (size_t i = 0; status == 0 && i < count; i++)
         export_record(ex, &results[i]);
-    if (status == 0)
-        ex->cursor = *next;
-    ex->end = status != 0 || done != 0;
+    ex->end = done != 0;
     progress_draw(&ex->progress, ex->records, ex->bytes, 0);
+}
+
+static void listed_cb(struct kho *client, int status, const struct kho_result *results,
+                      size_t count, const struct kho_cursor *next, int done, void *arg)
+{
+    struct exporting *ex = arg;
+    ex->cursor = *next;
+    page_cb(client, status, results, count, done, arg);
+}
+
+static int page_ask(struct exporting *ex, const struct connection *connection)
+{
+    ex->page_done = false;
+    if (ex->scan != NULL)
+        return kho_scan_next(connection->client, ex->scan, connection->deadline_ms, page_cb, ex,
+                             NULL);
+    return kho_list(connection->client, ex->args->words[0], &ex->cursor, PAGE, KHO_LIST_WITH_VALUES,
+                    connection->deadline_ms, listed_cb, ex, NULL);
 }
 
 /* All pages. 0 or an exit code. */
 static int run_pages(struct exporting *ex, struct connection *connection)
 {
-    while (!ex->end && ex->write_error == 0) {
-        ex->page_done = false;
-        int rc = kho_list(connection->client, ex->args->words[0], &ex->cursor, PAGE,
-                          KHO_LIST_WITH_VALUES, connection->deadline_ms, page_cb, ex, NULL);
-        if (rc != 0) {
-            ex->status = rc;
-            break;
-        }
-        connection_wait(connection, &ex->page_done);
-        if (ex->out == stdout && !print_flush())
-            return EXIT_OTHER;
+    bool flushed = true;
+    if (!args_flag(ex->args, "ordered"))
+        ex->status = kho_scan_open(connection->client, ex->args->words[0], ex->memory, &ex->scan);
+    while (ex->status == 0 && !ex->end && ex->write_error == 0 && flushed) {
+        ex->status = page_ask(ex, connection);
+        if (ex->status == 0)
+            connection_wait(connection, &ex->page_done);
+        flushed = ex->out != stdout || print_flush();
     }
+    kho_scan_close(connection->client, ex->scan);
+    if (!flushed)
+        return EXIT_OTHER;
     /* Where some couldn't be read it is left out: nobody shall take the file for whole. */
     if (ex->status == 0 && ex->failed == 0 && ex->format->last != NULL) {
         char last[64];
@@ -162,7 +181,9 @@ static int export_to_file(struct exporting *ex, struct connection *connection, c
         say("can't write %s: %s", file, kho_strerror(rc));
         return EXIT_OTHER;
     }
+    static char buffer[256 << 10]; /* a page of records in one system call */
     ex->out = whole.out;
+    setvbuf(ex->out, buffer, _IOFBF, sizeof buffer);
     int code = run_pages(ex, connection);
     bool lacks = ex->format->last != NULL && ex->failed > 0 && ex->write_error == 0;
     if (lacks && ex->status == 0 && whole.part != NULL) {
@@ -223,6 +244,8 @@ static int export_run(const struct args *args)
         say("--key of a csv export is a column's number from 1, not '%s'", judge.key_field);
         return EXIT_USAGE;
     }
+    if (!args_size(args, "memory", &ex.memory))
+        return EXIT_USAGE;
     ex.header_due = csv && !args_flag(args, "no-header");
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
@@ -244,6 +267,8 @@ static const struct option_spec export_options[] = {
     {"key", "FIELD", "the field that import will take for the key, to be checked"},
     {"header", "ROW", "csv: the header row (default column1,column2,…)"},
     {"no-header", NULL, "csv: write no header row; import it with --no-header"},
+    {"ordered", NULL, "in the order of key hashes, the same each time; slower"},
+    {"memory", "SIZE", "at most, 30 bytes a record of a shard; less is slower (default 512M)"},
     {NULL, NULL, NULL},
 };
 
@@ -252,7 +277,7 @@ const struct command command_export = {
     .arguments = "COLLECTION [FILE|-]",
     .summary = "write the records of a collection in a format that import reads",
     .details =
-        "  Each record's raw bytes, in listing order. Importing the result gives the same\n"
+        "  Each record's raw bytes, in no fixed order. Importing the result gives the same\n"
         "  records; the keys of plain lines are places in a file, so theirs become new ones. A\n"
         "  record whose bytes make no record of the format is told and left out (exit code 6).\n"
         "  For a backup take the format records (.kho): it keeps any key and any value.",

@@ -40,11 +40,27 @@ struct layout {
 };
 
 static void hash_text(const uint8_t *key, size_t key_len, const uint8_t *value, size_t value_len,
-                      char to[HASH_DIGITS + 1])
+                      char to[HASH_DIGITS])
 {
     XXH128_hash_t hash = XXH3_128bits_withSeed(value, value_len, XXH3_64bits(key, key_len));
-    snprintf(to, HASH_DIGITS + 1, "%016llx%016llx", (unsigned long long)hash.high64,
-             (unsigned long long)hash.low64);
+    static const char digits[] = "0123456789abcdef";
+    for (int i = 0; i < HASH_DIGITS / 2; i++) {
+        to[i] = digits[hash.high64 >> (60 - 4 * i) & 15];
+        to[HASH_DIGITS / 2 + i] = digits[hash.low64 >> (60 - 4 * i) & 15];
+    }
+}
+
+/* Writes a number and a space, and returns their end. printf takes as long for a head as a scan
+ * for the record. */
+static uint8_t *put_number(uint8_t *to, size_t number)
+{
+    size_t len = 1;
+    for (size_t rest = number; rest >= 10; rest /= 10)
+        len++;
+    for (size_t i = len; i > 0; i--, number /= 10)
+        to[i - 1] = (uint8_t)('0' + number % 10);
+    to[len] = ' ';
+    return to + len + 1;
 }
 
 /* Takes a number and the space behind it from a line with its newline. NULL: there is none. */
@@ -129,7 +145,7 @@ static int records_key(struct splitter *s, struct format_record *record)
 {
     const uint8_t *bytes = s->bytes + s->begin;
     struct layout layout;
-    char hash[HASH_DIGITS + 1];
+    char hash[HASH_DIGITS];
     const char *broken = NULL;
     if (s->begin == s->end) {
         broken = "the file ends without its last line";
@@ -166,12 +182,12 @@ static int records_key(struct splitter *s, struct format_record *record)
 
 static size_t records_lead(const struct format_record *record, uint8_t to[FORMAT_LEAD_MAX])
 {
-    char hash[HASH_DIGITS + 1];
     KHO_ASSERT(record->key_len <= FORMAT_KEY_MAX);
     KHO_ASSERT(record->value_len <= FORMAT_VALUE_MAX);
-    hash_text(record->key, record->key_len, record->value, record->value_len, hash);
-    size_t len = (size_t)snprintf((char *)to, FORMAT_LEAD_MAX, "%zu %zu %s\n", record->key_len,
-                                  record->value_len, hash);
+    uint8_t *hash = put_number(put_number(to, record->key_len), record->value_len);
+    hash_text(record->key, record->key_len, record->value, record->value_len, (char *)hash);
+    hash[HASH_DIGITS] = '\n';
+    size_t len = (size_t)(hash - to) + HASH_DIGITS + 1;
     memcpy(to + len, record->key, record->key_len);
     return len + record->key_len;
 }

@@ -139,6 +139,15 @@ for name, content in (("flipped", flipped), ("cut", whole[:at]), ("between", bet
         check(stored == 2500, "%d records are there" % stored)
 
 say("csv with its header, without one, and by another column")
+say("small records are exported as they lie, with little memory, too, or in the order of a listing")
+ordered = whole_records(cluster.kho("export", "notes", "--format", "records", "--ordered").out)
+little = whole_records(cluster.kho("export", "notes", "--format", "records", "--memory", "64K").out)
+check(sorted(ordered) == sorted(little) == sorted(whole_records(whole)), "the same records")
+check(len(ordered) == 5000 and ordered != whole_records(whole), "a scan has an order of its own")
+sizes = [int(line.split()[0]) for line in cluster.kho("ls", "notes").out.splitlines()]
+check([int(record.split()[1]) for record in ordered] == sizes, "--ordered has that of ls")
+check("--memory" in cluster.kho("export", "notes", backup, "--memory", "much", expect=2).text, "told")
+
 header = cluster.kho("export", "csv", "--format", "csv", "--header", "id,name").out
 check(header.startswith(b"id,name\n"), "--header")
 bare = cluster.kho("export", "csv", "--format", "csv", "--no-header").out
