@@ -121,7 +121,7 @@ void client_destroy(struct client *client)
     client_destroy_calls(client, &client->calls, true);
     client_destroy_calls(client, &client->ended, true);
     provider_destroy(client);
-    records_pool_free(client);
+    spares_free(client);
     while (client->blocks.free_blocks != NULL) {
         struct send_block *block = client->blocks.free_blocks;
         client->blocks.free_blocks = block->next;

@@ -137,12 +137,6 @@ struct newer_map {
     bool left;        /* it was in force here, too early */
 };
 
-/* Blocks of RECORDS_SMALL bytes that held the call of one small record (records.c). */
-struct small_pool {
-    struct small_block *free_blocks;
-    uint32_t free_count;
-};
-
 struct client {
     struct kho_heap heap;
     struct kho_random random;
@@ -210,7 +204,6 @@ struct client {
     /* records */
     struct line_table lines;
     struct block_pool blocks;
-    struct small_pool smalls;
     struct spares spares;
     uint64_t inflight_bytes;
     uint64_t held_bytes;    /* of ended calls with laggards */

@@ -142,8 +142,7 @@ struct records {
     struct slot *slots_own; /* allocated apart, when a map was wider than the block foresaw */
     struct value_chunk *chunks;
     size_t block_bytes;
-    bool small;    /* the block is one of the pool's */
-    uint32_t room; /* of a small block: bytes behind what it holds, for a value that is read */
+    uint32_t room; /* bytes of the block behind what it holds, for values that are read */
     uint8_t *room_at;
 };
 
@@ -305,8 +304,6 @@ void records_detach_all(struct client *client);
 void records_bound_held(struct client *client);
 /* Frees a call of this kind as it is (client_destroy). */
 void records_destroy(struct client *client, struct call *call);
-/* Frees the blocks that are kept for later calls. */
-void records_pool_free(struct client *client);
 /* All that a writing call had to write is written, or given up (client.c). */
 void flush_settled(struct client *client, uint64_t serial);
 

@@ -38,52 +38,10 @@ struct records *records_of(struct call *call)
 
 /* --- Memory ----------------------------------------------------------------------------------- */
 
-/* Calls of one small record come by the hundred thousand a second: their blocks are kept for reuse,
- * up to 1 MiB of them. */
-#define RECORDS_SMALL      2048u
-#define RECORDS_SMALL_KEPT 512u
-
-struct small_block {
-    struct small_block *next;
-    uint8_t bytes[RECORDS_SMALL - sizeof(struct small_block *)];
-};
-
-static void *records_small_take(struct client *client)
-{
-    struct small_block *block = client->smalls.free_blocks;
-    if (block == NULL)
-        return client_allocate(client, sizeof *block);
-    client->smalls.free_blocks = block->next;
-    client->smalls.free_count--;
-    return block;
-}
-
-static void records_small_give(struct client *client, void *bytes)
-{
-    struct small_block *block = (struct small_block *)bytes;
-    if (client->smalls.free_count == RECORDS_SMALL_KEPT) {
-        client_release(client, block);
-        return;
-    }
-    block->next = client->smalls.free_blocks;
-    client->smalls.free_blocks = block;
-    client->smalls.free_count++;
-}
-
-void records_pool_free(struct client *client)
-{
-    while (client->smalls.free_blocks != NULL) {
-        struct small_block *block = client->smalls.free_blocks;
-        client->smalls.free_blocks = block->next;
-        client_release(client, block);
-    }
-    spares_free(client);
-}
-
 uint8_t *records_value(struct client *client, struct records *call, size_t len)
 {
     struct value_chunk *chunk = call->chunks;
-    if (call->small && len <= call->room) {
+    if (len <= call->room) {
         uint8_t *value = call->room_at;
         call->room_at += len;
         call->room -= (uint32_t)len;
@@ -115,10 +73,7 @@ static void records_free(struct client *client, struct records *call)
         client_release(client, chunk);
     }
     client_release(client, call->slots_own);
-    if (call->small)
-        records_small_give(client, call);
-    else
-        spare_give(client, (struct spare){call, call->block_bytes});
+    spare_give(client, (struct spare){call, call->block_bytes});
 }
 
 /* --- Submission ------------------------------------------------------------------------------- */
@@ -224,9 +179,7 @@ static struct records *records_create(struct client *client, enum client_verb ve
     size_t slots_at = results_at + count * sizeof(struct kho_result);
     size_t bytes_at = slots_at + count * width * sizeof(struct slot);
     size_t size = bytes_at + (size_t)bytes;
-    bool small = size <= RECORDS_SMALL;
-    struct spare memory = small ? (struct spare){records_small_take(client), RECORDS_SMALL}
-                                : spare_take(client, size);
+    struct spare memory = spare_take(client, size);
     uint8_t *block = memory.block;
     if (block == NULL)
         return NULL;
@@ -243,11 +196,8 @@ static struct records *records_create(struct client *client, enum client_verb ve
     memset(call->results, 0, count * sizeof *call->results);
     call->slots = (struct slot *)(void *)(block + slots_at);
     call->block_bytes = memory.bytes;
-    call->small = small;
-    if (small) {
-        call->room_at = block + size;
-        call->room = (uint32_t)(RECORDS_SMALL - size);
-    }
+    call->room_at = block + size;
+    call->room = (uint32_t)(memory.bytes - size);
     return call;
 }
 

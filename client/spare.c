@@ -23,6 +23,9 @@ static struct spare spares_remove(struct spares *spares, unsigned i)
 struct spare spare_take(struct client *client, size_t bytes)
 {
     struct spares *spares = &client->spares;
+    bytes = kho_max(bytes, SPARE_BYTES_SMALL);
+    if (bytes == SPARE_BYTES_SMALL && spares->small_count > 0)
+        return (struct spare){.block = spares->small[--spares->small_count], .bytes = bytes};
     if (worth_keeping(bytes)) {
         for (unsigned i = spares->count; i-- > 0;)
             if (spares->kept[i].bytes >= bytes && spares->kept[i].bytes / 2 <= bytes)
@@ -40,6 +43,10 @@ struct spare spare_take(struct client *client, size_t bytes)
 void spare_give(struct client *client, struct spare spare)
 {
     struct spares *spares = &client->spares;
+    if (spare.bytes == SPARE_BYTES_SMALL && spares->small_count < SPARES_SMALL_MAX) {
+        spares->small[spares->small_count++] = spare.block;
+        return;
+    }
     if (!worth_keeping(spare.bytes)) {
         client_release(client, spare.block);
         return;
@@ -51,6 +58,8 @@ void spare_give(struct client *client, struct spare spare)
 
 void spares_free(struct client *client)
 {
+    while (client->spares.small_count > 0)
+        client_release(client, client->spares.small[--client->spares.small_count]);
     while (client->spares.count > 0)
         client_release(client, spares_remove(&client->spares, 0).block);
 }
