@@ -543,6 +543,28 @@ static void test_records_come_last(void **state)
     fake_destroy(cluster);
 }
 
+/* A replica that has begun to send has half a second. Then the others do without its records, and a
+ * page holds no more of large values than it would with them. */
+static void test_records_stall(void **state)
+{
+    (void)state;
+    enum { KEYS = 24, BYTES = 512 << 10 };
+    struct fake_cluster *cluster = begin(0);
+    char *value = calloc(1, BYTES + 1);
+    memset(value, 'v', BYTES);
+    struct page page = {0};
+    place(cluster, 7, 0, KEYS, value, 1000);
+    cluster->nodes[0].stalls = true;
+    list_begin(cluster, &page, "people", 100, 0);
+    fake_run(cluster, 400, NULL);
+    assert_int_equal(cluster->nodes[2].lists, 0);
+    fake_run(cluster, 2000, &page.done);
+    assert_true(page.done.come);
+    assert_in_range(page.bytes, BYTES, (4 << 20) + BYTES);
+    free(value);
+    fake_destroy(cluster);
+}
+
 /* More deletes in a row than can be passed over within a deadline are pages without records. */
 static void test_many_deletes(void **state)
 {
@@ -576,6 +598,7 @@ int main(void)
         cmocka_unit_test(test_map_changes),
         cmocka_unit_test(test_no_memory),
         cmocka_unit_test(test_records_come_last),
+        cmocka_unit_test(test_records_stall),
         cmocka_unit_test(test_many_deletes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

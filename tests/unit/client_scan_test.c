@@ -15,28 +15,35 @@ static enum lie {
     LIE_LEAVES_OUT, /* from here on, records are left to be listed */
     LIE_OLDER,
     LIE_OTHER_WRITER,
+    LIE_OTHER_COLLECTION,
     LIE_VALUE,
     LIE_RECORD,
     LIE_BLOCK,
     LIE_BLOCK_HEAD,
     LIE_SHORT,
+    LIE_LONG_FRAME,
+    LIE_LONG_PAGE,
     LIE_EMPTY_FOR_EVER,
     LIE_BUSY,
     LIE_SILENT,
     LIE_FEW, /* its digest says that it has one record a partition */
     LIE_NO_DIGEST,
-    LIE_TOO_OLD,
+    LIE_TOO_OLD, /* from here on, nothing is pulled */
+    LIE_LARGE,
     LIES
 } lie;
 static unsigned pulls;
+static int pulled; /* the node */
 
 static void source_digest(struct fake_cluster *cluster, struct fake_conn *conn,
                           const struct wire_head *head)
 {
     uint8_t body[(FAKE_PARTITIONS + 1) * WIRE_DIGEST_ENTRY]; /* one that there isn't, too */
     for (uint32_t p = 0; p <= FAKE_PARTITIONS; p++) {
-        struct wire_digest_entry entry = {
-            .collection = 1, .partition = p, .count = lie == LIE_FEW ? 1 : KEYS};
+        struct wire_digest_entry entry = {.collection = 1,
+                                          .partition = p,
+                                          .count = lie == LIE_FEW ? 1 : KEYS,
+                                          .bytes = lie == LIE_LARGE ? KEYS << 20 : 0};
         wire_digest_entry_encode(&entry, body + (size_t)p * WIRE_DIGEST_ENTRY);
     }
     if (lie == LIE_NO_DIGEST)
@@ -55,6 +62,7 @@ static struct wire_block_head source_block(const struct fake_node *node, uint8_t
         struct record record = fake_record_of(&node->records[i]);
         record.version.counter -= lie == LIE_OLDER;
         record.version.writer += lie == LIE_OTHER_WRITER;
+        record.collection += lie == LIE_OTHER_COLLECTION;
         record.value = lie == LIE_VALUE ? (const uint8_t *)"wrong" : record.value;
         for (int k = 0; k <= (lie == LIE_TWICE); k++, block.records++)
             block.raw_len += (uint32_t)record_encode(&record, raw + block.raw_len);
@@ -67,6 +75,21 @@ static struct wire_block_head source_block(const struct fake_node *node, uint8_t
     return block;
 }
 
+/* Frames of so many blocks that unpack to nothing, and more is to follow. */
+static void source_flood(struct fake_cluster *cluster, struct fake_conn *conn,
+                         const struct wire_head *head, size_t frames, size_t blocks)
+{
+    enum { STORED = 15000, SPAN = WIRE_BLOCK_HEAD + STORED };
+    static uint8_t body[KHO_FRAME_MAX];
+    const struct wire_block_head block = {
+        .raw_len = KHO_BLOCK_RAW_MAX, .stored_len = STORED, .records = 1};
+    for (size_t i = 0; i < blocks; i++)
+        wire_block_head_encode(&block, body + WIRE_PULL_HEAD + i * SPAN);
+    for (size_t i = 0; i < frames; i++)
+        fake_answer(cluster, conn, head, head->type, KHO_FRAME_MORE, (uint16_t)blocks, 0, body,
+                    WIRE_PULL_HEAD + blocks * SPAN);
+}
+
 static void source_answer(struct fake_cluster *cluster, struct fake_conn *conn,
                           const struct wire_head *head)
 {
@@ -75,7 +98,12 @@ static void source_answer(struct fake_cluster *cluster, struct fake_conn *conn,
         source_digest(cluster, conn, head);
         return;
     }
-    assert_in_range(++pulls, 1, lie == LIE_TOO_OLD ? 0 : 100);
+    assert_in_range(++pulls, 1, lie >= LIE_TOO_OLD ? 0 : 100);
+    pulled = conn->node;
+    if (lie == LIE_LONG_FRAME)
+        source_flood(cluster, conn, head, 1, 17);
+    if (lie == LIE_LONG_PAGE)
+        source_flood(cluster, conn, head, 72, 16);
     struct wire_pull_head page = {.done = lie != LIE_ENDLESS && lie != LIE_EMPTY_FOR_EVER};
     wire_pull_head_encode(&page, body);
     struct wire_block_head block = source_block(&cluster->nodes[conn->node], body + WIRE_PULL_HEAD);
@@ -182,6 +210,35 @@ static void test_lies(void **state)
     }
 }
 
+/* What only one of the voters has is written back before it is told, deletes as well. */
+static void test_writes_back(void **state)
+{
+    (void)state;
+    for (int away = 0; away < FAKE_NODES; away++) {
+        struct scanning s;
+        begin(&s, LIE_NONE, true);
+        fake_node_down(s.cluster, away);
+        assert_int_equal(expect_each_once(&s), 0);
+        for (int node = 0; node < FAKE_NODES; node++)
+            assert_int_equal(s.cluster->nodes[node].copies, node == away ? 0 : KEYS / 10 + 1);
+        fake_destroy(s.cluster);
+    }
+}
+
+/* The source is the replica in the client's zone. */
+static void test_zone(void **state)
+{
+    (void)state;
+    for (int node = 0; node < FAKE_NODES; node++) {
+        struct scanning s;
+        begin(&s, LIE_NONE, false);
+        snprintf(s.cluster->client->zone, sizeof s.cluster->client->zone, "zone-%c", 'a' + node);
+        assert_int_equal(expect_each_once(&s), 0);
+        assert_int_equal(pulled, node);
+        fake_destroy(s.cluster);
+    }
+}
+
 /* Whichever allocation fails, the scan goes on and loses nothing. */
 static void test_no_memory(void **state)
 {
@@ -257,6 +314,7 @@ static void test_closed_before_told(void **state)
     expect_each_once(&s);
     assert_int_equal(page_ask(&s, &call), 0);
     client_tick(s.cluster->client, s.cluster->now);
+    assert_int_equal(page_ask(&s, &call), -EALREADY);
     client_scan_close(s.cluster->client, s.scan, s.cluster->now);
     fake_run(s.cluster, 1, &s.done);
     assert_int_equal(s.done.done.status, KHO_ECANCELED);
@@ -284,6 +342,8 @@ static void test_errors(void **state)
     assert_int_equal(expect_each_once(&s), 0);
 
     assert_int_equal(client_scan_open(client, "People", 0, &s.scan), KHO_ECOLLECTIONNAME);
+    s.cluster->fail_at = s.cluster->allocations + 1;
+    assert_int_equal(client_scan_open(client, "people", 0, &s.scan), -ENOMEM);
     assert_int_equal(client_scan_open(client, "nobody", 0, &s.scan), 0);
     assert_int_equal(page(&s), KHO_ENOCOLLECTION);
     assert_int_equal(page_ask(&s, &call), 0);
@@ -359,6 +419,8 @@ int main(void)
         cmocka_unit_test(test_no_memory),
         cmocka_unit_test(test_blows),
         cmocka_unit_test(test_errors),
+        cmocka_unit_test(test_zone),
+        cmocka_unit_test(test_writes_back),
         cmocka_unit_test(test_closed_before_told),
         cmocka_unit_test(test_other_partitions),
         cmocka_unit_test(test_tags_fall_together),

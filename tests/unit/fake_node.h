@@ -56,6 +56,7 @@ struct fake_node {
     int write_status;                        /* refuses writes */
     uint64_t delay_ns;                       /* looks at what comes so much later */
     void (*forge)(uint8_t *record);          /* changes each record that LIST brings */
+    bool stalls;                             /* LIST brings its entries, and never its end */
     bool generous;                           /* LIST brings large ones, too */
     uint64_t stats[FAKE_SHARDS][STAT_COUNT]; /* what its shards tell of themselves */
     /* What happened. */
@@ -213,6 +214,8 @@ static void fake_answer(struct fake_cluster *cluster, struct fake_conn *conn,
         .durable = node->durable,
         .status = status,
     };
+    if (node->stalls && type == WIRE_LIST)
+        head.flags |= KHO_FRAME_MORE;
     if (node->map != NULL) {
         head.epoch = kho_load64(node->map + 24);
         head.map_hash = kho_load64(node->map + 32);
