@@ -42,3 +42,6 @@ endforeach()
 set_tests_properties(system.memory_test PROPERTIES LABELS "system;long")
 # What tests/run repeats under TSan.
 set_tests_properties(system.threads_test system.shards_test PROPERTIES LABELS "system;threads")
+# The longest begin first, so that none runs alone at the end: a fresh build knows no times.
+set_tests_properties(system.replace_test system.bench_test system.etcd_test PROPERTIES COST 90)
+set_tests_properties(system.member_test system.watch_test system.zones_test PROPERTIES COST 50)
