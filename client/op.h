@@ -26,7 +26,7 @@ struct client_op {
     uint32_t len;
     void *owner;     /* the core's own */
     uint8_t purpose; /* the core's own */
-    void *driver;    /* the driver's own */
+    uint32_t driver; /* the driver's own */
 };
 
 #endif

@@ -66,7 +66,7 @@ static bool plan_partitions(const struct client *client, struct kho_scan *scan, 
         plan_add(scan, p);
     }
     return records > 0 && memory <= scan->memory_max && records >= source->records / SCAN_SHARE &&
-           source->bytes / source->records <= SCAN_RECORD_MAX;
+           source->bytes / SCAN_RECORD_MAX < source->records;
 }
 
 /* --- The source's answer ---------------------------------------------------------------------- */

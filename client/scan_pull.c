@@ -240,8 +240,10 @@ static int frame_take(struct client *client, struct kho_scan *scan, const struct
 int scan_pull_next(struct client *client, struct kho_scan *scan, struct kho_now now,
                    struct scan_records *ret_records)
 {
-    if (scan->owed == 0)
+    if (scan->owed == 0) {
         scan_pull_stop(client, scan);
+        return 0;
+    }
     pull_ask(client, scan, now);
     if (queue_empty(&scan->pull.frames))
         return 0;

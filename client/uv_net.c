@@ -363,7 +363,7 @@ static void lookup_keep(struct lookup *lookup, const struct addrinfo *info)
 static void conn_take_addresses(struct conn *conn, const struct lookup *lookup)
 {
     uint16_t port = htons(conn->connect->port);
-    size_t first = (uintptr_t)conn->connect->driver;
+    size_t first = conn->connect->driver;
     conn->address_count = lookup->address_count;
     for (unsigned i = 0; i < lookup->address_count; i++) {
         struct sockaddr_storage *address = &conn->addresses[i];
@@ -521,7 +521,7 @@ static void op_close(struct net *net, struct client_op *op)
     if (conn != NULL) {
         if (conn->connect != NULL) {
             /* The next try begins behind the address that says nothing. */
-            conn->connect->driver = (void *)((uintptr_t)conn->connect->driver + conn->address_next);
+            conn->connect->driver += conn->address_next;
             op_end(net, conn->connect, -ECANCELED);
         }
         sends_end(conn, -ECANCELED);

@@ -263,11 +263,9 @@ static void readable_ended(struct task *task, int result)
     } else if ((result == -EINTR || result == -EAGAIN || result == -ENOMEM) &&
                peer->tries++ < RETRIES_MAX) {
         peer_arm(peer);
-    } else if (result < 0) {
-        peer_broke(peer);
-    } else if (peer->receiving) {
+    } else if (result >= 0 && peer->receiving) {
         peer_receive(peer);
-    } else if (result & (POLLERR | POLLHUP)) {
+    } else if (result < 0 || (result & (POLLERR | POLLHUP)) != 0) {
         peer_broke(peer); /* what it still holds nobody could answer */
     }
 }

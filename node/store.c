@@ -240,7 +240,7 @@ static bool memory_suffices(const struct store *store)
     world_event(store->depot.world, EVENT_ERROR,
                 "can't start: what is stored needs %llu MiB of memory in this shard, and its part "
                 "of --memory is %llu MiB: raise --memory, or lower --connections",
-                (unsigned long long)(needed / mib + 1),
+                (unsigned long long)(needed / mib) + 1,
                 (unsigned long long)(store->memory_max / mib));
     return false;
 }
