@@ -59,7 +59,9 @@ static int fill_run(struct fill *fill, const char *path, uint64_t memory,
         fprintf(stderr, "kho-bench: no memory for the records\n");
         return -1;
     }
+    /* The herd's own memory is resident before the node's is counted. */
     memset(fill->herd.bytes, 1, (size_t)BATCH * CITIZEN_RECORD_MAX);
+    memset(fill->herd.records, 1, BATCH * sizeof *fill->herd.records);
     if (node_open(&fill->node, path, memory, NULL) != 0)
         return -1;
     /* What earlier rows freed is resident, too, and would hide what the node takes of it. */
