@@ -15,17 +15,15 @@ enum { ENTRY_VERSION = 8, ENTRY_WRITER = 16, ENTRY_PLACE = 20, ENTRY_VALUE = 26 
 
 static_assert(ENTRY_VALUE + 3 == INDEX_ENTRY_BYTES, "an entry is as long as it says");
 static_assert((int)BUCKET_ENTRIES_MAX < (int)CELL_DIRECTORY, "a count names no directory");
-static_assert(BUCKET_ENTRIES_MAX % 8 == 0 && BUCKET_STEP * (1 + INDEX_ENTRY_BYTES) >= 8,
-              "prints are read eight at once, within the cell");
+static_assert(1 + INDEX_ENTRY_BYTES >= 8, "prints are read eight at once, within the cell");
 static_assert(BUCKET_ENTRIES_MAX == 64, "a bit each in a word");
-static_assert(BUCKET_PRINTS % CELL_UNIT == 0, "buckets are whole units");
-static_assert(BUCKET_STEP * (1 + INDEX_ENTRY_BYTES) % CELL_UNIT == 0, "of all rooms");
 static_assert(72 - BUCKET_DEPTH_MAX <= 6, "a bucket of the greatest depth can't be too full");
 
-static uint32_t bucket_pool(uint32_t room)
+/* The first pool whose buckets have room for so many. */
+static uint32_t bucket_pool(uint32_t entries)
 {
-    KHO_ASSERT(room % BUCKET_STEP == 0 && room <= BUCKET_ENTRIES_MAX);
-    return room / BUCKET_STEP;
+    KHO_ASSERT(entries <= BUCKET_ENTRIES_MAX);
+    return (uint32_t)kho_min((entries + 1) / 2, kho_min((entries + 14) / 3, (entries + 35) / 4));
 }
 
 /* --- One entry -------------------------------------------------------------------------------- */
@@ -200,7 +198,7 @@ void bucket_prefetch_growth(const struct cells *cells, cell_ref ref)
         cells_prefetch(cells, ref);
         bucket_prefetch_whole(bucket);
         if (count < BUCKET_ENTRIES_MAX)
-            cells_prefetch_next(cells, bucket_pool(count + BUCKET_STEP));
+            cells_prefetch_next(cells, bucket_pool(count + 1));
         return;
     }
     kho_prefetch_write(bucket + entry_offset(bucket, count));
@@ -263,8 +261,9 @@ uint32_t bucket_next(const uint8_t *bucket, struct key_tag from)
 static cell_ref bucket_make(struct cells *cells, cell_ref owner, uint32_t depth, uint8_t top,
                             uint32_t entries)
 {
-    uint32_t room = (uint32_t)kho_round_up(entries, BUCKET_STEP);
-    cell_ref ref = cells_take(cells, bucket_pool(room), owner);
+    uint32_t pool = bucket_pool(entries), room = bucket_room(pool);
+    KHO_ASSERT(pool < BUCKET_POOLS && entries <= room);
+    cell_ref ref = cells_take(cells, pool, owner);
     if (ref == 0)
         return 0;
     uint8_t *bucket = cell_at(cells, ref);
@@ -349,8 +348,8 @@ void bucket_remove(struct cells *cells, cell_ref ref, uint32_t i)
     }
     bucket[BUCKET_PRINTS + last] = 0;
     bucket[BUCKET_COUNT] = (uint8_t)last;
-    /* One step stays free, so that entries that come and go cost no moves. */
-    if (last + 2 * BUCKET_STEP <= bucket[BUCKET_ROOM])
+    /* One place stays free, so that an entry that comes and goes costs no moves. */
+    if (bucket_pool(last + 1) < bucket_pool(bucket[BUCKET_ROOM]))
         (void)bucket_resize(cells, ref, last);
 }
 

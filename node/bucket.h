@@ -6,7 +6,7 @@
  *     4   1 count     entries; a directory has CELL_DIRECTORY here, more than any bucket
  *     5   1 depth     so many leading bits of the tag are the bucket's own, 0 to 66
  *     6   1 top       the first 8 bits of its lowest tag
- *     7   1 room      entries that it has room for: a multiple of 2
+ *     7   1 room      entries that it has room for: a bucket_room()
  *     8   n prints    room of them, in the entries' order; 0 behind the last
  *   8+n 29n entries   room of them, INDEX_ENTRY_BYTES each
  *
@@ -22,10 +22,9 @@
  *    26   3 value length
  *
  * Entries lie in the order of their coming, so that adding one moves none; the order of tags is
- * found when it is asked for. A full bucket moves to a cell with room for two more: that leaves
- * half an entry unused on average, 15 bytes of 1,400, and copies 700 bytes for each entry that
- * comes. (A larger step would copy less and leave more unused; a larger bucket the other way
- * round.) */
+ * found when it is asked for. A full bucket moves to a cell with room for two to four more, the
+ * more the larger it is: that leaves 0.8 bytes an entry unused, and copies some 400 for each entry
+ * that comes. (A larger step would copy less and leave more unused.) */
 #ifndef KHO_NODE_BUCKET_H
 #define KHO_NODE_BUCKET_H
 
@@ -41,14 +40,19 @@ enum {
     BUCKET_ROOM = 7,
     BUCKET_PRINTS = 8,
     BUCKET_ENTRIES_MAX = 64,
-    BUCKET_STEP = 2,
     BUCKET_DEPTH_MAX = 66,
-    BUCKET_POOLS = BUCKET_ENTRIES_MAX / BUCKET_STEP + 1 /* the first pools of cells: by room */
+    BUCKET_POOLS = 25 /* the first pools of cells: by room */
 };
+
+/* The room of a pool's buckets: by twos up to 24, by threes up to 48, then by fours. */
+static inline uint32_t bucket_room(uint32_t pool)
+{
+    return pool <= 12 ? 2 * pool : pool <= 20 ? 3 * pool - 12 : 4 * pool - 32;
+}
 
 static inline uint32_t bucket_size(uint32_t room)
 {
-    return BUCKET_PRINTS + room * (1 + INDEX_ENTRY_BYTES);
+    return (uint32_t)kho_round_up(BUCKET_PRINTS + room * (1 + INDEX_ENTRY_BYTES), CELL_UNIT);
 }
 
 /* The 8 bits of a tag from bit `from` on, counted from the highest; 0 behind the last. */

@@ -16,7 +16,7 @@ static_assert((int)TREE_POOLS <= (int)CELL_POOLS_MAX, "cells has as many pools")
 void tree_sizes(uint32_t *ret_sizes)
 {
     for (uint32_t pool = 0; pool < BUCKET_POOLS; pool++)
-        ret_sizes[pool] = bucket_size(pool * BUCKET_STEP);
+        ret_sizes[pool] = bucket_size(bucket_room(pool));
     for (uint32_t bits = 1; bits <= DIRECTORY_BITS_MAX; bits++)
         ret_sizes[BUCKET_POOLS + bits - 1] = DIRECTORY_SLOTS + (4u << bits);
 }
