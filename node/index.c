@@ -29,6 +29,7 @@ enum {
 
 struct table {
     struct tree tree;
+    uint64_t ceiling; /* index_ceiling() */
     struct index_digest digest;
 };
 
@@ -323,6 +324,14 @@ bool index_get(const struct index *index, uint32_t collection, uint32_t partitio
     return true;
 }
 
+uint64_t index_ceiling(const struct index *index, uint32_t collection, uint32_t partition)
+{
+    KHO_ASSERT(partition < index->partitions);
+    const struct collection *c = collection_find(index, collection);
+    const struct table *table = c != NULL ? table_at(index, c, partition) : NULL;
+    return table != NULL ? table->ceiling : 0;
+}
+
 /* --- Groups of keys --------------------------------------------------------------------------- */
 
 /* Where the keys of a group lead. Each step is a loop of its own that reads what the one before has
@@ -467,6 +476,7 @@ int index_put_higher(struct index *index, uint32_t collection, uint32_t partitio
         return KHO_EFULL;
     cell_ref bucket;
     uint32_t i;
+    table->ceiling = kho_max(table->ceiling, entry->version.counter);
     *ret_there = table_find(index, table, entry->tag, &bucket, &i);
     if (!*ret_there) {
         int rc = put_at(index, c, table, partition, bucket, entry);
@@ -597,6 +607,8 @@ int index_put_all(struct index *index, uint32_t collection, uint32_t partition,
     if (table == NULL)
         return KHO_EFULL;
     struct load load = {.index = index, .tree = &table->tree, .entries = entries, .count = count};
+    for (uint32_t i = 0; i < count; i++)
+        table->ceiling = kho_max(table->ceiling, entries[i].version.counter);
     int rc = table->tree.root == 0 ? table_begin(index, c, table, partition) : 0;
     while (rc == 0 && load.at < count) {
         load_prefetch(&load);

@@ -76,6 +76,9 @@ uint32_t index_get_group(const struct index *index, const struct index_key *keys
 void index_prefetch(const struct index *index, const struct index_key *keys, uint32_t count);
 /* The same for index_put_higher(), which moves the bucket of a new key if that is full. */
 void index_prefetch_puts(const struct index *index, const struct index_key *keys, uint32_t count);
+/* No entry of that table has a higher counter; it may be of one that was removed. 0: no table. It
+ * costs none of the waits for a bucket. */
+uint64_t index_ceiling(const struct index *index, uint32_t collection, uint32_t partition);
 /* True if `entry` takes the place of an older one of its key: unless that has a higher version, or
  * the same one and `entry` no place. */
 static inline bool index_replaces(const struct index_entry *entry, const struct index_entry *old)

@@ -3,7 +3,11 @@
  * A record is compared with what is durable and what is in flight: it is stored, or what is there
  * already answers for it (R1), or it is refused: another value under its version (R6), a counter
  * too far ahead (R6), too late to be told from what was deleted (R7), no room in memory or on the
- * disk (R4). Each refusal comes before anything is taken. */
+ * disk (R4). Each refusal comes before anything is taken.
+ *
+ * Most records are newer than all of their table. Such a one is judged as if its key were absent,
+ * which needs no look-up: every rule asks more of an absent key than of one with a lower version,
+ * so what is taken that way would be taken anyhow. Only where it isn't, the index is asked. */
 #include "damage.h"
 #include "store_inside.h"
 
@@ -163,6 +167,18 @@ static int closed(const struct store *store)
     return depot->read_only ? KHO_EREADONLY : 0;
 }
 
+static bool above_table(const struct store *store, uint32_t partition, const struct record *record)
+{
+    return record->version.counter >
+           index_ceiling(store->depot.index, record->collection, partition);
+}
+
+/* False: the index has no room for so many new keys. */
+static bool keys_reserve(struct store *store, uint32_t count)
+{
+    return count == 0 || (memory_left(store) && index_reserve(store->depot.index, count) == 0);
+}
+
 int store_write(struct store *store, uint32_t partition, struct key_hash hash,
                 const struct record *record, bool copy, uint64_t drops, struct kho_now now,
                 uint64_t *ret_sequence)
@@ -176,14 +192,20 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
         return error;
     /* What was found broken in this turn has no value to answer for any more. */
     damage_note_list(depot, &store->reader.damaged);
-    bool there = index_get(depot->index, record->collection, partition, tag, &entry);
-    int verdict = judge(store, partition, tag, there ? &entry : NULL, record, copy, drops, now,
-                        &new_key, ret_sequence);
-    if (verdict != VERDICT_TAKE)
-        return verdict;
-    if (new_key && (!memory_left(store) || index_reserve(depot->index, 1) != 0)) {
-        memory_tell(depot, now);
-        return KHO_EFULL;
+    bool taken = above_table(store, partition, record) &&
+                 judge(store, partition, tag, NULL, record, copy, drops, now, &new_key,
+                       ret_sequence) == VERDICT_TAKE &&
+                 keys_reserve(store, new_key);
+    if (!taken) {
+        bool there = index_get(depot->index, record->collection, partition, tag, &entry);
+        int verdict = judge(store, partition, tag, there ? &entry : NULL, record, copy, drops, now,
+                            &new_key, ret_sequence);
+        if (verdict != VERDICT_TAKE)
+            return verdict;
+        if (!keys_reserve(store, new_key)) {
+            memory_tell(depot, now);
+            return KHO_EFULL;
+        }
     }
     error = log_take(&store->log, partition, tag, record, new_key, now, ret_sequence);
     if (error != 0 && new_key)
@@ -193,25 +215,36 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
     return error;
 }
 
-/* An entry's key in the index; what is in flight of it is fetched towards the cache meanwhile. */
-static struct index_key key_prefetched(const struct store *store, const struct store_entry *entry)
+/* The keys of those entries that have to be looked up: bit i of the answer for entries[i]. What is
+ * in flight of each is fetched towards the cache meanwhile. */
+static uint32_t keys_to_look_up(const struct store *store, const struct store_entry *entries,
+                                uint32_t count, struct index_key *ret_keys)
 {
-    struct index_key key = {entry->record.collection, entry->partition, key_tag(entry->hash)};
-    log_prefetch(&store->log, key.collection, key.partition, key.tag);
-    return key;
+    uint32_t which = 0, wanted = 0;
+    KHO_ASSERT(count <= STORE_GROUP);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct store_entry *e = &entries[i];
+        if (e->status != 0)
+            continue;
+        log_prefetch(&store->log, e->record.collection, e->partition, key_tag(e->hash));
+        which |= (uint32_t)!above_table(store, e->partition, &e->record) << i;
+    }
+    for (uint32_t rest = which; rest != 0; rest &= rest - 1) {
+        const struct store_entry *e = &entries[__builtin_ctz(rest)];
+        ret_keys[wanted++] =
+            (struct index_key){e->record.collection, e->partition, key_tag(e->hash)};
+    }
+    return which;
 }
 
 void store_prefetch_writes(const struct store *store, const struct store_entry *entries,
                            uint32_t count)
 {
     struct index_key keys[STORE_GROUP];
-    uint32_t wanted = 0;
-    KHO_ASSERT(count <= STORE_GROUP);
-    for (uint32_t i = 0; i < count; i++)
-        if (entries[i].status == 0)
-            keys[wanted++] = key_prefetched(store, &entries[i]);
-    if (store->depot.index != NULL && wanted > 0)
-        index_prefetch(store->depot.index, keys, wanted);
+    if (store->depot.index == NULL)
+        return;
+    uint32_t which = keys_to_look_up(store, entries, count, keys);
+    index_prefetch(store->depot.index, keys, (uint32_t)__builtin_popcount(which));
 }
 
 int store_copies_refused(const struct store *store)
@@ -267,13 +300,18 @@ static bool group_judge(struct store *store, struct store_entry *entries, uint32
     struct index_key keys[STORE_GROUP];
     struct index_entry durable[STORE_GROUP];
     uint64_t sequence;
-    for (uint32_t i = 0; i < count; i++)
-        keys[i] = key_prefetched(store, &entries[i]);
-    uint32_t found = index_get_group(store->depot.index, keys, count, durable);
-    for (uint32_t i = 0; i < count; i++) {
+    uint32_t which = keys_to_look_up(store, entries, count, keys);
+    uint32_t found =
+        index_get_group(store->depot.index, keys, (uint32_t)__builtin_popcount(which), durable);
+    for (uint32_t i = 0, k = 0; i < count; i++) {
         struct store_entry *e = &entries[i];
-        if (judge(store, e->partition, keys[i].tag, (found >> i & 1) != 0 ? &durable[i] : NULL,
-                  &e->record, copies, e->drops, now, &e->new_key, &sequence) != VERDICT_TAKE)
+        const struct index_entry *entry = NULL;
+        if ((which >> i & 1) != 0) {
+            entry = (found >> k & 1) != 0 ? &durable[k] : NULL;
+            k++;
+        }
+        if (judge(store, e->partition, key_tag(e->hash), entry, &e->record, copies, e->drops, now,
+                  &e->new_key, &sequence) != VERDICT_TAKE)
             return false;
     }
     return true;
@@ -295,7 +333,7 @@ bool store_write_block(struct store *store, struct store_entry *entries, uint32_
             return false;
     for (uint32_t i = 0; i < count; i++)
         new_keys += entries[i].new_key;
-    if (new_keys > 0 && (!memory_left(store) || index_reserve(depot->index, new_keys) != 0))
+    if (!keys_reserve(store, new_keys))
         return false;
     if (log_take_block(&store->log, entries, count, stored, stored_len, raw_len, now,
                        ret_sequence) == 0)

@@ -218,7 +218,8 @@ static void assert_digest_equal(const struct index_digest *a, const struct index
     assert_int_equal(a->sum_high, b->sum_high);
 }
 
-/* Every table holds what the model holds, in order, under a digest computed from scratch. */
+/* Every table holds what the model holds, in order and below its ceiling, under a digest computed
+ * from scratch. */
 static void check_whole(struct fixture *f)
 {
     struct index_digest totals = {0}, got;
@@ -232,6 +233,7 @@ static void check_whole(struct fixture *f)
                 struct model_entry *m = model_find(f, collections[c], p, e.tag);
                 assert_non_null(m);
                 assert_entry_equal(&e, &m->entry);
+                assert_true(e.version.counter <= index_ceiling(f->index, collections[c], p));
                 if (table.count > 0)
                     assert_true(key_tag_compare(before.tag, e.tag) < 0);
                 sum_add(&table, &e);

@@ -135,6 +135,28 @@ static void too_far_ahead(void **state)
     rig_run(rig);
 }
 
+/* A record that is newer than all of its table isn't looked up. What would be refused of an absent
+ * key is taken all the same where the key is there; and a start knows again what is newest. */
+static void newest_of_its_table(void **state)
+{
+    struct rig *rig = *state;
+    struct rig_key key = rig_key(1, 7);
+    uint64_t far = version_counter_at(rig->now.wall_ms + 2 * KHO_COUNTER_AHEAD_MS), sequence;
+    rig_ready(rig);
+    assert_int_equal(rig_put(rig, &key, far, 1, 10, true, NULL), 0);
+    rig_run(rig);
+    assert_int_equal(rig_put(rig, &key, far + 1, 2, 10, false, &sequence), 0);
+    assert_true(sequence > store_durable(rig->store));
+    rig_run(rig);
+    for (int pass = 0; pass < 2; pass++) {
+        assert_int_equal(rig_check(rig, &key, far + 1, 2, 10), 0);
+        assert_int_equal(rig_put(rig, &key, far + 1, 2, 11, false, NULL), KHO_ECONFLICT);
+        assert_int_equal(rig_put(rig, &key, T0 + 1, 3, 10, false, &sequence), 0);
+        assert_true(sequence <= store_durable(rig->store));
+        rig_crash(rig);
+    }
+}
+
 /* Segments follow one another; what was written long ago is still found, also after a crash. */
 static void many_segments(void **state)
 {
@@ -242,6 +264,7 @@ int main(void)
         STORE_TEST(commits_land_in_order),
         STORE_TEST(pending_rules),
         STORE_TEST(too_far_ahead),
+        STORE_TEST(newest_of_its_table),
         STORE_TEST(many_segments),
         STORE_TEST(many_reads),
         STORE_TEST(listing),
