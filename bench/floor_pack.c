@@ -2,7 +2,7 @@
  * leaving any of it out. */
 #include "floor_pack.h"
 
-#include <lz4.h>
+#include <kho/compress.h>
 
 #include "clock.h"
 
@@ -10,19 +10,18 @@ enum { BLOCK_BYTES = 16 << 10 };
 
 struct pack {
     uint8_t raw[BLOCK_BYTES + CITIZEN_RECORD_MAX];
-    char packed[LZ4_COMPRESSBOUND(BLOCK_BYTES)];
+    uint8_t packed[LZ4_COMPRESSBOUND(BLOCK_BYTES)];
     uint32_t used;
     uint64_t sum;
 };
 
 static void block_close(struct pack *pack, struct pack_figures *figures)
 {
-    int stored = LZ4_compress_default((const char *)pack->raw, pack->packed, (int)pack->used,
-                                      (int)sizeof pack->packed);
-    struct kho_id hash = content_hash(pack->packed, (size_t)stored);
+    uint32_t stored = compress_block(pack->raw, pack->used, pack->packed, sizeof pack->packed);
+    struct kho_id hash = content_hash(pack->packed, stored);
     pack->sum += hash.bytes[0];
     figures->raw_bytes += pack->used;
-    figures->packed_bytes += (uint64_t)stored;
+    figures->packed_bytes += stored;
     pack->used = 0;
 }
 

@@ -24,7 +24,7 @@ struct packed {
 struct bench {
     const struct trial *trial;
     const struct entries *entries;
-    LZ4_stream_t read; /* has read the dictionary */
+    LZ4_stream_t read; /* has read the dictionary, if there is one */
     struct packed *blocks;
     size_t block_count;
     char *packed;
@@ -52,15 +52,11 @@ static int block_pack_timed(struct bench *b, const struct packed *block, char *t
 {
     const struct trial *t = b->trial;
     char *raw = b->window + t->dictionary_len;
-    int len = (int)block->len, room = len - len / 8, stored;
+    int len = (int)block->len, room = len - len / 8;
     memcpy(raw, b->entries->bytes + block->from, block->len);
     uint64_t began_ns = clock_ns();
-    if (t->dictionary_len > 0) {
-        LZ4_stream_t state = b->read;
-        stored = LZ4_compress_fast_continue(&state, raw, to, len, room, t->acceleration);
-    } else {
-        stored = LZ4_compress_fast(raw, to, len, room, t->acceleration);
-    }
+    LZ4_stream_t state = b->read;
+    int stored = LZ4_compress_fast_continue(&state, raw, to, len, room, t->acceleration);
     *spent_ns += clock_ns() - began_ns;
     return stored;
 }
@@ -123,10 +119,11 @@ int trial_run(const struct trial *trial, const struct entries *entries,
     int error = bench.blocks != NULL && bench.packed != NULL ? 0 : -ENOMEM;
     if (error == 0) {
         memset(bench.packed, 0, bytes); /* the kernel's work for new pages stays off the clock */
-        if (trial->dictionary_len > 0)
-            memcpy(bench.window, trial->dictionary, trial->dictionary_len);
         LZ4_initStream(&bench.read, sizeof bench.read);
-        LZ4_loadDict(&bench.read, bench.window, (int)trial->dictionary_len);
+        if (trial->dictionary_len > 0) {
+            memcpy(bench.window, trial->dictionary, trial->dictionary_len);
+            LZ4_loadDict(&bench.read, bench.window, (int)trial->dictionary_len);
+        }
         blocks_cut(&bench);
         blocks_pack(&bench, &figures);
         error = blocks_unpack(&bench, &figures) ? 0 : -EBADMSG;

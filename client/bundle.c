@@ -6,7 +6,7 @@
  * How it fails: no memory, or records that don't compress, and the records go one by one. */
 #include "bundle.h"
 
-#include <lz4.h>
+#include <kho/compress.h>
 
 enum {
     BUNDLE_VALUE_MAX = CLIENT_COMPRESS_MIN - 1, /* a larger one would be alone in a block */
@@ -71,14 +71,13 @@ static void close_bundle(struct client *client, struct item **items, uint32_t co
 {
     uint8_t stored[KHO_BLOCK_RAW_MAX];
     struct bundle *bundle = NULL;
-    int n = 0;
+    uint32_t n = 0;
     /* It has to save an eighth, as the nodes ask of what they store compressed. */
     if (raw_len >= BUNDLE_RAW_MIN)
-        n = LZ4_compress_default((const char *)raw, (char *)stored, (int)raw_len,
-                                 (int)(raw_len - raw_len / 8));
+        n = compress_block(raw, raw_len, stored, raw_len - raw_len / 8);
     size_t pointers = count * sizeof(struct item *);
     if (n > 0)
-        bundle = (struct bundle *)client_allocate(client, sizeof *bundle + pointers + (size_t)n);
+        bundle = (struct bundle *)client_allocate(client, sizeof *bundle + pointers + n);
     if (bundle == NULL) {
         for (uint32_t i = 0; i < count; i++)
             items[i]->single = true;
@@ -87,11 +86,11 @@ static void close_bundle(struct client *client, struct item **items, uint32_t co
     *bundle = (struct bundle){.refs = count,
                               .count = count,
                               .raw_len = raw_len,
-                              .stored_len = (uint32_t)n,
+                              .stored_len = n,
                               .items = (struct item **)(void *)(bundle + 1)};
     bundle->stored = (uint8_t *)(bundle->items + count);
     memcpy(bundle->items, items, pointers);
-    memcpy(bundle->stored, stored, (size_t)n);
+    memcpy(bundle->stored, stored, n);
     for (uint32_t i = 0; i < count; i++)
         items[i]->bundle = bundle;
 }

@@ -6,7 +6,7 @@
 #include "block.h"
 
 #include <assert.h>
-#include <lz4.h>
+#include <kho/compress.h>
 
 /* The offsets written down in block.h, at compile time. */
 enum {
@@ -120,11 +120,10 @@ uint32_t block_pack(const uint8_t *raw, uint32_t raw_len, uint8_t *to, uint8_t *
     KHO_ASSERT(raw_len > KHO_RECORD_HEAD);
     if (raw_len <= BLOCK_RAW_MAX && compressible(raw, raw_len)) {
         /* It has to save an eighth: less isn't worth the work of every reader. */
-        int n = LZ4_compress_default((const char *)raw, (char *)to, (int)raw_len,
-                                     (int)(raw_len - raw_len / 8));
+        uint32_t n = compress_block(raw, raw_len, to, raw_len - raw_len / 8);
         if (n > 0) {
             *ret_codec = KHO_CODEC_LZ4;
-            return (uint32_t)n;
+            return n;
         }
     }
     memcpy(to, raw, raw_len);

@@ -10,7 +10,7 @@
 
 #include "resident.h"
 
-#include <lz4.h>
+#include <kho/compress.h>
 
 enum {
     WHOLE_MIN = BLOCK_RAW_MAX / 2, /* smaller blocks are packed with others */
@@ -273,14 +273,13 @@ static bool pack(struct pull *pull, struct store_pulled_block *ret)
         records++;
     }
     KHO_ASSERT(records > 0);
-    int n = LZ4_compress_default((const char *)gathered(pull), (char *)packed(pull), (int)end,
-                                 PACKED_MAX);
+    uint32_t n = compress_block(gathered(pull), end, packed(pull), PACKED_MAX);
     pull->used -= end;
     memmove(gathered(pull), gathered(pull) + end, pull->used);
-    if (n <= 0 || (uint32_t)n >= end)
+    if (n == 0 || n >= end)
         return false;
     *ret = (struct store_pulled_block){
-        .stored = packed(pull), .stored_len = (uint32_t)n, .raw_len = end, .records = records};
+        .stored = packed(pull), .stored_len = n, .raw_len = end, .records = records};
     return true;
 }
 
