@@ -59,10 +59,10 @@ int footer_maker_init(struct footer_maker *maker, struct shard_world *world, uin
     maker->entries = world_allocate(world, FOOTER_ENTRIES_MAX * sizeof *maker->entries, 0);
     maker->refs = world_allocate(world, FOOTERS_MAX * sizeof *maker->refs, 0);
     for (int i = 0; i < 2; i++)
-        maker->order[i] = world_allocate(world, FOOTER_ENTRIES_MAX * sizeof(uint32_t), 0);
+        maker->keys[i] = world_allocate(world, FOOTER_ENTRIES_MAX * sizeof(uint64_t), 0);
     maker->counters = world_allocate(world, DIGITS * sizeof *maker->counters, 0);
-    bool ok = maker->entries != NULL && maker->refs != NULL && maker->order[0] != NULL &&
-              maker->order[1] != NULL && maker->counters != NULL;
+    bool ok = maker->entries != NULL && maker->refs != NULL && maker->keys[0] != NULL &&
+              maker->keys[1] != NULL && maker->counters != NULL;
     return ok ? 0 : -ENOMEM;
 }
 
@@ -74,7 +74,7 @@ void footer_maker_fini(struct footer_maker *maker)
     world_release(world, maker->entries, FOOTER_ENTRIES_MAX * sizeof *maker->entries);
     world_release(world, maker->refs, FOOTERS_MAX * sizeof *maker->refs);
     for (int i = 0; i < 2; i++)
-        world_release(world, maker->order[i], FOOTER_ENTRIES_MAX * sizeof(uint32_t));
+        world_release(world, maker->keys[i], FOOTER_ENTRIES_MAX * sizeof(uint64_t));
     world_release(world, maker->counters, DIGITS * sizeof *maker->counters);
     maker->world = NULL;
 }
@@ -134,38 +134,48 @@ bool footer_due(const struct footer_maker *maker, uint64_t position)
 
 /* --- Sorting ---------------------------------------------------------------------------------- */
 
-enum digit { DIGIT_TAG_LOW, DIGIT_TAG_HIGH, DIGIT_COLLECTION, DIGIT_PARTITION };
+/* What is sorted is a key of one word for each entry, so that the passes leave the entries alone,
+ * which the processor's cache doesn't hold. From its highest bit: partition, the low bits of the
+ * collection, the first bits of the tag, the entry's position. */
+enum {
+    KEY_TAG = 15,
+    KEY_COLLECTION = 64 - 2 * DIGIT_BITS,
+    KEY_PARTITION = 64 - DIGIT_BITS,
+    KEY_TAG_BITS = KEY_COLLECTION - KEY_TAG
+};
+static_assert(FOOTER_ENTRIES_MAX <= 1 << KEY_TAG, "a position fits below the tag");
+static_assert(KEY_TAG_BITS <= 2 * DIGIT_BITS, "the tag is two digits");
 
-static inline uint32_t digit_of(const struct footer_entry *e, enum digit digit)
+static inline uint64_t key_of(const struct footer_entry *e, uint32_t position)
 {
-    switch (digit) {
-    case DIGIT_TAG_LOW:
-        return (uint32_t)(e->tag.high >> (64 - 2 * DIGIT_BITS)) % DIGITS;
-    case DIGIT_TAG_HIGH:
-        return (uint32_t)(e->tag.high >> (64 - DIGIT_BITS));
-    case DIGIT_COLLECTION:
-        return e->collection % DIGITS;
-    default:
-        return e->partition % DIGITS;
-    }
+    return (uint64_t)e->partition << KEY_PARTITION |
+           (uint64_t)(e->collection % DIGITS) << KEY_COLLECTION |
+           e->tag.high >> (64 - KEY_TAG_BITS) << KEY_TAG | position;
 }
 
-static void sort_pass(struct footer_maker *maker, enum digit digit)
+static inline const struct footer_entry *entry_of(const struct footer_maker *maker, uint64_t key)
 {
-    const uint32_t *from = maker->order[0];
-    uint32_t *to = maker->order[1], *counters = maker->counters, sum = 0;
+    return &maker->entries[key % (1u << KEY_TAG)];
+}
+
+/* By the digit that begins at bit `shift`. */
+static void sort_pass(struct footer_maker *maker, uint32_t shift)
+{
+    const uint64_t *from = maker->keys[0];
+    uint64_t *to = maker->keys[1];
+    uint32_t *counters = maker->counters, count = maker->count, sum = 0;
     memset(counters, 0, DIGITS * sizeof *counters);
-    for (uint32_t i = 0; i < maker->count; i++)
-        counters[digit_of(&maker->entries[i], digit)]++;
+    for (uint32_t i = 0; i < count; i++)
+        counters[(from[i] >> shift) % DIGITS]++;
     for (uint32_t d = 0; d < DIGITS; d++) {
         uint32_t n = counters[d];
         counters[d] = sum;
         sum += n;
     }
-    for (uint32_t i = 0; i < maker->count; i++)
-        to[counters[digit_of(&maker->entries[from[i]], digit)]++] = from[i];
-    maker->order[1] = maker->order[0];
-    maker->order[0] = to;
+    for (uint32_t i = 0; i < count; i++)
+        to[counters[(from[i] >> shift) % DIGITS]++] = from[i];
+    maker->keys[1] = maker->keys[0];
+    maker->keys[0] = to;
 }
 
 static int entry_compare(const struct footer_entry *a, const struct footer_entry *b)
@@ -177,27 +187,43 @@ static int entry_compare(const struct footer_entry *a, const struct footer_entry
     return key_tag_compare(a->tag, b->tag);
 }
 
+/* Leaves the keys in keys[0], in the order of the footer. */
 static void entries_sort(struct footer_maker *maker)
 {
-    bool collections = false;
+    uint32_t differing = 0; /* bits of the collections */
     for (uint32_t i = 0; i < maker->count; i++) {
-        maker->order[0][i] = i;
-        collections |= maker->entries[i].collection != maker->entries[0].collection;
+        maker->keys[0][i] = key_of(&maker->entries[i], i);
+        differing |= maker->entries[i].collection ^ maker->entries[0].collection;
     }
-    sort_pass(maker, DIGIT_TAG_LOW);
-    sort_pass(maker, DIGIT_TAG_HIGH);
-    if (collections)
-        sort_pass(maker, DIGIT_COLLECTION);
-    sort_pass(maker, DIGIT_PARTITION);
-    /* Nearly all is in order now: two keys that share 26 bits of their hash are rare. */
-    uint32_t *order = maker->order[0];
+    sort_pass(maker, KEY_TAG);
+    sort_pass(maker, KEY_TAG + DIGIT_BITS);
+    if (differing != 0)
+        sort_pass(maker, KEY_COLLECTION);
+    sort_pass(maker, KEY_PARTITION);
+    /* Nearly all is in order now: two keys of a table that share 23 bits of their hash are rare. */
+    uint32_t told = differing < DIGITS ? KEY_TAG : KEY_PARTITION; /* from here on keys decide */
+    uint64_t *keys = maker->keys[0];
     for (uint32_t i = 1; i < maker->count; i++) {
-        uint32_t moved = order[i], to = i;
-        const struct footer_entry *e = &maker->entries[moved];
-        for (; to > 0 && entry_compare(&maker->entries[order[to - 1]], e) > 0; to--)
-            order[to] = order[to - 1];
-        order[to] = moved;
+        uint64_t moved = keys[i];
+        uint32_t to = i;
+        for (; to > 0 && (keys[to - 1] ^ moved) >> told == 0 &&
+               entry_compare(entry_of(maker, keys[to - 1]), entry_of(maker, moved)) > 0;
+             to--)
+            keys[to] = keys[to - 1];
+        keys[to] = moved;
     }
+}
+
+/* The i-th entry in the order of the footer; one that comes later is fetched towards the cache. */
+static inline const struct footer_entry *entry_sorted(const struct footer_maker *maker, size_t i)
+{
+    enum { AHEAD = 24 };
+    if (i + AHEAD < maker->count) {
+        const struct footer_entry *later = entry_of(maker, maker->keys[0][i + AHEAD]);
+        kho_prefetch(later);
+        kho_prefetch(&later->tombstone);
+    }
+    return entry_of(maker, maker->keys[0][i]);
 }
 
 /* --- Encoding --------------------------------------------------------------------------------- */
@@ -251,9 +277,9 @@ static uint8_t *runs_encode(const struct footer_maker *maker, uint8_t *to)
 {
     uint32_t length = 0;
     for (uint32_t i = 0; i < maker->count; i += length, to += FOOTER_RUN) {
-        const struct footer_entry *e = &maker->entries[maker->order[0][i]];
+        const struct footer_entry *e = entry_sorted(maker, i);
         for (length = 1; i + length < maker->count; length++) {
-            const struct footer_entry *next = &maker->entries[maker->order[0][i + length]];
+            const struct footer_entry *next = entry_sorted(maker, i + length);
             if (next->partition != e->partition || next->collection != e->collection)
                 break;
         }
@@ -288,7 +314,7 @@ static void columns_encode(const struct footer_maker *maker, const struct footer
     for (int k = 0; k < FOOTER_COLUMNS; k++)
         columns[k] = start + (found[k] - start);
     for (size_t i = 0; i < head->entries; i++) {
-        const struct footer_entry *e = &maker->entries[maker->order[0][i]];
+        const struct footer_entry *e = entry_sorted(maker, i);
         kho_store64(columns[TAG_HIGH] + 8 * i, e->tag.high);
         columns[TAG_LOW][i] = e->tag.low;
         kho_store64(columns[COUNTER] + w[0] * i, e->version.counter - head->counter_base);

@@ -112,12 +112,12 @@ struct footer_head {
 
 /* What the index knows of a record, less the segment. */
 struct footer_entry {
-    uint32_t collection;
-    uint32_t partition;
     struct key_tag tag;
     struct version version;
     uint32_t value_bytes; /* uncompressed */
     uint32_t place;       /* the low 28 bits of place_encode(): the block's offset and size class */
+    uint32_t collection;
+    uint16_t partition;
     bool tombstone;
 };
 
@@ -155,7 +155,7 @@ struct footer_maker {
     uint32_t stored;         /* by its blocks */
     struct footer_ref *refs; /* FOOTERS_MAX */
     uint32_t ref_count;
-    uint32_t *order[2]; /* positions of entries, being sorted */
+    uint64_t *keys[2]; /* of the entries, being sorted */
     uint32_t *counters;
 };
 

@@ -352,7 +352,7 @@ static void tail_note(struct log *log, const struct commit *c)
         const struct commit_block *b = &c->blocks[p->block];
         uint64_t place = place_encode(0, c->offset + b->offset, BLOCK_HEAD + b->stored_len);
         struct footer_entry entry = {.collection = p->collection,
-                                     .partition = p->partition,
+                                     .partition = (uint16_t)p->partition,
                                      .tag = p->tag,
                                      .version = p->version,
                                      .value_bytes = p->value_bytes,
