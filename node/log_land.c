@@ -126,7 +126,7 @@ static bool land(struct log *log, struct commit *c)
     log->flying_count--;
     log_buffer_release(log, c);
     c->state = COMMIT_FREE;
-    queue_push(&log->free, &c->link);
+    queue_push_front(&log->free, &c->link); /* the next to be used, while the cache has it */
     return true;
 }
 
