@@ -1,7 +1,7 @@
 /* cells.c: slabs, the cells in them, and the moves that keep free cells few.
  *
  * Happy path: a pool hands out the freed cells of its first roomy slab, then those never used; when
- * it has no roomy slab it gets a new one, of 4 KiB while it has few and of 64 KiB then. What the
+ * it has no roomy slab it gets a new one, of 4 KiB while it has few and of 61 KiB then. What the
  * last cell leaves unused at the end of a slab is a hundredth of it. A slab whose last cell was
  * given back goes back to the heap.
  *
@@ -18,6 +18,9 @@
 enum {
     CELL_SIZE_MIN = 8, /* a free cell's owner and the next one */
     SLAB_BYTES_MIN = 4096,
+    /* An odd number of lines: heads that lie whole pages apart share one set of the processor's
+     * cache, which holds eight of them. Of such sizes this leaves least behind the last bucket. */
+    SLAB_BYTES = 981 * 64,
     SLAB_HEAD = 48,    /* where the cells begin */
     HEAP_HEAD = 8,     /* what the heap adds (glibc), of which the world knows nothing */
     FREE_SHARE = 1024, /* free cells: at most one for so many in use, and a slab */
@@ -27,7 +30,7 @@ enum {
 };
 static_assert(sizeof(struct slab) <= SLAB_HEAD, "the cells begin behind the head");
 static_assert(SLAB_HEAD % CELL_UNIT == 0, "places are multiples of the unit");
-static_assert(SLAB_BYTES_MAX / CELL_UNIT <= 1 << SLAB_PLACE_BITS, "a reference reaches all places");
+static_assert(SLAB_BYTES / CELL_UNIT <= 1 << SLAB_PLACE_BITS, "a reference reaches all places");
 
 #define SLABS_MAX (1u << (31 - SLAB_PLACE_BITS))
 
@@ -97,8 +100,8 @@ static cell_ref slab_ref(const struct slab *slab, uint32_t cell)
  * where one was. */
 static uint32_t slab_bytes(const struct cell_pool *pool)
 {
-    bool few = (uint64_t)pool->capacity * pool->size < SLAB_BYTES_MAX;
-    return (few ? SLAB_BYTES_MIN : SLAB_BYTES_MAX) - HEAP_HEAD;
+    bool few = (uint64_t)pool->capacity * pool->size < SLAB_BYTES;
+    return (few ? SLAB_BYTES_MIN : SLAB_BYTES) - HEAP_HEAD;
 }
 
 /* A free id; SLABS_MAX: there is none, or no memory for more of them. */

@@ -25,8 +25,8 @@ struct shard_world;
 
 typedef uint32_t cell_ref;
 
-enum { CELL_UNIT = 4, CELL_POOLS_MAX = 48, SLAB_BYTES_MAX = 1 << 16, SLAB_PLACE_BITS = 14 };
-/* What references are sure to reach: the first slabs are smaller than 64 KiB. */
+enum { CELL_UNIT = 4, CELL_POOLS_MAX = 48, SLAB_PLACE_BITS = 14 };
+/* What references are sure to reach: slabs are smaller than 64 KiB, the first ones much. */
 #define CELLS_BYTES_MAX (UINT64_C(7) << 30)
 
 struct slab {
