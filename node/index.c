@@ -211,11 +211,19 @@ static struct table *table_used(const struct index *index, const struct collecti
     return table != NULL && table->tree.root != 0 ? table : NULL;
 }
 
-static struct table *table_get(const struct index *index, uint32_t collection, uint32_t partition)
+/* As table_at(), by the collection's id; the table itself isn't touched. */
+static struct table *table_named(const struct index *index, uint32_t collection, uint32_t partition)
 {
     KHO_ASSERT(partition < index->partitions);
     const struct collection *c = collection_find(index, collection);
-    return c != NULL ? table_used(index, c, partition) : NULL;
+    return c != NULL ? table_at(index, c, partition) : NULL;
+}
+
+/* The same, or NULL where it has no entry. */
+static struct table *table_get(const struct index *index, uint32_t collection, uint32_t partition)
+{
+    struct table *table = table_named(index, collection, partition);
+    return table != NULL && table->tree.root != 0 ? table : NULL;
 }
 
 /* The table that is to have an entry, and its collection; NULL: the memory's bound is reached. */
@@ -326,10 +334,17 @@ bool index_get(const struct index *index, uint32_t collection, uint32_t partitio
 
 uint64_t index_ceiling(const struct index *index, uint32_t collection, uint32_t partition)
 {
-    KHO_ASSERT(partition < index->partitions);
-    const struct collection *c = collection_find(index, collection);
-    const struct table *table = c != NULL ? table_at(index, c, partition) : NULL;
+    const struct table *table = table_named(index, collection, partition);
     return table != NULL ? table->ceiling : 0;
+}
+
+void index_prefetch_table(const struct index *index, uint32_t collection, uint32_t partition)
+{
+    const struct table *table = table_named(index, collection, partition);
+    if (table == NULL)
+        return;
+    kho_prefetch_write(table);
+    kho_prefetch_write(&table->digest.sum_high);
 }
 
 /* --- Groups of keys --------------------------------------------------------------------------- */

@@ -79,6 +79,8 @@ void index_prefetch_puts(const struct index *index, const struct index_key *keys
 /* No entry of that table has a higher counter; it may be of one that was removed. 0: no table. It
  * costs none of the waits for a bucket. */
 uint64_t index_ceiling(const struct index *index, uint32_t collection, uint32_t partition);
+/* Fetches towards the cache what that reads, and what a put changes of the table itself. */
+void index_prefetch_table(const struct index *index, uint32_t collection, uint32_t partition);
 /* True if `entry` takes the place of an older one of its key: unless that has a higher version, or
  * the same one and `entry` no place. */
 static inline bool index_replaces(const struct index_entry *entry, const struct index_entry *old)

@@ -250,18 +250,13 @@ bool serve_is_replica(const struct serve *serve, uint32_t partition, uint32_t re
            map_is_listed(map, partition, replicas, (uint32_t)self);
 }
 
-int serve_place(const struct serve *serve, const struct serve_policy *policy, const uint8_t *key,
-                size_t key_len, struct key_hash *ret_hash, uint32_t *ret_partition)
+uint32_t serve_locate(const struct serve *serve, const struct serve_policy *policy,
+                      const uint8_t *key, size_t key_len, struct key_hash *ret_hash)
 {
     const struct map *map = store_map(serve->store);
-    struct key_hash hash = key_hash(policy->collection, key, key_len, map->seed);
-    uint32_t partition = key_partition(policy->collection, key, key_len, map->seed,
-                                       policy->separator, map->partitions, hash);
-    if (!serve_is_replica(serve, partition, policy->replicas))
-        return KHO_ENOTREPLICA;
-    *ret_hash = hash;
-    *ret_partition = partition;
-    return 0;
+    *ret_hash = key_hash(policy->collection, key, key_len, map->seed);
+    return key_partition(policy->collection, key, key_len, map->seed, policy->separator,
+                         map->partitions, *ret_hash);
 }
 
 /* --- Inputs ----------------------------------------------------------------------------------- */

@@ -197,9 +197,9 @@ struct serve_policy {
 /* 0, KHO_ENOCOLLECTION or KHO_EDENIED. */
 int serve_policy(const struct conn *conn, struct serve_policy *policy, uint32_t collection,
                  enum serve_verb verb);
-/* 0 with hash and partition; KHO_ENOTREPLICA. */
-int serve_place(const struct serve *serve, const struct serve_policy *policy, const uint8_t *key,
-                size_t key_len, struct key_hash *ret_hash, uint32_t *ret_partition);
+/* The key's partition, and its hash. */
+uint32_t serve_locate(const struct serve *serve, const struct serve_policy *policy,
+                      const uint8_t *key, size_t key_len, struct key_hash *ret_hash);
 bool serve_is_replica(const struct serve *serve, uint32_t partition, uint32_t replicas);
 
 /* A request in flight, zeroed but for conn, id, epoch, type, flags and count; NULL: none is free.

@@ -54,12 +54,13 @@ static int large_check(struct conn *conn, const struct record *record)
     struct serve *serve = serve_of(conn);
     struct serve_policy policy = {0};
     struct key_hash hash;
-    uint32_t partition;
     int status = serve_policy(conn, &policy, record->collection, SERVE_VERB_WRITE);
-    if (status == 0)
-        status = serve_place(serve, &policy, record->key, record->key_len, &hash, &partition);
-    if (status == 0)
-        status = store_failed(serve->store);
+    if (status != 0)
+        return status;
+    uint32_t partition = serve_locate(serve, &policy, record->key, record->key_len, &hash);
+    if (!serve_is_replica(serve, partition, policy.replicas))
+        return KHO_ENOTREPLICA;
+    status = store_failed(serve->store);
     if (status == 0 && large_bytes(record) > serve->host.share.large_max)
         status = KHO_EFULL;
     return status;

@@ -235,8 +235,8 @@ static int read_place(struct conn *conn, struct serve_policy *policy, struct wir
     if (status < 0)
         return status;
     if (ask->key_len > 0)
-        return serve_place(serve, policy, ask->key, ask->key_len, &ask->hash, &ask->partition);
-    if (ask->partition >= store_map(serve->store)->partitions)
+        ask->partition = serve_locate(serve, policy, ask->key, ask->key_len, &ask->hash);
+    else if (ask->partition >= store_map(serve->store)->partitions)
         return KHO_EMALFORMED;
     return serve_is_replica(serve, ask->partition, policy->replicas) ? 0 : KHO_ENOTREPLICA;
 }

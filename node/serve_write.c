@@ -32,15 +32,29 @@ static int write_decode(struct serve *serve, const uint8_t *body, uint32_t len, 
     return at == len ? 0 : KHO_EMALFORMED;
 }
 
-/* Whether the record may be stored here, and where it belongs. */
-static int write_admit(struct conn *conn, struct serve_policy *policy, struct store_entry *entry)
+/* Finds where the records belong, and whether they may be stored here: their statuses. Returns how
+ * many were refused. What the second loop and the store read of a partition is fetched in the
+ * first.
+ */
+static uint32_t write_admit(struct conn *conn, struct serve_policy *policy,
+                            struct store_entry *entries, uint32_t count)
 {
-    const struct record *record = &entry->record;
-    int status = serve_policy(conn, policy, record->collection, SERVE_VERB_WRITE);
-    if (status < 0)
-        return status;
-    return serve_place(serve_of(conn), policy, record->key, record->key_len, &entry->hash,
-                       &entry->partition);
+    const struct serve *serve = serve_of(conn);
+    uint32_t refused = 0;
+    for (struct store_entry *e = entries; e < entries + count; e++) {
+        e->status = serve_policy(conn, policy, e->record.collection, SERVE_VERB_WRITE);
+        if (e->status != 0)
+            continue;
+        e->partition = serve_locate(serve, policy, e->record.key, e->record.key_len, &e->hash);
+        e->replicas = (uint8_t)policy->replicas;
+        store_prefetch_partition(serve->store, e->record.collection, e->partition);
+    }
+    for (struct store_entry *e = entries; e < entries + count; e++) {
+        if (e->status == 0 && !serve_is_replica(serve, e->partition, e->replicas))
+            e->status = KHO_ENOTREPLICA;
+        refused += e->status != 0;
+    }
+    return refused;
 }
 
 static int write_store(struct serve *serve, const struct store_entry *entry, bool copy,
@@ -54,21 +68,9 @@ int serve_write_record(struct conn *conn, struct serve_policy *policy, const str
                        bool copy, uint64_t drops, uint64_t *ret_sequence)
 {
     struct store_entry entry = {.record = *record, .drops = drops};
-    int status = write_admit(conn, policy, &entry);
-    return status < 0 ? status : write_store(serve_of(conn), &entry, copy, ret_sequence);
-}
-
-/* Returns how many were refused. */
-static uint32_t write_admit_all(struct conn *conn, struct serve_policy *policy,
-                                struct store_entry *entries, uint32_t count)
-{
-    uint32_t refused = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        struct store_entry *e = &entries[i];
-        e->status = write_admit(conn, policy, e);
-        refused += e->status != 0;
-    }
-    return refused;
+    if (write_admit(conn, policy, &entry, 1) > 0)
+        return entry.status;
+    return write_store(serve_of(conn), &entry, copy, ret_sequence);
 }
 
 /* True: all entries are taken, as the block that they came in. */
@@ -91,7 +93,7 @@ uint32_t serve_write_entries(struct conn *conn, struct serve_policy *policy, uin
     struct store_entry *entries = serve->entries + first;
     int32_t *statuses = serve->statuses + first;
     uint64_t sequence = 0;
-    uint32_t refused = write_admit_all(conn, policy, entries, count);
+    uint32_t refused = write_admit(conn, policy, entries, count);
     if (refused == 0 && block != NULL && write_block(serve, block, entries, copy, &sequence)) {
         *highest = kho_max(*highest, sequence);
         memset(statuses, 0, count * sizeof *statuses);

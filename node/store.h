@@ -91,10 +91,13 @@ struct store_entry {
     struct record record;
     struct key_hash hash;
     uint32_t partition;
-    int status;     /* the caller's own */
-    uint64_t drops; /* the caller's own */
-    bool new_key;   /* the store's own */
+    int status;       /* the caller's own */
+    uint64_t drops;   /* the caller's own */
+    uint8_t replicas; /* the caller's own */
+    bool new_key;     /* the store's own */
 };
+/* Fetches towards the cache the partition's replicas in the map, and the head of its table. */
+void store_prefetch_partition(const struct store *store, uint32_t collection, uint32_t partition);
 /* Fetches towards the cache what store_write() of those with status 0 will touch, of STORE_GROUP
  * entries at most. */
 void store_prefetch_writes(const struct store *store, const struct store_entry *entries,

@@ -215,6 +215,14 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
     return error;
 }
 
+void store_prefetch_partition(const struct store *store, uint32_t collection, uint32_t partition)
+{
+    if (store->depot.index == NULL)
+        return;
+    map_prefetch(&store->depot.map, partition);
+    index_prefetch_table(store->depot.index, collection, partition);
+}
+
 /* The keys of those entries that have to be looked up: bit i of the answer for entries[i]. What is
  * in flight of each is fetched towards the cache meanwhile. */
 static uint32_t keys_to_look_up(const struct store *store, const struct store_entry *entries,

@@ -309,6 +309,12 @@ int store_failed(const struct store *store)
 {
     return store->failed;
 }
+void store_prefetch_partition(const struct store *store, uint32_t collection, uint32_t partition)
+{
+    (void)store;
+    (void)collection;
+    (void)partition;
+}
 void store_prefetch_writes(const struct store *store, const struct store_entry *entries,
                            uint32_t count)
 {
