@@ -197,8 +197,6 @@ void bucket_prefetch_growth(const struct cells *cells, cell_ref ref)
     if (count == bucket[BUCKET_ROOM]) {
         cells_prefetch(cells, ref);
         bucket_prefetch_whole(bucket);
-        if (count < BUCKET_ENTRIES_MAX)
-            cells_prefetch_next(cells, bucket_pool(count + 1));
         return;
     }
     kho_prefetch_write(bucket + entry_offset(bucket, count));

@@ -84,8 +84,6 @@ static inline void cells_prefetch(const struct cells *cells, cell_ref ref)
 {
     kho_prefetch_write(cells->slabs[ref >> SLAB_PLACE_BITS]);
 }
-/* And of the cell that cells_take() is likely to hand out: all that will be written to. */
-void cells_prefetch_next(const struct cells *cells, uint32_t pool);
 static inline cell_ref cell_owner(const uint8_t *cell)
 {
     return kho_load32(cell);
