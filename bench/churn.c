@@ -606,6 +606,7 @@ int churn_main(int argc, char **argv)
     if (error != 0)
         return complain(&c, "values", error) == 0 ? 0 : 1;
     report_init(&c.report, "churn");
+    report_claim_output(&c.report, options.json);
     signals_catch(on_signal);
     run(&c);
     c.failures += interrupted != 0;

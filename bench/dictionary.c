@@ -320,6 +320,7 @@ int dictionary_main(int argc, char **argv)
         fprintf(stderr, "kho-bench: it was built without libzstd, whose trainer makes the trained "
                         "dictionaries: they are left out; install libzstd-dev and build again\n");
     report_init(&report, "dictionary");
+    report_claim_output(&report, o.json);
     json_object_set_new(report.root, "order", json_string(dictionary_order_name(o.order)));
     if (o.citizens)
         error = set_run(&o, "citizens", &report);

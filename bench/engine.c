@@ -161,6 +161,7 @@ int engine_main(int argc, char **argv)
     struct engine engine = {.options = &options, .terminal = isatty(STDERR_FILENO) == 1};
     journal_open(EVENT_WARNING);
     report_init(&engine.report, "engine");
+    report_claim_output(&engine.report, options.json);
     bool ok = engine_run(&engine) == 0;
     if (options.json != NULL && report_write(&engine.report, ok, options.json) != 0)
         ok = false;

@@ -594,6 +594,7 @@ int hanoi_run(const struct hanoi_options *options)
     if (prepare(&h) != 0)
         goto out;
     report_init(&h.report, "hanoi");
+    report_claim_output(&h.report, options->json);
     report_row(&h.report, "scale", options->scale, "");
     signals_catch(on_signal);
     local_memory(memory, h.census.citizens + h.census.eids + h.event_count, 0);

@@ -373,6 +373,7 @@ int load_main(const struct load_options *options)
         return 1;
     }
     report_init(&b.report, load_command_name(options->command));
+    report_claim_output(&b.report, options->json);
     load_report_settings(&b.report, options);
     signals_catch(on_signal);
     run(&b);

@@ -3,6 +3,7 @@
 #include "report.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -53,13 +54,32 @@ void report_init(struct report *report, const char *bench)
 {
     report->root = json_object();
     report->rows = json_array();
+    report->out = stdout;
     json_object_set_new(report->root, "bench", json_string(bench));
     json_object_set_new(report->root, "machine", machine_describe());
     json_object_set_new(report->root, "rows", report->rows);
 }
 
+void report_claim_output(struct report *report, const char *path)
+{
+    if (path == NULL || strcmp(path, "-") != 0)
+        return;
+    int fd = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
+    FILE *out = fd >= 0 ? fdopen(fd, "w") : NULL;
+    if (out == NULL) {
+        if (fd >= 0)
+            close(fd);
+        return; /* both come there, rather than none */
+    }
+    report->out = out;
+    dup2(STDERR_FILENO, STDOUT_FILENO);
+}
+
 void report_fini(struct report *report)
 {
+    if (report->out != NULL && report->out != stdout)
+        fclose(report->out);
+    report->out = NULL;
     json_decref(report->root);
     report->root = NULL;
 }
@@ -125,9 +145,9 @@ int report_write(struct report *report, bool ok, const char *path)
     const size_t flags = JSON_INDENT(2) | JSON_REAL_PRECISION(6);
     json_object_set_new(report->root, "ok", json_boolean(ok));
     if (strcmp(path, "-") == 0) {
-        json_dumpf(report->root, stdout, flags);
-        putchar('\n');
-        return fflush(stdout) == 0 ? 0 : -1;
+        json_dumpf(report->root, report->out, flags);
+        fputc('\n', report->out);
+        return fflush(report->out) == 0 ? 0 : -1;
     }
     if (json_dump_file(report->root, path, flags) != 0) {
         fprintf(stderr, "kho-bench: can't write %s: %s\n", path, strerror(errno));

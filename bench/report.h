@@ -10,13 +10,18 @@
 
 #include <jansson.h>
 #include <stdbool.h>
+#include <stdio.h>
 
 struct report {
     json_t *root;
     json_t *rows; /* in root */
+    FILE *out;    /* what standard output was at first */
 };
 
 void report_init(struct report *report, const char *bench);
+/* Before anything is printed: where the report will go to standard output (`path` is "-"; it may be
+ * NULL), it is alone there, and what is printed for people goes to standard error. */
+void report_claim_output(struct report *report, const char *path);
 void report_fini(struct report *report);
 void report_row(struct report *report, const char *name, double value, const char *unit);
 void report_row_floor(struct report *report, const char *name, double value, const char *unit,

@@ -37,7 +37,9 @@ for kind in ("citizens", "eids", "packages"):
     check(kind + ": " in ended.text, "%s has a table: %s" % (kind, ended))
 
 say("some sets, what isn't there, wrong use")
-ended = run(BENCH, "dictionary", *SMALL, "--sets", "eids", "--order", "random", within=100)
+ended = run(BENCH, "dictionary", *SMALL, "--sets", "eids", "--order", "random", "--json", "-",
+            within=100)
+check(ended.json()["order"] == "random", "standard output has the report alone: %s" % ended)
 check("eids: 2,000 records" in ended.text and "citizens" not in ended.text, "one set: %s" % ended)
 with open(path("empty"), "w", encoding="utf-8"):
     pass
