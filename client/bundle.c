@@ -48,8 +48,9 @@ static bool same_replicas(const struct item *a, const struct item *b)
 
 /* --- Making ----------------------------------------------------------------------------------- */
 
-/* Bytes of the records that could be bundled with the first, at most a stride. */
-static uint32_t bytes_at_hand(const struct session *session, const struct item *first)
+/* Bytes of the records that could be bundled with the first, at most `stride`. */
+static uint32_t bytes_at_hand(const struct session *session, const struct item *first,
+                              uint32_t stride)
 {
     uint32_t bytes = 0, walked = 0;
     QUEUE_FOREACH (link, &session->waiting[SLOT_WRITE]) {
@@ -58,7 +59,7 @@ static uint32_t bytes_at_hand(const struct session *session, const struct item *
             break;
         if (!item_fits(item) || !same_replicas(first, item))
             continue;
-        if (bytes + item_bytes(item) > BUNDLE_STRIDE)
+        if (bytes + item_bytes(item) > stride)
             break;
         bytes += item_bytes(item);
     }
@@ -101,7 +102,7 @@ bool bundle_make(struct client *client, struct session *session)
     if (head == NULL || !item_fits(head->item))
         return false;
     const struct item *first = head->item;
-    uint32_t left = bytes_at_hand(session, first);
+    uint32_t left = bytes_at_hand(session, first, bundle_stride(client));
     uint8_t raw[KHO_BLOCK_RAW_MAX];
     struct item *items[BUNDLE_RECORDS_MAX];
     uint32_t count = 0, used = 0;

@@ -13,11 +13,17 @@
 
 #include "item.h"
 
-/* Bytes of records that are compressed at a time, in some 200 µs. They are sent before the next
+/* Bytes of records that are compressed at a time, in 150 to 300 µs. They are sent before the next
  * ones are begun, so that client, nodes and disks work at once. Else calls that ended together
  * would stay together, and each of the three would wait for the other two. (Where records of
  * several sets of replicas wait in turns, a stride of each may be begun.) */
-enum { BUNDLE_STRIDE = 96 << 10 };
+enum { BUNDLE_STRIDE_MIN = 96 << 10, BUNDLE_STRIDE_MAX = 192 << 10 };
+/* Longer ones cost the nodes less, in turns and commits; but it takes three to overlap. */
+static inline uint32_t bundle_stride(const struct client *client)
+{
+    uint64_t third = client->inflight_bytes / 3;
+    return (uint32_t)kho_min(kho_max(third, BUNDLE_STRIDE_MIN), BUNDLE_STRIDE_MAX);
+}
 
 struct bundle {
     uint32_t refs; /* items that point here */

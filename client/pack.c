@@ -231,9 +231,9 @@ static uint32_t pack_entries(struct client *client, struct session *session, str
 }
 
 /* The block has the better part of a stride (bundle.h): it leaves before more is compressed. */
-static bool pack_has_stride(const struct send_block *block)
+static bool pack_has_stride(const struct client *client, const struct send_block *block)
 {
-    return block->bundled > BUNDLE_STRIDE / 2;
+    return block->bundled > bundle_stride(client) / 2;
 }
 
 /* One frame of one kind: 1, 0 where none fits now, -ENOMEM. */
@@ -243,7 +243,7 @@ static int pack_batch(struct client *client, struct session *session, struct sen
     if (session->waiting_count[kind] == 0 || session->batch_count >= SESSION_BATCHES_MAX ||
         session->bytes_under_way >= SESSION_BYTES_MAX || session->way_count == SESSION_WAYS)
         return 0;
-    if (kind == SLOT_WRITE && pack_has_stride(block))
+    if (kind == SLOT_WRITE && pack_has_stride(client, block))
         return 0;
     bool tried = kind == SLOT_WRITE && bundle_make(client, session);
     const struct slot *first = KHO_CONTAINER_OF(session->waiting[kind].next, struct slot, link);
@@ -364,7 +364,7 @@ void session_flush(struct client *client, struct session *session, struct kho_no
             return;
         }
         pack_emit(client, session, block);
-        if (pack_has_stride(block))
+        if (pack_has_stride(client, block))
             return; /* the end of its send brings the next step */
     }
 }

@@ -1,5 +1,6 @@
 /* bundle_test.c: writes that are compressed together, once for all replicas, against three nodes in
  * memory. */
+#define FAKE_RECORDS 2560 /* three of the longest strides */
 #include "fake_cluster.h"
 
 #include "client/bundle.h"
@@ -244,17 +245,15 @@ static void test_more_than_a_frame(void **state)
     fake_destroy(cluster);
 }
 
-/* Calls that came together leave stride by stride, one step after the other, and wait for no timer.
- */
-static void test_stride_by_stride(void **state)
+static void strides_expect(int calls, uint32_t stride)
 {
-    enum { CALLS = 8, STRIDE_RECORDS = BUNDLE_STRIDE / (KHO_RECORD_HEAD + 4 + VALUE) };
-    (void)state;
-    static struct bulk bulks[CALLS];
+    enum { CALLS_MAX = 20 };
+    static struct bulk bulks[CALLS_MAX];
+    uint32_t records = stride / (KHO_RECORD_HEAD + 4 + VALUE);
     struct fake_cluster *cluster = fake_open();
     uint64_t most = 0;
     fake_call(cluster, CLIENT_PUT, "warm", "up");
-    for (int c = 0; c < CALLS; c++) {
+    for (int c = 0; c < calls; c++) {
         bulk_make(&bulks[c], false);
         for (int i = 0; i < COUNT; i++)
             bulks[c].keys[i][0] = (char)('a' + c);
@@ -265,13 +264,23 @@ static void test_stride_by_stride(void **state)
         fake_step(cluster);
         most = kho_max(most, cluster->nodes[0].writes - before);
     }
-    assert_in_range(most, STRIDE_RECORDS / 2, STRIDE_RECORDS);
-    for (int c = 0; c < CALLS; c++) {
+    assert_in_range(most, records * 3 / 4, records);
+    for (int c = 0; c < calls; c++) {
         applied(&bulks[c]);
         for (int n = 0; n < FAKE_NODES; n++)
             assert_int_equal(bulk_held(cluster, &bulks[c], n), COUNT);
     }
     fake_destroy(cluster);
+}
+
+/* Calls that came together leave stride by stride, one step after the other, and wait for no timer.
+ * A stride is a third of what is in flight, within its bounds. */
+static void test_stride_by_stride(void **state)
+{
+    (void)state;
+    strides_expect(4, BUNDLE_STRIDE_MIN);
+    strides_expect(12, 12 * COUNT * (4 + VALUE) / 3);
+    strides_expect(20, BUNDLE_STRIDE_MAX);
 }
 
 /* Records of two collections, one of which has two replicas of the map's three, wait at the same

@@ -16,8 +16,10 @@
 #define FAKE_SHARDS     2 /* of a node, at most */
 #define FAKE_PARTITIONS 8
 #define FAKE_CONNS      64
-#define FAKE_RECORDS    1024
-#define FAKE_DELAYED    256
+#ifndef FAKE_RECORDS
+#define FAKE_RECORDS 1024
+#endif
+#define FAKE_DELAYED 256
 
 struct fake_record {
     bool used;
