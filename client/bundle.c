@@ -175,7 +175,7 @@ uint32_t bundle_pack(struct session *session, struct batch *batch, uint32_t max,
                      uint32_t room, uint32_t *bundled)
 {
     uint32_t used = 0, raw = 0;
-    while (bundle_waits(session)) {
+    do {
         const struct bundle *bundle = slot_first(session)->item->bundle;
         uint32_t size = WIRE_BLOCK_HEAD + bundle->stored_len;
         if (size > room - used || batch->count + bundle->count > max ||
@@ -188,7 +188,7 @@ uint32_t bundle_pack(struct session *session, struct batch *batch, uint32_t max,
         bundle_take(bundle, session, batch);
         used += size;
         raw += bundle->raw_len;
-    }
+    } while (bundle_waits(session));
     *bundled += raw;
     return used;
 }

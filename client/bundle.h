@@ -41,8 +41,8 @@ bool bundle_make(struct client *client, struct session *session);
 /* True where the first write that waits belongs to a bundle that can be sent whole. */
 bool bundle_waits(const struct session *session);
 /* Moves bundles from the session's queue into a frame of WRITE_BLOCKS with `room` for its body, as
- * many as fit. Returns the bytes written; 0: not even one fits. `max` is of records; their bytes
- * before compression are added to *bundled. */
+ * many as fit; the first one waits (bundle_waits). Returns the bytes written; 0: not even one fits.
+ * `max` is of records; their bytes before compression are added to *bundled. */
 uint32_t bundle_pack(struct session *session, struct batch *batch, uint32_t max, uint8_t *to,
                      uint32_t room, uint32_t *bundled);
 /* The item's record isn't that of its bundle any more. Takes an item without one. */

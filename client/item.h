@@ -50,11 +50,11 @@ struct slot {
     bool stale : 1; /* refused as KHO_ESTALE */
     bool maybe : 1; /* it was sent and not definitely refused: the replica may have it */
     bool twice : 1; /* it was sent more than once */
-    struct version version;
-    uint64_t drops;
     /* A read: whose drop numbers were known when it was asked last, and when it was asked for what
      * it told: those may get a copy of that (R7). */
     columns_t asked_after, told_after;
+    struct version version;
+    uint64_t drops;
 };
 
 enum item_phase {
@@ -311,6 +311,8 @@ void flush_settled(struct client *client, uint64_t serial);
 
 /* True: the item is the head of its line and may start; false: it waits behind another. */
 bool line_join(struct client *client, struct item *item);
+/* Fetches towards the cache what that begins with. */
+void line_prefetch(const struct client *client, const struct item *item);
 /* The head leaves; the next of its line becomes ready. */
 void line_leave(struct client *client, struct item *item);
 /* Room in the table for so many more. 0 or -ENOMEM. */

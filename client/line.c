@@ -48,6 +48,11 @@ static bool line_same_key(const struct item *a, const struct item *b)
            a->call->collection == b->call->collection;
 }
 
+void line_prefetch(const struct client *client, const struct item *item)
+{
+    kho_prefetch_write(&client->lines.buckets[line_bucket(client, item)]);
+}
+
 bool line_join(struct client *client, struct item *item)
 {
     struct item **bucket = &client->lines.buckets[line_bucket(client, item)];

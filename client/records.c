@@ -277,12 +277,21 @@ static bool records_resolve(const struct client *client, struct records *call)
     return true;
 }
 
-static void records_start_item(struct client *client, struct records *call, struct item *item,
-                               struct kho_now now)
+/* What its start will read is fetched towards the cache. */
+static void records_locate(const struct client *client, const struct records *call,
+                           struct item *item)
 {
     item->hash = key_hash(call->collection, item->key, item->key_len, client->map.seed);
     item->partition = key_partition(call->collection, item->key, item->key_len, client->map.seed,
                                     call->separator, client->map.partitions, item->hash);
+    map_prefetch(&client->map, item->partition);
+    if (records_write(call))
+        line_prefetch(client, item);
+}
+
+static void records_start_item(struct client *client, struct records *call, struct item *item,
+                               struct kho_now now)
+{
     item->phase = ITEM_LINED;
     if (!records_write(call) || line_join(client, item))
         item_start(client, item, now);
@@ -333,6 +342,8 @@ static void records_resolve_and_start(struct client *client, struct records *cal
         records_give_up(client, call, -ENOMEM, now);
         return;
     }
+    for (uint32_t i = 0; i < call->count; i++)
+        records_locate(client, call, &call->items[i]);
     for (uint32_t i = 0; i < call->count && !call->all_ended; i++)
         records_start_item(client, call, &call->items[i], now);
 }
@@ -388,12 +399,14 @@ static void records_lost_collection(struct client *client, struct records *call,
         left -= !ended || item->held;
         if (item->held || item->phase < ITEM_ENDED)
             item->slots = NULL;
-        if (item->held)
+        if (item->held) {
             item_background_end(client, item);
-        else if (again && item->phase < ITEM_ENDED)
+        } else if (again && item->phase < ITEM_ENDED) {
+            records_locate(client, call, item);
             records_start_item(client, call, item, now);
-        else
+        } else {
             item_give_up(client, item, found ? KHO_ECOLLECTIONGONE : KHO_ENOCOLLECTION, now);
+        }
     }
 }
 
