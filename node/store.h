@@ -91,7 +91,7 @@ struct store_entry {
     struct record record;
     struct key_hash hash;
     uint32_t partition;
-    int status;       /* the caller's own */
+    int status;       /* not 0: the caller has refused it, and it is in no block */
     uint64_t drops;   /* the caller's own */
     uint8_t replicas; /* the caller's own */
     bool new_key;     /* the store's own */

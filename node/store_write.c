@@ -7,7 +7,8 @@
  *
  * Most records are newer than all of their table. Such a one is judged as if its key were absent,
  * which needs no look-up: every rule asks more of an absent key than of one with a lower version,
- * so what is taken that way would be taken anyhow. Only where it isn't, the index is asked. */
+ * so what is taken that way would be taken anyhow. Only where it isn't, the index is asked. (An
+ * update that is taken so has room reserved as a new key has, until it lands.) */
 #include "damage.h"
 #include "store_inside.h"
 
@@ -223,10 +224,10 @@ void store_prefetch_partition(const struct store *store, uint32_t collection, ui
     index_prefetch_table(store->depot.index, collection, partition);
 }
 
-/* The keys of those entries that have to be looked up: bit i of the answer for entries[i]. What is
- * in flight of each is fetched towards the cache meanwhile. */
+/* The keys of those entries that have to be looked up, or of `all`: bit i of the answer for
+ * entries[i]. What is in flight of each is fetched towards the cache meanwhile. */
 static uint32_t keys_to_look_up(const struct store *store, const struct store_entry *entries,
-                                uint32_t count, struct index_key *ret_keys)
+                                uint32_t count, bool all, struct index_key *ret_keys)
 {
     uint32_t which = 0, wanted = 0;
     KHO_ASSERT(count <= STORE_GROUP);
@@ -235,7 +236,7 @@ static uint32_t keys_to_look_up(const struct store *store, const struct store_en
         if (e->status != 0)
             continue;
         log_prefetch(&store->log, e->record.collection, e->partition, key_tag(e->hash));
-        which |= (uint32_t)!above_table(store, e->partition, &e->record) << i;
+        which |= (uint32_t)(all || !above_table(store, e->partition, &e->record)) << i;
     }
     for (uint32_t rest = which; rest != 0; rest &= rest - 1) {
         const struct store_entry *e = &entries[__builtin_ctz(rest)];
@@ -251,7 +252,7 @@ void store_prefetch_writes(const struct store *store, const struct store_entry *
     struct index_key keys[STORE_GROUP];
     if (store->depot.index == NULL)
         return;
-    uint32_t which = keys_to_look_up(store, entries, count, keys);
+    uint32_t which = keys_to_look_up(store, entries, count, false, keys);
     index_prefetch(store->depot.index, keys, (uint32_t)__builtin_popcount(which));
 }
 
@@ -303,17 +304,18 @@ static bool key_twice(const struct store_entry *entries, uint32_t count)
 
 /* True if all records of a group are to be taken. */
 static bool group_judge(struct store *store, struct store_entry *entries, uint32_t count,
-                        bool copies, struct kho_now now)
+                        bool copies, bool look_up_all, struct kho_now now)
 {
     struct index_key keys[STORE_GROUP];
     struct index_entry durable[STORE_GROUP];
     uint64_t sequence;
-    uint32_t which = keys_to_look_up(store, entries, count, keys);
+    uint32_t which = keys_to_look_up(store, entries, count, look_up_all, keys);
     uint32_t found =
         index_get_group(store->depot.index, keys, (uint32_t)__builtin_popcount(which), durable);
     for (uint32_t i = 0, k = 0; i < count; i++) {
         struct store_entry *e = &entries[i];
         const struct index_entry *entry = NULL;
+        KHO_ASSERT(e->status == 0);
         if ((which >> i & 1) != 0) {
             entry = (found >> k & 1) != 0 ? &durable[k] : NULL;
             k++;
@@ -323,6 +325,21 @@ static bool group_judge(struct store *store, struct store_entry *entries, uint32
             return false;
     }
     return true;
+}
+
+/* True if all records are to be taken; the index has reserved room for *ret_new_keys then. */
+static bool block_admit(struct store *store, struct store_entry *entries, uint32_t count,
+                        bool copies, bool look_up_all, struct kho_now now, uint32_t *ret_new_keys)
+{
+    uint32_t new_keys = 0;
+    for (uint32_t i = 0; i < count; i += STORE_GROUP)
+        if (!group_judge(store, entries + i, (uint32_t)kho_min(STORE_GROUP, count - i), copies,
+                         look_up_all, now))
+            return false;
+    for (uint32_t i = 0; i < count; i++)
+        new_keys += entries[i].new_key;
+    *ret_new_keys = new_keys;
+    return keys_reserve(store, new_keys);
 }
 
 bool store_write_block(struct store *store, struct store_entry *entries, uint32_t count,
@@ -335,13 +352,8 @@ bool store_write_block(struct store *store, struct store_entry *entries, uint32_
     if (closed(store) != 0 || key_twice(entries, count))
         return false;
     damage_note_list(depot, &store->reader.damaged); /* as in store_write() */
-    for (uint32_t i = 0; i < count; i += STORE_GROUP)
-        if (!group_judge(store, entries + i, (uint32_t)kho_min(STORE_GROUP, count - i), copies,
-                         now))
-            return false;
-    for (uint32_t i = 0; i < count; i++)
-        new_keys += entries[i].new_key;
-    if (!keys_reserve(store, new_keys))
+    if (!block_admit(store, entries, count, copies, false, now, &new_keys) &&
+        !block_admit(store, entries, count, copies, true, now, &new_keys))
         return false;
     if (log_take_block(&store->log, entries, count, stored, stored_len, raw_len, now,
                        ret_sequence) == 0)

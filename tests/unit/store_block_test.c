@@ -143,12 +143,35 @@ static void copied_blocks(void **state)
     assert_false(block_write_as(rig, &block, true, &sequence));
 }
 
+/* At the memory's bound a block of updates is taken as it came, one with a new key isn't. */
+static void block_at_the_bound(void **state)
+{
+    struct rig *rig = *state;
+    static struct rig_block block;
+    uint64_t sequence = 0;
+    rig_ready(rig);
+    for (uint32_t i = 0; i < 40; i++)
+        put(rig, 1, i, 1, 3);
+    rig_run(rig);
+    rig->world.memory_max = rig->world.memory_bytes;
+    for (uint32_t first = 0; first < 2; first++) {
+        memset(&block, 0, sizeof block);
+        for (uint32_t i = first; i < first + 40; i++)
+            block_add(&block, i, 2 + first, 3);
+        assert_int_equal(block_write(rig, &block, &sequence), first == 0);
+        rig_run(rig);
+    }
+    for (uint32_t i = 0; i < 40; i++)
+        assert_int_equal(check(rig, 1, i, 2, 3), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(block_crash_read, setup, teardown),
         cmocka_unit_test_setup_teardown(block_declined, setup, teardown),
         cmocka_unit_test_setup_teardown(copied_blocks, setup, teardown),
+        cmocka_unit_test_setup_teardown(block_at_the_bound, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
