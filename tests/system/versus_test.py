@@ -1,5 +1,5 @@
 """bench/versus lets builds take turns: one is stopped while the other runs, each gets its figures, and
-nothing is left running, stopped or lying about, however it ends."""
+nothing is left running, stopped or lying about, whether it ends well, fails or is told to."""
 
 import glob
 import os
@@ -8,9 +8,10 @@ from harness import BIN, Program, check, done, path, run, say, wait_for
 
 root = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 VERSUS, BUILD = os.path.join(root, "bench", "versus"), os.path.dirname(BIN)
-scratch = path("scratch")
+scratch = os.path.realpath(path("scratch"))
 os.mkdir(scratch)
-os.environ["TMPDIR"] = scratch
+os.symlink(scratch, path("link"))  # nodes name their folders without links
+os.environ["TMPDIR"] = path("link")
 
 
 def states():
@@ -57,6 +58,6 @@ check("--batch" in ended.text, "the bench's reason is shown: %s" % ended)
 nothing_left()
 ended = run(VERSUS, BUILD, path("nowhere"), *LOAD, expect=2)
 check(path("nowhere") in ended.text, "the folder without a build is named: %s" % ended)
-run(VERSUS, BUILD, BUILD, *LOAD, "--seconds", "1", expect=2)
+run(VERSUS, BUILD, BUILD, *LOAD, "--rate", "1000", expect=2)
 run(VERSUS, BUILD, *LOAD, expect=2)
 done()
