@@ -366,8 +366,25 @@ static void node_heal(struct workload *w, struct node *node)
         node_up(w, node);
 }
 
+/* A start that began before the healing may end of what its disk did then: that one is tried again
+ * (seed 6000324). `excused`: the node's life once it has ended so; 0: none was under way. */
+static void node_await(struct workload *w, struct node *node, uint64_t excused)
+{
+    bool serving = node_wait_serving(node, 900 * SIM_S);
+    if (!serving && !node->up && node->life == excused && !w->sim->failed) {
+        node_up(w, node);
+        serving = node_wait_serving(node, 900 * SIM_S);
+    }
+    if (!serving)
+        sim_fail(w->sim, "%s doesn't come up again: %s", node->name, node->failure);
+}
+
 void trouble_heal(struct workload *w)
 {
+    uint64_t excused[VNET_NODES_MAX] = {0};
+    for (uint32_t i = 0; i < w->cluster->options.nodes; i++)
+        if (w->cluster->nodes[i].up && !node_serving(&w->cluster->nodes[i]))
+            excused[i] = w->cluster->nodes[i].life + 1;
     sim_trace(w->sim, "everything is healed");
     w->quiet = true;
     membership_look(w);
@@ -379,9 +396,7 @@ void trouble_heal(struct workload *w)
         node_heal(w, &w->cluster->nodes[i]);
     admin_mend(w);
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++)
-        if (!node_wait_serving(&w->cluster->nodes[i], 900 * SIM_S))
-            sim_fail(w->sim, "%s doesn't come up again: %s", w->cluster->nodes[i].name,
-                     w->cluster->nodes[i].failure);
+        node_await(w, &w->cluster->nodes[i], excused[i]);
     for (uint32_t i = 0; i < w->cluster->client_count; i++) {
         w->cluster->clients[i].skew_ms = 0;
         client_start_later(&w->cluster->clients[i], 0);
@@ -399,7 +414,6 @@ void trouble_heal(struct workload *w)
             continue;
         node_kill(node);
         node_up(w, node);
-        if (!node_wait_serving(node, 900 * SIM_S))
-            sim_fail(w->sim, "%s doesn't come up again: %s", node->name, node->failure);
+        node_await(w, node, 0);
     }
 }
