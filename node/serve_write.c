@@ -33,9 +33,7 @@ static int write_decode(struct serve *serve, const uint8_t *body, uint32_t len, 
 }
 
 /* Finds where the records belong, and whether they may be stored here: their statuses. Returns how
- * many were refused. What the second loop and the store read of a partition is fetched in the
- * first.
- */
+ * many were refused. The first loop fetches what the second and the store read of a partition. */
 static uint32_t write_admit(struct conn *conn, struct serve_policy *policy,
                             struct store_entry *entries, uint32_t count)
 {
