@@ -19,7 +19,8 @@ static_assert(1 + INDEX_ENTRY_BYTES >= 8, "prints are read eight at once, within
 static_assert(BUCKET_ENTRIES_MAX == 64, "a bit each in a word");
 static_assert(72 - BUCKET_DEPTH_MAX <= 6, "a bucket of the greatest depth can't be too full");
 
-/* The first pool whose buckets have room for so many. */
+/* The first pool whose buckets have room for so many: each of the three lines of bucket_room()
+ * solved for the pool, and rounded up. */
 static uint32_t bucket_pool(uint32_t entries)
 {
     KHO_ASSERT(entries <= BUCKET_ENTRIES_MAX);

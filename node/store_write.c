@@ -168,6 +168,7 @@ static int closed(const struct store *store)
     return depot->read_only ? KHO_EREADONLY : 0;
 }
 
+/* True if the record is newer than all of its table. */
 static bool above_table(const struct store *store, uint32_t partition, const struct record *record)
 {
     return record->version.counter >
@@ -175,7 +176,7 @@ static bool above_table(const struct store *store, uint32_t partition, const str
 }
 
 /* False: the index has no room for so many new keys. */
-static bool keys_reserve(struct store *store, uint32_t count)
+static bool keys_reserve(const struct store *store, uint32_t count)
 {
     return count == 0 || (memory_left(store) && index_reserve(store->depot.index, count) == 0);
 }
@@ -262,7 +263,7 @@ int store_copies_refused(const struct store *store)
     int error = closed(store);
     if (error == 0 && (depot->no_space || space_refuses(depot, STORE_DELETE_OR_REPAIR)))
         error = KHO_ENOSPACE;
-    if (error == 0 && (!memory_left(store) || index_reserve(depot->index, 1) != 0))
+    if (error == 0 && !keys_reserve(store, 1))
         return KHO_EFULL;
     if (error == 0)
         index_unreserve(depot->index, 1);
