@@ -1,21 +1,24 @@
 # kho: storage node, client library, command line and benchmark.
 #
-#   cmake -S . -B build -G Ninja && cmake --build build
+#   cmake -S . -B build && cmake --build build -j
 #
 # Programs land in build/bin, libraries in build/lib. Options:
 #   KHO_SANITIZE  address,undefined or thread: what tests/run builds with
 #   KHO_FUZZ      ON: the libFuzzer targets of tests/fuzz (clang only)
 #   KHO_COVERAGE  ON: counts lines and branches (gcc only): what tests/coverage builds with
 #   KHO_TESTS     ON: the tests as well, several times as much: what tests/run builds with
+#   KHO_WERROR    ON: warnings are errors; the default is ON with KHO_TESTS and OFF otherwise, so that
+#                 a new warning of another compiler does not stop a user's build
 #   KHO_LTO       ON: the node is compiled once more and optimised across its files, 2 to 3 % off what a
 #                 put costs: for what is installed, and for what kho-bench measures of it
-cmake_minimum_required(VERSION 3.18)
+cmake_minimum_required(VERSION 3.20)
 project(kho VERSION 0.1.0 LANGUAGES C DESCRIPTION "Replicated record storage of a data centre")
 
 set(KHO_SANITIZE "" CACHE STRING "Sanitizers to build with, comma-separated")
 option(KHO_FUZZ "Build the fuzzers (clang)" OFF)
 option(KHO_COVERAGE "Count what is run (gcc)" OFF)
 option(KHO_TESTS "Build the tests" OFF)
+option(KHO_WERROR "Treat warnings as errors" ${KHO_TESTS})
 option(KHO_LTO "Optimise the node across its files (Release)" OFF)
 
 if(NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYPES)
@@ -53,7 +56,7 @@ unset(CMAKE_REQUIRED_LIBRARIES)
 # What all of kho is compiled with: kho_flags; without sanitizers, kho_flags_plain.
 add_library(kho_flags_plain INTERFACE)
 target_compile_options(kho_flags_plain INTERFACE
-  -Wall -Wextra -Werror -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith
+  -Wall -Wextra $<$<BOOL:${KHO_WERROR}>:-Werror> -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith
   -Wcast-align -Wwrite-strings -Wformat=2 -Wundef -Wvla -fno-common -fstack-protector-strong)
 target_compile_definitions(kho_flags_plain INTERFACE _GNU_SOURCE KHO_VERSION="${PROJECT_VERSION}")
 target_include_directories(kho_flags_plain INTERFACE ${PROJECT_SOURCE_DIR}/include)

@@ -19,7 +19,7 @@ if(ZSTD_FOUND)
 endif()
 
 add_executable(kho-bench main.c dictionary.c hanoi.c local.c phase.c load.c
-  load_main.c load_report.c clients.c session.c dry.c
+  load_main.c load_report.c clients.c collections.c session.c dry.c
   churn.c churn_load.c churn_node.c
   engine.c engine_node.c engine_conn.c engine_intake.c engine_append.c engine_fill.c
   engine_stored.c engine_read.c engine_serve.c engine_compact.c floor.c floor_pack.c)

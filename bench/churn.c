@@ -55,8 +55,9 @@ const char churn_help[] =
     "  --pace BYTES     a second, of the repairs under load (default: the library's)\n"
     "  --shards N       of each node (default 1)\n"
     "  --seed N         the same seed makes the same records (default 1)\n"
-    "  --dir DIR        where the nodes keep their data; it stays there afterwards (default: a\n"
-    "                   temporary folder in $TMPDIR or /var/tmp, removed at the end)\n"
+    "  --dir DIR        where the nodes' temporary directory is created (default: $TMPDIR or\n"
+    "                   /var/tmp)\n"
+    "  --keep           do not remove the nodes' data at the end\n"
     "  --json FILE      the report, as JSON (-: standard output)\n"
     "  --check          judge the figures, too: p99 within twice the calm, a replacement at 0.7\n"
     "                   of what the nodes take from clients, the node that was away whole within\n"
@@ -68,7 +69,7 @@ const char churn_help[] =
 struct options {
     unsigned long long records, value, rate, reads, clients, seconds, away, shards, seed, pace;
     const char *dir, *json;
-    bool check;
+    bool check, keep;
 };
 
 struct churn {
@@ -468,8 +469,6 @@ static int prepare(struct churn *c)
     if (error == 0)
         error = session_collection(&c->session, CHURN_COLLECTION);
     session_close(&c->session);
-    if (error == KHO_ECOLLECTIONEXISTS) /* in a --dir of an earlier run */
-        error = 0;
     if (error != 0)
         return complain(c, c->local.cluster, error);
     c->load = (struct churn_load){.seeds = c->local.cluster,
@@ -556,12 +555,13 @@ static int options_parse(int argc, char **argv, struct options *o)
                    {"shards", 1, 64, &o->shards},
                    {"seed", 0, UINT32_MAX, &o->seed}};
     enum { NUMBERS = sizeof numbers / sizeof numbers[0] };
-    struct option known[NUMBERS + 4] = {{NULL, 0, NULL, 0}};
+    struct option known[NUMBERS + 5] = {{NULL, 0, NULL, 0}};
     for (int i = 0; i < NUMBERS; i++)
         known[i] = (struct option){numbers[i].name, required_argument, NULL, i + 1};
     known[NUMBERS] = (struct option){"dir", required_argument, NULL, 'd'};
     known[NUMBERS + 1] = (struct option){"json", required_argument, NULL, 'j'};
     known[NUMBERS + 2] = (struct option){"check", no_argument, NULL, 'c'};
+    known[NUMBERS + 3] = (struct option){"keep", no_argument, NULL, 'k'};
     for (int option; (option = getopt_long(argc, argv, "", known, NULL)) != -1;) {
         if (option >= 1 && option <= NUMBERS) {
             if (number_of(numbers[option - 1].name, optarg, numbers[option - 1].min,
@@ -573,6 +573,8 @@ static int options_parse(int argc, char **argv, struct options *o)
             o->json = optarg;
         } else if (option == 'c') {
             o->check = true;
+        } else if (option == 'k') {
+            o->keep = true;
         } else {
             return -1;
         }
@@ -594,10 +596,6 @@ int churn_main(int argc, char **argv)
                               .shards = 1,
                               .seed = 1};
     struct churn c = {.options = &options};
-    if (argc == 2 && strcmp(argv[1], "--help") == 0) {
-        fputs(churn_help, stdout);
-        return 0;
-    }
     if (options_parse(argc, argv, &options) != 0) {
         fprintf(stderr, "'kho-bench help churn' lists the options\n");
         return 2;
@@ -619,8 +617,8 @@ int churn_main(int argc, char **argv)
         c.failures += check(&c);
     session_close(&c.session);
     for (size_t i = 0; i < 2; i++)
-        churn_node_stop(&c.spares[i]);
-    local_down(&c.local);
+        churn_node_stop(&c.spares[i], options.keep);
+    local_down(&c.local, options.keep);
     report_fini(&c.report);
     values_fini(&c.values);
     return c.failures == 0 ? 0 : 1;

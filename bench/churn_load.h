@@ -15,7 +15,7 @@
 #include "value.h"
 
 enum { CHURN_CLIENTS_MAX = 8, CHURN_PHASES_MAX = 16 };
-#define CHURN_COLLECTION "bench"
+#define CHURN_COLLECTION "bench.churn"
 
 /* What one client found out in one phase: of the operations that were to begin in it. */
 struct churn_figures {

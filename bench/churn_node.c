@@ -103,14 +103,14 @@ static int entry_remove(const char *path, const struct stat *stat, int type, str
     return remove(path);
 }
 
-void churn_node_stop(struct churn_node *node)
+void churn_node_stop(struct churn_node *node, bool keep)
 {
     if (node->pid > 0) {
         kill(node->pid, SIGKILL);
         waitpid(node->pid, NULL, 0);
     }
     node->pid = 0;
-    if (node->folder[0] != '\0')
+    if (node->folder[0] != '\0' && !keep)
         nftw(node->folder, entry_remove, 16, FTW_DEPTH | FTW_PHYS);
     node->folder[0] = '\0';
 }

@@ -3,6 +3,7 @@
 #ifndef KHO_BENCH_CHURN_NODE_H
 #define KHO_BENCH_CHURN_NODE_H
 
+#include <stdbool.h>
 #include <sys/types.h>
 
 struct churn_node {
@@ -15,7 +16,7 @@ struct churn_node {
  * with a sentence on stderr. */
 int churn_node_start(struct churn_node *node, const char *dir, const char *name, unsigned shards,
                      const char *memory);
-/* Ends it and removes its folder. Takes one that never began. */
-void churn_node_stop(struct churn_node *node);
+/* Ends the node and, without `keep`, removes its directory. The node need not have started. */
+void churn_node_stop(struct churn_node *node, bool keep);
 
 #endif

@@ -312,10 +312,6 @@ int dictionary_main(int argc, char **argv)
         fprintf(stderr, "kho-bench: %s\n'kho-bench help dictionary' lists the options\n", why);
         return 2;
     }
-    if (o.help) {
-        fputs(dictionary_help, stdout);
-        return 0;
-    }
     if (!trainer_present())
         fprintf(stderr, "kho-bench: it was built without libzstd, whose trainer makes the trained "
                         "dictionaries: they are left out; install libzstd-dev and build again\n");

@@ -115,12 +115,9 @@ static int option_take(int option, const char *value, struct dictionary_options 
         return order_read(value, &options->order, error);
     case 'r':
         return whole_read("rounds", value, 1, ROUNDS_MAX, &options->rounds, error);
-    case 'j':
-        options->json = value;
-        return 0;
     default:
-        KHO_ASSERT(option == 'h');
-        options->help = true;
+        KHO_ASSERT(option == 'j');
+        options->json = value;
         return 0;
     }
 }
@@ -128,11 +125,13 @@ static int option_take(int option, const char *value, struct dictionary_options 
 int dictionary_options_read(int argc, char **argv, struct dictionary_options *ret_options,
                             char *error)
 {
-    static const struct option known[] = {
-        {"sets", required_argument, NULL, 's'},     {"records", required_argument, NULL, 'n'},
-        {"packages", required_argument, NULL, 'p'}, {"order", required_argument, NULL, 'o'},
-        {"rounds", required_argument, NULL, 'r'},   {"json", required_argument, NULL, 'j'},
-        {"help", no_argument, NULL, 'h'},           {NULL, 0, NULL, 0}};
+    static const struct option known[] = {{"sets", required_argument, NULL, 's'},
+                                          {"records", required_argument, NULL, 'n'},
+                                          {"packages", required_argument, NULL, 'p'},
+                                          {"order", required_argument, NULL, 'o'},
+                                          {"rounds", required_argument, NULL, 'r'},
+                                          {"json", required_argument, NULL, 'j'},
+                                          {NULL, 0, NULL, 0}};
     struct dictionary_options options = {
         .citizens = true, .eids = true, .packages = true, .records = 200000, .rounds = 5};
     int option;

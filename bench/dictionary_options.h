@@ -15,7 +15,6 @@ struct dictionary_options {
     enum entries_order order;
     const char *file; /* of package records; NULL: what apt-cache says */
     const char *json; /* where the report goes; NULL: nowhere */
-    bool help;
 };
 
 extern const char dictionary_help[];

@@ -154,10 +154,6 @@ int engine_main(int argc, char **argv)
         fprintf(stderr, "kho-bench: %s\n'kho-bench help engine' lists the options\n", error);
         return 2;
     }
-    if (options.help) {
-        fputs(engine_help, stdout);
-        return 0;
-    }
     struct engine engine = {.options = &options, .terminal = isatty(STDERR_FILENO) == 1};
     journal_open(EVENT_WARNING);
     report_init(&engine.report, "engine");

@@ -152,9 +152,6 @@ static int option_take(int option, const char *value, struct engine_options *opt
     case 'j':
         options->json = value;
         return 0;
-    case 'h':
-        options->help = true;
-        return 0;
     case 'o':
         return whole_read("rounds", value, 1, ROUNDS_MAX, &options->rounds, error);
     case 'n':
@@ -181,11 +178,13 @@ static int option_take(int option, const char *value, struct engine_options *opt
 
 int engine_options_read(int argc, char **argv, struct engine_options *ret_options, char *error)
 {
-    static const struct option known[] = {
-        {"folder", required_argument, NULL, 'f'},  {"rows", required_argument, NULL, 'r'},
-        {"rounds", required_argument, NULL, 'o'},  {"records", required_argument, NULL, 'n'},
-        {"seconds", required_argument, NULL, 's'}, {"json", required_argument, NULL, 'j'},
-        {"help", no_argument, NULL, 'h'},          {NULL, 0, NULL, 0}};
+    static const struct option known[] = {{"folder", required_argument, NULL, 'f'},
+                                          {"rows", required_argument, NULL, 'r'},
+                                          {"rounds", required_argument, NULL, 'o'},
+                                          {"records", required_argument, NULL, 'n'},
+                                          {"seconds", required_argument, NULL, 's'},
+                                          {"json", required_argument, NULL, 'j'},
+                                          {NULL, 0, NULL, 0}};
     struct engine_options options = {.rounds = 5, .records = 10000000, .seconds = 1};
     int option;
     opterr = 0;

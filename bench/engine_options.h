@@ -15,7 +15,6 @@ struct engine_options {
     uint64_t rounds;
     uint64_t records; /* of the data set that reads, restart, memory and disk are measured on */
     double seconds;   /* of each measurement in a round */
-    bool help;
 };
 
 extern const char engine_help[];

@@ -19,11 +19,17 @@
 #include <kho/kho.h>
 
 #include "citizen.h"
+#include "collections.h"
 #include "local.h"
 #include "phase.h"
 #include "process.h"
 #include "report.h"
+#include "session.h"
 #include "signals.h"
+
+#define POPULATION COLLECTIONS_PREFIX "population"
+#define EID        COLLECTIONS_PREFIX "eid"
+#define ACTIVATION COLLECTIONS_PREFIX "activation"
 
 enum {
     EVENT_KEY = 16,
@@ -32,8 +38,12 @@ enum {
     LATENCIES = 3,
     ADMIN_DEADLINE_MS = 120000,
     MANY_RECORDS = 1000000,
-    LOCAL_NODES = 3
+    LOCAL_NODES = 3,
+    COLLECTIONS = 3,
+    RECORD_BYTES = 400 /* a little above the mean, with the key and before compression */
 };
+
+static const char *const collection_names[COLLECTIONS] = {POPULATION, EID, ACTIVATION};
 
 static const struct {
     double percent;
@@ -49,6 +59,7 @@ struct hanoi {
     const struct hanoi_options *options;
     struct census census;
     struct local local;
+    struct collections collections;
     uv_loop_t loop;
     struct kho *client;
     struct report report;
@@ -60,6 +71,7 @@ struct hanoi {
     uint64_t wrong, missing;
     struct tally read, scanned; /* the citizens */
     bool scan_done;
+    struct kho_verify_result verified; /* the sums over all collections */
     int failures;
     /* What the call that is waited for brought. */
     bool waited;
@@ -77,6 +89,11 @@ static void complain(struct hanoi *h, const char *what, int status)
 {
     fprintf(stderr, "kho-bench: %s: %s\n", what, kho_strerror(status));
     h->failures++;
+}
+
+static uint64_t record_count(const struct hanoi *h)
+{
+    return h->census.citizens + h->census.eids + h->event_count;
 }
 
 /* --- Records --------------------------------------------------------------------------------- */
@@ -229,43 +246,43 @@ static void phases_run(struct hanoi *h)
 {
     const struct census *c = &h->census;
     const struct phase_plan plans[PHASES] = {{.name = "load.population",
-                                              .collection = "population",
+                                              .collection = POPULATION,
                                               .call = kho_put,
                                               .total = c->citizens,
                                               .make = make_citizen,
                                               .take = take_applied},
                                              {.name = "load.eid",
-                                              .collection = "eid",
+                                              .collection = EID,
                                               .call = kho_put,
                                               .total = c->eids,
                                               .make = make_eid,
                                               .take = take_applied},
                                              {.name = "load.activation",
-                                              .collection = "activation",
+                                              .collection = ACTIVATION,
                                               .call = kho_append,
                                               .total = h->event_count,
                                               .make = make_activation,
                                               .take = take_appended},
                                              {.name = "update.population",
-                                              .collection = "population",
+                                              .collection = POPULATION,
                                               .call = kho_put,
                                               .total = c->updates,
                                               .make = make_move,
                                               .take = take_applied},
                                              {.name = "readback.population",
-                                              .collection = "population",
+                                              .collection = POPULATION,
                                               .call = kho_get,
                                               .total = c->citizens,
                                               .make = make_key_citizen,
                                               .take = take_citizen},
                                              {.name = "readback.eid",
-                                              .collection = "eid",
+                                              .collection = EID,
                                               .call = kho_get,
                                               .total = c->eids,
                                               .make = make_key_citizen,
                                               .take = take_eid},
                                              {.name = "readback.activation",
-                                              .collection = "activation",
+                                              .collection = ACTIVATION,
                                               .call = kho_get,
                                               .total = h->event_count,
                                               .make = make_key_activation,
@@ -298,22 +315,6 @@ static int wait_done(struct hanoi *h, int error)
     return h->waited_status;
 }
 
-static int collections_make(struct hanoi *h)
-{
-    static const char *const names[] = {"population", "eid", "activation"};
-    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
-        int error = wait_done(
-            h, kho_collection_create(h->client, names[i], -1, 0, ADMIN_DEADLINE_MS, on_done, h));
-        if (error == 0)
-            continue;
-        complain(h, names[i], error);
-        if (error == KHO_ECOLLECTIONEXISTS)
-            fprintf(stderr, "kho-bench: it compares everything, so it needs an empty cluster\n");
-        return -1;
-    }
-    return 0;
-}
-
 static void on_scanned(struct kho *client, int status, const struct kho_result *results,
                        size_t count, int done, void *arg)
 {
@@ -328,7 +329,7 @@ static void scan_citizens(struct hanoi *h)
 {
     struct kho_scan *scan = NULL;
     uint64_t began_ns = uv_hrtime();
-    int error = kho_scan_open(h->client, "population", 0, &scan);
+    int error = kho_scan_open(h->client, POPULATION, 0, &scan);
     while (error == 0 && !h->scan_done && !interrupted)
         error = wait_done(h, kho_scan_next(h->client, scan, 0, on_scanned, h, NULL));
     kho_scan_close(h->client, scan);
@@ -350,18 +351,33 @@ static void on_verified(struct kho *client, int status, const struct kho_verify_
                         size_t count, void *arg)
 {
     struct hanoi *h = arg;
-    double differing = 0, unreached = 0, damaged = 0, records = 0;
     for (size_t i = 0; i < count; i++) {
-        differing += results[i].partitions_differing;
-        unreached += results[i].partitions_unreached;
-        damaged += results[i].partitions_damaged;
-        records += (double)results[i].records;
+        h->verified.partitions_differing += results[i].partitions_differing;
+        h->verified.partitions_unreached += results[i].partitions_unreached;
+        h->verified.partitions_damaged += results[i].partitions_damaged;
+        h->verified.records += results[i].records;
     }
+    on_done(client, status, arg);
+}
+
+/* Compares the replicas of the benchmark's own collections. The cluster may hold others. */
+static void verify(struct hanoi *h)
+{
+    uint64_t began_ns = uv_hrtime();
+    for (size_t i = 0; i < COLLECTIONS; i++) {
+        int error = wait_done(
+            h, kho_verify(h->client, collection_names[i], ADMIN_DEADLINE_MS, on_verified, h));
+        if (error != 0)
+            complain(h, "verify", error);
+    }
+    double differing = h->verified.partitions_differing, records = (double)h->verified.records;
+    double unreached = h->verified.partitions_unreached, damaged = h->verified.partitions_damaged;
     report_row(&h->report, "verify.differing", differing, "partitions");
     report_row(&h->report, "verify.unreached", unreached, "partitions");
     report_row(&h->report, "verify.damaged", damaged, "partitions");
     report_row(&h->report, "verify.records", records, "records");
-    double stored = (double)(h->census.citizens + h->census.eids + h->event_count);
+    report_row(&h->report, "verify.seconds", (double)(uv_hrtime() - began_ns) / 1e9, "s");
+    double stored = (double)record_count(h);
     if (differing + unreached + damaged > 0 || records != stored) {
         fprintf(stderr,
                 "kho-bench: verify: of %.0f records stored it counts %.0f; %.0f partitions differ, "
@@ -369,21 +385,15 @@ static void on_verified(struct kho *client, int status, const struct kho_verify_
                 stored, records, differing, unreached, damaged);
         h->failures++;
     }
-    on_done(client, status, arg);
 }
 
-static void seal(struct hanoi *h)
+static void flush(struct hanoi *h)
 {
     uint64_t began_ns = uv_hrtime();
     int error = wait_done(h, kho_flush(h->client, ADMIN_DEADLINE_MS, on_done, h));
     if (error != 0)
         complain(h, "flush", error);
     report_row(&h->report, "flush.seconds", (double)(uv_hrtime() - began_ns) / 1e9, "s");
-    began_ns = uv_hrtime();
-    error = wait_done(h, kho_verify(h->client, NULL, ADMIN_DEADLINE_MS, on_verified, h));
-    if (error != 0)
-        complain(h, "verify", error);
-    report_row(&h->report, "verify.seconds", (double)(uv_hrtime() - began_ns) / 1e9, "s");
 }
 
 /* --- Figures --------------------------------------------------------------------------------- */
@@ -446,14 +456,6 @@ static void report_phases(struct hanoi *h)
     report_row(&h->report, "cpu.client", per(load.cpu_client * 1e6, load.records), "us/record");
 }
 
-static uint64_t stat_of(const struct kho_node_status *node, const char *name)
-{
-    for (size_t i = 0; i < node->stat_count; i++)
-        if (strcmp(node->stat_names[i], name) == 0)
-            return node->stats[i];
-    return 0;
-}
-
 /* Memory is the index's, which grows with the records; buffers and cache are of fixed size. Disk is
  * the log in use, overwritten versions included. */
 static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,
@@ -462,10 +464,10 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
     struct hanoi *h = arg;
     double index = 0, disk = 0, records = 0;
     for (size_t i = 0; i < count; i++) {
-        double here = (double)stat_of(&nodes[i], "records");
-        double bytes = (double)stat_of(&nodes[i], "segment_bytes");
+        double here = (double)session_stat(&nodes[i], "records");
+        double bytes = (double)session_stat(&nodes[i], "segment_bytes");
         char name[64];
-        index += (double)stat_of(&nodes[i], "index_bytes");
+        index += (double)session_stat(&nodes[i], "index_bytes");
         disk += bytes;
         records += here;
         snprintf(name, sizeof name, "disk.per_record.%s", nodes[i].name);
@@ -540,7 +542,7 @@ static int client_open(struct hanoi *h)
 {
     struct kho_options options;
     kho_options_init(&options);
-    options.cluster = h->options->cluster != NULL ? h->options->cluster : h->local.cluster;
+    options.cluster = h->collections.seeds;
     int error = wait_done(h, kho_open(&h->loop, &options, on_done, h, &h->client));
     if (error != 0)
         complain(h, options.cluster, error);
@@ -556,8 +558,17 @@ static void client_close(struct hanoi *h)
 
 static void work(struct hanoi *h)
 {
-    if (client_open(h) != 0 || collections_make(h) != 0)
+    h->collections = (struct collections){
+        .seeds = h->local.cluster, .names = collection_names, .count = COLLECTIONS};
+    if (h->options->cluster != NULL) {
+        h->collections.seeds = h->options->cluster;
+        h->collections.records = record_count(h);
+        h->collections.bytes = record_count(h) * RECORD_BYTES;
+    }
+    if (collections_prepare(&h->collections) != 0 || client_open(h) != 0) {
+        h->failures++;
         return;
+    }
     phases_run(h);
     scan_citizens(h);
     if (interrupted) {
@@ -566,7 +577,8 @@ static void work(struct hanoi *h)
         return;
     }
     report_phases(h);
-    seal(h);
+    flush(h);
+    verify(h);
     measure(h);
 }
 
@@ -597,16 +609,20 @@ int hanoi_run(const struct hanoi_options *options)
     report_claim_output(&h.report, options->json);
     report_row(&h.report, "scale", options->scale, "");
     signals_catch(on_signal);
-    local_memory(memory, h.census.citizens + h.census.eids + h.event_count, 0);
+    local_memory(memory, record_count(&h), 0);
     if (options->cluster == NULL && local_up(&h.local, options->dir, LOCAL_NODES, 1, memory) != 0)
         h.failures++;
     else
         work(&h);
     client_close(&h);
     uv_loop_close(&h.loop);
-    local_down(&h.local);
-    print_phases(&h);
-    print_rows(&h);
+    if (options->cluster != NULL && collections_cleanup(&h.collections, options->keep) != 0)
+        h.failures++;
+    local_down(&h.local, options->keep);
+    if (h.phase_count > 0) {
+        print_phases(&h);
+        print_rows(&h);
+    }
     if (options->json != NULL && report_write(&h.report, h.failures == 0, options->json) != 0)
         h.failures++;
     printf("%s\n", h.failures == 0 ? "ok: every record compared equal, all replicas agree"

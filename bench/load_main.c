@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "clients.h"
+#include "collections.h"
 #include "dry.h"
 #include "load_report.h"
 #include "local.h"
@@ -28,6 +29,7 @@ struct bench {
     struct values values;
     struct local local;
     const char *seeds;
+    struct collections collection;
     struct clients clients;
     struct report report;
     struct load_figures *sum; /* of all clients */
@@ -142,6 +144,21 @@ static void sleep_until(uint64_t at_ns)
         continue;
 }
 
+/* Waits like sleep_until(). On a running cluster it ends early, with a failure, if the load takes
+ * too much of the cluster's capacity. No check starts so late that it would delay the end. */
+static void wait_guarded(struct bench *b, uint64_t at_ns)
+{
+    const uint64_t interval_ns = (uint64_t)COLLECTIONS_CHECK_MS * 1000000;
+    while (b->options->cluster != NULL && b->failures == 0 && interrupted == 0 &&
+           uv_hrtime() + 2 * interval_ns < at_ns) {
+        sleep_until(uv_hrtime() + interval_ns);
+        if (collections_check_usage(&b->collection) != 0)
+            b->failures++;
+    }
+    if (b->failures == 0)
+        sleep_until(at_ns);
+}
+
 static double cpu_of_clients(const struct bench *b)
 {
     double sum = 0;
@@ -156,10 +173,10 @@ static double cpu_of_clients(const struct bench *b)
 static void window_wait(struct bench *b, struct load_window window)
 {
     struct load_costs *c = &b->costs;
-    sleep_until(window.begin_ns);
+    wait_guarded(b, window.begin_ns);
     c->nodes_seconds = -local_usage(&b->local).cpu_seconds;
     c->client_seconds = -cpu_of_clients(b);
-    sleep_until(window.end_ns);
+    wait_guarded(b, window.end_ns);
     struct process_usage usage = local_usage(&b->local);
     c->nodes_seconds += usage.cpu_seconds;
     c->client_seconds += cpu_of_clients(b);
@@ -199,7 +216,7 @@ static void clients_measure(struct bench *b)
     window.end_ns = window.begin_ns + (uint64_t)(o->seconds * 1e9);
     clients_go(&b->clients, window);
     window_wait(b, window);
-    if (interrupted == 0)
+    if (interrupted == 0 && b->failures == 0)
         b->failures += (int)clients_wait(&b->clients);
     shares_take(b);
 }
@@ -219,14 +236,6 @@ static void generator_measure(struct bench *b)
 
 /* --- Figures ---------------------------------------------------------------------------------- */
 
-static uint64_t stat_of(const struct kho_node_status *node, const char *name)
-{
-    for (size_t i = 0; i < node->stat_count; i++)
-        if (strcmp(node->stat_names[i], name) == 0)
-            return node->stats[i];
-    return 0;
-}
-
 struct bench_session {
     struct session session;
     struct bench *bench;
@@ -238,9 +247,9 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
     struct bench_session *s = arg;
     double records = 0, disk = 0, index = 0;
     for (size_t i = 0; i < count; i++) {
-        records += (double)stat_of(&nodes[i], "records");
-        disk += (double)stat_of(&nodes[i], "segment_bytes");
-        index += (double)stat_of(&nodes[i], "index_bytes");
+        records += (double)session_stat(&nodes[i], "records");
+        disk += (double)session_stat(&nodes[i], "segment_bytes");
+        index += (double)session_stat(&nodes[i], "index_bytes");
         if (nodes[i].status != 0 && s->bench->local.up) {
             fprintf(stderr, "kho-bench: node %s: %s\n", nodes[i].name,
                     kho_strerror(nodes[i].status));
@@ -316,34 +325,16 @@ static int nodes_start(struct bench *b)
     return 0;
 }
 
-static int collection_make(struct bench *b)
+static int collection_prepare(struct bench *b)
 {
-    struct session session;
     const struct load_options *o = b->options;
-    int error = session_open(&session, b->seeds, false);
-    if (error == 0)
-        error = session_collection(&session, o->collection);
-    session_close(&session);
-    /* Another run's records, or another machine's that runs now, would be taken for wrong ones. */
-    if (error == KHO_ECOLLECTIONEXISTS && o->loaded)
-        return 0;
-    if (error == KHO_ECOLLECTIONEXISTS && o->cluster == NULL) {
-        fprintf(stderr,
-                "kho-bench: %s has records of an earlier run in '%s': name another folder (--dir) "
-                "or collection (--collection)\n",
-                o->dir, o->collection);
-        b->failures++;
-    } else if (error == KHO_ECOLLECTIONEXISTS) {
-        fprintf(stderr,
-                "kho-bench: the cluster has a collection '%s' already: name another one "
-                "(--collection), drop it ('kho collection drop %s'), or read what it has "
-                "(get, mixed: --loaded)\n",
-                o->collection, o->collection);
-        b->failures++;
-    } else if (error != 0) {
-        complain(b, b->seeds, error);
+    b->collection = (struct collections){
+        .seeds = b->seeds, .names = &o->collection, .count = 1, .existing = o->loaded};
+    if (o->cluster != NULL && !o->loaded) {
+        b->collection.records = o->records;
+        b->collection.bytes = o->records * (VALUE_KEY + o->value_max);
     }
-    return error;
+    return collections_prepare(&b->collection);
 }
 
 static void run(struct bench *b)
@@ -351,9 +342,9 @@ static void run(struct bench *b)
     generator_measure(b);
     if (b->failures > 0)
         return;
-    if (nodes_start(b) != 0)
+    if (nodes_start(b) != 0 || collection_prepare(b) != 0)
         b->failures++;
-    else if (collection_make(b) == 0)
+    else
         clients_measure(b);
     judge(b);
     if (b->failures == 0)
@@ -377,10 +368,12 @@ int load_main(const struct load_options *options)
     load_report_settings(&b.report, options);
     signals_catch(on_signal);
     run(&b);
+    clients_stop(&b.clients);
+    if (options->cluster != NULL && collections_cleanup(&b.collection, options->keep) != 0)
+        b.failures++;
     if (options->json != NULL && report_write(&b.report, b.failures == 0, options->json) != 0)
         b.failures++;
-    clients_stop(&b.clients);
-    local_down(&b.local);
+    local_down(&b.local, options->keep);
     report_fini(&b.report);
     values_fini(&b.values);
     free(b.sum);

@@ -8,7 +8,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "collections.h"
 #include "value.h"
+
+#define COLLECTION_DEFAULT COLLECTIONS_PREFIX "load"
 
 enum kind { KIND_NUMBER, KIND_REAL, KIND_TEXT, KIND_FLAG, KIND_RANGE, KIND_PICK, KIND_MIX };
 
@@ -37,13 +40,14 @@ static const struct spec {
     {"cluster", "LIST", "HOST:PORT,… of a running cluster instead; its nodes' CPU isn't seen",
      AT(cluster), 0, 0, KIND_TEXT, OF_ALL},
     {"collection", "NAME",
-     "where the records go, in a running cluster for good: a new one, or with --loaded that\n"
-     "of an earlier run (default: bench)",
+     "the collection to create, or with --loaded that of an earlier run; its name must\n"
+     "start with '" COLLECTIONS_PREFIX "' (default " COLLECTION_DEFAULT ")",
      AT(collection), 0, 0, KIND_TEXT, OF_ALL},
     {"dir", "DIR",
-     "where local nodes keep their data; it stays there afterwards (default: a\n"
-     "temporary folder in $TMPDIR or /var/tmp, removed at the end)",
+     "where the local nodes' temporary directory is created (default: $TMPDIR or /var/tmp)",
      AT(dir), 0, 0, KIND_TEXT, OF_ALL},
+    {"keep", NULL, "do not remove the collection, or the local nodes' data, at the end", AT(keep),
+     0, 0, KIND_FLAG, OF_ALL},
     {"memory", "SIZE",
      "the bound on each local node's memory (default: by the records, 2G for new ones)", AT(memory),
      0, 0, KIND_TEXT, OF_ALL},
@@ -74,8 +78,9 @@ static const struct spec {
      "get, mixed: N records are loaded first (default 100,000)",
      AT(records), 0, 1e10, KIND_NUMBER, OF_KEYED},
     {"loaded", NULL,
-     "with --cluster: they are there from an earlier run of the same values and seed", AT(loaded),
-     0, 0, KIND_FLAG, OF_LOADED},
+     "with --cluster: use the records that an earlier run with --keep and the same values\n"
+     "and seed has loaded; their collection is not removed",
+     AT(loaded), 0, 0, KIND_FLAG, OF_LOADED},
     {"distribution", "D",
      "which of them: turn (one after another, default of put), uniform (default of get),\n"
      "zipfian or latest (default of mixed: the workload's)",
@@ -229,7 +234,7 @@ static struct load_options options_default(enum load_command command)
                                  .value_min = 300,
                                  .value_max = 300,
                                  .seed = 1,
-                                 .collection = "bench"};
+                                 .collection = COLLECTION_DEFAULT};
 }
 
 static void options_complete(struct load_options *o)
@@ -250,6 +255,11 @@ static void options_complete(struct load_options *o)
 /* Rules that span options. */
 static int options_check(const struct load_options *o, char *why, size_t room)
 {
+    if (strncmp(o->collection, COLLECTIONS_PREFIX, strlen(COLLECTIONS_PREFIX)) != 0)
+        return say(why, room,
+                   "--collection '%s' is not allowed: to protect real data, benchmarks use only "
+                   "collections whose names start with '" COLLECTIONS_PREFIX "'",
+                   o->collection);
     if (o->cluster != NULL && o->local != 0)
         return say(why, room,
                    "--cluster uses a running cluster and --local starts one: only one of them");

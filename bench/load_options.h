@@ -17,7 +17,7 @@ struct load_options {
     uint64_t shards;        /* of each local node */
     const char *cluster;    /* "HOST:PORT,…" instead */
     const char *collection; /* where the records go */
-    const char *dir;        /* of local nodes; NULL: a temporary one */
+    const char *dir;        /* the parent of the local nodes' directory, or NULL */
     const char *memory;     /* of each local node; NULL: by the number of records */
     uint64_t clients;       /* processes */
     /* Records a call, and calls that each client has under way. */
@@ -32,6 +32,7 @@ struct load_options {
     uint64_t value_min, value_max; /* bytes */
     bool incompressible;
     bool plain; /* the client compresses no values */
+    bool keep;  /* The collection, or the data of local nodes, is not removed at the end. */
     uint64_t seed;
     const char *json;      /* where the report goes; NULL: nowhere */
     const char *histogram; /* where the distribution of latencies goes; NULL: nowhere */

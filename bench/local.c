@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -116,17 +117,20 @@ static int local_inquire(struct local *local)
 }
 
 /* /var/tmp lies on a disk where /tmp may lie in memory, which direct I/O refuses. */
-static int dir_make(struct local *local)
+static int dir_make(struct local *local, const char *parent)
 {
-    const char *base = getenv("TMPDIR");
-    snprintf(local->dir, sizeof local->dir, "%s/kho-bench-XXXXXX",
-             base != NULL && base[0] != '\0' ? base : "/var/tmp");
+    if (parent != NULL)
+        (void)mkdir(parent, 0777); /* If this fails, mkdtemp() reports why. */
+    else
+        parent = getenv("TMPDIR");
+    if (parent == NULL || parent[0] == '\0')
+        parent = "/var/tmp";
+    snprintf(local->dir, sizeof local->dir, "%s/kho-bench-XXXXXX", parent);
     if (mkdtemp(local->dir) == NULL) {
-        fprintf(stderr, "kho-bench: can't make a folder %s: %s; name another with --dir\n",
-                local->dir, strerror(errno));
+        fprintf(stderr, "kho-bench: cannot create a directory in %s: %s; name another with --dir\n",
+                parent, strerror(errno));
         return -1;
     }
-    local->temporary = true;
     return 0;
 }
 
@@ -140,15 +144,13 @@ char *local_memory(char *to, uint64_t records, uint64_t cached_bytes)
     return to;
 }
 
-int local_up(struct local *local, const char *dir, unsigned nodes, unsigned shards,
+int local_up(struct local *local, const char *parent, unsigned nodes, unsigned shards,
              const char *memory)
 {
     char verb[] = "up", words[6][16] = {"--memory", "", "--nodes", "", "--shards", ""};
     *local = (struct local){.node_count = 0};
     kho_find(local->kho, sizeof local->kho);
-    if (dir != NULL)
-        snprintf(local->dir, sizeof local->dir, "%s", dir);
-    else if (dir_make(local) != 0)
+    if (dir_make(local, parent) != 0)
         return -1;
     local->up = true;
     snprintf(words[1], sizeof words[1], "%s", memory);
@@ -163,7 +165,7 @@ int local_up(struct local *local, const char *dir, unsigned nodes, unsigned shar
     if (rc == 0)
         rc = local_inquire(local);
     if (rc != 0)
-        local_down(local);
+        local_down(local, false);
     return rc == 0 ? 0 : -1;
 }
 
@@ -180,15 +182,18 @@ struct process_usage local_usage(const struct local *local)
     return sum;
 }
 
-void local_down(struct local *local)
+void local_down(struct local *local, bool keep)
 {
     if (!local->up)
         return;
     char verb[] = "down", destroy[] = "--destroy";
     local->up = false;
-    if (local_run(local, verb, (char *[]){local->temporary ? destroy : NULL, NULL}, -1) != 0)
+    if (local_run(local, verb, (char *[]){keep ? NULL : destroy, NULL}, -1) != 0)
         fprintf(stderr, "kho-bench: the nodes in %s may still run: 'kho local down --dir %s'\n",
                 local->dir, local->dir);
-    else if (local->temporary)
+    else if (keep)
+        fprintf(stderr, "kho-bench: kept the nodes' data; 'kho local up --dir %s' starts them\n",
+                local->dir);
+    else
         rmdir(local->dir);
 }

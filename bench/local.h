@@ -15,7 +15,6 @@ enum { LOCAL_NODES_MAX = 16 };
 struct local {
     char kho[4096]; /* the program */
     char dir[4096]; /* the nodes' folders */
-    bool temporary; /* `dir` was made here, and is removed at the end */
     bool up;
     char cluster[2048]; /* HOST:PORT,… */
     size_t node_count;
@@ -25,16 +24,17 @@ struct local {
     } nodes[LOCAL_NODES_MAX];
 };
 
-/* So many nodes, 1 to 9, of that much memory each ("2G"). `dir` NULL: a folder made in $TMPDIR or
+/* So many nodes, 1 to 9, of that much memory each ("2G"). Their data goes into a new directory
+ * inside `parent`, so an existing cluster is never touched. If `parent` is NULL, it is $TMPDIR or
  * /var/tmp. 0, or -1 with a sentence on stderr; then nothing is left running. */
-int local_up(struct local *local, const char *dir, unsigned nodes, unsigned shards,
+int local_up(struct local *local, const char *parent, unsigned nodes, unsigned shards,
              const char *memory);
 /* Memory for that many records, whose values the cache holds up to `cached_bytes`: text for
  * local_up in `to`, of at least 32 bytes. Returns `to`. */
 char *local_memory(char *to, uint64_t records, uint64_t cached_bytes);
 /* What the nodes have used together. */
 struct process_usage local_usage(const struct local *local);
-/* Stops the nodes and removes their data, unless the caller named the folder. */
-void local_down(struct local *local);
+/* Stops the nodes and removes their data. With `keep`, it prints where the data is instead. */
+void local_down(struct local *local, bool keep);
 
 #endif

@@ -33,18 +33,30 @@ static const char usage[] =
     "  engine    measures one shard without sockets, beside what its disk and core can do at best\n"
     "  dictionary  what a dictionary would save of the disk when small records are compressed\n"
     "  help [COMMAND]\n"
-    "            this, or the options of put, append, get, mixed, churn, engine, dictionary\n"
+    "            this text, or the options of a command (the same as COMMAND --help)\n"
     "  version   the program's version\n"
     "\n"
-    "Options of hanoi\n"
+    "A benchmark starts its own local nodes, unless --cluster names a running cluster. There it\n"
+    "uses only collections named bench.*, and drops them at the end unless --keep is given.\n"
+    "\n"
+    "Exit codes: 0 everything compared equal, 1 something failed or differed, 2 wrong use.\n";
+
+static const char hanoi_help[] =
+    "usage: kho-bench hanoi [OPTION…]\n"
+    "\n"
+    "  Loads a population like Hà Nội's into the collections bench.population, bench.eid and\n"
+    "  bench.activation. Then it updates one citizen in a hundred, reads every record back and\n"
+    "  compares all replicas.\n"
+    "\n"
     "  --scale F        1.0 is 6,018,769 citizens, 4,026,354 identity files, 543,906 activation\n"
     "                   events (default 0.01)\n"
     "  --seed N         the same seed makes the same records (default 1)\n"
     "  --batch N        records a call, 1 to 65,536 (default 256)\n"
     "  --inflight N     calls under way at once, 1 to 1,024 (default 8)\n"
-    "  --dir DIR        where the nodes keep their data; it stays there afterwards (default: a\n"
-    "                   temporary folder in $TMPDIR or /var/tmp, removed at the end)\n"
-    "  --cluster LIST   HOST:PORT,… of an empty cluster to use instead\n"
+    "  --dir DIR        where the local nodes' temporary directory is created (default: $TMPDIR\n"
+    "                   or /var/tmp)\n"
+    "  --cluster LIST   HOST:PORT,… of a running cluster to use instead of local nodes\n"
+    "  --keep           do not remove the collections, or the local nodes' data, at the end\n"
     "  --json FILE      the report, as JSON (-: standard output)\n"
     "\n"
     "Exit codes: 0 everything compared equal, 1 something failed or differed, 2 wrong use.\n";
@@ -78,11 +90,15 @@ static int scale_of(const char *text, double *ret)
 
 static int hanoi_main(int argc, char **argv)
 {
-    static const struct option known[] = {
-        {"scale", required_argument, NULL, 's'},   {"seed", required_argument, NULL, 'r'},
-        {"batch", required_argument, NULL, 'b'},   {"inflight", required_argument, NULL, 'i'},
-        {"dir", required_argument, NULL, 'd'},     {"json", required_argument, NULL, 'j'},
-        {"cluster", required_argument, NULL, 'c'}, {NULL, 0, NULL, 0}};
+    static const struct option known[] = {{"scale", required_argument, NULL, 's'},
+                                          {"seed", required_argument, NULL, 'r'},
+                                          {"batch", required_argument, NULL, 'b'},
+                                          {"inflight", required_argument, NULL, 'i'},
+                                          {"dir", required_argument, NULL, 'd'},
+                                          {"json", required_argument, NULL, 'j'},
+                                          {"cluster", required_argument, NULL, 'c'},
+                                          {"keep", no_argument, NULL, 'k'},
+                                          {NULL, 0, NULL, 0}};
     struct hanoi_options o = {
         .scale = 0.01, .seed = 1, .batch = BATCH_DEFAULT, .inflight = INFLIGHT_DEFAULT};
     unsigned long long n = 0;
@@ -103,6 +119,8 @@ static int hanoi_main(int argc, char **argv)
             o.dir = optarg;
         } else if (option == 'c') {
             o.cluster = optarg;
+        } else if (option == 'k') {
+            o.keep = true;
         } else if (option == 'j') {
             o.json = optarg;
         } else {
@@ -114,7 +132,7 @@ static int hanoi_main(int argc, char **argv)
         error = -1;
     }
     if (error != 0) {
-        fprintf(stderr, "'kho-bench help' lists the options\n");
+        fprintf(stderr, "'kho-bench help hanoi' lists the options\n");
         return 2;
     }
     return hanoi_run(&o);
@@ -124,10 +142,6 @@ static int load_run_main(enum load_command command, int argc, char **argv)
 {
     struct load_options options;
     char why[512];
-    if (argc == 1 && strcmp(argv[0], "--help") == 0) {
-        load_options_help(command);
-        return 0;
-    }
     if (load_options_parse(command, argc, argv, &options, why, sizeof why) != 0) {
         fprintf(stderr, "kho-bench: %s\n'kho-bench help %s' lists the options\n", why,
                 load_command_name(command));
@@ -145,41 +159,56 @@ static enum load_command load_command_of(const char *word)
     return command;
 }
 
+/* The commands other than the loads, which load_options.c describes. */
+static const struct {
+    const char *name, *help;
+    int (*run)(int argc, char **argv);
+} commands[] = {{"hanoi", hanoi_help, hanoi_main},
+                {"churn", churn_help, churn_main},
+                {"engine", engine_help, engine_main},
+                {"dictionary", dictionary_help, dictionary_main}};
+
+static bool has_help_option(int argc, char **argv)
+{
+    for (int i = 1; i < argc; i++)
+        if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0)
+            return true;
+    return false;
+}
+
+static int print_help(const char *text)
+{
+    fputs(text, stdout);
+    return 0;
+}
+
 int main(int argc, char **argv)
 {
     const char *command = argc > 1 ? argv[1] : "";
+    bool help = has_help_option(argc, argv);
     kho_standard_open();
+    if (strcmp(command, "help") == 0) {
+        help = true;
+        command = argc > 2 ? argv[2] : "";
+    }
     enum load_command load = load_command_of(command);
+    if (load != LOAD_COMMANDS && help) {
+        load_options_help(load);
+        return 0;
+    }
     if (load != LOAD_COMMANDS)
         return load_run_main(load, argc - 2, argv + 2);
-    if (strcmp(command, "help") == 0 && argc > 2) {
-        load = load_command_of(argv[2]);
-        if (load != LOAD_COMMANDS)
-            load_options_help(load);
-        else if (strcmp(argv[2], "dictionary") == 0)
-            fputs(dictionary_help, stdout);
-        else if (strcmp(argv[2], "churn") == 0)
-            fputs(churn_help, stdout);
-        else
-            fputs(strcmp(argv[2], "engine") == 0 ? engine_help : usage, stdout);
-        return 0;
-    }
-    if (strcmp(command, "hanoi") == 0)
-        return hanoi_main(argc - 1, argv + 1);
-    if (strcmp(command, "churn") == 0)
-        return churn_main(argc - 1, argv + 1);
-    if (strcmp(command, "engine") == 0)
-        return engine_main(argc - 1, argv + 1);
-    if (strcmp(command, "dictionary") == 0)
-        return dictionary_main(argc - 1, argv + 1);
-    if (strcmp(command, "help") == 0 || strcmp(command, "--help") == 0) {
-        fputs(usage, stdout);
-        return 0;
-    }
+    for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++)
+        if (strcmp(command, commands[i].name) == 0)
+            return help ? print_help(commands[i].help) : commands[i].run(argc - 1, argv + 1);
+    if (help)
+        return print_help(usage);
     if (strcmp(command, "version") == 0 || strcmp(command, "--version") == 0) {
         printf("kho-bench %s\n", kho_version_string());
         return 0;
     }
+    if (argc > 1)
+        fprintf(stderr, "kho-bench: unknown command '%s'\n", command);
     fputs(usage, stderr);
     return 2;
 }

@@ -1,6 +1,8 @@
 /* session.c: runs the loop until the call's callback has run. */
 #include "session.h"
 
+#include <string.h>
+
 void session_done(struct kho *client, int status, void *arg)
 {
     struct session *session = arg;
@@ -61,4 +63,12 @@ int session_flush(struct session *session)
 {
     return session_wait(session,
                         kho_flush(session->client, SESSION_DEADLINE_MS, session_done, session));
+}
+
+uint64_t session_stat(const struct kho_node_status *node, const char *name)
+{
+    for (size_t i = 0; i < node->stat_count; i++)
+        if (strcmp(node->stat_names[i], name) == 0)
+            return node->stats[i];
+    return 0;
 }

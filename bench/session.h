@@ -32,4 +32,7 @@ int session_wait(struct session *session, int error);
 int session_collection(struct session *session, const char *name);
 int session_flush(struct session *session);
 
+/* Returns the node's statistic of that name, or 0 if the node has not reported it. */
+uint64_t session_stat(const struct kho_node_status *node, const char *name);
+
 #endif

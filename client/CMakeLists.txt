@@ -34,13 +34,13 @@ if(NOT KHO_SANITIZE AND NOT KHO_FUZZ)
 endif()
 
 # The archive holds one object whose inner names are local, so that a program's own client_create()
-# doesn't clash with ours.
-set(KHO_OBJECT ${CMAKE_CURRENT_BINARY_DIR}/libkho.o)
+# doesn't clash with ours. Make has no rule for the objects of another target, so the command also
+# depends on the targets that build them.
+set(KHO_OBJECT ${CMAKE_CURRENT_BINARY_DIR}/libkho$<CONFIG>.o)
 add_custom_command(OUTPUT ${KHO_OBJECT}
   COMMAND ${CMAKE_LINKER} -r -o ${KHO_OBJECT} ${KHO_OBJECTS}
   COMMAND ${CMAKE_OBJCOPY} --localize-hidden ${KHO_OBJECT}
-  DEPENDS ${KHO_OBJECTS} COMMAND_EXPAND_LISTS VERBATIM)
-set_source_files_properties(${KHO_OBJECT} PROPERTIES EXTERNAL_OBJECT TRUE GENERATED TRUE)
+  DEPENDS kho_driver kho_client_core ${KHO_OBJECTS} COMMAND_EXPAND_LISTS VERBATIM)
 add_library(kho_static STATIC ${KHO_OBJECT})
 set_target_properties(kho_static PROPERTIES OUTPUT_NAME kho LINKER_LANGUAGE C)
 target_link_libraries(kho_static PRIVATE $<BUILD_INTERFACE:kho_flags> ${KHO_LIBRARIES})

@@ -22,6 +22,7 @@ static void probe_group(struct conn *conn, struct serve_policy *policy, const ui
     struct wire_probe_ask asks[STORE_GROUP];
     struct wire_probe_answer answers[STORE_GROUP];
     const struct store *store = serve_of(conn)->store;
+    KHO_ASSERT(count > 0);
     for (uint32_t i = 0; i < count; i++) {
         wire_probe_ask_decode(body + (size_t)i * WIRE_PROBE_ASK, &asks[i]);
         map_prefetch(store_map(store), asks[i].partition);

@@ -15,7 +15,8 @@ build_kho() {
     rm -f "$log"
 }
 
-# The same with the tests.
+# Does the same with the tests, and first installs the packages that they need.
 build_tests() {
-    build_kho "$1" "$2" -DKHO_TESTS=ON "${@:3}"
+    "$KHO_ROOT/tests/lib/install-deps" --tests >&2 &&
+        build_kho "$1" "$2" -DKHO_TESTS=ON "${@:3}"
 }

@@ -112,6 +112,8 @@ static void refused(void **state)
         {LOAD_PUT, "--value 300...400", "--value"},
         {LOAD_PUT, "--value 16777217", "--value"},
         {LOAD_PUT, "--bogus 1", "--bogus"},
+        {LOAD_PUT, "--collection population", "start with 'bench.'"},
+        {LOAD_MIXED, "--cluster a:1 --loaded --collection bench", "start with 'bench.'"},
         {LOAD_PUT, "more", "more"},
         {LOAD_PUT, "--incompressible=1", "value"},
         {LOAD_APPEND, "--records 5", "--records"},

@@ -1,0 +1,48 @@
+/* collections.h: the collections that a benchmark writes to, from the checks before the first write
+ * to the cleanup.
+ *
+ * A benchmark may run on a cluster that holds real data. It therefore uses only collections whose
+ * names start with COLLECTIONS_PREFIX, and it drops only those that it has created itself. */
+#ifndef KHO_BENCH_COLLECTIONS_H
+#define KHO_BENCH_COLLECTIONS_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#define COLLECTIONS_PREFIX   "bench."
+#define COLLECTIONS_CHECK_MS 3000u
+
+/* What a cluster has free. A node that does not respond counts as the mean of the others. */
+struct capacity {
+    double disk_bytes, index_bytes;
+};
+
+struct collections {
+    const char *seeds;        /* the cluster's addresses; borrowed */
+    const char *const *names; /* borrowed; each starts with COLLECTIONS_PREFIX */
+    size_t count;
+    bool existing; /* An earlier run has filled them, so they are neither created nor dropped. */
+    /* What one replica of the run's records will need, or 0 if that is not known in advance. */
+    uint64_t records, bytes;
+
+    size_t created;          /* The first `created` names belong to this run. Starts at 0. */
+    struct capacity initial; /* measured before the first write */
+};
+
+/* Checks that the names are free (or, with `existing`, that they exist) and that the records take
+ * at most half of the cluster's free disk space and index memory. Then it creates the collections.
+ * If a check fails, the cluster is unchanged. Returns 0, or -1 after a message on standard error.
+ * Call collections_cleanup() in both cases. */
+int collections_prepare(struct collections *collections);
+
+/* Guards a run whose size is not known in advance; call it every few seconds. Returns -1 after a
+ * message on standard error if half of the initial free disk space or index memory is gone. Returns
+ * 0 otherwise, also if the cluster does not respond within COLLECTIONS_CHECK_MS. */
+int collections_check_usage(const struct collections *collections);
+
+/* Drops the collections that collections_prepare() has created. With `keep`, it only prints their
+ * names. Returns 0, or -1 after a message on standard error that names what is left behind. */
+int collections_cleanup(struct collections *collections, bool keep);
+
+#endif
