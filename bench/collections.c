@@ -3,6 +3,7 @@
  * of a client that was interrupted. */
 #include "collections.h"
 
+#include <math.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -10,7 +11,7 @@
 
 #include "session.h"
 
-enum { INDEX_BYTES_PER_RECORD = 32, DROP_DEADLINE_MS = 10000 };
+enum { INDEX_BYTES_PER_RECORD = 32, BUFFER_BYTES = 72 << 20, DROP_DEADLINE_MS = 10000 };
 
 struct status_call {
     struct session *session;
@@ -61,10 +62,13 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
     struct status_call *call = arg;
     double disk = 0, index = 0, responded = 0;
     for (size_t i = 0; i < count; i++) {
+        if (nodes[i].status != 0)
+            continue;
+        responded++;
         disk += (double)session_stat(&nodes[i], "disk_free");
-        index += (double)session_stat(&nodes[i], "memory_max") -
+        /* An estimate: the cache takes an eighth of the limit, and the buffers a fixed amount. */
+        index += (double)session_stat(&nodes[i], "memory_max") * 7 / 8 - BUFFER_BYTES -
                  (double)session_stat(&nodes[i], "index_bytes");
-        responded += nodes[i].status == 0;
     }
     if (responded > 0)
         call->capacity = (struct capacity){.disk_bytes = disk / responded * (double)count,
@@ -96,7 +100,7 @@ static int check_half(const struct collections *collections, struct capacity nee
             "the cluster had free; make the run smaller\n",
             verb, (disk ? needed.disk_bytes : needed.index_bytes) / mib,
             disk ? "disk space" : "index memory",
-            (disk ? initial->disk_bytes : initial->index_bytes) / mib);
+            fmax(disk ? initial->disk_bytes : initial->index_bytes, 0) / mib);
     return -1;
 }
 

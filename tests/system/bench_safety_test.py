@@ -5,7 +5,7 @@ import os
 import re
 import signal
 
-from harness import BIN, KHO, NODE, Cluster, Program, check, done, path, run, say, wait_for
+from harness import BIN, KHO, NODE, Cluster, Node, Program, check, done, path, run, say, wait_for
 
 BENCH = os.path.join(BIN, "kho-bench")
 cluster = Cluster("population")
@@ -57,6 +57,15 @@ wait_for("the benchmark's collection", lambda: "bench.load" in collections())
 running.process.send_signal(signal.SIGINT)
 running.wait(expect=1)
 expect_collections("bench.eid")
+
+say("a run of unknown size stops when it has taken half of the free memory")
+small = Node("small", "--memory", "84M").start()
+address = "127.0.0.1:%d" % small.port
+run(KHO, "cluster", "init", address)
+ended = run(BENCH, "append", "--cluster", address, "--seconds", "200", "--rate", "20000",
+            "--value", "40", expect=1, within=120)
+check("stopped: the run has used" in ended.text and "of index memory" in ended.text, str(ended))
+check(run(KHO, "--cluster", address, "collection", "ls", "--json").json() == [], "it has cleaned up")
 
 say("--dir that names a real local cluster does not use or stop that cluster")
 files = sorted(os.listdir(cluster.dir))
