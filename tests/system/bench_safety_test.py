@@ -59,7 +59,7 @@ running.wait(expect=1)
 expect_collections("bench.eid")
 
 say("a run of unknown size stops when it has taken half of the free memory")
-small = Node("small", "--memory", "84M").start()
+small = Node("small", "--memory", "92M").start()
 address = "127.0.0.1:%d" % small.port
 run(KHO, "cluster", "init", address)
 ended = run(BENCH, "append", "--cluster", address, "--seconds", "200", "--rate", "20000",
