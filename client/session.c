@@ -13,6 +13,7 @@
 
 #include "epoch.h"
 #include "item.h"
+#include "skew.h"
 
 static void session_state_set(struct session *session, enum session_state state, struct kho_now now)
 {
@@ -324,6 +325,7 @@ static void session_up(struct client *client, struct session *session, struct kh
     session->durable = session->hello.durable;
     session->wall_ms = session->hello.wall_ms;
     session->wall_heard_ns = now.mono_ns;
+    skew_session_up(client, session, now);
     if (epoch_ahead(client, session)) {
         (void)epoch_ahead_heard(client, session, now);
     } else if (session->epoch < client->map.epoch) {

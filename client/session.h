@@ -184,6 +184,9 @@ struct session {
     struct request map_request;
     bool refresh; /* client->refreshing counts its map_request */
     struct request behind_request;
+    struct request report_request; /* a health report (skew.h) */
+    uint8_t report_body[WIRE_HEALTH_REPORT];
+    bool skew_reported; /* a report was sent on this connection */
 
     struct client_op connect_op;
     struct client_op close_op;

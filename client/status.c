@@ -5,7 +5,7 @@
  * has its status; its incarnation is the one that it told last, since a node that was made anew
  * answers HELLO and is what a person wants to see. The call fails only without a map, for memory,
  * or when it is cancelled: at its deadline it tells what it has. */
-#include "session.h"
+#include "skew.h"
 
 enum status_phase { STATUS_WAIT, STATUS_ASK, STATUS_ENDED };
 
@@ -77,12 +77,43 @@ static void status_forget(struct client *client, struct status *status)
     status->node_count = 0;
 }
 
-static void status_end(struct client *client, struct status *status, int code)
+/* A node only knows what clients told it about the cluster's time and epoch. This call has just
+ * compared all nodes, so it replaces those statistics, and corrects a node that believes otherwise.
+ */
+static void status_compare(struct client *client, struct status *status, struct kho_now now)
+{
+    struct skew_reference reference = skew_reference(client, now);
+    struct wire_health_report report = {.epoch = client->map.epoch};
+    for (uint32_t i = 0; i < status->node_count; i++)
+        if (status->nodes[i].answered)
+            report.epoch = kho_max(report.epoch, status->results[i].epoch);
+    for (uint32_t i = 0; i < status->node_count && i < client->remote_count; i++) {
+        if (status->results[i].status != 0 || !status->nodes[i].answered)
+            continue;
+        const struct remote *remote = client->remotes[i];
+        uint64_t *stats = status->nodes[i].stats;
+        uint64_t believed_behind = stats[STAT_epochs_behind];
+        bool believed_wrong = stats[STAT_clock_ahead_ms] != 0 || stats[STAT_clock_behind_ms] != 0;
+        report.clock_skew_ms = skew_of(remote->sessions[0], &reference, now);
+        if (report.clock_skew_ms != KHO_CLOCK_SKEW_UNKNOWN)
+            wire_clock_stats(report.clock_skew_ms, stats);
+        stats[STAT_epochs_behind] = report.epoch - status->results[i].epoch;
+        if (!believed_wrong && believed_behind == 0 && stats[STAT_clock_ahead_ms] == 0 &&
+            stats[STAT_clock_behind_ms] == 0 && stats[STAT_epochs_behind] == 0)
+            continue;
+        for (uint32_t shard = 0; shard < remote->shards; shard++)
+            skew_report(client, remote->sessions[shard], &report, now);
+    }
+}
+
+static void status_end(struct client *client, struct status *status, int code, struct kho_now now)
 {
     if (code == 0)
         for (uint32_t i = 0; i < status->part_count; i++)
             if (status->parts[i].asked && status->results[status->parts[i].node].status == 0)
                 status->results[status->parts[i].node].status = KHO_EDEADLINE;
+    if (code == 0)
+        status_compare(client, status, now);
     status_drop(client, status);
     status_move(status, STATUS_ENDED);
     for (uint32_t i = 0; i < status->node_count; i++)
@@ -97,7 +128,9 @@ static void status_end(struct client *client, struct status *status, int code)
 static bool status_is_shared(uint32_t stat)
 {
     return stat == STAT_disk_free || stat == STAT_epoch || stat == STAT_recovery_ms ||
-           stat == STAT_scrub_age;
+           stat == STAT_scrub_age || stat == STAT_disk_stalled_ms ||
+           stat == STAT_writes_stalled_ms || stat == STAT_clock_behind_ms ||
+           stat == STAT_clock_ahead_ms || stat == STAT_epochs_behind;
 }
 
 static void status_frame(struct client *client, struct request *request,
@@ -151,7 +184,7 @@ static void status_ended(struct client *client, struct request *request, int cod
         status->results[part->node].status = code;
     status_hello(client, status, part, now);
     if (--status->waiting == 0)
-        status_end(client, status, 0);
+        status_end(client, status, 0, now);
 }
 
 static int status_ask(struct client *client, struct status *status, struct status_part *part,
@@ -239,13 +272,14 @@ static void status_timer(struct client *client, struct call *call, struct kho_no
     struct status *status = status_of(call);
     if (now.mono_ns >= call->deadline_ns) {
         if (status->phase == STATUS_ASK)
-            status_end(client, status, 0);
+            status_end(client, status, 0, now);
         else
-            status_end(client, status, client->map_error != 0 ? client->map_error : KHO_EDEADLINE);
+            status_end(client, status, client->map_error != 0 ? client->map_error : KHO_EDEADLINE,
+                       now);
     } else if (status->phase == STATUS_WAIT && client_has_map(client)) {
         int rc = status_start(client, status, now);
         if (rc != 0)
-            status_end(client, status, rc);
+            status_end(client, status, rc, now);
     } else {
         call_timer_set(client, call, call->deadline_ns);
     }
@@ -253,8 +287,7 @@ static void status_timer(struct client *client, struct call *call, struct kho_no
 
 static void status_cancel(struct client *client, struct call *call, struct kho_now now)
 {
-    (void)now;
-    status_end(client, status_of(call), KHO_ECANCELED);
+    status_end(client, status_of(call), KHO_ECANCELED, now);
 }
 
 /* The nodes of the newer map are asked: some may have come, gone or moved. */

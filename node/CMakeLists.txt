@@ -2,7 +2,7 @@
 # io_uring, sockets, the data folder, options, the log. Both are libraries, since kho-bench measures
 # the engine without the program around it.
 set(KHO_NODE_DRIVER options.c init.c folder.c listen.c journal.c shards.c team.c driver.c disk.c
-  greet.c peers.c uring.c)
+  greet.c peers.c uring.c capacity.c)
 
 file(GLOB KHO_NODE_CORE RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS *.c)
 list(REMOVE_ITEM KHO_NODE_CORE main.c ${KHO_NODE_DRIVER})

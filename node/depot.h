@@ -56,7 +56,6 @@ struct depot {
     struct index *index;      /* made with the first map */
     bool no_space;            /* the next segment found no room */
     bool space_told;          /* an event said so, since the last segment was made */
-    bool reserve_told;        /* an event said that less than the reserve is free */
     uint64_t memory_full_ns;  /* when a new key was last refused for want of memory; 0: long ago */
     uint64_t values_unknown;
     uint64_t scanned;     /* records that scans have passed: a service's work, as reads are */

@@ -8,13 +8,38 @@
 #include <sys/random.h>
 #include <time.h>
 
+#include "capacity.h"
 #include "folder.h"
+#include "shard.h"
+
+/* Warns if the volume is too small for the default reserve and the chosen segment size, and says
+ * so if it made the default segment size smaller. */
+static void volume_report(const struct options *options, const struct identity *identity,
+                          uint64_t free_bytes, const struct shard_options *defaults)
+{
+    char text[CAPACITY_TEXT_MAX];
+    if (!capacity_volume_fits(options->data, free_bytes, identity->shard_count,
+                              identity->segment_bytes, defaults->reserve_bytes, text))
+        fprintf(stderr, "kho-node: warning: %s\n", text);
+    else if (options->segment_bytes == 0 && identity->segment_bytes < defaults->segment_bytes)
+        fprintf(stderr,
+                "kho-node: warning: the volume of %s has only %llu MiB free, too small for the "
+                "default segment size; using --segment-size %lluM\n",
+                options->data, (unsigned long long)(free_bytes >> 20),
+                (unsigned long long)(identity->segment_bytes >> 20));
+}
 
 int init_run(const struct options *options)
 {
     char error[FOLDER_ERROR_MAX], incarnation[33], size[32];
     struct identity identity = {.shard_count = (uint32_t)options->shards,
                                 .segment_bytes = options->segment_bytes};
+    struct shard_options defaults;
+    shard_options_init(&defaults);
+    uint64_t free_bytes = capacity_free_bytes(options->data);
+    if (identity.segment_bytes == 0)
+        identity.segment_bytes =
+            capacity_segment_bytes(free_bytes, identity.shard_count, defaults.reserve_bytes);
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
     identity.created_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
@@ -28,6 +53,7 @@ int init_run(const struct options *options)
         fprintf(stderr, "kho-node: %s\n", error);
         return 1;
     }
+    volume_report(options, &identity, free_bytes, &defaults);
     folder_id_text(&identity.incarnation, incarnation);
     options_size_text(identity.segment_bytes, size, sizeof size);
     if (options->json)

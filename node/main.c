@@ -4,14 +4,15 @@
  * shards_run() until a signal. The listening socket comes first, since it changes nothing. Exit
  * codes stand in the help below. */
 #include <errno.h>
-#include <signal.h>
 #include <sys/prctl.h>
 #include <sys/random.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include <kho/signals.h>
 #include <kho/standard.h>
 
+#include "capacity.h"
 #include "folder.h"
 #include "init.h"
 #include "journal.h"
@@ -35,7 +36,8 @@ static const char help_text[] =
     "INIT\n"
     "  Makes the data folder DIR (mode 0700) with a new random incarnation. DIR must not exist or\n"
     "  must be empty: records are never overwritten.\n"
-    "  --segment-size SIZE  of a segment file, 32M to 256M, a multiple of 1M (256M)\n"
+    "  --segment-size SIZE  of a segment file, 32M to 256M, a multiple of 1M (256M, or less if\n"
+    "                       the volume is too small for that)\n"
     "  --shards N           shards of the folder, 1 to 256, fixed from then on: each is a thread "
     "with\n"
     "                       a log of its own, so one for each core that the node may use (1)\n"
@@ -43,7 +45,8 @@ static const char help_text[] =
     "\n"
     "RUN\n"
     "  Serves the data folder DIR until SIGTERM or SIGINT; then it finishes what is in flight and\n"
-    "  leaves. A second signal makes it leave at once, which is as safe as a crash.\n"
+    "  leaves. A second signal makes it leave at once, which is as safe as a crash. SIGHUP,\n"
+    "  SIGUSR1 and SIGUSR2 are logged and ignored.\n"
     "  --data DIR           the data folder, where it isn't given as a word\n"
     "  --listen HOST:PORT   where to listen; port 0: any free one, named in the log\n"
     "                       (127.0.0.1:7700)\n"
@@ -155,6 +158,8 @@ static int folder_serve(const struct options *options, const struct folder *fold
     folder_id_text(&folder->identity.incarnation, incarnation);
     options_size_text(options->memory_bytes, memory, sizeof memory);
     limits_raise(options->connections * count);
+    capacity_check_memory(options->memory_bytes);
+    capacity_check_volumes(options->data, folder, options->reserve_bytes);
     snprintf(serving, sizeof serving, "folder %s, incarnation %s, memory %s", options->data,
              incarnation, memory);
     switch (shards_run(&shards)) {
@@ -187,7 +192,11 @@ static int run(int argc, char **argv)
     if (options.help)
         return help_print();
     journal_open((enum event_level)options.log_level);
-    signal(SIGPIPE, SIG_IGN);
+    /* The signals to ignore stay pending until shards_run() logs them. */
+    sigset_t ignored;
+    kho_signals_init();
+    kho_signals_ignored(&ignored);
+    sigprocmask(SIG_BLOCK, &ignored, NULL);
     huge_pages_refuse();
     int listen_fd = listen_bind(options.listen, options.insecure != 0, address, sizeof address,
                                 error, sizeof error);

@@ -75,8 +75,10 @@ struct op {
     uint64_t offset;
     uint8_t *data; /* file I/O: aligned to the shard's alignment, as are offset and len */
     uint32_t len;
-    void *context;   /* the owner's own */
-    uint64_t driver; /* the driver's own */
+    void *context;          /* the owner's own */
+    uint64_t driver;        /* the driver's own */
+    struct queue in_flight; /* of a disk operation: see health.h */
+    uint64_t started_ns;
 };
 
 /* Memory that ops of files use again and again, from the core's beginning to its end. */

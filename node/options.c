@@ -415,7 +415,7 @@ int options_read_run(int argc, char **argv, struct options *ret_options, char *e
 
 int options_read_init(int argc, char **argv, struct options *ret_options, char *error)
 {
-    struct options options = {.shards = 1, .segment_bytes = 256 * MIB, .log_level = EVENT_INFO};
+    struct options options = {.shards = 1, .log_level = EVENT_INFO};
     struct reader reader = {.specs = init_specs,
                             .count = KHO_COUNT_OF(init_specs),
                             .options = &options,

@@ -26,7 +26,7 @@ struct options {
     uint64_t watch_us;
     uint64_t log_level; /* enum event_level */
     /* init */
-    uint64_t segment_bytes;
+    uint64_t segment_bytes; /* 0: chosen to fit the volume */
     uint64_t json;
     /* either */
     uint64_t shards; /* run: what the folder is expected to have, 0: whatever it has */

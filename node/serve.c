@@ -32,6 +32,7 @@ int serve_init(struct serve *serve, const struct shard_options *options, struct 
                              &serve->free_slots,    &serve->spreading};
     for (size_t i = 0; i < KHO_COUNT_OF(heads); i++)
         queue_init(heads[i]);
+    queue_init(&serve->health.disk_ops);
     serve->spread = options->shard_count > 1 ? 0 : UINT64_MAX;
     conn_host_init(&serve->host, world, NULL);
     int status = share_init(&serve->host.share, world);
@@ -338,6 +339,8 @@ void serve_accepted(struct serve *serve, int32_t handle, const struct wire_hello
         answer.status = KHO_EFULL;
     if (answer.status != 0)
         serve->refused++;
+    else
+        health_epoch_seen(serve, hello->epoch);
     conn_open(conn, &serve->host, handle, &answer);
     if (serve_crowd(serve) > 0)
         conn_owes(conn);
@@ -498,9 +501,8 @@ void serve_stats(const struct serve *serve, uint64_t *stats)
     stats[STAT_memory_bytes] = serve->world->memory_bytes - share->max + share->used;
     stats[STAT_memory_max] = serve->world->memory_max;
     stats[STAT_connections] = serve->host.open;
-    stats[STAT_suspect] = store_suspect(serve->store);
-    stats[STAT_readonly] = store_failed(serve->store) != 0;
     stats[STAT_durable] = store_durable(serve->store);
     stats[STAT_epoch] = map != NULL ? map->epoch : 0;
     stats[STAT_refused] = serve->refused;
+    health_stats(serve, stats);
 }

@@ -12,6 +12,7 @@
 #define KHO_NODE_SERVE_H
 
 #include "conn.h"
+#include "health.h"
 
 enum {
     SERVE_READS_MAX = 512,          /* under way in the shard */
@@ -128,6 +129,7 @@ struct serve {
     bool slot_ended;  /* since the starved ones were asked last */
 
     struct lease lease;
+    struct health health;
 
     bool stopping;
     uint64_t refused;

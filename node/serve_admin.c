@@ -13,15 +13,22 @@
 enum serve_verdict serve_status(struct conn *conn, const struct wire_head *head,
                                 const uint8_t *body, uint32_t len)
 {
+    struct serve *serve = serve_of(conn);
     uint64_t stats[STAT_COUNT] = {0};
-    (void)body;
-    if (len != 0)
+    if (len != 0 && len != WIRE_HEALTH_REPORT)
         return SERVE_MALFORMED;
     if (!serve_allowed(conn, KHO_ALL, SERVE_VERB_ADMIN)) {
         serve_answer(conn, head->type, head->request, KHO_EDENIED);
         return SERVE_DONE;
     }
-    serve_stats(serve_of(conn), stats);
+    health_epoch_seen(serve, head->epoch);
+    if (len != 0) {
+        struct wire_health_report report;
+        wire_health_report_decode(body, &report);
+        health_reported(serve, &report);
+    }
+    serve_stats(serve, stats);
+    health_check(serve); /* so that the log already has what the response says */
     uint32_t bytes = STAT_COUNT * WIRE_STAT_VALUE;
     uint8_t *to = conn_frame(conn, NULL, head->type, head->request, 0, bytes);
     if (to == NULL)

@@ -270,6 +270,8 @@ static enum serve_verdict serve_frame(struct serve *serve, struct conn *conn, co
         if (!serve->stopping && !serve_admits(serve, conn, &head))
             return SERVE_WAIT;
         status = serve->stopping ? KHO_ESTOPPING : serve_check(serve, &head);
+        if (status == KHO_EBEHIND)
+            health_epoch_seen(serve, head.epoch);
         if (status < 0) {
             serve_answer(conn, head.type, head.request, status);
             return SERVE_DONE;

@@ -102,6 +102,7 @@ void shard_start(struct shard *shard, const struct file_found *files, size_t cou
                  struct kho_now now)
 {
     shard->serve.host.now = now;
+    health_start(&shard->serve.health, now);
     store_start(shard->store, files, count, now);
 }
 
@@ -158,6 +159,7 @@ void shard_completed(struct shard *shard, struct op *op, struct kho_now now)
 {
     shard->serve.host.now = now;
     if (op->owner == OP_OWNER_STORE) {
+        health_op_completed(op);
         store_completed(shard->store, op, now);
     } else {
         KHO_ASSERT(op->owner == OP_OWNER_CONN);
@@ -183,6 +185,8 @@ void shard_turn_end(struct shard *shard, struct kho_now now)
     serve_turn(&shard->serve);
     store_turn_end(shard->store, now);
     serve_flush(&shard->serve);
+    if (now.mono_ns >= shard->serve.health.check_ns)
+        health_check(&shard->serve);
     if (shard->stopping && !shard->store_stopping && serve_stopped(&shard->serve)) {
         shard->store_stopping = true;
         if (store_phase(shard->store) != STORE_FAILED)
@@ -231,7 +235,12 @@ uint64_t shard_epoch(const struct shard *shard)
 struct op *shard_next_op(struct shard *shard)
 {
     struct queue *link = queue_pop(&shard->world.outbox);
-    return link != NULL ? KHO_CONTAINER_OF(link, struct op, link) : NULL;
+    if (link == NULL)
+        return NULL;
+    struct op *op = KHO_CONTAINER_OF(link, struct op, link);
+    if (op->owner == OP_OWNER_STORE)
+        health_op_started(&shard->serve.health, op, shard->serve.host.now);
+    return op;
 }
 
 bool shard_next_event(struct shard *shard, struct event *ret_event)
@@ -256,6 +265,7 @@ bool shard_next_event(struct shard *shard, struct event *ret_event)
 uint64_t shard_deadline(const struct shard *shard)
 {
     uint64_t deadline = kho_min(store_deadline(shard->store), serve_deadline(&shard->serve));
+    deadline = kho_min(deadline, health_deadline(&shard->serve));
     return kho_min(deadline, shard->stop_deadline_ns);
 }
 

@@ -13,11 +13,12 @@
 #include <errno.h>
 #include <poll.h>
 #include <pthread.h>
-#include <signal.h>
 #include <sys/random.h>
 #include <sys/signalfd.h>
 #include <time.h>
 #include <unistd.h>
+
+#include <kho/signals.h>
 
 #include "journal.h"
 #include "listen.h"
@@ -101,7 +102,12 @@ static void signals_read(struct node *node)
 {
     struct signalfd_siginfo info;
     while (read(node->signal_fd, &info, sizeof info) == (ssize_t)sizeof info) {
-        const char *name = info.ssi_signo == SIGTERM ? "SIGTERM" : "SIGINT";
+        struct kho_signal_name signal_name = kho_signal_name((int)info.ssi_signo);
+        const char *name = signal_name.text;
+        if (info.ssi_signo != SIGTERM && info.ssi_signo != SIGINT) {
+            journal_write(EVENT_WARNING, KHO_SIGNAL_IGNORED_FORMAT, name);
+            continue;
+        }
         if (++node->signals > 1) {
             journal_write(EVENT_WARNING,
                           "a second signal (%s): leaving at once; what was acknowledged is safe, "
@@ -161,7 +167,7 @@ static void news_follow(struct node *node, uint32_t started)
 static int signals_open(void)
 {
     sigset_t set;
-    sigemptyset(&set);
+    kho_signals_ignored(&set);
     sigaddset(&set, SIGTERM);
     sigaddset(&set, SIGINT);
     if (sigprocmask(SIG_BLOCK, &set, NULL) != 0)

@@ -65,6 +65,8 @@ void store_hurry(struct store *store, struct kho_now now);
 uint64_t store_deadline(const struct store *store);
 /* Adds the store's part of the numbers to `stats` (STAT_COUNT of them). */
 void store_stats(const struct store *store, uint64_t *stats);
+/* Adds only the statistics that are health conditions (health.h), which is cheap. */
+void store_health_stats(const struct store *store, uint64_t *stats);
 
 /* --- Writing ---------------------------------------------------------------------------------- */
 

@@ -245,11 +245,8 @@ void store_stats(const struct store *store, uint64_t *stats)
     stats[STAT_disk_free] += depot->disk_free == UINT64_MAX ? 0 : depot->disk_free;
     stats[STAT_damaged_blocks] += manifest->damages.count;
     stats[STAT_values_unknown] += depot->values_unknown;
-    stats[STAT_episodes] += manifest->episodes.count;
     for (uint32_t i = 0; i < manifest->episodes.count; i++)
         stats[STAT_episode_partitions] += manifest_episode(manifest, i)->open;
-    stats[STAT_suspect] += manifest_suspect(manifest);
-    stats[STAT_readonly] += depot->read_only;
     stats[STAT_durable] += store->log.durable;
     stats[STAT_epoch] += depot->epoch;
     stats[STAT_recovery_ms] += store->recovery_ms;
@@ -266,8 +263,17 @@ void store_stats(const struct store *store, uint64_t *stats)
     stats[STAT_footer_bytes] += store->log.footer_bytes_landed;
     stats[STAT_scrubbed_bytes] += store->scrub.bytes;
     stats[STAT_scrub_age] = kho_max(stats[STAT_scrub_age], scrub_age(&store->scrub));
+    store_health_stats(store, stats);
+}
+
+void store_health_stats(const struct store *store, uint64_t *stats)
+{
+    const struct depot *depot = &store->depot;
     int refused = store_copies_refused(store);
+    stats[STAT_episodes] += depot->manifest.episodes.count;
+    stats[STAT_suspect] += manifest_suspect(&depot->manifest);
+    stats[STAT_readonly] += depot->read_only;
     stats[STAT_disk_full] += refused == KHO_ENOSPACE;
     stats[STAT_memory_full] += refused == KHO_EFULL || depot->memory_full_ns != 0;
-    stats[STAT_disk_low] += depot->reserve_told;
+    stats[STAT_disk_low] += depot->disk_free < depot->options.reserve_bytes;
 }

@@ -54,7 +54,7 @@ static inline void store_finish(struct store *store, struct waiter *waiter, int 
 }
 /* Why a copy of a key that isn't here would be refused now, or 0. */
 int store_copies_refused(const struct store *store);
-/* Says once that there is memory for new keys again, after some were refused. */
+/* Clears the memory_full statistic a minute after the last refusal, if new keys fit again. */
 void store_memory_look(struct store *store, struct kho_now now);
 /* The index is there: the rooms that use it learn of it. */
 void store_index_ready(struct store *store);

@@ -97,16 +97,6 @@ static bool memory_left(const struct store *store)
     return world->memory_bytes < most;
 }
 
-/* Says once that something is refused. */
-static void memory_tell(struct depot *depot, struct kho_now now)
-{
-    if (depot->memory_full_ns == 0)
-        world_event(depot->world, EVENT_WARNING,
-                    "the memory is full: new keys or large values are refused; raise --memory, or "
-                    "add a node");
-    depot->memory_full_ns = now.mono_ns;
-}
-
 /* What becomes of a record: a refusal (below 0), or one of these. */
 enum verdict {
     VERDICT_THERE, /* what is there, or on its way, answers for it: *ret_sequence (R1) */
@@ -205,7 +195,7 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
         if (verdict != VERDICT_TAKE)
             return verdict;
         if (!keys_reserve(store, new_key)) {
-            memory_tell(depot, now);
+            depot->memory_full_ns = now.mono_ns;
             return KHO_EFULL;
         }
     }
@@ -213,7 +203,7 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
     if (error != 0 && new_key)
         index_unreserve(depot->index, 1);
     if (error == KHO_EFULL)
-        memory_tell(depot, now);
+        depot->memory_full_ns = now.mono_ns;
     return error;
 }
 
@@ -279,7 +269,6 @@ void store_memory_look(struct store *store, struct kho_now now)
         store_copies_refused(store) != 0)
         return;
     depot->memory_full_ns = 0;
-    world_event(depot->world, EVENT_INFO, "there is memory again: new keys are taken");
 }
 
 /* --- Blocks ----------------------------------------------------------------------------------- */

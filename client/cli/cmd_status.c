@@ -9,11 +9,17 @@
 
 enum { LOOK_AGAIN_MS = 1000 };
 
+/* A node whose map is behind may be in the middle of a map change, so it is asked again. The wait
+ * is a little longer than the one after which the node logs the condition. */
+enum { MAP_RETRY_MS = 250, MAP_WAIT_MS = 2500 };
+
 struct asked_status {
     const struct args *args;
     struct connection *connection;
     bool done;
-    bool told; /* the nodes were */
+    bool told;               /* the nodes were */
+    bool retry;              /* a node's map is behind, and there is time left to ask again */
+    uint64_t retry_until_ms; /* 0 until a node's map was found to be behind */
     int exit;
     int status;
     struct kho_moving moving;
@@ -26,6 +32,34 @@ struct asked_status {
     bool in_etcd;        /* etcd does */
     json_t *json;        /* what is printed, where --json is given */
 };
+
+static json_t *conditions_json(const struct kho_node_status *node)
+{
+    json_t *list = must(json_array());
+    for (const struct node_condition *c = node_conditions; c->code != NULL; c++)
+        if (node_has(node, c))
+            json_array_append_new(list, json_string(c->code));
+    return list;
+}
+
+/* The table shows a node's most serious condition. These lines show all, with their values. */
+static void conditions_print(const struct kho_node_status *nodes, size_t count)
+{
+    const char *separator = "\n";
+    for (size_t i = 0; i < count; i++) {
+        for (const struct node_condition *c = node_conditions; c->code != NULL; c++) {
+            char text[NODE_CONDITION_TEXT_MAX];
+            enum table_mark mark;
+            if (!node_has(&nodes[i], c))
+                continue;
+            node_condition_text(&nodes[i], c, text);
+            if (strcmp(text, node_state(&nodes[i], &mark)) == 0)
+                continue;
+            printf("%snode %s: %s\n", separator, nodes[i].name, text);
+            separator = "";
+        }
+    }
+}
 
 static json_t *node_json(const struct kho_node_status *node)
 {
@@ -42,6 +76,8 @@ static json_t *node_json(const struct kho_node_status *node)
     json_object_set_new(json, "reachable", json_boolean(node->status == 0));
     json_object_set_new(json, "status",
                         json_string(node->status == 0 ? "ok" : node_state(node, &mark)));
+    json_object_set_new(json, "state", json_string(node_state(node, &mark)));
+    json_object_set_new(json, "conditions", conditions_json(node));
     if (node->status != 0)
         return json;
     json_object_set_new(json, "incarnation", json_string(incarnation));
@@ -99,12 +135,27 @@ static void print_status(const struct kho_cluster_info *info, unsigned zones, un
         table_print(&table);
     }
     table_fini(&table);
+    conditions_print(nodes, count);
     if (zones < info->replicas)
         printf("\nzones: %u for %u copies of each record, so some share one ('kho node zone')\n",
                zones, info->replicas);
     else if (sharing > 0)
         printf("\nzones: %s partitions have two copies in one, and needn't ('kho node balance')\n",
                human_count(sharing, &partitions));
+}
+
+static bool should_retry(struct asked_status *asked, const struct kho_node_status *nodes,
+                         size_t count)
+{
+    uint64_t now_ms = uv_now(&asked->connection->loop);
+    for (size_t i = 0; i < count; i++) {
+        if (node_number(&nodes[i], "epochs_behind") == 0)
+            continue;
+        if (asked->retry_until_ms == 0)
+            asked->retry_until_ms = now_ms + MAP_WAIT_MS;
+        return now_ms < asked->retry_until_ms;
+    }
+    return false;
 }
 
 static void status_cb(struct kho *client, int status, const struct kho_node_status *nodes,
@@ -115,6 +166,9 @@ static void status_cb(struct kho *client, int status, const struct kho_node_stat
     unsigned zones = members_zones(client), sharing = members_sharing_zone(client);
     int rc = status != 0 ? status : kho_cluster(client, &info);
     asked->done = true;
+    asked->retry = rc == 0 && should_retry(asked, nodes, count);
+    if (asked->retry)
+        return;
     asked->told = rc == 0;
     asked->exit = exit_of(rc);
     if (rc != 0) {
@@ -302,10 +356,16 @@ static int status_run(const struct args *args)
     if (asked.connection == NULL)
         return code;
     struct connection *connection = asked.connection;
-    int rc = kho_status(connection->client, connection->deadline_ms, status_cb, &asked);
-    if (rc == 0) {
-        connection_wait(connection, &asked.done);
-    } else {
+    int rc;
+    do {
+        if (asked.retry)
+            connection_rest(connection, MAP_RETRY_MS);
+        asked.done = asked.retry = false;
+        rc = kho_status(connection->client, connection->deadline_ms, status_cb, &asked);
+        if (rc == 0)
+            connection_wait(connection, &asked.done);
+    } while (asked.retry);
+    if (rc != 0) {
         say("%s", kho_strerror(rc));
         asked.exit = exit_of(rc);
     }
@@ -351,7 +411,8 @@ const struct command command_status = {
         "  version: its key was kept with the value.\n"
         "\n"
         "  Exit code 3 where a node can't be reached, 5 where one is damaged, read-only or holds\n"
-        "  another map, 6 where one is full. With --json all the numbers that a node gives.",
+        "  another map, 6 if one is full or stalled, or has a wrong clock or an outdated map.\n"
+        "  --json adds each node's conditions and all its statistics.",
     .options = status_options,
     .words_min = 0,
     .words_max = 0,

@@ -37,6 +37,14 @@ static struct health_node look(const struct health *health, const struct kho_nod
     strncpy(after.name, node->name, sizeof after.name - 1);
     strncpy(after.zone, node->zone, sizeof after.zone - 1);
     memcpy(after.incarnation, node->incarnation, sizeof after.incarnation);
+    for (uint32_t i = 0; node_conditions[i].code != NULL; i++)
+        after.seen |= (uint32_t)node_has(node, &node_conditions[i]) << i;
+    if (before != NULL) {
+        after.conditions = node->status != 0 ? before->conditions
+                                             : after.seen & (before->seen | before->conditions);
+        after.started = after.conditions & ~before->conditions;
+        after.ended = before->conditions & ~after.conditions;
+    }
     if (before == NULL) {
         after.changed = node->status != 0;
     } else if (same_status(before->status, node->status)) {
@@ -64,7 +72,7 @@ bool health_look(struct health *health, const struct kho_node_status *nodes, siz
     for (size_t i = 0; i < count; i++) {
         const struct health_node *before = find(health, nodes[i].name);
         after[i] = look(health, &nodes[i], steady, now_ms);
-        different |= before == NULL || after[i].changed ||
+        different |= before == NULL || after[i].changed || after[i].ended != 0 ||
                      (nodes[i].status == 0 && after[i].episodes > before->episodes);
     }
     free(health->nodes);

@@ -18,8 +18,13 @@ struct health_node {
     uint64_t lost_ms;
     char zone[33];
     uint64_t episodes;
-    bool changed;       /* its status did, at the last look */
-    uint64_t before_ms; /* then: how long it had been as it was */
+    /* One bit per entry of node_conditions. A condition starts when two checks in a row find it, so
+     * that a normal map change is not reported. It stays while the node is unreachable. */
+    uint32_t seen;           /* at the last check */
+    uint32_t conditions;     /* that have started and not ended */
+    uint32_t started, ended; /* at the last check */
+    bool changed;            /* its status did, at the last look */
+    uint64_t before_ms;      /* then: how long it had been as it was */
     /* Of the loss that goes on: how the last attempt to give it up ended, and when; 0: never. */
     int given_up;
     uint64_t tried_ms;

@@ -13,15 +13,53 @@ uint64_t node_number(const struct kho_node_status *node, const char *name)
     return 0;
 }
 
+/* The most serious condition comes first. */
+const struct node_condition node_conditions[] = {
+    {"map_conflict", NULL, EXIT_DAMAGE, "holds another map: run 'kho repair'"},
+    {"disk_stalled", "disk_stalled_ms", EXIT_OTHER, "disk stalled: check the device"},
+    {"suspect", "suspect", EXIT_DAMAGE, "suspect: run 'kho repair'"},
+    {"read_only", "readonly", EXIT_DAMAGE, "read-only: a disk write failed"},
+    {"damaged", "episodes", EXIT_DAMAGE, "damaged: run 'kho repair'"},
+    {"disk_full", "disk_full", EXIT_OTHER, "full: its disk has no room"},
+    {"memory_full", "memory_full", EXIT_OTHER, "full: no memory for new keys"},
+    {"disk_low", "disk_low", EXIT_OTHER, "full to its reserve: takes no writes of users"},
+    {"writes_stalled", "writes_stalled_ms", EXIT_OTHER, "writes stalled: see the node's log"},
+    {"map_outdated", "epochs_behind", EXIT_OTHER, "outdated map: run 'kho repair'"},
+    {"clock_behind", "clock_behind_ms", EXIT_OTHER, "clock behind: synchronise it"},
+    {"clock_ahead", "clock_ahead_ms", EXIT_OTHER, "clock ahead: synchronise it"},
+    {NULL, NULL, EXIT_DONE, NULL},
+};
+
+bool node_has(const struct kho_node_status *node, const struct node_condition *condition)
+{
+    if (node->status != 0)
+        return false;
+    return condition->stat != NULL ? node_number(node, condition->stat) != 0 : node->forked != 0;
+}
+
+void node_condition_text(const struct kho_node_status *node, const struct node_condition *condition,
+                         char *ret_text)
+{
+    struct small_text time;
+    const char *stat = condition->stat != NULL ? condition->stat : "";
+    unsigned long long value = node_number(node, stat);
+    if (strstr(stat, "_ms") != NULL)
+        snprintf(ret_text, NODE_CONDITION_TEXT_MAX, "%s (%s)", condition->state,
+                 human_seconds((double)value / 1000, &time));
+    else if (strcmp(stat, "epochs_behind") == 0)
+        snprintf(ret_text, NODE_CONDITION_TEXT_MAX, "%s (epoch %llu, the cluster is at %llu)",
+                 condition->state, (unsigned long long)node->epoch, node->epoch + value);
+    else
+        snprintf(ret_text, NODE_CONDITION_TEXT_MAX, "%s", condition->state);
+}
+
 int node_exit(const struct kho_node_status *node)
 {
-    enum table_mark mark;
-    (void)node_state(node, &mark);
-    if (node->status != 0)
-        return EXIT_UNAVAILABLE;
-    if (node_damaged(node) || node->forked || node_number(node, "readonly") != 0)
-        return EXIT_DAMAGE;
-    return mark == MARK_BAD ? EXIT_OTHER : EXIT_DONE;
+    int code = node->status != 0 ? EXIT_UNAVAILABLE : EXIT_DONE;
+    for (const struct node_condition *c = node_conditions; c->code != NULL; c++)
+        if (node_has(node, c))
+            code = exit_worse(code, c->exit);
+    return code;
 }
 
 bool node_damaged(const struct kho_node_status *node)
@@ -36,20 +74,9 @@ const char *node_state(const struct kho_node_status *node, enum table_mark *ret_
         return "unreachable";
     if (node->status != 0)
         return kho_strerror(node->status);
-    if (node->forked)
-        return "holds another map: run 'kho repair'";
-    if (node_number(node, "suspect") != 0)
-        return "suspect: run 'kho repair'";
-    if (node_number(node, "readonly") != 0)
-        return "read-only: a disk write failed";
-    if (node_number(node, "episodes") != 0)
-        return "damaged: run 'kho repair'";
-    if (node_number(node, "disk_full") != 0)
-        return "full: its disk has no room";
-    if (node_number(node, "memory_full") != 0)
-        return "full: no memory for new keys";
-    if (node_number(node, "disk_low") != 0)
-        return "full to its reserve: takes no writes of users";
+    for (const struct node_condition *c = node_conditions; c->code != NULL; c++)
+        if (node_has(node, c))
+            return c->state;
     *ret_mark = MARK_GOOD;
     return node->role == NULL || strcmp(node->role, "member") == 0 ? "up" : node->role;
 }

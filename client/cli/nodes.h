@@ -5,6 +5,22 @@
 
 #include "print.h"
 
+/* A way in which a reachable node can be unhealthy; see node/doc/health.md. */
+struct node_condition {
+    const char *code;  /* a stable name for programs */
+    const char *stat;  /* the statistic that is not 0 in this condition; NULL: `forked` is set */
+    int exit;          /* of `kho status` */
+    const char *state; /* for people */
+};
+/* At most 32 conditions, followed by an entry whose code is NULL. */
+extern const struct node_condition node_conditions[];
+
+bool node_has(const struct kho_node_status *node, const struct node_condition *condition);
+enum { NODE_CONDITION_TEXT_MAX = 160 };
+/* Writes the condition's state and, if it has one, its measured value. */
+void node_condition_text(const struct kho_node_status *node, const struct node_condition *condition,
+                         char *ret_text);
+
 /* The number of that name, or 0. */
 uint64_t node_number(const struct kho_node_status *node, const char *name);
 /* Some of what it stored may be gone, or its word for it is no vote. */

@@ -16,16 +16,18 @@
 #include "watch.h"
 
 #include <errno.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+#include <kho/signals.h>
 
 #include "cli.h"
 #include "connect.h"
 #include "give_up.h"
 #include "heal.h"
 #include "health.h"
+#include "nodes.h"
 #include "notice.h"
 #include "print.h"
 #include "progress.h"
@@ -87,6 +89,38 @@ static void cancel(struct watch *watch)
     kho_cancel(client, watch->moving.call);
 }
 
+/* --- Ignored signals -------------------------------------------------------------------------- */
+
+static volatile sig_atomic_t signals_received[NSIG];
+
+static void on_ignored_signal(int number)
+{
+    signals_received[number] = 1;
+}
+
+static void signals_ignore(void)
+{
+    struct sigaction action = {.sa_handler = on_ignored_signal, .sa_flags = SA_RESTART};
+    sigset_t ignored;
+    kho_signals_init();
+    kho_signals_ignored(&ignored);
+    for (int number = 1; number < NSIG; number++)
+        if (sigismember(&ignored, number) == 1)
+            sigaction(number, &action, NULL);
+}
+
+static void signals_log(void)
+{
+    for (int number = 1; number < NSIG; number++) {
+        if (!signals_received[number])
+            continue;
+        signals_received[number] = 0;
+        struct kho_signal_name name = kho_signal_name(number);
+        notice(NOTICE_WARNING, "signal_ignored", json_pack("{s:s}", "signal", name.text),
+               KHO_SIGNAL_IGNORED_FORMAT, name.text);
+    }
+}
+
 /* --- The nodes -------------------------------------------------------------------------------- */
 
 static void tell_node(const struct health_node *node)
@@ -101,6 +135,24 @@ static void tell_node(const struct health_node *node)
     else
         notice(NOTICE_WARNING, "node_refused", facts, "node %s: %s", node->name,
                kho_strerror(node->status));
+}
+
+/* Logs the conditions that started or ended, in the words of `kho status`. */
+static void log_conditions(const struct health_node *node, const struct kho_node_status *status)
+{
+    for (uint32_t i = 0; node_conditions[i].code != NULL; i++) {
+        const char *code = node_conditions[i].code;
+        char text[NODE_CONDITION_TEXT_MAX];
+        if (((node->started | node->ended) >> i & 1) == 0)
+            continue;
+        json_t *facts = json_pack("{s:s, s:s}", "node", node->name, "condition", code);
+        node_condition_text(status, &node_conditions[i], text);
+        if ((node->started >> i & 1) != 0)
+            notice(NOTICE_WARNING, "condition_started", facts, "node %s: %s", node->name, text);
+        else
+            notice(NOTICE_INFO, "condition_ended", facts, "node %s: the condition %s has ended",
+                   node->name, code);
+    }
 }
 
 static const struct health_node *lost(const struct watch *watch)
@@ -130,9 +182,11 @@ static void on_nodes(struct kho *client, int status, const struct kho_node_statu
         watch->due_ms = now_ms(watch);
         watch->news = true;
     }
-    for (size_t i = 0; status == 0 && watch->role == ROLE_WORKS && i < watch->health.count; i++)
+    for (size_t i = 0; status == 0 && watch->role == ROLE_WORKS && i < watch->health.count; i++) {
         if (watch->health.nodes[i].changed)
             tell_node(&watch->health.nodes[i]);
+        log_conditions(&watch->health.nodes[i], &nodes[i]);
+    }
     consider(watch);
 }
 
@@ -151,9 +205,11 @@ static void take_role(struct watch *watch, enum role role, const char *holder)
         consider(watch);
     } else if (before == ROLE_STANDS_BY) {
         notice(NOTICE_INFO, "takes_over", NULL, "taking over");
-        for (size_t i = 0; i < watch->health.count; i++)
+        for (size_t i = 0; i < watch->health.count; i++) {
             if (watch->health.nodes[i].status != 0)
                 tell_node(&watch->health.nodes[i]);
+            watch->health.nodes[i].conditions = 0; /* so that the next check logs them */
+        }
     }
 }
 
@@ -170,6 +226,7 @@ static void on_lease(struct kho *client, int status, const struct kho_lease *lea
 static void on_tick(uv_timer_t *timer)
 {
     struct watch *watch = timer->data;
+    signals_log();
     if (!watch->asking && !watch->stopping)
         watch->asking = kho_lease(watch->connection->client, watch->name, LEASE_MS, ASK_MS,
                                   on_lease, watch) == 0;
@@ -321,7 +378,7 @@ static void replace_lost(struct watch *watch, const struct health_node *node)
 
 /* --- The daemon ------------------------------------------------------------------------------- */
 
-/* Waits for the first node that answers, as long as it takes. Until then signals end the process.
+/* Waits for the first node that answers, as long as it takes. Until then SIGTERM ends the process.
  * NULL: what was given can't be right; said. */
 static struct connection *watch_open(const struct args *args, int *ret_exit)
 {
@@ -341,6 +398,7 @@ static struct connection *watch_open(const struct args *args, int *ret_exit)
                    addresses, kho_strerror(status));
         told = status;
         sleep(OPEN_AGAIN_S);
+        signals_log();
     }
     if (connection == NULL && status != -EPERM)
         say("'%s': %s", addresses, kho_strerror(status));
@@ -453,6 +511,7 @@ int watch_run(const struct args *args)
     if (!give_up_is_late(&watch))
         return EXIT_USAGE;
     notice_open(args_flag(args, "json"));
+    signals_ignore();
     if (args_text(args, "spare") != NULL && !look_at_spares(args_text(args, "spare")))
         return EXIT_USAGE;
     watch.connection = watch_open(args, &code);

@@ -116,7 +116,11 @@
  *   DROP    { partition 4, reserved 4, counter 8 } x count -> { status 4, reserved 4 } x count:
  *           the partition's tombstones up to there go, in all collections. KHO_EMALFORMED: above
  *           the map's floor.
- *   STATUS  empty -> { value 8 } x count, in the order of KHO_STATS; more may follow in time
+ *   STATUS  empty -> { value 8 } x count, in the order of KHO_STATS; more may follow in time.
+ *           With KHO_FEATURE_HEALTH the request may carry a report, { clock_skew_ms 8, epoch 8 },
+ *           count 0: how far the node's clock is ahead of the cluster's time (signed; -2^63:
+ *           unknown) and the cluster's epoch (0: unknown). Any value is accepted, because a
+ *           report affects only the node's statistics and log.
  *   MAP     empty -> the node's map (count 1), or count 0 where it has none
  *   MAP_PUSH  { expected_epoch 8, expected_hash 8, decide 1, reserved 7, map }. decide 1: a
  *           change, compared with and swapped for the expected map, at its home node only
@@ -177,11 +181,14 @@
         */
 
 /* What a node can do that older ones can't: what is missing isn't asked of it. */
-#define KHO_FEATURE_LEASE  1u /* LEASE */
-#define KHO_FEATURE_ACCEPT 2u /* `accepted` in EPISODE_CLOSE and FORGET */
-#define KHO_FEATURE_PULL   4u /* PULL, and WRITE_BLOCKS of copies */
-#define KHO_FEATURE_SCAN   8u /* PULL of one collection */
-#define KHO_FEATURES       (KHO_FEATURE_LEASE | KHO_FEATURE_ACCEPT | KHO_FEATURE_PULL | KHO_FEATURE_SCAN)
+#define KHO_FEATURE_LEASE  1u   /* LEASE */
+#define KHO_FEATURE_ACCEPT 2u   /* `accepted` in EPISODE_CLOSE and FORGET */
+#define KHO_FEATURE_PULL   4u   /* PULL, and WRITE_BLOCKS of copies */
+#define KHO_FEATURE_SCAN   8u   /* PULL of one collection */
+#define KHO_FEATURE_HEALTH 128u /* a report in STATUS */
+#define KHO_FEATURES                                                                               \
+    (KHO_FEATURE_LEASE | KHO_FEATURE_ACCEPT | KHO_FEATURE_PULL | KHO_FEATURE_SCAN |                \
+     KHO_FEATURE_HEALTH)
 
 /* Frame flags. */
 #define KHO_FRAME_MORE      1u  /* more frames of this answer, or of this value, follow */
@@ -235,6 +242,12 @@ enum wire_episode_kind {
     WIRE_EPISODE_WIPED = 3    /* the folder was made anew and readmitted */
 };
 
+/* The thresholds of the health statistics; see node/doc/health.md. */
+#define KHO_STALL_MS           10000u
+#define KHO_CLOCK_SKEW_MAX_MS  60000u
+#define KHO_MAP_LAG_MS         2000u
+#define KHO_CLOCK_SKEW_UNKNOWN INT64_MIN
+
 /* The numbers that STATUS answers: X(name, sentence). Only ever add at the end. */
 #define KHO_STATS(X)                                                                               \
     X(records, "index entries, tombstones included")                                               \
@@ -276,7 +289,13 @@ enum wire_episode_kind {
     X(as_written, "bytes of small records that wait to be put in the order of partitions")         \
     X(disk_full, "1 if the disk has no room for a new record, not even from a repair")             \
     X(memory_full, "1 if new keys are refused for want of memory, or just were")                   \
-    X(disk_low, "1 if less than the reserve is free: users' writes are refused")
+    X(disk_low, "1 if less than the reserve is free: users' writes are refused")                   \
+    X(disk_stalled_ms, "how long a disk operation has been waiting, if 10 s or more")              \
+    X(writes_stalled_ms,                                                                           \
+      "how long writes have waited although the disk responds, if 10 s or more")                   \
+    X(clock_behind_ms, "how far the clock is behind the cluster's time, if more than 60 s")        \
+    X(clock_ahead_ms, "how far the clock is ahead of the cluster's time, if more than 60 s")       \
+    X(epochs_behind, "how many epochs the node's map is behind the cluster's")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,
@@ -343,6 +362,7 @@ enum {
     WIRE_TOMBSTONES_ANSWER = 40,
     WIRE_DROP_ASK = 16,
     WIRE_STAT_VALUE = 8,
+    WIRE_HEALTH_REPORT = 16,
     WIRE_LEASE_NAME = 40,
     WIRE_LEASE_ASK = 64,
     WIRE_LEASE_ANSWER = 48,
@@ -437,6 +457,10 @@ struct wire_digest_entry {
     uint64_t floor;
     uint64_t drops;
     uint64_t episode;
+};
+struct wire_health_report {
+    int64_t clock_skew_ms;
+    uint64_t epoch;
 };
 struct wire_lease_ask {
     struct kho_id holder;

@@ -395,6 +395,25 @@ static inline bool wire_forget_ask_decode(const uint8_t *from, struct wire_forge
     return kho_load32(from + 36) <= 1;
 }
 
+static inline void wire_health_report_encode(const struct wire_health_report *report, uint8_t *to)
+{
+    kho_store64(to, (uint64_t)report->clock_skew_ms);
+    kho_store64(to + 8, report->epoch);
+}
+static inline void wire_health_report_decode(const uint8_t *from, struct wire_health_report *ret)
+{
+    ret->clock_skew_ms = (int64_t)kho_load64(from);
+    ret->epoch = kho_load64(from + 8);
+}
+
+/* Sets the two clock statistics of a clock that is `skew_ms` ahead (negative: behind). */
+static inline void wire_clock_stats(int64_t skew_ms, uint64_t *stats)
+{
+    const int64_t limit = KHO_CLOCK_SKEW_MAX_MS;
+    stats[STAT_clock_ahead_ms] = skew_ms > limit ? (uint64_t)skew_ms : 0;
+    stats[STAT_clock_behind_ms] = skew_ms < -limit ? -(uint64_t)skew_ms : 0;
+}
+
 static inline void wire_lease_ask_encode(const struct wire_lease_ask *e, uint8_t *to)
 {
     memcpy(to, e->holder.bytes, 16);

@@ -32,8 +32,10 @@ void answer_fini(struct answer *answer)
             free((void *)(uintptr_t)answer->digests[i].collection);
             free((void *)(uintptr_t)answer->digests[i].node);
         }
-        if (answer->nodes != NULL)
+        if (answer->nodes != NULL) {
             free((void *)(uintptr_t)answer->nodes[i].name);
+            free((void *)(uintptr_t)answer->nodes[i].stats);
+        }
     }
     free(answer->results);
     free(answer->verify);
@@ -100,6 +102,8 @@ static void copy_done(struct answer *a, const struct client_done *done)
                                                    .status = done->node_status.nodes[i].status,
                                                    .epoch = done->node_status.nodes[i].epoch,
                                                    .forked = done->node_status.nodes[i].forked};
+            a->nodes[i].stats =
+                copy_of(done->node_status.nodes[i].stats, STAT_COUNT * sizeof(uint64_t));
         }
         break;
     case CLIENT_MEMBER:

@@ -21,7 +21,7 @@ struct answer {
     int list_done;
     struct kho_verify_result *verify; /* `count` of them; names copied */
     struct kho_digest *digests;
-    struct kho_node_status *nodes; /* names and numbers left out */
+    struct kho_node_status *nodes; /* name, status, epoch, forked and stats only */
     struct kho_repair_result repair;
     struct kho_node_change_result member;
     struct kho_loss loss; /* the first one */

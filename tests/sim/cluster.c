@@ -64,6 +64,8 @@ static void shard_events(struct node_shard *s)
     while (shard_next_event(s->shard, &event)) {
         sim_trace(node->cluster->sim, "%s.%u: [%u] %s", node->name, s->number, event.level,
                   event.text);
+        if (node->cluster->on_event != NULL)
+            node->cluster->on_event(node, &event);
         if (event.level == EVENT_ERROR)
             snprintf(node->failure, sizeof node->failure, "%s", event.text);
     }

@@ -113,6 +113,8 @@ struct cluster {
     uint32_t client_count;
     /* Asks whether a node may crash now, as was planned; it will be down behind it. NULL: never. */
     bool (*may_crash)(void *owner, struct node *node);
+    /* Receives every log line of every node; NULL is allowed. */
+    void (*on_event)(const struct node *node, const struct event *event);
     uint64_t memory_looks; /* at what a shard uses, which stays within its bound */
     void *owner;
     struct vdisk **given_back; /* copies of disks, which events may still know */

@@ -206,6 +206,8 @@ static uint64_t op_takes(struct vdisk *disk, uint8_t kind)
         sim_fault(disk->sim, SIM_FAULT_slow_disk);
         takes += dice_between(slow, 10 * SIM_MS, 5 * SIM_S);
     }
+    if (disk->faults.hung_until_ns > disk->sim->now_ns)
+        takes += disk->faults.hung_until_ns - disk->sim->now_ns;
     return takes;
 }
 

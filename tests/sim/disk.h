@@ -29,6 +29,7 @@ struct vdisk_faults {
     bool full;          /* the space is limited, which counts when it is asked for */
     uint64_t space_max; /* bytes of the file system */
     uint64_t write_ns, read_ns;
+    uint64_t hung_until_ns; /* an operation that starts before this time completes after it */
 };
 
 typedef void (*vdisk_done)(void *owner, struct op *op);

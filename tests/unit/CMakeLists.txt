@@ -28,6 +28,10 @@ target_link_libraries(unit_uring_test PRIVATE PkgConfig::URING)
 target_sources(unit_disk_test PRIVATE ${PROJECT_SOURCE_DIR}/node/disk.c)
 target_include_directories(unit_disk_test PRIVATE ${PROJECT_SOURCE_DIR}/node)
 
+# The node's checks of memory and disk limits.
+target_sources(unit_capacity_test PRIVATE ${PROJECT_SOURCE_DIR}/node/capacity.c
+  ${PROJECT_SOURCE_DIR}/node/journal.c)
+
 # What runs many seeds, on runs that the test makes up.
 target_link_libraries(unit_hunt_test PRIVATE kho_sim_hunt)
 

@@ -210,6 +210,12 @@ void store_stats(const struct store *store, uint64_t *stats)
 {
     stats[STAT_records] += store->count;
     stats[STAT_reads] += store->reads_begun;
+    store_health_stats(store, stats);
+}
+void store_health_stats(const struct store *store, uint64_t *stats)
+{
+    stats[STAT_suspect] += store_suspect(store);
+    stats[STAT_readonly] += store_failed(store) != 0;
 }
 bool store_room(const struct store *store, uint64_t bytes, uint32_t records)
 {

@@ -130,6 +130,30 @@ static void test_disk_fails(void **state)
     serving_destroy(s);
 }
 
+/* Writes that wait for 10 s with no disk operation in flight are reported as stalled. */
+static void test_writes_stalled(void **state)
+{
+    (void)state;
+    struct serving *s = serving_ready();
+    struct wire_head head;
+    serving_sleep(s, 2000);
+    fake->no_room = true;
+    frame_begin(&frame);
+    frame_add_record(&frame, 1, "key-1", 102, "v", 1);
+    uint64_t write = serving_send(s, 0, &frame, WIRE_WRITE, 0);
+    serving_sleep(s, 9000);
+    assert_int_equal(shard_stat(s->shard, STAT_writes_stalled_ms), 0);
+    serving_sleep(s, 2000);
+    assert_int_equal(shard_stat(s->shard, STAT_writes_stalled_ms), 11000);
+    assert_non_null(strstr(s->event, "writes are stalled: none has completed for 10 s"));
+    fake->no_room = false;
+    serving_sleep(s, 1000);
+    assert_int_equal(status_at(serving_expect(s, 0, write, 0, &head), 0), 0);
+    assert_int_equal(shard_stat(s->shard, STAT_writes_stalled_ms), 0);
+    assert_string_equal(s->event, "writes are no longer stalled");
+    serving_destroy(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -137,6 +161,7 @@ int main(void)
         cmocka_unit_test(test_write_entries),
         cmocka_unit_test(test_separator),
         cmocka_unit_test(test_disk_fails),
+        cmocka_unit_test(test_writes_stalled),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -185,6 +185,44 @@ static void test_states(void **state)
     free(shown);
 }
 
+/* Each stall, clock and map condition has a state, a text with its value, and exit code 6. */
+static void test_conditions(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *stat;
+        uint64_t value;
+        const char *code, *text;
+    } known[] = {
+        {"disk_stalled_ms", 35000, "disk_stalled", "disk stalled: check the device (35 s)"},
+        {"writes_stalled_ms", 12000, "writes_stalled", "writes stalled: see the node's log (12 s)"},
+        {"clock_behind_ms", 172800000, "clock_behind", "clock behind: synchronise it (2 d 00 h)"},
+        {"clock_ahead_ms", 61000, "clock_ahead", "clock ahead: synchronise it (1 min 01 s)"},
+        {"epochs_behind", 2, "map_outdated",
+         "outdated map: run 'kho repair' (epoch 3, the cluster is at 5)"},
+    };
+    for (size_t i = 0; i < KHO_COUNT_OF(known); i++) {
+        struct shown *shown = shown_make("a");
+        const struct node_condition *condition = node_conditions;
+        char text[NODE_CONDITION_TEXT_MAX];
+        enum table_mark mark;
+        shown_set(shown, known[i].stat, known[i].value);
+        while (condition->code != NULL && !node_has(&shown->node, condition))
+            condition++;
+        assert_string_equal(condition->code, known[i].code);
+        assert_string_equal(node_state(&shown->node, &mark), condition->state);
+        assert_int_equal(mark, MARK_BAD);
+        node_condition_text(&shown->node, condition, text);
+        assert_string_equal(text, known[i].text);
+        assert_int_equal(node_exit(&shown->node), EXIT_OTHER);
+        shown_set(shown, "episodes", 1);
+        assert_int_equal(node_exit(&shown->node), EXIT_DAMAGE);
+        free(shown);
+    }
+    for (const struct node_condition *c = node_conditions; c->code != NULL; c++)
+        assert_true(c->stat == NULL || kho_stat_sentence(c->stat) != NULL);
+}
+
 static void test_seconds(void **state)
 {
     (void)state;
@@ -211,7 +249,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_shards_made_one), cmocka_unit_test(test_numbers_shown),
         cmocka_unit_test(test_nothing_to_show), cmocka_unit_test(test_states),
-        cmocka_unit_test(test_seconds),
+        cmocka_unit_test(test_conditions),      cmocka_unit_test(test_seconds),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,82 @@
+"""A node with a wrong clock shows in `kho status`, in its own log and in the repair daemon's. No signal
+ends a node or the daemon silently. A node warns about memory and disk that it does not have."""
+
+import json
+import os
+import signal
+import struct
+import subprocess
+
+from harness import BIN, KHO, Node, check, cleanups, done, path, say, wait_for
+from members import Member, Members, free_ports
+
+IGNORED = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM)
+SILENT = (signal.SIGPIPE, signal.SIGXFSZ)
+
+
+def shift_clock(seconds):
+    file = os.open(path("clock"), os.O_WRONLY | os.O_CREAT, 0o644)
+    os.pwrite(file, struct.pack("=q", seconds * 10 ** 9), 0)
+    os.close(file)
+
+
+def events(name, fact):
+    with open(path("daemon.log")) as log:
+        lines = [json.loads(line) for line in log if line.endswith("\n")]
+    return [line[fact] for line in lines if line["event"] == name]
+
+
+def conditions(expect):
+    nodes = members.kho("status", "--json", expect=expect).json()["nodes"]
+    return {node["name"]: (node["state"], node["conditions"]) for node in nodes}
+
+
+say("a node starts with a clock that is two days behind")
+shift_clock(-2 * 86400)
+shifted = {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
+           "KHO_CLOCK_SHIFT": path("clock"),
+           "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+a, b, c = (Member(name, "127.0.0.1:%d" % port, environment=shifted if name == "c" else None)
+           for name, port in zip("abc", free_ports(3)))
+members = Members([a, b, c])
+with open(path("daemon.log"), "wb") as output:
+    daemon = subprocess.Popen([KHO, "--cluster", members.cluster, "repair", "--watch", "--json"],
+                              stdin=subprocess.DEVNULL, stdout=output)
+cleanups.append(daemon.kill)
+UP = ("up", [])
+found = conditions(expect=6)
+check(found == {"a": UP, "b": UP, "c": ("clock behind: synchronise it", ["clock_behind"])}, str(found))
+text = members.kho("status", expect=6).text
+check("node c: clock behind: synchronise it (" in text, "the text has the skew: " + text)
+wait_for("the node logs it", lambda: "warning the clock is behind the cluster's time by 48 h" in c.log())
+wait_for("the daemon logs it", lambda: events("condition_started", "condition") == ["clock_behind"])
+
+say("the clock is corrected")
+shift_clock(0)
+check(conditions(expect=0) == {"a": UP, "b": UP, "c": UP}, "all nodes are up")
+wait_for("the node logs it", lambda: "info the clock is no longer behind" in c.log())
+wait_for("the daemon logs it", lambda: events("condition_ended", "condition") == ["clock_behind"])
+check(c.log().count("the clock is") == 2 and "the clock is" not in a.log() + b.log(), "one line each")
+
+say("signals that a node and the daemon survive")
+for number in IGNORED + SILENT + (signal.SIGRTMIN + 1,):
+    a.signal(number)
+    daemon.send_signal(number)
+names = sorted([number.name for number in IGNORED] + ["signal %d" % (signal.SIGRTMIN + 1)])
+wait_for("the node logs them", lambda: all("warning %s ignored" % name in a.log() for name in names))
+wait_for("the daemon logs them", lambda: sorted(events("signal_ignored", "signal")) == names)
+members.kho("status", expect=0)
+daemon.terminate()
+check(daemon.wait(20) == 0, "the daemon stops cleanly")
+
+say("a fatal signal leaves a line")
+b.signal(signal.SIGABRT)
+check(b.wait() == -signal.SIGABRT, "the signal ends the node")
+check(b.log().endswith("fatal: terminated by SIGABRT\n"), "its last line names the signal")
+
+say("more memory and more disk than the machine has")
+check("--memory is" not in a.log(), "the default memory fits")
+log = Node("greedy", "--memory", "16T", "--reserve", "16T").start().log()
+check("warning --memory is 16777216 MiB, but " in log, "the node warns about memory")
+check("is too small" in log and "16777312 MiB are needed" in log, "the node warns about the volume")
+done()
