@@ -67,6 +67,10 @@ int collection_ls_run(const struct args *args);
 
 /* --- What several commands take --------------------------------------------------------------- */
 
+/* Parses --delimiter of import and export; 0 if it is not given. Returns false after printing an
+ * error. */
+bool take_delimiter(const struct args *args, uint8_t *ret_delimiter);
+
 /* "--pace 20M" or "--pace none", of a repair: bytes a second as kho_repair_options has them. False:
  * neither, said to stderr. */
 bool take_pace(const struct args *args, uint64_t *ret_bytes_per_second);

@@ -249,6 +249,30 @@ void connection_seek(struct connection *connection, const char *collection)
     (void)connection_renew(connection);
 }
 
+uint32_t connection_collection_id(struct connection *connection, const char *name)
+{
+    struct kho_cluster_info info;
+    connection_seek(connection, name);
+    if (kho_cluster(connection->client, &info) != 0)
+        return 0;
+    for (size_t i = 0; i < info.collection_count; i++)
+        if (strcmp(info.collections[i].name, name) == 0)
+            return info.collections[i].id;
+    return 0;
+}
+
+int connection_create(struct connection *connection, const char *collection)
+{
+    struct waited_status waited = {.done = false};
+    int rc = kho_collection_create(connection->client, collection, -1, 0, connection->deadline_ms,
+                                   waited_status_cb, &waited);
+    if (rc == 0) {
+        connection_wait(connection, &waited.done);
+        rc = waited.status;
+    }
+    return rc == KHO_ECOLLECTIONEXISTS ? 0 : rc;
+}
+
 static void closed_cb(struct kho *client, int status, void *arg)
 {
     struct connection *connection = arg;

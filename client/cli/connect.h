@@ -44,6 +44,10 @@ struct connection *connection_open_at(const struct args *args, const char *addre
 bool connection_renew(struct connection *connection);
 /* Does so where the map has no such collection: calls for single records do it by themselves. */
 void connection_seek(struct connection *connection, const char *collection);
+/* Returns the id of a collection, or 0 if the cluster has no collection of that name. */
+uint32_t connection_collection_id(struct connection *connection, const char *name);
+/* Creates a collection with the default settings, unless it exists. Returns 0 or an error code. */
+int connection_create(struct connection *connection, const char *collection);
 /* Runs the loop until *done. */
 void connection_wait(struct connection *connection, const bool *done);
 /* At the first Ctrl-C `cb` is called in place of the process's end; the second one ends it. */

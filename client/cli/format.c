@@ -16,11 +16,15 @@
 
 #include <kho/error.h>
 
+#include "format_detect.h"
+
 /* Terminators behind a value: "\r\n", and for deb822 an empty line more. */
 enum { TERMINATORS_MAX = 8 };
+enum { FIRST_LINE_MAX = 4096 };
 
-static const struct format *const formats[] = {&format_deb822, &format_jsonl, &format_csv,
-                                               &format_lines, &format_records};
+static const struct format *const formats[] = {&format_deb822, &format_json, &format_jsonl,
+                                               &format_csv,    &format_tsv,  &format_lines,
+                                               &format_records};
 enum { FORMATS = sizeof formats / sizeof formats[0] };
 
 const struct format *format_find(const char *name)
@@ -33,7 +37,7 @@ const struct format *format_find(const char *name)
 
 const char *format_names(void)
 {
-    return "deb822, jsonl, csv, lines, records";
+    return "deb822, json, jsonl, csv, tsv, lines, records";
 }
 
 static bool has_suffix(const char *suffixes, const char *suffix)
@@ -77,12 +81,15 @@ void splitter_init(struct splitter *s, const struct splitter_options *options)
     if (s->options.source == NULL)
         s->options.source = "-";
     s->line = 1;
+    s->csv = options->csv;
 }
 
 void splitter_fini(struct splitter *s)
 {
     free(s->bytes);
+    free(s->header);
     s->bytes = NULL;
+    s->header = NULL;
 }
 
 void splitter_reset(struct splitter *s)
@@ -90,6 +97,7 @@ void splitter_reset(struct splitter *s)
     uint8_t *bytes = s->bytes;
     size_t capacity = s->capacity;
     struct splitter_options options = s->options;
+    free(s->header);
     splitter_init(s, &options);
     s->bytes = bytes;
     s->capacity = capacity;
@@ -137,19 +145,57 @@ void splitter_end(struct splitter *s)
     s->ended = true;
 }
 
-static uint64_t count_lines(const uint8_t *from, const uint8_t *to)
+bool splitter_saw_end_marker(const struct splitter *s)
 {
-    uint64_t lines = 0;
-    while (from < to && (from = memchr(from, '\n', (size_t)(to - from))) != NULL) {
-        lines++;
-        from++;
+    return s->json_position == JSON_ARRAY_CLOSED ||
+           (s->options.format->last != NULL && s->header_done);
+}
+
+/* Adds the line ends in [from, to) to s->line. In text, LF, CRLF and CR each end a line. */
+static void count_lines(struct splitter *s, const uint8_t *from, const uint8_t *to)
+{
+    if (from == to)
+        return;
+    if (s->options.format->lead == NULL) {
+        s->line -= s->counted_cr && *from == '\n';
+        s->counted_cr = to[-1] == '\r';
+        for (const uint8_t *at = from; (at = memchr(at, '\r', (size_t)(to - at))) != NULL;)
+            s->line += ++at == to || *at != '\n';
     }
-    return lines;
+    for (; (from = memchr(from, '\n', (size_t)(to - from))) != NULL; from++)
+        s->line++;
+}
+
+const uint8_t *format_find_line_end(const uint8_t *from, const uint8_t *to)
+{
+    /* The steps are short so that a file without any LF is not searched to its end per line. */
+    while (from < to) {
+        size_t step = to - from < 512 ? (size_t)(to - from) : 512;
+        const uint8_t *lf = memchr(from, '\n', step);
+        const uint8_t *cr = memchr(from, '\r', lf != NULL ? (size_t)(lf - from) : step);
+        if (cr != NULL || lf != NULL)
+            return cr != NULL ? cr : lf;
+        from += step;
+    }
+    return to;
+}
+
+bool splitter_first_line(const struct splitter *s, const uint8_t **ret_line, size_t *ret_len)
+{
+    size_t held = s->end - s->begin;
+    const uint8_t *line = s->bytes + s->begin;
+    const uint8_t *limit = line + (held < FIRST_LINE_MAX ? held : FIRST_LINE_MAX);
+    while (line < limit && (*line == ' ' || format_is_line_end(*line)))
+        line++;
+    const uint8_t *end = format_find_line_end(line, limit);
+    *ret_line = line;
+    *ret_len = (size_t)(end - line);
+    return end < limit || held >= FIRST_LINE_MAX || s->ended;
 }
 
 void splitter_skip(struct splitter *s, size_t to)
 {
-    s->line += count_lines(s->bytes + s->begin, s->bytes + to);
+    count_lines(s, s->bytes + s->begin, s->bytes + to);
     s->begin = to;
     if (s->scan < to)
         s->scan = to;
@@ -161,6 +207,13 @@ void splitter_skip(struct splitter *s, size_t to)
 
 bool splitter_line(struct splitter *s, size_t *ret_end, size_t *ret_next)
 {
+    if (s->scanned_cr && s->scan < s->end) {
+        s->scanned_cr = false;
+        if (s->bytes[s->scan] == '\n' && s->scan == s->begin)
+            splitter_skip(s, s->scan + 1);
+        else if (s->bytes[s->scan] == '\n')
+            s->scan++;
+    }
     if (s->scan == s->end) {
         /* A record whose bytes were all dropped still has to end. */
         *ret_end = *ret_next = s->end;
@@ -168,23 +221,12 @@ bool splitter_line(struct splitter *s, size_t *ret_end, size_t *ret_next)
     }
     if (s->seen < s->scan)
         s->seen = s->scan;
-    const uint8_t *newline = NULL;
-    if (s->seen < s->end)
-        newline = memchr(s->bytes + s->seen, '\n', s->end - s->seen);
-    if (newline == NULL) {
-        s->seen = s->end;
-        if (!s->ended)
-            return false;
-        *ret_end = s->end;
-        *ret_next = s->end;
-        return true;
-    }
-    size_t end = (size_t)(newline - s->bytes);
-    *ret_next = end + 1;
-    s->seen = end; /* found again if the format asks twice */
-    if (end > s->scan && s->bytes[end - 1] == '\r')
-        end--;
-    *ret_end = end;
+    s->seen = (size_t)(format_find_line_end(s->bytes + s->seen, s->bytes + s->end) - s->bytes);
+    *ret_end = *ret_next = s->seen;
+    if (s->seen == s->end)
+        return s->ended;
+    s->scanned_cr = s->bytes[s->seen] == '\r';
+    ++*ret_next;
     return true;
 }
 
@@ -215,23 +257,37 @@ int splitter_set_key(struct splitter *s, struct format_record *record, const uin
     return 1;
 }
 
-/* A byte order mark, whole or none yet. Returns false while that can't be told. */
-static bool skip_mark(struct splitter *s)
+/* Skips a byte order mark, refuses text of another format, and lets the format inspect the start
+ * of the file. Returns 1 when that is done, 0 if more bytes are needed, or -EINVAL. */
+static int start(struct splitter *s)
 {
-    static const uint8_t mark[3] = {0xEF, 0xBB, 0xBF};
-    if (s->started)
-        return true;
-    size_t held = s->end < sizeof mark ? s->end : sizeof mark;
-    bool matches = held > 0 && memcmp(s->bytes, mark, held) == 0;
-    if (s->options.format->skips_mark && matches) {
-        if (held == sizeof mark)
-            splitter_skip(s, sizeof mark);
-        else if (!s->ended)
-            return false;
+    const struct format *format = s->options.format;
+    if (s->stage == SPLITTER_BYTE_ORDER_MARK) {
+        size_t held = s->end < 3 ? s->end : 3;
+        bool matches = memcmp(s->bytes, "\xEF\xBB\xBF", held) == 0;
+        if (matches && held < 3 && !s->ended)
+            return 0;
+        if (matches && held == 3)
+            splitter_skip(s, held);
+        s->stage = SPLITTER_CONTENT;
     }
-    if (held > 0)
-        s->started = true;
-    return true;
+    /* Options that state what the first row is overrule its appearance. */
+    bool stated = s->options.force_header || (s->options.no_header && s->csv.delimiter != 0);
+    if (s->stage == SPLITTER_CONTENT && format->no_fields == NULL && !stated) {
+        const uint8_t *line;
+        size_t len;
+        if (!splitter_first_line(s, &line, &len))
+            return 0;
+        const char *other = detect_other_text(format, line, len);
+        if (other != NULL)
+            return splitter_fail(s, 1, -EINVAL, "the file is not %s: it appears to be %s",
+                                 format->name, other);
+    }
+    s->stage = SPLITTER_START;
+    int rc = format->start != NULL ? format->start(s) : 1;
+    if (rc == 1)
+        s->stage = SPLITTER_RECORDS;
+    return rc;
 }
 
 bool format_is_blank(const uint8_t *from, const uint8_t *to)
@@ -269,9 +325,15 @@ static bool is_overlong(const struct splitter *s, size_t value_len, size_t to)
 
 int splitter_next(struct splitter *s, struct format_record *ret_record)
 {
+    if (s->refused || s->bytes == NULL)
+        return 0;
+    if (s->stage != SPLITTER_RECORDS) {
+        int rc = start(s);
+        s->refused = rc < 0;
+        if (rc != 1)
+            return rc;
+    }
     for (;;) {
-        if (s->refused || s->bytes == NULL || !skip_mark(s))
-            return 0;
         if (!s->options.format->scan(s)) {
             if (s->end - s->begin > record_max(s) + TERMINATORS_MAX)
                 drop_part(s);
@@ -295,6 +357,7 @@ int splitter_next(struct splitter *s, struct format_record *ret_record)
         s->in_record = false;
         s->midline = false;
         s->mode = 0;
+        s->json = (struct json_scan){0};
         if (rc == 1)
             *ret_record = record;
         s->refused = rc == -EINVAL;
@@ -330,7 +393,7 @@ static bool same_bytes(const uint8_t *a, size_t a_len, const uint8_t *b, size_t 
 enum format_fit format_fit(struct splitter *s, const struct format_record *record)
 {
     splitter_reset(s);
-    s->started = true; /* a mark would belong to the value */
+    s->stage = SPLITTER_RECORDS; /* a mark would belong to the value */
     snprintf(s->message, sizeof s->message,
              "its bytes would be read back as something else than one record");
     const char *separator = s->options.format->separator;

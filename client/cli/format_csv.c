@@ -1,219 +1,443 @@
-/* format_csv.c: comma-separated values after RFC 4180: rows end with "\n" or "\r\n" outside quotes;
- * a field that begins with a quote ends with one, a doubled quote inside stands for one, and commas
- * and line ends inside are text. The value is the row's bytes without its end; the key is one
- * field, decoded: the first, or the one that --key names by the header row (or by number from 1).
- * Empty rows are skipped.
+/* format_csv.c: CSV (RFC 4180) with any delimiter, and TSV. A row ends with LF, CRLF or CR outside
+ * quotes. A field that starts with a quote ends with one; inside it, a doubled quote stands for a
+ * quote, and delimiters and line ends are text. The value is the row's bytes without its line end.
+ * The key is one decoded field: the first, or the one that --key names. Empty rows are skipped.
  *
- * Bytes between a closing quote and the next comma, and a quote that is never closed, make the row
- * malformed: it is reported and skipped. A header without the key's column ends the import. */
+ * The delimiter comes from the options, from Excel's "sep=" line, or from a sample of the file: the
+ * candidate wins with which most rows have as many columns as the first row.
+ *
+ * A row is reported and skipped if its quotes are malformed or its number of columns differs from
+ * that of the first row. The file is refused if its delimiter or its key column is unclear. */
 #include "format.h"
 
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include <kho/error.h>
 
+enum { SAMPLE_MAX = 64 << 10 };
+
+static const char COMMON_DELIMITERS[] = "\t;|,";
+/* These also occur in ordinary values, so they count only if every sampled row agrees. */
+static const char RARE_DELIMITERS[] = "\x1F\x01^~: ";
+
+uint8_t csv_delimiter_parse(const char *text)
+{
+    if (strcmp(text, "tab") == 0 || strcmp(text, "\\t") == 0)
+        return '\t';
+    if (strcmp(text, "none") == 0)
+        return CSV_NO_DELIMITER;
+    uint8_t c = (uint8_t)text[0];
+    return strlen(text) == 1 && c < 0x80 && c != '"' && !format_is_line_end(c) ? c : 0;
+}
+
+const char *csv_delimiter_name(uint8_t delimiter, char buffer[2])
+{
+    buffer[0] = (char)delimiter;
+    buffer[1] = '\0';
+    return delimiter == '\t' ? "tab" : delimiter == CSV_NO_DELIMITER ? "none" : buffer;
+}
+
+/* --- Rows ------------------------------------------------------------------------------------- */
+
 enum csv_mode {
-    CSV_FIELD, /* at a field's first byte; the start of a row has it too */
+    CSV_FIELD, /* at the first byte of a field */
     CSV_PLAIN,
     CSV_QUOTED,
-    CSV_CLOSED /* behind a quote in a quoted field: its end, or the first of two */
+    CSV_CLOSED /* after a quote in a quoted field: its end, or the first of a pair */
 };
 
-static bool row_end(struct splitter *s, size_t at, size_t next)
+/* Text after a closing quote is scanned as unquoted, so that a stray quote costs only its row. */
+static enum csv_mode next_mode(const struct csv_dialect *dialect, enum csv_mode mode, uint8_t c)
 {
-    s->value_end = at > s->begin && s->bytes[at - 1] == '\r' ? at - 1 : at;
-    if (next == at)
-        s->value_end = at; /* the end of the file: a lone "\r" there is text */
-    s->scan = next;
-    return true;
+    if (mode == CSV_QUOTED)
+        return c == '"' ? CSV_CLOSED : CSV_QUOTED;
+    if (c == dialect->delimiter)
+        return CSV_FIELD;
+    return c == '"' && mode != CSV_PLAIN && !dialect->no_quotes ? CSV_QUOTED : CSV_PLAIN;
 }
 
 static bool csv_scan(struct splitter *s)
 {
     for (size_t at = s->scan; at < s->end; at++) {
         uint8_t c = s->bytes[at];
-        if (c == '\n' && s->mode != CSV_QUOTED) {
-            row_end(s, at, at + 1);
-            if (s->value_end > s->begin || s->overlong)
-                return true;
-            splitter_skip(s, at + 1);
-            s->mode = CSV_FIELD;
-        } else if (s->mode == CSV_QUOTED) {
-            s->mode = c == '"' ? CSV_CLOSED : CSV_QUOTED;
-        } else if (s->mode == CSV_CLOSED) {
-            /* Text behind a closing quote is wrong: the row ends with the line, or all others would
-             * go with it. */
-            s->mode = c == '"' ? CSV_QUOTED : c == ',' ? CSV_FIELD : CSV_PLAIN;
+        if (s->mode == CSV_QUOTED || !format_is_line_end(c)) {
+            s->mode = next_mode(&s->csv, s->mode, c);
+        } else if (at > s->begin || s->overlong) {
+            s->value_end = at;
+            s->scan = at + 1;
+            return true;
         } else {
-            s->mode = c == ','                           ? CSV_FIELD
-                      : c == '"' && s->mode == CSV_FIELD ? CSV_QUOTED
-                                                         : CSV_PLAIN;
+            splitter_skip(s, at + 1); /* an empty row, or the LF of a CRLF */
         }
     }
-    s->scan = s->end;
-    if (!s->ended || (s->end == s->begin && !s->overlong))
-        return false;
-    return row_end(s, s->end, s->end);
+    s->value_end = s->scan = s->end;
+    return s->ended && (s->end > s->begin || s->overlong);
 }
 
-/* Decodes the quoted field at `at` (behind its opening quote) into s->key. Returns the place behind
- * its closing quote, or NULL: never closed. Bytes beyond the key's limit are counted, not kept. */
-static const uint8_t *decode_quoted(struct splitter *s, const uint8_t *at, const uint8_t *end,
-                                    size_t *ret_len)
+/* --- Detecting the dialect -------------------------------------------------------------------- */
+
+/* What a sample looks like in one dialect. */
+struct survey {
+    size_t columns; /* of the first row; 0 if that row is malformed */
+    size_t rows;
+    size_t misfits; /* rows that are malformed or have another number of columns */
+    size_t split;   /* rows with more than one column */
+};
+
+static struct survey survey(const struct splitter *s, uint8_t delimiter, bool no_quotes)
+{
+    struct csv_dialect dialect = {.delimiter = delimiter, .no_quotes = no_quotes};
+    struct survey result = {0};
+    bool whole = s->end - s->begin < SAMPLE_MAX, malformed = false;
+    size_t end = whole ? s->end : s->begin + SAMPLE_MAX, row = s->begin, columns = 1;
+    enum csv_mode mode = CSV_FIELD;
+    for (size_t at = s->begin; at <= end; at++) {
+        if (at < end && (mode == CSV_QUOTED || !format_is_line_end(s->bytes[at]))) {
+            enum csv_mode next = next_mode(&dialect, mode, s->bytes[at]);
+            malformed |= mode == CSV_CLOSED && next == CSV_PLAIN && delimiter != '\t';
+            columns += next == CSV_FIELD;
+            mode = next;
+            continue;
+        }
+        /* A row that the end of the sample cuts short counts only if it is the first. */
+        if (at > row && (at < end || whole || result.rows == 0)) {
+            malformed |= whole && mode == CSV_QUOTED;
+            if (result.rows++ == 0 && !malformed)
+                result.columns = columns;
+            result.misfits += malformed || columns != result.columns;
+            result.split += columns > 1;
+        }
+        row = at + 1;
+        columns = 1;
+        malformed = false;
+        mode = CSV_FIELD;
+    }
+    return result;
+}
+
+/* Decides for a file whose first row has none of the common delimiters. Returns 1 or -EINVAL. */
+static int detect_rare_delimiter(struct splitter *s)
+{
+    char name[2];
+    for (const char *c = COMMON_DELIMITERS; *c != '\0'; c++) {
+        struct survey found = survey(s, (uint8_t)*c, s->csv.no_quotes);
+        if (found.columns == 1 && 2 * found.split >= found.rows)
+            return splitter_fail(s, s->line, -EINVAL,
+                                 "the first row has one column, but most rows contain the "
+                                 "delimiter '%s'; remove the lines above the header, or give "
+                                 "--delimiter none if the file has one column",
+                                 csv_delimiter_name((uint8_t)*c, name));
+    }
+    for (const char *c = RARE_DELIMITERS; *c != '\0'; c++) {
+        struct survey found = survey(s, (uint8_t)*c, s->csv.no_quotes);
+        if (found.columns < 2 || found.rows < 2 || found.misfits > 0)
+            continue;
+        if (*c == ' ' || s->options.no_header)
+            return splitter_fail(s, s->line, -EINVAL,
+                                 "the columns appear to be separated by '%c'; give --delimiter "
+                                 "'%c', or --delimiter none if the file has one column",
+                                 *c, *c);
+        s->csv.delimiter = (uint8_t)*c;
+        return 1;
+    }
+    s->csv.delimiter = s->options.format == &format_tsv ? '\t' : ',';
+    return 1;
+}
+
+/* Returns 1 or -EINVAL. */
+static int detect_delimiter(struct splitter *s)
+{
+    struct survey best = {.misfits = SIZE_MAX};
+    uint8_t rival = 0;
+    for (const char *c = COMMON_DELIMITERS; *c != '\0'; c++) {
+        struct survey found = survey(s, (uint8_t)*c, s->csv.no_quotes);
+        if (found.columns < 2)
+            continue;
+        if (found.misfits < best.misfits) {
+            best = found;
+            s->csv.delimiter = (uint8_t)*c;
+            rival = 0;
+        } else if (found.misfits == best.misfits && found.columns >= best.columns) {
+            rival = (uint8_t)*c;
+        }
+        /* A tab in the first row is hardly ever text. */
+        if (*c == '\t')
+            return 1;
+    }
+    if (rival != 0)
+        return splitter_fail(s, s->line, -EINVAL,
+                             "both '%c' and '%c' could be the delimiter; choose with --delimiter",
+                             s->csv.delimiter, rival);
+    return s->csv.delimiter != 0 ? 1 : detect_rare_delimiter(s);
+}
+
+/* Returns the common delimiter that occurs in a line, or 0 if none or several do. */
+static uint8_t only_delimiter(const uint8_t *line, size_t len)
+{
+    uint8_t found = 0;
+    for (const char *c = COMMON_DELIMITERS; *c != '\0'; c++) {
+        if (memchr(line, *c, len) == NULL)
+            continue;
+        if (found != 0)
+            return 0;
+        found = (uint8_t)*c;
+    }
+    return found;
+}
+
+/* Consumes the line "sep=;", which may be quoted. A delimiter from the options takes precedence. */
+static bool take_sep_line(struct splitter *s, const uint8_t *line, size_t len)
+{
+    size_t quote = len == 7 && line[0] == '"' && line[6] == '"';
+    if (len != 5 + 2 * quote || strncasecmp((const char *)line + quote, "sep=", 4) != 0)
+        return false;
+    uint8_t delimiter = csv_delimiter_parse((const char[]){(char)line[quote + 4], '\0'});
+    if (delimiter == 0)
+        return false;
+    if (s->csv.delimiter == 0)
+        s->csv.delimiter = delimiter;
+    s->csv.sep_line = true;
+    splitter_skip(s, (size_t)(line + len - s->bytes));
+    return true;
+}
+
+static int csv_start(struct splitter *s)
+{
+    const uint8_t *line;
+    size_t len;
+    char name[2], other_name[2];
+    if (!splitter_first_line(s, &line, &len))
+        return 0;
+    if (!s->csv.sep_line && take_sep_line(s, line, len))
+        return csv_start(s);
+    uint8_t given = s->csv.delimiter, obvious = only_delimiter(line, len);
+    if (given != 0 && given != CSV_NO_DELIMITER && obvious != 0 &&
+        memchr(line, given, len) == NULL && memchr(line, '"', len) == NULL)
+        return splitter_fail(s, s->line, -EINVAL,
+                             "the first row does not contain the delimiter '%s', but it contains "
+                             "'%s'; give that as --delimiter, or none if the file has one column",
+                             csv_delimiter_name(given, name),
+                             csv_delimiter_name(obvious, other_name));
+    if (given == 0 && memchr(line, '"', len) == NULL)
+        s->csv.delimiter = obvious;
+    /* Wait for a sample only if it is needed, so that a slow pipe is stored as it arrives. */
+    if (s->csv.delimiter != 0 && s->csv.delimiter != '\t')
+        return 1;
+    if (!s->ended && s->end - s->begin < SAMPLE_MAX)
+        return 0;
+    int rc = s->csv.delimiter != 0 ? 1 : detect_delimiter(s);
+    if (rc == 1 && s->csv.delimiter == '\t') {
+        /* Spreadsheets quote the fields of TSV, but most other programs do not. */
+        struct survey quoted = survey(s, '\t', false), plain = survey(s, '\t', true);
+        s->csv.no_quotes |= plain.columns > 1 && plain.misfits == 0 && quoted.misfits > 0;
+    }
+    return rc;
+}
+
+/* --- Fields ----------------------------------------------------------------------------------- */
+
+struct field {
+    const uint8_t *begin, *end; /* as written; `end` is the delimiter or the end of the row */
+    bool quoted;
+};
+
+/* Finds the field that starts at `at`. Returns 0, or KHO_EMALFORMED with a message. */
+static int find_field(struct splitter *s, const struct format_record *row, const uint8_t *at,
+                      struct field *ret_field)
+{
+    const uint8_t *end = row->value + row->value_len;
+    enum csv_mode mode = CSV_FIELD;
+    *ret_field = (struct field){.begin = at};
+    for (; at < end; at++) {
+        enum csv_mode next = next_mode(&s->csv, mode, *at);
+        if (next == CSV_FIELD)
+            break;
+        /* In TSV, such a field is ordinary text that happens to start with a quotation. */
+        if (mode == CSV_CLOSED && next == CSV_PLAIN && s->csv.delimiter != '\t')
+            return splitter_fail(s, row->line, KHO_EMALFORMED,
+                                 "text follows a closing quote in the row that begins here; write "
+                                 "a quote inside a quoted field twice, or give --no-quotes");
+        mode = next;
+    }
+    if (mode == CSV_QUOTED)
+        return splitter_fail(s, row->line, KHO_EMALFORMED,
+                             "a quote in the row that begins here is never closed, so the rest of "
+                             "the file is skipped; close it, or give --no-quotes");
+    ret_field->end = at;
+    ret_field->quoted = mode == CSV_CLOSED;
+    return 0;
+}
+
+/* Decodes a field into s->key and returns its length. Bytes that do not fit are only counted. */
+static size_t decode_field(struct splitter *s, struct field field)
 {
     size_t len = 0;
-    for (; at < end; at++) {
-        if (*at == '"') {
-            if (at + 1 == end || at[1] != '"') {
-                *ret_len = len;
-                return at + 1;
-            }
-            at++;
-        }
+    for (const uint8_t *at = field.begin + field.quoted; at < field.end - field.quoted; at++) {
         if (len < sizeof s->key)
             s->key[len] = *at;
         len++;
+        at += field.quoted && *at == '"';
     }
-    return NULL;
+    return len;
 }
 
-/* Decodes the field at `at`; its bytes are *ret_text, in the row or in s->key. Returns the place of
- * its comma or the row's end, or NULL: malformed, s->message says why. */
-static const uint8_t *decode_field(struct splitter *s, uint64_t line, const uint8_t *at,
-                                   const uint8_t *end, const uint8_t **ret_text, size_t *ret_len)
+/* Checks a whole row and finds the field in the key's column, if the row has it. Returns the number
+ * of columns, or KHO_EMALFORMED. */
+static int split_row(struct splitter *s, const struct format_record *row, struct field *ret_key)
 {
-    if (at == end || *at != '"') {
-        const uint8_t *comma = memchr(at, ',', (size_t)(end - at));
-        if (comma == NULL)
-            comma = end;
-        *ret_text = at;
-        *ret_len = (size_t)(comma - at);
-        return comma;
+    const uint8_t *at = row->value;
+    for (int columns = 1;; columns++) {
+        struct field field;
+        int rc = find_field(s, row, at, &field);
+        if (rc < 0)
+            return rc;
+        if ((size_t)columns == s->column + 1)
+            *ret_key = field;
+        if (field.end == row->value + row->value_len)
+            return columns;
+        at = field.end + 1;
     }
-    const uint8_t *behind = decode_quoted(s, at + 1, end, ret_len);
-    *ret_text = s->key;
-    if (behind == NULL) {
-        splitter_fail(s, line, KHO_EMALFORMED,
-                      "a quote opens in the row that begins here and is never closed");
-        return NULL;
-    }
-    if (behind < end && *behind != ',') {
-        splitter_fail(s, line, KHO_EMALFORMED,
-                      "a closing quote is followed by something else than a comma in the row that "
-                      "begins here; a quote inside a quoted field is written twice");
-        return NULL;
-    }
-    return behind;
 }
 
-static bool names_column(const char *name, const uint8_t *text, size_t len)
-{
-    return strlen(name) == len && memcmp(name, text, len) == 0;
-}
-
-/* A column's number from 1, or 0: it is none. */
-static size_t column_number(const char *name)
-{
-    char *rest;
-    if (*name < '1' || *name > '9')
-        return 0;
-    unsigned long number = strtoul(name, &rest, 10);
-    return *rest == '\0' && number <= 10000 ? number : 0;
-}
-
-static int read_header(struct splitter *s, const struct format_record *record)
+/* Sets s->column from --key, which is a name in `header` or a number from 1. `header` is NULL if
+ * the file has none. Returns 0 or -EINVAL. */
+static int choose_key_column(struct splitter *s, const struct format_record *header, uint64_t line)
 {
     const char *name = s->options.key_field;
-    s->header_done = true;
     if (name == NULL)
         return 0;
-    const uint8_t *end = record->value + record->value_len;
-    const uint8_t *at = record->value;
-    for (size_t column = 0;; column++) {
-        const uint8_t *text;
-        size_t len;
-        at = decode_field(s, record->line, at, end, &text, &len);
-        if (at == NULL)
+    const uint8_t *at = header != NULL ? header->value : NULL;
+    for (size_t column = 0; header != NULL; column++) {
+        struct field field;
+        if (find_field(s, header, at, &field) < 0)
             return -EINVAL;
-        if (len < sizeof s->key && names_column(name, text, len)) {
+        size_t len = decode_field(s, field);
+        if (len == strlen(name) && len < sizeof s->key && memcmp(name, s->key, len) == 0) {
             s->column = column;
             return 0;
         }
-        if (at == end)
+        if (field.end == header->value + header->value_len)
             break;
-        at++;
+        at = field.end + 1;
     }
-    size_t number = column_number(name);
-    if (number == 0)
-        return splitter_fail(s, record->line, -EINVAL,
-                             "the header row has no column \"%.60s\"; --key takes one of its names "
-                             "or a number from 1, --no-header a file without one",
-                             name);
-    s->column = number - 1;
+    char *rest;
+    unsigned long number = strtoul(name, &rest, 10);
+    if (*name >= '1' && *name <= '9' && *rest == '\0' && number <= 10000) {
+        s->column = number - 1;
+        return 0;
+    }
+    if (header == NULL)
+        return splitter_fail(
+            s, line, -EINVAL,
+            "without a header row --key is a column's number from 1, not \"%.60s\"", name);
+    return splitter_fail(s, line, -EINVAL,
+                         "the header row has no column \"%.60s\"; --key takes one of its names "
+                         "or a number from 1, --no-header a file without one",
+                         name);
+}
+
+/* Returns true if s->key holds a number, a date or a long serial, not a column's name. */
+static bool looks_like_data(struct splitter *s, size_t len)
+{
+    size_t digits = 0;
+    if (len > FORMAT_KEY_MAX)
+        return false;
+    s->key[len] = '\0';
+    for (size_t i = 0; i < len; i++)
+        digits += s->key[i] >= '0' && s->key[i] <= '9';
+    return strspn((char *)s->key, "0123456789+-.,:/ ") == len ? digits > 0 : digits >= 8;
+}
+
+static int read_header(struct splitter *s, const struct format_record *row)
+{
+    struct field key = {0};
+    if (choose_key_column(s, row, row->line) < 0)
+        return -EINVAL;
+    int columns = split_row(s, row, &key);
+    if (columns < 0)
+        return -EINVAL;
+    if (!s->options.force_header && key.begin != NULL && looks_like_data(s, decode_field(s, key)))
+        return splitter_fail(s, row->line, -EINVAL,
+                             "the first row looks like a record, because its key column holds "
+                             "\"%.60s\"; give --no-header to store it, or --header to skip it",
+                             s->key);
+    s->csv.columns = (size_t)columns;
+    s->header = malloc(row->value_len);
+    if (s->header == NULL)
+        return splitter_fail(s, row->line, -ENOMEM, "there is not enough memory for the header");
+    memcpy(s->header, row->value, row->value_len);
+    s->header_len = row->value_len;
     return 0;
 }
 
-static int start_without_header(struct splitter *s, const struct format_record *record)
+/* Returns true if a row of TSV spans several lines that would each be a complete row. Then two
+ * stray quotes have most likely joined them. */
+static bool joins_rows(const struct splitter *s, const struct format_record *row)
 {
-    const char *name = s->options.key_field;
-    s->header_done = true;
-    if (name == NULL)
-        return 0;
-    size_t number = column_number(name);
-    if (number == 0)
-        return splitter_fail(
-            s, record->line, -EINVAL,
-            "without a header row --key is a column's number from 1, not \"%.60s\"", name);
-    s->column = number - 1;
-    return 0;
+    const uint8_t *end = row->value + row->value_len;
+    if (s->csv.delimiter != '\t' || s->csv.columns < 2 ||
+        format_find_line_end(row->value, end) == end)
+        return false;
+    for (const uint8_t *at = row->value; at < end;) {
+        size_t columns = 1;
+        for (; at < end && !format_is_line_end(*at); at++)
+            columns += *at == '\t';
+        if (columns != s->csv.columns)
+            return false;
+        while (at < end && format_is_line_end(*at))
+            at++;
+    }
+    return true;
 }
 
 static int csv_key(struct splitter *s, struct format_record *record)
 {
     if (!s->header_done) {
+        s->header_done = true;
         if (!s->options.no_header)
             return read_header(s, record);
-        int rc = start_without_header(s, record);
-        if (rc < 0)
-            return rc;
+        if (choose_key_column(s, NULL, record->line) < 0)
+            return -EINVAL;
     }
-    const uint8_t *end = record->value + record->value_len;
-    const uint8_t *at = record->value;
-    const uint8_t *key = NULL;
-    size_t key_len = 0, column = 0;
-    uint8_t kept[FORMAT_KEY_MAX + 1];
-    for (;; column++) { /* to the end, so that a malformed row is never stored */
-        const uint8_t *text;
-        size_t len;
-        at = decode_field(s, record->line, at, end, &text, &len);
-        if (at == NULL)
-            return KHO_EMALFORMED;
-        if (column == s->column) {
-            key = text;
-            key_len = len;
-            if (text == s->key && len <= FORMAT_KEY_MAX)
-                memcpy(kept, text, len);
-        }
-        if (at == end)
-            break;
-        at++;
-    }
-    if (key == NULL)
+    struct field key = {0};
+    int columns = split_row(s, record, &key);
+    if (columns < 0)
+        return columns;
+    if (s->csv.columns == 0)
+        s->csv.columns = (size_t)columns;
+    if (key.begin == NULL)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
-                             "the row has %zu columns, and the key is to be column %zu", column + 1,
+                             "the row has %d columns, and the key is to be column %zu", columns,
                              s->column + 1);
-    if (key == s->key && key_len <= FORMAT_KEY_MAX)
-        memcpy(s->key, kept, key_len);
-    return splitter_set_key(s, record, key, key_len);
+    if ((size_t)columns != s->csv.columns && !s->csv.allow_ragged)
+        return splitter_fail(s, record->line, KHO_EMALFORMED,
+                             "the row has %d columns instead of %zu; check its quotes and "
+                             "delimiters, or give --allow-ragged",
+                             columns, s->csv.columns);
+    if (!s->csv.allow_ragged && joins_rows(s, record))
+        return splitter_fail(s, record->line, KHO_EMALFORMED,
+                             "quotes join several complete rows into the one that begins here; "
+                             "give --no-quotes, or --allow-ragged if it really is one row");
+    return splitter_set_key(s, record, s->key, decode_field(s, key));
 }
 
 const struct format format_csv = {
     .name = "csv",
-    .suffixes = ".csv",
+    .suffixes = ".csv .psv",
     .separator = "\n",
-    .skips_mark = true,
+    .start = csv_start,
+    .scan = csv_scan,
+    .key = csv_key,
+};
+
+const struct format format_tsv = {
+    .name = "tsv",
+    .suffixes = ".tsv .tab",
+    .separator = "\n",
+    .start = csv_start,
     .scan = csv_scan,
     .key = csv_key,
 };

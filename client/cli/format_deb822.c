@@ -75,10 +75,10 @@ static int deb822_key(struct splitter *s, struct format_record *record)
     uint64_t line = record->line;
     int found = 0;
     for (const uint8_t *next; at < stanza_end; at = next, line++) {
-        const uint8_t *end = memchr(at, '\n', (size_t)(stanza_end - at));
-        next = end != NULL ? end + 1 : stanza_end;
-        if (end == NULL)
-            end = stanza_end;
+        const uint8_t *end = format_find_line_end(at, stanza_end);
+        next = end < stanza_end ? end + 1 : stanza_end;
+        if (next < stanza_end && *end == '\r' && *next == '\n')
+            next++;
         const uint8_t *text = NULL;
         int rc = match_line(s, at, end, &text);
         if (rc < 0)
@@ -86,7 +86,12 @@ static int deb822_key(struct splitter *s, struct format_record *record)
                                  "the line is neither a field (\"Name: text\") nor the "
                                  "continuation of one (a blank, then text); is the file of another "
                                  "--format?");
-        if (rc == 1 && found == 0) {
+        if (rc == 1 && found == 1)
+            return splitter_fail(s, line, KHO_EMALFORMED,
+                                 "the stanza has a second field %.60s; separate stanzas with an "
+                                 "empty line",
+                                 s->options.key_field);
+        if (rc == 1) {
             found = take_text(s, record, line, text, end);
             if (found < 0)
                 return found;
@@ -105,7 +110,6 @@ const struct format format_deb822 = {
     .suffixes = ".deb822 .dsc .changes .control",
     .default_key = "Package",
     .separator = "\n\n",
-    .skips_mark = true,
     .scan = deb822_scan,
     .key = deb822_key,
 };

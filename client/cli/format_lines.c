@@ -1,5 +1,5 @@
-/* format_lines.c: plain lines. Each line is a record, an empty one too; its terminator ("\n" or
- * "\r\n") isn't part of the value, and the last line may lack it. The key is the file's name, a
+/* format_lines.c: plain lines. Each line is a record, an empty one too; its terminator (LF, CRLF
+ * or CR) isn't part of the value, and the last line may lack it. The key is the file's name, a
  * colon and the line's number from 1: "notes.txt:17". */
 #include "format.h"
 

@@ -7,7 +7,8 @@
  *
  * Equal keys: of a regular file it is known which record of a key is the last (look-ahead). In a
  * stream a record whose key is in the current batch takes the earlier one's place; one whose key
- * may be in a batch under way waits until all those have ended.
+ * may be in a batch under way waits until all those have ended. Unless duplicates are allowed, each
+ * replaced record is reported and the import fails.
  *
  * Failures: a bad record is told (the first few) and skipped. A record that the cluster refuses for
  * a cause that will hit the next as well (unavailable, full) stops the reading; what is under way
@@ -16,12 +17,15 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "batch.h"
 #include "cli.h"
+#include "format_detect.h"
+#include "format_reader.h"
 #include "print.h"
 #include "seen.h"
 
@@ -31,7 +35,7 @@ struct import {
     struct connection *connection;
     const struct import_options *options;
     struct import_counts counts;
-    struct splitter splitter;
+    struct format_reader reader;
     struct progress progress;
     struct seen seen;
     bool looked_ahead;
@@ -54,6 +58,7 @@ struct import {
     uint64_t taken;    /* records since then */
     bool polls;        /* the source is a pipe, a terminal, a socket */
     bool polling;
+    bool readable;  /* the poll has fired since the last read */
     int file_flags; /* of it, before libuv changed them */
     uv_poll_t poll;
     uv_timer_t pace;
@@ -98,7 +103,7 @@ static void tell_slot(struct import *im, const struct batch *batch, const struct
     bool first_stop = batch_failure_is_general(slot->status) && !im->stopping;
     if (!may_tell(im) && !first_stop)
         return;
-    say("%s:%llu: %s: %s%s", im->splitter.options.source, (unsigned long long)slot->line,
+    say("%s:%llu: %s: %s%s", im->options->splitter.source, (unsigned long long)slot->line,
         key_escape(batch->bytes + slot->key, slot->key_len, &key), kho_strerror(slot->status),
         first_stop ? "; the import stops here, run it again to go on" : "");
 }
@@ -203,6 +208,18 @@ static void send_current(struct import *im)
 
 /* --- Records ---------------------------------------------------------------------------------- */
 
+/* Counts a record that another one with the same key replaces. `other` says where that one is,
+ * relative to the current record. */
+static void count_duplicate(struct import *im, const char *other)
+{
+    struct key_text key;
+    im->counts.repeated++;
+    if (!im->options->allow_duplicates && may_tell(im))
+        say("%s:%llu: duplicate key '%s': %s record has the same key", im->options->splitter.source,
+            (unsigned long long)im->record.line,
+            key_escape(im->record.key, im->record.key_len, &key), other);
+}
+
 /* Seeks the slot of the same key in the current batch and takes it out. */
 static void replace_in_current(struct import *im)
 {
@@ -212,7 +229,6 @@ static void replace_in_current(struct import *im)
                     memcmp(im->current->bytes + slot->key, im->record.key, slot->key_len) == 0;
         if (same) {
             slot->state = SLOT_REPEATED;
-            im->counts.repeated++;
             return;
         }
     }
@@ -225,7 +241,7 @@ static int judge(struct import *im)
     if (im->looked_ahead) {
         if (entry->number == im->number || entry->number == UINT64_MAX)
             return 1;
-        im->counts.repeated++;
+        count_duplicate(im, "a later");
         return 0;
     }
     if (entry->number != UINT64_MAX) {
@@ -233,8 +249,7 @@ static int judge(struct import *im)
             replace_in_current(im);
         else if (im->under_way > 0)
             return -1;
-        else
-            im->counts.repeated++;
+        count_duplicate(im, "an earlier");
     }
     entry->number = im->number;
     return 1;
@@ -290,26 +305,30 @@ static bool place(struct import *im)
 
 /* --- Reading ---------------------------------------------------------------------------------- */
 
-/* Reads a piece. False: there is nothing to read yet. */
-static bool read_piece(struct import *im)
+/* The reader's callback. A polled source is read once per event, so that the loop keeps running. */
+static ssize_t read_cb(void *arg, uint8_t *to, size_t room)
 {
-    size_t room;
-    uint8_t *to = must(splitter_room(&im->splitter, &room));
-    ssize_t got = read(im->options->fd, to, room);
-    if (got > 0) {
-        im->read_bytes += (uint64_t)got;
-        splitter_filled(&im->splitter, (size_t)got);
-    } else if (got == 0) {
-        im->read_end = true;
-        splitter_end(&im->splitter);
-    } else if (errno == EAGAIN) {
-        return false;
-    } else if (errno != EINTR) {
-        progress_clear(&im->progress);
-        say("can't read %s: %s", im->splitter.options.source, strerror(errno));
-        stop(im, EXIT_OTHER);
+    struct import *im = arg;
+    if (im->polls && !im->readable)
+        return -EAGAIN;
+    im->readable = false;
+    for (;;) {
+        ssize_t got = read(im->options->fd, to, room);
+        if (got >= 0) {
+            im->read_bytes += (uint64_t)got;
+            return got;
+        }
+        if (errno == EAGAIN && !im->polls)
+            poll(&(struct pollfd){.fd = im->options->fd, .events = POLLIN}, 1, -1);
+        else if (errno != EINTR)
+            return -errno;
     }
-    return true;
+}
+
+static void start_reader(struct import *im)
+{
+    im->read_bytes = 0;
+    format_reader_init(&im->reader, &im->options->splitter, im->options->encoding, read_cb, im);
 }
 
 static void readable_cb(uv_poll_t *poll, int status, int events)
@@ -319,18 +338,8 @@ static void readable_cb(uv_poll_t *poll, int status, int events)
     (void)events;
     uv_poll_stop(poll);
     im->polling = false;
-    read_piece(im);
+    im->readable = true;
     advance(im);
-}
-
-/* More bytes: true, they are there now; false: they will be. */
-static bool read_on(struct import *im)
-{
-    if (!im->polls)
-        return read_piece(im);
-    im->polling = true;
-    uv_poll_start(&im->poll, UV_READABLE, readable_cb);
-    return false;
 }
 
 /* libuv refuses to poll what is always readable: that is read like a file. */
@@ -353,27 +362,40 @@ static void close_source(struct import *im)
         fcntl(im->options->fd, F_SETFL, im->file_flags);
 }
 
+/* Reports an error of format_reader_next. */
+static void count_bad_input(struct import *im, int rc)
+{
+    bool final = rc == -EINVAL || rc == -EIO;
+    im->counts.failed++;
+    if (may_tell(im) || final) {
+        progress_clear(&im->progress);
+        say("%s", im->reader.splitter.message);
+    }
+    if (rc == -EIO && im->number > 0 && im->connection != NULL &&
+        im->reader.compression == READER_GZIP)
+        say("records were already imported from this stream; corrupt gzip data may have altered "
+            "them, so import an intact copy");
+    /* Whatever makes a CSV file unreadable as a whole is resolved by an option. */
+    bool usage = rc == -EINVAL && format_is_csv(im->options->splitter.format);
+    im->exit = exit_worse(im->exit, usage ? EXIT_USAGE : EXIT_OTHER);
+}
+
 /* One record more at hand: true. False: there is none for now, or no more. */
 static bool take_record(struct import *im)
 {
     while (!im->stopping) {
-        int rc = splitter_next(&im->splitter, &im->record);
-        if (rc == 1) {
-            im->have_record = true;
-            return true;
+        int rc = format_reader_next(&im->reader, &im->record);
+        if (rc == -EAGAIN) {
+            im->polling = true;
+            uv_poll_start(&im->poll, UV_READABLE, readable_cb);
+            return false;
         }
-        if (rc == 0) {
-            if (im->read_end || !read_on(im))
-                return false;
-            continue;
+        if (rc >= 0) {
+            im->have_record = rc == 1;
+            im->read_end = rc == 0;
+            return im->have_record;
         }
-        im->counts.failed++;
-        if (may_tell(im) || rc == -EINVAL)
-            say("%s", im->splitter.message);
-        /* Nothing more can be read: the file ends here, and what came before is stored. */
-        im->read_end |= rc == -EINVAL;
-        bool damaged = im->splitter.options.format->lead != NULL;
-        im->exit = exit_worse(im->exit, rc == -EINVAL && !damaged ? EXIT_USAGE : EXIT_OTHER);
+        count_bad_input(im, rc);
     }
     return false;
 }
@@ -391,7 +413,7 @@ static void finish(struct import *im)
     close_source(im);
     if (im->looked_ahead && !im->stopping && im->number != im->expected) {
         say("%s changed while it was read: %llu records, %llu before; run the import again",
-            im->splitter.options.source, (unsigned long long)im->number,
+            im->options->splitter.source, (unsigned long long)im->number,
             (unsigned long long)im->expected);
         im->exit = exit_worse(im->exit, EXIT_OTHER);
     }
@@ -427,72 +449,154 @@ static void advance(struct import *im)
 
 /* --- The whole -------------------------------------------------------------------------------- */
 
-int import_look_ahead(const struct import_options *options, struct seen *seen,
-                      uint64_t *ret_records)
+/* Reads a regular file once before the import. This finds the last record of each key, so that
+ * repeated runs store the same records. It also finds a file that cannot be read at all. */
+static void look_ahead(struct import *im)
 {
-    struct splitter splitter;
-    struct format_record record;
-    uint64_t number = 0;
-    int code = 0, rc;
-    splitter_init(&splitter, &options->splitter);
-    for (bool end = false; !end;) {
-        while ((rc = splitter_next(&splitter, &record)) != 0 && rc != -EINVAL)
-            if (rc == 1)
-                seen_key(seen, record.key, record.key_len)->number = number++;
-        if (splitter.ended || rc == -EINVAL)
-            break;
-        size_t room;
-        uint8_t *to = must(splitter_room(&splitter, &room));
-        ssize_t got = read(options->fd, to, room);
-        if (got < 0 && errno != EINTR) {
-            say("can't read %s: %s", splitter.options.source, strerror(errno));
-            code = EXIT_OTHER;
-            end = true;
-        } else if (got == 0) {
-            splitter_end(&splitter);
-        } else if (got > 0) {
-            splitter_filled(&splitter, (size_t)got);
+    const char *source = im->options->splitter.source;
+    int rc;
+    while ((rc = format_reader_next(&im->reader, &im->record)) != 0) {
+        if (rc == 1) {
+            seen_key(&im->seen, im->record.key, im->record.key_len)->number = im->expected++;
+        } else if (rc == -EIO || (rc == -EINVAL && im->expected == 0)) {
+            count_bad_input(im, rc);
+            say("nothing was imported");
+            return;
         }
     }
-    splitter_fini(&splitter);
-    if (code == 0 && lseek(options->fd, 0, SEEK_SET) != 0) {
-        say("can't go back to the start of %s: %s", options->splitter.source, strerror(errno));
+    im->looked_ahead = true;
+    format_reader_fini(&im->reader);
+    start_reader(im);
+    if (lseek(im->options->fd, 0, SEEK_SET) != 0) {
+        say("can't go back to the start of %s: %s", source, strerror(errno));
+        im->exit = EXIT_OTHER;
+    }
+}
+
+static void store_records(struct import *im)
+{
+    struct connection *connection = im->connection;
+    progress_init(&im->progress, "import", im->options->size);
+    im->begun = im->pace_begun = im->progress.begun;
+    uv_timer_init(&connection->loop, &im->pace);
+    im->pace.data = im;
+    open_source(im);
+    connection_on_interrupt(connection, interrupted_cb, im);
+    advance(im);
+    connection_wait(connection, &im->finished);
+    connection_off_interrupt(connection);
+    progress_clear(&im->progress);
+    /* The handles' memory is theirs until they are closed. */
+    uv_run(&connection->loop, UV_RUN_NOWAIT);
+}
+
+static struct import *import_create(const struct import_options *options)
+{
+    struct import *im = must(calloc(1, sizeof *im));
+    im->options = options;
+    start_reader(im);
+    return im;
+}
+
+static void import_destroy(struct import *im)
+{
+    format_reader_fini(&im->reader);
+    seen_fini(&im->seen);
+    free(im);
+}
+
+/* Reports records that were merged or never found, fills in the result, and frees the import.
+ * Returns the exit code. */
+static int conclude(struct import *im, struct import_result *ret_result)
+{
+    struct splitter *s = &im->reader.splitter;
+    struct small_text count;
+    int code = im->exit;
+    if (im->counts.repeated > 0 && !im->options->allow_duplicates) {
+        say("%s: only the last record of each key is kept, which drops %s of them; choose a unique "
+            "key with --key, or accept this with --allow-duplicates",
+            s->options.source, human_count(im->counts.repeated, &count));
+        code = exit_worse(code, EXIT_OTHER);
+    }
+    if (code == 0 && im->counts.records == 0 && im->reader.offset > 0 &&
+        !splitter_saw_end_marker(s)) {
+        say("%s: the file is not empty, but it contains no records; %s", s->options.source,
+            s->header != NULL ? "if its only row is not a header, give --no-header"
+                              : "check the file and --format");
         code = EXIT_OTHER;
     }
-    *ret_records = number;
+    ret_result->counts = im->counts;
+    ret_result->layout = (struct csv_layout){.dialect = s->csv,
+                                             .key_column = s->column,
+                                             .header = s->header,
+                                             .header_len = s->header_len};
+    s->header = NULL;
+    import_destroy(im);
     return code;
 }
 
 int import_run(struct connection *connection, const struct import_options *options,
-               struct import_counts *ret_counts)
+               struct import_result *ret_result)
 {
-    struct import *im = must(calloc(1, sizeof *im));
+    struct import *im = import_create(options);
     im->connection = connection;
-    im->options = options;
-    int code = 0;
-    if (options->regular) {
-        code = import_look_ahead(options, &im->seen, &im->expected);
-        im->looked_ahead = true;
+    if (options->regular)
+        look_ahead(im);
+    if (im->exit == 0 && options->create) {
+        int rc = connection_create(connection, options->collection);
+        if (rc != 0)
+            say("collection %s: %s", options->collection, kho_strerror(rc));
+        im->exit = exit_of(rc);
     }
-    if (code == 0) {
-        splitter_init(&im->splitter, &options->splitter);
-        progress_init(&im->progress, "import", options->size);
-        im->begun = im->pace_begun = im->progress.begun;
-        uv_timer_init(&connection->loop, &im->pace);
-        im->pace.data = im;
-        open_source(im);
-        connection_on_interrupt(connection, interrupted_cb, im);
-        advance(im);
-        connection_wait(connection, &im->finished);
-        connection_off_interrupt(connection);
-        progress_clear(&im->progress);
-        splitter_fini(&im->splitter);
-        code = im->exit;
-    }
-    *ret_counts = im->counts;
-    seen_fini(&im->seen);
-    /* The handles' memory is theirs until they are closed. */
-    uv_run(&connection->loop, UV_RUN_NOWAIT);
-    free(im);
+    if (im->exit == 0)
+        store_records(im);
+    int code = conclude(im, ret_result);
+    /* After an outage the import has to be run again anyway. */
+    bool outage = code == EXIT_UNAVAILABLE || code == EXIT_IN_DOUBT;
+    if (format_is_csv(options->splitter.format) && !outage &&
+        ret_result->counts.stored + ret_result->counts.skipped > 0)
+        code =
+            exit_worse(code, csv_layout_save(connection, options->collection, &ret_result->layout));
     return code;
+}
+
+int import_dry_run(const struct import_options *options, struct import_result *ret_result)
+{
+    struct import *im = import_create(options);
+    double begun = seconds_now();
+    ret_result->key_count = 0;
+    while (take_record(im)) {
+        struct seen_entry *entry = seen_key(&im->seen, im->record.key, im->record.key_len);
+        if (entry->number != UINT64_MAX)
+            count_duplicate(im, "an earlier");
+        entry->number = im->counts.records++;
+        if (ret_result->key_count < IMPORT_PREVIEW_KEYS) {
+            size_t i = ret_result->key_count++;
+            memcpy(ret_result->keys[i].bytes, im->record.key, im->record.key_len);
+            ret_result->keys[i].len = im->record.key_len;
+            ret_result->keys[i].line = im->record.line;
+        }
+    }
+    im->counts.seconds = seconds_now() - begun;
+    return conclude(im, ret_result);
+}
+
+bool import_describe(const struct import_options *options)
+{
+    struct import_options as_lines = *options;
+    as_lines.splitter.format = &format_lines;
+    struct import *im = import_create(&as_lines);
+    const char *description = NULL;
+    int rc;
+    do
+        rc = format_reader_next(&im->reader, &im->record);
+    while (rc == 1 && im->record.value_len == 0);
+    if (rc == 1)
+        description = detect_other_text(NULL, im->record.value, im->record.value_len);
+    if (rc == -EIO)
+        say("%s", im->reader.splitter.message);
+    else if (description != NULL)
+        say("%s: the file appears to be %s", options->splitter.source, description);
+    import_destroy(im);
+    return rc == -EIO || description != NULL;
 }

@@ -7,18 +7,22 @@
 #include <stdint.h>
 
 #include "connect.h"
+#include "csv_layout.h"
 #include "format.h"
 #include "progress.h"
 
 struct import_options {
     const char *collection;
     struct splitter_options splitter;
+    const char *encoding; /* as for format_reader_init */
     int fd;
-    bool regular;   /* a file that can be read twice */
-    uint64_t size;  /* of a regular one */
-    uint64_t rate;  /* records a second; 0: as fast as it goes */
-    uint64_t batch; /* records in a call */
-    bool store_all; /* don't ask what is there already */
+    bool regular;          /* a file that can be read twice */
+    uint64_t size;         /* of a regular one */
+    uint64_t rate;         /* records a second; 0: as fast as it goes */
+    uint64_t batch;        /* records in a call */
+    bool store_all;        /* don't ask what is there already */
+    bool allow_duplicates; /* a repeated key is not an error */
+    bool create;           /* create the collection if it is missing */
 };
 
 struct import_counts {
@@ -31,14 +35,30 @@ struct import_counts {
     double seconds;
 };
 
-/* Runs to the end. Returns an exit code; what went wrong is said to stderr. */
-int import_run(struct connection *connection, const struct import_options *options,
-               struct import_counts *ret_counts);
+enum { IMPORT_PREVIEW_KEYS = 10 };
 
-/* Looks through a regular file for keys that come more than once, before the import: so that it
- * stores the last record of each, and nothing else, however often it is run. 0 or an exit code. */
-struct seen;
-int import_look_ahead(const struct import_options *options, struct seen *seen,
-                      uint64_t *ret_records);
+struct import_result {
+    struct import_counts counts;
+    struct csv_layout layout; /* of a CSV or TSV file; the caller frees its header */
+    /* The first keys of a dry run. */
+    struct {
+        uint8_t bytes[FORMAT_KEY_MAX];
+        size_t len;
+        uint64_t line;
+    } keys[IMPORT_PREVIEW_KEYS];
+    size_t key_count;
+};
+
+/* Runs the import to its end. A regular file is read twice, and nothing is written if the first
+ * pass cannot decode it. Returns an exit code, after printing any errors. */
+int import_run(struct connection *connection, const struct import_options *options,
+               struct import_result *ret_result);
+
+/* Reads the whole file and reports what import_run would report about it, without a cluster.
+ * Returns an exit code. */
+int import_dry_run(const struct import_options *options, struct import_result *ret_result);
+
+/* Prints what a file of unknown format appears to be. Returns false if that is not known. */
+bool import_describe(const struct import_options *options);
 
 #endif

@@ -21,6 +21,7 @@
 #include "local.h"
 #include "print.h"
 #include "progress.h"
+#include "whole.h"
 
 enum { READY_MS = 30000, STOP_MS = 30000, LOOK_MS = 5, LOG_TAIL = 2048 };
 
@@ -227,12 +228,9 @@ static int open_log(struct start *start)
 
 static int write_pid(const struct start *start)
 {
-    char path[PATH_MAX];
-    FILE *out = fopen(local_path(start->local, start->node, "pid", path), "we");
-    if (out == NULL)
-        return -errno;
-    fprintf(out, "%d\n", (int)start->process.pid);
-    return fclose(out) == 0 ? 0 : -errno;
+    char path[PATH_MAX], text[16];
+    int len = snprintf(text, sizeof text, "%d\n", (int)start->process.pid);
+    return whole_write(local_path(start->local, start->node, "pid", path), text, (size_t)len);
 }
 
 /* One member, alone, on loopback. */

@@ -33,7 +33,7 @@ static bool part_is_ours(int fd, const char *part)
  * given. A new file holds records, or the map: its owner's alone. */
 static FILE *open_part(const char *part, const struct stat *there)
 {
-    int fd = open(part, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    int fd = open(part, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (fd >= 0 && !part_is_ours(fd, part)) {
         say("another program is writing %s", part);
         close(fd);
@@ -79,6 +79,9 @@ static int settle(const struct whole *whole, int error)
 {
     if (error == 0 && fflush(whole->out) != 0)
         error = -errno;
+    /* A write that failed earlier leaves nothing for fflush to report. */
+    if (error == 0 && ferror(whole->out))
+        error = -EIO;
     /* What is no file knows no sync. */
     if (error == 0 && whole->part != NULL && fsync(fileno(whole->out)) != 0)
         error = -errno;

@@ -1,17 +1,24 @@
-/* The record formats of import: any bytes, in any pieces, give the same records and refusals; and a
- * record that was read can be written and read again. The first two bytes choose format, options
- * and pieces. */
+/* The formats and decoders of import: any bytes, in any pieces, give the same records and errors;
+ * gzip and UTF-16 do not change the records; a record that was read can be written and read again;
+ * and the JSON check agrees with jansson. The first two bytes choose format, options and pieces. */
 #include "fuzz.h"
 
-#include "client/cli/format.h"
+#include <errno.h>
 
-static const struct format *const formats[] = {&format_deb822, &format_jsonl, &format_csv,
-                                               &format_lines};
+#include <jansson.h>
+
+#include "client/cli/format_detect.h"
+#include "client/cli/format_json_text.h"
+#include "client/cli/format_reader.h"
+
+static const struct format *const formats[2][4] = {
+    {&format_deb822, &format_jsonl, &format_csv, &format_lines},
+    {&format_deb822, &format_json, &format_tsv, &format_lines}};
 
 /* A number that stands for all that a splitter said. */
 struct digest {
     uint64_t sum;
-    uint64_t records;
+    bool utf8; /* the file was read as uncompressed UTF-8 */
 };
 
 static void add(struct digest *digest, const uint8_t *bytes, size_t len)
@@ -21,74 +28,153 @@ static void add(struct digest *digest, const uint8_t *bytes, size_t len)
     digest->sum = (digest->sum ^ len) * 0x100000001B3u;
 }
 
-static void take(struct splitter *s, struct splitter *judge, struct digest *digest)
+/* Checks that an export could write the record, and that an import would read it back. */
+static void check_fit(const struct splitter *s, const struct format_record *record)
 {
-    struct format_record record;
-    int rc;
-    while ((rc = splitter_next(s, &record)) != 0) {
-        digest->sum = (digest->sum ^ (uint64_t)rc) * 0x100000001B3u;
-        if (rc < 0) {
-            add(digest, (const uint8_t *)s->message, strlen(s->message));
-            continue;
-        }
-        digest->records++;
-        add(digest, record.key, record.key_len);
-        add(digest, record.value, record.value_len);
-        add(digest, (const uint8_t *)&record.line, sizeof record.line);
-        KHO_ASSERT(record.key_len >= 1 && record.key_len <= FORMAT_KEY_MAX);
-        /* A last "\r" would be taken for half of a line's end: export refuses such a value. */
-        bool cut = s->options.format != &format_records && record.value_len > 0 &&
-                   record.value[record.value_len - 1] == '\r';
-        if (judge != NULL && !cut)
-            KHO_ASSERT(format_fit(judge, &record) == FORMAT_FITS);
-    }
+    struct splitter judge;
+    struct splitter_options options = s->options;
+    /* A header may give the column a name that is another column's number. */
+    if (format_is_csv(options.format) && options.key_field != NULL && !options.no_header)
+        return;
+    if (options.format == &format_json)
+        options.format = &format_jsonl;
+    options.no_header = true;
+    options.value_max = 0;
+    options.csv = s->csv;
+    splitter_init(&judge, &options);
+    KHO_ASSERT(format_fit(&judge, record) == FORMAT_FITS);
+    splitter_fini(&judge);
 }
 
-static struct digest split(const struct splitter_options *options, const uint8_t *bytes, size_t len,
-                           size_t piece, bool fits)
+/* A file that arrives in pieces, with a pause before each. */
+struct source {
+    struct fuzz_input rest;
+    size_t piece;
+    bool paused;
+};
+
+static ssize_t read_cb(void *arg, uint8_t *to, size_t room)
 {
+    struct source *source = arg;
+    size_t len;
+    source->paused = !source->paused;
+    if (source->paused)
+        return -EAGAIN;
+    const uint8_t *from = fuzz_take_bytes(&source->rest, kho_min(room, source->piece), &len);
+    memcpy(to, from, len);
+    return (ssize_t)len;
+}
+
+static struct digest read_all(const struct splitter_options *options, const char *encoding,
+                              struct fuzz_input file, size_t piece, bool check)
+{
+    static struct format_reader reader;
+    struct source source = {.rest = file, .piece = piece};
     struct digest digest = {.sum = 1};
-    struct splitter s, judge;
-    struct splitter_options judging = *options;
-    judging.no_header = true;
-    judging.value_max = 0;
-    splitter_init(&s, options);
-    splitter_init(&judge, &judging);
-    for (size_t at = 0; at < len;) {
-        size_t room, part = len - at < piece ? len - at : piece;
-        uint8_t *to = splitter_room(&s, &room);
-        KHO_ASSERT(to != NULL && room >= FORMAT_PIECE);
-        if (part > room)
-            part = room;
-        memcpy(to, bytes + at, part);
-        splitter_filled(&s, part);
-        take(&s, fits ? &judge : NULL, &digest);
-        at += part;
+    struct format_record record;
+    int rc;
+    format_reader_init(&reader, options, encoding, read_cb, &source);
+    while ((rc = format_reader_next(&reader, &record)) != 0) {
+        if (rc == -EAGAIN)
+            continue;
+        digest.sum = (digest.sum ^ (uint64_t)rc) * 0x100000001B3u;
+        if (rc < 0) {
+            add(&digest, (uint8_t *)reader.splitter.message, strlen(reader.splitter.message));
+            continue;
+        }
+        add(&digest, record.key, record.key_len);
+        add(&digest, record.value, record.value_len);
+        add(&digest, (const uint8_t *)&record.line, sizeof record.line);
+        KHO_ASSERT(record.key_len >= 1 && record.key_len <= FORMAT_KEY_MAX);
+        if (encoding == NULL && options->format != &format_records)
+            KHO_ASSERT(detect_utf8_prefix(record.value, record.value_len) == record.value_len);
+        if (check)
+            check_fit(&reader.splitter, &record);
     }
-    splitter_end(&s);
-    take(&s, fits ? &judge : NULL, &digest);
-    splitter_fini(&s);
-    splitter_fini(&judge);
+    digest.utf8 = reader.decoding == READER_UTF8 && reader.compression == READER_UNCOMPRESSED;
+    format_reader_fini(&reader);
     return digest;
+}
+
+/* Compresses a file as two gzip members. The result is valid until the next call. */
+static struct fuzz_input to_gzip(struct fuzz_input file)
+{
+    static uint8_t compressed[3 * FUZZ_INPUT_MAX];
+    z_stream z = {
+        .next_in = (uint8_t *)file.bytes, .next_out = compressed, .avail_out = sizeof compressed};
+    KHO_ASSERT(deflateInit2(&z, 1, Z_DEFLATED, 16 + 9, 1, Z_DEFAULT_STRATEGY) == Z_OK);
+    for (size_t member = 0; member < 2; member++) {
+        z.avail_in = (uInt)((file.len + member) / 2);
+        KHO_ASSERT(deflate(&z, Z_FINISH) == Z_STREAM_END && deflateReset(&z) == Z_OK);
+    }
+    deflateEnd(&z);
+    return (struct fuzz_input){compressed, sizeof compressed - z.avail_out};
+}
+
+/* Converts valid UTF-8 to UTF-16 with a byte order mark. The result is valid until the next call.
+ */
+static struct fuzz_input to_utf16(struct fuzz_input file, bool big_endian)
+{
+    static uint8_t wide[2 + 2 * FUZZ_INPUT_MAX];
+    bool marked = file.len >= 3 && memcmp(file.bytes, "\xEF\xBB\xBF", 3) == 0;
+    char *in = (char *)file.bytes + (marked ? 3 : 0), *out = (char *)wide + 2;
+    size_t in_left = file.len - (marked ? 3 : 0), out_left = sizeof wide - 2;
+    iconv_t converter = iconv_open(big_endian ? "UTF-16BE" : "UTF-16LE", "UTF-8");
+    wide[big_endian] = 0xFF;
+    wide[!big_endian] = 0xFE;
+    KHO_ASSERT(iconv(converter, &in, &in_left, &out, &out_left) == 0);
+    iconv_close(converter);
+    return (struct fuzz_input){wide, sizeof wide - out_left};
+}
+
+/* jansson rejects some valid JSON, but then it does not report a syntax error, except for unpaired
+ * surrogates. */
+static void compare_with_jansson(struct fuzz_input file)
+{
+    json_error_t error;
+    size_t offset;
+    json_t *json =
+        json_loadb((const char *)file.bytes, file.len, JSON_DECODE_ANY | JSON_ALLOW_NUL, &error);
+    bool valid =
+        json_text_check((struct json_text){file.bytes, file.bytes + file.len}, &offset) == NULL;
+    /* jansson ignores a NUL after a number or a literal. */
+    KHO_ASSERT(json == NULL || valid || memchr(file.bytes, 0, file.len) != NULL);
+    if (json == NULL && valid)
+        KHO_ASSERT(json_error_code(&error) == json_error_numeric_overflow ||
+                   json_error_code(&error) == json_error_stack_overflow ||
+                   json_error_code(&error) == json_error_null_byte_in_key ||
+                   strstr(error.text, "invalid Unicode") != NULL);
+    json_decref(json);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
-    if (len < 2)
+    static const char *const keys[] = {NULL, "a.0.b", "2", NULL};
+    static const char *const encodings[] = {NULL, NULL, "binary", "WINDOWS-1258"};
+    if (len < 2 || len > FUZZ_INPUT_MAX)
         return 0;
+    bool variant = (bytes[0] & 64) != 0;
     struct splitter_options options = {
-        .format = (bytes[0] & 32) != 0 ? &format_records : formats[bytes[0] & 3],
+        .format = (bytes[0] & 32) != 0 ? &format_records : formats[variant][bytes[0] & 3],
         .source = "fuzz",
         .no_header = (bytes[0] & 4) != 0,
         .value_max = (bytes[0] & 8) != 0 ? 16 : 0,
-        .key_field = (bytes[0] & 16) != 0 && (bytes[0] & 3) == 2 ? "2" : NULL,
+        .key_field = (bytes[0] & 16) != 0 ? keys[bytes[0] & 3] : NULL,
+        .csv.allow_ragged = (bytes[0] & 128) != 0,
     };
+    const char *encoding = encodings[bytes[1] >> 6];
+    struct fuzz_input file = {bytes + 2, len - 2};
     size_t piece = 1 + bytes[1] % 37;
-    /* A header may give the column a name that is another column's number. */
-    bool fits = options.key_field == NULL || options.no_header;
-    struct digest whole = split(&options, bytes + 2, len - 2, len, fits);
-    struct digest pieces = split(&options, bytes + 2, len - 2, piece, false);
-    KHO_ASSERT(whole.sum == pieces.sum && whole.records == pieces.records);
+    struct digest whole = read_all(&options, encoding, file, len, true);
+    KHO_ASSERT(whole.sum == read_all(&options, encoding, file, piece, false).sum);
+    if (whole.utf8 && detect_utf8_prefix(file.bytes, file.len) == file.len) {
+        KHO_ASSERT(whole.sum == read_all(&options, NULL, to_gzip(file), piece, false).sum);
+        struct fuzz_input wide = to_utf16(file, variant);
+        /* By chance, the converted text may contain the signature of another kind of file. */
+        KHO_ASSERT(whole.sum == read_all(&options, NULL, wide, piece, false).sum ||
+                   detect_signature(wide.bytes, wide.len) != NULL);
+    }
+    compare_with_jansson(file);
     return 0;
 }
 
@@ -106,10 +192,28 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         ("\x20\0063 3 764141ecb18d4e2378d4a832269887b5\nk\n1v\r\n\n"
          "1 0 87580a746de69570d1c8055429538667\ne\nend 2\n"),
         "\x28\0053 5 e84582f5c8fe2c1351ad8f295ea71283\nkeyvalue\n1 17 ",
+        "\x55\x02[\n {\"a\": [{\"b\": \"\\u00e0\"}]},\n {\"a.0.b\": -1e999, \"c\": [true, "
+        "null]}\n]\n",
+        "\x01\x01{\"id\":1,\"a\":[\n{\"id\":2}\r{\n \"id\": 3\n}{\"id\":4}",
+        "\x02\x03\xEF\xBB\xBFsep=;\rid;name\r1;\"H\xC3\xA0,\rx\"\r",
+        "\x02\x03id;price, EUR\n1;2,5\n2;3\n",
+        "\x42\x06id\tname\n1\t\"x\n2\t\"y\" z\n",
+        "\x02\xC1id,name\n1,Vi\xEA\xF2t",
     };
-    size_t len = n < KHO_COUNT_OF(seeds) ? strlen(seeds[n]) : 0;
-    if (len == 0 || len > max)
+    /* Each seed comes as it is, compressed, and in UTF-16 without a byte order mark. */
+    size_t kind = n / KHO_COUNT_OF(seeds);
+    const char *seed = seeds[n % KHO_COUNT_OF(seeds)];
+    struct fuzz_input file = {(const uint8_t *)seed + 2, strlen(seed) - 2};
+    if (kind == 1) {
+        file = to_gzip(file);
+    } else if (kind == 2) {
+        file.len = detect_utf8_prefix(file.bytes, file.len);
+        file = to_utf16(file, n % 2 == 0);
+        fuzz_take(&file, 2);
+    }
+    if (kind > 2 || 2 + file.len > max)
         return 0;
-    memcpy(to, seeds[n], len);
-    return len;
+    memcpy(to, seed, 2);
+    memcpy(to + 2, file.bytes, file.len);
+    return 2 + file.len;
 }

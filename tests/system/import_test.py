@@ -161,18 +161,19 @@ lines = b"".join(b'{"id":"k%d","n":%d}\n' % (n % 7, n) for n in range(5000))
 want = {"k%d" % k: b'{"id":"k%d","n":%d}' % (k, max(n for n in range(5000) if n % 7 == k))
         for k in range(7)}
 double = write("double.jsonl", lines)
-got = counts("double", double, "--create")
+got = counts("double", double, "--create", expect=6)
 check((got["stored"], got["repeated"]) == (7, 4993), "a file: %s" % got)
 check(values("double") == want, "the last of each")
-got = counts("double", double)
+got = counts("double", double, "--allow-duplicates")
 check((got["stored"], got["skipped"], got["repeated"]) == (0, 7, 4993), "a second run: %s" % got)
-got = counts("stream", "-", "--format", "jsonl", "--create", "--batch", "10", stdin=lines)
+got = counts("stream", "-", "--format", "jsonl", "--create", "--batch", "10", stdin=lines,
+             expect=6)
 check(got["repeated"] == 4993 and values("stream") == want, "a stream: %s" % got)
 
 say("bad records are told with file and line, the others are stored")
 bad = write("bad.jsonl", b'{"id":1}\nnonsense\n{"id":2}\n{"no":3}\n{"id":"' + b"x" * 1025 + b'"}\n')
 ended = cluster.kho("import", "bad", bad, "--create", expect=6)
-for text in (bad + ":2: ", "isn't JSON", bad + ":4: ", 'no member "id"', bad + ":5: ", "1024"):
+for text in (bad + ":2: ", "invalid JSON", bad + ":4: ", 'no member "id"', bad + ":5: ", "1024"):
     check(text in ended.text, "'%s' is missing: %s" % (text, ended))
 got = counts("bad", bad, expect=6)
 check((got["skipped"], got["failed"]) == (2, 3), "bad records: %s" % got)
@@ -185,7 +186,7 @@ say("a value that makes no record of the format is left out and told")
 cluster.kho("put", "bad", "odd", "two\nlines")
 ended = cluster.kho("export", "bad", path("odd.jsonl"), expect=6)
 check("bad/odd" in ended.text and "1 records were left out" in ended.text, "unfit: %s" % ended)
-check(open(path("odd.jsonl"), "rb").read().count(b"\n") == 2, "the others are there")
+check(open(path("odd.jsonl.part"), "rb").read().count(b"\n") == 2, "the others are there")
 cluster.kho("put", "bad", "renamed", '{"id":"other"}')
 check("another key" in cluster.kho("export", "bad", path("odd.jsonl"), expect=6).text, "other key")
 

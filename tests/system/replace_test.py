@@ -95,7 +95,7 @@ try:
     cluster.kho("put", "later", "k", "v")
     for words in (("node", "reweight", "y", "50"), ("verify", "later"), ("repair", "later"),
                   ("ls", "later", "--keys"), ("export", "later", "--format", "lines"),
-                  ("import", "later", path("map"), "--format", "lines"),
+                  ("import", "later", path("map"), "--format", "lines", "--encoding", "binary"),
                   ("collection", "drop", "later", "--yes")):
         run(KHO, "--cluster", members["c"].address, *words)
 

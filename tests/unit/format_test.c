@@ -113,7 +113,10 @@ static void test_lines(void **state)
     expect(&format_lines, NULL, "one\ntwo\n", "f:1@1=one|f:2@2=two|");
     expect(&format_lines, NULL, "one\r\n\r\nthree", "f:1@1=one|f:2@2=|f:3@3=three|");
     expect(&format_lines, NULL, "\n\n", "f:1@1=|f:2@2=|");
-    expect(&format_lines, NULL, "a\rb\r", "f:1@1=a\rb\r|");
+    expect(&format_lines, NULL, "a\rb\r", "f:1@1=a|f:2@2=b|");
+    expect(&format_lines, NULL, "a\r\rb\r\nc\n\rd",
+           "f:1@1=a|f:2@2=|f:3@3=b|f:4@4=c|f:5@5=|f:6@6=d|");
+    expect(&format_lines, NULL, "\xEF\xBB\xBFone\n", "f:1@1=one|");
 }
 
 static void test_deb822(void **state)
@@ -128,6 +131,8 @@ static void test_deb822(void **state)
            "x y@3=Version: 1\npackage:\tx y |z@8=Package:z|");
     expect(&format_deb822, NULL, "Package: a\r\nTag: x,\r\n y\r\n\r\nPackage: b\r\n",
            "a@1=Package: a\r\nTag: x,\r\n y|b@5=Package: b|");
+    expect(&format_deb822, NULL, "V: 1\rPackage: a\r\rPackage: b\r",
+           "a@1=V: 1\rPackage: a|b@4=Package: b|");
     expect(&format_deb822, "Version", "Package: a\nVersion: 1.2-3\n",
            "1.2-3@1=Package: a\nVersion: 1.2-3|");
     expect(&format_deb822, NULL, "\xEF\xBB\xBFPackage: a\n", "a@1=Package: a|");
@@ -142,6 +147,8 @@ static void test_deb822_refusals(void **state)
     expect(&format_deb822, NULL, "Package: a\nnonsense\n\nPackage: b\n",
            "!f:2: the line is neither a field (\"Name: text\") nor the continuation of one (a "
            "blank, then text); is the file of another --format?|b@4=Package: b|");
+    expect(&format_deb822, NULL, "Package: a\nPackage: b\n",
+           "!f:2: the stanza has a second field Package; separate stanzas with an empty line|");
     expect(&format_deb822, NULL, "Package:\n a\n\nPackage: b\n",
            "!f:1: the field Package has no text on its first line, and it is to be the key; choose "
            "another field with --key|b@4=Package: b|");
@@ -161,17 +168,175 @@ static void test_jsonl(void **state)
 static void test_jsonl_refusals(void **state)
 {
     (void)state;
-    expect(&format_jsonl, NULL, "[1]\n{\"id\":null}\n{\"x\":1}\n{\"id\":\"\"}\n{\"id\":1}\n",
-           "!f:1: the line isn't a JSON object; each line holds one object|"
-           "!f:2: the member \"id\" is neither a string nor an integer; name another with --key|"
-           "!f:3: the object has no member \"id\"; name the key's with --key|"
+    expect(&format_jsonl, NULL, "{\"id\":null}\n[1]\n{\"x\":1}\n{\"id\":\"\"}\n{\"id\":1}\n",
+           "!f:1: the member \"id\" is neither a string nor a number; name another with --key|"
+           "!f:2: the record has no member \"id\"; name the key with --key|"
+           "!f:3: the record has no member \"id\"; name the key with --key|"
            "!f:4: the record's key is empty; choose another field with --key|"
            "1@5={\"id\":1}|");
+    expect(&format_jsonl, NULL, "{\"id\":\"\\ud800\"}",
+           "!f:1: the member \"id\" contains an unpaired surrogate, which has no UTF-8 form; name "
+           "another with --key|");
+    expect(
+        &format_json, NULL, "{\"all\": [{\"id\":1}]}",
+        "!f:1: the record has no member \"id\"; name the key with --key. If this object wraps the "
+        "array of records, extract the array first, for example with jq|");
+}
+
+/* Wherever a line is cut off, only that line is lost. */
+static void test_jsonl_recovery(void **state)
+{
+    (void)state;
+    static const char line[] = "{\"id\":\"a\\n\",\"n\":[1,{\"m\":true}]}";
     static struct story story;
     struct splitter_options options = {.format = &format_jsonl, .source = "f"};
-    split(&options, "{\"id\":\n1}\n", 10, 10, 1, &story);
-    assert_non_null(strstr(story.text, "!f:1: the line isn't JSON"));
-    assert_non_null(strstr(story.text, "!f:2: the line isn't JSON"));
+    for (int len = 1; len < (int)strlen(line); len++) {
+        char file[128];
+        size_t size = (size_t)sprintf(file, "%.*s\n{\"id\":2}\n{\"id\":3}\n", len, line);
+        split(&options, file, size, 0, 1, &story);
+        assert_memory_equal(story.text, "!f:1: invalid JSON", 18);
+        assert_string_equal(strchr(story.text, '|'), "|2@2={\"id\":2}|3@3={\"id\":3}|");
+    }
+}
+
+static void test_json_layouts(void **state)
+{
+    (void)state;
+    expect(&format_json, NULL, " [ ]\n", "");
+    expect(&format_json, NULL, "[{\"id\":1},{\"id\":\"],\\\"\"}]",
+           "1@1={\"id\":1}|],\"@1={\"id\":\"],\\\"\"}|");
+    expect(&format_jsonl, NULL,
+           "[\r\n {\r\n  \"id\": 1\r\n } ,\r\n {\"id\": 2}\r\n]\r\n[{\"id\":3}]",
+           "1@2={\r\n  \"id\": 1\r\n }|2@5={\"id\": 2}|3@7={\"id\":3}|");
+    expect(&format_jsonl, NULL, "{\"id\":1} \r{\"id\":2}{\"id\":3}\r",
+           "1@1={\"id\":1} |2@2={\"id\":2}|3@2={\"id\":3}|");
+    expect(&format_json, NULL, "{\n\"id\": 1,\n\"a\": [\n{\"id\": 9}\n]\n}\n{\"id\":2}",
+           "1@1={\n\"id\": 1,\n\"a\": [\n{\"id\": 9}\n]\n}|2@7={\"id\":2}|");
+}
+
+static void test_json_array_refusals(void **state)
+{
+    (void)state;
+    expect(
+        &format_json, NULL, "[7,\n{\"id\":1},\n{\"id\":2}",
+        "!f:1: the record has no member \"id\"; name the key with --key|1@2={\"id\":1}|"
+        "!f:3: the file ends before the JSON array is closed; it is truncated, or a bracket or a "
+        "quote is missing|");
+    expect(&format_json, NULL, "[{\"id\":1} {\"id\":2},{\"id\":3}]",
+           "!f:1: invalid JSON at byte 10 of the array element that begins here: text follows the "
+           "value; the rest of the file is skipped|");
+    expect(&format_json, NULL, "[{\"id\":1},]",
+           "1@1={\"id\":1}|!f:1: invalid JSON at byte 1 of the array element that begins here: "
+           "expected a value; the rest of the file is skipped|");
+}
+
+static void expect_json_key(const char *path, const char *record, const char *key)
+{
+    char expected[256];
+    snprintf(expected, sizeof expected, "%s@1=%s|", key, record);
+    expect(&format_jsonl, path, record, expected);
+}
+
+static void test_json_keys(void **state)
+{
+    (void)state;
+    expect_json_key(NULL, "{\"id\":123456789012345678901234567890}",
+                    "123456789012345678901234567890");
+    expect_json_key(NULL, "{\"x\":-1E+999,\"id\":1.50}", "1.50");
+    expect_json_key(NULL, "{\"\\u0000\":\"\\ud800\",\"\\u0069d\":\"a\\u0000\\ud83d\\ude00\"}",
+                    "a~\xF0\x9F\x98\x80");
+    expect_json_key(NULL, "{\"x\":{\"id\":1},\"id\":2,\"y\":[{\"id\":3}],\"idx\":4}", "2");
+    expect_json_key("doc.code", "{\"code\":1, \"doc\" : { \"code\" : \"a\" }}", "a");
+    expect_json_key("doc.code", "{\"doc.code\":\"b\",\"doc\":{\"code\":\"a\"}}", "b");
+    expect_json_key("a.1.b", "{\"a\":[{\"b\":1},{\"b\":2}]}", "2");
+    expect_json_key("1", "[\"a\",\"b\"]", "b");
+}
+
+static void test_json_syntax(void **state)
+{
+    (void)state;
+    static const char *const invalid[] = {
+        "01",      "1.",         ".5",          "-",      "1e",           "+1",   "NaN", "tru",
+        "'a'",     "\"\\x\"",    "\"\\u12g4\"", "\"\t\"", "\"\xC0\x80\"", "[1,]", "[1}", "{1:2}",
+        "{\"a\"}", "{\"a\":1,}", "1 2",         "",       "1},"};
+    static struct story story;
+    struct splitter_options options = {.format = &format_jsonl, .source = "f"};
+    for (size_t i = 0; i < sizeof invalid / sizeof invalid[0]; i++) {
+        char file[64];
+        size_t len = (size_t)sprintf(file, "{\"id\":1,\"v\":%s}\n", invalid[i]);
+        split(&options, file, len, len, 1, &story);
+        assert_memory_equal(story.text, "!f:1: invalid JSON", 18);
+        assert_null(strchr(story.text, '@'));
+    }
+}
+
+static void test_csv_dialects(void **state)
+{
+    (void)state;
+    expect(&format_csv, NULL, "id;name\n1;a, b\n", "1@2=1;a, b|");
+    expect(&format_csv, NULL, "id;price, EUR\n1;2,5\n2;3\n", "1@2=1;2,5|2@3=2;3|");
+    expect(&format_csv, NULL, "\"a,b\";\"c\"\n\"1\";\"x\"\n", "1@2=\"1\";\"x\"|");
+    expect(&format_csv, "b", "a|b\n1|x\n", "x@2=1|x|");
+    expect(&format_csv, NULL, "a:b\n1:x\n", "1@2=1:x|");
+    expect(&format_csv, NULL, "a,b\tc\n1,2\tx\n", "1,2@2=1,2\tx|");
+    expect(&format_csv, NULL, "sep=;\r\na,b;c\r\n1,2;x\r\n", "1,2@3=1,2;x|");
+    expect(&format_csv, NULL, "a,b\r1,\"x\ry\nz\"\r2,y\r", "1@2=1,\"x\ry\nz\"|2@5=2,y|");
+    expect(&format_csv, NULL, "<ID>,<DAY>\n1,2\n", "1@2=1,2|");
+    expect(&format_tsv, NULL, "a\tb\n\"1\"\t\"x\ny\"\n", "1@2=\"1\"\t\"x\ny\"|");
+    expect(&format_tsv, NULL, "a\tb\n1\t\"x\n2\ty\n", "1@2=1\t\"x|2@3=2\ty|");
+    expect(&format_tsv, "b", "a\tb\n1\t\"x\" y\n", "\"x\" y@2=1\t\"x\" y|");
+    expect(&format_tsv, NULL, "a,b\n1,x\n", "1@2=1,x|");
+
+    struct splitter_options options = {.format = &format_csv, .source = "f", .csv.delimiter = '#'};
+    expect_with(&options, "a#b\n1#x\n", 8, "1@2=1#x|");
+    options.csv = (struct csv_dialect){.delimiter = CSV_NO_DELIMITER};
+    expect_with(&options, "a;b\n1,x\n", 8, "1,x@2=1,x|");
+    options.csv = (struct csv_dialect){.allow_ragged = true};
+    expect_with(&options, "a,b\n1\n2,x,y", 11, "1@2=1|2@3=2,x,y|");
+    options.force_header = true;
+    expect_with(&options, "0,1\n2,x\n", 8, "2@2=2,x|");
+}
+
+/* Each of these files would lose a row, or be stored under wrong keys, if it were accepted. */
+static void test_csv_unclear(void **state)
+{
+    (void)state;
+    expect(&format_csv, NULL, "a,b;c\n1,2;3\n",
+           "!f:1: both ';' and ',' could be the delimiter; choose with --delimiter|");
+    expect(
+        &format_csv, NULL, "Report\na;b\n1;x\n",
+        "!f:1: the first row has one column, but most rows contain the delimiter ';'; remove the "
+        "lines above the header, or give --delimiter none if the file has one column|");
+    expect(&format_csv, NULL, "a b\n1 x\n",
+           "!f:1: the columns appear to be separated by ' '; give --delimiter ' ', or --delimiter "
+           "none if the file has one column|");
+    expect(&format_csv, NULL, "001,x\n002,y\n",
+           "!f:1: the first row looks like a record, because its key column holds \"001\"; give "
+           "--no-header to store it, or --header to skip it|");
+    expect(&format_csv, NULL, "a,b\n1,x2,y\n3\n4,z\n",
+           "!f:2: the row has 3 columns instead of 2; check its quotes and delimiters, or give "
+           "--allow-ragged|!f:3: the row has 1 columns instead of 2; check its quotes and "
+           "delimiters, or give --allow-ragged|4@4=4,z|");
+    expect(&format_tsv, NULL, "a\tb\n1\t\"x\n2\ty\"\n",
+           "!f:2: quotes join several complete rows into the one that begins here; give "
+           "--no-quotes, or --allow-ragged if it really is one row|");
+    struct splitter_options options = {.format = &format_csv, .source = "f", .csv.delimiter = ';'};
+    expect_with(&options, "a,b\n1,x\n", 8,
+                "!f:1: the first row does not contain the delimiter ';', but it contains ','; give "
+                "that as --delimiter, or none if the file has one column|");
+}
+
+static void test_other_text(void **state)
+{
+    (void)state;
+    expect(&format_csv, NULL, "\n<!DOCTYPE html>\n<p>\n",
+           "!f:1: the file is not csv: it appears to be XML or HTML; convert it to CSV or JSON|");
+    expect(&format_json, NULL, "---\n- id: 1\n",
+           "!f:1: the file is not json: it appears to be YAML; convert it to CSV or JSON|");
+    expect(&format_csv, NULL, "{\"id\":1,\"a\":2}\n{\"id\":2,\"a\":2}\n",
+           "!f:1: the file is not csv: it appears to be JSON; give --format json|");
+    expect(&format_jsonl, NULL, "id,name\n1,x\n",
+           "!f:1: the file is not jsonl: it appears to be CSV or TSV; give --format csv|");
 }
 
 static void test_csv(void **state)
@@ -199,17 +364,16 @@ static void test_csv(void **state)
 static void test_csv_refusals(void **state)
 {
     (void)state;
-    expect(
-        &format_csv, NULL, "h\n\"x\"y,1\n,1\n3,1\n",
-        "!f:2: a closing quote is followed by something else than a comma in the row that begins "
-        "here; a quote inside a quoted field is written twice|"
-        "!f:3: the record's key is empty; choose another field with --key|3@4=3,1|");
-    expect(
-        &format_csv, NULL, "h\n\"5\" tall\",x\n2,y\n",
-        "!f:2: a closing quote is followed by something else than a comma in the row that begins "
-        "here; a quote inside a quoted field is written twice|2@3=2,y|");
+    expect(&format_csv, NULL, "h,i\n\"x\"y,1\n,1\n3,1\n",
+           "!f:2: text follows a closing quote in the row that begins here; write a quote inside a "
+           "quoted field twice, or give --no-quotes|"
+           "!f:3: the record's key is empty; choose another field with --key|3@4=3,1|");
+    expect(&format_csv, NULL, "h,i\n\"5\" tall\",x\n2,y\n",
+           "!f:2: text follows a closing quote in the row that begins here; write a quote inside a "
+           "quoted field twice, or give --no-quotes|2@3=2,y|");
     expect(&format_csv, NULL, "h\n\"never closed\n3,1\n",
-           "!f:2: a quote opens in the row that begins here and is never closed|");
+           "!f:2: a quote in the row that begins here is never closed, so the rest of the file is "
+           "skipped; close it, or give --no-quotes|");
     expect(&format_csv, "b", "a,b\n1\n1,2\n",
            "!f:2: the row has 1 columns, and the key is to be column 2|2@3=1,2|");
     expect(
@@ -393,7 +557,7 @@ static void test_long_keys(void **state)
     char file[4096];
     for (int quoted = 0; quoted < 2; quoted++) {
         for (size_t len = 1023; len < 1027; len++) {
-            size_t at = (size_t)sprintf(file, "h\n%s", quoted ? "\"" : "");
+            size_t at = (size_t)sprintf(file, "h,i\n%s", quoted ? "\"" : "");
             memset(file + at, 'k', len);
             at += len;
             at += (size_t)sprintf(file + at, "%s,1\n2,2\n", quoted ? "\"" : "");
@@ -425,7 +589,8 @@ static void test_fit(void **state)
         {&format_deb822, "a", "", FORMAT_UNFIT},
         {&format_jsonl, "1", "{\"id\":1}", FORMAT_FITS},
         {&format_jsonl, "2", "{\"id\":1}", FORMAT_OTHER_KEY},
-        {&format_jsonl, "1", "{\"id\":\n1}", FORMAT_UNFIT},
+        {&format_jsonl, "1", "{\"id\":\n1}", FORMAT_FITS},
+        {&format_jsonl, "1", "{\"id\":1}\n{\"id\":2}", FORMAT_UNFIT},
         {&format_jsonl, "1", "plain", FORMAT_UNFIT},
         {&format_csv, "1", "1,\"x\ny\"", FORMAT_FITS},
         {&format_csv, "1", "1,\"x", FORMAT_UNFIT},
@@ -436,7 +601,8 @@ static void test_fit(void **state)
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct splitter judge;
-        struct splitter_options options = {.format = cases[i].format, .no_header = true};
+        struct splitter_options options = {
+            .format = cases[i].format, .no_header = true, .csv.delimiter = ','};
         struct format_record record = {.key = (const uint8_t *)cases[i].key,
                                        .key_len = strlen(cases[i].key),
                                        .value = (const uint8_t *)cases[i].value,
@@ -457,6 +623,8 @@ static void test_guess(void **state)
     assert_ptr_equal(format_guess("notes.txt"), &format_lines);
     assert_ptr_equal(format_guess("/var/lib/apt/lists/deb.debian.org_main_binary-amd64_Packages"),
                      &format_deb822);
+    assert_ptr_equal(format_guess("x.tsv"), &format_tsv);
+    assert_ptr_equal(format_guess("x.json"), &format_json);
     assert_null(format_guess("dir.csv/file"));
     assert_null(format_guess("-"));
     assert_null(format_find("xml"));
@@ -547,7 +715,11 @@ int main(void)
         cmocka_unit_test(test_overlong),        cmocka_unit_test(test_overlong_ends),
         cmocka_unit_test(test_long_keys),       cmocka_unit_test(test_fit),
         cmocka_unit_test(test_guess),           cmocka_unit_test(test_largest),
-        cmocka_unit_test(test_largest_records),
+        cmocka_unit_test(test_largest_records), cmocka_unit_test(test_jsonl_recovery),
+        cmocka_unit_test(test_json_layouts),    cmocka_unit_test(test_json_array_refusals),
+        cmocka_unit_test(test_json_keys),       cmocka_unit_test(test_json_syntax),
+        cmocka_unit_test(test_csv_dialects),    cmocka_unit_test(test_csv_unclear),
+        cmocka_unit_test(test_other_text),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,35 @@
+/* format_detect.h: recognises the encoding of a file, and the kinds of file that an import cannot
+ * read, from the first bytes. A description completes the sentence "the file appears to be ..." and
+ * includes the remedy. All returned strings are static. */
+#ifndef KHO_CLI_FORMAT_DETECT_H
+#define KHO_CLI_FORMAT_DETECT_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+struct format;
+
+/* Returns the length of the longest prefix that is valid UTF-8 and contains no NUL. */
+size_t detect_utf8_prefix(const uint8_t *bytes, size_t len);
+
+/* Returns true if `len` bytes from the start of a file are enough for the functions below, and
+ * stores how many of them to pass. A first line of plain text is enough, so that a slow pipe is not
+ * held up. The result does not depend on the pieces in which the bytes arrive. */
+bool detect_sample(const uint8_t *bytes, size_t len, bool ended, size_t *ret_len);
+
+/* Describes a file that has the signature of an archive, a document or a database; else NULL. */
+const char *detect_signature(const uint8_t *sample, size_t len);
+
+/* Returns the iconv name of the encoding if the sample is UTF-16, with or without a byte order
+ * mark; else NULL. */
+const char *detect_utf16(const uint8_t *sample, size_t len);
+
+/* Describes a sample that is neither UTF-16 nor text in any 8-bit encoding; else NULL. */
+const char *detect_binary(const uint8_t *sample, size_t len);
+
+/* Describes a text file whose first line shows that it is not in the format `expected`, which may
+ * be NULL. Returns NULL if the line shows nothing of the kind. */
+const char *detect_other_text(const struct format *expected, const uint8_t *line, size_t len);
+
+#endif
