@@ -359,7 +359,8 @@ static int read_header(struct splitter *s, const struct format_record *row)
     int columns = split_row(s, row, &key);
     if (columns < 0)
         return -EINVAL;
-    if (!s->options.force_header && key.begin != NULL && looks_like_data(s, decode_field(s, key)))
+    if (!s->options.force_header && (size_t)columns > s->column &&
+        looks_like_data(s, decode_field(s, key)))
         return splitter_fail(s, row->line, -EINVAL,
                              "the first row looks like a record, because its key column holds "
                              "\"%.60s\"; give --no-header to store it, or --header to skip it",
