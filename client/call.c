@@ -80,6 +80,7 @@ int call_begin(struct client *client, struct call *call, const struct call_kind 
     call->done.last = true;
     queue_push(&client->calls, &call->link);
     client->newest_wanted += call_wants_newest(kind);
+    client->relays |= verb <= CLIENT_SCAN || verb == CLIENT_MAP_REFRESH;
     call_timer_set(client, call, call->deadline_ns);
     return 0;
 }

@@ -16,7 +16,11 @@
  * compare-and-swap. Then `lost_home` names it and the edit chooses another home. GATHER asks all
  * other nodes for their maps; SPREAD brings the next map to all but the new home; it counts once
  * those that have it are, with the new home, more than half; then SEAT gives it to the new home,
- * which can decide what follows only from then on. Two admins who do this at once may each reach
+ * which can decide what follows only from then on. Such a map is *forced* (map.h). The new home
+ * then commits one more epoch. That map is marked as committed, and it also replaces any other map
+ * that the old home or another admin left behind with the forced map's epoch.
+ *
+ * Two admins who do this at once may each reach
  * some nodes, which refuse the other's map of the same epoch; at most one reaches more than half,
  * so at most one of those maps is decided, and neither may be. Nodes whose folders were made anew,
  * too, aren't counted, since no map can be in them, nor those that an admin calls lost (`lost`).
@@ -45,7 +49,8 @@ static const uint8_t change_moves[] = {
     [CHANGE_DECIDE] = 1u << CHANGE_PAUSE | 1u << CHANGE_BRING | 1u << CHANGE_IDLE,
     [CHANGE_GATHER] = 1u << CHANGE_PAUSE | 1u << CHANGE_SPREAD | 1u << CHANGE_IDLE,
     [CHANGE_SPREAD] = 1u << CHANGE_PAUSE | 1u << CHANGE_SEAT | 1u << CHANGE_IDLE,
-    [CHANGE_SEAT] = 1u << CHANGE_PAUSE | 1u << CHANGE_BRING | 1u << CHANGE_IDLE,
+    [CHANGE_SEAT] =
+        1u << CHANGE_PAUSE | 1u << CHANGE_DECIDE | 1u << CHANGE_BRING | 1u << CHANGE_IDLE,
     [CHANGE_BRING] = 1u << CHANGE_PAUSE | 1u << CHANGE_IDLE | 1u << CHANGE_BRING,
 };
 
@@ -113,6 +118,7 @@ static void change_unpack(const struct map *map, struct change_parts *to, struct
         .etcd_id = map->etcd_id,
         .etcd_since = map->etcd_since,
         .floor = map->floor,
+        .term = kho_max(map->term, 1u),
         .node_count = map->node_count,
         .collection_count = map->collection_count,
         .nodes = to->nodes,
@@ -225,6 +231,8 @@ int change_preview(struct client *client, struct change *change, struct kho_now 
     return rc;
 }
 
+static bool change_homeless(const struct client *client, const struct change *change);
+
 /* Makes the proposal from the map in force. */
 static int change_propose(struct client *client, struct change *change, struct kho_now now)
 {
@@ -232,6 +240,8 @@ static int change_propose(struct client *client, struct change *change, struct k
     int rc = change_draft(client, change, &parts, now);
     if (rc != 0)
         return rc;
+    if (change_homeless(client, change))
+        parts->parts.term = (uint32_t)parts->parts.epoch;
     rc = change_pack(client, change, parts);
     if (rc == 0) {
         /* An edit that finds something to change hasn't found what an earlier proposal made. */
@@ -240,6 +250,16 @@ static int change_propose(struct client *client, struct change *change, struct k
         change->found_epoch = 0;
     }
     change_parts_free(client, parts);
+    return rc;
+}
+
+/* Makes a proposal that changes nothing but the epoch. */
+static int change_propose_raise(struct client *client, struct change *change, struct kho_now now)
+{
+    change_edit_fn edit = change->edit;
+    change->edit = change_raise;
+    int rc = change_propose(client, change, now);
+    change->edit = edit;
     return rc;
 }
 
@@ -254,7 +274,7 @@ static bool change_in_force(const struct client *client, const struct change *ch
 
 static void change_again(struct client *client, struct change *change, int cause,
                          struct kho_now now);
-static bool change_homeless(const struct client *client, const struct change *change);
+static int change_decide(struct client *client, struct change *change, struct kho_now now);
 
 /* Is there a folder without a map where the node was? Whatever it held, nobody can hold it there.
  */
@@ -360,6 +380,8 @@ static void change_bring(struct client *client, struct change *change, struct kh
     client->owed_epoch = client->map.epoch;
     change->push.deadline_ns = change->deadline_ns;
     change->push.told = change_brought;
+    /* Nodes that the admin declares lost do not count towards the majority. */
+    change->push.committed = change_in_force(client, change) || change->lost != NULL;
     change->push.owner = change;
     change_wake_at(client, change, change->deadline_ns);
     if (push_start(client, &change->push, &client->map, -1, -1, now) != 0)
@@ -384,19 +406,45 @@ static void change_decided(struct client *client, struct change *change, struct 
 /* Nobody can decide alone: see the head of this file. */
 static bool change_homeless(const struct client *client, const struct change *change)
 {
-    return !map_in_etcd(&client->map) && (change->lost_home >= 0 || change->forked);
+    return !map_in_etcd(&client->map) &&
+           ((change->lost_home >= 0 && !change->sealing) || change->forked);
+}
+
+/* Returns the view of the proposed map. */
+static struct map change_proposal(const struct change *change)
+{
+    struct map map;
+    int rc =
+        map_decode(change->body + WIRE_MAP_PUSH_HEAD, change->body_len - WIRE_MAP_PUSH_HEAD, &map);
+    KHO_ASSERT(rc == 0);
+    return map;
 }
 
 /* Where the home of the map that is proposed stands in the map in force. */
 static int change_seat_of(const struct client *client, const struct change *change)
 {
-    struct map map;
+    struct map map = change_proposal(change);
     struct map_node node;
-    int rc =
-        map_decode(change->body + WIRE_MAP_PUSH_HEAD, change->body_len - WIRE_MAP_PUSH_HEAD, &map);
-    KHO_ASSERT(rc == 0);
     map_node(&map, map.home, &node);
     return map_node_by_name(&client->map, node.name);
+}
+
+/* The forced map is committed, and its home node now commits the next epoch. */
+static void change_seal(struct client *client, struct change *change, struct kho_now now)
+{
+    int rc = route_map_install(client, change->body + WIRE_MAP_PUSH_HEAD,
+                               change->body_len - WIRE_MAP_PUSH_HEAD, now);
+    if (rc >= 0 && !change_in_force(client, change)) {
+        change_bring(client, change, now); /* a newer map has arrived */
+        return;
+    }
+    change->sealing = true;
+    if (rc >= 0)
+        rc = change_propose_raise(client, change, now);
+    if (rc == 0)
+        rc = change_decide(client, change, now);
+    if (rc != 0)
+        change_end(client, change, rc, now);
 }
 
 static void change_seated(struct client *client, struct request *request, int status,
@@ -404,10 +452,12 @@ static void change_seated(struct client *client, struct request *request, int st
 {
     struct change *change = request->owner;
     change->asked = false;
-    if (status == 0)
+    if (status != 0)
+        change_again(client, change, status, now);
+    else if (change->forked) /* the map is above both maps of the fork already */
         change_decided(client, change, now);
     else
-        change_again(client, change, status, now);
+        change_seal(client, change, now);
 }
 
 static void change_seat(struct client *client, struct change *change, struct kho_now now)
@@ -450,11 +500,8 @@ static void change_spread_told(struct client *client, struct push *push, struct 
 
 static void change_spread(struct client *client, struct change *change, struct kho_now now)
 {
-    struct map map;
+    struct map map = change_proposal(change);
     int seat = change_seat_of(client, change);
-    int rc =
-        map_decode(change->body + WIRE_MAP_PUSH_HEAD, change->body_len - WIRE_MAP_PUSH_HEAD, &map);
-    KHO_ASSERT(rc == 0);
     change_nodes_free(client, change);
     change_move(change, CHANGE_SPREAD);
     if (seat < 0) {
@@ -513,10 +560,7 @@ static void change_gathered(struct client *client, struct change *change, struct
      * stands on ours, above both. */
     if (!may_be && rival != NULL && 2 * (ours + unheard) <= asked &&
         change_in_force(client, change)) {
-        change_edit_fn edit = change->edit;
-        change->edit = change_raise;
-        int rc = change_propose(client, change, now);
-        change->edit = edit;
+        int rc = change_propose_raise(client, change, now);
         if (rc != 0) {
             change_end(client, change, rc, now);
             return;
@@ -637,6 +681,7 @@ static void change_bring_home(struct client *client, struct change *change, stru
 {
     change->push.deadline_ns = kho_min(change->deadline_ns, now.mono_ns + CHANGE_ASK_NS);
     change->push.told = change_home_told;
+    change->push.committed = false;
     change->push.owner = change;
     if (push_start(client, &change->push, &client->map, -1, -1, now) != 0)
         change_end(client, change, -ENOMEM, now);
@@ -782,6 +827,11 @@ static int change_try(struct client *client, struct change *change, struct kho_n
      * that a home that took them already recognises them. */
     bool same = change->body != NULL && kho_load64(change->body) == client->map.epoch &&
                 kho_load64(change->body + 8) == client->map.hash;
+    if (same) { /* a map that is marked as committed must never be spread before it is */
+        struct map proposal = change_proposal(change);
+        same = map_is_forced(&proposal) == change_homeless(client, change);
+    }
+    change->sealing &= same;
     int rc = same ? 0 : change_propose(client, change, now);
     if (rc == -EALREADY) {
         change->found_epoch = client->map.epoch;
@@ -800,7 +850,7 @@ int change_start(struct client *client, struct change *change, struct kho_now no
     KHO_ASSERT(change->phase == CHANGE_IDLE && client_has_map(client));
     change->tries = 0;
     change->found_epoch = 0;
-    change->in_doubt = change->forked = change->home_away = false;
+    change->in_doubt = change->forked = change->home_away = change->sealing = false;
     change->proposed_epoch = 0;
     change->cause = 0;
     change->wake_ns = CLIENT_NEVER;

@@ -23,6 +23,10 @@ struct push {
     uint64_t deadline_ns;
     push_fn told; /* after each node's answer; the last one too. It may stop the push. */
     void *owner;
+    /* NULL, or the push is a relay (relay.h) and goes only to the nodes that this accepts. */
+    bool (*relay_to)(struct client *client, const struct map *map, uint32_t node,
+                     struct kho_now now);
+    bool committed; /* the owner knows that the map is committed, even if it is forced */
 
     struct push_node *nodes; /* node_count, by index in the map in force */
     uint32_t node_count;
@@ -31,6 +35,7 @@ struct push {
     uint32_t held;       /* of them, those that have the map durably */
     uint64_t epoch;      /* of the map */
     int error;           /* the first failure */
+    int withheld;        /* the home node of a forced map while it must not get that map, or -1 */
 
     uint8_t *body; /* of MAP_PUSH: its head, then the map */
     uint32_t body_len;
@@ -38,7 +43,9 @@ struct push {
 
 /* Brings `map` (copied) to all nodes of the map in force that aren't out, but `except` and `later`
  * (-1: nobody). A node that has it already says so at once. The shard that takes a map hands it to
- * the others of its node. 0, or -ENOMEM: nothing happened. */
+ * the others of its node. The home node of a forced map gets it only when a majority holds it with
+ * that node, because it commits further changes from then on (R5). 0, or -ENOMEM: nothing happened.
+ */
 int push_start(struct client *client, struct push *push, const struct map *map, int except,
                int later, struct kho_now now);
 /* Takes a zeroed one. */
@@ -130,6 +137,7 @@ struct change {
     struct push push;
     bool majority; /* has it; the others get a moment more */
     bool busy;     /* nodes were storing another client's push: they are asked again */
+    bool sealing;  /* the proposal only raises the epoch above a forced map (change.c) */
     bool forked;   /* the home holds another map of our epoch: nobody can decide alone */
     /* While gathering, by the nodes' indices in the map in force. */
     struct change_node *nodes;

@@ -6,6 +6,7 @@
  * values are bounded. Nothing here fails but client_create and submissions. */
 #include "epoch.h"
 #include "item.h"
+#include "relay.h"
 #include "watch.h"
 
 #include <kho/piece.h>
@@ -113,6 +114,7 @@ void client_destroy(struct client *client)
         queue_push(&client->ended, &client->lent->link);
     queue_append_all(&client->ended, &client->told);
     watch_destroy(client);
+    relay_destroy(client);
     client_destroy_calls(client, &client->calls, false);
     client_destroy_calls(client, &client->ended, false);
     scans_destroy(client);
@@ -171,6 +173,7 @@ void client_tick(struct client *client, struct kho_now now)
     epoch_tick(client, now); /* first: calls that want the newest map begin with it */
     call_timers_run(client, now);
     watch_tick(client, now);
+    relay_tick(client, now);
     QUEUE_FOREACH (link, &client->sessions) {
         session_tick(client, KHO_CONTAINER_OF(link, struct session, link), now);
     }
@@ -192,9 +195,11 @@ static void client_close_check(struct client *client, struct kho_now now)
 {
     if (!client->closing || client->closed)
         return;
-    if (!client->drained && queue_empty(&client->calls) && queue_empty(&client->held)) {
+    if (!client->drained && queue_empty(&client->calls) && queue_empty(&client->held) &&
+        relay_drain(client, now)) {
         client->drained = true;
         watch_destroy(client);
+        relay_destroy(client);
         route_close(client, now);
     }
     session_sweep(client);
@@ -226,7 +231,7 @@ void client_step_end(struct client *client, struct kho_now now)
 uint64_t client_deadline(const struct client *client)
 {
     uint64_t at = kho_min(call_timers_next(client), watch_deadline(client));
-    at = kho_min(at, epoch_deadline(client));
+    at = kho_min(at, kho_min(epoch_deadline(client), relay_deadline(client)));
     QUEUE_FOREACH (link, &client->sessions) {
         const struct session *session = KHO_CONTAINER_OF(link, struct session, link);
         at = kho_min(at, session_deadline(client, session));

@@ -70,6 +70,7 @@ enum client_verb {
     CLIENT_MOVE,
     CLIENT_MOVING,
     CLIENT_LEASE,
+    CLIENT_MAP_REFRESH,
     CLIENT_CLOSED,
     CLIENT_ROOM
 };
@@ -108,6 +109,8 @@ int client_collection_rename(struct client *client, const char *name, const char
                              kho_call_id *ret_call);
 int client_map_push(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
                     kho_call_id *ret_call);
+int client_map_refresh(struct client *client, uint32_t deadline_ms, void *context,
+                       struct kho_now now, kho_call_id *ret_call);
 int client_readmit(struct client *client, const char *node, uint32_t deadline_ms, void *context,
                    struct kho_now now, kho_call_id *ret_call);
 int client_member(struct client *client, const struct kho_node_change *change, uint32_t deadline_ms,

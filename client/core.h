@@ -38,6 +38,7 @@ struct remote;
 struct item;
 struct call;
 struct watch;
+struct relay;
 
 /* --- Calls ------------------------------------------------------------------------------------ */
 
@@ -184,6 +185,8 @@ struct client {
     int map_error;     /* why there is no map yet: the last cause */
     /* Of the map in force, if it is to be brought to the nodes still (watch.c); else of none. */
     uint64_t owed_epoch;
+    struct relay *relay; /* relay.c; NULL until a node is seen to be behind */
+    bool relays;         /* the client has made a call that does more than observe (relay.h) */
 
     /* A round of asking for a newer map, since a call names a collection that ours doesn't have. */
     uint32_t refreshing; /* answers awaited */

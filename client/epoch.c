@@ -5,7 +5,7 @@
  * and then: a refusal says that the node is ahead, too, and the next ones are asked at once. */
 #include "epoch.h"
 
-#include "watch.h"
+#include "relay.h"
 
 /* So many are asked at a time: each of them may answer with the whole map. */
 #define EPOCH_ASKED    5u
@@ -18,15 +18,7 @@ void epoch_forget(struct client *client)
     client->newer = (struct newer_map){0};
 }
 
-/* What is known of a node. */
-struct epoch_view {
-    struct session *session; /* a connection on which it answers, or NULL */
-    uint64_t epoch, hash;    /* the highest that was heard, be it away by now; 0: none */
-    bool open;               /* it may answer yet */
-    bool behind;             /* it doesn't serve the epoch that is in force here */
-};
-
-static struct epoch_view epoch_view(const struct client *client, uint32_t node, struct kho_now now)
+struct epoch_view epoch_view(const struct client *client, uint32_t node, struct kho_now now)
 {
     const struct remote *remote = client->remotes[node];
     struct epoch_view view = {0};
@@ -158,6 +150,7 @@ static int epoch_keep(struct client *client, const struct map *map, struct kho_n
     client->newer = (struct newer_map){
         .bytes = copy, .len = map->length, .epoch = map->epoch, .hash = map->hash};
     epoch_ask_soon(client, now);
+    relay_schedule(client, now);
     return 0;
 }
 
@@ -204,6 +197,7 @@ void epoch_behind_heard(struct client *client, struct kho_now now)
 {
     struct session *from;
     bool sure;
+    relay_schedule(client, now);
     if (epoch_older(client, &from, &sure, now) == 0)
         return;
     if (sure)
@@ -219,7 +213,6 @@ static int epoch_return(struct client *client, const struct map *map, struct kho
     bool sure;
     if (epoch_older(client, &from, &sure, now) != map->epoch || !sure)
         return 0;
-    watch_bring(client, map, now);
     (void)epoch_keep(client, &client->map, now); /* or some node will bring it again */
     client->newer.left = client->newer.epoch == client->map.epoch;
     return route_map_adopt(client, map->bytes, map->length, now);

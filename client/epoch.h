@@ -1,11 +1,11 @@
 /* epoch.h: which epoch the client works in while its nodes serve two.
  *
  * A change is decided at one place and reaches the nodes one after the other; or, where the admin
- * who decided it died, none of them until the next one comes. Who followed the first node at once
- * would be refused by all others. So services work in the epoch that most nodes in reach serve: a
- * newer map is kept until more nodes have it, and one that came into force too early (the first
- * that a seed told, or what admins' calls asked for) gives way to the older one again. Nodes of
- * another epoch count as out of reach meanwhile. Admins' calls want the newest map, and get it.
+ * who decided it died, only some until a client relays it (relay.h). Who followed the first node at
+ * once would be refused by all others. So services work in the epoch that most nodes in reach
+ * serve: a newer map is kept until more nodes have it, and one that came into force too early (the
+ * first that a seed told, or what admins' calls asked for) gives way to the older one again. Nodes
+ * of another epoch count as out of reach meanwhile. Admins' calls want the newest map, and get it.
  *
  * To go back breaks nothing: such a client is like any that has not heard of the change. Each
  * answer counts in its own epoch only, and no partition has a majority in both (R5). */
@@ -13,6 +13,17 @@
 #define KHO_CLIENT_EPOCH_H
 
 #include "session.h"
+
+/* What is known of a node. */
+struct epoch_view {
+    struct session *session; /* a connection on which it answers, or NULL */
+    uint64_t epoch, hash;    /* the highest that was heard, be it away by now; 0: none */
+    bool open;               /* it may answer yet */
+    bool behind;             /* it doesn't serve the epoch that is in force here */
+};
+
+/* Sums up what the sessions of a node of the client's map have heard. */
+struct epoch_view epoch_view(const struct client *client, uint32_t node, struct kho_now now);
 
 /* Does the node serve a newer epoch than ours, as far as it was heard last? */
 static inline bool epoch_ahead(const struct client *client, const struct session *session)

@@ -53,6 +53,8 @@ static void member_end(struct client *client, struct member *member, int status,
     member_leave(client, member, now);
     member_move(member, MEMBER_ENDED);
     member->result.epoch = client_has_map(client) ? client->map.epoch : 0;
+    member->result.unchanged =
+        member->change.found_epoch != 0 && member->change.proposed_epoch == 0;
     member->call.done.member = member->result;
     call_end(client, &member->call, status);
 }

@@ -17,7 +17,8 @@
  *
  * How it fails: a replica that can't give the value (rotten, cut off, of another key) is left out
  * as a source and another one is asked; no source left is KHO_EDAMAGED. A slow one is hedged
- * (hedge.c). A majority out of reach is KHO_EUNAVAILABLE. KHO_EDROPPED starts the read again. */
+ * (hedge.c). A majority out of reach is KHO_EUNAVAILABLE. KHO_EDROPPED starts the read again, and
+ * so does the loss of a replica whose response the read depends on. */
 #include "item.h"
 
 struct reader_view {
@@ -338,13 +339,18 @@ static void reader_take_tombstone(struct client *client, struct item *item, stru
     memset(&item->content, 0, sizeof item->content);
 }
 
-/* Nobody gives the value: because it is damaged, or because who has it is out of reach. */
-static void reader_no_source(struct client *client, struct item *item, struct version highest)
+/* The read cannot finish with the responses that it has. If one of them came from a replica that is
+ * now unreachable, the read starts again, because the others may still form a quorum. Otherwise it
+ * ends with `status`. */
+static void reader_restart_or_end(struct client *client, struct item *item, int status,
+                                  struct kho_now now)
 {
-    int status = KHO_EDAMAGED;
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++)
-        if (reader_slot_at(s, highest) && !s->no_value && s->session->given_up)
-            status = KHO_EUNAVAILABLE;
+    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++) {
+        if (s->replied && s->session->given_up) {
+            reader_start(client, item, now);
+            return;
+        }
+    }
     item_end_read(client, item, status);
 }
 
@@ -362,7 +368,7 @@ static void reader_fetch(struct client *client, struct item *item, const struct 
     if (source != NULL)
         reader_ask(client, source, SLOT_READ, now);
     else if (view->open == 0)
-        reader_no_source(client, item, view->highest);
+        reader_restart_or_end(client, item, KHO_EDAMAGED, now);
 }
 
 static void reader_confirm(struct client *client, struct item *item, const struct reader_view *view,
@@ -378,7 +384,7 @@ static void reader_confirm(struct client *client, struct item *item, const struc
     if (source == NULL) {
         /* Those that had it are out of reach now; others may still tell, or the read ends. */
         if (view->open == 0)
-            item_end_read(client, item, KHO_EUNAVAILABLE);
+            reader_restart_or_end(client, item, KHO_EUNAVAILABLE, now);
         return;
     }
     item->confirming = true;
@@ -420,7 +426,8 @@ static void reader_write_back(struct client *client, struct item *item,
     if (untold)
         reader_confirm(client, item, view, now);
     else if (view->open == 0)
-        item_end_read(client, item, item->refusal != 0 ? item->refusal : KHO_EUNAVAILABLE);
+        reader_restart_or_end(client, item, item->refusal != 0 ? item->refusal : KHO_EUNAVAILABLE,
+                              now);
 }
 
 static bool reader_copies(const struct item *item)
@@ -553,6 +560,8 @@ void reader_answered(struct client *client, struct slot *slot, int status, bool 
     if (status != 0) {
         /* No record from here; its vote, if it has one, is asked for by itself. */
         slot->no_value = true;
+        /* The replica may have lost the version that it reported, so it has to vote again. */
+        slot->replied &= status != KHO_EUNKNOWN;
         if (!slot->replied)
             reader_ask(client, slot, SLOT_PROBE, now);
         if (!reader_reading(client, item, false, now))

@@ -640,6 +640,18 @@ int kho_map_push(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void 
     return requested(client, r, error, call, NULL);
 }
 
+int kho_map_refresh(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg)
+{
+    kho_call_id call = 0;
+    if (!usable(client))
+        return KHO_ECLOSED;
+    struct callback *r = request(client, (struct callback){.done = cb, .arg = arg});
+    if (r == NULL)
+        return -ENOMEM;
+    int error = client_map_refresh(client->core, deadline_ms, r, api_now(), &call);
+    return requested(client, r, error, call, NULL);
+}
+
 int kho_node_readmit(struct kho *client, const char *name, uint32_t deadline_ms, kho_done_cb cb,
                      void *arg)
 {

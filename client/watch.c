@@ -8,8 +8,8 @@
  * are answered.
  *
  * A map may be in force here before a majority has it, and etcd says nothing new of it. It is
- * *owed* where it was decided here, until a majority has it; and where some node told it, once
- * another one has been behind for BEHIND_NS. Then it is pushed in the same way.
+ * *owed* where it was decided here, until a majority has it. Then it is pushed in the same way. A
+ * map that some node holds reaches the others through relay.c.
  *
  * How it fails: a watch that ended is begun again from the revision after the last one seen, after
  * a pause that grows to PAUSE_MAX; where that is compacted away (KHO_ESTALE), and after any other
@@ -22,7 +22,6 @@
 #include "watch.h"
 
 #include "change.h"
-#include "epoch.h"
 
 #define WATCH_FIRST_NS  (1000 * CLIENT_MS_NS)
 #define WATCH_LOOK_NS   (1000 * CLIENT_MS_NS)
@@ -30,17 +29,15 @@
 #define WATCH_PAUSE_MAX (5000 * CLIENT_MS_NS)
 #define WATCH_PUSH_NS   (500 * CLIENT_MS_NS)
 #define WATCH_ASK_NS    (3000 * CLIENT_MS_NS)
-#define WATCH_BEHIND_NS (1000 * CLIENT_MS_NS)
 
 struct watch {
     struct provider_op *op; /* NULL: none is under way */
     uint64_t next;          /* the first revision that wasn't seen; 0: GET comes first */
     uint64_t at_ns;         /* when to ask */
     uint64_t pause_ns;
-    uint8_t *bytes;        /* of the map that is to be pushed; NULL: none */
-    struct map map;        /* the same, decoded */
-    uint64_t push_ns;      /* when to push it; CLIENT_NEVER: not now */
-    uint64_t behind_epoch; /* of the last map that was owed since a node was behind */
+    uint8_t *bytes;   /* of the map that is to be pushed; NULL: none */
+    struct map map;   /* the same, decoded */
+    uint64_t push_ns; /* when to push it; CLIENT_NEVER: not now */
     struct push push;
 };
 
@@ -188,35 +185,11 @@ static void watch_told(struct client *client, struct provider_op *op,
         watch_take(client, watch, report, now);
 }
 
-void watch_bring(struct client *client, const struct map *older, struct kho_now now)
-{
-    struct watch *watch = client->watch;
-    /* Etcd decided the one that gives the office back to a node, too. */
-    if (watch != NULL && (map_in_etcd(&client->map) || map_in_etcd(older)) &&
-        (watch->bytes == NULL || watch->map.epoch < client->map.epoch))
-        watch_keep(client, watch, client->map.bytes, client->map.length, now);
-}
-
-/* Has a node been behind the map in force for long? Its session looks again and again. */
-static bool watch_behind(const struct client *client, struct kho_now now)
-{
-    QUEUE_FOREACH (link, &client->sessions) {
-        const struct session *session = KHO_CONTAINER_OF(link, struct session, link);
-        if (session->behind_since_ns != 0 && !epoch_ahead(client, session) &&
-            now.mono_ns - session->behind_since_ns >= WATCH_BEHIND_NS)
-            return true;
-    }
-    return false;
-}
-
 void watch_tick(struct client *client, struct kho_now now)
 {
     struct watch *watch = client->watch;
     if (watch == NULL)
         return;
-    if (client_has_map(client) && watch->behind_epoch != client->map.epoch &&
-        watch_behind(client, now))
-        client->owed_epoch = watch->behind_epoch = client->map.epoch;
     if (watch->bytes == NULL && watch_owes(client)) {
         watch_keep(client, watch, client->map.bytes, client->map.length, now);
         if (watch->bytes == NULL)

@@ -11,9 +11,6 @@ struct watch *watch_create(struct client *client, struct kho_now now);
 /* Takes a client without one. Its op goes on until the driver ends it, unheard. */
 void watch_destroy(struct client *client);
 void watch_tick(struct client *client, struct kho_now now);
-/* Most nodes hold `older` still, not the map in force: if etcd decided that, they are brought it.
- */
-void watch_bring(struct client *client, const struct map *older, struct kho_now now);
 uint64_t watch_deadline(const struct client *client);
 
 #endif

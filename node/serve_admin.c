@@ -89,6 +89,15 @@ static int map_decide(const struct serve *serve, uint64_t expected_epoch, uint64
     return map != NULL && map_in_etcd(map) ? KHO_EETCD : 0;
 }
 
+/* Returns KHO_ENOTHOME if a relayed map comes from an authority that was replaced by force before
+ * this node's map was made, else 0. Such a map would reinstate that authority (R5). */
+static int map_check_relayed(const struct serve *serve, const struct map *next)
+{
+    const struct map *map = store_map(serve->store);
+    bool replaced = map != NULL && next->epoch > map->epoch && kho_max(next->term, 1u) < map->term;
+    return replaced ? KHO_ENOTHOME : 0;
+}
+
 static int map_push(struct conn *conn, const uint8_t *body, uint32_t len, struct request *request,
                     bool *ret_done)
 {
@@ -103,6 +112,8 @@ static int map_push(struct conn *conn, const uint8_t *body, uint32_t len, struct
         return status;
     if (body[16] == 1)
         status = map_decide(serve, kho_load64(body), kho_load64(body + 8), &next);
+    else if (body[16] == KHO_PUSH_RELAY)
+        status = map_check_relayed(serve, &next);
     if (status < 0)
         return status;
     return store_map_set(serve->store, bytes, length, request, 0, serve->host.now, ret_done);
@@ -132,7 +143,8 @@ enum serve_verdict serve_map_push(struct conn *conn, const struct wire_head *hea
 {
     static const uint8_t reserved[7];
     bool done = false;
-    if (len < WIRE_MAP_PUSH_HEAD || body[16] > 1 || memcmp(body + 17, reserved, 7) != 0)
+    if (len < WIRE_MAP_PUSH_HEAD || body[16] > KHO_PUSH_RELAY ||
+        memcmp(body + 17, reserved, 7) != 0)
         return SERVE_MALFORMED;
     struct request *request = request_begin(conn, head);
     if (request == NULL)

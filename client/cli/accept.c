@@ -203,6 +203,8 @@ int accept_run(const struct args *args, const struct kho_repair_options *options
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
         return code;
+    if (options->collection != NULL)
+        connection_seek(connection, options->collection);
     repairing_run(connection, options, &repairing);
     code = exit_of(repairing.status);
     if (repairing.result.loss_count > 0 && repairing.result.nodes_unreached > 0) {

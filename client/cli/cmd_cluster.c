@@ -113,13 +113,16 @@ static int move_run(const struct args *args)
     if (move.force)
         say("--force: what etcd held until now must be lost for good; if it still decides for "
             "anybody, the two can decide different maps, and their nodes refuse each other");
-    struct connection *connection = connection_open(args, &code);
+    struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
-    int rc = etcd_move(connection, &move);
     struct kho_cluster_info info = {0};
+    uint64_t epoch_before = kho_cluster(connection->client, &info) == 0 ? info.epoch : 0;
+    int rc = etcd_move(connection, &move);
     if (rc == 0)
         rc = kho_cluster(connection->client, &info);
+    if (rc == 0 && info.epoch == epoch_before)
+        say_unchanged();
     if (rc == 0 && args_flag(args, "json"))
         print_json(json_pack("{s:s, s:s, s:I}", "status", "ok", "decided_in",
                              info.in_etcd ? "etcd" : "home", "epoch", (json_int_t)info.epoch),

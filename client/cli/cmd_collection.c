@@ -23,7 +23,7 @@ static int create_run(const struct args *args)
         say("--separator takes one byte, not '%s'", separator);
         return EXIT_USAGE;
     }
-    struct connection *connection = connection_open(args, &code);
+    struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
     struct waited_status waited = {.done = false};
@@ -78,10 +78,18 @@ static int set_run(const struct args *args)
         say("%s: --name NEW says what shall change", name);
         return EXIT_USAGE;
     }
-    struct connection *connection = connection_open(args, &code);
+    struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
     int rc = set_name(connection, name, to, args_flag(args, "take-over"));
+    rc = connection_verdict(connection, rc);
+    bool renamed = rc == KHO_ENOCOLLECTION && connection_has_collection(connection, to);
+    if (renamed)
+        say("collection '%s' does not exist, and collection '%s' does", name, to);
+    if (renamed || (rc == 0 && strcmp(name, to) == 0)) {
+        say_unchanged();
+        rc = 0;
+    }
     connection_close(connection);
     if (rc == KHO_ENOCOLLECTION)
         say("%s: the cluster has no such collection", name);
@@ -168,10 +176,9 @@ static int drop_run(const struct args *args)
     const char *name = args->words[0];
     struct weighed weighed = {.done = false};
     int code;
-    struct connection *connection = connection_open(args, &code);
+    struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
-    connection_seek(connection, name);
     int rc = kho_verify(connection->client, name, connection->deadline_ms, weighed_cb, &weighed);
     if (rc == 0) {
         connection_wait(connection, &weighed.done);
@@ -181,12 +188,18 @@ static int drop_run(const struct args *args)
     bool wanted = rc == 0 && (plan || confirmed(args, name, &weighed));
     if (wanted && !plan)
         rc = drop(connection, name);
+    rc = connection_verdict(connection, rc);
     connection_close(connection);
-    if (rc == KHO_ENOCOLLECTION && args_flag(args, "if-there"))
+    if (rc == KHO_ENOCOLLECTION) {
+        if (!args_flag(args, "if-there")) {
+            say("collection '%s' is not in the cluster map", name);
+            say_unchanged();
+        }
+        if (args_flag(args, "json"))
+            print_dropped(args, name, &weighed);
         return EXIT_DONE;
-    if (rc == KHO_ENOCOLLECTION)
-        say("%s: the cluster has no such collection", name);
-    else if (rc == KHO_EMAP)
+    }
+    if (rc == KHO_EMAP)
         say("%s: nodes hold different maps; 'kho repair' brings them together, then drop it", name);
     else if (rc != 0)
         say("%s: %s", name, kho_strerror(rc));
@@ -295,7 +308,7 @@ const struct command command_collection_set = {
 static const struct option_spec drop_options[] = {
     {"plan", NULL, "only say what would go"},
     {"yes", NULL, "don't ask; wanted where nobody sits at a terminal"},
-    {"if-there", NULL, "that there is no such collection is no error"},
+    {"if-there", NULL, "print no message if there is no such collection"},
     {NULL, NULL, NULL},
 };
 

@@ -173,13 +173,16 @@ static void print_done(const struct args *args, const struct moving *moving,
 {
     struct small_text records, bytes;
     if (args_flag(args, "json")) {
-        print_json(json_pack("{s:s, s:I, s:I, s:I, s:I, s:s}", "status", "ok", "epoch",
-                             (json_int_t)moving->change.epoch, "rounds", (json_int_t)moving->rounds,
-                             "records_copied", (json_int_t)moving->copied, "bytes_copied",
+        print_json(json_pack("{s:s, s:b, s:I, s:I, s:I, s:I, s:s}", "status", "ok", "changed",
+                             !moving->unchanged, "epoch", (json_int_t)moving->change.epoch,
+                             "rounds", (json_int_t)moving->rounds, "records_copied",
+                             (json_int_t)moving->copied, "bytes_copied",
                              (json_int_t)moving->copied_bytes, "addresses", addresses),
                    false);
         return;
     }
+    if (moving->unchanged)
+        return;
     if (wanted->verb == KHO_NODE_HOME || wanted->verb == KHO_NODE_MOVE) { /* nothing is copied */
         printf("node %s %s, epoch %llu\n", wanted->name, what,
                (unsigned long long)moving->change.epoch);
@@ -248,7 +251,7 @@ static int run(const struct args *args, struct kho_node_change *wanted, const ch
     wanted->plan = args_flag(args, "plan");
     if (!take_pace(args, &moving.pace))
         return EXIT_USAGE;
-    moving.connection = connection_open(args, &code);
+    moving.connection = connection_open_admin(args, &code);
     if (moving.connection == NULL)
         return code;
     struct kho_cluster_info info = {0};
@@ -265,9 +268,17 @@ static int run(const struct args *args, struct kho_node_change *wanted, const ch
     if (!wanted->plan)
         connection_on_interrupt(moving.connection, interrupted_cb, &interrupted);
     int rc = moving_run(&moving, wanted);
-    if (rc == -ENOENT && connection_renew(moving.connection))
-        rc = moving_run(&moving, wanted);
     connection_off_interrupt(moving.connection);
+    /* With --force the admin has declared the authority lost, so the nodes' map is all there is. */
+    if (!wanted->force)
+        rc = connection_verdict(moving.connection, rc);
+    if (rc == -ENOENT && (wanted->verb == KHO_NODE_REMOVE || had)) {
+        say("node %s is not in the cluster map", wanted->name);
+        moving.unchanged = true;
+        rc = 0;
+    }
+    if (rc == 0 && moving.unchanged)
+        say_unchanged();
     if (rc == 0 && wanted->plan)
         print_plan(args, &moving);
     else if (rc == 0)

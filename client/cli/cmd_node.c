@@ -9,7 +9,7 @@ static int readmit_run(const struct args *args)
 {
     const char *name = args->words[0];
     int code;
-    struct connection *connection = connection_open(args, &code);
+    struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
     struct waited_status waited = {.done = false};
@@ -17,7 +17,7 @@ static int readmit_run(const struct args *args)
                               &waited);
     if (rc == 0) {
         connection_wait(connection, &waited.done);
-        rc = waited.status;
+        rc = connection_verdict(connection, waited.status);
     }
     connection_close(connection);
     if (rc == -ENOENT) {
@@ -26,6 +26,8 @@ static int readmit_run(const struct args *args)
     }
     if (rc == -EALREADY) {
         say("node %s is the one that the map names; there is nothing to readmit", name);
+        if (args_flag(args, "json"))
+            print_json(json_pack("{s:s, s:s}", "node", name, "status", "ok"), false);
         return EXIT_DONE;
     }
     if (rc == -EEXIST)

@@ -16,7 +16,7 @@
 #include "local.h"
 #include "print.h"
 
-enum { CLOSE_GRACE_MS = 300, TELL_WAITING_MS = 2000, RENEW_MS = 3000 };
+enum { CLOSE_GRACE_MS = 300, TELL_WAITING_MS = 2000 };
 
 static struct connection *left_open; /* those that couldn't be closed in time */
 
@@ -216,37 +216,52 @@ struct connection *connection_open(const struct args *args, int *ret_exit)
     return connection;
 }
 
-static void asked_cb(struct kho *client, int status, const struct kho_node_status *nodes,
-                     size_t count, void *arg)
+static void connection_refresh(struct connection *connection)
 {
-    (void)client;
-    (void)status;
-    (void)nodes;
-    (void)count;
-    *(bool *)arg = true;
+    struct waited_status waited = {.done = false};
+    int rc =
+        kho_map_refresh(connection->client, connection->deadline_ms, waited_status_cb, &waited);
+    if (rc == 0)
+        connection_wait(connection, &waited.done);
+    connection->unconfirmed = rc != 0 ? rc : waited.status;
 }
 
-bool connection_renew(struct connection *connection)
+struct connection *connection_open_admin(const struct args *args, int *ret_exit)
 {
-    struct kho_cluster_info info = {0};
-    bool asked = false;
-    uint32_t deadline_ms = connection->deadline_ms < RENEW_MS ? connection->deadline_ms : RENEW_MS;
-    (void)kho_cluster(connection->client, &info);
-    uint64_t epoch = info.epoch;
-    if (kho_status(connection->client, deadline_ms, asked_cb, &asked) == 0)
-        connection_wait(connection, &asked);
-    return kho_cluster(connection->client, &info) == 0 && info.epoch > epoch;
+    struct connection *connection = connection_open(args, ret_exit);
+    if (connection != NULL)
+        connection_refresh(connection);
+    return connection;
+}
+
+int connection_verdict(const struct connection *connection, int status)
+{
+    bool of_map = status == -ENOENT || status == -EEXIST || status == -EBUSY || status == -EINVAL ||
+                  status == -EALREADY || status == KHO_ENOCOLLECTION ||
+                  status == KHO_ECOLLECTIONEXISTS || status == KHO_ENOTHOME;
+    return of_map && connection->unconfirmed != 0 ? connection->unconfirmed : status;
+}
+
+bool connection_has_collection(const struct connection *connection, const char *collection)
+{
+    struct kho_cluster_info info;
+    if (kho_cluster(connection->client, &info) != 0)
+        return false;
+    for (size_t i = 0; i < info.collection_count; i++)
+        if (strcmp(info.collections[i].name, collection) == 0)
+            return true;
+    return false;
 }
 
 void connection_seek(struct connection *connection, const char *collection)
 {
-    struct kho_cluster_info info;
-    if (kho_cluster(connection->client, &info) != 0)
-        return;
-    for (size_t i = 0; i < info.collection_count; i++)
-        if (strcmp(info.collections[i].name, collection) == 0)
-            return;
-    (void)connection_renew(connection);
+    if (!connection_has_collection(connection, collection))
+        connection_refresh(connection);
+}
+
+void say_unchanged(void)
+{
+    say("nothing to do: the cluster map already contains this change");
 }
 
 uint32_t connection_collection_id(struct connection *connection, const char *name)

@@ -19,6 +19,7 @@ struct connection {
     char *cluster; /* the seeds */
     bool named;    /* by --cluster or KHO_CLUSTER, and not the local cluster's */
     uint32_t deadline_ms;
+    int unconfirmed; /* 0, or why the map authority did not confirm the map at the last refresh */
     bool closed;
     bool timed_out;
     struct connection *next; /* among those that couldn't be closed in time */
@@ -39,10 +40,19 @@ struct connection *connection_open(const struct args *args, int *ret_exit);
  * wrong, and said. */
 struct connection *connection_open_at(const struct args *args, const char *addresses,
                                       const char *dir, uint32_t deadline_ms, int *ret_status);
-/* A node that has left, or was away, gives out the map that it had, in which whoever and whatever
- * came since is unknown. Asks the others; true: one of them had a newer one. */
-bool connection_renew(struct connection *connection);
-/* Does so where the map has no such collection: calls for single records do it by themselves. */
+/* As connection_open, for a command that changes the map or depends on its latest state. A seed may
+ * hold an outdated map, so this also fetches the committed one from the map authority. If that
+ * fails, the command goes on with the newest map of the nodes, and `unconfirmed` says why. */
+struct connection *connection_open_admin(const struct args *args, int *ret_exit);
+/* Returns the status to report for `status`. If the map is unconfirmed, a refusal that rests on its
+ * content may be wrong, so the reason why it is unconfirmed is returned instead. */
+int connection_verdict(const struct connection *connection, int status);
+/* Tells the admin that the result of the command is already in the committed map. */
+void say_unchanged(void);
+/* Returns true if the client's map has a collection of that name. */
+bool connection_has_collection(const struct connection *connection, const char *collection);
+/* Fetches the committed map if the client's map has no such collection. Calls for single records
+ * look for a newer map by themselves. */
 void connection_seek(struct connection *connection, const char *collection);
 /* Returns the id of a collection, or 0 if the cluster has no collection of that name. */
 uint32_t connection_collection_id(struct connection *connection, const char *name);

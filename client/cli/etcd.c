@@ -73,7 +73,7 @@ int etcd_move(struct connection *connection, const struct kho_cluster_move *move
                               &waited);
     if (rc == 0) {
         connection_wait(connection, &waited.done);
-        rc = waited.status;
+        rc = connection_verdict(connection, waited.status);
     }
     if (rc == -ENOENT)
         say("the map has no node %s; 'kho status' shows the names", move->home);
@@ -83,8 +83,8 @@ int etcd_move(struct connection *connection, const struct kho_cluster_move *move
     else if (rc == KHO_EUNAVAILABLE && move->home != NULL) {
         struct kho_cluster_info info = {0};
         if (kho_cluster(connection->client, &info) == 0 && !info.in_etcd)
-            say("node %s decides from now on, but too few others answer; 'kho repair' brings them "
-                "the map",
+            say("node %s decides from now on, but too few others answer; clients relay the map to "
+                "them when they are back",
                 info.home);
         else
             say("node %s doesn't answer: the decisions don't move", move->home);

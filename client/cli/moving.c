@@ -83,6 +83,8 @@ static int balance(struct moving *moving)
 int moving_run(struct moving *moving, const struct kho_node_change *wanted)
 {
     int rc = moving_change(moving, wanted);
+    bool found = rc == 0 && moving->change.unchanged != 0;
+    uint64_t epoch = moving->change.epoch;
     while (rc == KHO_EMOVING && !wanted->plan && (rc = move(moving)) == 0)
         rc = moving_change(moving, wanted);
     /* What the node gave away in earlier rounds of a drain it gets back in one of its own. */
@@ -96,5 +98,6 @@ int moving_run(struct moving *moving, const struct kho_node_change *wanted)
             .struct_size = sizeof gone, .verb = KHO_NODE_REMOVE, .name = wanted->name};
         rc = moving_change(moving, &gone);
     }
+    moving->unchanged = found && moving->change.epoch == epoch;
     return rc;
 }

@@ -15,6 +15,7 @@ struct moving {
     /* What came of it. */
     struct kho_node_change_result change;
     uint64_t copied, copied_bytes, rounds;
+    bool unchanged; /* of moving_run: the map already contained the whole result */
 
     struct progress progress;
     kho_call_id call; /* the repair under way, for kho_cancel */

@@ -29,7 +29,7 @@
       "with 'kho node readmit'")                                                                   \
     X(ESHARD, -1017, "the node has no such shard")                                                 \
     X(EEPOCHOLD, -1018, "the request was asked under an older map; the reply brings the current")  \
-    X(EBEHIND, -1019, "the node holds an older map than the request; an admin tool brings it")     \
+    X(EBEHIND, -1019, "the node holds an older map than the request; clients relay it, so retry")  \
     X(ENOMAP, -1020, "the node has no cluster map yet; run 'kho cluster init'")                    \
     X(EMAP, -1021, "the cluster map is not valid or its hash differs at the same epoch")           \
     X(ENOTREPLICA, -1022, "the node is no replica of the record's partition")                      \

@@ -488,6 +488,14 @@ KHO_API int kho_collection_drop(struct kho *client, const char *name, uint32_t d
 KHO_API int kho_collection_rename(struct kho *client, const char *name, const char *to,
                                   int take_over, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
+/* Fetches the latest committed map from the map authority: the home node, or etcd. Other calls
+ * check names and states against the client's map, which may be outdated, so an admin tool calls
+ * this first. Ends with 0 when the client's map is current, or when the home node has lost its data
+ * directory and no other node has a newer map. Otherwise the client has the newest map of the
+ * reachable nodes, and the status says why the authority could not confirm it: KHO_EHOMEAWAY,
+ * KHO_EETCDAWAY, KHO_EETCD (options.etcd is NULL), or another error of kho_cluster_move. */
+KHO_API int kho_map_refresh(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg);
+
 /* Brings the client's map to the nodes that hold an older one or none. Ends with the first error,
  * or KHO_EUNAVAILABLE where a node couldn't be reached. A node answers when all its shards have the
  * map, or a second after the first one: a slow shard follows by itself. */
@@ -548,6 +556,7 @@ struct kho_node_change_result {
     uint64_t replicas_at_risk; /* plan: partitions of which a present replica is out of reach now */
     uint64_t records, bytes;   /* plan: what those replicas have to be sent, uncompressed */
     uint32_t fullest, fullest_after; /* the fullest node over its share, in thousandths */
+    int unchanged; /* 1: the map already contained the result, so no new map was committed */
 };
 /* `result` is lent for the call. */
 typedef void (*kho_node_change_cb)(struct kho *client, int status,

@@ -35,39 +35,27 @@
  *                        make the same change make different maps, so that one is told that he lost
  *   116   8 floor        tombstones at or below this counter may have been dropped (R7); never
  *                        falls; at most KHO_COUNTER_MAX; 0 unless flags bit 2
- *   124   4 reserved, 0
- * then node_count nodes (192 each)
- *     0  32 name         [a-z0-9-], NUL-padded, unique
- *    32  16 incarnation
- *    48  64 address      host name or IP, NUL-padded
- *   112   2 port
- *   114   2 shards       1 to 256
- *   116   4 weight
- *   120  32 zone         NUL-padded, may be empty
- *   152   1 state        enum map_node_state
- *   153   7 reserved
- *   160   8 since        epoch in which the node came in
- *   168   8 readmitted   epoch in which its incarnation was replaced last, 0: never
- *   176  16 reserved
- * then collection_count collections (128 each), by rising id
- *     0  64 name         NUL-padded, unique
- *    64   4 id           from 1, never given again: the epoch of creation. A first map with several
- *                        has an epoch that isn't below their ids
- *    68   1 R            0: the cluster's; else 1 to width
- *    69   1 mode         0 register (1 reserved: cas)
- *    70   2 separator    of the placement key: a byte, or 0xFFFF for none
- *    72   8 since        epoch of creation
- *    80  24 reserved     (retention 8, quota 8, history 4, encryption 4)
- *   104  24 agency       owner, NUL-padded, may be empty
- * then the table: for each partition `width` x { node 2 }, distinct nodes, the first R the
- * replicas; then for each partition `width` x { since 4 }: the epoch since which that node is a
- * replica of it. No epoch that a map names is above its own: a node drops what is older than
- * `since`.
- * Then, while a layout changes, the rows that were others before, by rising partition:
- *     0   4 partition
- *     4   width x { node 2 }, width x { since 4 }, both as in the table
- * Every phase of an operation in such a partition needs its majority among the first R of its row
- * in the table and among the first R of this row (R5).
+ *   124   4 term         the epoch of the latest forced map in this map's history, or 1 if there
+ * was none; at most `epoch`. A forced map is distributed before it is committed, because no
+ * authority is left to commit it (R5). 0: unknown, as in a first map and in the maps of older
+ * programs then node_count nodes (192 each) 0  32 name         [a-z0-9-], NUL-padded, unique 32  16
+ * incarnation 48  64 address      host name or IP, NUL-padded 112   2 port 114   2 shards       1
+ * to 256 116   4 weight 120  32 zone         NUL-padded, may be empty 152   1 state        enum
+ * map_node_state 153   7 reserved 160   8 since        epoch in which the node came in 168   8
+ * readmitted   epoch in which its incarnation was replaced last, 0: never 176  16 reserved then
+ * collection_count collections (128 each), by rising id 0  64 name         NUL-padded, unique 64 4
+ * id           from 1, never given again: the epoch of creation. A first map with several has an
+ * epoch that isn't below their ids 68   1 R            0: the cluster's; else 1 to width 69   1
+ * mode         0 register (1 reserved: cas) 70   2 separator    of the placement key: a byte, or
+ * 0xFFFF for none 72   8 since        epoch of creation 80  24 reserved     (retention 8, quota 8,
+ * history 4, encryption 4) 104  24 agency       owner, NUL-padded, may be empty then the table: for
+ * each partition `width` x { node 2 }, distinct nodes, the first R the replicas; then for each
+ * partition `width` x { since 4 }: the epoch since which that node is a replica of it. No epoch
+ * that a map names is above its own: a node drops what is older than `since`. Then, while a layout
+ * changes, the rows that were others before, by rising partition: 0   4 partition 4   width x {
+ * node 2 }, width x { since 4 }, both as in the table Every phase of an operation in such a
+ * partition needs its majority among the first R of its row in the table and among the first R of
+ * this row (R5).
  *
  * A map is small and read-mostly: `struct map` is a checked view over the caller's bytes. */
 #ifndef KHO_MAP_H
@@ -139,6 +127,7 @@ struct map {
     uint64_t etcd_id, etcd_since; /* etcd_since 0: the home decides */
     uint64_t change_id;
     uint64_t floor;
+    uint32_t term;
     const uint8_t *nodes, *collections, *table, *since;
     const uint8_t *previous; /* previous_count rows of map_row_size() bytes */
     uint32_t previous_count;
@@ -158,6 +147,17 @@ static inline struct kho_id map_hash(const uint8_t *bytes, size_t length)
 static inline bool map_in_etcd(const struct map *m)
 {
     return m->etcd_since > 0;
+}
+/* Returns true if the map is forced: that a node holds it does not show that it is committed. */
+static inline bool map_is_forced(const struct map *m)
+{
+    return m->term == m->epoch;
+}
+/* Returns true if the map is marked as committed: no node gets it before its authority has
+ * committed it, so every copy of it is evidence of that. */
+static inline bool map_is_marked_committed(const struct map *m)
+{
+    return m->term != 0 && m->term < m->epoch;
 }
 /* The index of a node in a replica set: column k (0: first) of a partition. */
 static inline uint16_t map_replica(const struct map *m, uint32_t partition, uint32_t k)
@@ -427,6 +427,7 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
         .etcd_since = kho_load64(bytes + 100),
         .change_id = kho_load64(bytes + 108),
         .floor = kho_load64(bytes + 116),
+        .term = kho_load32(bytes + 124),
     };
     memcpy(m.cluster.bytes, bytes + 8, 16);
     if (kho_id_is_zero(&m.cluster) || m.epoch < 1 || m.epoch > UINT32_MAX || m.partitions < 1 ||
@@ -443,7 +444,7 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
         m.floor > KHO_COUNTER_MAX || m.previous_count > m.partitions ||
         kho_load16(bytes + 6) != map_least_reader(kho_load16(bytes + 70)))
         return KHO_EMAP;
-    if (m.etcd_since > m.epoch || (m.etcd_since == 0 && m.etcd_id != 0))
+    if (m.etcd_since > m.epoch || (m.etcd_since == 0 && m.etcd_id != 0) || m.term > m.epoch)
         return KHO_EMAP;
     size_t cells = (size_t)m.partitions * m.width;
     m.nodes = bytes + KHO_MAP_HEAD;
@@ -484,6 +485,7 @@ struct map_parts {
     const uint32_t *since;
     const uint8_t *previous;
     uint32_t previous_count;
+    uint32_t term;
 };
 
 static inline size_t map_size(const struct map_parts *parts)
@@ -528,6 +530,7 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     kho_store64(to + 100, parts->etcd_since);
     kho_store64(to + 108, parts->change_id);
     kho_store64(to + 116, parts->floor);
+    kho_store32(to + 124, parts->term);
     uint8_t *p = to + KHO_MAP_HEAD;
     for (uint32_t i = 0; i < parts->node_count; i++, p += KHO_MAP_NODE) {
         const struct map_node *n = &parts->nodes[i];

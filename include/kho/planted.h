@@ -68,6 +68,9 @@
     X(restart_stamped_anew, "a write that starts again in a new epoch gets a new version")         \
     X(deadline_missed, "a call ends a second after its deadline")                                  \
     X(order_swapped, "two puts of one client on one key go out at once")                           \
+    X(no_relay, "clients do not relay a committed map to a node that is behind")                   \
+    X(relay_uncommitted, "clients relay a map without evidence that it is committed")              \
+    X(forced_map_abandoned, "clients do not finish a forced map change that blocks a quorum")      \
     X(repair_raises_version, "a repair copies a record under a new version")                       \
     X(repair_takes_first, "a repair copies the version that it was told first, not the highest")   \
     X(repair_skips_deletes, "a repair doesn't copy tombstones")                                    \

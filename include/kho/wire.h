@@ -126,7 +126,8 @@
  *           change, compared with and swapped for the expected map, at its home node only
  *           (KHO_ENOTHOME); decide 0: a decided map, brought to a node that is behind. Answered
  *           once it is durable. KHO_EEPOCHOLD with the node's map: the node has a higher one, or
- *           the swap lost.
+ *           the swap lost. decide 2 (KHO_FEATURE_RELAY): as 0, but relayed by any client. The node
+ *           refuses a relayed map of an earlier term than its own (map.h) with KHO_ENOTHOME.
  *   FLUSH   empty -> empty, when all that was accepted before is durable
  *   LEASE   { holder 16, ttl_ms 4, reserved 4, name 40 }, count 1
  *        -> { held 1, reserved 3, left_ms 4, name 40 }, count 1: who repairs the cluster, of
@@ -185,10 +186,11 @@
 #define KHO_FEATURE_ACCEPT 2u   /* `accepted` in EPISODE_CLOSE and FORGET */
 #define KHO_FEATURE_PULL   4u   /* PULL, and WRITE_BLOCKS of copies */
 #define KHO_FEATURE_SCAN   8u   /* PULL of one collection */
+#define KHO_FEATURE_RELAY  16u  /* MAP_PUSH of a relayed map */
 #define KHO_FEATURE_HEALTH 128u /* a report in STATUS */
 #define KHO_FEATURES                                                                               \
     (KHO_FEATURE_LEASE | KHO_FEATURE_ACCEPT | KHO_FEATURE_PULL | KHO_FEATURE_SCAN |                \
-     KHO_FEATURE_HEALTH)
+     KHO_FEATURE_RELAY | KHO_FEATURE_HEALTH)
 
 /* Frame flags. */
 #define KHO_FRAME_MORE      1u  /* more frames of this answer, or of this value, follow */
@@ -203,6 +205,7 @@
 #define KHO_READ_RECORD  0u
 #define KHO_READ_HEAD    1u
 #define KHO_LIST_RECORDS 1u
+#define KHO_PUSH_RELAY   2u /* `decide` of MAP_PUSH */
 
 enum wire_type {
     WIRE_PROBE = 1,

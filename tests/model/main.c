@@ -21,7 +21,7 @@
 #define STATES_MAX 30000000u
 
 static const struct model *const models[] = {&model_register, &model_damage, &model_floors,
-                                             &model_mapchange};
+                                             &model_mapchange, &model_authority};
 
 static struct {
     const char *model, *without, *json;

@@ -10,8 +10,9 @@
  * that the change is over, who die, and who are two; a new replica that loses the key meanwhile,
  * hides, and is repaired under another joint map (in one step: damage.c has the steps; the admin's
  * work goes on). Not modelled: the hash of a map, since there are no two of one epoch where changes
- * are decided at one place; how a home that was lost is replaced (client/change.c); floors of a new
- * replica and what a former one still holds (floors.c); damage beside a third layout.
+ * are decided at one place; who brings a node a map, and how a lost home is replaced (authority.c);
+ * floors of a new replica and what a former one still holds (floors.c); damage beside a third
+ * layout.
  *
  * The rule in the code: client/quorum.h (majorities in both layouts), client/item.c and
  * client/read.c (which use them), client/epoch.c (which epoch a client works in), client/records.c

@@ -8,5 +8,6 @@ extern const struct model model_register;
 extern const struct model model_damage;
 extern const struct model model_floors;
 extern const struct model model_mapchange;
+extern const struct model model_authority;
 
 #endif

@@ -67,7 +67,7 @@ static void test_same_version_after_restart(void **state)
     story_end(s);
 }
 
-/* An admin died between the decision and the nodes, so that one node alone has the next map:
+/* One node alone has the next map, and nothing shows that it is committed:
  * services go on in the older epoch without it. They follow once more nodes have it. */
 static void test_one_node_ahead(void **state)
 {
@@ -86,7 +86,7 @@ static void test_one_node_ahead(void **state)
     assert_true(answer_wait(&put, s->client, 60 * SIM_S));
     assert_int_equal(put.status, 0);
     answer_fini(&put);
-    assert_int_equal(raw_map_push(&s->nodes[0], map, len), 0);
+    assert_int_equal(raw_map_push(&s->nodes[2], map, len), 0);
     for (unsigned round = 0; round < 10; round++) {
         story_fill(s, "b", 20);
         story_expect_filled(s, s->client, "a", 20);
@@ -106,16 +106,15 @@ static void test_one_node_ahead(void **state)
     assert_int_equal(client_map(s->client->client)->epoch, 2);
     story_fill(s, "c", 20);
     story_expect_filled(s, s->client, "b", 20);
-    assert_int_equal(raw_map_push(&s->nodes[2], map, len), 0);
     story_run_ms(s, 1000);
-    node_kill(&s->nodes[0]);
+    assert_int_equal(node_stat(&s->nodes[0], STAT_epoch), 2);
+    node_kill(&s->nodes[2]);
     story_expect_filled(s, s->client, "c", 20);
     free(map);
     story_end(s);
 }
 
-/* A node that missed a map is behind and serves nothing, for as long as nobody helps it; a repair
- * brings it the map, however long the client has known it to be behind. */
+/* A node that missed a map gets it from a client that writes, without a repair. */
 static void test_node_behind(void **state)
 {
     (void)state;
@@ -132,9 +131,7 @@ static void test_node_behind(void **state)
         story_fill(s, "b", 3);
         story_run_ms(s, 1000);
     }
-    assert_int_equal(node_stat(&s->nodes[2], STAT_epoch), 1);
-    assert_int_equal(story_repair(s, NULL), 0);
-    assert_int_equal(node_stat(&s->nodes[2], STAT_epoch), node_stat(&s->nodes[0], STAT_epoch));
+    assert_int_equal(node_stat(&s->nodes[2], STAT_epoch), 2);
     story_expect_verified(s);
     node_kill(&s->nodes[0]);
     story_expect_filled(s, s->client, "b", 3);

@@ -432,6 +432,8 @@ static void test_readmit_interrupted(void **state)
     assert_true(answer_wait(&a, s->client, 60 * SIM_S));
     assert_int_not_equal(a.status, 0);
     answer_fini(&a);
+    client_end_crash(s->client); /* a client that has written would relay the map */
+    client_end_start(s->client);
     story_start(s, wiped);
     story_start(s, other);
     story_run_ms(s, 3000);
@@ -606,16 +608,20 @@ static void test_home_comes_back(void **state)
     assert_int_equal(change_node(s, KHO_NODE_HOME, next.name, NULL, true), 0);
     node_kill(&s->nodes[(home + 1) % 3]);
     node_kill(&s->nodes[(home + 2) % 3]);
+    vnet_block(s->cluster->net, s->client->index, home, true, true); /* or it relays its map */
     story_start(s, home);
     struct client_end *other = &s->cluster->clients[cluster_client_add(s->cluster)];
     struct answer a = {0};
-    assert_int_equal(answer_collection_create(&a, other, "second", 5000), 0);
-    assert_true(answer_wait(&a, other, 60 * SIM_S));
-    assert_int_not_equal(a.status, 0); /* no majority, but the old home has it */
-    answer_fini(&a);
+    for (int i = 0; i < 2; i++) { /* the forced change took two epochs */
+        assert_int_equal(answer_collection_create(&a, other, i == 0 ? "second" : "third", 5000), 0);
+        assert_true(answer_wait(&a, other, 60 * SIM_S));
+        assert_int_not_equal(a.status, 0); /* no majority, but the old home has it */
+        answer_fini(&a);
+    }
+    vnet_block(s->cluster->net, s->client->index, home, true, false);
     story_start(s, (home + 1) % 3);
     story_start(s, (home + 2) % 3);
-    story_run_ms(s, 3000);
+    story_run_ms(s, 6000);
     assert_int_equal(forked(s), 1);
     story_fill(s, "meanwhile", 10); /* which the home refuses */
     assert_int_equal(story_repair(s, NULL), 0);

@@ -332,6 +332,13 @@ int answer_map_push(struct answer *a, struct client_end *end, uint32_t deadline_
                  client_map_push(end->client, deadline_ms, a, client_end_now(end), &a->call));
 }
 
+int answer_map_refresh(struct answer *a, struct client_end *end, uint32_t deadline_ms)
+{
+    begin(a, end, CLIENT_MAP_REFRESH);
+    return begun(a, end,
+                 client_map_refresh(end->client, deadline_ms, a, client_end_now(end), &a->call));
+}
+
 int answer_readmit(struct answer *a, struct client_end *end, const char *node, uint32_t deadline_ms)
 {
     begin(a, end, CLIENT_READMIT);

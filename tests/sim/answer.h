@@ -50,6 +50,7 @@ int answer_repair(struct answer *answer, struct client_end *end, const char *col
 int answer_repair_with(struct answer *answer, struct client_end *end,
                        const struct kho_repair_options *options);
 int answer_flush(struct answer *answer, struct client_end *end, uint32_t deadline_ms);
+int answer_map_refresh(struct answer *answer, struct client_end *end, uint32_t deadline_ms);
 int answer_map_push(struct answer *answer, struct client_end *end, uint32_t deadline_ms);
 int answer_readmit(struct answer *answer, struct client_end *end, const char *node,
                    uint32_t deadline_ms);

@@ -88,6 +88,8 @@ struct trouble {
     X(listed, "records that they told")                                                            \
     X(refused_full, "new keys refused as full")                                                    \
     X(updates_full, "updates and deletes at the bound")                                            \
+    X(map_losses, "nodes lost while the nodes' maps differed")                                     \
+    X(uncommitted, "uncommitted maps left alone")                                                  \
     X(memory, "looks at a shard's memory")
 
 struct checked {
@@ -291,6 +293,13 @@ bool verdict_wants_repair(struct workload *workload, struct client_end *end);
 void verdict_verify(struct workload *workload, struct client_end *end);
 /* Of a run beyond what can be survived. */
 void verdict_beyond(struct workload *workload);
+
+/* --- map_loss.c: one node is lost after a missed or interrupted map change ----------------------
+ */
+
+/* Checks that reads and writes go on without an admin. The cluster must be healed and repaired.
+ * This is the last step of a run, because it stops all clients and leaves a node down. */
+void map_loss_check(struct workload *workload);
 
 /* --- accept.c: what must hold when the loss was accepted -------------------------------------- */
 

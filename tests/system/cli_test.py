@@ -101,7 +101,7 @@ check("no record" in cluster.kho("get", "notes", "nope", expect=1).text, "get of
 ended = cluster.kho("stat", "notes", "argument", "nope", expect=1)
 check(b"argument" in ended.out and b"nope" in ended.err, "stat tells both: %s" % ended)
 check("create it first" in cluster.kho("get", "nope", "k", expect=1).text, "no collection")
-for words in (("verify", "nope"), ("repair", "nope"), ("collection", "drop", "nope", "--yes")):
+for words in (("verify", "nope"), ("repair", "nope")):
     ended = cluster.kho(*words, expect=1)
     check("nope: the cluster has no such collection" in ended.text and not ended.out, "%s" % ended)
 check("no node nope" in cluster.kho("node", "zone", "nope", "x", expect=1).text, "no node")
@@ -186,7 +186,7 @@ for answer, code in ((b"\n", 2), (b"n\n", 2), (b"y\n", 0)):
     os.close(ours)
     os.close(theirs)
 check("no such collection" in cluster.kho("get", "old", "k", expect=1).text, "it is gone")
-cluster.kho("collection", "drop", "old", "--yes", expect=1)
+check("nothing to do" in cluster.kho("collection", "drop", "old", "--yes").text, "it is gone already")
 cluster.kho("collection", "drop", "old", "--yes", "--if-there")
 cluster.kho("collection", "create", "old")
 cluster.kho("get", "old", "k", expect=1)
@@ -205,7 +205,9 @@ names = [row["name"] for row in cluster.kho("collection", "ls", "--json").json()
 old = next(name for name in names if name.startswith("city."))
 check("city-2026" not in names and cluster.kho("get", old, "k").out == b"old", "the old one is there")
 cluster.kho("collection", "drop", old, "--yes")
-cluster.kho("collection", "set", "city-2026", "--name", "city", expect=1)
+check("nothing to do" in cluster.kho("collection", "set", "city-2026", "--name", "city").text,
+      "it has the name already")
+cluster.kho("collection", "set", "city-2026", "--name", "town", expect=1)
 check("Bad Name: " in cluster.kho("collection", "set", "city", "--name", "Bad Name", expect=2).text,
       "the name that is no good")
 for option in (("--replicas", "2"), ("--separator", ":"), ()):

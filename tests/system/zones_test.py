@@ -86,9 +86,7 @@ def through(machine, *words):
     while True:
         process = admin(machine, *words)
         text = process.communicate(timeout=60)[0].decode()
-        # Removed by the one that was killed.
-        gone = words[:2] == ("node", "remove") and "the map has no node" in text
-        if process.returncode == 0 or gone:
+        if process.returncode == 0:
             return
         why = "" if time.monotonic() < end else members.kho("status", "--why", expect=None).text
         check(time.monotonic() < end, "%s goes through: %s\n%s" % (words, text, why))

@@ -199,7 +199,7 @@ static void test_conditions(void **state)
         {"clock_behind_ms", 172800000, "clock_behind", "clock behind: synchronise it (2 d 00 h)"},
         {"clock_ahead_ms", 61000, "clock_ahead", "clock ahead: synchronise it (1 min 01 s)"},
         {"epochs_behind", 2, "map_outdated",
-         "outdated map: run 'kho repair' (epoch 3, the cluster is at 5)"},
+         "outdated map: the next read or write relays it (epoch 3, the cluster is at 5)"},
     };
     for (size_t i = 0; i < KHO_COUNT_OF(known); i++) {
         struct shown *shown = shown_make("a");
