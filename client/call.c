@@ -98,7 +98,8 @@ void call_end(struct client *client, struct call *call, int status)
 {
     KHO_ASSERT(!call->ended);
     call->ended = true;
-    call->done.status = status;
+    /* To the caller, KHO_EBUSY means the client's own buffer. Here it came from a node. */
+    call->done.status = status == KHO_EBUSY ? KHO_ENODEBUSY : status;
     call->done.last = true;
     call_timer_set(client, call, CLIENT_NEVER);
     queue_remove(&call->link);

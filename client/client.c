@@ -177,6 +177,7 @@ void client_tick(struct client *client, struct kho_now now)
     QUEUE_FOREACH (link, &client->sessions) {
         session_tick(client, KHO_CONTAINER_OF(link, struct session, link), now);
     }
+    route_tick(client, now);
 }
 
 static void flushes_end(struct client *client);

@@ -174,7 +174,8 @@ struct client {
     uint32_t newest_wanted;  /* by so many calls under way */
     struct remote **remotes; /* by node index of the map */
     uint32_t remote_count;
-    struct remote **seeds;
+    char *seed_list;       /* a copy of options.cluster */
+    struct remote **seeds; /* NULL while they are not being asked */
     uint32_t seed_count;
     struct remote *visits;
     struct queue sessions;  /* of struct session, all, in the order they were made */
@@ -294,6 +295,10 @@ struct session *route_session(struct client *client, uint32_t node, uint32_t sha
                               struct kho_now now);
 /* Reads the seeds of options.cluster and begins to look for the map. 0, -EINVAL, -ENOMEM. */
 int route_open(struct client *client, const char *seeds, struct kho_now now);
+/* Returns true if every seed that is being asked is unreachable or belongs to another cluster. */
+bool route_seeds_mute(const struct client *client);
+/* Asks the seeds again while most nodes of the map are failing, and stops when they respond. */
+void route_tick(struct client *client, struct kho_now now);
 /* Asks the home of the map in force, and two others in case it is away, for a newer one; at most
  * once in ROUTE_REFRESH_NS. False: the last round is too young. */
 #define ROUTE_REFRESH_NS    (1000 * CLIENT_MS_NS)

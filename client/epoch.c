@@ -29,7 +29,7 @@ struct epoch_view epoch_view(const struct client *client, uint32_t node, struct 
         if (session->state == SESSION_UP)
             view.session = session;
         else
-            view.open |= !session_unavailable(client, session, now);
+            view.open |= !session->parked && !session_unavailable(client, session, now);
         view.behind |= session->state == SESSION_UP &&
                        (session->behind_since_ns != 0 || session->hello_behind);
         if (session->epoch > view.epoch) {

@@ -34,6 +34,7 @@
 #define LIST_PART_LIMIT  4096u
 #define LIST_PAUSE_NS    (100 * CLIENT_MS_NS)
 #define LIST_HEDGE_NS    (500 * CLIENT_MS_NS)
+#define LIST_LATE_MAX    10u
 #define LIST_ASK_NS      (3000 * CLIENT_MS_NS)
 
 enum list_phase { LIST_WAIT, LIST_MERGE, LIST_MEND, LIST_ENDED };
@@ -58,6 +59,7 @@ struct list {
     char name[KHO_NAME_MAX + 1];
     bool values;
     uint32_t limit;
+    uint32_t late; /* ranges that timed out; each doubles the timeout, for the sake of slow nodes */
     struct list_part *part; /* NULL: all is listed */
 
     struct place from; /* where the page began */
@@ -302,6 +304,7 @@ static bool list_awaits(struct client *client, const struct list *list, struct k
 static void list_retry(struct client *client, struct list *list, int status, struct kho_now now)
 {
     bool late = merge_late(&list->merge);
+    list->late += (late || status == KHO_EDEADLINE) && list->late < LIST_LATE_MAX;
     list_stop(client, list);
     list_rewind(client, list);
     bool refused = status == KHO_EFULL || status == KHO_ENOSPACE || status == KHO_EREADONLY;
@@ -391,7 +394,7 @@ static void list_mend(struct client *client, struct list *list, struct kho_now n
     mend->heads = !list->values;
     mend->entries = list->batch;
     mend->count = list->batch_count;
-    mend->deadline_ns = kho_min(list->call.deadline_ns, now.mono_ns + LIST_ASK_NS);
+    mend->deadline_ns = kho_min(list->call.deadline_ns, now.mono_ns + (LIST_ASK_NS << list->late));
     mend->record = list_mended_record;
     mend->end = list_mended;
     mend->owner = list;
@@ -586,7 +589,7 @@ static void list_round(struct client *client, struct list *list, struct kho_now 
     merge->limit = (uint32_t)kho_min(list->reach, list->limit - list->count);
     merge->votes = list->read_quorum;
     merge->records = list_way(list, list->at.partition) == LIST_WAY_RECORDS;
-    merge->deadline_ns = kho_min(list->call.deadline_ns, now.mono_ns + LIST_ASK_NS);
+    merge->deadline_ns = kho_min(list->call.deadline_ns, now.mono_ns + (LIST_ASK_NS << list->late));
     merge->end = list_merged;
     merge->owner = list;
     if (merge_start(client, merge, now) != 0) {

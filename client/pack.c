@@ -330,8 +330,10 @@ void session_flush(struct client *client, struct session *session, struct kho_no
     if (session->remote == NULL)
         return;
     if (session->given_up && !session->foreign && !queue_empty(&session->pending) &&
-        session_mute(client, session, now))
+        session_mute(session))
         request_end_pending(client, session, session_cause(session), now);
+    if (session->parked && session_has_work(session))
+        session_wake(session, now);
     if (session->state != SESSION_UP)
         return;
     if (session->hold_until_ns != 0 && now.mono_ns >= session->hold_until_ns)

@@ -7,7 +7,7 @@
  * ends the call.
  *
  * How it fails: bad arguments and want of memory are told at submission, and nothing happens. A
- * call before the first map waits for it, `unavailable_after` at the longest. The deadline ends
+ * call before the first map waits for it until all seeds are unreachable. The deadline ends
  * every item that is left. Values held back for laggards are bounded: the oldest call's are dropped
  * and counted, for flush to tell and repair to find. */
 #include "bundle.h"
@@ -17,7 +17,8 @@
 #include <kho/piece.h>
 
 #define RECORDS_COUNT_MAX 65536u
-#define RECORDS_KEY_NEW   16u /* bytes of a key that append draws */
+#define RECORDS_KEY_NEW   16u                 /* bytes of a key that append draws */
+#define RECORDS_POLL_NS   (50 * CLIENT_MS_NS) /* of a call that waits for a map */
 #define RECORDS_CHUNK_MIN (4u << 10)
 #define RECORDS_CHUNK_MAX (256u << 10)
 
@@ -523,16 +524,31 @@ void records_bound_held(struct client *client)
         records_drop_held(client, KHO_CONTAINER_OF(client->held.next, struct records, held_link));
 }
 
+/* Returns why the item missed its deadline: a replica admitted no connection, or KHO_EDEADLINE. */
+static int records_late_cause(const struct item *item)
+{
+    if (item->slots == NULL || item->phase < ITEM_STAMP || item->phase >= ITEM_ENDED)
+        return KHO_EDEADLINE;
+    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++)
+        if (s->ask == SLOT_WAITING && session_turned_away(s->session))
+            return s->session->error;
+    return KHO_EDEADLINE;
+}
+
 static void records_timer(struct client *client, struct call *base, struct kho_now now)
 {
     struct records *call = KHO_CONTAINER_OF(base, struct records, call);
     if (!call->resolved && now.mono_ns < base->deadline_ns) {
-        records_give_up(client, call, client_has_map(client) ? KHO_ENOCOLLECTION : KHO_EUNAVAILABLE,
-                        now);
+        /* Slow nodes are waited for, except the last of those that were asked for a newer map. */
+        bool has_map = client_has_map(client);
+        if (has_map ? client->refreshing > 1 : !route_seeds_mute(client))
+            call_timer_set(client, base, kho_min(base->deadline_ns, now.mono_ns + RECORDS_POLL_NS));
+        else
+            records_give_up(client, call, has_map ? KHO_ENOCOLLECTION : KHO_EUNAVAILABLE, now);
         return;
     }
-    if (!call->all_ended)
-        records_give_up(client, call, KHO_EDEADLINE, now);
+    for (uint32_t i = 0; i < call->count && !call->all_ended; i++)
+        item_give_up(client, &call->items[i], records_late_cause(&call->items[i]), now);
     if (call->held > 0)
         records_drop_held(client, call);
 }

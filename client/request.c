@@ -27,6 +27,10 @@ void request_send_on(struct client *client, struct request *request, struct sess
     KHO_ASSERT(request->body_len <= KHO_FRAME_MAX - KHO_FRAME_HEAD);
     request->session = session;
     request->sent = false;
+    /* These report on a node, and must not take a stale connection for a node that is down. */
+    request->may_resend = request->type == WIRE_STATUS || request->type == WIRE_DIGEST ||
+                          request->type == WIRE_EPISODES ||
+                          (request->type == WIRE_MAP && !session->remote->seed);
     session->pending_deadline_ns = kho_min(session->pending_deadline_ns, request->deadline_ns);
     queue_push(request->type == WIRE_WRITE_LARGE ? &session->larges : &session->pending,
                &request->link);
@@ -107,9 +111,19 @@ void request_end_sent(struct client *client, struct session *session, int status
         if (!session->ways[i].used)
             continue;
         struct request *request = session->ways[i].request;
+        bool key_ops = session->ways[i].batch || session->ways[i].type == WIRE_WRITE_LARGE;
         request_way_free(session, &session->ways[i]);
-        if (request != NULL)
+        if (request == NULL)
+            continue;
+        /* A node that evicts us has carried out nothing that it has not answered. */
+        bool evicted = session->error == KHO_ECONNLIMIT && !key_ops;
+        bool stale = request->may_resend && kho_error_name(session->error) == NULL; /* an errno */
+        if (session->remote != NULL && (evicted || stale)) {
+            request->sent = request->may_resend = false;
+            queue_push(&session->pending, &request->link);
+        } else {
             request_finish(client, request, status, now);
+        }
     }
 }
 
@@ -212,8 +226,9 @@ void request_expire(struct client *client, struct session *session, struct kho_n
 {
     struct request *request;
     uint64_t earliest;
+    int status = session_turned_away(session) ? session->error : KHO_EDEADLINE;
     while ((request = request_next_expired(session, now, &earliest)) != NULL)
-        request_finish(client, request, KHO_EDEADLINE, now);
+        request_finish(client, request, status, now);
     session->pending_deadline_ns = earliest;
 }
 
@@ -341,6 +356,12 @@ void request_answered(struct client *client, struct session *session, const uint
 {
     struct wire_head head;
     int status = wire_frame_decode(frame, &head);
+    if (status == 0 && head.type == WIRE_NOTICE) {
+        if (head.status != 0)
+            session_break(client, session, KHO_ECONNLIMIT, now);
+        return;
+    }
+    session->asked_ns = now.mono_ns;
     struct way *way = status == 0 ? request_way_find(session, &head) : NULL;
     if (way == NULL) {
         session_break(client, session, status != 0 ? status : KHO_EMALFORMED, now);
@@ -358,6 +379,8 @@ void request_answered(struct client *client, struct session *session, const uint
     }
     uint64_t id = way->id;
     uint8_t type = way->type;
+    if (way->request != NULL)
+        way->request->may_resend = false;
     if (way->request != NULL && way->request->frame != NULL)
         way->request->frame(client, way->request, &head, body, head.length - KHO_FRAME_HEAD, now);
     /* The handler may have broken the session (a map that retires it, a body of the wrong length):

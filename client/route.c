@@ -3,7 +3,8 @@
  * It owns client->map, the remotes and, through them, the sessions. The happy path: the seeds are
  * asked all at once; the first map that comes is put in force and the seeds are let go; sessions to
  * its nodes are made when a record needs them. Any HELLO or answer of a higher epoch fetches the
- * next map, and a refusal as KHO_EEPOCHOLD brings it.
+ * next map, and a refusal as KHO_EEPOCHOLD brings it. While most nodes of the map do not respond,
+ * the seeds are asked again, because the nodes may have been replaced or moved.
  *
  * How it fails: a map that doesn't decode, is another cluster's, or has our epoch with another
  * hash, is refused, and the session that brought it remembers why. Memory is taken before anything
@@ -51,6 +52,8 @@ struct session *route_session(struct client *client, uint32_t node, uint32_t sha
     KHO_ASSERT(shard < remote->shards);
     if (remote->sessions[shard] == NULL)
         remote->sessions[shard] = session_create(client, remote, shard, now);
+    else
+        session_wake(remote->sessions[shard], now);
     return remote->sessions[shard];
 }
 
@@ -105,11 +108,17 @@ static int route_add_seed(struct client *client, const char *text, size_t len, s
     return remote->sessions[0] == NULL ? -ENOMEM : 0;
 }
 
-int route_open(struct client *client, const char *seeds, struct kho_now now)
+static void route_seeds_close(struct client *client, struct kho_now now)
 {
+    route_retire_all(client, client->seeds, client->seed_count, now);
+    client->seeds = NULL;
+    client->seed_count = 0;
+}
+
+static int route_seeds_open(struct client *client, struct kho_now now)
+{
+    const char *seeds = client->seed_list;
     size_t count = 1;
-    if (seeds == NULL)
-        return -EINVAL;
     for (const char *c = seeds; *c != '\0'; c++)
         count += *c == ',';
     client->seeds =
@@ -126,6 +135,59 @@ int route_open(struct client *client, const char *seeds, struct kho_now now)
             return 0;
         at = end + 1;
     }
+}
+
+int route_open(struct client *client, const char *seeds, struct kho_now now)
+{
+    if (seeds == NULL)
+        return -EINVAL;
+    size_t size = strlen(seeds) + 1;
+    client->seed_list = (char *)client_allocate(client, size);
+    if (client->seed_list == NULL)
+        return -ENOMEM;
+    memcpy(client->seed_list, seeds, size);
+    return route_seeds_open(client, now);
+}
+
+bool route_seeds_mute(const struct client *client)
+{
+    for (uint32_t i = 0; i < client->seed_count; i++)
+        if (!session_mute(client->seeds[i]->sessions[0]))
+            return false;
+    return true;
+}
+
+/* Returns true if more nodes of the map are failing than are known to respond. */
+static bool route_lost(const struct client *client)
+{
+    uint32_t failing = 0, responding = 0;
+    for (uint32_t i = 0; i < client->remote_count; i++) {
+        const struct remote *remote = client->remotes[i];
+        bool fails = false, responds = false;
+        for (uint32_t shard = 0; shard < remote->shards; shard++) {
+            const struct session *session = remote->sessions[shard];
+            if (session == NULL || session->parked)
+                continue;
+            fails |= session->failing;
+            responds |=
+                !session->failing && (session->state == SESSION_UP || session_turned_away(session));
+        }
+        failing += fails;
+        responding += responds && !fails;
+    }
+    return failing > responding;
+}
+
+void route_tick(struct client *client, struct kho_now now)
+{
+    if (!client_has_map(client))
+        return;
+    bool lost = route_lost(client);
+    if (lost == (client->seeds != NULL))
+        return;
+    /* If memory is short, a later tick tries again: failing sessions keep ticks coming. */
+    if (!lost || route_seeds_open(client, now) != 0)
+        route_seeds_close(client, now);
 }
 
 /* --- Visits ----------------------------------------------------------------------------------- */
@@ -238,15 +300,14 @@ static void route_map_swap(struct client *client, const struct map *map, uint8_t
     client->remotes = remotes;
     client->remote_count = map->node_count;
     client->map_error = 0;
+    client->cluster = map->cluster; /* a seed that is asked again must belong to it */
     if (client->newer.epoch <= map->epoch)
         epoch_forget(client);
     QUEUE_FOREACH (link, &client->sessions) {
         session_epoch_changed(client, KHO_CONTAINER_OF(link, struct session, link), now);
     }
     route_retire_all(client, old, old_count, now);
-    route_retire_all(client, client->seeds, client->seed_count, now);
-    client->seeds = NULL;
-    client->seed_count = 0;
+    route_seeds_close(client, now);
     client_release(client, old_bytes);
 }
 
@@ -327,9 +388,7 @@ void route_close(struct client *client, struct kho_now now)
     client->remotes = NULL;
     client->remote_count = 0;
     route_retire_all(client, remotes, count, now);
-    route_retire_all(client, client->seeds, client->seed_count, now);
-    client->seeds = NULL;
-    client->seed_count = 0;
+    route_seeds_close(client, now);
     epoch_forget(client);
     while (client->visits != NULL)
         route_leave(client, client->visits, now);
@@ -352,6 +411,7 @@ void route_destroy(struct client *client)
     }
     client_release(client, client->remotes);
     client_release(client, client->seeds);
+    client_release(client, client->seed_list);
     client_release(client, client->map_bytes);
     client_release(client, client->conns);
 }

@@ -19,6 +19,7 @@ static void session_state_set(struct session *session, enum session_state state,
 {
     session->state = (uint8_t)state;
     session->since_ns = now.mono_ns;
+    session->extended = false;
 }
 
 /* --- Handles ---------------------------------------------------------------------------------- */
@@ -152,21 +153,64 @@ static void session_backoff(struct client *client, struct session *session, stru
      * at once. */
     uint64_t half = (early ? kho_min(session->backoff_ns, often) : session->backoff_ns) / 2;
     session->retry_ns = now.mono_ns + half + kho_random_below(&client->random, half + 1);
+    /* The attempt that decides whether the node is unreachable is not delayed. */
+    uint64_t decisive_ns =
+        kho_max(session->down_since_ns + client->unavailable_after_ns, now.mono_ns + CLIENT_MS_NS);
+    if (!session->unreachable && !session_turned_away(session))
+        session->retry_ns = kho_min(session->retry_ns, decisive_ns);
     session->backoff_ns = kho_min(session->backoff_ns * 2, SESSION_BACKOFF_MAX);
     session_state_set(session, SESSION_BACKOFF, now);
 }
 
+bool session_has_work(const struct session *session)
+{
+    for (int kind = 0; kind < SLOT_KINDS; kind++)
+        if (session->waiting_count[kind] > 0)
+            return true;
+    return !queue_empty(&session->pending) || !queue_empty(&session->larges);
+}
+
+void session_wake(struct session *session, struct kho_now now)
+{
+    if (!session->parked)
+        return;
+    session->parked = false;
+    session->error = 0;
+    session->retry_ns = now.mono_ns;
+    session_state_set(session, SESSION_BACKOFF, now);
+    reach_reset(session, now);
+}
+
+/* Returns true if an admin's call is in progress. */
+static bool session_serves_admin(const struct client *client)
+{
+    QUEUE_FOREACH (link, &client->calls) {
+        enum client_verb verb = KHO_CONTAINER_OF(link, struct call, link)->done.verb;
+        if (verb >= CLIENT_STATUS && verb < CLIENT_CLOSED)
+            return true;
+    }
+    return false;
+}
+
 static void session_connect(struct client *client, struct session *session, struct kho_now now)
 {
+    session->parked = session_turned_away(session) && !session->remote->seed &&
+                      !session_has_work(session) && !session_serves_admin(client);
+    if (session->parked)
+        return;
+    if (session_turned_away(session))
+        reach_reset(session, now); /* the backoff was no time without a response */
+    session_state_set(session, SESSION_CONNECTING, now);
     if (session_conn_open(client, session) != 0) {
         session->error = -ENOMEM;
+        reach_broke(client, session, now);
         session_backoff(client, session, now);
         return;
     }
     session->connect_op.host = session->host;
     session->connect_op.port = session->remote->port;
+    session->connect_op.attempt_ns = now.mono_ns;
     session_op(client, session, &session->connect_op, CLIENT_OP_CONNECT);
-    session_state_set(session, SESSION_CONNECTING, now);
 }
 
 /* One that was up is lost, so the others count for more: those that wait out a long backoff,
@@ -188,13 +232,12 @@ void session_break(struct client *client, struct session *session, int error, st
 {
     if (session->state == SESSION_BACKOFF || session->state == SESSION_CLOSING)
         return;
-    if (session->state == SESSION_UP && !session->foreign) {
+    bool seed = session->remote != NULL && session->remote->seed && !session->remote->visit;
+    if (session->state == SESSION_UP && !session->foreign && !seed && error != KHO_ECONNLIMIT)
         session_hurry_others(client, now);
-        uint64_t since = session_out_since(session);
-        session->down_since_ns = since == CLIENT_NEVER ? now.mono_ns : since;
-    }
     session->error = error;
-    if (session->remote != NULL && session->remote->seed && !session->remote->visit && error != 0)
+    reach_broke(client, session, now);
+    if (seed && error != 0 && !client_has_map(client))
         client->map_error = error;
     session->foreign = false;
     session->hello_behind = false;
@@ -222,6 +265,9 @@ static void session_hello_send(struct client *client, struct session *session, s
 {
     struct wire_hello_client hello = {
         .protocol_min = KHO_PROTOCOL, .protocol_max = KHO_PROTOCOL, .shard = session->shard};
+    /* A connection to a seed is brief, and an admin needs one before it can show what it is. */
+    bool admin = session->remote->seed || session_serves_admin(client);
+    hello.flags = KHO_CLIENT_NOTICES | (admin ? KHO_CLIENT_ADMIN : 0);
     if (!session->remote->visit)
         hello.cluster = client->cluster;
     if (client_has_map(client) && !session->remote->seed) {
@@ -266,6 +312,7 @@ void session_completed(struct client *client, struct session *session, struct cl
     } else if (op == &session->connect_op) {
         if (session->state != SESSION_CONNECTING)
             return;
+        reach_discount(client, session, now);
         if (result < 0)
             session_break(client, session, result, now);
         else
@@ -285,6 +332,8 @@ static int session_hello_check(const struct client *client, const struct session
                                const struct wire_hello_node *hello)
 {
     const struct remote *remote = session->remote;
+    if (hello->status == KHO_EBUSY || hello->status == KHO_EFULL) /* as older nodes put it */
+        return hello->status == KHO_EBUSY ? KHO_ECONNLIMIT : KHO_ENODEBUSY;
     if (hello->status != 0)
         return hello->status;
     if (remote->visit)
@@ -311,17 +360,22 @@ static void session_up(struct client *client, struct session *session, struct kh
 {
     session_state_set(session, SESSION_UP, now);
     session->asked_ns = now.mono_ns;
+    if (!session->foreign) {
+        reach_reset(session, now);
+        session->error = 0;
+    }
     if (session->remote->visit)
         return;
     session->epoch = session->hello.epoch;
     session->map_hash = session->hello.map_hash;
+    if (session->remote->seed && client_has_map(client) && session->epoch <= client->map.epoch) {
+        session_break(client, session, 0, now); /* the seed knows no more than we do */
+        return;
+    }
     if (session->remote->seed || session->foreign) {
         session_fetch_map(client, session, now);
         return;
     }
-    session->error = 0;
-    session->given_up = false;
-    session->down_since_ns = now.mono_ns;
     session->durable = session->hello.durable;
     session->wall_ms = session->hello.wall_ms;
     session->wall_heard_ns = now.mono_ns;
@@ -346,8 +400,6 @@ static void session_hello_received(struct client *client, struct session *sessio
     session->hello = hello;
     session->hello_known = true;
     status = session_hello_check(client, session, &hello);
-    if (session->remote->seed && !session->remote->visit && status != 0)
-        client->map_error = status;
     /* Another incarnation under a higher epoch: perhaps it was readmitted, and its map says so. */
     session->foreign = status == KHO_EINCARNATION && hello.epoch > client->map.epoch &&
                        kho_id_equal(&hello.cluster, &client->map.cluster);
@@ -381,7 +433,7 @@ static void session_map_end(struct client *client, struct request *request, int 
     session->refresh = false;
     if (session->remote == NULL)
         return;
-    if (status != 0 && session->remote->seed)
+    if (status != 0 && session->remote->seed && !client_has_map(client))
         client->map_error = status;
     /* A seed has said what it knows; a foreign node's map didn't name it. */
     if (session->remote->seed || session->foreign)
@@ -437,56 +489,6 @@ void session_hold(struct session *session, struct kho_now now)
     session->hold_until_ns = now.mono_ns + wait;
 }
 
-/* --- Reach ------------------------------------------------------------------------------------ */
-
-/* Since when it says nothing; CLIENT_NEVER: it isn't asked anything. */
-static uint64_t session_mute_since(const struct session *session)
-{
-    if (session->state != SESSION_UP || session->foreign)
-        return session->down_since_ns;
-    return session->way_count > 0 ? session->asked_ns : CLIENT_NEVER;
-}
-
-uint64_t session_out_since(const struct session *session)
-{
-    uint64_t since = session_mute_since(session);
-    if (session->state == SESSION_UP && !session->foreign && session->behind_since_ns != 0)
-        since = kho_min(since, session->behind_since_ns);
-    return since;
-}
-
-/* Not the map's node: waiting won't help until somebody acts. */
-static bool session_refused(const struct session *session)
-{
-    if (session->state == SESSION_UP && !session->foreign)
-        return false;
-    int error = session->error;
-    return error == KHO_EINCARNATION || error == KHO_EROLLEDBACK || error == KHO_ECLUSTER ||
-           error == KHO_EVERSION || error == KHO_ESHARD;
-}
-
-int session_cause(const struct session *session)
-{
-    return session_refused(session) ? session->error : KHO_EUNAVAILABLE;
-}
-
-static bool session_out_long(const struct client *client, uint64_t since, struct kho_now now)
-{
-    return since != CLIENT_NEVER && now.mono_ns >= since &&
-           now.mono_ns - since >= client->unavailable_after_ns;
-}
-
-bool session_unavailable(const struct client *client, const struct session *session,
-                         struct kho_now now)
-{
-    return session_refused(session) || session_out_long(client, session_out_since(session), now);
-}
-
-bool session_mute(const struct client *client, const struct session *session, struct kho_now now)
-{
-    return session_refused(session) || session_out_long(client, session_mute_since(session), now);
-}
-
 /* --- Input ------------------------------------------------------------------------------------ */
 
 /* How many bytes the message at the front has; 0: too few are here to say; or an error. */
@@ -539,7 +541,8 @@ static bool session_listens(const struct session *session)
 void session_received(struct client *client, struct session *session, const uint8_t *bytes,
                       size_t len, struct kho_now now)
 {
-    session->asked_ns = now.mono_ns;
+    session->heard_ns = now.mono_ns;
+    session->extended = false;
     while (len > 0 && session_listens(session)) {
         int error = 0;
         if (session->partial == NULL) {
@@ -565,26 +568,20 @@ void session_received(struct client *client, struct session *session, const uint
             session_break(client, session, error, now);
         }
     }
+    if (session->partial != NULL) /* a response is arriving */
+        session->asked_ns = now.mono_ns;
 }
 
 /* --- Time ------------------------------------------------------------------------------------- */
 
-/* How long a node may say nothing to what it is asked. Once it counts as unavailable nothing more
- * is sent to it, so that only a new connection finds out that it is back. */
-static uint64_t session_silence_ns(const struct client *client)
-{
-    return kho_min(kho_max(client->unavailable_after_ns, SESSION_SILENCE_MIN), SESSION_SILENCE_MAX);
-}
-
 void session_tick(struct client *client, struct session *session, struct kho_now now)
 {
-    bool greeting = session->state == SESSION_CONNECTING || session->state == SESSION_HELLO;
-    bool asking = session->state == SESSION_UP && session->way_count > 0;
-    if (session->state == SESSION_BACKOFF && session->remote != NULL &&
-        now.mono_ns >= session->retry_ns && !client->drained)
+    if (session->remote == NULL || client->drained)
+        return;
+    bool due = reach_tick(client, session, now);
+    if (due && session->state == SESSION_BACKOFF)
         session_connect(client, session, now);
-    else if ((greeting && now.mono_ns - session->since_ns >= SESSION_HELLO_NS) ||
-             (asking && now.mono_ns - session->asked_ns >= session_silence_ns(client)))
+    else if (due)
         session_break(client, session, -ETIMEDOUT, now);
     if (session->remote == NULL || (session->remote->seed && !session->remote->visit))
         return;
@@ -596,7 +593,7 @@ void session_tick(struct client *client, struct session *session, struct kho_now
         items_session_given_up(client, session, now);
     }
     session->given_up = unavailable;
-    if (session_mute(client, session, now) && !session->foreign)
+    if (session_mute(session) && !session->foreign)
         request_end_pending(client, session, session_cause(session), now);
     if (unavailable)
         session_ask_behind(client, session, now);
@@ -605,20 +602,17 @@ void session_tick(struct client *client, struct session *session, struct kho_now
 
 uint64_t session_deadline(const struct client *client, const struct session *session)
 {
-    uint64_t at = session->pending_deadline_ns;
-    if (session->state == SESSION_BACKOFF)
-        at = kho_min(at,
-                     session->remote == NULL || client->drained ? CLIENT_NEVER : session->retry_ns);
-    else if (session->state == SESSION_CONNECTING || session->state == SESSION_HELLO)
-        at = kho_min(at, session->since_ns + SESSION_HELLO_NS);
-    else if (session->state == SESSION_UP && session->way_count > 0)
-        at = kho_min(at, session->asked_ns + session_silence_ns(client));
-    if (session->remote == NULL || (session->remote->seed && !session->remote->visit))
+    if (session->remote == NULL || client->drained)
+        return CLIENT_NEVER;
+    uint64_t at = reach_deadline(client, session);
+    if (session->remote->seed && !session->remote->visit)
         return at;
+    at = kho_min(at, session->pending_deadline_ns);
     if (session->hold_until_ns != 0)
         at = kho_min(at, session->hold_until_ns);
-    uint64_t out = session_out_since(session);
-    if (out != CLIENT_NEVER && !session->given_up)
-        at = kho_min(at, out + client->unavailable_after_ns);
+    if (!session->given_up && session->unreachable)
+        at = kho_min(at, session->since_ns);
+    if (!session->given_up && session->behind_since_ns != 0)
+        at = kho_min(at, session->behind_since_ns + client->unavailable_after_ns);
     return kho_min(at, hedge_deadline(client, session));
 }

@@ -4,7 +4,9 @@
  * doesn't go back: R2), and is *up*. When the connection breaks, is silent for unavailable_after
  * (but 2 s at least, 5 s at most) while something is asked, or brings bytes that break the layout,
  * it is closed and made anew after a backoff (50 ms to 2 s, with jitter); what was asked on it is
- * told.
+ * told. A busy node sends heartbeats, so it is never silent. reach.h says when a node counts as
+ * unreachable. If the node evicts the session, the session is *parked*: it connects again only when
+ * it has something to send.
  *
  * Two kinds of traffic share it, packed into sends at the end of a step:
  *   - requests: whole frames, made by list, compare, repair, admin, and the large values of items;
@@ -15,6 +17,7 @@
 
 #include "core.h"
 #include "latency.h"
+#include "reach.h"
 
 struct request;
 
@@ -25,8 +28,9 @@ typedef void (*request_frame_fn)(struct client *client, struct request *request,
                                  const struct wire_head *head, const uint8_t *body, size_t len,
                                  struct kho_now now);
 /* The end, exactly once, never within request_send: 0 after the last frame; the answer's status;
- * KHO_EDEADLINE; KHO_EUNAVAILABLE (the connection broke after it was sent, so it may have been
- * carried out; or the node has been out of reach for `unavailable_after`, or is in a newer epoch
+ * KHO_EDEADLINE, or KHO_ECONNLIMIT or KHO_ENODEBUSY if the node admitted no connection until then;
+ * KHO_EUNAVAILABLE (the connection broke after it was sent, so it may have been
+ * carried out; or the node is unreachable, or is in a newer epoch
  * than the client stays in: epoch.h); KHO_EINCARNATION, KHO_EROLLEDBACK, KHO_ECLUSTER, KHO_EVERSION
  * (who answers at the address isn't the map's node);
  * KHO_EEPOCHOLD (a newer map was installed; or the node told one, which is installed already);
@@ -57,6 +61,7 @@ struct request {
     struct session *session; /* NULL: not under way */
     uint32_t way;            /* index in session->ways once sent */
     bool sent;
+    bool may_resend; /* it only reads, and was neither answered in part nor sent twice */
 };
 
 /* Sends a request to a shard of a node of the map in force. It waits for the session to be up, in
@@ -85,7 +90,7 @@ enum session_state {
 #define SESSION_SENDS_MAX   2u
 #define SESSION_SILENCE_MIN (2000 * CLIENT_MS_NS)
 #define SESSION_SILENCE_MAX (5000 * CLIENT_MS_NS)
-#define SESSION_HELLO_NS    (3000 * CLIENT_MS_NS) /* for connect and HELLO together */
+#define SESSION_HELLO_NS    (3000 * CLIENT_MS_NS) /* for connect, and again for HELLO */
 #define SESSION_BACKOFF_MIN (50 * CLIENT_MS_NS)
 #define SESSION_BACKOFF_MAX (2000 * CLIENT_MS_NS)
 #define SESSION_TRIES       8u /* before a node is given up, where nothing keeps them waiting */
@@ -126,6 +131,7 @@ struct session {
     uint8_t state;
     bool foreign;  /* up, but not the map's node: only its newer map is asked for */
     bool given_up; /* session_unavailable() was true at the last look; items know */
+    bool parked;   /* evicted or turned away while it had no work: it does not connect */
     int32_t conn;  /* handle, or -1 */
     int error;     /* why it isn't up, or why it broke last; 0: never did */
     uint32_t ops;  /* of ours that haven't ended */
@@ -145,7 +151,11 @@ struct session {
      * HELLO. behind_since: since when the node refuses our epoch, as KHO_EBEHIND or because it is
      * ahead (epoch.h); 0: it doesn't. */
     uint64_t down_since_ns;
-    uint64_t asked_ns; /* since when something is under way without a byte heard */
+    bool failing;      /* it has been down for long enough to ask the seeds (reach.h) */
+    bool unreachable;  /* a fresh connection attempt has failed (reach.h) */
+    bool extended;     /* the current wait was restarted because this process had been paused */
+    uint64_t heard_ns; /* when the last byte arrived, including heartbeats */
+    uint64_t asked_ns; /* since when something is under way without a byte of a response */
     uint64_t moved_ns; /* the asked_ns of the silence in which waiting reads were moved */
     uint64_t behind_since_ns;
     uint64_t hold_until_ns; /* items wait: the node is behind or stopping; 0: they don't */
@@ -197,19 +207,10 @@ struct session {
 
 /* Items wait a while before the node is asked again. */
 void session_hold(struct session *session, struct kho_now now);
-/* Since when the node is out of reach: not connected, silent while asked, or behind our map;
- * CLIENT_NEVER: it is in reach. */
-uint64_t session_out_since(const struct session *session);
-/* Out of reach for at least the option's unavailable_after, or not the map's node. */
-bool session_unavailable(const struct client *client, const struct session *session,
-                         struct kho_now now);
-/* The same but for one that is behind: that one answers, and only what it is asked next shows that
- * it has caught up. */
-bool session_mute(const struct client *client, const struct session *session, struct kho_now now);
-
-/* What to say of an unavailable session: KHO_EUNAVAILABLE, or why the node there isn't the map's.
- */
-int session_cause(const struct session *session);
+/* Ends a session's parking, if any. It connects at the next tick. */
+void session_wake(struct session *session, struct kho_now now);
+/* Returns true if a request or a key op waits to be sent. */
+bool session_has_work(const struct session *session);
 /* Finds out which epoch the node serves by now, unless that is being done. */
 void session_ask_epoch(struct client *client, struct session *session, struct kho_now now);
 /* Asks the node for its map, unless that is being done. */
@@ -245,7 +246,7 @@ void session_epoch_changed(struct client *client, struct session *session, struc
 /* A whole answer frame of wire_frame_length() bytes. */
 void request_answered(struct client *client, struct session *session, const uint8_t *frame,
                       struct kho_now now);
-/* Ends all that are under way (the connection broke). */
+/* Ends all that are under way (the connection broke), except those that can be sent again. */
 void request_end_sent(struct client *client, struct session *session, int status,
                       struct kho_now now);
 /* Ends all that wait. */

@@ -14,6 +14,8 @@ enum { CONN_PURPOSE_SEND = 1, CONN_PURPOSE_RECEIVE, CONN_PURPOSE_CLOSE };
 
 /* How much the kept bytes' buffer grows by at least. */
 enum { CONN_INPUT_STEP = 4 << 10 };
+/* That buffer may exceed the share if the incoming large values are so many times its size. */
+enum { CONN_VALUE_PER_INPUT = 8 };
 
 void conn_host_init(struct conn_host *host, struct shard_world *world, struct store *store)
 {
@@ -21,7 +23,9 @@ void conn_host_init(struct conn_host *host, struct shard_world *world, struct st
     host->store = store;
     queue_init(&host->dirty);
     queue_init(&host->gone);
+    queue_init(&host->in_use);
     host->open = 0;
+    host->admitted = 0;
     host->sweep_at_ns = UINT64_MAX;
 }
 
@@ -67,7 +71,7 @@ void conn_want_receive(struct conn *conn, bool want)
     conn_receive_update(conn);
 }
 
-void conn_open(struct conn *conn, struct conn_host *host, int32_t handle,
+void conn_open(struct conn *conn, struct conn_host *host, int32_t handle, uint32_t client_flags,
                const struct wire_hello_node *hello)
 {
     KHO_ASSERT(conn->phase == CONN_FREE);
@@ -75,12 +79,17 @@ void conn_open(struct conn *conn, struct conn_host *host, int32_t handle,
     conn->host = host;
     conn->handle = handle;
     conn->phase = CONN_OPEN;
-    conn->progress_ns = host->now.mono_ns;
+    conn->opened_ns = conn->progress_ns = host->now.mono_ns;
+    conn->admitted = hello->status == 0;
+    conn->notices = (client_flags & KHO_CLIENT_NOTICES) != 0;
+    conn->admin = (client_flags & KHO_CLIENT_ADMIN) != 0;
     struct queue *heads[] = {&conn->dirty, &conn->gone, &conn->paused,     &conn->work,
                              &conn->out,   &conn->jobs, &conn->assemblies, &conn->large_wait};
     for (size_t i = 0; i < KHO_COUNT_OF(heads); i++)
         queue_init(heads[i]);
+    queue_push(&host->in_use, &conn->use);
     host->open++;
+    host->admitted += conn->admitted;
     struct reply_buffer *buffer = share_buffer(&host->share, KHO_HELLO_NODE_SIZE, false);
     if (buffer == NULL) {
         conn_abort(conn);
@@ -123,7 +132,7 @@ static void conn_out_release(struct conn *conn)
     memset(&conn->frame, 0, sizeof conn->frame);
     while ((link = queue_pop(&conn->out)) != NULL)
         conn_buffer_release(conn, KHO_CONTAINER_OF(link, struct reply_buffer, link));
-    conn->unsent = conn->send_busy ? conn->send_op.len : 0;
+    conn->unsent = conn->send_busy && conn->sending != NULL ? conn->send_op.len : 0;
     if (!conn->send_busy) {
         conn_buffer_release(conn, conn->sending);
         conn->sending = NULL;
@@ -164,7 +173,7 @@ void conn_abort(struct conn *conn)
  * a slot that may belong to the next client. */
 void conn_settle(struct conn *conn)
 {
-    if (conn->phase == CONN_DRAINING && conn->frames == 0 && conn->unsent == 0)
+    if (conn->phase == CONN_DRAINING && conn->frames == 0 && conn->unsent == 0 && !conn->send_busy)
         conn_abort(conn);
     if (conn->phase != CONN_CLOSING || conn->close_pushed || conn->frames > 0)
         return;
@@ -176,6 +185,7 @@ void conn_request_began(struct conn *conn, uint32_t bytes)
 {
     conn->frames++;
     conn->frame_bytes += bytes;
+    conn_owes(conn);
 }
 
 void conn_request_ended(struct conn *conn, uint32_t bytes)
@@ -190,11 +200,12 @@ void conn_request_ended(struct conn *conn, uint32_t bytes)
 static void conn_free(struct conn *conn)
 {
     KHO_ASSERT(conn->frames == 0 && conn->sending == NULL);
-    struct queue *links[] = {&conn->dirty, &conn->gone, &conn->paused, &conn->work};
+    struct queue *links[] = {&conn->use, &conn->dirty, &conn->gone, &conn->paused, &conn->work};
     for (size_t i = 0; i < KHO_COUNT_OF(links); i++)
         queue_remove(links[i]);
     conn->phase = CONN_FREE;
     conn->host->open--;
+    conn->host->admitted -= conn->admitted;
 }
 
 static void conn_send(struct conn *conn, const uint8_t *data, uint32_t len)
@@ -209,9 +220,13 @@ static void conn_send(struct conn *conn, const uint8_t *data, uint32_t len)
 static void conn_sent(struct conn *conn, int32_t result)
 {
     struct reply_buffer *buffer = conn->sending;
-    KHO_ASSERT(buffer != NULL);
     if (result < 0)
         conn_abort(conn);
+    if (buffer == NULL) { /* a notice, which is no progress of the peer's */
+        conn->send_busy = false;
+        conn_mark_dirty(conn);
+        return;
+    }
     KHO_ASSERT(conn->unsent >= conn->send_op.len);
     conn->unsent -= conn->send_op.len;
     conn->send_busy = false;
@@ -292,7 +307,10 @@ bool conn_hold(struct conn *conn, const uint8_t *bytes, size_t len)
         return false;
     if (conn->input_from + conn->input_len + len > conn->input_size) {
         uint32_t wanted = conn_input_wanted(conn, bytes, len);
-        uint8_t *larger = share_allocate(&conn->host->share, wanted);
+        /* A large value must be able to complete even if other connections fill the share. */
+        bool admitted = conn->value_bytes >= (uint64_t)CONN_VALUE_PER_INPUT * wanted;
+        uint8_t *larger = admitted ? share_allocate_admitted(&conn->host->share, wanted)
+                                   : share_allocate(&conn->host->share, wanted);
         if (larger == NULL)
             return false;
         uint32_t kept = conn->input_len;
@@ -446,6 +464,34 @@ uint8_t *conn_frame_body(struct conn *conn, const void *owner)
     return conn->frame.buffer->data + conn->frame.at + KHO_FRAME_HEAD;
 }
 
+/* --- Notices ---------------------------------------------------------------------------------- */
+
+/* Sends a NOTICE unless other bytes are on their way to the client. It has its own buffer because
+ * it is needed most when the share is used up. */
+static void conn_notify(struct conn *conn, int32_t status)
+{
+    if (!conn->notices || conn->send_busy || conn->unsent > 0)
+        return;
+    struct wire_head head = {.length = KHO_FRAME_HEAD, .type = WIRE_NOTICE, .status = status};
+    wire_frame_seal(conn->notice, &head, true);
+    conn_send(conn, conn->notice, sizeof conn->notice);
+}
+
+bool conn_idle(const struct conn *conn)
+{
+    return conn->phase == CONN_OPEN && conn->frames == 0 && conn->unsent == 0 &&
+           conn->input_len == 0 && !conn->send_busy && conn->frame.buffer == NULL;
+}
+
+void conn_evict(struct conn *conn)
+{
+    KHO_ASSERT(conn_idle(conn) && conn->admitted);
+    conn->admitted = false;
+    conn->host->admitted--;
+    conn_notify(conn, KHO_ECONNLIMIT);
+    conn_drain(conn);
+}
+
 /* --- Stalled peers ---------------------------------------------------------------------------- */
 
 void conn_owes(struct conn *conn)
@@ -458,6 +504,8 @@ void conn_owes(struct conn *conn)
 void conn_received(struct conn *conn, size_t len)
 {
     conn->received += len;
+    queue_remove(&conn->use);
+    queue_push(&conn->host->in_use, &conn->use);
     /* Who doesn't take his answers gains no time by asking for more. */
     if (conn->unsent == 0)
         conn->progress_ns = conn->host->now.mono_ns;
@@ -483,7 +531,7 @@ static bool conn_trickles(struct conn *conn, bool large_wanted)
 static const char *conn_owed(const struct conn *conn)
 {
     bool partial = conn->input_len > 0 || !queue_empty(&conn->assemblies);
-    if (conn->unsent > 0)
+    if (conn->unsent > 0 || (conn->phase == CONN_DRAINING && conn->send_busy))
         return "answers waited for it";
     if (conn->waiting == CONN_WAIT_NOTHING && partial)
         return "a message of its was incomplete";
@@ -493,12 +541,13 @@ static const char *conn_owed(const struct conn *conn)
     return NULL;
 }
 
-bool conn_sweep(struct conn *conn, bool large_wanted)
+/* Closes the connection if its peer has stalled. */
+static void conn_close_stalled(struct conn *conn, bool large_wanted)
 {
-    if (conn->phase != CONN_OPEN && conn->phase != CONN_DRAINING)
-        return false;
     /* Too little is left for the next frame of a user: what stalls is what keeps others out. */
     bool pressed = !share_has(&conn->host->share, SHARE_BUFFER_LARGE, false);
+    /* The same holds if a large value does not fit although no other one is in its way. */
+    pressed = pressed || (large_wanted && conn->host->share.large_used == 0);
     const char *owed = conn_owed(conn);
     uint64_t patience_ns = pressed || (large_wanted && !queue_empty(&conn->assemblies))
                                ? CONN_STALL_PRESSED_NS
@@ -513,23 +562,24 @@ bool conn_sweep(struct conn *conn, bool large_wanted)
                     (int)conn->handle, CONN_PRESSED_PART,
                     (unsigned)(CONN_STALL_PRESSED_NS / 1000000000u));
         conn_abort(conn);
-        return false;
+        return;
     }
-    if (owed == NULL)
-        return conn->phase == CONN_DRAINING || conn->waiting != CONN_WAIT_NOTHING;
-    if (conn->host->now.mono_ns - conn->progress_ns <= patience_ns)
-        return true;
+    if (owed == NULL || conn->host->now.mono_ns - conn->progress_ns <= patience_ns)
+        return;
     world_event(conn->host->world, EVENT_WARNING,
                 "connection %d: closed, its client has moved nothing for %u s while %s",
                 (int)conn->handle, (unsigned)(patience_ns / 1000000000u), owed);
     conn_abort(conn);
-    return false;
 }
 
-bool conn_idle(const struct conn *conn)
+bool conn_sweep(struct conn *conn, bool large_wanted)
 {
-    return conn->phase == CONN_OPEN && conn->frames == 0 && conn->unsent == 0 &&
-           conn->input_len == 0 && queue_empty(&conn->assemblies) &&
-           conn->waiting == CONN_WAIT_NOTHING &&
-           conn->host->now.mono_ns - conn->progress_ns > CONN_IDLE_NS;
+    if (conn->phase == CONN_CLOSING)
+        return false;
+    conn_close_stalled(conn, large_wanted);
+    if (conn->phase == CONN_CLOSING || conn_idle(conn))
+        return false;
+    if (conn->frames > 0 || conn->input_len > 0)
+        conn_notify(conn, 0);
+    return true;
 }

@@ -44,9 +44,11 @@ struct conn_host {
     struct kho_now now;   /* of this step */
     struct queue dirty;   /* connections that may have something to send */
     struct queue gone;    /* closed ones: what they can't finish is to be ended */
+    struct queue in_use;  /* of conn.use: all slots in use, least recently used first */
     uint32_t open;        /* slots in use */
+    uint32_t admitted;    /* of those, the connections that were neither refused nor evicted */
     uint64_t served_ns;   /* when a service asked for records last (KHO_FRAME_QUIET) */
-    uint64_t sweep_at_ns; /* when to look for stalled connections; UINT64_MAX: none owes */
+    uint64_t sweep_at_ns; /* when conn_sweep() is due; UINT64_MAX: no connection needs it */
 };
 
 struct request;
@@ -63,14 +65,19 @@ struct conn {
     bool receive_busy;
     bool send_busy;
     bool close_pushed;
+    bool admitted;       /* counted in host->admitted */
+    bool notices;        /* the client accepts NOTICE frames */
+    bool admin;          /* it came as an admin and has not put or got records since */
     bool starved;        /* its jobs wait for a read slot: `work` is in serve->starved */
     bool copy_waits;     /* what waits is a copy or admin's: it may use the reserve */
+    struct queue use;    /* in host->in_use */
     struct queue dirty;  /* in host->dirty */
     struct queue gone;   /* in host->gone */
     struct queue paused; /* in serve->paused */
     struct queue work;   /* in serve->work or serve->starved */
     uint64_t wait_bytes; /* room that what waits needs */
     uint32_t wait_records;
+    uint64_t opened_ns;
     uint64_t progress_ns;        /* when the peer last moved something that it was waited for */
     uint64_t received;           /* bytes */
     uint64_t value_bytes;        /* of the large values that are coming */
@@ -108,12 +115,13 @@ struct conn {
     uint64_t expected; /* bytes of answers whose reads are under way */
 
     struct op send_op, receive_op, close_op;
+    uint8_t notice[KHO_FRAME_HEAD]; /* being sent if `send_busy` is set and `sending` is NULL */
 };
 
 void conn_host_init(struct conn_host *host, struct shard_world *world, struct store *store);
 
 /* Takes the slot into use and answers its HELLO; a status other than 0 is sent, then it closes. */
-void conn_open(struct conn *conn, struct conn_host *host, int32_t handle,
+void conn_open(struct conn *conn, struct conn_host *host, int32_t handle, uint32_t client_flags,
                const struct wire_hello_node *hello);
 /* Sends what is written, then closes. */
 void conn_drain(struct conn *conn);
@@ -167,15 +175,18 @@ static const uint64_t CONN_STALL_PRESSED_NS = 4ull * 1000 * 1000 * 1000;
 /* What a peer must send in that time of the values whose memory others wait for: they may take a
  * minute. */
 enum { CONN_PRESSED_PART = 16 };
-static const uint64_t CONN_SWEEP_NS = 1ull * 1000 * 1000 * 1000;
-/* In a crowd (serve.c) a peer that asks nothing for so long gives its place to others. */
-static const uint64_t CONN_IDLE_NS = 5ull * 1000 * 1000 * 1000;
+/* The interval between sweeps, and so between heartbeats. A client waits at least four times as
+ * long before it doubts a silent connection. */
+static const uint64_t CONN_SWEEP_NS = 500ull * 1000 * 1000;
 /* Something is owed from now on: the sweep is armed. */
 void conn_owes(struct conn *conn);
-/* True if something is owed; closes the connection if it has stalled. `large_wanted`: some
- * connection waits for the memory of a large value. */
+/* Closes the connection if its peer has stalled, and sends a heartbeat if the peer waits for the
+ * node. Returns true if the connection needs another sweep. `large_wanted`: some connection waits
+ * for the memory of a large value. */
 bool conn_sweep(struct conn *conn, bool large_wanted);
-/* True if nothing is under way on it and nothing was for CONN_IDLE_NS. */
+/* Returns true if the connection is open and has no request, response or partial frame. */
 bool conn_idle(const struct conn *conn);
+/* Closes an idle connection, and tells the client to stay away until it has work. */
+void conn_evict(struct conn *conn);
 
 #endif

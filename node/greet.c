@@ -14,6 +14,7 @@
 #include <kho/wire_codec.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -22,7 +23,8 @@
 #define SECOND_NS ((uint64_t)1000000000)
 
 enum {
-    GREETINGS_MAX = 128,
+    GREETINGS_MAX = 1024,
+    ACCEPTS_PER_TURN = 48,
     GREETINGS_ROOM = 2 * GREETINGS_MAX, /* with those that are being closed */
     GREETING_SECONDS = 10,
     FAILURES_SECONDS = 10 /* from one log line about a failed accept to the next */
@@ -234,15 +236,29 @@ void greet_accept(struct greet *greet)
         accept_arm(greet);
 }
 
+/* Takes more connections from the listen queue. With one accept per turn, a loaded shard would
+ * leave a burst of clients waiting until they considered it dead. Only this thread accepts, so the
+ * call does not block if the socket is readable. */
+static void accept_queued(struct greet *greet)
+{
+    struct pollfd listener = {.fd = greet->listen_fd, .events = POLLIN};
+    for (int i = 1; i < ACCEPTS_PER_TURN && poll(&listener, 1, 0) == 1; i++) {
+        int fd = accept4(greet->listen_fd, NULL, NULL, SOCK_CLOEXEC);
+        if (fd < 0)
+            return; /* the next accept on the ring reports a lasting error */
+        greeting_begin(greet, fd);
+    }
+}
+
 static void accept_ended(struct task *task, int result)
 {
     struct greet *greet = KHO_CONTAINER_OF(task, struct greet, accept);
     greet->accepting = false;
-    if (result >= 0) {
-        if (greet->stopped)
-            close(result);
-        else
-            greeting_begin(greet, result);
+    if (result >= 0 && greet->stopped) {
+        close(result);
+    } else if (result >= 0) {
+        greeting_begin(greet, result);
+        accept_queued(greet);
     }
     if (greet->stopped || result == -EINVAL) /* another shard shut the socket down */
         return;

@@ -24,6 +24,11 @@ static const uint64_t DAY_MS = 24ull * 3600 * 1000;
 
 enum { EXIT_DONE = 0, EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_NO_URING = 3 };
 
+enum {
+    ADMIN_CONNECTIONS = 64, /* per shard, in addition to --connections */
+    OTHER_FILES = 4096      /* descriptors for segments and for sockets before their HELLO */
+};
+
 static const char help_text[] =
     "NAME\n"
     "  kho-node - storage node of kho\n"
@@ -56,9 +61,9 @@ static const char help_text[] =
     "  --memory SIZE        bound on the node's memory: index, cache and buffers, divided among "
     "its\n"
     "                       shards; at it new keys are refused as full. At least 72M a shard (1G)\n"
-    "  --connections N      clients served at once, each by all shards, 1 to 16384 (256); near "
-    "it,\n"
-    "                       those that ask nothing for 5 s make room for others\n"
+    "  --connections N      client processes served at once, 1 to 16384 (4096). At the limit, "
+    "idle\n"
+    "                       clients are evicted and active ones take turns. Admins have 64 more\n"
     "  --reserve SIZE       free disk below which user writes are refused (deletes and repair\n"
     "                       below half of it) (1G)\n"
     "  --compact-rate SIZE  bytes a second of the segments that compaction reads, to copy what is\n"
@@ -109,22 +114,29 @@ static int help_print(void)
     return fflush(stdout) == 0 ? EXIT_DONE : EXIT_FAILED;
 }
 
-/* Connections, segment files and the rest; the hard limit is the administrator's. */
-static void limits_raise(uint64_t connections)
+/* Raises the limit of open files to the hard limit, and returns how many clients fit into it. Each
+ * client needs one socket per shard, and sockets must not use up the descriptors of the log. */
+static uint32_t clients_fit(uint64_t wanted, uint32_t shards)
 {
     struct rlimit limit;
-    const rlim_t want = (rlim_t)connections + 4096;
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
-        return;
+        return (uint32_t)wanted;
     if (limit.rlim_cur < limit.rlim_max) {
         limit.rlim_cur = limit.rlim_max;
         setrlimit(RLIMIT_NOFILE, &limit);
     }
-    if (limit.rlim_max < want)
-        journal_write(EVENT_WARNING,
-                      "the limit of open files is %llu, and %llu may be needed: raise it "
-                      "(LimitNOFILE, ulimit -n)",
-                      (unsigned long long)limit.rlim_max, (unsigned long long)want);
+    uint64_t needed = (wanted + ADMIN_CONNECTIONS) * shards + OTHER_FILES;
+    if (limit.rlim_max >= needed)
+        return (uint32_t)wanted;
+    uint64_t sockets = (limit.rlim_max - kho_min(OTHER_FILES, limit.rlim_max / 2)) / shards;
+    uint64_t clients = kho_min(wanted, sockets - kho_min(ADMIN_CONNECTIONS, sockets / 2));
+    clients = kho_max(clients, 1);
+    journal_write(EVENT_WARNING,
+                  "the limit of open files is %llu, but --connections %llu needs %llu: serving "
+                  "%llu clients at once; raise the limit (LimitNOFILE, ulimit -n)",
+                  (unsigned long long)limit.rlim_max, (unsigned long long)wanted,
+                  (unsigned long long)needed, (unsigned long long)clients);
+    return (uint32_t)clients;
 }
 
 static int folder_serve(const struct options *options, const struct folder *folder, int listen_fd,
@@ -141,7 +153,8 @@ static int folder_serve(const struct options *options, const struct folder *fold
     shard_options_init(shard);
     shard->incarnation = folder->identity.incarnation;
     shard->segment_bytes = folder->identity.segment_bytes;
-    shard->connections_max = (uint32_t)options->connections;
+    shard->clients_max = clients_fit(options->connections, count);
+    shard->connections_max = shard->clients_max + ADMIN_CONNECTIONS;
     shard->memory_max = options_shard_memory(options, count);
     shard->commits_max = (uint32_t)options->commits;
     shard->idle_mark_ms = (uint32_t)options->idle_mark_ms;
@@ -157,7 +170,6 @@ static int folder_serve(const struct options *options, const struct folder *fold
     }
     folder_id_text(&folder->identity.incarnation, incarnation);
     options_size_text(options->memory_bytes, memory, sizeof memory);
-    limits_raise(options->connections * count);
     capacity_check_memory(options->memory_bytes);
     capacity_check_volumes(options->data, folder, options->reserve_bytes);
     snprintf(serving, sizeof serving, "folder %s, incarnation %s, memory %s", options->data,

@@ -147,7 +147,7 @@ void peers_refused(struct peers *peers, int fd, const char *why)
     peers->refused_log_ns = peers->now.mono_ns + REFUSALS_SECONDS * SECOND_NS;
 }
 
-static void refuse(struct peers *peers, int fd, int status, const char *why)
+void peers_refuse(struct peers *peers, int fd, int status)
 {
     struct wire_hello_node hello;
     uint8_t bytes[KHO_HELLO_NODE_SIZE];
@@ -158,13 +158,8 @@ static void refuse(struct peers *peers, int fd, int status, const char *why)
     /* A fresh socket has room for 128 bytes: no need to wait for the send. */
     ssize_t sent = send(fd, bytes, sizeof bytes, MSG_DONTWAIT | MSG_NOSIGNAL);
     (void)sent; /* who is gone needs no reason */
-    peers_refused(peers, fd, why);
+    peers_refused(peers, fd, kho_error_sentence(status));
     close(fd);
-}
-
-void peers_refuse(struct peers *peers, int fd, int status)
-{
-    refuse(peers, fd, status, kho_error_sentence(status));
 }
 
 void peers_take(struct peers *peers, int fd, const struct wire_hello_client *hello)
@@ -175,7 +170,7 @@ void peers_take(struct peers *peers, int fd, const struct wire_hello_client *hel
     }
     struct queue *link = queue_pop(&peers->free);
     if (link == NULL) {
-        refuse(peers, fd, KHO_EBUSY, "all connections are taken; raise --connections");
+        peers_refuse(peers, fd, KHO_ECONNLIMIT);
         return;
     }
     struct peer *peer = KHO_CONTAINER_OF(link, struct peer, link);
@@ -239,7 +234,8 @@ static void peer_broke(struct peer *peer)
 static void peer_receive(struct peer *peer)
 {
     struct peers *peers = peer->peers;
-    ssize_t len = recv(peer->fd, peers->buffer, BUFFER_BYTES, MSG_DONTWAIT);
+    size_t most = kho_min(shard_receive_max(peers->shard, peer->conn), BUFFER_BYTES);
+    ssize_t len = recv(peer->fd, peers->buffer, most, MSG_DONTWAIT);
     int error = len < 0 ? -errno : 0;
     bool again =
         error == -EAGAIN || error == -EINTR || (error == -ENOMEM && peer->tries++ < RETRIES_MAX);

@@ -3,8 +3,8 @@
  *
  * Happy path: a connection is accepted, its frames are carried out as they come (serve_frame.c), a
  * turn hands on what the store has finished, runs jobs, offers waiting connections their turn, and
- * sends. What may fail: there is no memory for a connection (its HELLO is refused with KHO_EFULL)
- * or for a request (its frame waits). */
+ * sends. What may fail: a connection is not admitted (serve_admit.c), or there is no memory for a
+ * request (its frame waits). */
 #include "serve.h"
 
 #include <kho/piece.h>
@@ -13,6 +13,9 @@
 
 /* While a connection waits for the store's room and nothing else happens, it is asked again. */
 static const uint64_t SERVE_ROOM_POLL_NS = 5ull * 1000 * 1000;
+
+/* How far a connection is read beyond its current frame while memory for large values is short. */
+enum { SERVE_READ_AHEAD_BYTES = 4 << 10 };
 
 enum { SERVE_CHUNK = 64, SERVE_ENTRIES_BYTES = KHO_FRAME_ENTRIES_MAX * sizeof(struct store_entry) };
 struct request_chunk {
@@ -296,33 +299,6 @@ void serve_hello(const struct serve *serve, struct wire_hello_node *ret_hello)
     *ret_hello = hello;
 }
 
-/* How many connections are too many for newcomers to find a place at once. */
-static uint32_t serve_crowd(const struct serve *serve)
-{
-    uint32_t most = serve->options->connections_max;
-    uint32_t comfortable = most - kho_max(most / 8, 1u);
-    return serve->host.open > comfortable ? serve->host.open - comfortable : 0;
-}
-
-/* A client whose connection goes while it asks nothing makes another when it needs one; so those
- * who only hold places can't keep the others out. */
-static void serve_make_places(struct serve *serve)
-{
-    uint32_t wanted = serve_crowd(serve), made = 0, open = serve->host.open;
-    for (uint32_t i = 0; i < serve->options->connections_max && made < wanted; i++) {
-        if (!conn_idle(&serve->conns[i]))
-            continue;
-        conn_abort(&serve->conns[i]);
-        made++;
-    }
-    if (made > 0)
-        world_event(serve->world, EVENT_WARNING,
-                    "%u of %u connections were in use (--connections): %u were closed that had "
-                    "asked nothing for %u s",
-                    open, serve->options->connections_max, made,
-                    (unsigned)(CONN_IDLE_NS / 1000000000u));
-}
-
 void serve_accepted(struct serve *serve, int32_t handle, const struct wire_hello_client *hello,
                     int refusal)
 {
@@ -335,15 +311,26 @@ void serve_accepted(struct serve *serve, int32_t handle, const struct wire_hello
     if (answer.status == 0 && !kho_id_is_zero(&hello->cluster) &&
         !kho_id_is_zero(&answer.cluster) && !kho_id_equal(&hello->cluster, &answer.cluster))
         answer.status = KHO_ECLUSTER;
-    if (answer.status == 0 && !share_has(&serve->host.share, SHARE_BUFFER_SMALL, false))
-        answer.status = KHO_EFULL;
+    if (answer.status == 0)
+        answer.status = serve_admit(serve, (hello->flags & KHO_CLIENT_ADMIN) != 0);
     if (answer.status != 0)
         serve->refused++;
     else
         health_epoch_seen(serve, hello->epoch);
-    conn_open(conn, &serve->host, handle, &answer);
-    if (serve_crowd(serve) > 0)
-        conn_owes(conn);
+    conn_open(conn, &serve->host, handle, hello->flags, &answer);
+}
+
+size_t serve_receive_max(struct serve *serve, int32_t handle)
+{
+    const struct share *share = &serve->host.share;
+    if (share->large_used + KHO_VALUE_MAX + KHO_FRAME_MAX <= share->large_max)
+        return KHO_FRAME_MAX;
+    /* The next large value may have to wait. Its data must then stay in the socket, or those who
+     * wait would fill the share that they are waiting for. */
+    const struct conn *conn = serve_conn(serve, handle);
+    int frame = conn->input_len > 0 ? wire_frame_length(conn_held(conn), conn->input_len) : 0;
+    size_t rest = frame > (int)conn->input_len ? (size_t)frame - conn->input_len : 0;
+    return kho_min(rest + SERVE_READ_AHEAD_BYTES, KHO_FRAME_MAX);
 }
 
 void serve_received(struct serve *serve, int32_t handle, const uint8_t *bytes, size_t len)
@@ -441,14 +428,11 @@ void serve_tick(struct serve *serve)
     if (serve->host.now.mono_ns < serve->host.sweep_at_ns)
         return;
     bool owed = false, large_wanted = false;
-    for (uint32_t i = 0; i < serve->options->connections_max; i++)
-        large_wanted = large_wanted || (serve->conns[i].phase == CONN_OPEN &&
-                                        serve->conns[i].waiting == CONN_WAIT_LARGE);
-    for (uint32_t i = 0; i < serve->options->connections_max; i++)
-        if (conn_sweep(&serve->conns[i], large_wanted))
-            owed = true;
-    serve_make_places(serve);
-    owed = owed || serve_crowd(serve) > 0;
+    QUEUE_FOREACH (link, &serve->paused)
+        large_wanted |= KHO_CONTAINER_OF(link, struct conn, paused)->waiting == CONN_WAIT_LARGE;
+    QUEUE_FOREACH (link, &serve->host.in_use)
+        owed |= conn_sweep(KHO_CONTAINER_OF(link, struct conn, use), large_wanted);
+    owed |= serve_restore_reserve(serve);
     serve->host.sweep_at_ns = owed ? serve->host.now.mono_ns + CONN_SWEEP_NS : UINT64_MAX;
 }
 

@@ -131,6 +131,9 @@ struct serve {
     struct lease lease;
     struct health health;
 
+    /* Connections evicted and refused since the last log line, and when the next may be written. */
+    uint64_t evictions, refusals, limit_log_ns;
+
     bool stopping;
     uint64_t refused;
     uint64_t malformed_second; /* mono second of the counts below */
@@ -154,6 +157,8 @@ void serve_hello(const struct serve *serve, struct wire_hello_node *ret_hello);
 /* `refusal`: 0, or what the shard's phase says. */
 void serve_accepted(struct serve *serve, int32_t handle, const struct wire_hello_client *hello,
                     int refusal);
+/* As shard_receive_max(). */
+size_t serve_receive_max(struct serve *serve, int32_t handle);
 void serve_received(struct serve *serve, int32_t handle, const uint8_t *bytes, size_t len);
 void serve_disconnected(struct serve *serve, int32_t handle);
 void serve_completed(struct op *op);
@@ -242,6 +247,13 @@ enum job_result {
     JOB_UNITS    /* the turn's work is used up */
 };
 
+/* serve_admit.c */
+/* Decides whether a new connection is served, and evicts another one if that makes room. Returns 0,
+ * KHO_ECONNLIMIT, or KHO_ENODEBUSY if the share is used up. */
+int serve_admit(struct serve *serve, bool admin);
+/* Evicts idle connections while some of the admins' reserve is in use. Returns true if it still is.
+ */
+bool serve_restore_reserve(struct serve *serve);
 /* serve_frame.c */
 /* Carries out what the connection holds and then `bytes`. */
 void serve_consume(struct serve *serve, struct conn *conn, const uint8_t *bytes, size_t len);

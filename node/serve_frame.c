@@ -248,6 +248,7 @@ static enum serve_verdict serve_dispatch(struct conn *conn, const struct wire_he
         return serve_map_push(conn, head, body, len);
     case WIRE_FLUSH:
         return serve_flush_request(conn, head, body, len);
+    case WIRE_NOTICE:
     case WIRE_TYPE_END:
         break;
     }
@@ -279,8 +280,10 @@ static enum serve_verdict serve_frame(struct serve *serve, struct conn *conn, co
     }
     const uint8_t *body = frame + KHO_FRAME_HEAD;
     uint32_t len = head.length - KHO_FRAME_HEAD;
-    if (serve_is_service(&head, body, len))
+    if (serve_is_service(&head, body, len)) {
         serve->host.served_ns = serve->host.now.mono_ns;
+        conn->admin = false;
+    }
     return serve_dispatch(conn, &head, body, len);
 }
 

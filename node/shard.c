@@ -63,8 +63,9 @@ static bool shard_options_valid(const struct shard_options *o)
     if (o->compact_dead_percent < 10 || o->compact_dead_percent > 90)
         return false;
     return o->memory_max >= 64 * mib && o->connections_max >= 1 &&
-           o->connections_max <= (1u << 16) && o->footer_entries >= 1 &&
-           o->footer_entries <= FOOTER_ENTRIES && o->commits_max >= 1 && o->commits_max <= 16;
+           o->connections_max <= (1u << 16) && o->clients_max <= o->connections_max &&
+           o->footer_entries >= 1 && o->footer_entries <= FOOTER_ENTRIES && o->commits_max >= 1 &&
+           o->commits_max <= 16;
 }
 
 int shard_create(const struct shard_options *options, struct shard **ret_shard)
@@ -140,6 +141,11 @@ void shard_accepted(struct shard *shard, int32_t conn, const struct wire_hello_c
         refusal = KHO_ESTOPPING;
     shard->serve.host.now = now;
     serve_accepted(&shard->serve, conn, hello, refusal);
+}
+
+size_t shard_receive_max(struct shard *shard, int32_t conn)
+{
+    return serve_receive_max(&shard->serve, conn);
 }
 
 void shard_received(struct shard *shard, int32_t conn, const uint8_t *bytes, size_t len,

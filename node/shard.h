@@ -29,12 +29,13 @@ struct shard_options {
     struct kho_id incarnation;
     struct kho_id boot;
     uint64_t seed;
-    uint64_t segment_bytes; /* 32 MiB to 256 MiB, a multiple of 1 MiB; fewer, down to 1 MiB, only
-                               for tests, in which each record fits */
-    uint32_t alignment;     /* of direct I/O: a power of two, 512 to 65,536 */
-    uint64_t memory_max;    /* bytes, index and buffers included; at least 64 MiB */
-    uint32_t connections_max;
-    uint32_t commits_max; /* commits in flight, 1 to 16 */
+    uint64_t segment_bytes;   /* 32 MiB to 256 MiB, a multiple of 1 MiB; fewer, down to 1 MiB, only
+                                 for tests, in which each record fits */
+    uint32_t alignment;       /* of direct I/O: a power of two, 512 to 65,536 */
+    uint64_t memory_max;      /* bytes, index and buffers included; at least 64 MiB */
+    uint32_t connections_max; /* size of the connection table */
+    uint32_t clients_max;     /* of those, for others than admins; 0: seven eighths, rounded up */
+    uint32_t commits_max;     /* commits in flight, 1 to 16 */
     uint32_t
         footer_entries;     /* records after which a footer is written, at most 16,384 (footer.h) */
     uint32_t idle_mark_ms;  /* after so long without a write an empty commit marks the end (R3) */
@@ -81,6 +82,9 @@ void shard_progress(const struct shard *shard, uint64_t *ret_done, uint64_t *ret
  * closes). */
 void shard_accepted(struct shard *shard, int32_t conn, const struct wire_hello_client *hello,
                     struct kho_now now);
+/* Returns how many bytes the driver should read from the connection at most: 256 KiB, or less while
+ * memory is short. A driver that reads more wastes memory, but does no other harm. */
+size_t shard_receive_max(struct shard *shard, int32_t conn);
 /* Bytes that came in, lent for the call. At most 256 KiB at once. */
 void shard_received(struct shard *shard, int32_t conn, const uint8_t *bytes, size_t len,
                     struct kho_now now);

@@ -54,6 +54,8 @@ int exit_of(int status)
     case KHO_EUNAVAILABLE:
     case KHO_EDEADLINE:
     case KHO_ESTOPPING:
+    case KHO_ECONNLIMIT:
+    case KHO_ENODEBUSY:
     case KHO_EETCDAWAY:
     case KHO_EHOMEAWAY:
     case -ECONNREFUSED:

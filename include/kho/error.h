@@ -40,7 +40,10 @@
     X(EFULL, -1027, "the node's memory limit is reached: new keys are refused")                    \
     X(ENOSPACE, -1028, "the node's disk is full to its reserve")                                   \
     X(EREADONLY, -1029, "a write to the node's disk failed: the shard takes no more writes")       \
-    X(EBUSY, -1030, "the bound of bytes in flight is reached; go on when some have ended")         \
+    X(EBUSY, -1030, "the client's limit of bytes in flight is reached; retry when calls end")      \
+    X(ECONNLIMIT, -1059,                                                                           \
+      "all of the node's connections are in use; try again, or raise its --connections")           \
+    X(ENODEBUSY, -1060, "the node is too busy to take the request now; try again later")           \
     X(ECANCELED, -1031, "the call was cancelled")                                                  \
     X(ECLOSED, -1032, "the client is closing or closed")                                           \
     X(EROLLEDBACK, -1033,                                                                          \

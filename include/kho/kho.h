@@ -113,9 +113,11 @@ struct kho_heap {
 /* Set by kho_options_init; change what you need. A number of 0 is the default, too. */
 struct kho_options {
     size_t struct_size;
-    const char *cluster;           /* seeds, "HOST:PORT,HOST:PORT"; any one reachable is enough */
-    uint32_t deadline_ms;          /* of calls that name none; default 10,000 */
-    uint32_t unavailable_after_ms; /* a majority out of reach so long fails calls; default 2,000 */
+    const char *cluster;  /* seeds, "HOST:PORT,HOST:PORT"; any one reachable is enough */
+    uint32_t deadline_ms; /* of calls that name none; default 10,000 */
+    /* Calls fail with KHO_EUNAVAILABLE if a majority has not responded for this long and fresh
+     * connection attempts have failed. A busy node counts as responding. Default 2,000. */
+    uint32_t unavailable_after_ms;
     /* A read asks a majority of the replicas. What takes longer than 99 of 100 such requests have
      * taken lately, but 1 ms at least, is asked of another replica, too, for up to 5 % of the
      * reads; after hedge_ms, until it is known how long they take, and of a node that says nothing

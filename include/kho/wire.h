@@ -14,7 +14,7 @@
  *     6   2 protocol_max                          6   2 flags      KHO_HELLO_*
  *     8  16 cluster     zero: not known           8   4 status     0, or a code of error.h: then
  *    24   4 shard                                                  the node closes after this
- *    28   4 reserved                             12   4 shard_count
+ *    28   4 flags       KHO_CLIENT_*             12   4 shard_count
  *    32   8 epoch       of the client's map      16  16 cluster    zero: the node has no map
  *    40  16 reserved                             32  16 incarnation
  *    56   8 XXH3-64 of the 56 bytes before       48  16 boot       drawn at each start
@@ -116,6 +116,11 @@
  *   DROP    { partition 4, reserved 4, counter 8 } x count -> { status 4, reserved 4 } x count:
  *           the partition's tombstones up to there go, in all collections. KHO_EMALFORMED: above
  *           the map's floor.
+ *   NOTICE  Sent by the node without a request, and only to a client that set KHO_CLIENT_NOTICES.
+ *           It has no body, and `request` is 0. Status 0 is a heartbeat: the node is alive, and
+ *           the client's requests are being served or wait for their turn. Status KHO_ECONNLIMIT
+ *           is an eviction: the node closes the connection and has carried out no request that it
+ *           has not answered. The client must not connect again until it has a request to send.
  *   STATUS  empty -> { value 8 } x count, in the order of KHO_STATS; more may follow in time.
  *           With KHO_FEATURE_HEALTH the request may carry a report, { clock_skew_ms 8, epoch 8 },
  *           count 0: how far the node's clock is ahead of the cluster's time (signed; -2^63:
@@ -174,6 +179,10 @@
 #define KHO_ALL               0xFFFFFFFFu
 #define KHO_PULL_NOTHING      255u /* of a partition: nothing of it is wanted */
 
+/* HELLO flags of a client. A node ignores the flags that it does not know. */
+#define KHO_CLIENT_NOTICES 1u /* the client accepts NOTICE frames */
+#define KHO_CLIENT_ADMIN   2u /* the client may use a connection that is reserved for admins */
+
 /* HELLO flags of a node. */
 #define KHO_HELLO_SUSPECT  1u /* an episode of the whole shard is open (R3) */
 #define KHO_HELLO_READONLY 2u /* a write to disk failed (R4) */
@@ -227,6 +236,7 @@ enum wire_type {
     WIRE_TOMBSTONES = 17,
     WIRE_DROP = 18,
     WIRE_PULL = 19,
+    WIRE_NOTICE = 20,
     WIRE_TYPE_END
 };
 
@@ -312,6 +322,7 @@ struct wire_hello_client {
     uint16_t protocol_max;
     struct kho_id cluster;
     uint32_t shard;
+    uint32_t flags;
     uint64_t epoch;
 };
 

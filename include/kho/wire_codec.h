@@ -19,6 +19,7 @@ static inline void wire_hello_client_encode(const struct wire_hello_client *h, u
     kho_store16(to + 6, h->protocol_max);
     memcpy(to + 8, h->cluster.bytes, 16);
     kho_store32(to + 24, h->shard);
+    kho_store32(to + 28, h->flags);
     kho_store64(to + 32, h->epoch);
     kho_store64(to + 56, XXH3_64bits(to, 56));
 }
@@ -31,6 +32,7 @@ static inline int wire_hello_client_decode(const uint8_t *from, struct wire_hell
         .protocol_min = kho_load16(from + 4),
         .protocol_max = kho_load16(from + 6),
         .shard = kho_load32(from + 24),
+        .flags = kho_load32(from + 28),
         .epoch = kho_load64(from + 32),
     };
     memcpy(h.cluster.bytes, from + 8, 16);

@@ -409,6 +409,10 @@ static void net_node_refused(void *owner, uint32_t index, int status,
     shard_hello(node->shards[0].shard, node_now(node), ret_hello);
     ret_hello->status = status;
 }
+static size_t net_node_receive_max(void *owner, uint32_t index, int32_t conn)
+{
+    return shard_receive_max(shard_of(node_of(owner, index), conn)->shard, conn);
+}
 static void net_node_received(void *owner, uint32_t index, int32_t conn, const uint8_t *bytes,
                               size_t len)
 {
@@ -479,6 +483,7 @@ void node_start(struct node *node)
     options.compact_dead_percent = cluster->options.compact_dead_percent;
     options.alignment = cluster->options.alignment;
     options.memory_max = node->memory_max = cluster->options.memory_max;
+    options.clients_max = cluster->options.clients_max;
     options.connections_max = cluster->options.net.connections_max;
     options.commits_max = cluster->options.commits_max;
     options.footer_entries = cluster->options.footer_entries;
@@ -618,6 +623,7 @@ static const struct vnet_world net_world = {
     .node_listening = net_node_listening,
     .node_accepted = net_node_accepted,
     .node_refused = net_node_refused,
+    .node_receive_max = net_node_receive_max,
     .node_received = net_node_received,
     .node_disconnected = net_node_disconnected,
     .node_completed = net_node_completed,

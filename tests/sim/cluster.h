@@ -26,6 +26,7 @@ struct cluster_options {
     uint32_t ballast; /* further collections of the first map, "ballast-<i>" */
     uint8_t replicas, write_quorum, read_quorum;
     uint32_t alignment;
+    uint32_t clients_max; /* of each shard, as in shard_options */
     uint32_t commits_max;
     uint32_t footer_entries;
     uint32_t idle_mark_ms;

@@ -195,7 +195,9 @@ static void hello_arrives(struct vconn *c)
     struct wire_hello_node answer;
     int rc = wire_hello_client_decode(c->hello, &hello);
     sim_trace(net->sim, "net: %u hello to node %u: %d", c->id, c->node, rc);
-    if (rc == KHO_EMALFORMED || (rc == 0 && !handle_take(c))) {
+    if (rc == 0 && !handle_take(c))
+        rc = KHO_ECONNLIMIT;
+    if (rc == KHO_EMALFORMED) {
         node_turns_away(c, NULL);
         return;
     }
@@ -220,6 +222,8 @@ static size_t node_takes(struct vconn *c, const uint8_t *bytes, size_t len)
             hello_arrives(c);
         return part;
     }
+    if (c->net->world.node_receive_max != NULL)
+        len = kho_min(len, c->net->world.node_receive_max(c->net->owner, c->node, c->handle[NODE]));
     c->net->world.node_received(c->net->owner, c->node, c->handle[NODE], bytes, len);
     return len;
 }

@@ -31,6 +31,8 @@ struct vnet_world {
     void (*node_accepted)(void *owner, uint32_t node, int32_t conn,
                           const struct wire_hello_client *hello);
     void (*node_refused)(void *owner, uint32_t node, int status, struct wire_hello_node *ret_hello);
+    /* As shard_receive_max(). NULL is allowed. */
+    size_t (*node_receive_max)(void *owner, uint32_t node, int32_t conn);
     void (*node_received)(void *owner, uint32_t node, int32_t conn, const uint8_t *bytes,
                           size_t len);
     void (*node_disconnected)(void *owner, uint32_t node, int32_t conn, int error);
@@ -74,6 +76,8 @@ void vnet_client_gone(struct vnet *net, uint32_t client, bool silent);
 bool vnet_drop(struct vnet *net, struct kho_random *dice, bool half);
 bool vnet_slow_reader(struct vnet *net, struct kho_random *dice, uint64_t ns);
 bool vnet_lag(struct vnet *net, struct kho_random *dice, uint64_t lag_ns, uint64_t ns);
+/* Opens `count` connections to a shard that send their HELLO and nothing else, for `ns`. */
+void vnet_crowd(struct vnet *net, uint32_t node, uint32_t shard, uint32_t count, uint64_t ns);
 /* Blocks or opens one direction between a client (UINT32_MAX: all) and a node. */
 void vnet_block(struct vnet *net, uint32_t client, uint32_t node, bool to_node, bool blocked);
 /* No link is blocked or late, and all read again. */

@@ -213,3 +213,28 @@ void vnet_raw_close(struct vnet *net, struct vconn *conn)
     vconn_pump_soon(conn, CLIENT, vnet_delay(net));
     vconn_over(conn);
 }
+
+static void crowd_leaves(void *owner, uint64_t arg)
+{
+    struct vconn *c = owner;
+    (void)arg;
+    vnet_raw_close(c->net, c);
+}
+
+void vnet_crowd(struct vnet *net, uint32_t node, uint32_t shard, uint32_t count, uint64_t ns)
+{
+    uint8_t bytes[KHO_HELLO_CLIENT_SIZE];
+    struct wire_hello_client hello = {
+        .protocol_min = KHO_PROTOCOL, .protocol_max = KHO_PROTOCOL, .shard = shard};
+    if (net->world.node_listening(net->owner, node) != 1)
+        return;
+    sim_trace(net->sim, "fault: %u idle clients connect to shard %u of node %u", count, shard,
+              node);
+    sim_fault(net->sim, SIM_FAULT_crowd);
+    wire_hello_client_encode(&hello, bytes);
+    for (uint32_t i = 0; i < count; i++) {
+        struct vconn *c = vnet_raw_connect(net, node);
+        vnet_raw_send(net, c, bytes, sizeof bytes);
+        sim_after(net->sim, ns, crowd_leaves, c, 0);
+    }
+}

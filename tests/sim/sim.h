@@ -76,6 +76,7 @@ struct sim_item {
     X(partition)                                                                                   \
     X(one_way)                                                                                     \
     X(slow_reader)                                                                                 \
+    X(crowd)                                                                                       \
     X(cut)                                                                                         \
     /* admins */                                                                                   \
     X(repair)                                                                                      \

@@ -48,6 +48,7 @@ static const uint8_t rarity[SIM_FAULT_COUNT] = {
     [SIM_FAULT_partition] = 2,
     [SIM_FAULT_one_way] = 2,
     [SIM_FAULT_slow_reader] = 16,
+    [SIM_FAULT_crowd] = 40,
     [SIM_FAULT_repair] = 6,
     [SIM_FAULT_collection] = 2,
     [SIM_FAULT_member] = 4,
@@ -217,12 +218,19 @@ static void clock_trouble(struct trouble *t)
 
 static void net_trouble(struct trouble *t)
 {
+    const struct cluster_options *options = &t->workload->cluster->options;
     struct vnet *net = t->workload->cluster->net;
     uint64_t ns = dice_between(&t->dice, SIM_MS, 2 * SIM_S);
     switch (t->fault) {
     case SIM_FAULT_slow_reader:
         vnet_slow_reader(net, &t->dice, ns);
         break;
+    case SIM_FAULT_crowd: {
+        uint32_t node = (uint32_t)dice_below(&t->dice, options->nodes);
+        uint32_t shard = (uint32_t)dice_below(&t->dice, options->shards);
+        vnet_crowd(net, node, shard, options->clients_max, ns);
+        break;
+    }
     case SIM_FAULT_delay:
         vnet_lag(net, &t->dice, dice_between(&t->dice, SIM_MS, 500 * SIM_MS), ns);
         break;
@@ -257,6 +265,7 @@ static void trouble_run(struct trouble *t)
     case SIM_FAULT_drop:
     case SIM_FAULT_half_drop:
     case SIM_FAULT_slow_reader:
+    case SIM_FAULT_crowd:
         net_trouble(t);
         break;
     case SIM_FAULT_client_crash:

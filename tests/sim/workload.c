@@ -49,6 +49,7 @@ static void shape_draw(const struct sim *sim, struct cluster_options *o)
         o->holdback_bytes_max = draw(sim, "held back", 1000, 200000);
         o->net.window_bytes = draw(sim, "window", 1000, 200000);
     }
+    o->clients_max = 24; /* more than the workload's clients need, until a crowd comes */
     o->net.delay_ns = one_of(sim, "delay", 20, 100, 2000) * SIM_US;
     o->net.chunk_bytes_max = (uint32_t)one_of(sim, "chunk", 0, 3000, 64 << 10);
 }

@@ -9,6 +9,9 @@ endif()
 # The mixed load of some of them.
 add_executable(system_load load.c)
 target_link_libraries(system_load PRIVATE kho_flags kho Threads::Threads)
+# Many clients at once.
+add_executable(system_crowd crowd.c)
+target_link_libraries(system_crowd PRIVATE kho_flags kho PkgConfig::UV)
 # Histories of real clients, and the simulator's checker over them.
 add_library(system_history STATIC history_file.c)
 target_link_libraries(system_history PRIVATE kho_flags PkgConfig::XXHASH)

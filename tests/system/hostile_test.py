@@ -3,6 +3,7 @@ connection and nobody else anything."""
 
 import os
 import random
+import resource
 import struct
 import time
 
@@ -64,14 +65,15 @@ for size in (1, 64, 5000, 400000):
 served("after random frames")
 
 say("silent and half sockets, more than the node keeps")
-silent = [connect(port) for _ in range(300)]
+resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+silent = [connect(port) for _ in range(1200)]
 half = hello()
 for number, stranger in enumerate(silent):
     try:
         stranger.sendall(half[:number % 64])
     except (ConnectionResetError, BrokenPipeError):
         pass  # driven out by those that came later
-served("beside 300 silent sockets")
+served("beside 1,200 silent sockets")
 begun = time.monotonic()
 check(receive(silent[-1], 1) in (b"", None), "the last silent socket is closed in the end")
 check(time.monotonic() - begun < 15, "after ten seconds")
@@ -95,7 +97,7 @@ clients = [connect(node.port) for _ in range(6)]
 for client in clients:
     client.sendall(hello())
 statuses = [status_of(receive(client, 128)) for client in clients]
-check(sorted(statuses) == [-1030, -1030, 0, 0, 0, 0], "two too many are refused: %s" % statuses)
+check(sorted(statuses) == [-1059, -1059, 0, 0, 0, 0], "two too many are refused: %s" % statuses)
 clients[statuses.index(0)].close()
 
 

@@ -88,7 +88,7 @@ static void test_long_step(void **state)
             fake_run(cluster, 60, &other);
     }
     assert_true(put.come);
-    assert_in_range((cluster->now.mono_ns - since) / CLIENT_MS_NS, 1900, 2300);
+    assert_in_range((cluster->now.mono_ns - since) / CLIENT_MS_NS, 2900, 3300);
     fake_destroy(cluster);
 }
 

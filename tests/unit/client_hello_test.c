@@ -29,7 +29,7 @@ static void lie_in(struct fake_conn *conn, enum lie lie)
     assert_int_equal(wire_hello_node_decode(conn->out, &hello), 0);
     switch (lie) {
     case REFUSES:
-        hello.status = KHO_EBUSY;
+        hello.status = KHO_ESTOPPING;
         break;
     case OTHER_CLUSTER:
         hello.cluster.bytes[0] ^= 1;
@@ -84,7 +84,7 @@ static struct session *session_of(struct fake_cluster *cluster, int node)
 static void test_lies(void **state)
 {
     static const int errors[LIES] = {
-        [REFUSES] = KHO_EBUSY,           [OTHER_CLUSTER] = KHO_ECLUSTER,
+        [REFUSES] = KHO_ESTOPPING,       [OTHER_CLUSTER] = KHO_ECLUSTER,
         [OTHER_SHARDS] = KHO_ESHARD,     [OTHER_PROTOCOL] = KHO_EVERSION,
         [BAD_CHECKSUM] = KHO_EMALFORMED, [ROLLED_BACK] = KHO_EROLLEDBACK,
         [NO_FRAME] = KHO_EMALFORMED,     [HALF_AND_NO_FRAME] = KHO_EMALFORMED,

@@ -189,7 +189,7 @@ static void test_out_of_reach(void **state)
     struct fake_cluster *cluster = open_up();
     struct asked waits, sent;
     cluster->nodes[1].mute = true;
-    ask(cluster, &sent, WIRE_STATUS, 1, 0);
+    ask(cluster, &sent, WIRE_FLUSH, 1, 0);
     fake_run(cluster, 10, NULL);
     fake_node_down(cluster, 1);
     ended(&sent, KHO_EUNAVAILABLE);

@@ -73,6 +73,7 @@ struct fake_conn {
     int node; /* -1: at an address where nobody is */
     uint32_t shard;
     bool greeted;
+    bool stale; /* what the client sends vanishes */
     uint8_t *in;
     size_t in_len;
     size_t ready_len; /* of which the node may look at, */
@@ -121,6 +122,7 @@ struct fake_cluster {
     /* Of the maps, likewise; and who carries out the client's ops of the provider. */
     uint64_t etcd_id, etcd_since;
     uint16_t home;
+    uint16_t port_offset;
     uint32_t busy_pushes; /* so many maps are pushed while nodes store another */
     bool (*provide)(struct fake_cluster *cluster);
     void *provider;
@@ -148,7 +150,7 @@ static uint8_t *fake_map(uint64_t epoch, const struct fake_cluster *cluster, siz
         snprintf(nodes[i].name, sizeof nodes[i].name, "%s", names[i]);
         snprintf(nodes[i].address, sizeof nodes[i].address, "node-%s", names[i]);
         nodes[i].incarnation = cluster->nodes[i].incarnation;
-        nodes[i].port = (uint16_t)(7000 + i);
+        nodes[i].port = (uint16_t)(7000 + cluster->port_offset + i);
         nodes[i].shards = cluster->shards;
         nodes[i].weight = 1;
         snprintf(nodes[i].zone, sizeof nodes[i].zone, "zone-%s", names[i]);
@@ -738,7 +740,7 @@ static void fake_work(struct fake_cluster *cluster, struct fake_conn *conn)
         memmove(&conn->delayed[0], &conn->delayed[1],
                 --conn->delayed_count * sizeof conn->delayed[0]);
     }
-    if (conn->node < 0 || cluster->nodes[conn->node].mute)
+    if (conn->node < 0 || conn->stale || cluster->nodes[conn->node].mute)
         return;
     if (!conn->greeted && conn->ready_len >= KHO_HELLO_CLIENT_SIZE) {
         fake_hello(cluster, conn);

@@ -1,33 +1,6 @@
-/* serve_unread_test.c: what clients that ask nothing, or don't take their answers, cost the others.
+/* serve_unread_test.c: what clients that don't take their answers cost the others.
  * Over the fake store. */
 #include "large.h"
-
-/* Clients that connect and ask nothing hold their places only until others want them; who asks now
- * and then, and who has something under way, stays. */
-static void test_idle_crowd(void **state)
-{
-    (void)state;
-    struct serving *s = serving_ready();
-    uint32_t closed = 0;
-    for (int32_t c = 1; c < SERVING_CONNS / 2; c++)
-        serving_connect(s, c);
-    serving_sleep(s, 60000);
-    for (int32_t c = 1; c < SERVING_CONNS / 2; c++)
-        assert_true(s->conns[c].open);
-    for (int32_t c = SERVING_CONNS / 2; c < SERVING_CONNS; c++)
-        serving_connect(s, c);
-    for (int second = 0; second < 20; second++) {
-        frame_begin(&frame);
-        serving_send(s, 1, &frame, WIRE_STATUS, 0);
-        serving_sleep(s, 1000);
-    }
-    for (int32_t c = 0; c < SERVING_CONNS; c++)
-        closed += s->conns[c].closed;
-    assert_int_equal(closed, SERVING_CONNS / 8);
-    assert_true(s->conns[1].open);
-    assert_non_null(strstr(s->event, "--connections"));
-    serving_destroy(s);
-}
 
 /* What one client may leave untaken is a MiB, of all together no more than the share: reads wait
  * beyond that, those who take nothing are closed, and who takes gets all. */
@@ -117,7 +90,6 @@ static void test_unread_at_hand(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_idle_crowd),
         cmocka_unit_test(test_unread_bound),
         cmocka_unit_test(test_unread_at_hand),
     };

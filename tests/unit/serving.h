@@ -28,6 +28,7 @@ struct serving {
     uint8_t *map_bytes;
     struct map map;
     uint64_t next_request;
+    uint32_t client_flags; /* of the HELLOs from now on */
     uint32_t events;
     char event[320];
 };
@@ -194,7 +195,8 @@ static inline void serving_release_send(struct serving *s, int32_t conn)
 static inline void serving_hello(struct serving *s, int32_t conn, const struct kho_id *cluster,
                                  uint32_t shard, struct wire_hello_node *ret)
 {
-    struct wire_hello_client hello = {.protocol_min = 1, .protocol_max = 1, .shard = shard};
+    struct wire_hello_client hello = {
+        .protocol_min = 1, .protocol_max = 1, .shard = shard, .flags = s->client_flags};
     if (cluster != NULL)
         hello.cluster = *cluster;
     struct serving_conn *c = &s->conns[conn];

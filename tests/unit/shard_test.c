@@ -311,6 +311,7 @@ static void test_announced_only(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
+    s->client_flags = KHO_CLIENT_ADMIN; /* so that they fill the whole table */
     for (int32_t c = 1; c < SERVING_CONNS; c++) {
         serving_connect(s, c);
         frame_begin(&frame);
