@@ -14,6 +14,7 @@
 #include "driver.h"
 
 #include <errno.h>
+#include <stdatomic.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -247,9 +248,11 @@ static uint64_t wait_ns(const struct driver *driver)
 
 static enum driver_exit loop(struct driver *driver)
 {
+    _Atomic uint64_t *due_ns = driver->options->due_ns;
     enum driver_exit result;
     for (;;) {
         driver->now = time_read();
+        atomic_store_explicit(due_ns, driver->now.mono_ns, memory_order_relaxed);
         peers_turn(driver->peers, driver->now);
         greet_turn(driver->greet, driver->now);
         inputs_feed(driver);
@@ -257,7 +260,10 @@ static enum driver_exit loop(struct driver *driver)
         outputs_carry(driver);
         if (!phase_follow(driver, &result))
             return result;
-        int code = uring_wait(driver->uring, wait_ns(driver));
+        uint64_t wait = wait_ns(driver);
+        atomic_store_explicit(due_ns, wait == UINT64_MAX ? wait : driver->now.mono_ns + wait,
+                              memory_order_relaxed);
+        int code = uring_wait(driver->uring, wait);
         if (code != 0) {
             journal_write(EVENT_ERROR, "the ring broke: %s; leaving as after a crash",
                           strerror(-code));

@@ -12,6 +12,9 @@ struct driver_options {
     struct team *team;                 /* borrowed */
     uint64_t watch_ns;                 /* uring_watch() */
     int listen_fd;                     /* bound; listens by the time that the team says accept */
+    /* The loop stores here when its current step began or its next one is due (UINT64_MAX: none
+     * is), so that another thread can tell that it is blocked. */
+    _Atomic uint64_t *due_ns;
 };
 
 enum driver_exit { DRIVER_DONE, DRIVER_FAILED, DRIVER_NO_URING };

@@ -13,6 +13,7 @@
 #include <errno.h>
 #include <poll.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <sys/random.h>
 #include <sys/signalfd.h>
 #include <time.h>
@@ -23,9 +24,14 @@
 #include "journal.h"
 #include "listen.h"
 
+enum { CHECK_INTERVAL_MS = 1000 };
+
 struct worker {
     pthread_t thread;
     struct driver_options driver;
+    _Atomic uint64_t due_ns; /* see driver_options; 0 until the loop runs */
+    uint64_t checked_due_ns; /* its value at the previous check */
+    bool blocked;            /* a log line has said so */
 };
 
 struct node {
@@ -56,7 +62,9 @@ static void *worker_run(void *argument)
     char name[16]; /* the kernel's bound; top and perf show it */
     snprintf(name, sizeof name, "kho shard %u", driver->shard.shard % 1000);
     pthread_setname_np(pthread_self(), name);
-    team_reached(driver->team, driver->shard.shard, TEAM_ENDED, 0, (int)driver_run(driver));
+    enum driver_exit result = driver_run(driver);
+    atomic_store_explicit(&worker->due_ns, UINT64_MAX, memory_order_relaxed);
+    team_reached(driver->team, driver->shard.shard, TEAM_ENDED, 0, (int)result);
     return NULL;
 }
 
@@ -70,6 +78,7 @@ static bool worker_start(struct node *node, uint32_t number)
                                              .folder = folder,
                                              .team = node->team,
                                              .watch_ns = options->watch_ns,
+                                             .due_ns = &worker->due_ns,
                                              .listen_fd = options->listen_fd};
     struct shard_options *shard = &worker->driver.shard;
     shard->shard = number;
@@ -140,6 +149,28 @@ static void listen_begin(struct node *node, const struct team_count *count)
     journal_notify("READY=1\nSTATUS=serving");
 }
 
+/* A shard whose thread is blocked in a system call cannot log that itself (health.h). It must be
+ * late at two checks in a row, because all threads are late after the process was paused. */
+static void workers_check(struct node *node, uint32_t started)
+{
+    uint64_t now_ns = mono_ns();
+    for (uint32_t i = 0; i < started; i++) {
+        struct worker *worker = &node->workers[i];
+        uint64_t due_ns = atomic_load_explicit(&worker->due_ns, memory_order_relaxed);
+        uint64_t late_ms = (now_ns - kho_min(due_ns, now_ns)) / 1000000;
+        bool blocked = due_ns != 0 && due_ns == worker->checked_due_ns && late_ms >= KHO_STALL_MS;
+        if (blocked && !worker->blocked)
+            journal_write(EVENT_WARNING,
+                          "shard %u is stalled: its thread has been blocked for %llu s and serves "
+                          "no requests; check the device, the file system and the kernel log",
+                          i, (unsigned long long)late_ms / 1000);
+        else if (!blocked && worker->blocked)
+            journal_write(EVENT_INFO, "shard %u is no longer stalled", i);
+        worker->blocked = blocked;
+        worker->checked_due_ns = due_ns;
+    }
+}
+
 /* Until all of `started` threads have ended. */
 static void news_follow(struct node *node, uint32_t started)
 {
@@ -148,8 +179,11 @@ static void news_follow(struct node *node, uint32_t started)
         struct pollfd watched[] = {{.fd = node->signal_fd, .events = POLLIN},
                                    {.fd = team_news(node->team), .events = POLLIN}};
         uint64_t news;
-        if (poll(watched, KHO_COUNT_OF(watched), -1) < 0)
-            continue; /* EINTR */
+        int ready = poll(watched, KHO_COUNT_OF(watched), CHECK_INTERVAL_MS);
+        if (ready == 0)
+            workers_check(node, started);
+        if (ready <= 0)
+            continue; /* a timeout, or EINTR */
         ssize_t len = read(team_news(node->team), &news, sizeof news);
         (void)len; /* none is no harm */
         signals_read(node);

@@ -1,13 +1,15 @@
 """A node with a wrong clock shows in `kho status`, in its own log and in the repair daemon's. No signal
 ends a node or the daemon silently. A node warns about memory and disk that it does not have."""
 
+import atexit
+import ctypes
 import json
 import os
 import signal
 import struct
 import subprocess
 
-from harness import BIN, KHO, Node, check, cleanups, done, path, say, wait_for
+from harness import BIN, KHO, Node, check, cleanups, done, fail, path, say, wait_for
 from members import Member, Members, free_ports
 
 IGNORED = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM)
@@ -31,6 +33,32 @@ def conditions(expect):
     return {node["name"]: (node["state"], node["conditions"]) for node in nodes}
 
 
+def ptrace(request, thread):
+    return ctypes.CDLL(None).ptrace(request, thread, None, None) == 0
+
+
+def shard_thread(node):
+    tasks = "/proc/%d/task/" % node.process.pid
+    for thread in os.listdir(tasks):
+        with open(tasks + thread + "/comm") as name:
+            if name.read() == "kho shard 0\n":
+                return int(thread)
+    return fail("the node has no thread for shard 0")
+
+
+# This takes 10 s, so the other parts run meanwhile. A tracer stands in for a file system that hangs.
+say("the thread of a shard is blocked")
+PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT = 17, 0x4206, 0x4207
+blocked = Member("blocked", "127.0.0.1:%d" % free_ports(1)[0])
+Members([blocked])
+traced = shard_thread(blocked)
+if ptrace(PTRACE_SEIZE, traced):
+    atexit.register(ptrace, PTRACE_DETACH, traced)  # after a failure, before the nodes are killed
+    check(ptrace(PTRACE_INTERRUPT, traced), "the thread is stopped")
+else:
+    say("  left out: this machine does not allow ptrace")
+    traced = None
+
 say("a node starts with a clock that is two days behind")
 shift_clock(-2 * 86400)
 shifted = {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so"),
@@ -38,6 +66,7 @@ shifted = {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libclock_shi
            "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
 a, b, c = (Member(name, "127.0.0.1:%d" % port, environment=shifted if name == "c" else None)
            for name, port in zip("abc", free_ports(3)))
+os.remove(path("map"))
 members = Members([a, b, c])
 with open(path("daemon.log"), "wb") as output:
     daemon = subprocess.Popen([KHO, "--cluster", members.cluster, "repair", "--watch", "--json"],
@@ -79,4 +108,9 @@ check("--memory is" not in a.log(), "the default memory fits")
 log = Node("greedy", "--memory", "16T", "--reserve", "16T").start().log()
 check("warning --memory is 16777216 MiB, but " in log, "the node warns about memory")
 check("is too small" in log and "16777312 MiB are needed" in log, "the node warns about the volume")
+
+if traced:
+    wait_for("the node logs the blocked thread", lambda: "warning shard 0 is stalled" in blocked.log())
+    check(ptrace(PTRACE_DETACH, traced), "the thread continues")
+    wait_for("the node logs the end", lambda: "info shard 0 is no longer stalled" in blocked.log())
 done()
