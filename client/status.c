@@ -130,7 +130,8 @@ static bool status_is_shared(uint32_t stat)
     return stat == STAT_disk_free || stat == STAT_epoch || stat == STAT_recovery_ms ||
            stat == STAT_scrub_age || stat == STAT_disk_stalled_ms ||
            stat == STAT_writes_stalled_ms || stat == STAT_clock_behind_ms ||
-           stat == STAT_clock_ahead_ms || stat == STAT_epochs_behind;
+           stat == STAT_clock_ahead_ms || stat == STAT_epochs_behind ||
+           stat == STAT_clients_refused_ms;
 }
 
 static void status_frame(struct client *client, struct request *request,

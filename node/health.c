@@ -8,6 +8,8 @@
 
 static const uint64_t NS_PER_MS = 1000000;
 static const uint64_t CHECK_INTERVAL_NS = 1000000000;
+/* A series of refused clients ends after this long without a refusal. */
+static const uint64_t REFUSAL_GAP_NS = 5000000000;
 
 enum unit { UNIT_NONE, UNIT_COUNT, UNIT_MS };
 
@@ -22,6 +24,8 @@ static const struct condition {
     {STAT_writes_stalled_ms, UNIT_MS, "writes are stalled: none has completed for ",
      ", although the disk responds; check the limits on open files and memory",
      "writes are no longer stalled"},
+    {STAT_clients_refused_ms, UNIT_MS, "the connection limit has kept new clients out for ",
+     "; raise --connections", "the connection limit no longer keeps new clients out"},
     {STAT_clock_behind_ms, UNIT_MS, "the clock is behind the cluster's time by ",
      "; a node that is more than a day behind refuses writes; synchronise the clock",
      "the clock is no longer behind the cluster's time"},
@@ -59,6 +63,18 @@ static uint64_t boot_ms(struct kho_now now)
 void health_start(struct health *health, struct kho_now now)
 {
     health->cluster_boot_ms = boot_ms(now);
+}
+
+static bool refusing_clients(const struct health *health, struct kho_now now)
+{
+    return health->refused_ns != 0 && now.mono_ns - health->refused_ns < REFUSAL_GAP_NS;
+}
+
+void health_client_refused(struct health *health, struct kho_now now)
+{
+    if (!refusing_clients(health, now))
+        health->refusing_since_ns = now.mono_ns;
+    health->refused_ns = now.mono_ns;
 }
 
 /* A shard that has stored a new map is making progress, so its grace period starts again. */
@@ -128,6 +144,9 @@ void health_stats(const struct serve *serve, uint64_t *stats)
     if (!disk_slow && health->writes_since_ns != 0 && writes_waiting(serve) &&
         health->writes_durable == store_durable(serve->store))
         stats[STAT_writes_stalled_ms] = stalled_ms(health->writes_since_ns, now);
+    if (refusing_clients(health, now))
+        stats[STAT_clients_refused_ms] =
+            stalled_ms(health->refusing_since_ns, (struct kho_now){.mono_ns = health->refused_ns});
     wire_clock_stats((int64_t)(boot_ms(now) - health->cluster_boot_ms), stats);
     if (map_lagging(serve) && now.mono_ns - health->behind_since_ns >= KHO_MAP_LAG_MS * NS_PER_MS)
         stats[STAT_epochs_behind] = health->cluster_epoch - health->behind_epoch;

@@ -27,6 +27,9 @@ struct health {
     uint64_t writes_since_ns; /* since when writes have waited without progress; 0: none wait */
     uint64_t writes_durable;  /* the durable sequence at that time */
 
+    uint64_t refusing_since_ns; /* the first of the latest series of refused clients */
+    uint64_t refused_ns;        /* the last of that series; 0: no client was ever refused */
+
     uint64_t cluster_boot_ms; /* the cluster's wall time minus the monotonic time, modulo 2^64 */
 
     uint64_t cluster_epoch;   /* the epoch that clients use, if it is above this shard's; else 0 */
@@ -48,6 +51,8 @@ static inline void health_op_completed(struct op *op)
     queue_remove(&op->in_flight);
 }
 
+/* Records that a client was refused because all connections are in use. */
+void health_client_refused(struct health *health, struct kho_now now);
 /* Records that a client of this cluster uses the map of `epoch`. */
 void health_epoch_seen(struct serve *serve, uint64_t epoch);
 /* Records what a client found when it compared the nodes. It replaces what the shard believed. */

@@ -69,6 +69,7 @@ int serve_admit(struct serve *serve, bool admin)
     if (host->admitted < clients_max(serve) || admin || evict_one(serve))
         return 0;
     serve->refusals++;
+    health_client_refused(&serve->health, host->now);
     log_limit(serve);
     return KHO_ECONNLIMIT;
 }

@@ -24,6 +24,7 @@ const struct node_condition node_conditions[] = {
     {"memory_full", "memory_full", EXIT_OTHER, "full: no memory for new keys"},
     {"disk_low", "disk_low", EXIT_OTHER, "full to its reserve: takes no writes of users"},
     {"writes_stalled", "writes_stalled_ms", EXIT_OTHER, "writes stalled: see the node's log"},
+    {"connections_full", "clients_refused_ms", EXIT_OTHER, "full: refuses new clients"},
     {"map_outdated", "epochs_behind", EXIT_OTHER, "outdated map: the next read or write relays it"},
     {"clock_behind", "clock_behind_ms", EXIT_OTHER, "clock behind: synchronise it"},
     {"clock_ahead", "clock_ahead_ms", EXIT_OTHER, "clock ahead: synchronise it"},

@@ -308,6 +308,7 @@ enum wire_episode_kind {
       "how long writes have waited although the disk responds, if 10 s or more")                   \
     X(clock_behind_ms, "how far the clock is behind the cluster's time, if more than 60 s")        \
     X(clock_ahead_ms, "how far the clock is ahead of the cluster's time, if more than 60 s")       \
+    X(clients_refused_ms, "how long new clients have been refused, if 10 s or more")               \
     X(epochs_behind, "how many epochs the node's map is behind the cluster's")
 
 enum wire_stat {

@@ -248,6 +248,38 @@ static void test_damage(void **state)
     story_end(s);
 }
 
+/* A burst of clients beyond the connection limit is normal. Refusing them for 10 s is not. */
+static void test_connections_full(void **state)
+{
+    (void)state;
+    struct story *s = begin(9);
+    struct raw admitted[60], newcomer;
+    unsigned count = 0;
+    uint64_t start_ns = s->sim.now_ns;
+    while (s->sim.now_ns < start_ns + 15 * SIM_S) {
+        if (s->sim.now_ns < start_ns + 9 * SIM_S)
+            assert_int_equal(node_stat(&s->nodes[0], STAT_clients_refused_ms), 0);
+        if (raw_open(&newcomer, &s->nodes[0], &s->cluster->id, 1) != 0 ||
+            newcomer.hello.status != 0) {
+            raw_close(&newcomer);
+        } else {
+            struct raw *oldest = &admitted[count % KHO_COUNT_OF(admitted)];
+            if (count++ >= KHO_COUNT_OF(admitted))
+                raw_close(oldest);
+            *oldest = newcomer;
+        }
+        story_run_ms(s, 10);
+    }
+    assert_int_equal(logged("0: the connection limit has kept new clients out for 1"), 1);
+    assert_int_equal(seconds(node_stat(&s->nodes[0], STAT_clients_refused_ms)), 14);
+    for (unsigned i = 0; i < KHO_COUNT_OF(admitted); i++)
+        raw_close(&admitted[i]);
+    story_run_ms(s, 7000);
+    assert_int_equal(node_stat(&s->nodes[0], STAT_clients_refused_ms), 0);
+    assert_int_equal(logged("0: the connection limit no longer keeps new clients out"), 1);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -259,6 +291,7 @@ int main(void)
         cmocka_unit_test(test_false_epoch),
         cmocka_unit_test(test_disk_full_and_failed),
         cmocka_unit_test(test_damage),
+        cmocka_unit_test(test_connections_full),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
