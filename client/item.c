@@ -13,6 +13,10 @@
  * While the layout of its partition changes, both stamp and write need their majority in each of
  * the two layouts (R5, quorum.h).
  *
+ * A replica refuses a first-hand write that is far ahead of its clock, unless it has the preceding
+ * version. If the write only follows such a version on another replica, it is sent again as a copy
+ * (R6). Otherwise one far version on one replica would make the key unwritable.
+ *
  * Suspicion (R3): a suspect's answer raises the highest version but is no vote; all R answers stand
  * for a majority, too. A replica that can't say (R2) is neither. */
 #include "item.h"
@@ -289,14 +293,28 @@ static void item_stamp_done(struct client *client, struct item *item, struct kho
     item_write_begin(client, item, now);
 }
 
+/* Returns false if no correct node can have sent these numbers: no write could follow the version,
+ * or the node claims to have purged tombstones of the future. Other replicas then have to vote. */
+static bool item_stamp_plausible(const struct client *client,
+                                 const struct wire_probe_answer *answer, uint64_t wall_ms)
+{
+    return answer->version.counter < KHO_COUNTER_CEILING &&
+           (answer->floor <= client->map.floor ||
+            answer->floor <=
+                version_counter_at(wall_ms) + version_counter_at(KHO_COUNTER_AHEAD_MS));
+}
+
 static void item_stamp_answered(struct client *client, struct slot *slot,
                                 const struct wire_probe_answer *answer, bool suspect,
                                 uint64_t wall_ms, struct kho_now now)
 {
     struct item *item = slot->item;
-    item->highest = version_max(item->highest, answer->version);
-    item->floor = kho_max(item->floor, answer->floor);
-    if (answer->state == WIRE_UNKNOWN && !KHO_PLANTED(unknown_votes)) {
+    bool plausible = item_stamp_plausible(client, answer, wall_ms);
+    if (plausible) {
+        item->highest = version_max(item->highest, answer->version);
+        item->floor = kho_max(item->floor, answer->floor);
+    }
+    if (!plausible || (answer->state == WIRE_UNKNOWN && !KHO_PLANTED(unknown_votes))) {
         slot->unknown = true;
     } else {
         slot->replied = true;
@@ -388,6 +406,16 @@ static void item_refused(struct client *client, struct slot *slot, int status)
         item->refusal = status;
 }
 
+/* Returns true if a replica that refused the write as too far ahead is to get it as a copy: the
+ * version did not come from a clock, but follows an existing one or came with a token. The refusal
+ * shows that it is above the purge watermark, so the copy evades no check of R7. */
+static bool item_resend_as_copy(const struct slot *slot)
+{
+    const struct item *item = slot->item;
+    return slot->kind == SLOT_WRITE && !KHO_PLANTED(far_write_not_copied) &&
+           (item->token || item->version.counter == item->highest.counter + 1);
+}
+
 void item_write_answered(struct client *client, struct slot *slot, int status, struct kho_now now)
 {
     struct item *item = slot->item;
@@ -398,6 +426,9 @@ void item_write_answered(struct client *client, struct slot *slot, int status, s
         session_hold(slot->session, now);
         slot_ask(client, slot, SLOT_WRITE, now);
         return;
+    } else if (status == KHO_ETOOFAR && item_resend_as_copy(slot)) {
+        slot->maybe = slot->twice;
+        slot_ask(client, slot, SLOT_COPY, now);
     } else {
         item_refused(client, slot, status);
     }

@@ -89,7 +89,8 @@ static void lease_frame(struct client *client, struct request *request,
     if (lease->phase != LEASE_ASK || head->count != 1 || len != WIRE_LEASE_ANSWER)
         return;
     wire_lease_answer_decode(body, &lease->answer);
-    lease->heard = true;
+    /* Only a node of an earlier release grants a longer lease. The next node is asked instead. */
+    lease->heard = lease->answer.held || lease->answer.left_ms <= WIRE_LEASE_MS_MAX;
 }
 
 static void lease_told(struct client *client, struct request *request, int status,

@@ -362,6 +362,8 @@ void request_answered(struct client *client, struct session *session, const uint
         return;
     }
     session->asked_ns = now.mono_ns;
+    if (status == 0 && !wire_node_numbers_valid(head.epoch, head.durable))
+        status = KHO_EMALFORMED;
     struct way *way = status == 0 ? request_way_find(session, &head) : NULL;
     if (way == NULL) {
         session_break(client, session, status != 0 ? status : KHO_EMALFORMED, now);

@@ -393,6 +393,8 @@ static void session_hello_received(struct client *client, struct session *sessio
 {
     struct wire_hello_node hello;
     int status = wire_hello_node_decode(bytes, &hello);
+    if (status == 0 && (hello.status > 0 || !wire_node_numbers_valid(hello.epoch, hello.durable)))
+        status = KHO_EMALFORMED;
     if (status != 0) {
         session_break(client, session, status, now);
         return;

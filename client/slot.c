@@ -34,6 +34,16 @@ static bool slot_writes(const struct slot *slot)
     return slot->kind == SLOT_WRITE || slot->kind == SLOT_COPY;
 }
 
+/* Passes on the response to a write. A copy is a read repair, or a write that was sent again. */
+static void slot_write_answered(struct client *client, struct slot *slot, int status,
+                                struct kho_now now)
+{
+    if (records_write(slot->item->call))
+        item_write_answered(client, slot, status, now);
+    else
+        reader_copy_answered(client, slot, status, now);
+}
+
 static void slot_mark_sent(struct slot *slot)
 {
     slot->ask = SLOT_SENT;
@@ -76,10 +86,7 @@ static void large_frame(struct client *client, struct request *request,
     slot->ask = SLOT_IDLE;
     request_drop(client, request);
     client_release(client, large);
-    if (slot->kind == SLOT_COPY)
-        reader_copy_answered(client, slot, status, now);
-    else
-        item_write_answered(client, slot, status, now);
+    slot_write_answered(client, slot, status, now);
 }
 
 static bool slot_large_wait(struct client *client, struct slot *slot, struct kho_now now)
@@ -186,10 +193,8 @@ static void slot_failed(struct client *client, struct slot *slot, int status, st
         item_probe_answered(client, slot, &no_vote, false, UINT64_MAX, now);
     } else if (slot->kind == SLOT_READ) {
         reader_answered(client, slot, status, false, NULL, NULL, NULL, now);
-    } else if (slot->kind == SLOT_COPY) {
-        reader_copy_answered(client, slot, status, now);
     } else {
-        item_write_answered(client, slot, status, now);
+        slot_write_answered(client, slot, status, now);
     }
 }
 
@@ -271,10 +276,8 @@ static bool batch_write_frame(struct client *client, struct batch *batch,
         if (status > 0)
             return false;
         struct slot *slot = batch_take(batch, batch->answered++);
-        if (slot != NULL && batch->kind == SLOT_COPY)
-            reader_copy_answered(client, slot, status, now);
-        else if (slot != NULL)
-            item_write_answered(client, slot, status, now);
+        if (slot != NULL)
+            slot_write_answered(client, slot, status, now);
     }
     return true;
 }

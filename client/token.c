@@ -5,7 +5,7 @@
  *     4   1 format     1
  *     5   1 flags      1: a deletion
  *     6   2 reserved, 0
- *     8   8 counter    of the version, 1 to KHO_COUNTER_MAX
+ *     8   8 counter    of the version, 1 to KHO_COUNTER_CEILING
  *    16   4 writer
  *    20   4 value_len
  *    24  16 key        XXH3-128 over the key, seeded with the XXH3-64 of the collection's name
@@ -53,7 +53,7 @@ int token_check(const struct kho_token *token, struct item *item)
     struct kho_token expected;
     item->version = (struct version){.counter = kho_load64(token->bytes + 8),
                                      .writer = kho_load32(token->bytes + 16)};
-    if (item->version.counter >= 1 && item->version.counter <= KHO_COUNTER_MAX) {
+    if (item->version.counter >= 1 && item->version.counter <= KHO_COUNTER_CEILING) {
         token_encode(item, expected.bytes);
         if (memcmp(expected.bytes, token->bytes, sizeof expected.bytes) == 0)
             return 0;

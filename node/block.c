@@ -153,7 +153,7 @@ int block_next(const uint8_t *raw, uint32_t raw_len, uint32_t *offset, struct re
     KHO_ASSERT(*offset <= raw_len);
     if (*offset == raw_len)
         return 0;
-    int n = record_decode(raw + *offset, raw_len - *offset, ret_record);
+    int n = block_record_decode(raw + *offset, raw_len - *offset, ret_record);
     if (n < 0)
         return n;
     *offset += (uint32_t)n;

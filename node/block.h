@@ -89,6 +89,14 @@ uint32_t block_pack(const uint8_t *raw, uint32_t raw_len, uint8_t *to, uint8_t *
 /* Unpacks a body whose hash was checked into `to` (raw_len bytes). 0, or KHO_EMALFORMED. */
 int block_unpack(const struct block_head *head, const uint8_t *body, uint8_t *to);
 bool block_body_matches(const struct block_head *head, const uint8_t *body);
+/* As record_decode(), for a record from the disk: its counter is version_counter_stored(). */
+static inline int block_record_decode(const uint8_t *from, size_t len, struct record *ret_record)
+{
+    int size = record_decode(from, len, ret_record);
+    if (size > 0)
+        ret_record->version.counter = version_counter_stored(ret_record->version.counter);
+    return size;
+}
 /* Walks unpacked records: the next one from *offset on, which is advanced. 1; 0 at the end;
  * KHO_EMALFORMED. */
 int block_next(const uint8_t *raw, uint32_t raw_len, uint32_t *offset, struct record *ret_record);

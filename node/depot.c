@@ -62,6 +62,9 @@ void depot_map_adopt(struct depot *depot, const struct map *map)
     depot->map = *map;
     depot->epoch = map->epoch;
     depot->self = map_node_by_incarnation(map, &depot->options.incarnation);
+    depot->floor_fell = false;
+    for (uint32_t p = 0; p < depot->manifest.partitions; p++)
+        depot->floor_fell |= depot->manifest.floors[p].floor > map->floor;
 }
 
 uint64_t depot_since(const struct depot *depot, const struct map *map, uint32_t partition)

@@ -53,6 +53,7 @@ struct depot {
     struct map map;           /* in force; bytes NULL: none */
     int self;                 /* this node's index in it, -1: not in it */
     uint64_t epoch;           /* the map's, 0: none */
+    bool floor_fell;          /* the map's purge watermark is below that of some partition */
     struct index *index;      /* made with the first map */
     bool no_space;            /* the next segment found no room */
     bool space_told;          /* an event said so, since the last segment was made */

@@ -11,7 +11,8 @@ static_assert(BLOCK_RAW_MAX < 0xFFFF, "an offset fits 16 bits and is never all o
 
 static inline struct version version_at(const uint8_t *head)
 {
-    return (struct version){.counter = kho_load64(head + 8), .writer = kho_load32(head + 16)};
+    return (struct version){.counter = version_counter_stored(kho_load64(head + 8)),
+                            .writer = kho_load32(head + 16)};
 }
 
 static inline uint64_t version_hash(struct version version)
@@ -96,7 +97,7 @@ bool directory_next(const struct directory *directory, struct directory_search *
         const uint8_t *head = raw + offset; /* whole: directory_fill() saw to it */
         if (kho_load32(head) == search->collection &&
             version_compare(version_at(head), search->version) == 0 &&
-            record_decode(head, directory->raw_len - offset, ret_record) > 0)
+            block_record_decode(head, directory->raw_len - offset, ret_record) > 0)
             return true;
     }
     return false;

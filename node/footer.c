@@ -582,7 +582,8 @@ void footer_take(struct footer_cursor *cursor, struct footer_entry *ret_entry)
         .collection = cursor->collection,
         .partition = cursor->partition,
         .tag = tag_at(f, i),
-        .version = {.counter = value_at(f, COUNTER, i) + f->head.counter_base,
+        .version = {.counter =
+                        version_counter_stored(value_at(f, COUNTER, i) + f->head.counter_base),
                     .writer = (uint32_t)value_at(f, WRITER, i) + f->head.writer_base},
         .value_bytes = (uint32_t)(size / 2),
         .place = (uint32_t)value_at(f, PLACE, i) + f->head.place_base,

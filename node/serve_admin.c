@@ -6,6 +6,7 @@
  * the map is decided at its home node only, by compare-and-swap (R5); a map that isn't newer, isn't
  * valid or doesn't name this folder is refused; an episode is closed only under an epoch above the
  * one in which it opened (R2). */
+#include "map_limits.h"
 #include "serve.h"
 
 #include <errno.h>
@@ -98,6 +99,20 @@ static int map_check_relayed(const struct serve *serve, const struct map *next)
     return replaced ? KHO_ENOTHOME : 0;
 }
 
+/* Returns as map_limits_check(), and logs why a map is refused. */
+static int map_admit(struct serve *serve, const struct map *next, enum map_standing standing)
+{
+    const char *reason = NULL;
+    int status =
+        map_limits_check(store_map(serve->store), next, standing, serve->host.now.wall_ms, &reason);
+    if (status == KHO_EMAPLIMIT)
+        world_event(serve->world, EVENT_WARNING,
+                    "refused a cluster map of epoch %llu: %s; check this node's clock and the "
+                    "program that sent the map",
+                    (unsigned long long)next->epoch, reason);
+    return status;
+}
+
 static int map_push(struct conn *conn, const uint8_t *body, uint32_t len, struct request *request,
                     bool *ret_done)
 {
@@ -114,6 +129,8 @@ static int map_push(struct conn *conn, const uint8_t *body, uint32_t len, struct
         status = map_decide(serve, kho_load64(body), kho_load64(body + 8), &next);
     else if (body[16] == KHO_PUSH_RELAY)
         status = map_check_relayed(serve, &next);
+    if (status == 0)
+        status = map_admit(serve, &next, (enum map_standing)body[16]);
     if (status < 0)
         return status;
     return store_map_set(serve->store, bytes, length, request, 0, serve->host.now, ret_done);

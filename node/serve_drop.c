@@ -57,7 +57,7 @@ enum serve_verdict serve_drop(struct conn *conn, const struct wire_head *head, c
     for (uint32_t i = 0; i < head->count; i++) {
         struct wire_drop_ask ask;
         wire_drop_ask_decode(body + (size_t)i * WIRE_DROP_ASK, &ask);
-        statuses[i] = store_drop(serve->store, ask.partition, ask.counter);
+        statuses[i] = store_drop(serve->store, ask.partition, ask.counter, serve->host.now);
     }
     serve_answer_statuses(conn, head->type, head->request, head->count, statuses);
     return SERVE_DONE;

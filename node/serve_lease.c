@@ -24,6 +24,8 @@ enum serve_verdict serve_lease(struct conn *conn, const struct wire_head *head, 
         serve_answer(conn, head->type, head->request, KHO_EDENIED);
         return SERVE_DONE;
     }
+    if (ask.ttl_ms > WIRE_LEASE_MS_MAX && !KHO_PLANTED(lease_unbounded))
+        ask.ttl_ms = WIRE_LEASE_MS_MAX;
     struct wire_lease_answer answer = {.held = now_ns >= lease->until_ns ||
                                                kho_id_equal(&lease->holder, &ask.holder)};
     if (answer.held) {

@@ -84,7 +84,7 @@ void store_room_awaited(struct store *store, struct kho_now now);
  * source was read. 0 with *ret_sequence (one that is reached already, if an equal or higher version
  * is durable). KHO_ECONFLICT (R6: same version, other content hash, where the hash is at hand: in a
  * commit in flight or the cache), KHO_ESTALE, KHO_EDROPPED (R7), KHO_EFULL, KHO_ENOSPACE,
- * KHO_EREADONLY, KHO_ETOOFAR (R6, first-hand only). */
+ * KHO_EREADONLY, KHO_ETOOFAR (R6). */
 int store_write(struct store *store, uint32_t partition, struct key_hash hash,
                 const struct record *record, bool copy, uint64_t drops, struct kho_now now,
                 uint64_t *ret_sequence);
@@ -252,8 +252,9 @@ void store_tombstones(const struct store *store, uint32_t collection, uint32_t p
                       struct wire_tombstones_answer *ret_answer);
 /* Drops the partition's tombstones at or below `counter`, in all collections: who asks has shown
  * that all replicas have them, and nothing older, or that one has dropped them. 0, also where there
- * is none any more; KHO_EMALFORMED: above the map's floor; KHO_ENOMAP; KHO_ESTOPPING. */
-int store_drop(struct store *store, uint32_t partition, uint64_t counter);
+ * is none any more; KHO_EMALFORMED: above the map's floor; KHO_ENOTPURGEABLE: the counter is too
+ * recent, or a tombstone may shadow an older version in this log; KHO_ENOMAP; KHO_ESTOPPING. */
+int store_drop(struct store *store, uint32_t partition, uint64_t counter, struct kho_now now);
 
 /* --- The map (R5) ----------------------------------------------------------------------------- */
 

@@ -5,7 +5,10 @@
  * stand against, and what is late is refused by the floor. They go from the index. In the log they
  * are dead from then on; the next start finds them there and drops them again, by the partition's
  * own floor. If that isn't durable yet when the power fails, they are back, and are dropped by
- * whoever asks next. */
+ * whoever asks next.
+ *
+ * The shard checks for itself what it can know: that the tombstones are old enough, and that they
+ * shadow nothing in its own log. */
 #include "live.h"
 #include "sift.h"
 #include "store_inside.h"
@@ -123,7 +126,30 @@ static void partition_drop(struct store *store, uint32_t partition, uint64_t cou
         table_drop(store, ids[i], partition, counter, counted);
 }
 
-int store_drop(struct store *store, uint32_t partition, uint64_t counter)
+/* Returns true if the shard may raise the partition's purge watermark to `counter`. A replica that
+ * has no such tombstones, such as a new one, need not wait for a scrub pass. */
+static bool may_purge(const struct depot *depot, uint32_t partition, uint64_t counter,
+                      struct kho_now now)
+{
+    if (counter > sift_old(depot, now))
+        return false;
+    if (counter <= clean_to(depot, partition, now))
+        return true;
+    uint32_t ids[KHO_MAP_COLLECTIONS_MAX];
+    uint32_t collections = index_collections(depot->index, KHO_ALL, ids, KHO_MAP_COLLECTIONS_MAX);
+    struct index_entry entries[INDEX_TOMBSTONES];
+    uint32_t found = 0;
+    for (uint32_t i = 0; i < collections && found == 0; i++) {
+        struct key_tag from = {0};
+        bool more = true;
+        while (more && found == 0)
+            more =
+                index_tombstones(depot->index, ids[i], partition, counter, &from, entries, &found);
+    }
+    return found == 0;
+}
+
+int store_drop(struct store *store, uint32_t partition, uint64_t counter, struct kho_now now)
 {
     struct depot *depot = &store->depot;
     if (store->phase != STORE_READY)
@@ -132,6 +158,8 @@ int store_drop(struct store *store, uint32_t partition, uint64_t counter)
         return KHO_ENOMAP;
     if (counter > depot->map.floor && !KHO_PLANTED(dropped_unraised))
         return KHO_EMALFORMED;
+    if (!may_purge(depot, partition, counter, now) && !KHO_PLANTED(fresh_tombstone_purged))
+        return KHO_ENOTPURGEABLE;
     struct floor *floor = &depot->manifest.floors[partition];
     partition_drop(store, partition, counter, true);
     if (counter <= floor->floor)

@@ -56,12 +56,18 @@ static int same_check(struct store *store, struct key_tag tag, const struct reco
     return 0;
 }
 
-/* R6: a first-hand counter further ahead than a day of all that is known here. */
-static bool too_far(uint64_t counter, uint64_t known, uint64_t floor, struct kho_now now)
+/* R6: returns true if the counter is above the limit of all writes, or if a first-hand counter is
+ * more than a day above the clock, the key's counter and the purge watermark. */
+static bool too_far(uint64_t counter, bool copy, uint64_t known, uint64_t floor, struct kho_now now)
 {
-    uint64_t base = kho_max(version_counter_at(now.wall_ms), kho_max(known, floor));
-    uint64_t ahead = version_counter_at(KHO_COUNTER_AHEAD_MS);
-    return base < KHO_COUNTER_MAX - ahead && counter > base + ahead;
+    uint64_t clock = version_counter_at(now.wall_ms);
+    uint64_t day = version_counter_at(KHO_COUNTER_AHEAD_MS);
+    if (counter <= kho_min(clock + day, KHO_COUNTER_CEILING))
+        return false;
+    if (copy)
+        return counter > version_counter_limit(now.wall_ms, known) && !KHO_PLANTED(copy_unbounded);
+    return counter > kho_max(clock, kho_max(known, floor)) + day ||
+           counter > version_counter_limit(now.wall_ms, known);
 }
 
 /* R7. First-hand, what is at or below the map's floor may be of before a delete that nobody knows
@@ -73,9 +79,10 @@ static int floor_check(const struct depot *depot, uint32_t partition, const stru
 {
     const struct floor *floor = &depot->manifest.floors[partition];
     uint64_t counter = record->version.counter;
-    if (!copy)
-        return counter <= depot->map.floor && (absent || record_is_tombstone(record)) ? KHO_ESTALE
-                                                                                      : 0;
+    if (!copy) {
+        bool late = counter <= depot->map.floor || (depot->floor_fell && counter <= floor->floor);
+        return late && (absent || record_is_tombstone(record)) ? KHO_ESTALE : 0;
+    }
     return absent && counter <= floor->floor && drops != floor->drops ? KHO_EDROPPED : 0;
 }
 
@@ -115,7 +122,7 @@ static int judge(struct store *store, uint32_t partition, struct key_tag tag,
     log_look(&store->log, record->collection, partition, tag, record, &look);
     uint64_t known =
         kho_max(there ? durable->version.counter : 0, look.found ? look.version.counter : 0);
-    if (!copy && too_far(record->version.counter, known, depot->map.floor, now))
+    if (too_far(record->version.counter, copy, known, depot->map.floor, now))
         return KHO_ETOOFAR;
     if (look.same) {
         *ret_sequence = KHO_PLANTED(retry_acked_early) ? store->log.durable : look.same_sequence;

@@ -36,7 +36,9 @@
     X(ESTALE, -1023, "the write is at or below the floor of deletes and its key is absent")        \
     X(EDROPPED, -1024, "deletes were dropped since the source was read; read it again")            \
     X(ECONFLICT, -1025, "another value was stored under the same version")                         \
-    X(ETOOFAR, -1026, "the version is more than a day ahead of the node's clock")                  \
+    X(ETOOFAR, -1026,                                                                              \
+      "the version is too far ahead of the node's clock (a day for a write, 100 years for a "      \
+      "copy); check the clocks of the nodes")                                                      \
     X(EFULL, -1027, "the node's memory limit is reached: new keys are refused")                    \
     X(ENOSPACE, -1028, "the node's disk is full to its reserve")                                   \
     X(EREADONLY, -1029, "a write to the node's disk failed: the shard takes no more writes")       \
@@ -59,6 +61,12 @@
       "access is refused; where etcd decides, check its user, password, grant and certificate")    \
     X(ECOLLISION, -1040, "two keys share their hash; the record's value is unknown")               \
     X(ESTOPPING, -1041, "the node is stopping")                                                    \
+    X(EMAPLIMIT, -1068,                                                                            \
+      "the node refused a cluster map that breaks a protocol limit; the node's log names the "     \
+      "field")                                                                                     \
+    X(ENOTPURGEABLE, -1069,                                                                        \
+      "a tombstone is too recent to be purged or may still shadow an older version; a later "      \
+      "repair purges it")                                                                          \
     X(EINTERNAL, -1042, "a bug in kho")                                                            \
     X(ETOOLARGE, -1043, "the map or message would pass the largest frame (256 KiB)")               \
     X(EMOVING, -1044, "the layout of the cluster changes; 'kho repair' brings that to its end")    \

@@ -451,8 +451,8 @@ KHO_API int kho_repair(struct kho *client, const struct kho_repair_options *opti
  * at work is enough. */
 #define KHO_LEASE_NAME 40
 struct kho_lease {
-    int held;         /* by this client, for the ttl_ms that it asked for */
-    uint32_t left_ms; /* else how long the other one's lasts, which may be renewed */
+    int held;         /* by this client */
+    uint32_t left_ms; /* how long the lease lasts unless its holder renews it: 60 s at most */
     const char *name; /* whose it is: the name that the holder gave; lent for the callback */
 };
 typedef void (*kho_lease_cb)(struct kho *client, int status, const struct kho_lease *lease,

@@ -10,8 +10,9 @@
  *                        4 where there is a floor, since who doesn't know it brings deletes back
  *     8  16 cluster      id, drawn at creation, never zero
  *    24   8 epoch        1 at creation, one more with each change; below 2^32
- *    32  16 hash         XXH3-128, canonical order, of all that follows this field, seeded with the
- *                        XXH3-64 of the 32 bytes before it
+ *    32  16 hash         XXH3-128, canonical order (big-endian, high half first), of all that
+ *                        follows this field, seeded with the XXH3-64 of the 32 bytes before it.
+ *                        Frames and HELLO carry its first 8 bytes, in the same order, as map_hash
  *    48   8 seed         of the key hash
  *    56   4 partitions   P: a power of two, 1 to 8,192
  *    60   1 R            replicas, 1 to 7
@@ -81,6 +82,9 @@
 /* It travels in one frame, behind the head of MAP_PUSH. */
 #define KHO_MAP_SIZE_MAX       ((256u << 10) - 64u - 24u)
 #define KHO_PARTITIONS_DEFAULT 4096u
+/* Limits on a pushed map (node/map_limits.h). */
+#define KHO_MAP_EPOCH_SKIP_MAX (1u << 20)
+#define KHO_MAP_FLOOR_AHEAD_MS (50 * KHO_YEAR_MS)
 
 enum map_node_state {
     MAP_NODE_JOINING = 1,
@@ -118,7 +122,7 @@ struct map {
     uint32_t length;
     struct kho_id cluster;
     uint64_t epoch;
-    uint64_t hash; /* low 64 bits of the hash: what frames and HELLO carry */
+    uint64_t hash; /* first 8 bytes of the hash: what frames and HELLO carry */
     uint64_t seed;
     uint32_t partitions;
     uint8_t replicas, write_quorum, read_quorum, width;

@@ -74,6 +74,15 @@
     X(repair_raises_version, "a repair copies a record under a new version")                       \
     X(repair_takes_first, "a repair copies the version that it was told first, not the highest")   \
     X(repair_skips_deletes, "a repair doesn't copy tombstones")                                    \
+    X(copy_unbounded, "a node accepts a copy with any counter")                                    \
+    X(limit_without_step, "a node refuses the successor of a version at the counter limit")        \
+    X(far_write_not_copied,                                                                        \
+      "a write gives up on replicas that lack the far version that it follows")                    \
+    X(epoch_unbounded, "a node accepts a map with any epoch")                                      \
+    X(floor_unbounded, "a node accepts a map with any purge watermark")                            \
+    X(lease_unbounded, "a node grants a lease of any length")                                      \
+    X(fresh_tombstone_purged,                                                                      \
+      "a node purges every tombstone at or below the map's watermark on request")                  \
     X(dropped_unraised, "old tombstones are dropped though the floor hasn't risen")
 
 enum kho_planted {

@@ -3,7 +3,7 @@
  *   off len field
  *     0   4 collection   id of the collection
  *     4   2 key_len      1 to 1,024
- *     6   1 flags        KHO_RECORD_TOMBSTONE; others reserved (promise), must be 0
+ *     6   1 flags        KHO_RECORD_TOMBSTONE (1); others reserved (promise), must be 0
  *     7   1 codec        of the value bytes: 0 none; 1 LZ4, compressed by the writer, once for all
  *                        replicas: pieces of at most 64 KiB raw (piece.h). Every node and client
  *                        takes it; whoever copies a record copies its bytes as they are
@@ -13,7 +13,8 @@
  *    24   4 stored_len   length of the value bytes that follow; equals raw_len where codec is 0;
  *                        where it is 1, less, but more than a 255th of it, as LZ4 has it
  *    28   4 expiry       reserved, must be 0
- *    32  16 hash         XXH3-128 of the uncompressed value (content_hash); zero for a tombstone
+ *    32  16 hash         XXH3-128 of the uncompressed value (content_hash), unseeded, in canonical
+ *                        order (big-endian, high half first); zero for a tombstone
  *    48   … key, then stored_len value bytes
  *
  * A version names one value (R6) by its content hash: the same value may have other bytes here.

@@ -13,6 +13,13 @@
 #define KHO_COUNTER_TIME_BITS 20
 /* R6: a first-hand counter further than this above the node's time, index and floor is refused. */
 #define KHO_COUNTER_AHEAD_MS (UINT64_C(24) * 60 * 60 * 1000)
+#define KHO_YEAR_MS          (KHO_COUNTER_AHEAD_MS * 1461 / 4)
+/* R6: a counter further than this above the node's time is refused, even in a copy, unless it is at
+ * most KHO_COUNTER_STEP above the counter that the node has for the key. */
+#define KHO_COUNTER_COPY_AHEAD_MS (100 * KHO_YEAR_MS)
+#define KHO_COUNTER_STEP          256u
+/* No write has a higher counter. It stands for 1 January 2200. */
+#define KHO_COUNTER_CEILING (UINT64_C(7258118400000) << KHO_COUNTER_TIME_BITS)
 
 struct version {
     uint64_t counter;
@@ -36,11 +43,31 @@ static inline struct version version_max(struct version a, struct version b)
     return version_compare(a, b) < 0 ? b : a;
 }
 
-/* The smallest counter of a millisecond. A wall time beyond the year 280,000 saturates. */
+/* The smallest counter of a millisecond. A wall time beyond the year 2248 saturates. */
 static inline uint64_t version_counter_at(uint64_t wall_ms)
 {
     uint64_t limit = KHO_COUNTER_MAX >> KHO_COUNTER_TIME_BITS;
     return (wall_ms > limit ? limit : wall_ms) << KHO_COUNTER_TIME_BITS;
+}
+
+/* Returns the highest counter that a node accepts for a key (R6). `known` is the counter that the
+ * node has for the key, or 0. The step keeps a key at the limit writable. The clock gains 2^20
+ * counters per millisecond, which is faster than steps can follow, so the other replicas soon
+ * accept such a version, too. See client/doc/protocol-limits.md. */
+static inline uint64_t version_counter_limit(uint64_t wall_ms, uint64_t known)
+{
+    uint64_t by_clock = version_counter_at(wall_ms) + version_counter_at(KHO_COUNTER_COPY_AHEAD_MS);
+    uint64_t by_key = known + (KHO_PLANTED(limit_without_step) ? 0 : KHO_COUNTER_STEP);
+    return kho_min(kho_max(by_clock, by_key), KHO_COUNTER_CEILING);
+}
+
+/* Returns the counter that a node uses for one that it reads from its disk. Earlier releases stored
+ * counters up to KHO_COUNTER_MAX, which no write could follow. Every replica reads those above the
+ * ceiling as 140 years earlier: that keeps their order, and puts them below the limit above. */
+static inline uint64_t version_counter_stored(uint64_t counter)
+{
+    return counter > KHO_COUNTER_CEILING ? counter - version_counter_at(140 * KHO_YEAR_MS)
+                                         : counter;
 }
 
 /* The counter of a put: above everything the majority has, above the floor, and

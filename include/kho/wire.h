@@ -5,7 +5,11 @@
  * both sides send *frames*: a head of 64 bytes and a body, at most 256 KiB together. A request
  * carries many operations of one type; its answer names it by `request`. Answers come in any order,
  * and an answer may come as several frames: all but the last have KHO_FRAME_MORE. All integers are
- * little-endian; reserved fields are sent as 0 and refused otherwise.
+ * little-endian. Reserved fields are sent as 0. A node refuses a frame in which one is not 0, but
+ * ignores those of HELLO and of a map. Hashes are unseeded unless a seed is named.
+ *
+ * client/doc/protocol-limits.md gives the limit of every number in these messages, and
+ * tests/unit/wire_vectors.txt has examples of their bytes.
  *
  * HELLO, client to node (64)                  HELLO, node to client (128)
  *   off len field                               off len field
@@ -19,7 +23,7 @@
  *    40  16 reserved                             32  16 incarnation
  *    56   8 XXH3-64 of the 56 bytes before       48  16 boot       drawn at each start
  *                                                64   8 epoch      of the node's map, 0: none
- *                                                72   8 map_hash   low 64 bits of the map's hash
+ *                                                72   8 map_hash   bytes 32 to 39 of the map
  *                                                80   8 durable    the shard's durable sequence
  *                                                88   8 wall_ms
  *                                                96   8 features   KHO_FEATURE_*
@@ -31,7 +35,8 @@
  *     4   1 type        enum wire_type; an answer has the type of its request
  *     5   1 flags       KHO_FRAME_*
  *     6   2 count       of entries in the body
- *     8   8 checksum    XXH3-64 of the frame with these 8 bytes as zero
+ *     8   8 checksum    XXH3-64 of the body, even an empty one, with a seed. The seed is the
+ *                       XXH3-64 of 56 bytes: bytes 0 to 7 of this head, then bytes 16 to 63
  *    16   8 request     chosen by the client, unique among its requests under way
  *    24   8 epoch       request: of the map it was asked under; answer: of the node's map
  *    32   8 map_hash    the same map's
@@ -41,7 +46,8 @@
  *                       body is empty, or, for KHO_EEPOCHOLD, the node's map
  *    60   4 reserved
  *
- * HELLO and MAP are exempt from the check of epoch and cluster; STATUS from that of the epoch.
+ * HELLO, MAP and MAP_PUSH are exempt from the check of epoch and cluster; STATUS from that of the
+ * epoch.
  *
  * Bodies (request -> answer). Entries follow one another without padding. A record's value may have
  * been compressed by its writer (record.h, codec 1), wherever a record stands: all that speak this
@@ -115,7 +121,8 @@
  *           whole table; counter 0 doesn't.
  *   DROP    { partition 4, reserved 4, counter 8 } x count -> { status 4, reserved 4 } x count:
  *           the partition's tombstones up to there go, in all collections. KHO_EMALFORMED: above
- *           the map's floor.
+ *           the map's floor. KHO_ENOTPURGEABLE: the counter is too recent by the node's clock, or
+ *           there are such tombstones and the counter is above `clean`.
  *   NOTICE  Sent by the node without a request, and only to a client that set KHO_CLIENT_NOTICES.
  *           It has no body, and `request` is 0. Status 0 is a heartbeat: the node is alive, and
  *           the client's requests are being served or wait for their turn. Status KHO_ECONNLIMIT
@@ -139,7 +146,7 @@
  *           several programs that could. It is the holder's for ttl_ms where nobody else has it;
  *           ttl_ms 0 gives it back. held 0: another one's, `name`, for left_ms more. The shard
  *           that is asked keeps it in memory: it is advice, and nothing is refused for want of
- *           it.
+ *           it. A ttl_ms above WIRE_LEASE_MS_MAX is shortened to that.
  *   PULL    { segment 8, offset 8, until 8, limit 4, frame 4, wanted 1 x partitions of the map,
  *           collection 4 or nothing }, count 1: small records of many partitions, in the order in
  *           which they lie on the disk: of all collections for a replica that lacks most of them,
@@ -177,7 +184,9 @@
 #define KHO_TOMBSTONES_ASKS   16u
 #define KHO_LIST_RECORD_MAX   (64u << 10)
 #define KHO_ALL               0xFFFFFFFFu
-#define KHO_PULL_NOTHING      255u /* of a partition: nothing of it is wanted */
+#define WIRE_LEASE_MS_MAX     60000u
+#define WIRE_DURABLE_MAX      (UINT64_C(1) << 56) /* no log reaches this sequence */
+#define KHO_PULL_NOTHING      255u                /* of a partition: nothing of it is wanted */
 
 /* HELLO flags of a client. A node ignores the flags that it does not know. */
 #define KHO_CLIENT_NOTICES 1u /* the client accepts NOTICE frames */

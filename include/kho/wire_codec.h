@@ -9,6 +9,13 @@
 #include <kho/hash.h>
 #include <kho/wire.h>
 
+/* Returns false if no node can have this epoch or this durable sequence. A client keeps the highest
+ * of each, and would otherwise refuse the node's correct responses afterwards. */
+static inline bool wire_node_numbers_valid(uint64_t epoch, uint64_t durable)
+{
+    return epoch <= UINT32_MAX && durable <= WIRE_DURABLE_MAX;
+}
+
 /* --- HELLO ------------------------------------------------------------------------------------ */
 
 static inline void wire_hello_client_encode(const struct wire_hello_client *h, uint8_t *to)

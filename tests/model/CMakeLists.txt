@@ -6,7 +6,7 @@ target_compile_options(kho-models PRIVATE -O2)
 target_link_libraries(kho-models PRIVATE kho_flags_plain PkgConfig::XXHASH)
 
 # With all clauses a model holds; without any one of them the walk finds a loss.
-foreach(model register damage floors mapchange authority)
+foreach(model register limits damage floors mapchange authority)
   add_test(NAME model.${model} COMMAND kho-models --model ${model})
   set_tests_properties(model.${model} PROPERTIES LABELS model TIMEOUT 600)
 endforeach()

@@ -20,8 +20,8 @@
 /* A walk of more states has got out of hand: 1 GiB and more. */
 #define STATES_MAX 30000000u
 
-static const struct model *const models[] = {&model_register, &model_damage, &model_floors,
-                                             &model_mapchange, &model_authority};
+static const struct model *const models[] = {&model_register, &model_limits,    &model_damage,
+                                             &model_floors,   &model_mapchange, &model_authority};
 
 static struct {
     const char *model, *without, *json;

@@ -5,6 +5,7 @@
 #include "engine.h"
 
 extern const struct model model_register;
+extern const struct model model_limits;
 extern const struct model model_damage;
 extern const struct model model_floors;
 extern const struct model model_mapchange;

@@ -117,3 +117,80 @@ int raw_map_push(struct node *node, const uint8_t *map, size_t len)
     raw_close(&raw);
     return rc;
 }
+
+int raw_request(struct node *node, uint32_t partition, uint8_t type, uint8_t flags,
+                const void *body, size_t len)
+{
+    struct raw raw;
+    struct wire_head head = {0};
+    const uint8_t *response = NULL;
+    int rc = raw_open_shard(&raw, node, partition % node->shard_count, NULL, 0);
+    if (rc == 0)
+        rc = raw.hello.status;
+    if (rc == 0) {
+        raw_send(&raw, type, flags, 1, raw.hello.epoch, raw.hello.map_hash, body, len);
+        rc = raw_receive(&raw, &head, &response);
+    }
+    if (rc == 0)
+        rc = head.length == KHO_FRAME_HEAD + WIRE_STATUS_ANSWER ? (int32_t)kho_load32(response)
+                                                                : head.status;
+    raw_close(&raw);
+    return rc;
+}
+
+size_t raw_write_encode(const char *key, const char *value, uint64_t counter, bool copy,
+                        uint8_t *to)
+{
+    struct record record = {.collection = 1,
+                            .key = (const uint8_t *)key,
+                            .key_len = (uint16_t)strlen(key),
+                            .flags = value == NULL ? KHO_RECORD_TOMBSTONE : 0,
+                            .version = {.counter = counter, .writer = UINT32_MAX},
+                            .value = (const uint8_t *)value};
+    if (value != NULL) {
+        record.raw_len = record.stored_len = (uint32_t)strlen(value);
+        record.hash = content_hash(value, record.raw_len);
+    }
+    size_t before = copy ? WIRE_DROPS : 0;
+    KHO_ASSERT(before + record_size(&record) <= RAW_WRITE_MAX);
+    kho_store64(to, 0);
+    return before + record_encode(&record, to + before);
+}
+
+uint32_t raw_partition(const struct cluster *cluster, const char *key)
+{
+    return (uint32_t)(key_hash(1, key, strlen(key), cluster->map_seed).low &
+                      (cluster->options.partitions - 1));
+}
+
+int raw_write(struct node *node, const char *key, const char *value, uint64_t counter, bool copy)
+{
+    uint8_t body[RAW_WRITE_MAX];
+    size_t len = raw_write_encode(key, value, counter, copy, body);
+    return raw_request(node, raw_partition(node->cluster, key), WIRE_WRITE,
+                       copy ? KHO_FRAME_COPY : 0, body, len);
+}
+
+int raw_drop(struct node *node, const char *key, uint64_t counter)
+{
+    uint8_t body[WIRE_DROP_ASK];
+    struct wire_drop_ask ask = {.partition = raw_partition(node->cluster, key), .counter = counter};
+    wire_drop_ask_encode(&ask, body);
+    return raw_request(node, ask.partition, WIRE_DROP, 0, body, sizeof body);
+}
+
+uint8_t *raw_map_forge(const struct map *map, uint64_t epoch, uint64_t floor)
+{
+    uint8_t *bytes = malloc(map->length);
+    KHO_ASSERT(bytes != NULL);
+    memcpy(bytes, map->bytes, map->length);
+    kho_store64(bytes + 24, epoch);
+    if (floor > 0) {
+        kho_store16(bytes + 6, (uint16_t)kho_max(kho_load16(bytes + 6), 4));
+        kho_store16(bytes + 70, (uint16_t)(kho_load16(bytes + 70) | KHO_MAP_FLAG_FLOOR));
+        kho_store64(bytes + 116, floor);
+    }
+    struct kho_id hash = map_hash(bytes, map->length);
+    memcpy(bytes + 32, hash.bytes, 16);
+    return bytes;
+}

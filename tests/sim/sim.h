@@ -37,6 +37,7 @@ struct sim_item {
     X(pause)                                                                                       \
     X(long_pause)                                                                                  \
     X(client_crash)                                                                                \
+    X(bad_request)                                                                                 \
     X(cancel)                                                                                      \
     X(clock_jump)                                                                                  \
     X(clock_hour)                                                                                  \

@@ -20,6 +20,7 @@ static const uint8_t rarity[SIM_FAULT_COUNT] = {
     [SIM_FAULT_pause] = 3,
     [SIM_FAULT_long_pause] = 1,
     [SIM_FAULT_client_crash] = 16,
+    [SIM_FAULT_bad_request] = 20,
     [SIM_FAULT_clock_jump] = 20,
     [SIM_FAULT_clock_hour] = 20,
     [SIM_FAULT_clock_decade] = 20,
@@ -270,6 +271,9 @@ static void trouble_run(struct trouble *t)
         break;
     case SIM_FAULT_client_crash:
         client_trouble(w, &t->dice);
+        break;
+    case SIM_FAULT_bad_request:
+        buggy_trouble(t);
         break;
     case SIM_FAULT_clock_jump:
     case SIM_FAULT_clock_hour:

@@ -240,6 +240,38 @@ static void repair(struct workload *w, struct client_end *end)
                  kho_error_name(status) != NULL ? kho_error_name(status) : "a system error");
 }
 
+void verdict_repair(struct workload *w, struct client_end *end)
+{
+    repair(w, end);
+}
+
+/* Returns true if some replica keeps tombstones that another one has purged. */
+static bool purge_lags(struct workload *w, struct client_end *end)
+{
+    const struct map *map = workload_map(w);
+    struct answer a = {0};
+    bool differ = false, lags = false;
+    if (w->sim->failed || map == NULL || map->floor == 0)
+        return false;
+    if (answer_compare(&a, end, CLIENT_VERIFY, NULL, 30000) != 0 ||
+        !answer_wait(&a, end, 60 * SIM_S))
+        sim_fail(w->sim, "verify does not end");
+    for (size_t i = 0; i < a.count; i++)
+        differ |= a.verify[i].partitions_differing != 0;
+    answer_fini(&a);
+    for (size_t i = 0; differ && i < w->slot_count; i++) {
+        uint64_t purged = 0, kept = UINT64_MAX;
+        for (uint32_t k = 0; k < w->cluster->options.replicas; k++) {
+            struct wire_probe_answer got;
+            (void)verdict_probe(w, &w->slots[i], k, &got);
+            purged = kho_max(purged, got.floor);
+            kept = got.state == WIRE_TOMBSTONE ? kho_min(kept, got.version.counter) : kept;
+        }
+        lags |= kept <= purged;
+    }
+    return lags;
+}
+
 void verdict_verify(struct workload *w, struct client_end *end)
 {
     struct answer a = {0};
@@ -490,6 +522,11 @@ void verdict(struct workload *w)
     /* Rot that caches hid from all reads is met when compaction reads the disk. */
     for (int round = 0; round < 2 && !w->sim->failed && verdict_wants_repair(w, end); round++)
         repair(w, end);
+    /* A replica follows the others' purge only after its own scrub has checked the tombstones. */
+    for (int round = 0; round < 3 && purge_lags(w, end); round++) {
+        cluster_run(w->cluster, (2 * w->cluster->options.scrub_ms + 20000) * SIM_MS);
+        repair(w, end);
+    }
     verdict_verify(w, end);
     if (!w->sim->failed)
         verdict_read_all(w, end, true);

@@ -256,6 +256,8 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
             cluster_run(w->cluster, w->plan.rest_ns);
         round_run(w);
     }
+    if (w->troubles[SIM_FAULT_bad_request].on && !w->plan.beyond && !sim->failed)
+        buggy_finish(w, &w->cluster->clients[w->cluster->client_count - 1]);
     w->checked.memory = w->cluster->memory_looks;
     for (uint32_t i = 0; i < options.nodes; i++) {
         w->compacted += node_stat(&w->cluster->nodes[i], STAT_compacted_segments);

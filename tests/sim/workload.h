@@ -279,6 +279,16 @@ void memory_check(struct workload *workload, struct client_end *end);
 /* All nodes start anew with more of it. */
 void memory_raise(struct workload *workload);
 
+/* --- buggy.c: a client that sends extreme numbers ----------------------------------------------
+ */
+
+/* Sends one request that no node may act on, without waiting. It runs among the other faults. */
+void buggy_trouble(struct trouble *trouble);
+/* Sends sequences of requests at and beyond the limits to a healed cluster. Fails the run unless
+ * keys stay writable and deletable, deletes stay deleted, and the map can still be changed. It
+ * leaves versions of the far future behind, so it comes last. */
+void buggy_finish(struct workload *workload, struct client_end *end);
+
 /* --- verdict.c: what must hold in the end ----------------------------------------------------- */
 
 void verdict(struct workload *workload);
@@ -289,6 +299,8 @@ int verdict_probe(struct workload *workload, const struct slot *slot, uint32_t k
 void verdict_read_all(struct workload *workload, struct client_end *end, bool repaired);
 /* Does some replica know of damage, or lack a map that came late? */
 bool verdict_wants_repair(struct workload *workload, struct client_end *end);
+/* Repairs until a repair succeeds. Fails the run if none does. */
+void verdict_repair(struct workload *workload, struct client_end *end);
 /* All replicas are equal. */
 void verdict_verify(struct workload *workload, struct client_end *end);
 /* Of a run beyond what can be survived. */

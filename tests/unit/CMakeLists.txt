@@ -52,6 +52,9 @@ target_sources(unit_heal_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/heal.c
 target_link_options(unit_start_memory_test PRIVATE LINKER:--wrap=world_allocate)
 target_link_options(unit_placement_memory_test PRIVATE LINKER:--wrap=malloc LINKER:--wrap=calloc)
 
+target_compile_definitions(unit_wire_vectors_test PRIVATE
+  KHO_WIRE_VECTORS="${CMAKE_CURRENT_SOURCE_DIR}/wire_vectors.txt")
+
 # Sweeps of the index are counted.
 target_link_options(unit_read_test PRIVATE LINKER:--wrap=index_scan)
 

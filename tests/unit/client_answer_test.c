@@ -185,6 +185,18 @@ static bool probe_counter(struct wire_head *head, uint8_t *body)
     kho_store64(body, KHO_COUNTER_MAX + 1);
     return true;
 }
+static bool head_epoch(struct wire_head *head, uint8_t *body)
+{
+    (void)body;
+    head->epoch = UINT64_C(1) << 32;
+    return true;
+}
+static bool head_durable(struct wire_head *head, uint8_t *body)
+{
+    (void)body;
+    head->durable = (UINT64_C(1) << 56) + 1;
+    return true;
+}
 static bool probe_short(struct wire_head *head, uint8_t *body)
 {
     (void)body;
@@ -383,6 +395,8 @@ static void test_write(void **state)
         {"one vote more", WIRE_PROBE, 0, true, probe_one_more},
         {"no such state", WIRE_PROBE, 0, true, probe_state},
         {"no such counter", WIRE_PROBE, 0, true, probe_counter},
+        {"no such epoch", WIRE_PROBE, 0, true, head_epoch},
+        {"no such durable sequence", WIRE_PROBE, 0, true, head_durable},
         {"half a vote", WIRE_PROBE, 0, true, probe_short},
         {"no vote", WIRE_PROBE, 0, true, says_nothing},
         {"one acknowledgement more", WIRE_WRITE, 0, true, write_one_more},
@@ -466,12 +480,33 @@ static void test_copies_refused(void **state)
     }
 }
 
+/* One node reports an absurd version, purge watermark or time. A put takes the votes of the others,
+ * and gets a version of the present. */
+static void test_absurd_votes(void **state)
+{
+    (void)state;
+    for (int variant = 0; variant < 3 * FAKE_NODES; variant++) {
+        struct fake_cluster *cluster = fake_open();
+        struct fake_node *node = &cluster->nodes[variant / 3];
+        if (variant % 3 == 0)
+            fake_place(cluster, variant / 3, "a", "bad", KHO_COUNTER_MAX);
+        else if (variant % 3 == 1)
+            node->floor = KHO_COUNTER_MAX;
+        else
+            node->wall_ms = UINT64_MAX / 2;
+        struct fake_done put = fake_call(cluster, CLIENT_PUT, "a", "1");
+        assert_int_equal(put.first.status, 0);
+        assert_int_equal((put.first.version.counter >> 20) / 100000, 17000000);
+        fake_destroy(cluster);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_read),           cmocka_unit_test(test_large),
         cmocka_unit_test(test_write),          cmocka_unit_test(test_refusals_that_pass),
-        cmocka_unit_test(test_copies_refused),
+        cmocka_unit_test(test_copies_refused), cmocka_unit_test(test_absurd_votes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

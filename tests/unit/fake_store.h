@@ -509,8 +509,9 @@ void store_tombstones(const struct store *store, uint32_t collection, uint32_t p
     *ret_answer = (struct wire_tombstones_answer){
         .count = counter, .sum_low = 1, .sum_high = 2, .floor = collection, .clean = partition};
 }
-int store_drop(struct store *store, uint32_t partition, uint64_t counter)
+int store_drop(struct store *store, uint32_t partition, uint64_t counter, struct kho_now now)
 {
+    (void)now;
     (void)store;
     return partition == 3 && counter == 5 ? 0 : KHO_EMALFORMED;
 }

@@ -184,7 +184,8 @@ static void extremes(void **state)
             .collection = i == 0 ? 0 : UINT32_MAX,
             .partition = i == 0 ? 0 : KHO_PARTITIONS_MAX - 1,
             .tag = {.high = i == 0 ? 0 : UINT64_MAX, .low = i == 0 ? 0 : UINT8_MAX},
-            .version = {.counter = i == 0 ? 1 : KHO_COUNTER_MAX, .writer = i == 0 ? 0 : UINT32_MAX},
+            .version = {.counter = i == 0 ? 1 : KHO_COUNTER_CEILING,
+                        .writer = i == 0 ? 0 : UINT32_MAX},
             .value_bytes = i == 0 ? 0 : KHO_VALUE_MAX,
             .place = (uint32_t)place_encode(0, i == 0 ? FROM + 64 : AT - 64,
                                             BLOCK_HEAD + BLOCK_BODY_MAX)};

@@ -138,8 +138,9 @@ static void copied_blocks(void **state)
     memset(&block, 0, sizeof block);
     for (uint32_t i = 50; i < 90; i++)
         block_add(&block, i, 1, 3);
+    rig->now.wall_ms += rig->options.tombstone_ms + 1;
     for (uint32_t p = 0; p < RIG_PARTITIONS; p++)
-        assert_int_equal(store_drop(rig->store, p, T0 + 100), 0);
+        assert_int_equal(store_drop(rig->store, p, T0 + 100, rig->now), 0);
     assert_false(block_write_as(rig, &block, true, &sequence));
 }
 

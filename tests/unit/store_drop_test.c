@@ -100,12 +100,12 @@ static void dropped_for_good(void **state)
     struct wire_digest_entry digest;
     struct rig_key key = deleted(rig);
     passes(rig, 4);
-    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED), KHO_EMALFORMED);
+    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now), KHO_EMALFORMED);
     floor_raise(rig, 2);
     assert_int_equal(rig_probe(rig, &key, &version), WIRE_TOMBSTONE);
     for (int start = 0; start < 3; start++) {
         if (start == 0)
-            assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED), 0);
+            assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now), 0);
         rig_run(rig);
         assert_int_equal(rig_probe(rig, &key, &version), WIRE_ABSENT);
         assert_int_equal(rig_stat(rig, STAT_tombstones), 0);
@@ -127,16 +127,58 @@ static void written_meanwhile(void **state)
 {
     struct rig *rig = *state;
     struct rig_key key = deleted(rig);
+    passes(rig, 4);
     floor_raise(rig, 2);
     rig->hold_commits = true;
     assert_int_equal(rig_put(rig, &key, T0 + DELETED + 1, 1, 100, false, NULL), 0);
     rig_run(rig);
-    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED), 0);
+    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now), 0);
     rig->hold_commits = false;
     rig_release(rig);
     rig_run(rig);
     assert_int_equal(rig_check(rig, &key, T0 + DELETED + 1, 1, 100), 0);
     assert_int_equal(rig_stat(rig, STAT_records), 1);
+}
+
+/* A purge is refused while the tombstone is fresh, and while the log holds an older version, even
+ * though the map's watermark allows it. A partition without tombstones waits for the age alone. */
+static void early_purge_is_refused(void **state)
+{
+    struct rig *rig = *state;
+    struct version version;
+    struct rig_key key = deleted(rig);
+    uint32_t empty = (key.partition + 1) % RIG_PARTITIONS;
+    floor_raise(rig, 2);
+    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now),
+                     KHO_ENOTPURGEABLE);
+    assert_int_equal(store_drop(rig->store, empty, T0 + DELETED, rig->now), KHO_ENOTPURGEABLE);
+    rig_pass(rig, 1001);
+    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now),
+                     KHO_ENOTPURGEABLE);
+    assert_int_equal(store_drop(rig->store, empty, T0 + DELETED, rig->now), 0);
+    assert_int_equal(rig_probe(rig, &key, &version), WIRE_TOMBSTONE);
+    assert_int_equal(told(rig, &key).floor, 0);
+    passes(rig, 4);
+    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now), 0);
+    assert_int_equal(rig_probe(rig, &key, &version), WIRE_ABSENT);
+}
+
+/* A map with a lower watermark does not let a late write bring a purged key back. */
+static void lowered_watermark_is_harmless(void **state)
+{
+    struct rig *rig = *state;
+    struct rig_key key = deleted(rig);
+    passes(rig, 4);
+    floor_raise(rig, 2);
+    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now), 0);
+    rig->floor = 0;
+    rig_map_build(rig, 3, 0, 1);
+    assert_int_equal(rig_map_set(rig), 0);
+    assert_int_equal(rig_put(rig, &key, T0 + OLD, 1, 100, false, NULL), KHO_ESTALE);
+    rig_crash(rig);
+    assert_int_equal(rig_put(rig, &key, T0 + OLD, 1, 100, false, NULL), KHO_ESTALE);
+    assert_int_equal(rig_put(rig, &key, T0 + DELETED + 1, 1, 100, false, NULL), 0);
+    rig_run(rig);
 }
 
 int main(void)
@@ -146,6 +188,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(young_ones_stay, begin, end),
         cmocka_unit_test_setup_teardown(dropped_for_good, begin, end),
         cmocka_unit_test_setup_teardown(written_meanwhile, begin, end),
+        cmocka_unit_test_setup_teardown(early_purge_is_refused, begin, end),
+        cmocka_unit_test_setup_teardown(lowered_watermark_is_harmless, begin, end),
     };
     return cmocka_run_group_tests_name("store_drop", tests, NULL, NULL);
 }

@@ -120,7 +120,7 @@ static void pending_rules(void **state)
     assert_int_equal(rig_put(rig, &key, T0 + 6, 4, RIG_TOMBSTONE, false, &reached), KHO_ECONFLICT);
 }
 
-/* R6: a first-hand counter more than a day ahead is refused, a copy isn't. */
+/* R6: a first-hand counter more than a day ahead is refused, a copy only beyond 100 years. */
 static void too_far_ahead(void **state)
 {
     struct rig *rig = *state;
@@ -131,7 +131,15 @@ static void too_far_ahead(void **state)
     assert_int_equal(rig_put(rig, &key, limit, 1, 10, false, NULL), 0);
     assert_int_equal(rig_put(rig, &key, limit + 10, 1, 10, false, NULL), 0);
     struct rig_key other = rig_key(1, 8);
-    assert_int_equal(rig_put(rig, &other, KHO_COUNTER_MAX, 1, 10, true, NULL), 0);
+    uint64_t century = (rig->now.wall_ms + UINT64_C(3155760000000)) << 20;
+    assert_int_equal(rig_put(rig, &other, KHO_COUNTER_MAX, 1, 10, true, NULL), KHO_ETOOFAR);
+    assert_int_equal(rig_put(rig, &other, century + 1, 1, 10, true, NULL), KHO_ETOOFAR);
+    assert_int_equal(rig_put(rig, &other, century, 1, 10, true, NULL), 0);
+    /* Beyond that limit a key advances in small steps only. */
+    for (int copy = 0; copy < 2; copy++, century += 256) {
+        assert_int_equal(rig_put(rig, &other, century + 257, 1, 10, copy, NULL), KHO_ETOOFAR);
+        assert_int_equal(rig_put(rig, &other, century + 256, 1, 10, copy, NULL), 0);
+    }
     rig_run(rig);
 }
 

@@ -1,0 +1,178 @@
+/* limits.c: R6 and R7 against a buggy client: no sequence of requests makes a key unwritable, and
+ * none purges a fresh tombstone.
+ *
+ * The buggy client sends any counter to any replica, first-hand or as a copy. Counters are scaled
+ * down: a day is 1, a century is 4, and a step is 1. The model assumes what holds for the real
+ * numbers: the clock gains more counters per tick than the requests of a tick can add in steps. All
+ * clocks agree. A put and a delete are the same to these rules.
+ *
+ * The rules in the code: include/kho/version.h version_counter_limit(), node/store_write.c
+ * too_far(), client/item.c item_resend_as_copy(), node/store_drop.c may_purge(). */
+#include "models.h"
+
+#include <kho/base.h>
+
+enum { NODES = 3, DAY = 1, CENTURY = 4, STEP = 1, TICK = 6, PER_TICK = 5, TICKS = 1, TOP = 24 };
+
+enum limits_clause { COPY_LIMIT, KEY_STEP, RESEND_AS_COPY, PURGE_AGE };
+
+static const struct clause limits_clauses[] = {
+    [COPY_LIMIT] = {"copy-limit", "a copy is at most a century above the clock", "counters", NULL},
+    [KEY_STEP] = {"key-step", "or a step above the replica's counter of the key", "counters", NULL},
+    [RESEND_AS_COPY] = {"resend-as-copy",
+                        "a write that follows a far version goes as a copy where it is refused",
+                        "counters", NULL},
+    [PURGE_AGE] = {"purge-age", "a replica purges only what is old by its own clock", "purge",
+                   NULL},
+};
+
+struct limits_bounds {
+    bool purge;
+};
+
+static const struct world limits_worlds[] = {
+    {"counters", "a buggy client writes any counter", &(struct limits_bounds){.purge = false}},
+    {"purge", "two replicas have a fresh tombstone, and a buggy client purges",
+     &(struct limits_bounds){.purge = true}},
+};
+
+struct replica {
+    uint8_t counter; /* 0: the key is absent */
+    uint8_t tombstone;
+    uint8_t unused[6]; /* columns_sort() needs 8 bytes */
+};
+
+struct state {
+    struct replica nodes[NODES];
+    uint8_t ticks, requests, broken;
+    uint8_t names[NODES];
+};
+
+enum { NOTHING_BROKEN, UNWRITABLE, UNWRITABLE_NOW, DELETED_IS_BACK };
+
+static uint32_t clock_at(uint32_t ticks)
+{
+    return 2 + ticks * TICK;
+}
+
+static bool accepts(struct search *search, uint32_t known, uint32_t counter, bool copy,
+                    uint32_t clock)
+{
+    uint64_t limit = kho_max(clock + CENTURY, known + (search_keeps(search, KEY_STEP) ? STEP : 0));
+    if (counter > TOP)
+        return false;
+    if (copy)
+        return counter <= limit || !search_keeps(search, COPY_LIMIT);
+    return counter <= limit && counter <= kho_max(clock, known) + DAY;
+}
+
+/* Returns true if a correct put succeeds on these two replicas while the third is down. */
+static bool put_succeeds(struct search *search, uint32_t one, uint32_t two, uint32_t clock)
+{
+    uint32_t highest = (uint32_t)kho_max(one, two), lowest = (uint32_t)kho_min(one, two);
+    uint32_t counter = (uint32_t)kho_max(highest + 1, clock);
+    bool resent = counter == highest + 1 && search_keeps(search, RESEND_AS_COPY);
+    return accepts(search, highest, counter, false, clock) &&
+           (accepts(search, lowest, counter, false, clock) ||
+            (resent && accepts(search, lowest, counter, true, clock)));
+}
+
+static void counters_check(struct search *search, struct state *s)
+{
+    for (uint32_t i = 0; i < NODES; i++) {
+        uint32_t one = s->nodes[i].counter, two = s->nodes[(i + 1) % NODES].counter;
+        if (!put_succeeds(search, one, two, clock_at(s->ticks + 1u)))
+            s->broken = UNWRITABLE;
+        else if (one == two && !put_succeeds(search, one, two, clock_at(s->ticks)))
+            s->broken = UNWRITABLE_NOW;
+    }
+}
+
+static void write_steps(struct search *search, const struct state *s, uint32_t i, bool copy)
+{
+    for (uint32_t counter = s->nodes[i].counter + 1u; counter <= TOP; counter++) {
+        if (!accepts(search, s->nodes[i].counter, counter, copy, clock_at(s->ticks)))
+            continue;
+        struct state next = *s;
+        next.nodes[i].counter = (uint8_t)counter;
+        next.requests++;
+        counters_check(search, &next);
+        search_step(search, &next, "n%d accepts counter %u %s", s->names[i], counter,
+                    copy ? "as a copy" : "first-hand");
+    }
+}
+
+/* The buggy client has raised the map's watermark, so that does not stop it. */
+static void purge_step(struct search *search, const struct state *s, uint32_t i)
+{
+    struct state next = *s;
+    bool old = s->nodes[i].counter + (uint32_t)DAY <= clock_at(s->ticks);
+    if (!s->nodes[i].tombstone || (!old && search_keeps(search, PURGE_AGE)))
+        return;
+    next.nodes[i] = (struct replica){0};
+    for (uint32_t k = 0; k < NODES; k++)
+        if (next.nodes[k].counter != 0 && !next.nodes[k].tombstone)
+            next.broken = DELETED_IS_BACK;
+    search_step(search, &next, "n%d purges the tombstone", s->names[i]);
+}
+
+static void limits_begin(void *state, const void *bounds)
+{
+    struct state *s = state;
+    *s = (struct state){.names = {0, 1, 2}};
+    if (!((const struct limits_bounds *)bounds)->purge)
+        return;
+    s->nodes[0] = (struct replica){.counter = 1};
+    s->nodes[1] = s->nodes[2] =
+        (struct replica){.counter = (uint8_t)clock_at(0), .tombstone = true};
+}
+
+static void limits_expand(struct search *search, const void *state)
+{
+    const struct limits_bounds *bounds = search_bounds(search);
+    const struct state *s = state;
+    for (uint32_t i = 0; i < NODES; i++) {
+        if (bounds->purge) {
+            purge_step(search, s, i);
+        } else if (s->requests < PER_TICK) {
+            write_steps(search, s, i, false);
+            write_steps(search, s, i, true);
+        }
+    }
+    if (!bounds->purge && s->ticks < TICKS) {
+        struct state next = *s;
+        next.ticks++;
+        next.requests = 0;
+        search_step(search, &next, "the clock ticks");
+    }
+}
+
+static void limits_sort(void *state)
+{
+    struct state *s = state;
+    columns_sort(s->nodes, sizeof s->nodes[0], s->names, NODES);
+}
+
+static const char *limits_broken(const void *state)
+{
+    static const char *const promises[] = {
+        [UNWRITABLE] = "a put fails on two replicas, even a tick later",
+        [UNWRITABLE_NOW] = "a put fails on two replicas that have the same version",
+        [DELETED_IS_BACK] = "a get returns the record, although its delete was acknowledged"};
+    return promises[((const struct state *)state)->broken];
+}
+
+const struct model model_limits = {
+    .name = "limits",
+    .rules = "R6, R7",
+    .worlds = limits_worlds,
+    .world_count = KHO_COUNT_OF(limits_worlds),
+    .clauses = limits_clauses,
+    .clause_count = KHO_COUNT_OF(limits_clauses),
+    .state_size = sizeof(struct state),
+    .state_hashed = offsetof(struct state, names),
+    .begin = limits_begin,
+    .expand = limits_expand,
+    .sort = limits_sort,
+    .broken = limits_broken,
+};
