@@ -159,7 +159,7 @@ void ahead_completed(struct ahead *ahead, struct op *op)
 {
     struct ahead_piece *p = KHO_CONTAINER_OF(op, struct ahead_piece, op);
     KHO_ASSERT(p->state == PIECE_READING && ahead->reading > 0);
-    if (!p->stale && op->result < 0 && op->len > ahead->depot->options.alignment) {
+    if (!p->stale && op->result < 0 && !p->careful) {
         p->careful = true;
         push(ahead, p);
         return;

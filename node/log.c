@@ -384,6 +384,7 @@ static bool footer_start(struct log *log)
     footer_encode(&depot->tail, &depot->manifest.identity, segment->alignment, &head, f->buffer);
     f->flying = true;
     f->segment = log->current;
+    f->last = head.last;
     f->op = (struct op){.flags = OP_WRITE_DURABLE,
                         .file = segment->file,
                         .conn = -1,

@@ -82,6 +82,7 @@ struct log_footer {
     uint32_t bytes; /* of the buffer */
     bool flying;
     uint32_t segment; /* slot */
+    uint64_t last;    /* the sequence of the commit that it follows */
     struct op op;
 };
 

@@ -10,7 +10,7 @@
 
 #include <errno.h>
 
-enum { AT_CHECKED = 32, AT_BASE_CHECKSUM = 144, AT_RESERVED = 160 };
+enum { AT_CHECKED = 32, AT_BASE_CHECKSUM = 144, AT_RESERVED = 160, AT_CHECKPOINT_SUM = 40 };
 
 static uint32_t bitmap_bytes(uint32_t partitions)
 {
@@ -174,7 +174,7 @@ static void unlist(struct manifest *manifest, struct segment *segment)
     manifest->listed--;
 }
 
-static void damages_drop(struct manifest *manifest, uint64_t segment)
+void manifest_drop_damage(struct manifest *manifest, uint64_t segment)
 {
     struct damage *damages = manifest->damages.items;
     uint32_t kept = 0;
@@ -188,9 +188,17 @@ bool manifest_has_damage(const struct manifest *manifest, uint64_t segment)
 {
     const struct damage *damages = manifest->damages.items;
     for (uint32_t i = 0; i < manifest->damages.count; i++)
-        if (damages[i].segment == segment)
+        if (damages[i].segment == segment && damages[i].length > 0)
             return true;
     return false;
+}
+
+uint32_t manifest_damage_count(const struct manifest *manifest)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < manifest->damages.count; i++)
+        count += manifest_damage(manifest, i)->length > 0;
+    return count;
 }
 
 int manifest_retire(struct manifest *manifest, uint32_t slot)
@@ -202,7 +210,7 @@ int manifest_retire(struct manifest *manifest, uint32_t slot)
         return -ENOMEM;
     *added = segment->id;
     unlist(manifest, segment);
-    damages_drop(manifest, segment->id);
+    manifest_drop_damage(manifest, segment->id);
     segment->state = SEGMENT_RETIRED;
     return 0;
 }
@@ -447,6 +455,12 @@ static struct kho_id manifest_checksum(const uint8_t *bytes, size_t length)
     return id;
 }
 
+/* Rounds down. Decoding rounds up, so a percentage survives any number of restarts. */
+static uint8_t copied_percent(const struct segment *s)
+{
+    return (uint8_t)(s->stored > 0 ? s->copied * 100 / s->stored : 0);
+}
+
 static uint8_t *encode_lists(const struct manifest *manifest, uint8_t *p)
 {
     const struct segment *s;
@@ -457,7 +471,7 @@ static uint8_t *encode_lists(const struct manifest *manifest, uint8_t *p)
         kho_store32(p + 16, s->alignment);
         p[20] = s->sealed;
         if (s->sealed) {
-            p[21] = (uint8_t)(s->stored > 0 ? s->copied * 100 / s->stored : 0);
+            p[21] = copied_percent(s);
             kho_store64(p + 24, s->end);
             kho_store64(p + 32, s->last);
             kho_store32(p + 40, s->footer);
@@ -506,7 +520,7 @@ void manifest_encode(const struct manifest *m, uint8_t *to)
     memset(to, 0, length);
     kho_store32(to, MANIFEST_MAGIC);
     kho_store16(to + 4, MANIFEST_FORMAT);
-    kho_store16(to + 6, MANIFEST_FORMAT);
+    kho_store16(to + 6, MANIFEST_LEAST_READER);
     kho_store64(to + 8, length);
     memcpy(to + 32, m->identity.cluster.bytes, 16);
     memcpy(to + 48, m->identity.incarnation.bytes, 16);
@@ -529,6 +543,35 @@ void manifest_encode(const struct manifest *m, uint8_t *to)
     KHO_ASSERT((size_t)(end - to) == length);
     struct kho_id checksum = manifest_checksum(to, length);
     memcpy(to + 16, checksum.bytes, 16);
+}
+
+size_t manifest_checkpoint_offset(const struct manifest *manifest)
+{
+    return kho_round_up(manifest_length(manifest), MANIFEST_CHECKPOINT);
+}
+
+void manifest_checkpoint_encode(const struct manifest *m, uint8_t *to)
+{
+    memset(to, 0, MANIFEST_CHECKPOINT);
+    kho_store32(to, CHECKPOINT_MAGIC);
+    kho_store32(to + 4, m->identity.shard);
+    memcpy(to + 8, m->identity.incarnation.bytes, 16);
+    kho_store64(to + 24, m->checkpoint.durable);
+    kho_store64(to + 32, m->checkpoint.footers);
+    kho_store64(to + AT_CHECKPOINT_SUM, XXH3_64bits(to, AT_CHECKPOINT_SUM));
+}
+
+/* Returns false if the bytes are not a checkpoint of this shard. */
+static bool decode_checkpoint(struct manifest *m, const uint8_t *from)
+{
+    struct checkpoint checkpoint = {kho_load64(from + 24), kho_load64(from + 32)};
+    if (kho_load32(from) != CHECKPOINT_MAGIC || kho_load32(from + 4) != m->identity.shard ||
+        memcmp(from + 8, m->identity.incarnation.bytes, 16) != 0 ||
+        kho_load64(from + AT_CHECKPOINT_SUM) != XXH3_64bits(from, AT_CHECKPOINT_SUM) ||
+        checkpoint.durable > RISING_MAX || checkpoint.footers > checkpoint.durable)
+        return false;
+    m->checkpoint = checkpoint;
+    return true;
 }
 
 static bool footer_valid(const struct segment *s)
@@ -558,11 +601,12 @@ static int decode_segments(struct manifest *manifest, const uint8_t **p, uint32_
             .checked_ms = kho_load64(*p + 80),
             .file = -1,
         };
-        s.copied = s.stored / 100 * kho_min((*p)[21], 100);
+        s.copied = (s.stored * kho_min((*p)[21], 100) + 99) / 100;
         memcpy(s.last_checksum.bytes, *p + 48, 16);
         if (s.id <= before || s.id >= manifest->next_segment || (*p)[20] > 1 ||
-            s.size > SEGMENT_BYTES_MAX || s.size < SEGMENT_UNIT || s.size % SEGMENT_UNIT != 0 ||
-            s.alignment < SECTOR || s.alignment > 65536 || (s.alignment & (s.alignment - 1)) != 0)
+            s.stored > UINT32_MAX || s.size > SEGMENT_BYTES_MAX || s.size < SEGMENT_UNIT ||
+            s.size % SEGMENT_UNIT != 0 || s.alignment < SECTOR || s.alignment > 65536 ||
+            (s.alignment & (s.alignment - 1)) != 0)
             return KHO_EMALFORMED;
         if (s.sealed &&
             (s.end < segment_start(s.alignment) || s.end > s.size || s.end % s.alignment != 0))
@@ -682,6 +726,12 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
         (partitions == 0) != kho_id_is_zero(&m->identity.cluster) ||
         (partitions == 0 && segments + episodes + damages + floors + retired > 0))
         return KHO_EMALFORMED;
+    if (kho_load16(from + 4) >= 2) {
+        size_t at = kho_round_up(length, MANIFEST_CHECKPOINT);
+        m->checkpoint_damaged =
+            at + MANIFEST_CHECKPOINT > available || !decode_checkpoint(m, from + at);
+        m->checkpoint_offset = m->checkpoint_damaged ? 0 : at;
+    }
     int error = partitions > 0 ? manifest_set_partitions(m, partitions) : 0;
     const uint8_t *p = from + MANIFEST_HEAD;
     if (error == 0)

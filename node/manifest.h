@@ -1,12 +1,12 @@
 /* manifest.h: what a shard knows about its folder besides the log: which segments are live, which
  * damage is known, which episodes are open. A small file that is replaced whole (replace.c).
  *
- * File "manifest": head, then segments, episodes, damage, floors, retired, then zeros up to the
- * alignment.
+ * File "manifest": head, then segments, episodes, damage, floors, retired, then zeros up to a
+ * multiple of 4,096, the checkpoint, and zeros up to the alignment.
  * Head (192)
  *   off len field
  *     0   4 magic "khoN"
- *     4   2 format       1
+ *     4   2 format       2; a file of format 1 has no checkpoint
  *     6   2 least_reader 1
  *     8   8 length       of all that counts: head and the five lists
  *    16  16 checksum     XXH3-128, canonical order, of the bytes from 32 to `length`, seeded with
@@ -44,7 +44,7 @@
  *    40   4 footer       offset of the last footer in it; 0: none is known
  *    44   4 footer_bytes its length
  *    48  16 last_checksum  of the last whole commit's head up to here: the next predecessor
- *    64   8 stored       bytes of its blocks as stored (live.h)
+ *    64   8 stored       bytes of its blocks as stored (live.h); below 2^32
  *    72   8 weight       what all its records weigh
  *    80   8 checked_ms   wall time when the scrub has last read it whole, or it was made
  * Episode (32 + P / 8, rounded up to 8)
@@ -58,7 +58,8 @@
  * a block that was healed by a copy opens no episode at the next start
  *     0   8 segment      id
  *     8   8 offset
- *    16   8 length       up to the end: 2^64 - 1
+ *    16   8 length       up to the end: 2^64 - 1. 0 is not damage: it notes that a crash
+ *                        interrupted the write of the footer at `offset`
  *    24   8 episode      that it opened, 0: none (nothing live was lost)
  *    32   8 found_ms
  * Floor (24), of partitions where either isn't 0, rising
@@ -69,6 +70,17 @@
  *    16   8 drops
  * Retired (8): the id of a segment that isn't listed any more since nothing in it is wanted, while
  * its file may still be there: it goes at the next start
+ * Checkpoint (4,096): how far the log is durable, so that recovery can tell a log that has lost its
+ * end from a torn write (node/doc/durability.md). It is the only part of the file that is also
+ * overwritten in place, which needs no free space. Its fields lie in one sector, so a power cut
+ * leaves either the old or the new values.
+ *     0   4 magic "khoD"
+ *     4   4 shard
+ *     8  16 incarnation
+ *    24   8 durable      all commits up to this sequence are durable
+ *    32   8 footers      all footers that directly follow a commit below this sequence are durable
+ *    40   8 checksum     XXH3-64 of the 40 bytes before
+ *    48   … zeros
  *
  * The segment table of this run lives here, too: its persisted part and what only this run knows. A
  * segment's slot in it is what places name (place.h). Ids rise for ever, slots are used again: once
@@ -84,7 +96,9 @@ struct shard_world;
 
 enum {
     MANIFEST_HEAD = 192,
-    MANIFEST_FORMAT = 1,
+    MANIFEST_FORMAT = 2,
+    MANIFEST_LEAST_READER = 1,
+    MANIFEST_CHECKPOINT = 4096,
     MANIFEST_SEGMENT = 88,
     MANIFEST_EPISODE = 32,
     MANIFEST_DAMAGE = 40,
@@ -94,6 +108,7 @@ enum {
     MANIFEST_DAMAGES_MAX = 1 << 16
 };
 #define MANIFEST_MAGIC      0x4E6F686Bu /* "khoN" */
+#define CHECKPOINT_MAGIC    0x446F686Bu /* "khoD" */
 #define MANIFEST_LENGTH_MAX (128u << 20)
 #define DAMAGE_TO_END       UINT64_MAX
 #define MANIFEST_NO_SLOT    UINT32_MAX
@@ -188,6 +203,10 @@ struct floor {
     uint64_t fresh; /* the lowest that came since the pass began */
 };
 
+struct checkpoint {
+    uint64_t durable, footers;
+};
+
 /* A growing array: `items` has room for `room`. */
 struct list {
     void *items;
@@ -204,11 +223,14 @@ struct manifest {
     uint32_t oldest, newest, listed; /* of the listed ones: slots, and how many there are */
     uint64_t base;
     struct kho_id base_checksum;
-    struct list episodes; /* struct episode */
-    struct list damages;  /* struct damage, in order of finding */
-    struct list retired;  /* uint64_t, ids */
-    struct floor *floors; /* one a partition once `partitions` is known */
-    uint32_t hiding;      /* open episodes that hide (manifest_hides) */
+    struct list episodes;         /* struct episode */
+    struct list damages;          /* struct damage, in order of finding */
+    struct list retired;          /* uint64_t, ids */
+    struct floor *floors;         /* one a partition once `partitions` is known */
+    uint32_t hiding;              /* open episodes that hide (manifest_hides) */
+    struct checkpoint checkpoint; /* the last one that was read or submitted for writing */
+    uint64_t checkpoint_offset;   /* in the file on disk; 0 if it has none or that is not known */
+    bool checkpoint_damaged; /* the file that was read should have had a valid one, but did not */
 };
 
 void manifest_init(struct manifest *manifest, struct shard_world *world);
@@ -221,8 +243,13 @@ void manifest_unset_partitions(struct manifest *manifest);
 size_t manifest_length(const struct manifest *manifest);
 /* Writes manifest_length() bytes. */
 void manifest_encode(const struct manifest *manifest, uint8_t *to);
+/* Returns the offset of the checkpoint in a file that begins with manifest_length() bytes. */
+size_t manifest_checkpoint_offset(const struct manifest *manifest);
+/* Writes MANIFEST_CHECKPOINT bytes. */
+void manifest_checkpoint_encode(const struct manifest *manifest, uint8_t *to);
 /* Fills a manifest that was only init()ed. 0; KHO_EMALFORMED; KHO_ECHECKSUM; KHO_EVERSION; -ENOMEM
- * (fini it in any case). Identity and shard count are filled in, not compared. */
+ * (fini it in any case). Identity and shard count are filled in, not compared. A damaged or
+ * missing checkpoint is not an error: it sets `checkpoint_damaged`. */
 int manifest_decode(struct manifest *manifest, const uint8_t *from, size_t length);
 
 static inline struct segment *manifest_segment(const struct manifest *manifest, uint32_t slot)
@@ -251,6 +278,10 @@ int manifest_add_segment(struct manifest *manifest, const struct segment *segmen
 bool manifest_has_segments(const struct manifest *manifest);
 /* Whether a damage of that segment is known. */
 bool manifest_has_damage(const struct manifest *manifest, uint64_t segment);
+/* Returns the number of damaged ranges that are known. */
+uint32_t manifest_damage_count(const struct manifest *manifest);
+/* Forgets all damage of that segment. */
+void manifest_drop_damage(struct manifest *manifest, uint64_t segment);
 /* Takes a sealed segment in which nothing is wanted off the list, its damages too; the one before
  * it accounts for its sequences from now on, so that the log has no gap. Its slot stays taken until
  * manifest_free_slot(). -ENOMEM, and nothing happened. */

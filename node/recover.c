@@ -8,8 +8,9 @@
  *     segments    opens each; syncs those that weren't sealed
  *     folder      syncs it: what the manifest and the map say is stable from here on
  *     strays      segments that the manifest doesn't list: retired ones go; others were never used,
- *                 so they hold zeros and go; one that holds something stays and is named in an
- * event gone        syncs the folder again where files went scan        scan.c
+ *                 so they hold zeros and go; one that holds something stays and counts as damage
+ *     gone        syncs the folder again where files went
+ *     scan        scan.c
  *
  * No file goes on the word of a manifest whose rename may still be lost: the one before it may list
  * that file.
@@ -128,7 +129,7 @@ static int buffer_make(struct recover *recover, uint64_t bytes)
     uint32_t alignment = recover->depot->options.alignment;
     buffer_release(recover);
     bytes = kho_round_up(bytes > 0 ? bytes : 1, alignment);
-    if (bytes > MANIFEST_LENGTH_MAX + alignment)
+    if (bytes > MANIFEST_LENGTH_MAX + MANIFEST_CHECKPOINT + alignment)
         return KHO_EMALFORMED;
     recover->buffer = world_allocate(recover->depot->world, bytes, alignment);
     if (recover->buffer == NULL)
@@ -204,6 +205,15 @@ static int small_file(struct recover *recover, const struct file_found *found, i
         return recover->at != 0 ? -EIO : 0;
     if (recover->step == STEP_OPEN)
         return result < 0 ? result : push(recover, OP_READ, found->name, file, STEP_READ);
+    /* A power cut can leave the checkpoint's sector unreadable. The rest of the manifest is valid.
+     */
+    if (result == -EIO && file == DEPOT_FILE_MANIFEST && recover->op.len == recover->buffer_bytes &&
+        recover->op.len > MANIFEST_CHECKPOINT) {
+        memset(recover->buffer, 0, recover->buffer_bytes);
+        push(recover, OP_READ, found->name, file, STEP_READ);
+        recover->op.len -= MANIFEST_CHECKPOINT;
+        return 1;
+    }
     if (result < 0)
         recover->at = 1; /* remembered until the handle is closed */
     return push(recover, OP_CLOSE_FILE, found->name, file, STEP_CLOSE);
@@ -269,7 +279,7 @@ static bool listed(const struct recover *recover, uint64_t id)
     return false;
 }
 
-static int stray_step(struct recover *recover, const struct file_found *found)
+static int stray_step(struct recover *recover, const struct file_found *found, struct kho_now now)
 {
     struct depot *depot = recover->depot;
     uint64_t start = segment_start(depot->options.alignment);
@@ -298,14 +308,35 @@ static int stray_step(struct recover *recover, const struct file_found *found)
                 "segment-%016llx isn't in the manifest but isn't empty: it is left alone; was an "
                 "old manifest put back?",
                 (unsigned long long)found->name.id);
-    return 0;
+    if (found->size <= start)
+        return 0; /* it is too short to hold a record */
+    recover->unlisted = true;
+    int error = scan_unlisted(&recover->scan, found->name.id, now);
+    return error != 0 ? give_up(recover, "reading the folder", error, "raise the node's memory")
+                      : 0;
 }
 
-static int phase_strays(struct recover *recover, bool completed)
+/* Forgets the damage that was noted for unlisted segments, once their files have been removed. */
+static void unlisted_forget(struct recover *recover)
+{
+    struct manifest *manifest = &recover->depot->manifest;
+    uint64_t checked = 0;
+    for (uint32_t i = 0; i < manifest->damages.count && !recover->unlisted;) {
+        uint64_t segment = manifest_damage(manifest, i)->segment;
+        if (segment == checked || listed(recover, segment)) {
+            checked = segment;
+            i++;
+        } else {
+            manifest_drop_damage(manifest, segment);
+        }
+    }
+}
+
+static int phase_strays(struct recover *recover, bool completed, struct kho_now now)
 {
     struct depot *depot = recover->depot;
     if (completed) {
-        int state = stray_step(recover, &recover->files[recover->at]);
+        int state = stray_step(recover, &recover->files[recover->at], now);
         if (state != 0)
             return state;
         recover->at++;
@@ -323,6 +354,7 @@ static int phase_strays(struct recover *recover, bool completed)
         return push(recover, OP_OPEN, f->name, DEPOT_FILE_STRAY, STEP_OPEN);
     }
     buffer_release(recover);
+    unlisted_forget(recover);
     return phase_begin(recover, PHASE_GONE);
 }
 
@@ -438,7 +470,7 @@ static int run(struct recover *recover, bool completed, struct kho_now now)
             state = phase_map(recover, completed);
             break;
         case PHASE_STRAYS:
-            state = phase_strays(recover, completed);
+            state = phase_strays(recover, completed, now);
             break;
         case PHASE_SEGMENTS:
             state = phase_segments(recover, completed);

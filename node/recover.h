@@ -19,6 +19,7 @@ struct recover {
     size_t buffer_bytes;
     bool fresh; /* nothing was there */
     bool unlinked;
+    bool unlisted;      /* a segment that is not in the manifest holds data */
     bool unlink_failed; /* a file that isn't wanted is still there */
     struct op op;
 };

@@ -45,24 +45,43 @@ static void push(struct replace *replace, uint8_t step, enum op_kind kind)
     struct op *op = &replace->op;
     *op = (struct op){.file = replace->file, .conn = -1, .name = replace->name};
     replace->step = step;
-    if (kind == OP_OPEN)
+    replace->renaming |= kind == OP_RENAME;
+    op->name.temporary = !replace->in_place;
+    if (kind == OP_OPEN && !replace->in_place)
         op->flags = OP_OPEN_CREATE;
     if (kind == OP_RENAME) {
         op->target = replace->name;
         op->target.temporary = false;
     }
     if (kind == OP_WRITE) {
+        op->flags = replace->in_place ? OP_WRITE_DURABLE : 0;
+        op->offset = replace->offset;
         op->data = replace->buffer;
         op->len = (uint32_t)replace->length;
     }
     depot_push(replace->depot, op, kind, PURPOSE_REPLACE, replace);
 }
 
-void replace_start(struct replace *replace)
+static void start(struct replace *replace, bool in_place, uint64_t offset)
 {
     KHO_ASSERT(!replace_busy(replace));
     replace->error = 0;
+    replace->in_place = in_place;
+    replace->renaming = false;
+    replace->offset = offset;
     push(replace, STEP_OPEN, OP_OPEN);
+}
+
+void replace_start(struct replace *replace)
+{
+    start(replace, false, 0);
+}
+
+void replace_overwrite(struct replace *replace, uint64_t offset, size_t length)
+{
+    KHO_ASSERT(length <= replace->length);
+    replace->length = length;
+    start(replace, true, offset);
 }
 
 /* The same error as the callers tell it from others. */
@@ -109,7 +128,10 @@ int replace_completed(struct replace *replace, struct op *op)
         push(replace, STEP_WRITE, OP_WRITE);
         return 1;
     case STEP_WRITE:
-        push(replace, STEP_SYNC, OP_SYNC);
+        if (replace->in_place)
+            push(replace, STEP_CLOSE, OP_CLOSE_FILE);
+        else
+            push(replace, STEP_SYNC, OP_SYNC);
         return 1;
     case STEP_SYNC:
         push(replace, STEP_RENAME, OP_RENAME);
@@ -120,7 +142,7 @@ int replace_completed(struct replace *replace, struct op *op)
     case STEP_CLOSE:
         if (replace->error != 0)
             return fail(replace, replace->error);
-        if (KHO_PLANTED(folder_not_synced))
+        if (replace->in_place || KHO_PLANTED(folder_not_synced))
             return replace->step = STEP_IDLE;
         push(replace, STEP_FOLDER, OP_SYNC_FOLDER);
         return 1;

@@ -50,6 +50,9 @@ void scan_start(struct scan *scan, struct kho_now now)
     scan->now = now;
     scan->surveying = true;
     scan->durable = kho_max(scan->depot->manifest.durable, scan->depot->manifest.base);
+    scan->durable = kho_max(scan->durable, scan->depot->manifest.checkpoint.durable);
+    if (KHO_PLANTED(checkpoint_ignored))
+        scan->durable = kho_max(scan->depot->manifest.durable, scan->depot->manifest.base);
     for (uint32_t i = 0; i < slot_count(scan); i++) {
         const struct segment *s = slot_segment(scan, i);
         if (s->sealed)
@@ -241,22 +244,18 @@ static void footer_keep(const struct scan *scan, struct segment *s)
 
 /* --- Damage ----------------------------------------------------------------------------------- */
 
-/* Rot: noted, with an episode of the whole shard, unless it is known. A block is known by its
- * start, anything else by all of its extent: it may have grown. */
-static int rot(struct scan *scan, uint64_t offset, uint64_t length, const char *what)
+/* Notes that durable records may be lost, and opens an episode in all partitions of the shard. */
+static int note_loss(struct scan *scan, uint64_t segment, uint64_t offset, uint64_t length,
+                     const char *what)
 {
     struct depot *depot = scan->depot;
-    struct segment *s = slot_segment(scan, scan->slot);
-    s->unread = true;
-    if (manifest_damage_known(&depot->manifest, s->id, offset, length))
-        return 0;
     uint64_t episode;
     if (KHO_PLANTED(rot_forgotten))
         return 0;
     int error = depot_open_everywhere(depot, &depot->map, WIRE_EPISODE_ROT, scan->now, &episode);
     if (error != 0)
         return error;
-    struct damage damage = {.segment = s->id,
+    struct damage damage = {.segment = segment,
                             .offset = offset,
                             .length = length,
                             .episode = episode,
@@ -267,8 +266,54 @@ static int rot(struct scan *scan, uint64_t offset, uint64_t length, const char *
         world_event(depot->world, EVENT_ERROR,
                     "segment-%016llx offset %llu: %s that was durable is damaged; all partitions "
                     "answer unknown until 'kho repair' closes the episode",
-                    (unsigned long long)s->id, (unsigned long long)offset, what);
+                    (unsigned long long)segment, (unsigned long long)offset, what);
     return 0;
+}
+
+/* Rot: noted, with an episode of the whole shard, unless it is known. A block is known by its
+ * start, anything else by all of its extent: it may have grown. */
+static int rot(struct scan *scan, uint64_t offset, uint64_t length, const char *what)
+{
+    struct segment *s = slot_segment(scan, scan->slot);
+    s->unread = true;
+    if (manifest_damage_known(&scan->depot->manifest, s->id, offset, length))
+        return 0;
+    return note_loss(scan, s->id, offset, length, what);
+}
+
+int scan_unlisted(struct scan *scan, uint64_t segment, struct kho_now now)
+{
+    if (scan->depot->map.bytes == NULL || manifest_has_damage(&scan->depot->manifest, segment))
+        return 0;
+    scan->now = now;
+    scan->endless = true;
+    return note_loss(scan, segment, 0, DAMAGE_TO_END, "the manifest's entry for a segment");
+}
+
+static void note_offset(struct scan *scan, uint64_t offset, uint64_t length)
+{
+    struct damage damage = {.segment = slot_segment(scan, scan->slot)->id,
+                            .offset = offset,
+                            .length = length,
+                            .found_ms = scan->now.wall_ms};
+    manifest_add_damage(&scan->depot->manifest, &damage);
+    scan->depot->manifest_dirty = true;
+}
+
+/* Handles damage that shows no lost record. The disk has changed durable bytes, so the shard
+ * becomes suspect, unless the damage is known. Only one byte is noted, so that the note covers no
+ * block. */
+static void metadata_damaged(struct scan *scan, uint64_t offset, const char *what)
+{
+    uint64_t segment = slot_segment(scan, scan->slot)->id;
+    if (manifest_damage_known(&scan->depot->manifest, segment, offset, 1))
+        return;
+    note_offset(scan, offset, 1);
+    scan->suspect = true;
+    world_event(scan->depot->world, EVENT_WARNING,
+                "segment-%016llx offset %llu: %s is damaged; the shard does not vote until 'kho "
+                "repair' has run",
+                (unsigned long long)segment, (unsigned long long)offset, what);
 }
 
 static int block_rot(struct scan *scan, uint64_t offset, uint64_t length)
@@ -281,14 +326,31 @@ static int block_rot(struct scan *scan, uint64_t offset, uint64_t length)
     return rot(scan, offset, length, "a block");
 }
 
+/* The footer after the last accepted commit is not valid. That is damage only if the checkpoint
+ * says that its write had completed. Otherwise it is noted as interrupted, because a later
+ * checkpoint will cover it. */
+static void footer_invalid(struct scan *scan, uint64_t offset)
+{
+    const struct manifest *manifest = &scan->depot->manifest;
+    const struct segment *s = slot_segment(scan, scan->slot);
+    if (manifest_damage_known(manifest, s->id, offset, 0))
+        return;
+    if (scan->expected <= manifest->checkpoint.footers) {
+        metadata_damaged(scan, offset, "a footer");
+        return;
+    }
+    note_offset(scan, offset, 0);
+    world_event(scan->depot->world, EVENT_INFO,
+                "segment-%016llx offset %llu: a footer was not completely written; its records are "
+                "read from the blocks",
+                (unsigned long long)s->id, (unsigned long long)offset);
+}
+
+/* The same, where the next footer must not cover the invalid bytes. */
 static void footer_tell(struct scan *scan, uint64_t offset)
 {
-    const struct segment *s = slot_segment(scan, scan->slot);
     note_fails(scan);
-    world_event(scan->depot->world, EVENT_WARNING,
-                "segment-%016llx offset %llu: a footer is damaged; what it said is read from the "
-                "blocks, no record is hit",
-                (unsigned long long)s->id, (unsigned long long)offset);
+    footer_invalid(scan, offset);
 }
 
 /* What was known to be damaged here was read whole: it can be lost again, and that must be news. */
@@ -479,7 +541,8 @@ static int continues(struct scan *scan, const struct commit_head *head)
     /* Between two commits that follow each other there is a footer, or nothing. */
     if (chained) {
         if (scan->gap_dirty)
-            footer_tell(scan, from);
+            note_fails(scan);
+        footer_invalid(scan, from);
         return 1;
     }
     /* Where only the sequence has a gap, what is noted hides no block of the commit here. */
@@ -503,10 +566,7 @@ static int commit_scan(struct scan *scan, const struct commit_head *head, struct
         return cut(scan, scan->gap != NO_GAP ? scan->gap : scan->position,
                    check.torn || KHO_PLANTED(rot_truncated));
     if (!check.padding)
-        world_event(scan->depot->world, EVENT_WARNING,
-                    "segment-%016llx offset %llu: bytes between the blocks of a commit changed; "
-                    "no record is hit, but the disk loses bits",
-                    (unsigned long long)head->segment, (unsigned long long)head->offset);
+        metadata_damaged(scan, head->offset, "the padding between the blocks of a commit");
     commit_note(scan, head, check.heads && check.bad_blocks == 0);
     if (check.whole)
         hale(scan, head->offset, head->length);
@@ -635,7 +695,8 @@ static int footers_begin(struct scan *scan)
     return error;
 }
 
-/* The head of a segment: its damage hurts nothing, another's identity means another file. */
+/* The head of a segment: its damage makes the shard suspect, another's identity means another file.
+ */
 static int segment_begin(struct scan *scan)
 {
     struct segment_head head;
@@ -660,9 +721,11 @@ static int segment_begin(struct scan *scan)
         return 0;
     }
     if (error != 0)
-        world_event(depot->world, EVENT_WARNING,
-                    "segment-%016llx offset 0: the head is damaged; its commits name themselves",
-                    (unsigned long long)s->id);
+        metadata_damaged(scan, 0, "the segment header");
+    if (error != 0 && !s->sealed) { /* it may have held more than is left, so the log leaves it */
+        s->touched = true;
+        scan->endless = true;
+    }
     return footers_begin(scan);
 }
 
@@ -686,7 +749,7 @@ static int blocks_end(struct scan *scan)
     int error = 0;
     if (scan->expected < m->first)
         error = rot(scan, from, kho_max(scan->limit - from, COMMIT_HEAD), "a commit");
-    else if (scan->gap_dirty)
+    else if (scan->gap != NO_GAP)
         footer_tell(scan, from);
     struct footer_ref ref = {.offset = (uint32_t)m->offset,
                              .length = (uint32_t)(m->end - m->offset),
@@ -770,12 +833,26 @@ static int scan_finish(struct scan *scan)
     if (tail == UINT32_MAX)
         return 0;
     struct segment *s = slot_segment(scan, tail);
-    if (!scan->cut && scan->expected <= scan->durable) {
-        scan->slot = tail;
-        error = rot(scan, s->end, DAMAGE_TO_END - s->end, "the end of the log");
-        scan->endless = true;
-        s->sealed = true;
+    struct depot *depot = scan->depot;
+    uint64_t episode;
+    if (depot->manifest.checkpoint_damaged) {
+        world_event(
+            depot->world, EVENT_WARNING,
+            "the checkpoint in the file 'manifest' is damaged, so the end of the log cannot "
+            "be verified; the shard does not vote until 'kho repair' has run");
+        scan->suspect = scan->endless = true;
     }
+    /* This loss is new even if the range is known: the missing commits may have been in a later
+     * segment that now looks unused. */
+    if (!scan->cut && scan->expected <= scan->durable) {
+        s->unread = true;
+        error = note_loss(scan, s->id, s->end, DAMAGE_TO_END - s->end, "the end of the log");
+        scan->endless = true;
+    }
+    if (error == 0 && scan->suspect && scan->damages == 0 && !KHO_PLANTED(damaged_metadata_votes))
+        error =
+            depot_open_everywhere(depot, &depot->map, WIRE_EPISODE_SUSPECT, scan->now, &episode);
+    s->sealed |= scan->endless;
     /* How far the log went is unknown: skip what it can't have reached. Clients that heard of a
      * higher sequence would refuse the node once its episode is closed. */
     if (scan->missing || scan->endless)

@@ -6,7 +6,12 @@
  * enter the index, and depot.tail what no footer says yet. What is missing or broken at or below
  * the known durable sequence is rot: noted, an episode opened, never cut off. Above it, the first
  * thing that isn't whole ends the log: what is plainly torn is dropped; anything else makes the
- * shard suspect. */
+ * shard suspect.
+ *
+ * The manifest's checkpoint counts as known to be durable, so a log that ends below it is damaged.
+ * Damage that shows no lost record (a segment header, a footer, padding, the checkpoint itself)
+ * makes the shard suspect. Each damaged place is noted in the manifest and opens an episode only
+ * once. */
 #ifndef KHO_NODE_SCAN_H
 #define KHO_NODE_SCAN_H
 
@@ -36,6 +41,7 @@ struct scan {
     bool cut;         /* the log ended: what follows is sealed or unused */
     bool missing;     /* an unsealed segment is gone: how far it went is unknown */
     bool endless;     /* its end is damaged: likewise */
+    bool suspect;     /* new damage was found that shows no lost record */
     bool last_empty;  /* the last commit is a mark */
     uint8_t *scratch; /* BLOCK_RAW_MAX */
     uint32_t damages; /* found now */
@@ -46,6 +52,9 @@ struct scan {
 int scan_init(struct scan *scan, struct depot *depot);
 void scan_fini(struct scan *scan);
 void scan_start(struct scan *scan, struct kho_now now);
+/* Reports a segment file that holds data but is not in the manifest, which may therefore be an old
+ * copy. Call it before scan_run(). Returns 0, or -ENOMEM if no episode can be opened. */
+int scan_unlisted(struct scan *scan, uint64_t segment, struct kho_now now);
 /* Goes on until it waits for a read (1), is finished (0), or has to give up (an error). */
 int scan_run(struct scan *scan, struct kho_now now);
 

@@ -12,6 +12,10 @@
  * is durable waits for its generation. Which write is taken stands in store_write.c, what is told
  * in store_ask.c, maps and episodes' ends in store_map.c.
  *
+ * The checkpoint (manifest.h) follows the log's durable sequence. It is written CHECKPOINT_DELAY_NS
+ * after the log has moved past it, before a recovered shard serves, and at a clean stop. No commit
+ * waits for it.
+ *
  * Failure: a start that can't tell what was lost ends as STORE_FAILED; a failed write or sync later
  * makes the shard read-only. */
 #include "damage.h"
@@ -21,6 +25,8 @@
 #include <assert.h>
 
 static const uint64_t SPACE_LOOK_NS = 1000000000ull;
+/* Half of the promised second; the other half is left for the write. */
+static const uint64_t CHECKPOINT_DELAY_NS = 500000000ull;
 static const uint64_t NS_PER_MS = 1000000ull;
 
 /* --- Life ------------------------------------------------------------------------------------- */
@@ -41,6 +47,7 @@ int store_create(const struct shard_options *options, struct shard_world *world,
     depot->manifest.identity.incarnation = options->incarnation;
     depot->manifest.identity.shard = options->shard;
     depot->manifest.shard_count = options->shard_count;
+    store->checkpoint_due_ns = UINT64_MAX;
     queue_init(&store->waiters);
     queue_init(&store->ended);
     queue_init(&store->reads);
@@ -205,6 +212,12 @@ static void ready(struct store *store, struct kho_now now)
 }
 
 static void manifest_write(struct store *store, struct kho_now now);
+static void checkpoint_write(struct store *store, struct kho_now now);
+
+static size_t manifest_file_length(const struct manifest *manifest)
+{
+    return manifest_checkpoint_offset(manifest) + MANIFEST_CHECKPOINT;
+}
 
 /* While recovery's memory is still allowed: what is used up behind it won't come back by waiting.
  */
@@ -212,7 +225,7 @@ static bool manifest_prepared(struct store *store)
 {
     struct depot *depot = &store->depot;
     if (!depot->manifest_dirty ||
-        replace_prepare(&store->manifest_file, manifest_length(&depot->manifest)) != NULL)
+        replace_prepare(&store->manifest_file, manifest_file_length(&depot->manifest)) != NULL)
         return true;
     world_event(depot->world, EVENT_ERROR,
                 "no memory for the file 'manifest': raise the node's memory limit");
@@ -225,7 +238,7 @@ static bool manifest_prepared(struct store *store)
 static uint64_t memory_to_work(const struct store *store)
 {
     const struct depot *depot = &store->depot;
-    uint64_t files = manifest_length(&depot->manifest) + 2 * (uint64_t)depot->map.length;
+    uint64_t files = manifest_file_length(&depot->manifest) + 2 * (uint64_t)depot->map.length;
     return kho_min(MAKER_CHUNK + compact_memory() + files, store->memory_max / 32);
 }
 
@@ -283,9 +296,16 @@ static void recovered(struct store *store, int state, struct kho_now now)
         return;
     }
     /* Seals and episodes count before anything is served or written. */
-    if (depot->manifest_dirty)
+    if (depot->manifest_dirty) {
         manifest_write(store, now);
-    else
+        return;
+    }
+    /* After a crash, the checkpoint is behind the log, or was read from the page cache. */
+    if (depot->manifest.durable < store->log.durable) {
+        store->checkpoint_due_ns = now.mono_ns;
+        checkpoint_write(store, now);
+    }
+    if (!replace_busy(&store->manifest_file))
         ready(store, now);
 }
 
@@ -298,6 +318,92 @@ void store_start(struct store *store, const struct file_found *files, size_t cou
     store->memory_max = store->depot.world->memory_max;
     store->depot.world->memory_max += store->memory_max / 8 + 2 * (uint64_t)COMMIT_BYTES_MAX;
     recovered(store, recover_start(&store->recover, files, count, now), now);
+}
+
+/* --- The checkpoint --------------------------------------------------------------------------- */
+
+static struct checkpoint checkpoint_of_log(const struct store *store)
+{
+    const struct log *log = &store->log;
+    uint64_t footers = log->footer.flying ? log->footer.last : log->durable;
+    if (store->depot.read_only) /* the write that failed may have been a footer's */
+        footers = store->depot.manifest.checkpoint.footers;
+    return (struct checkpoint){.durable = log->durable, .footers = kho_min(footers, log->durable)};
+}
+
+/* Encodes the log's current position for a write that starts now. */
+static void checkpoint_take(struct store *store, uint8_t *to)
+{
+    store->depot.manifest.checkpoint = checkpoint_of_log(store);
+    store->checkpoint_due_ns = UINT64_MAX;
+    manifest_checkpoint_encode(&store->depot.manifest, to);
+}
+
+static void checkpoint_schedule(struct store *store, struct kho_now now)
+{
+    struct checkpoint log = checkpoint_of_log(store), last = store->depot.manifest.checkpoint;
+    if ((log.durable > last.durable || log.footers > last.footers) &&
+        !KHO_PLANTED(checkpoint_only_at_stop))
+        store->checkpoint_due_ns =
+            kho_min(store->checkpoint_due_ns, now.mono_ns + CHECKPOINT_DELAY_NS);
+}
+
+/* Updates the checkpoint in place if it is due. If the file has none, the file is replaced. */
+static void checkpoint_write(struct store *store, struct kho_now now)
+{
+    struct depot *depot = &store->depot;
+    if (now.mono_ns < store->checkpoint_due_ns || replace_busy(&store->manifest_file) ||
+        depot->folder_failed)
+        return;
+    store->checkpoint_due_ns = now.mono_ns + CHECKPOINT_DELAY_NS; /* if it cannot start now */
+    if (depot->manifest.checkpoint_offset == 0) {
+        depot->manifest_dirty = true;
+        return;
+    }
+    uint8_t *to = replace_prepare(&store->manifest_file, MANIFEST_CHECKPOINT);
+    if (to == NULL)
+        return;
+    checkpoint_take(store, to);
+    replace_overwrite(&store->manifest_file, depot->manifest.checkpoint_offset,
+                      MANIFEST_CHECKPOINT);
+}
+
+/* An update in place has ended. */
+static void checkpoint_written(struct store *store, int status, struct kho_now now)
+{
+    struct depot *depot = &store->depot;
+    char text[96];
+    if (status == -ENOENT) { /* the file was removed, so it is written again */
+        depot->manifest.checkpoint_offset = 0;
+        depot->manifest_dirty = true;
+    } else if (status == -ENOSPC || status == -ENOMEM) {
+        store->checkpoint_due_ns = now.mono_ns + CHECKPOINT_DELAY_NS;
+        if (!store->checkpoint_failing)
+            world_event(depot->world, EVENT_WARNING,
+                        "cannot update the checkpoint in the file 'manifest': %s; until a retry "
+                        "succeeds, recovery cannot detect the loss of the newest writes",
+                        status == -ENOSPC ? depot_error_text(status, text, sizeof text)
+                                          : "no file handle or memory is available");
+    } else if (status != 0) {
+        depot_fail(depot, "updating the file 'manifest'", 0, store->manifest_file.offset, status);
+        depot->folder_failed = true;
+    }
+    store->checkpoint_failing = status != 0;
+    if (store->phase == STORE_STARTING)
+        ready(store, now);
+}
+
+/* Called when the log of a stopping shard is complete. The whole manifest is replaced, so that its
+ * header holds the final sequence too. If that fails, the checkpoint is updated in place. */
+static void checkpoint_finish(struct store *store)
+{
+    if (store->checkpoint_final || KHO_PLANTED(stop_without_checkpoint))
+        return;
+    store->checkpoint_final = true;
+    store->depot.manifest_dirty |= store->depot.manifest.durable < store->log.durable;
+    store->manifest_retry_ns = 0;
+    if (store->depot.manifest_dirty)
+        store->checkpoint_due_ns = 0;
 }
 
 /* --- The manifest ----------------------------------------------------------------------------- */
@@ -313,14 +419,17 @@ static void manifest_write(struct store *store, struct kho_now now)
         now.mono_ns < store->manifest_retry_ns)
         return;
     manifest->durable = kho_max(manifest->durable, store->log.durable);
-    uint8_t *to = replace_prepare(&store->manifest_file, manifest_length(manifest));
+    uint8_t *to = replace_prepare(&store->manifest_file, manifest_file_length(manifest));
     if (to == NULL) {
         store->manifest_retry_ns = now.mono_ns + SPACE_LOOK_NS;
         manifest_answer(store, manifest->generation + 1, -ENOMEM);
         return;
     }
     manifest->generation++;
+    store->manifest_checkpoint_offset = manifest_checkpoint_offset(manifest);
+    memset(to, 0, store->manifest_checkpoint_offset);
     manifest_encode(manifest, to);
+    checkpoint_take(store, to + store->manifest_checkpoint_offset);
     store->manifest_writing = manifest->generation;
     depot->manifest_dirty = false;
     replace_start(&store->manifest_file);
@@ -363,7 +472,12 @@ static void manifest_written(struct store *store, int status, struct kho_now now
     struct depot *depot = &store->depot;
     if (status == 0) {
         depot->manifest_stable = store->manifest_writing;
+        depot->manifest.checkpoint_offset = store->manifest_checkpoint_offset;
     } else {
+        if (store->manifest_file.renaming)
+            depot->manifest.checkpoint_offset = 0;
+        if (store->log.durable > 0)
+            store->checkpoint_due_ns = now.mono_ns;
         depot->manifest_dirty = true;
         store->manifest_retry_ns = now.mono_ns + SPACE_LOOK_NS;
         if (status == -ENOSPC) {
@@ -505,8 +619,11 @@ static void stop_progress(struct store *store, struct kho_now now)
         log_pump(&store->log, true, now);
         if (log_wants_mark(&store->log))
             log_mark(&store->log, now);
-        if (log_idle(&store->log))
+        if (log_idle(&store->log)) {
+            checkpoint_finish(store);
             manifest_write(store, now);
+            checkpoint_write(store, now);
+        }
     }
     if (!quiet(store))
         return;
@@ -532,7 +649,9 @@ static void housekeeping(struct store *store, struct kho_now now)
         space_look(store, now);
         segment_make(store, now);
         segment_pace(store, now);
+        checkpoint_schedule(store, now);
         manifest_write(store, now);
+        checkpoint_write(store, now);
     }
     /* A folder that failed is never written again: nobody waits for it in vain. */
     if (store->depot.folder_failed && !replace_busy(&store->manifest_file))
@@ -591,9 +710,12 @@ uint64_t store_deadline(const struct store *store)
         if (store->depot.map.bytes != NULL && !store->space_busy)
             deadline = kho_min(deadline, store->space_ns);
     }
-    if (store->phase == STORE_READY && store->depot.manifest_dirty && !store->depot.folder_failed &&
-        !replace_busy(&store->manifest_file))
-        deadline = kho_min(deadline, store->manifest_retry_ns);
+    if (store->phase == STORE_READY && !store->depot.folder_failed &&
+        !replace_busy(&store->manifest_file)) {
+        deadline = kho_min(deadline, store->checkpoint_due_ns);
+        if (store->depot.manifest_dirty)
+            deadline = kho_min(deadline, store->manifest_retry_ns);
+    }
     return deadline;
 }
 
@@ -641,7 +763,9 @@ void store_completed(struct store *store, struct op *op, struct kho_now now)
                 store_map_ended(store, status);
         } else {
             state = replace_completed(&store->manifest_file, op);
-            if (state <= 0)
+            if (state <= 0 && store->manifest_file.in_place)
+                checkpoint_written(store, state, now);
+            else if (state <= 0)
                 manifest_written(store, state, now);
         }
         break;

@@ -243,7 +243,7 @@ void store_stats(const struct store *store, uint64_t *stats)
     stats[STAT_memory_bytes] += depot->world->memory_bytes;
     stats[STAT_memory_max] += depot->world->memory_max;
     stats[STAT_disk_free] += depot->disk_free == UINT64_MAX ? 0 : depot->disk_free;
-    stats[STAT_damaged_blocks] += manifest->damages.count;
+    stats[STAT_damaged_blocks] += manifest_damage_count(manifest);
     stats[STAT_values_unknown] += depot->values_unknown;
     for (uint32_t i = 0; i < manifest->episodes.count; i++)
         stats[STAT_episode_partitions] += manifest_episode(manifest, i)->open;

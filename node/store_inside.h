@@ -32,6 +32,10 @@ struct store {
     struct replace manifest_file;
     uint64_t manifest_writing; /* generation under way */
     uint64_t manifest_retry_ns;
+    uint64_t manifest_checkpoint_offset; /* in the file that is being written */
+    uint64_t checkpoint_due_ns;          /* UINT64_MAX if no write of the checkpoint is scheduled */
+    bool checkpoint_final;               /* the stopping shard has scheduled its last checkpoint */
+    bool checkpoint_failing;             /* the last update in place failed, and that was logged */
     enum store_phase phase;
     bool recovered, closing;
     struct queue waiters; /* struct waiter */

@@ -27,6 +27,11 @@
       "a footer is encoded into the buffer of one that is still being written")                    \
     X(rot_forgotten, "a start passes over rot without an episode")                                 \
     X(rot_truncated, "a start takes rot below the durable end for a torn tail")                    \
+    X(checkpoint_ignored, "recovery does not compare the end of the log with the checkpoint")      \
+    X(checkpoint_only_at_stop, "a running shard does not update its checkpoint")                   \
+    X(stop_without_checkpoint, "a clean stop does not record the durable sequence")                \
+    X(damaged_metadata_votes,                                                                      \
+      "a replica votes although recovery found a damaged header or footer")                        \
     X(torn_tail_taken, "a start takes a torn last commit for a whole one")                         \
     X(unsealed_after_cut, "a start goes on in the segment whose tail it dropped")                  \
     X(deletes_not_restored, "a start passes over tombstones")                                      \

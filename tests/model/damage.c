@@ -10,7 +10,9 @@
  * (register.c), messages of an older epoch that arrive late and changes of the layout
  * (mapchange.c), a value lost of which the version is known: that replica votes as if whole, who
  * needs the value waits, and a version that was never acknowledged may be given up
- * (client/repair_forget.c).
+ * (client/repair_forget.c). Nor is a loss that the replica does not notice at all: the checkpoint
+ * in the manifest confines that to the window that node/doc/durability.md states, and the simulator
+ * checks it (tests/sim/ledger.h).
  *
  * The rule in the code: node/damage.c and node/scan.c (episodes are opened), node/store_ask.c (a
  * replica that hides tells nothing), node/store_map.c store_episode_close() (only under a later

@@ -261,30 +261,23 @@ static void test_failed_sync(void **state)
     free(bytes);
 }
 
-/* A commit that the disk lost counts once a later one tells of it; until then a cut brings it back.
- */
+/* A commit that the disk lost stays lost, even if it is the last one of the log. */
 static void test_lost_write(void **state)
 {
     (void)state;
     uint8_t *bytes = aligned_alloc(512, 1024), got;
+    struct rig rig = {0};
     assert_non_null(bytes);
-    for (unsigned told = 0; told < 2; told++) {
-        struct rig rig = {0};
-        rig_begin(&rig, 1);
-        memset(bytes, 7, 1024);
-        kho_store32(bytes, COMMIT_MAGIC);
-        vdisk_faults(rig.disk)->lost_write = 1000000;
-        assert_int_equal(rig_write(&rig, bytes, 0, OP_WRITE_DURABLE), 1024);
-        vdisk_faults(rig.disk)->lost_write = 0;
-        assert_int_equal(rig.sim.faults[SIM_FAULT_lost_write], 0);
-        if (told != 0)
-            assert_int_equal(rig_write(&rig, bytes, 1024, OP_WRITE_DURABLE), 1024);
-        vdisk_cut(rig.disk, VDISK_POWER);
-        assert_int_equal(rig.sim.faults[SIM_FAULT_lost_write], told);
-        assert_int_equal(vdisk_peek(rig.disk, segment, 1023, &got, 1), 1);
-        assert_int_equal(got, told != 0 ? 0 : 7);
-        rig_end(&rig);
-    }
+    rig_begin(&rig, 1);
+    memset(bytes, 7, 1024);
+    kho_store32(bytes, COMMIT_MAGIC);
+    vdisk_faults(rig.disk)->lost_write = 1000000;
+    assert_int_equal(rig_write(&rig, bytes, 0, OP_WRITE_DURABLE), 1024);
+    vdisk_cut(rig.disk, VDISK_POWER);
+    assert_int_equal(rig.sim.faults[SIM_FAULT_lost_write], 1);
+    assert_int_equal(vdisk_peek(rig.disk, segment, 1023, &got, 1), 1);
+    assert_int_equal(got, 0);
+    rig_end(&rig);
     free(bytes);
 }
 

@@ -236,8 +236,11 @@ static void test_rot_while_replacing(void **state)
         if (damage_rot(&s->sim, s->nodes[1].disk, value, sizeof value))
             break;
     }
-    for (unsigned round = 0; round < 50 && node_stat(&s->nodes[1], STAT_episodes) == 0; round++)
+    for (unsigned round = 0; round < 50 && node_stat(&s->nodes[1], STAT_episodes) == 0; round++) {
+        client_end_crash(s->client); /* a new client may prefer other replicas */
+        client_end_start(s->client);
         story_expect_filled(s, s->client, "r", RECORDS);
+    }
     assert_int_equal(node_stat(&s->nodes[1], STAT_episodes), 1);
     node_kill(&s->nodes[3]);
     assert_int_equal(replace(s, "n3", "n4", address), 0);

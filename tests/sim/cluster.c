@@ -49,12 +49,23 @@ static void node_turn_soon(struct node *node)
               node->life);
 }
 
+/* Returns the shard's ledger, advanced to the present. */
+static struct ledger *shard_ledger(const struct node_shard *s)
+{
+    struct ledger *ledger = vdisk_ledger(s->disk);
+    ledger_advance(ledger, s->node->cluster->sim->now_ns, s->node->asleep_until);
+    return ledger;
+}
+
 /* Reports what has ended. */
 static void shard_report(struct node_shard *s)
 {
     struct queue *link;
-    while ((link = queue_pop(&s->ended)) != NULL)
-        shard_completed(s->shard, KHO_CONTAINER_OF(link, struct op, link), node_now(s->node));
+    while ((link = queue_pop(&s->ended)) != NULL) {
+        struct op *op = KHO_CONTAINER_OF(link, struct op, link);
+        ledger_completed(shard_ledger(s), op);
+        shard_completed(s->shard, op, node_now(s->node));
+    }
 }
 
 static void shard_events(struct node_shard *s)
@@ -66,6 +77,7 @@ static void shard_events(struct node_shard *s)
                   event.text);
         if (node->cluster->on_event != NULL)
             node->cluster->on_event(node, &event);
+        s->damage_logged |= strstr(event.text, " is damaged;") != NULL;
         if (event.level == EVENT_ERROR)
             snprintf(node->failure, sizeof node->failure, "%s", event.text);
     }
@@ -106,10 +118,12 @@ static void shard_ops(struct node_shard *s)
     struct op *op;
     while (!node->crash_due && (op = shard_next_op(s->shard)) != NULL) {
         queue_init(&op->link);
-        if (op->kind >= OP_SEND)
+        if (op->kind >= OP_SEND) {
             vnet_node_op(node->cluster->net, node->index, op);
-        else
+        } else {
+            ledger_submitted(shard_ledger(s), op);
             vdisk_submit(s->disk, op);
+        }
         if (node->cluster->sim->failed)
             return;
         if (crash_wanted(s, op) && cluster->may_crash(cluster->owner, node))
@@ -121,6 +135,10 @@ static void node_down(struct node *node, bool silent)
 {
     if (!node->up)
         return;
+    for (uint32_t i = 0; i < node->shard_count; i++) {
+        const struct node_shard *s = &node->shards[i];
+        ledger_ended(shard_ledger(s), shard_phase(s->shard) == SHARD_STOPPED);
+    }
     node->up = false;
     node->life++;
     node->turn_due = node->map_due = false;
@@ -272,6 +290,43 @@ static void start_check(const struct node_shard *s, enum shard_phase phase)
                  said);
 }
 
+static bool shard_is_replica(const struct node_shard *s)
+{
+    const struct map *map = shard_map(s->shard);
+    int self = map != NULL ? map_node_by_incarnation(map, &s->node->incarnation) : -1;
+    for (uint32_t p = s->number; self >= 0 && p < map->partitions; p += s->node->shard_count)
+        if (map_is_listed(map, p, map->width, (uint32_t)self))
+            return true;
+    return false;
+}
+
+/* Checks a shard that begins to serve. It must account for every commit outside the window, and it
+ * must not vote if it has logged damage. */
+static void recovery_check(const struct node_shard *s)
+{
+    struct cluster *cluster = s->node->cluster;
+    struct ledger *ledger = shard_ledger(s);
+    uint64_t recovered = shard_stat(s->shard, STAT_durable), since_ns;
+    if (recovered < ledger->protected_sequence)
+        sim_fail(
+            cluster->sim,
+            "%s.%u has forgotten commits: it recovered sequence %llu, but %llu was acknowledged "
+            "outside the window",
+            s->node->name, s->number, (unsigned long long)recovered,
+            (unsigned long long)ledger->protected_sequence);
+    if (s->damage_logged && shard_stat(s->shard, STAT_episodes) == 0 && shard_is_replica(s))
+        sim_fail(cluster->sim, "%s.%u votes although its recovery found damage", s->node->name,
+                 s->number);
+    if (ledger_window_hit(ledger, s->disk, &since_ns)) {
+        sim_trace(cluster->sim, "%s.%u: excused: commits since %.6f were zeroed within the window",
+                  s->node->name, s->number, (double)since_ns / 1e9);
+        cluster->window_hits++;
+        if (cluster->window_hit != NULL)
+            cluster->window_hit(cluster->owner, s, since_ns, ledger->ended_ns);
+    }
+    ledger_serving(ledger, recovered);
+}
+
 static void shard_turn(struct node_shard *s, struct kho_now now)
 {
     enum shard_phase before = shard_phase(s->shard);
@@ -283,6 +338,8 @@ static void shard_turn(struct node_shard *s, struct kho_now now)
     shard_events(s);
     memory_look(s);
     enum shard_phase phase = shard_phase(s->shard);
+    if (phase == SHARD_SERVING && !vdisk_ledger(s->disk)->serving)
+        recovery_check(s);
     if (phase == SHARD_SERVING && s->turns++ % 32 == 0)
         shard_hale(s);
     if (phase == before)
@@ -451,6 +508,7 @@ static bool shard_begin(struct node_shard *s, const struct shard_options *common
     vdisk_list(s->disk, files, count);
     struct medium_owner owner = {.incarnation = s->node->incarnation, .shard = s->number};
     s->broken = medium_broken(s->disk, &owner);
+    s->damage_logged = false;
     options.shard = s->number;
     options.seed = kho_random_next(dice);
     int rc = shard_create(&options, &s->shard);
@@ -547,6 +605,8 @@ void node_stop(struct node *node)
 void node_sleep(struct node *node, uint64_t ns)
 {
     bool slept = asleep(node) > 0;
+    for (uint32_t i = 0; i < node->shard_count; i++)
+        (void)shard_ledger(&node->shards[i]);
     node->asleep_until = ns == 0 ? 0 : kho_max(node->asleep_until, node->cluster->sim->now_ns + ns);
     if (ns == 0) {
         /* What waits for the moment it was to wake at must not. */

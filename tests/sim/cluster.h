@@ -53,6 +53,7 @@ struct node_shard {
     uint64_t turns;
     int32_t zeros_under_way; /* a file that was zeroed and isn't synced, + 1; 0: none */
     uint8_t broken;          /* the file_kind for which its start must be refused; 0: none */
+    bool damage_logged;      /* the shard has logged new damage since it started */
 };
 
 struct node {
@@ -116,6 +117,11 @@ struct cluster {
     bool (*may_crash)(void *owner, struct node *node);
     /* Receives every log line of every node; NULL is allowed. */
     void (*on_event)(const struct node *node, const struct event *event);
+    /* Reports that what this shard acknowledged from `since_ns` to `until_ns` was zeroed within the
+     * window after a crash (ledger.h), so the shard may have forgotten it. NULL is allowed. */
+    void (*window_hit)(void *owner, const struct node_shard *shard, uint64_t since_ns,
+                       uint64_t until_ns);
+    uint64_t window_hits;
     uint64_t memory_looks; /* at what a shard uses, which stays within its bound */
     void *owner;
     struct vdisk **given_back; /* copies of disks, which events may still know */

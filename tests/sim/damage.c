@@ -174,6 +174,91 @@ bool damage_tear(struct sim *sim, struct vdisk *disk, size_t len)
     return done;
 }
 
+/* --- Zeros, and files that shrink or vanish --------------------------------------------------- */
+
+static bool zero_range(struct sim *sim, struct vdisk *disk, struct file_name name, uint64_t from,
+                       uint64_t to)
+{
+    static const char *const kinds[] = {
+        [FILE_SEGMENT] = "segment", [FILE_MANIFEST] = "manifest", [FILE_MAP] = "map"};
+    if (from >= to)
+        return false;
+    uint8_t *zeros = calloc(1, to - from);
+    KHO_ASSERT(zeros != NULL && vdisk_poke(disk, name, from, zeros, to - from));
+    free(zeros);
+    sim_trace(sim, "damage: %s %llu is zeroed from %llu to %llu", kinds[name.kind],
+              (unsigned long long)name.id, (unsigned long long)from, (unsigned long long)to);
+    sim_fault(sim, SIM_FAULT_zero);
+    return true;
+}
+
+bool damage_zero(struct sim *sim, struct kho_random *dice, struct vdisk *disk,
+                 struct file_name name)
+{
+    uint64_t used = vdisk_used(disk, name);
+    if (used == 0)
+        return false;
+    /* Short and long ranges are both common. */
+    uint64_t len = 1 + dice_below(dice, kho_min(used, UINT64_C(512) << dice_below(dice, 14)));
+    uint64_t shape = dice_below(dice, 8);
+    uint64_t from = shape < 5 ? used - len : dice_below(dice, used - len + 1), to = from + len;
+    if (shape == 0) {
+        from = 0;
+    } else if (dice_below(dice, 4) > 0) {
+        uint64_t unit = dice_below(dice, 2) == 0 ? 512 : 4096;
+        from -= from % unit;
+        to = kho_min(kho_round_up(to, unit), used);
+    }
+    return zero_range(sim, disk, name, from, to);
+}
+
+/* A segment that holds only its header is the spare one. */
+static bool segment_draw(struct kho_random *dice, const struct vdisk *disk,
+                         struct file_name *ret_name)
+{
+    size_t count;
+    struct file_found *files = segments(disk, &count);
+    if (count > 0) {
+        size_t last = count - 1;
+        while (last > 0 && vdisk_used(disk, files[last].name) <= 4096)
+            last--;
+        *ret_name = files[dice_below(dice, 2) == 0 ? last : dice_below(dice, count)].name;
+    }
+    free(files);
+    return count > 0;
+}
+
+bool damage_zero_segment(struct sim *sim, struct kho_random *dice, struct vdisk *disk)
+{
+    struct file_name name;
+    return segment_draw(dice, disk, &name) && damage_zero(sim, dice, disk, name);
+}
+
+bool damage_zero_checkpoint(struct sim *sim, struct vdisk *disk)
+{
+    struct file_name name = {.kind = FILE_MANIFEST};
+    uint64_t from = kho_round_up(medium_manifest_length(disk), M_CHECKPOINT_SIZE);
+    return from > 0 && zero_range(sim, disk, name, from, vdisk_used(disk, name));
+}
+
+bool damage_shorten(struct sim *sim, struct kho_random *dice, struct vdisk *disk, bool remove)
+{
+    struct file_name name;
+    if (!segment_draw(dice, disk, &name))
+        return false;
+    uint64_t size = remove ? 0 : dice_below(dice, vdisk_used(disk, name) + 1);
+    if (dice_below(dice, 2) == 0)
+        size -= size % 4096;
+    if (remove)
+        vdisk_unlink(disk, name);
+    else
+        vdisk_truncate(disk, name, size);
+    sim_trace(sim, "damage: segment %llu is %s, %llu bytes are left", (unsigned long long)name.id,
+              remove ? "removed" : "truncated", (unsigned long long)size);
+    sim_fault(sim, remove ? SIM_FAULT_unlink : SIM_FAULT_truncate);
+    return true;
+}
+
 /* --- What records don't need ------------------------------------------------------------------ */
 
 /* Other bytes than those that are there. False: they are the same. */
@@ -226,6 +311,8 @@ bool damage_file(struct sim *sim, struct kho_random *dice, struct vdisk *disk, e
     struct file_name name = {.kind = (uint8_t)kind};
     uint8_t bytes[4096] = {0};
     uint64_t used = vdisk_used(disk, name);
+    if (kind == FILE_MANIFEST)
+        used = kho_min(used, medium_manifest_length(disk));
     if (used == 0)
         return false;
     uint64_t at = dice_below(dice, used);
@@ -251,6 +338,7 @@ bool damage_footer(struct sim *sim, struct kho_random *dice, struct vdisk *disk,
     struct medium_footer footer;
     if (!medium_footer_draw(disk, owner, dice, &footer))
         return false;
+    vdisk_harm(disk);
     uint64_t at = footer.offset + dice_below(dice, footer.used);
     if (dice_below(dice, 2) == 0)
         return replace_bit(sim, dice, disk, footer.name, at);

@@ -22,10 +22,19 @@ bool damage_rot(struct sim *sim, struct vdisk *disk, const void *bytes, size_t l
 bool damage_scribble(struct sim *sim, struct vdisk *disk, uint64_t behind, size_t len);
 /* Zeros over the last `len` bytes of the newest segment in use, as a torn write leaves it. */
 bool damage_tear(struct sim *sim, struct vdisk *disk, size_t len);
+/* Zeroes a range of the file's part in use: all of it, its end, some sectors or any bytes. */
+bool damage_zero(struct sim *sim, struct kho_random *dice, struct vdisk *disk,
+                 struct file_name name);
+/* Does the same to a segment, in half of all cases to the one in which the log ends. */
+bool damage_zero_segment(struct sim *sim, struct kho_random *dice, struct vdisk *disk);
+/* Zeroes the manifest's checkpoint and leaves the rest of the file intact. */
+bool damage_zero_checkpoint(struct sim *sim, struct vdisk *disk);
+/* Truncates a segment within its part in use, or removes it. The node must be down. */
+bool damage_shorten(struct sim *sim, struct kho_random *dice, struct vdisk *disk, bool remove);
 /* A bit; a sector or eight that can't be read; zeros, as a write that was lost leaves them; bytes
  * of another file. */
 enum damage_way { DAMAGE_BIT, DAMAGE_SPOILT, DAMAGE_ZEROS, DAMAGE_STRANGE, DAMAGE_WAYS };
-/* The manifest or the map, somewhere in its part in use. */
+/* The manifest or the map, somewhere in its part in use, but not in the checkpoint. */
 bool damage_file(struct sim *sim, struct kho_random *dice, struct vdisk *disk, enum file_kind kind,
                  enum damage_way way);
 /* A footer of a sealed segment that has no damaged one yet: a bit or zeros. No record is hit. */

@@ -344,7 +344,7 @@ void vdisk_wipe(struct vdisk *disk)
     }
     disk->hurt = false;
     disk->harmed = true; /* what it had is gone */
-    vdisk_losses_forget(disk);
+    ledger_clear(&disk->ledger);
     disk->seen.count = disk->stable.count = disk->change_count = 0;
     if (disk->handle_count > 0)
         memset(disk->handles, 0, disk->handle_count * sizeof *disk->handles);
@@ -365,6 +365,11 @@ void vdisk_destroy(struct vdisk *disk)
 struct vdisk_faults *vdisk_faults(struct vdisk *disk)
 {
     return &disk->faults;
+}
+
+struct ledger *vdisk_ledger(struct vdisk *disk)
+{
+    return &disk->ledger;
 }
 
 bool vdisk_busy(const struct vdisk *disk)
@@ -417,6 +422,26 @@ void vdisk_put(struct vdisk *disk, struct file_name name, const uint8_t *bytes, 
     inode_write(inode, 0, bytes, len, true, disk->clock);
     vdisk_change(disk, (struct change){.kind = CHANGE_CREATE, .name = name, .inode = inode});
     folder_sync(disk, disk->clock);
+}
+
+void vdisk_truncate(struct vdisk *disk, struct file_name name, uint64_t size)
+{
+    static const uint8_t zeros[CHUNK];
+    struct inode *inode = dir_find(&disk->seen, &name)->inode;
+    KHO_ASSERT(disk->ios == NULL && size <= inode->size);
+    for (uint64_t at = size, used = inode_used(inode); at < used; at += CHUNK)
+        inode_poke(inode, at, zeros, (size_t)kho_min(CHUNK, used - at));
+    inode->size = size;
+    inode->stable_size = kho_min(inode->stable_size, size);
+    vdisk_harm(disk);
+}
+
+void vdisk_unlink(struct vdisk *disk, struct file_name name)
+{
+    KHO_ASSERT(disk->ios == NULL);
+    vdisk_change(disk, (struct change){.kind = CHANGE_UNLINK, .name = name});
+    folder_sync(disk, disk->clock);
+    vdisk_harm(disk);
 }
 
 uint64_t vdisk_used(const struct vdisk *disk, struct file_name name)

@@ -8,6 +8,7 @@
 #ifndef KHO_SIM_DISK_H
 #define KHO_SIM_DISK_H
 
+#include "ledger.h"
 #include "node/op.h"
 #include "sim.h"
 
@@ -40,6 +41,8 @@ void vdisk_destroy(struct vdisk *disk);
 /* All files are gone, and ops under way end nowhere. */
 void vdisk_wipe(struct vdisk *disk);
 struct vdisk_faults *vdisk_faults(struct vdisk *disk);
+/* Returns the ledger of the commits on this disk. A wipe clears it; a clone starts with none. */
+struct ledger *vdisk_ledger(struct vdisk *disk);
 /* Takes one op of the store. It ends later through `done`, unless the disk is cut before. */
 void vdisk_submit(struct vdisk *disk, struct op *op);
 /* The node is gone: ops under way end nowhere, handles are closed. */
@@ -60,6 +63,9 @@ bool vdisk_scratch(struct vdisk *disk, struct file_name name, uint64_t offset, c
                    size_t len);
 /* The node is down, and somebody puts a file there, in the place of one of that name. */
 void vdisk_put(struct vdisk *disk, struct file_name name, const uint8_t *bytes, size_t len);
+/* Shortens or removes a file of a node that is down, and counts that as harm. */
+void vdisk_truncate(struct vdisk *disk, struct file_name name, uint64_t size);
+void vdisk_unlink(struct vdisk *disk, struct file_name name);
 
 uint64_t vdisk_space_used(const struct vdisk *disk);
 /* Behind the last byte of the file that isn't zero. */

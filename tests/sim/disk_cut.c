@@ -159,7 +159,6 @@ static void sweep(struct vdisk *disk)
 
 void vdisk_cut(struct vdisk *disk, enum vdisk_cut cut)
 {
-    vdisk_losses_settle(disk);
     if (cut == VDISK_POWER)
         writes_cut(disk);
     while (disk->ios != NULL) {

@@ -36,53 +36,6 @@ static struct inode *segment_draw(const struct vdisk *disk, struct kho_random *d
 
 /* --- Writes ----------------------------------------------------------------------------------- */
 
-static void loss_keep(struct vdisk *disk, const struct io *io, struct inode *inode, bool elsewhere)
-{
-    struct lost *lost = malloc(sizeof *lost + io->copy.len);
-    KHO_ASSERT(lost != NULL);
-    *lost = (struct lost){.next = disk->losses,
-                          .inode = inode,
-                          .offset = io->copy.offset,
-                          .len = io->copy.len,
-                          .ended = disk->clock,
-                          .elsewhere = elsewhere};
-    memcpy(lost->bytes, io->bytes, io->copy.len);
-    disk->losses = lost;
-}
-
-/* A commit that is truly there tells of all that ended before it was asked for: those stay lost. */
-static void losses_prove(struct vdisk *disk, uint64_t asked)
-{
-    for (struct lost *lost = disk->losses; lost != NULL; lost = lost->next) {
-        if (lost->proven || lost->ended > asked)
-            continue;
-        lost->proven = true;
-        if (!lost->elsewhere)
-            sim_fault(disk->sim, SIM_FAULT_lost_write);
-    }
-}
-
-void vdisk_losses_forget(struct vdisk *disk)
-{
-    while (disk->losses != NULL) {
-        struct lost *lost = disk->losses;
-        disk->losses = lost->next;
-        free(lost);
-    }
-}
-
-void vdisk_losses_settle(struct vdisk *disk)
-{
-    for (struct lost *lost = disk->losses; lost != NULL; lost = lost->next) {
-        if (lost->proven)
-            continue;
-        sim_trace(disk->sim, "%s: the commit at %llu wasn't lost after all", disk->name,
-                  (unsigned long long)lost->offset);
-        inode_write(lost->inode, lost->offset, lost->bytes, lost->len, true, disk->clock);
-    }
-    vdisk_losses_forget(disk);
-}
-
 /* The bytes go to another place. False: there is none yet. */
 static bool misdirect(struct vdisk *disk, const struct io *io)
 {
@@ -128,13 +81,12 @@ int32_t vdisk_write(struct vdisk *disk, const struct io *io, struct inode *inode
         sim_trace(disk->sim, "%s: the commit at %llu is %s", disk->name,
                   (unsigned long long)op->offset, lost ? "lost" : "put elsewhere");
         vdisk_harm(disk);
-        loss_keep(disk, io, inode, elsewhere && misdirect(disk, io));
+        if (lost || !misdirect(disk, io))
+            sim_fault(disk->sim, SIM_FAULT_lost_write);
         return (int32_t)op->len;
     }
     inode_write(inode, op->offset, io->bytes, op->len, (op->flags & OP_WRITE_DURABLE) != 0,
                 disk->clock);
-    if (commit)
-        losses_prove(disk, io->asked);
     return (int32_t)op->len;
 }
 

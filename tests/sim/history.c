@@ -47,6 +47,20 @@ void history_end(struct history *history, size_t at, enum history_end end, uint6
     if (op->kind == HISTORY_READ)
         op->value = value;
     op->ended_ns = end == HISTORY_IN_DOUBT ? UINT64_MAX : history->sim->now_ns;
+    if (op->excused)
+        history_excuse(history, at);
+}
+
+void history_excuse(struct history *history, size_t at)
+{
+    KHO_ASSERT(at < history->count);
+    struct history_op *op = &history->ops[at];
+    op->excused = true;
+    if (op->end != HISTORY_OK)
+        return;
+    op->end = op->kind == HISTORY_WRITE ? HISTORY_IN_DOUBT : HISTORY_NOT;
+    if (op->kind == HISTORY_WRITE)
+        op->ended_ns = UINT64_MAX;
 }
 
 struct version history_acknowledged(const struct history *history, uint32_t key)

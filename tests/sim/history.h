@@ -21,6 +21,7 @@ struct history_op {
     uint32_t client;
     uint8_t kind;
     uint8_t end;
+    bool excused; /* see history_excuse() */
     uint64_t value;
     uint64_t begun_ns, ended_ns;
     struct version version; /* zero: not known */
@@ -44,6 +45,9 @@ size_t history_begin(struct history *history, uint32_t key, uint32_t client, enu
 /* It ends now. A write in doubt may end once more, when it was gone on with. */
 void history_end(struct history *history, size_t op, enum history_end end, uint64_t value,
                  struct version version);
+/* The op may have counted on a replica that forgot it within the window after a crash (ledger.h).
+ * If it has succeeded, or succeeds later, a write counts as in doubt and a read as unanswered. */
+void history_excuse(struct history *history, size_t op);
 /* The highest version that was acknowledged or read: what a read that begins now must at least see.
  */
 struct version history_acknowledged(const struct history *history, uint32_t key);

@@ -85,6 +85,13 @@ uint8_t *medium_manifest(const struct vdisk *disk, const struct medium_owner *ow
     return NULL;
 }
 
+uint64_t medium_manifest_length(const struct vdisk *disk)
+{
+    uint8_t length[8] = {0};
+    vdisk_peek(disk, (struct file_name){.kind = FILE_MANIFEST}, M_LENGTH, length, sizeof length);
+    return kho_load64(length);
+}
+
 uint8_t medium_broken(const struct vdisk *disk, const struct medium_owner *owner)
 {
     static const struct file_name names[] = {{.kind = FILE_MANIFEST}, {.kind = FILE_MAP}};
@@ -96,6 +103,8 @@ uint8_t medium_broken(const struct vdisk *disk, const struct medium_owner *owner
             continue;
         bool holds = manifest != NULL && (names[i].kind == FILE_MANIFEST ||
                                           map_holds(bytes, len + SMALL_MAX, manifest + M_CLUSTER));
+        if (holds && names[i].kind == FILE_MANIFEST)
+            len = kho_load64(manifest + M_LENGTH); /* a start does not need the checkpoint */
         if (!holds || vdisk_spoilt(disk, names[i], 0, len))
             broken = names[i].kind;
         free(bytes);

@@ -18,6 +18,7 @@ enum {
     M_SEGMENTS = 116,
     M_HEAD = 192,
     M_SEGMENT_SIZE = 88,
+    M_CHECKPOINT_SIZE = 4096,
     S_ID = 0,
     S_SIZE = 8,
     S_SEALED = 20,
@@ -42,6 +43,8 @@ bool medium_hash_is(const uint8_t *bytes, size_t len, uint64_t seed, const uint8
 /* The manifest, if it is whole and of this folder (whose cluster isn't compared: no map may have
  * come yet); else NULL. Owned by the caller. */
 uint8_t *medium_manifest(const struct vdisk *disk, const struct medium_owner *owner);
+/* Returns the length that the manifest's header states, without checking it; 0 if there is none. */
+uint64_t medium_manifest_length(const struct vdisk *disk);
 /* Which file a start must refuse, since it is there and isn't whole, can't be read, or is another
  * folder's: FILE_MANIFEST or FILE_MAP; 0: neither. */
 uint8_t medium_broken(const struct vdisk *disk, const struct medium_owner *owner);

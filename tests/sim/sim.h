@@ -58,6 +58,7 @@ struct sim_item {
     X(misdirected_write)                                                                           \
     X(misdirected_read)                                                                            \
     X(flip)                                                                                        \
+    X(zero)                                                                                        \
     X(latent)                                                                                      \
     X(read_error)                                                                                  \
     X(write_error)                                                                                 \
@@ -68,6 +69,8 @@ struct sim_item {
     X(slow_disk)                                                                                   \
     X(manifest_rot)                                                                                \
     X(map_rot)                                                                                     \
+    X(truncate)                                                                                    \
+    X(unlink)                                                                                      \
     X(footer_rot)                                                                                  \
     /* the network */                                                                              \
     X(delay)                                                                                       \

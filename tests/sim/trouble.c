@@ -34,6 +34,7 @@ static const uint8_t rarity[SIM_FAULT_COUNT] = {
     [SIM_FAULT_misdirected_write] = 8,
     [SIM_FAULT_misdirected_read] = 2,
     [SIM_FAULT_flip] = 30,
+    [SIM_FAULT_zero] = 12,
     [SIM_FAULT_latent] = 60,
     [SIM_FAULT_read_error] = 5,
     [SIM_FAULT_write_error] = 1,
@@ -254,6 +255,9 @@ static void trouble_run(struct trouble *t)
     case SIM_FAULT_latent:
     case SIM_FAULT_read_error:
         trouble_disk(t);
+        break;
+    case SIM_FAULT_zero:
+        trouble_zero(t);
         break;
     case SIM_FAULT_manifest_rot:
     case SIM_FAULT_map_rot:

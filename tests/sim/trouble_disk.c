@@ -1,8 +1,8 @@
-/* trouble_disk.c: damage, and disks that lie; those of weak nodes only, but where no record is hit.
- */
+/* trouble_disk.c: damage, and disks that lie; those of weak nodes only. */
 #include "workload.h"
 
 #include "damage.h"
+#include "medium_check.h"
 
 bool node_weak(const struct workload *w, const struct node *node)
 {
@@ -58,11 +58,90 @@ void trouble_file(struct trouble *t)
 void trouble_footer(struct trouble *t)
 {
     struct workload *w = t->workload;
-    struct node *node = &w->cluster->nodes[dice_below(&t->dice, w->cluster->options.nodes)];
+    struct node *node = &w->cluster->nodes[w->weak];
+    if (node->cloned || w->swapped[0] >= 0)
+        return;
     struct node_shard *s = &node->shards[dice_below(&t->dice, node->shard_count)];
     struct medium_owner owner = {.incarnation = node->incarnation, .shard = s->number};
     if (damage_footer(w->sim, &t->dice, s->disk, &owner))
         sim_fault(w->sim, t->fault);
+}
+
+static struct vdisk *disk_draw(struct trouble *t, const struct node *node)
+{
+    return node->shards[dice_below(&t->dice, node->shard_count)].disk;
+}
+
+/* Zeroes a part of the log and sometimes the checkpoint with it. Only one node loses its
+ * checkpoint: if two replicas lose the same writes and their checkpoints, nothing is left to show
+ * the loss. */
+static void zero_log(struct trouble *t, const struct node *node)
+{
+    struct workload *w = t->workload;
+    struct vdisk *disk = disk_draw(t, node);
+    damage_zero_segment(w->sim, &t->dice, disk);
+    if ((int32_t)node->index == w->weak && dice_below(&t->dice, 8) == 0)
+        damage_zero_checkpoint(w->sim, disk);
+}
+
+void trouble_zero(struct trouble *t)
+{
+    struct workload *w = t->workload;
+    bool second = w->weaker >= 0 && dice_below(&t->dice, 2) == 0;
+    struct node *node = &w->cluster->nodes[second ? w->weaker : w->weak];
+    const struct map *map = workload_map(w);
+    uint64_t what = dice_below(&t->dice, 12);
+    if (node->cloned || w->swapped[0] >= 0)
+        return;
+    if (what < 6)
+        zero_log(t, node);
+    if (what < 4 || w->troubled >= 0 || !node_serving(node))
+        return;
+    /* After this damage the node refuses to start, so an admin must be able to restore it. */
+    if (what == 11 && !second && admin_may_wipe(w) && map != NULL &&
+        admin_map_elsewhere(w, map->epoch) != NULL) {
+        struct file_name name = {.kind = dice_below(&t->dice, 2) == 0 ? FILE_MANIFEST : FILE_MAP};
+        w->rotten_epoch = map->epoch;
+        damage_zero(w->sim, &t->dice, disk_draw(t, node), name);
+    }
+    trouble_down(t, node);
+}
+
+void trouble_while_down(struct workload *w, struct node *node)
+{
+    struct trouble *zero = &w->troubles[SIM_FAULT_zero];
+    if (!node_weak(w, node) || node->cloned || w->swapped[0] >= 0)
+        return;
+    if (zero->on && dice_below(&zero->dice, 2) == 0)
+        zero_log(zero, node);
+    for (int fault = SIM_FAULT_truncate; fault <= SIM_FAULT_unlink; fault++) {
+        struct trouble *t = &w->troubles[fault];
+        if (t->on && (int32_t)node->index == w->weak && dice_below(&t->dice, 8) == 0)
+            damage_shorten(w->sim, &t->dice, disk_draw(t, node), fault == SIM_FAULT_unlink);
+    }
+}
+
+/* The key of an append is not known before it ends, and may then belong to any shard. */
+static bool key_in_shard(const struct workload *w, uint32_t key, const struct node_shard *s)
+{
+    for (size_t i = 0; i < w->slot_count; i++)
+        if (w->slots[i].history_key == key)
+            return medium_partition(w, &w->slots[i]) % s->node->shard_count == s->number;
+    return true;
+}
+
+void trouble_window_hit(void *workload, const struct node_shard *s, uint64_t since_ns,
+                        uint64_t until_ns)
+{
+    struct workload *w = workload;
+    for (size_t i = 0; i < w->history.count; i++) {
+        const struct history_op *op = &w->history.ops[i];
+        if (op->excused || op->begun_ns > until_ns || op->ended_ns < since_ns ||
+            !key_in_shard(w, op->key, s))
+            continue;
+        w->checked.excused += op->end == HISTORY_OK || op->end == HISTORY_OPEN;
+        history_excuse(&w->history, i);
+    }
 }
 
 void trouble_disk(struct trouble *t)

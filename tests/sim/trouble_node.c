@@ -12,6 +12,10 @@ bool trouble_damaging(enum sim_fault fault)
 {
     switch (fault) {
     case SIM_FAULT_flip:
+    case SIM_FAULT_zero:
+    case SIM_FAULT_truncate:
+    case SIM_FAULT_unlink:
+    case SIM_FAULT_footer_rot:
     case SIM_FAULT_garbage:
     case SIM_FAULT_read_error:
     case SIM_FAULT_wipe:
@@ -68,8 +72,13 @@ void node_up(struct workload *w, struct node *node)
             w->swapped[0] < 0 && one_in(&flip->dice, 2))
             damage_flip_end(w->sim, &flip->dice,
                             node->shards[dice_below(&flip->dice, node->shard_count)].disk, 4096);
+        trouble_while_down(w, node);
         sim_fault(w->sim, SIM_FAULT_restart);
         node_start(node);
+        /* Its manifest or map was zeroed, so it will refuse to start. */
+        for (uint32_t i = 0; i < node->shard_count && w->rotten == 0; i++)
+            if (node->shards[i].broken != 0 && (int32_t)node->index == w->weak)
+                admin_mend_soon(w, (enum file_kind)node->shards[i].broken, w->rotten_epoch);
     }
 }
 
@@ -314,7 +323,20 @@ void trouble_garbage(struct trouble *t)
 void trouble_node_init(struct workload *w)
 {
     w->cluster->may_crash = may_crash;
+    w->cluster->window_hit = trouble_window_hit;
     w->cluster->owner = w;
+}
+
+void trouble_down(struct trouble *t, struct node *node)
+{
+    uint64_t how = dice_below(&t->dice, 4);
+    if (how == 0)
+        node_kill(node);
+    else if (how == 1)
+        power_cut(t->workload, node);
+    else
+        node_stop(node);
+    trouble_lasts(t->workload, node, dice_between(&t->dice, SIM_MS, 300 * SIM_MS));
 }
 
 void trouble_node(struct trouble *t)

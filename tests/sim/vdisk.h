@@ -23,18 +23,6 @@ struct io {
     uint64_t noise; /* of a read: what its buffer holds meanwhile */
 };
 
-/* A commit that the disk said it had written, and hadn't. */
-struct lost {
-    struct lost *next;
-    struct inode *inode;
-    uint64_t offset;
-    size_t len;
-    uint64_t ended; /* when it was said to be done */
-    bool proven;    /* a later commit tells that it was there */
-    bool elsewhere; /* and it hit what lay in another place */
-    uint8_t bytes[];
-};
-
 struct vdisk {
     struct sim *sim;
     char name[16];
@@ -52,7 +40,7 @@ struct vdisk {
     struct handle *handles;
     size_t handle_count;
     struct io *ios;
-    struct lost *losses;
+    struct ledger ledger;
     uint64_t ids, clock;
 };
 
@@ -72,10 +60,5 @@ int32_t vdisk_write(struct vdisk *disk, const struct io *io, struct inode *inode
 int32_t vdisk_read(struct vdisk *disk, struct io *io, struct inode *inode);
 /* True: only a first part of it is carried out now, so that the driver must go on with the rest. */
 bool vdisk_part(struct vdisk *disk, struct io *io, struct inode *inode);
-/* Before a cut: a commit that was lost, and that nothing proves to have been there, reaches the
- * disk after all. Nobody but other replicas could know of it, and two copies are all that W
- * promises. */
-void vdisk_losses_settle(struct vdisk *disk);
-void vdisk_losses_forget(struct vdisk *disk);
 
 #endif

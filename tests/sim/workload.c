@@ -258,6 +258,7 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
     }
     if (w->troubles[SIM_FAULT_bad_request].on && !w->plan.beyond && !sim->failed)
         buggy_finish(w, &w->cluster->clients[w->cluster->client_count - 1]);
+    w->checked.window_hits = w->cluster->window_hits;
     w->checked.memory = w->cluster->memory_looks;
     for (uint32_t i = 0; i < options.nodes; i++) {
         w->compacted += node_stat(&w->cluster->nodes[i], STAT_compacted_segments);

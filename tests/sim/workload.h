@@ -90,6 +90,8 @@ struct trouble {
     X(updates_full, "updates and deletes at the bound")                                            \
     X(map_losses, "nodes lost while the nodes' maps differed")                                     \
     X(uncommitted, "uncommitted maps left alone")                                                  \
+    X(window_hits, "losses excused after a crash")                                                 \
+    X(excused, "operations excused with them")                                                     \
     X(memory, "looks at a shard's memory")
 
 struct checked {
@@ -205,8 +207,17 @@ void trouble_garbage(struct trouble *trouble);
 void trouble_disk(struct trouble *trouble);
 /* The manifest or the map of the weak node is damaged while it is down. */
 void trouble_file(struct trouble *trouble);
-/* A footer of some node is. */
+/* A footer of the weak node is. */
 void trouble_footer(struct trouble *trouble);
+/* Zeroes a range of a file of a weak node, and may then stop or crash the node. */
+void trouble_zero(struct trouble *trouble);
+/* May zero, truncate or remove a file of a weak node that is about to start. */
+void trouble_while_down(struct workload *workload, struct node *node);
+/* Excuses the operations that may have counted on what a shard lost (cluster.h, window_hit). */
+void trouble_window_hit(void *workload, const struct node_shard *shard, uint64_t since_ns,
+                        uint64_t until_ns);
+/* Stops, kills or powers off a serving node for a while, as the dice choose. */
+void trouble_down(struct trouble *trouble, struct node *node);
 /* A node's disks as they should be, but for what is on them. */
 void disk_heal(struct node *node);
 void node_up(struct workload *workload, struct node *node);

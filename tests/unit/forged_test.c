@@ -169,9 +169,9 @@ static uint32_t footed(struct rig *rig, bool marked)
     return count;
 }
 
-/* A footer whose hashes hold and that isn't what stands there is worth nothing, and costs nothing:
- * whether it is the first of its segment, one within, or the last that the manifest or the log's
- * end names, the blocks say the same. What one can hide is told as damage. */
+/* A footer whose hashes hold and that isn't what stands there is worth nothing, and costs no
+ * record: whether it is the first of its segment, one within, or the last that the manifest or the
+ * log's end names, the blocks say the same. What one can hide is told as damage. */
 static void no_footer(void **state)
 {
     static struct footer_head heads[128];
@@ -193,7 +193,7 @@ static void no_footer(void **state)
                  * either. */
                 bool lies = (which == 3 || which == 7) && id == 2;
                 for (uint32_t pass = 0; pass < 2; pass++) {
-                    bool told = store_episodes(rig->store, NULL, 0) > 0;
+                    bool told = store_episode_of(rig->store, 0) != 0;
                     if (told && !lies)
                         fail_msg("forgery %u, segment %llu, footer %u of %u: %s", which,
                                  (unsigned long long)id, victim, count, rig->last_event);
@@ -213,7 +213,8 @@ static void no_footer(void **state)
 }
 
 /* Footers that never reached the disk, though all commits did: nothing is lost, also where the
- * epoch changed with one of them, and what is written then has footers of its own. */
+ * epoch changed with one of them, and what is written then has footers of its own. If the
+ * checkpoint says that they were written, the shard is suspect. */
 static void footers_never_came(void **state)
 {
     static struct footer_head heads[128];
@@ -244,7 +245,8 @@ static void footers_never_came(void **state)
         for (uint32_t pass = 0; pass < 3; pass++) {
             rig_start(rig);
             assert_int_equal(store_phase(rig->store), STORE_READY);
-            assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+            assert_int_equal(store_episodes(rig->store, NULL, 0), which > 0);
+            assert_int_equal(store_suspect(rig->store), which > 0);
             there(rig, 0, records);
             for (uint32_t i = 0; i < 12; i++)
                 put(rig, records++, LEN);

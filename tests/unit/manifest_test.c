@@ -91,11 +91,37 @@ static void nothing_overflows(void **state)
     assert_int_equal(decode(&made), KHO_EMALFORMED);
 }
 
+/* The percentage that compaction wrote survives decoding and encoding, whatever the stored size. A
+ * size at which the arithmetic would overflow is refused. */
+static void copied_percent_is_stable(void **state)
+{
+    static const uint64_t sizes[] = {100, 199, 1000064, UINT32_MAX};
+    static struct made made;
+    uint8_t *segment = made.bytes + MANIFEST_HEAD, again[sizeof made.bytes];
+    (void)state;
+    make(&made, 0, (const uint64_t[]){10, 20, 20, 30});
+    for (size_t i = 0; i < KHO_COUNT_OF(sizes) * 101; i++) {
+        struct manifest manifest;
+        segment[21] = (uint8_t)(i % 101);
+        kho_store64(segment + 64, sizes[i / 101]);
+        made_seal(&made);
+        manifest_init(&manifest, &made.world);
+        assert_int_equal(manifest_decode(&manifest, made.bytes, made.length), 0);
+        manifest_encode(&manifest, again);
+        manifest_fini(&manifest);
+        assert_memory_equal(again, made.bytes, made.length);
+    }
+    kho_store64(segment + 64, UINT32_MAX + UINT64_C(1));
+    made_seal(&made);
+    assert_int_equal(decode(&made), KHO_EMALFORMED);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(ends_rise),
         cmocka_unit_test(nothing_overflows),
+        cmocka_unit_test(copied_percent_is_stable),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

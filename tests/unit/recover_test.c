@@ -205,7 +205,7 @@ static void retire(struct rig *rig, const uint64_t *ids, size_t count)
     assert_int_equal(m.retired.count, count);
     assert_true(manifest_length(&m) <= file->size);
     manifest_encode(&m, bytes);
-    memory_disk_fill(file, 0, file->size, 0);
+    memory_disk_fill(file, 0, sizeof bytes, 0); /* the checkpoint stays */
     memcpy(file->data, bytes, manifest_length(&m));
     memcpy(file->stable, bytes, manifest_length(&m));
     file->stable_named = false; /* the process ended before it synced the folder */
@@ -475,7 +475,7 @@ static void strays(void **state)
     spare->used = spare->stable_used = 8192;
     rig_crash(rig);
     assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 71));
-    assert_non_null(strstr(rig->last_event, "segment-0000000000000047"));
+    assert_int_equal(check(rig, 1, 100), KHO_EUNKNOWN);
     /* Its id isn't used again. */
     for (uint32_t i = 100; i < 250; i++) {
         struct rig_key key = rig_key(1, i);

@@ -154,8 +154,12 @@ static void same_as_blocks(void **state)
         memory_disk_flip(found[i].file, found[i].head.offset + FOOTER_HEAD + 50, 1);
     for (uint32_t pass = 0; pass < 2; pass++) {
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+        assert_true(store_suspect(rig->store));
         assert_non_null(strstr(rig->last_event, "footer is damaged"));
+        rig_map_build(rig, 2 + pass, 0, 1);
+        assert_int_equal(rig_map_set(rig), 0);
+        assert_int_equal(rig_close_episodes(rig), 0);
         digests_take(rig, &after);
         assert_memory_equal(&after, &before, sizeof after);
         read_all(rig, written);

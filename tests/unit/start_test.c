@@ -68,13 +68,17 @@ static void folder_make(struct rig *rig, bool with_strays)
         rig_run(rig);
     }
     rig_pass(rig, 60);
+    if (with_strays) { /* the one that holds something counts as damage once, and is repaired */
+        stray_make(rig, 71, 8192);
+        rig_crash(rig);
+        episodes_close(rig);
+    }
     store_destroy(rig->store);
     rig->store = NULL;
     memory_disk_crash(&rig->disk);
     if (!with_strays)
         return;
     stray_make(rig, 70, 0);
-    stray_make(rig, 71, 8192);
     stray_make(rig, 72, 0);
     struct memory_file *temporary = memory_disk_file(&rig->disk, FILE_SEGMENT, 72);
     temporary->name.temporary = temporary->stable_name.temporary = true;
@@ -109,7 +113,8 @@ static void ops_fail(void **state)
                 if (store_phase(rig->store) == STORE_FAILED) {
                     failed++;
                     assert_true(fired);
-                    assert_non_null(strstr(rig->last_event, "can't start"));
+                    assert_true(strstr(rig->last_event, "can't start") != NULL ||
+                                strstr(rig->last_event, "replacing the file 'manifest'") != NULL);
                 } else {
                     served++;
                     bool told = store_episodes(rig->store, NULL, 0) > 0;
@@ -148,7 +153,10 @@ static void strays(void **state)
     assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 70));
     assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 71));
     assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 73));
-    there(rig);
+    assert_int_equal(check(rig, 0, LEN), KHO_EUNKNOWN); /* the unreadable one may hold records */
+    rig_map_build(rig, 3, 0, 1);
+    assert_int_equal(rig_map_set(rig), 0);
+    assert_int_equal(rig_close_episodes(rig), 0);
     rig->disk.bad_segment = 0;
     rig_crash(rig);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 73));
@@ -429,15 +437,15 @@ static void writes_failed(void **state)
     assert_true(tried > RECORDS);
 }
 
-/* A damaged head of a segment hurts nothing: its commits name themselves. */
+/* A damaged header of a segment hides no record, but makes the shard suspect. */
 static void damaged_head(void **state)
 {
     struct rig *rig = *state;
     folder_make(rig, false);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), 60, 1);
     rig_start(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
-    assert_non_null(strstr(rig->last_event, "the head is damaged"));
+    assert_true(store_suspect(rig->store));
+    assert_non_null(strstr(rig->last_event, "the segment header is damaged"));
     there(rig);
 }
 

@@ -4,7 +4,7 @@
 #include <errno.h>
 
 /* R3: a flipped bit anywhere in a durable commit is noticed at the next start: rot, never a cut.
- * Bits that hold nothing open no episode. */
+ * Bits that hold nothing hide no record, but make the shard suspect. */
 static void rot_everywhere(void **state)
 {
     struct rig *rig = *state;
@@ -20,9 +20,9 @@ static void rot_everywhere(void **state)
         rig->last_event[0] = 0;
         rig_crash(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
-        assert_false(store_suspect(rig->store));
+        assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
         assert_int_not_equal(rig->last_event[0], 0);
-        if (store_episodes(rig->store, NULL, 0) > 0) {
+        if (!store_suspect(rig->store)) {
             episodes++;
             assert_int_equal(check(rig, 1, 5, 1, 100), KHO_EUNKNOWN);
             assert_int_equal(check(rig, 1, 7, 1, 100), KHO_EUNKNOWN);
