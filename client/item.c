@@ -445,16 +445,16 @@ void item_write_answered(struct client *client, struct slot *slot, int status, s
  * replica in reach is waited for, since its answer tells *not applied* from *in doubt*. */
 static void item_write_failed(struct client *client, struct item *item, struct kho_now now)
 {
-    bool stale = false, open = false, doubt = false;
+    bool stale = false, open = false;
     for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++) {
         bool sent = s->ask == SLOT_SENT;
         if (s->ask == SLOT_WAITING)
             slot_detach(client, s);
-        open |= sent && !s->session->given_up;
+        /* If it was sent twice, it stays in doubt whatever the answer is. */
+        open |= sent && !s->twice && !s->session->given_up;
         stale |= s->stale;
-        doubt |= !sent && s->maybe && s->session->given_up; /* no answer can change that */
     }
-    if (open && !doubt)
+    if (open)
         return;
     if (stale && !item_may_be_there(item)) {
         item->unprobed = false;
