@@ -34,6 +34,7 @@ static size_t buffer_bytes(const struct reader *reader, const struct fetch *f)
 static void page_free(struct reader *reader, struct page *page)
 {
     struct shard_world *world = reader->depot->world;
+    world->transient_bytes -= page->bytes;
     queue_remove(&page->link);
     world_release(world, page->memory, page->bytes);
     world_release(world, page, sizeof *page);
@@ -117,6 +118,7 @@ static struct page *page_take(struct reader *reader, size_t bytes)
         *page = (struct page){.refs = 1, .bytes = bytes};
         page->memory = world_allocate(world, bytes, reader->depot->options.alignment);
         if (page->memory != NULL) {
+            world->transient_bytes += bytes;
             queue_push(&reader->pages, &page->link);
             return page;
         }

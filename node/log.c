@@ -73,8 +73,10 @@ int log_init(struct log *log, struct depot *depot)
 
 void log_buffer_release(struct log *log, struct commit *commit)
 {
-    if (commit->buffer != NULL && commit->buffer != commit->base)
+    if (commit->buffer != NULL && commit->buffer != commit->base) {
+        log->depot->world->transient_bytes -= commit->buffer_bytes;
         world_release(log->depot->world, commit->buffer, commit->buffer_bytes);
+    }
     commit->buffer = NULL;
 }
 
@@ -138,6 +140,7 @@ static int gather_grow(struct log *log, uint64_t bytes)
     uint8_t *buffer = world_allocate(world, needed, depot_page(log->depot));
     if (buffer == NULL)
         return -ENOMEM;
+    world->transient_bytes += needed;
     memcpy(buffer, c->buffer, c->used);
     log_buffer_release(log, c);
     c->buffer = buffer;

@@ -61,9 +61,9 @@ static const char help_text[] =
     "  --memory SIZE        bound on the node's memory: index, cache and buffers, divided among "
     "its\n"
     "                       shards; at it new keys are refused as full. At least 72M a shard (1G)\n"
-    "  --connections N      client processes served at once, 1 to 16384 (4096). At the limit, "
-    "idle\n"
+    "  --connections N      client processes served at once, 1 to 16384. At the limit, idle\n"
     "                       clients are evicted and active ones take turns. Admins have 64 more\n"
+    "                       (4096; down to 256 with less than 105M of memory per shard)\n"
     "  --reserve SIZE       free disk below which user writes are refused (deletes and repair\n"
     "                       below half of it) (1G)\n"
     "  --compact-rate SIZE  bytes a second of the segments that compaction reads, to copy what is\n"
@@ -114,6 +114,17 @@ static int help_print(void)
     return fflush(stdout) == 0 ? EXIT_DONE : EXIT_FAILED;
 }
 
+/* Returns --connections, or its default. The connection table is part of a shard's memory, so the
+ * default is lower if a shard has little more than the 64 MiB that it needs in any case. */
+static uint64_t clients_wanted(const struct options *options, uint32_t shards)
+{
+    if (options->connections != 0)
+        return options->connections;
+    uint64_t memory = options_shard_memory(options, shards);
+    uint64_t spare = memory - kho_min(memory, 64u << 20);
+    return kho_min(kho_max(spare / (8u << 10), 256), 4096);
+}
+
 /* Raises the limit of open files to the hard limit, and returns how many clients fit into it. Each
  * client needs one socket per shard, and sockets must not use up the descriptors of the log. */
 static uint32_t clients_fit(uint64_t wanted, uint32_t shards)
@@ -153,7 +164,7 @@ static int folder_serve(const struct options *options, const struct folder *fold
     shard_options_init(shard);
     shard->incarnation = folder->identity.incarnation;
     shard->segment_bytes = folder->identity.segment_bytes;
-    shard->clients_max = clients_fit(options->connections, count);
+    shard->clients_max = clients_fit(clients_wanted(options, count), count);
     shard->connections_max = shard->clients_max + ADMIN_CONNECTIONS;
     shard->memory_max = options_shard_memory(options, count);
     shard->commits_max = (uint32_t)options->commits;

@@ -388,7 +388,7 @@ static bool run_check(struct options *options, char *error)
 int options_read_run(int argc, char **argv, struct options *ret_options, char *error)
 {
     struct shard_options shard;
-    struct options options = {.memory_bytes = GIB, .connections = 4096, .log_level = EVENT_INFO};
+    struct options options = {.memory_bytes = GIB, .log_level = EVENT_INFO};
     struct reader reader = {
         .specs = run_specs, .count = KHO_COUNT_OF(run_specs), .options = &options, .error = error};
     shard_options_init(&shard);

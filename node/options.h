@@ -17,7 +17,7 @@ struct options {
     uint64_t insecure;
     uint64_t regroup_rate;
     uint64_t memory_bytes;
-    uint64_t connections;
+    uint64_t connections; /* 0: not given */
     uint64_t reserve_bytes;
     uint64_t compact_rate;
     uint64_t scrub_days;

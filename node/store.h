@@ -32,6 +32,7 @@ struct shard_world {
     uint64_t events_lost;
     uint64_t memory_bytes; /* in use; world_allocate and world_release keep it */
     uint64_t memory_max;
+    uint64_t transient_bytes; /* of memory_bytes: large values that are being read or written */
     struct kho_random random;
 };
 
@@ -84,7 +85,8 @@ void store_room_awaited(struct store *store, struct kho_now now);
  * source was read. 0 with *ret_sequence (one that is reached already, if an equal or higher version
  * is durable). KHO_ECONFLICT (R6: same version, other content hash, where the hash is at hand: in a
  * commit in flight or the cache), KHO_ESTALE, KHO_EDROPPED (R7), KHO_EFULL, KHO_ENOSPACE,
- * KHO_EREADONLY, KHO_ETOOFAR (R6). */
+ * KHO_EREADONLY, KHO_ETOOFAR (R6).
+ * KHO_EBUSY: there is no memory until the large values in flight have been read or written. */
 int store_write(struct store *store, uint32_t partition, struct key_hash hash,
                 const struct record *record, bool copy, uint64_t drops, struct kho_now now,
                 uint64_t *ret_sequence);

@@ -95,10 +95,15 @@ static bool dropped(const struct depot *depot, uint32_t partition, const struct 
 
 /* New keys leave a part of the memory to all that has to go on at the bound: maps, episodes, reads,
  * connections. What the cache has is theirs first. */
+static uint64_t memory_for_keys(const struct shard_world *world)
+{
+    return world->memory_max - world->memory_max / 16;
+}
+
 static bool memory_left(const struct store *store)
 {
     const struct shard_world *world = store->depot.world;
-    uint64_t most = world->memory_max - world->memory_max / 16;
+    uint64_t most = memory_for_keys(world);
     while (world->memory_bytes >= most && cache_shrink(store->reader.cache))
         ;
     return world->memory_bytes < most;
@@ -178,6 +183,18 @@ static bool keys_reserve(const struct store *store, uint32_t count)
     return count == 0 || (memory_left(store) && index_reserve(store->depot.index, count) == 0);
 }
 
+/* Returns the status for a record that does not fit in memory: KHO_EBUSY if large values in flight
+ * are the cause, so that the client tries again, else KHO_EFULL. */
+static int memory_refusal(struct store *store, struct kho_now now)
+{
+    const struct shard_world *world = store->depot.world;
+    if (world->transient_bytes > 0 &&
+        world->memory_bytes - world->transient_bytes < memory_for_keys(world))
+        return KHO_EBUSY;
+    store->depot.memory_full_ns = now.mono_ns;
+    return KHO_EFULL;
+}
+
 int store_write(struct store *store, uint32_t partition, struct key_hash hash,
                 const struct record *record, bool copy, uint64_t drops, struct kho_now now,
                 uint64_t *ret_sequence)
@@ -201,17 +218,13 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
                             &new_key, ret_sequence);
         if (verdict != VERDICT_TAKE)
             return verdict;
-        if (!keys_reserve(store, new_key)) {
-            depot->memory_full_ns = now.mono_ns;
-            return KHO_EFULL;
-        }
+        if (!keys_reserve(store, new_key))
+            return memory_refusal(store, now);
     }
     error = log_take(&store->log, partition, tag, record, new_key, now, ret_sequence);
     if (error != 0 && new_key)
         index_unreserve(depot->index, 1);
-    if (error == KHO_EFULL)
-        depot->memory_full_ns = now.mono_ns;
-    return error;
+    return error == KHO_EFULL ? memory_refusal(store, now) : error;
 }
 
 void store_prefetch_partition(const struct store *store, uint32_t collection, uint32_t partition)

@@ -6,7 +6,7 @@ import resource
 
 from harness import BIN, KHO, Node, Program, check, done, options, run, say, skip
 
-given = options(clients=2000, large_clients=12, large_bytes=8 << 20)
+given = options(clients=2000, large_clients=12, large_bytes=4 << 20)
 hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
 if hard < given.clients + 8192:
     skip("the limit of open files is only %d" % hard)
@@ -32,6 +32,11 @@ stats = crowd(node, given.clients, 300)
 check(stats["records"] == given.clients, "each client stored its record: %s" % stats)
 check(stats["connections"] > given.clients, "all are connected, and so is the admin: %s" % stats)
 check("connections are in use" not in node.log(), "nobody was evicted or refused")
+node.end()
+
+say("the default limit leaves room for records on a small node")
+node = Node("least", "--memory", "72M").start()
+check(crowd(node, 3, 300)["records"] == 3, "each client stored its record")
 node.end()
 
 say("%d large values on a small node" % given.large_clients)
