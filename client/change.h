@@ -15,7 +15,8 @@ struct push_node {
     struct push *push;
     struct request request;
     bool asked, ended;
-    int status; /* once ended */
+    bool resent; /* it got the map a second time, as a relayed one */
+    int status;  /* once ended */
 };
 
 struct push {

@@ -44,11 +44,32 @@ static void push_ask_withheld(struct client *client, struct push *push, struct k
         push->error = rc;
 }
 
+/* A node that lags by very many epochs accepts only a relayed map (node/map_limits.h). Returns true
+ * if the map is marked as committed and is on its way to the node again, as a relayed one. */
+static bool push_resend_relayed(struct client *client, struct push_node *node, struct kho_now now)
+{
+    struct push *push = node->push;
+    struct map map;
+    if (node->resent || push->relay_to != NULL || client->map.epoch != push->epoch ||
+        map_decode(push->body + WIRE_MAP_PUSH_HEAD, push->body_len - WIRE_MAP_PUSH_HEAD, &map) !=
+            0 ||
+        !map_is_marked_committed(&map))
+        return false;
+    node->resent = true;
+    push->body[16] = KHO_PUSH_RELAY;
+    if (push_ask(client, push, (uint32_t)(node - push->nodes), false, now) != 0)
+        return false;
+    push->waiting--;
+    return true;
+}
+
 static void push_ended(struct client *client, struct request *request, int status,
                        struct kho_now now)
 {
     struct push_node *node = request->owner;
     struct push *push = node->push;
+    if (status == KHO_EMAPLIMIT && push_resend_relayed(client, node, now))
+        return;
     if (request->type == WIRE_PROBE && status == KHO_EBEHIND)
         status = push_forked(push) ? KHO_EMAP : KHO_EUNAVAILABLE;
     node->ended = true;

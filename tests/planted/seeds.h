@@ -65,6 +65,13 @@ static const struct known_seed {
     {PLANTED_repair_raises_version, 1},
     {PLANTED_repair_takes_first, 6},
     {PLANTED_repair_skips_deletes, 5},
+    {PLANTED_copy_unbounded, 2},
+    {PLANTED_limit_without_step, 3},
+    {PLANTED_far_write_not_copied, 5},
+    {PLANTED_epoch_unbounded, 2},
+    {PLANTED_floor_unbounded, 2},
+    {PLANTED_lease_unbounded, 2},
+    {PLANTED_fresh_tombstone_purged, 2},
     {PLANTED_dropped_unraised, 6},
 };
 

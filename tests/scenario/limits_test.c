@@ -131,7 +131,7 @@ static void test_epochs_are_not_exhausted(void **state)
     story_end(s);
 }
 
-/* A node misses two of the longest skips. A client relays the next map to it, so it serves again.
+/* A node misses two of the longest skips. It gets the next map, and serves again.
  */
 static void test_lagging_node_catches_up(void **state)
 {
@@ -141,9 +141,9 @@ static void test_lagging_node_catches_up(void **state)
     for (unsigned i = 0; i < 4; i++)
         assert_int_equal(push(s, i % 2, map_of(s, i % 2)->epoch + (1u << 20), 0), 0);
     create_collection(s, "later");
+    assert_int_equal(map_of(s, 2)->epoch, 3 + 2 * (1u << 20));
     node_kill(&s->nodes[1]);
     put_and_delete(s, "k");
-    assert_int_equal(map_of(s, 2)->epoch, 3 + 2 * (1u << 20));
     story_end(s);
 }
 

@@ -244,7 +244,8 @@ void buggy_finish(struct workload *w, struct client_end *end)
     /* A valid map that bypasses etcd is an admin's order to leave it, which is not tested here. */
     if (!map_in_etcd(workload_map(w)) && !w->sim->failed) {
         purge_attack(&b);
-        int lagging = -1;
+        const struct map *map = workload_map(w);
+        int lagging = (map->home + 1) % map->node_count;
         for (uint64_t i = dice_below(&b.dice, 3); i > 0; i--)
             map_attack(&b, KHO_MAP_EPOCH_SKIP_MAX, counter_ahead(&b, KHO_MAP_FLOOR_AHEAD_MS),
                        lagging);
