@@ -1,6 +1,10 @@
 /* session.c: runs the loop until the call's callback has run. */
 #include "session.h"
 
+#include <errno.h>
+
+#include <kho/address.h>
+
 #include <string.h>
 
 void session_done(struct kho *client, int status, void *arg)
@@ -21,10 +25,25 @@ int session_wait(struct session *session, int error)
     return session->status;
 }
 
+/* Prints why each seed failed. */
+static void print_peer_errors(struct kho *client)
+{
+    struct kho_peer_error errors[16];
+    size_t count = kho_peer_errors(client, errors, KHO_COUNT_OF(errors));
+    for (size_t i = 0; i < count && i < KHO_COUNT_OF(errors); i++)
+        fprintf(stderr, "kho-bench: seed %s: %s\n", errors[i].address,
+                kho_strerror(errors[i].cause));
+}
+
 int session_open(struct session *session, const char *seeds, bool plain)
 {
     struct kho_options options;
     *session = (struct session){.client = NULL};
+    char message[ADDRESS_MESSAGE_SIZE];
+    if (!address_list_check(seeds, message, sizeof message)) {
+        fprintf(stderr, "kho-bench: --cluster: %s\n", message);
+        return -EINVAL;
+    }
     int error = uv_loop_init(&session->loop);
     if (error != 0)
         return error;
@@ -38,8 +57,10 @@ int session_open(struct session *session, const char *seeds, bool plain)
         return error;
     }
     error = session_wait(session, 0);
-    if (error != 0)
+    if (error != 0) {
+        print_peer_errors(session->client);
         session_close(session);
+    }
     return error;
 }
 

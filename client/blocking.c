@@ -30,6 +30,7 @@ enum job_kind {
     JOB_SCAN_CLOSE,
     JOB_FLUSH,
     JOB_CREATE,
+    JOB_PEER_ERRORS,
     JOB_CLOSE
 };
 
@@ -43,6 +44,7 @@ struct job {
     size_t count;          /* or the limit of a page, or the memory of a scan */
     struct kho_scan *scan; /* NULL: it is yet to be opened */
     const struct kho_cursor *from;
+    struct kho_peer_error *errors; /* `count` is their capacity, then their number */
     unsigned flags;
     int separator;
     unsigned replicas;
@@ -228,6 +230,10 @@ static int job_start(struct job *job)
         return job_scan(job, left_ms);
     case JOB_SCAN_CLOSE:
         kho_scan_close(b->client, job->scan);
+        job_end(job, 0);
+        return 0;
+    case JOB_PEER_ERRORS:
+        job->count = kho_peer_errors(b->client, job->errors, job->count);
         job_end(job, 0);
         return 0;
     case JOB_FLUSH:
@@ -581,6 +587,14 @@ int kho_blocking_scan(struct kho_blocking *client, const char *collection, size_
     }
     (void)job_run(&closing, KHO_DEADLINE_MAX_MS); /* else it goes with the client */
     return status;
+}
+
+size_t kho_blocking_peer_errors(struct kho_blocking *client, struct kho_peer_error *ret_errors,
+                                size_t capacity)
+{
+    struct job job = {
+        .kind = JOB_PEER_ERRORS, .blocking = client, .errors = ret_errors, .count = capacity};
+    return usable(client) && job_run(&job, 0) == 0 ? job.count : 0;
 }
 
 int kho_blocking_flush(struct kho_blocking *client, uint32_t deadline_ms)

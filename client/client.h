@@ -68,6 +68,7 @@ enum client_verb {
     CLIENT_READMIT,
     CLIENT_MEMBER,
     CLIENT_MOVE,
+    CLIENT_LOCATE,
     CLIENT_MOVING,
     CLIENT_LEASE,
     CLIENT_MAP_REFRESH,
@@ -117,6 +118,11 @@ int client_member(struct client *client, const struct kho_node_change *change, u
                   void *context, struct kho_now now, kho_call_id *ret_call);
 int client_move(struct client *client, const struct kho_cluster_move *move, uint32_t deadline_ms,
                 void *context, struct kho_now now, kho_call_id *ret_call);
+int client_locate(struct client *client, const char *addresses, uint32_t deadline_ms, void *context,
+                  struct kho_now now, kho_call_id *ret_call);
+/* Implements kho_peer_errors for nodes and seeds. */
+size_t client_peer_errors(const struct client *client, struct kho_peer_error *ret_errors,
+                          size_t capacity, struct kho_now now);
 int client_moving(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
                   kho_call_id *ret_call);
 int client_lease(struct client *client, const char *name, uint32_t ttl_ms, uint32_t deadline_ms,

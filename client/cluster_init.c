@@ -15,6 +15,7 @@
 #include "plan.h"
 
 #include <errno.h>
+#include <kho/address.h>
 #include <kho/wire_codec.h>
 
 enum {
@@ -58,7 +59,7 @@ struct cluster_init {
     size_t push_len;
     bool decided;
     int status;
-    char message[512];
+    char message[1024];
 };
 
 static void init_move(struct cluster_init *init, enum init_phase to)
@@ -118,9 +119,23 @@ static const char *init_cause(int status, char *number, size_t size)
     case -EPIPE:
         return "the connection broke";
     case -ETIMEDOUT:
+        return "the connection timed out; the machine is down, a firewall drops its packets, or "
+               "the program there is stopped or is not a kho node";
     case -EHOSTUNREACH:
+        return "there is no route to the host";
     case -ENETUNREACH:
-        return "nobody answers at that address";
+        return "the network is unreachable";
+    case -EADDRNOTAVAIL:
+    case -EAFNOSUPPORT:
+        return "this machine has no local address of that IP version, or no free port";
+    case -EACCES:
+    case -EPERM:
+        return "a firewall rule or route of this machine forbids the connection";
+    case -EMFILE:
+    case -ENFILE:
+        return "too many open files; raise the limit with 'ulimit -n'";
+    case -EOPNOTSUPP:
+        return "host names of more than 64 characters need a newer kho-node; upgrade it";
     case -ENOMEM:
         return "no memory";
     default:
@@ -136,8 +151,12 @@ static void init_fail_node(struct cluster_init *init, uint32_t index, int status
         return;
     const struct map_node *n = &init->plan.nodes[index];
     char number[32];
-    snprintf(init->message, sizeof init->message, "node %s (%s:%u) %s: %s%s", n->name, n->address,
-             n->port, what, init_cause(status, number, sizeof number),
+    struct address_text address;
+    /* The sentence of KHO_EDEADLINE is about a majority, which does not apply to one node. */
+    int cause = status == KHO_EDEADLINE ? -ETIMEDOUT : status;
+    snprintf(init->message, sizeof init->message, "node %s (%s) %s: %s%s", n->name,
+             address_format(n->address, n->port, &address), what,
+             init_cause(cause, number, sizeof number),
              init->decided ? "; the cluster exists, 'kho repair' brings the map to this node" : "");
     init_fail(init, status);
 }
@@ -254,19 +273,27 @@ static void init_decide(struct cluster_init *init, struct kho_now now)
 
 /* --- Answers ---------------------------------------------------------------------------------- */
 
+static bool init_has_long_host(const struct cluster_init *init)
+{
+    struct map_parts parts = {.nodes = init->plan.nodes, .node_count = init->plan.node_count};
+    return map_parts_host_tails(&parts) > 0;
+}
+
 static void init_hello(struct cluster_init *init, uint32_t index, const uint8_t *bytes,
                        struct kho_now now)
 {
     struct map_node *n = &init->plan.nodes[index];
     struct wire_hello_node hello;
+    struct address_text address, other;
+    address_format(n->address, n->port, &address);
     int rc = wire_hello_node_decode(bytes, &hello);
     if (rc == 0)
         rc = hello.status;
     if (rc == 0 && (hello.epoch != 0 || !kho_id_is_zero(&hello.cluster))) {
         snprintf(init->message, sizeof init->message,
-                 "node %s (%s:%u) has a map already (epoch %llu): it belongs to a cluster; make a "
+                 "node %s (%s) has a map already (epoch %llu): it belongs to a cluster; make a "
                  "new data folder with 'kho-node init' to use it in another",
-                 n->name, n->address, n->port, (unsigned long long)hello.epoch);
+                 n->name, address.text, (unsigned long long)hello.epoch);
         init_fail(init, -EEXIST);
         return;
     }
@@ -277,6 +304,10 @@ static void init_hello(struct cluster_init *init, uint32_t index, const uint8_t 
         init_fail_node(init, index, rc, "refused HELLO");
         return;
     }
+    if ((hello.features & KHO_FEATURE_LONG_HOSTS) == 0 && init_has_long_host(init)) {
+        init_fail_node(init, index, -EOPNOTSUPP, "cannot store the map");
+        return;
+    }
     n->incarnation = hello.incarnation;
     n->shards = (uint16_t)hello.shard_count;
     init->nodes[index].told = true;
@@ -284,10 +315,11 @@ static void init_hello(struct cluster_init *init, uint32_t index, const uint8_t 
         if (i != index && init->nodes[i].told &&
             kho_id_equal(&init->plan.nodes[i].incarnation, &n->incarnation)) {
             snprintf(init->message, sizeof init->message,
-                     "nodes %s (%s:%u) and %s (%s:%u) are the same node, or one's data folder is a "
+                     "nodes %s (%s) and %s (%s) are the same node, or one's data folder is a "
                      "copy of the other's",
-                     init->plan.nodes[i].name, init->plan.nodes[i].address,
-                     init->plan.nodes[i].port, n->name, n->address, n->port);
+                     init->plan.nodes[i].name,
+                     address_format(init->plan.nodes[i].address, init->plan.nodes[i].port, &other),
+                     n->name, address.text);
             init_fail(init, -EEXIST);
             return;
         }
@@ -377,7 +409,9 @@ void cluster_init_received(struct cluster_init *init, int32_t conn, const uint8_
         node->in_len += take;
         bytes += take;
         len -= take;
-        if (node->in_len == node->wanted)
+        if (!node->told && node->in_len >= 4 && kho_load32(node->in) != KHO_HELLO_MAGIC)
+            init_fail_node(init, index, KHO_ENOTKHO, "sent an invalid HELLO");
+        else if (node->in_len == node->wanted)
             init_whole(init, index, now);
     }
 }
@@ -387,6 +421,12 @@ void cluster_init_received(struct cluster_init *init, int32_t conn, const uint8_
 static void init_connected(struct cluster_init *init, uint32_t index)
 {
     struct init_node *node = &init->nodes[index];
+    /* Only now is it known whether a host name stands for a loopback address. */
+    if (address_scope(init->plan.nodes[index].address) == ADDRESS_NAME && !node->connect.loopback &&
+        plan_check_loopback(&init->plan, index, init->message, sizeof init->message) != 0) {
+        init_fail(init, KHO_EADDRESS);
+        return;
+    }
     struct wire_hello_client hello = {.protocol_min = KHO_PROTOCOL, .protocol_max = KHO_PROTOCOL};
     wire_hello_client_encode(&hello, node->hello);
     init_send(init, index, &node->greet, node->hello, sizeof node->hello);
@@ -433,7 +473,8 @@ void cluster_init_tick(struct cluster_init *init, struct kho_now now)
         if (awaited) {
             char what[64];
             snprintf(what, sizeof what, "gave no answer within %u ms", init->deadline_ms);
-            init_fail_node(init, i, KHO_EDEADLINE, what);
+            bool resolving = node->connect.attempt_ns == UINT64_MAX;
+            init_fail_node(init, i, resolving ? KHO_ERESOLVER : KHO_EDEADLINE, what);
             return;
         }
     }

@@ -178,8 +178,9 @@ struct client {
     struct remote **seeds; /* NULL while they are not being asked */
     uint32_t seed_count;
     struct remote *visits;
-    struct queue sessions;  /* of struct session, all, in the order they were made */
-    struct session **conns; /* by connection handle */
+    struct relocation *relocations; /* nodes that were found at other addresses (locate.c) */
+    struct queue sessions;          /* of struct session, all, in the order they were made */
+    struct session **conns;         /* by connection handle */
     uint32_t conn_capacity;
     uint32_t serial;   /* rotates readers, */
     uint32_t run_left; /* after so many reads more */
@@ -259,7 +260,7 @@ static inline void client_release(struct client *client, void *memory)
  * identity over maps as long as incarnation, address, port and shard count stay; else it is retired
  * and a new one made. */
 struct remote {
-    char address[65];
+    char address[KHO_HOST_MAX + 1];
     uint16_t port;
     bool seed;
     bool visit; /* a seed, of which only its HELLO is wanted: who is at an address? */

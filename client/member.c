@@ -8,7 +8,9 @@
  * What becomes of the map stands in member_edit.c. */
 #include "member.h"
 
-#include "plan.h"
+#include <kho/address.h>
+
+#include "locate.h"
 
 #define MEMBER_PAUSE_NS (100 * CLIENT_MS_NS)
 
@@ -167,7 +169,7 @@ static void member_asked(struct client *client, struct request *request, int sta
     member->asked = false;
     if (!session->hello_known) {
         bool nobody = status == 0 || status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE;
-        member_end(client, member, nobody ? -EHOSTUNREACH : status, now);
+        member_end(client, member, nobody ? locate_cause(session) : status, now);
         return;
     }
     member->hello = session->hello;
@@ -181,6 +183,7 @@ static void member_asked(struct client *client, struct request *request, int sta
         member_end(client, member, KHO_EMALFORMED, now);
     } else {
         member->met = true;
+        member->loopback = session->connect_op.loopback;
         if (!member_moves_home(client, member))
             member_leave(client, member, now);
         member_go_on(client, member, now);
@@ -298,7 +301,7 @@ static bool member_zone(struct member *member, const char *zone)
     return true;
 }
 
-/* 0; -EINVAL; -ENOENT: the map can't have a node of such a name. */
+/* 0; -EINVAL; KHO_EADDRESS; -ENOENT: the map can't have a node of such a name. */
 static int member_read(struct member *member, const struct kho_node_change *change)
 {
     bool comes = change->verb == KHO_NODE_ADD || change->verb == KHO_NODE_REPLACE ||
@@ -309,9 +312,16 @@ static int member_read(struct member *member, const struct kho_node_change *chan
         return change->verb == KHO_NODE_ADD || change->name == NULL ? -EINVAL : -ENOENT;
     if (change->verb == KHO_NODE_REPLACE && !member_name(member->by, change->by))
         return -EINVAL;
-    if (comes && (change->address == NULL || plan_address(change->address, strlen(change->address),
-                                                          member->address, &member->port) != 0))
-        return -EINVAL;
+    if (comes) {
+        struct address address;
+        if (change->address == NULL ||
+            address_parse(change->address, strlen(change->address), &address) != NULL)
+            return -EINVAL;
+        if (address_unusable(address.host) != NULL)
+            return KHO_EADDRESS;
+        memcpy(member->address, address.host, sizeof member->address);
+        member->port = address.port;
+    }
     member->verb = change->verb;
     member->weight = change->weight;
     member->force = change->force != 0;
@@ -321,7 +331,11 @@ static int member_read(struct member *member, const struct kho_node_change *chan
         if (change->verb != KHO_NODE_HOME || !member->force ||
             strlen(change->lost) >= sizeof member->lost)
             return -EINVAL;
-        strcpy(member->lost, change->lost);
+        for (struct address_list names = {.rest = change->lost}; address_list_next(&names);) {
+            if (member->lost[0] != '\0')
+                strcat(member->lost, ",");
+            strncat(member->lost, names.item, names.len);
+        }
     }
     return member_zone(member, change->zone) ? 0 : -EINVAL;
 }

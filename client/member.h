@@ -13,7 +13,7 @@ struct member {
     enum member_phase phase;
     /* What is wanted, copied. */
     enum kho_node_verb verb;
-    char name[33], by[33], address[65], zone[33];
+    char name[33], by[33], address[KHO_HOST_MAX + 1], zone[33];
     uint16_t port;
     bool has_zone, force, plan;
     uint32_t weight, rows_max;
@@ -21,6 +21,7 @@ struct member {
     struct remote *visit;
     struct request request;
     bool asked, met;
+    bool loopback; /* the address resolves to loopback */
     struct wire_hello_node hello;
 
     struct survey survey;
@@ -36,5 +37,10 @@ struct member {
  * the map says it already; KHO_EUNAVAILABLE: it isn't known yet who answers; else 0, or why the
  * change is refused. */
 int member_edit(struct client *client, struct change *change, struct change_parts *parts);
+
+/* Checks the address that an add, replace or move is about to record (member_address.c). Returns 0,
+ * KHO_EADDRESS, -EADDRINUSE, -EOPNOTSUPP, -ENOMEM, or KHO_EUNAVAILABLE if the result depends on a
+ * connection that is still being opened. */
+int member_address_check(struct client *client, const struct member *member, struct kho_now now);
 
 #endif

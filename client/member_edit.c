@@ -529,6 +529,8 @@ int member_edit(struct client *client, struct change *change, struct change_part
     int rc = last ? -EINVAL : member_edit_nodes(member, parts);
     if (rc == 0 && member->verb == KHO_NODE_MOVE)
         rc = member_moves_dead(client, member, member->change.now);
+    if (rc == 0 && member->met)
+        rc = member_address_check(client, member, member->change.now);
     if (rc == 0 && !back && !told && member->verb != KHO_NODE_REMOVE)
         rc = member_edit_layout(client, member, parts);
     if (rc == 0 && back)

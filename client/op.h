@@ -1,7 +1,7 @@
 /* op.h: what the client's core asks of the world, as data. The driver (uv.c, or the simulator)
  * drains the outbox after each step and reports each op's end exactly once through
- * client_completed(), with `result` 0 or -errno (or a code of the resolver, made -errno by the
- * driver). Connections have small integers as handles, chosen by the core, free for use again after
+ * client_completed(), with `result` 0 or -errno (or KHO_ERESOLVE or KHO_ERESOLVER if a lookup
+ * failed). Connections have small integers as handles, chosen by the core, free for use again after
  * CLIENT_OP_CLOSE has ended. An op's owner and its buffers stay until it has ended. */
 #ifndef KHO_CLIENT_OP_H
 #define KHO_CLIENT_OP_H
@@ -30,6 +30,8 @@ struct client_op {
     void *owner;     /* the core's own */
     uint8_t purpose; /* the core's own */
     uint32_t driver; /* the driver's own */
+    /* CONNECT: the driver sets it if `host` resolves to loopback addresses only. */
+    bool loopback;
 };
 
 #endif

@@ -7,18 +7,25 @@
 
 #include <errno.h>
 
+#include <kho/address.h>
+
 struct plan_list {
     const char *at; /* the next item, or NULL after the last */
 };
 
-/* The next item of a comma-separated list. False: there is none. */
+/* The next item of a comma-separated list, without the white space around it. False: there is none.
+ */
 static bool plan_next(struct plan_list *list, const char **ret_item, size_t *ret_len)
 {
     if (list->at == NULL)
         return false;
     const char *comma = strchr(list->at, ',');
-    *ret_item = list->at;
-    *ret_len = comma != NULL ? (size_t)(comma - list->at) : strlen(list->at);
+    const char *item = list->at + strspn(list->at, ADDRESS_SPACE);
+    size_t len = strcspn(item, ",");
+    while (len > 0 && strchr(ADDRESS_SPACE, item[len - 1]) != NULL)
+        len--;
+    *ret_item = item;
+    *ret_len = len;
     list->at = comma != NULL ? comma + 1 : NULL;
     return true;
 }
@@ -51,66 +58,54 @@ static bool plan_name_valid(const char *text, size_t len)
     return true;
 }
 
-static int plan_port(const char *text, size_t len, uint16_t *ret_port)
+/* `text` has passed address_list_check(). */
+static int plan_addresses(const char *text, struct plan *plan, char *message, size_t size)
 {
-    uint32_t port = 0;
-    if (len < 1 || len > 5)
-        return -EINVAL;
-    for (size_t i = 0; i < len; i++) {
-        if (text[i] < '0' || text[i] > '9')
-            return -EINVAL;
-        port = port * 10 + (uint32_t)(text[i] - '0');
+    struct address_list list = {.rest = text};
+    for (uint32_t i = 0; address_list_next(&list); i++) {
+        struct map_node *node = &plan->nodes[i];
+        struct address address;
+        struct address_text formatted;
+        const char *problem = address_parse(list.item, list.len, &address);
+        KHO_ASSERT(problem == NULL);
+        memcpy(node->address, address.host, sizeof node->address);
+        node->port = address.port;
+        address_format(address.host, address.port, &formatted);
+        problem = address_unusable(address.host);
+        if (problem != NULL) {
+            snprintf(message, size,
+                     "%s %s; give the address at which other machines reach the node",
+                     formatted.text, problem);
+            return KHO_EADDRESS;
+        }
+        for (uint32_t j = 0; j < i; j++)
+            if (address_equal(plan->nodes[j].address, plan->nodes[j].port, node->address,
+                              node->port)) {
+                snprintf(message, size, "%s is named twice; name each node once", formatted.text);
+                return -EINVAL;
+            }
     }
-    if (port < 1 || port > 65535)
-        return -EINVAL;
-    *ret_port = (uint16_t)port;
+    for (uint32_t i = 0; i < plan->node_count; i++)
+        if (address_scope(plan->nodes[i].address) == ADDRESS_ROUTABLE)
+            return plan_check_loopback(plan, i, message, size);
     return 0;
 }
 
-int plan_address(const char *text, size_t len, char ret_host[65], uint16_t *ret_port)
+int plan_check_loopback(const struct plan *plan, uint32_t routable, char *message, size_t size)
 {
-    size_t colon = len;
-    while (colon > 0 && text[colon - 1] != ':')
-        colon--;
-    if (colon == 0)
-        return -EINVAL;
-    const char *host = text;
-    size_t host_len = colon - 1;
-    if (host_len >= 2 && host[0] == '[' && host[host_len - 1] == ']') {
-        host++;
-        host_len -= 2;
-    } else if (memchr(host, ':', host_len) != NULL) {
-        return -EINVAL; /* an IPv6 address without brackets: its last group isn't a port */
-    }
-    if (host_len < 1 || host_len > 64 || !plan_text_valid(host, host_len))
-        return -EINVAL;
-    int rc = plan_port(text + colon, len - colon, ret_port);
-    if (rc == 0) {
-        memcpy(ret_host, host, host_len);
-        ret_host[host_len] = '\0';
-    }
-    return rc;
-}
-
-static int plan_addresses(const char *text, struct plan *plan, char *message, size_t size)
-{
-    struct plan_list list = {text};
-    const char *item;
-    size_t len;
-    for (uint32_t i = 0; plan_next(&list, &item, &len); i++) {
-        struct map_node *node = &plan->nodes[i];
-        if (plan_address(item, len, node->address, &node->port) != 0) {
-            snprintf(message, size, "'%.*s' isn't HOST:PORT; write 10.1.2.3:7001 or [::1]:7001",
-                     (int)kho_min(len, 80), item);
-            return -EINVAL;
-        }
-        for (uint32_t j = 0; j < i; j++)
-            if (plan->nodes[j].port == node->port &&
-                strcmp(plan->nodes[j].address, node->address) == 0) {
-                snprintf(message, size, "%s:%u is named twice; name each node once", node->address,
-                         node->port);
-                return -EINVAL;
-            }
+    const struct map_node *other = &plan->nodes[routable];
+    for (uint32_t i = 0; i < plan->node_count; i++) {
+        const struct map_node *node = &plan->nodes[i];
+        struct address_text first, second;
+        if (address_scope(node->address) != ADDRESS_LOOPBACK)
+            continue;
+        snprintf(
+            message, size,
+            "%s is a loopback address, but %s is not: other machines could not reach the first "
+            "node; use loopback addresses for all nodes or for none",
+            address_format(node->address, node->port, &first),
+            address_format(other->address, other->port, &second));
+        return KHO_EADDRESS;
     }
     return 0;
 }
@@ -207,8 +202,10 @@ static int plan_numbers(const struct kho_cluster_plan *from, struct plan *plan, 
     plan->replicas = (uint8_t)r;
     plan->write_quorum = (uint8_t)w;
     plan->read_quorum = (uint8_t)q;
-    struct map_parts parts = {
-        .node_count = plan->node_count, .partitions = partitions, .width = plan->replicas};
+    struct map_parts parts = {.nodes = plan->nodes,
+                              .node_count = plan->node_count,
+                              .partitions = partitions,
+                              .width = plan->replicas};
     if (map_size(&parts) > KHO_MAP_SIZE_MAX) {
         snprintf(message, size, "a map of %u nodes and %u partitions has %zu bytes of at most %u",
                  nodes, partitions, map_size(&parts), KHO_MAP_SIZE_MAX);
@@ -221,11 +218,9 @@ int plan_read(const struct kho_cluster_plan *from, struct plan *ret_plan, char *
               size_t message_size)
 {
     struct plan plan = {0};
-    if (from->addresses == NULL || from->addresses[0] == '\0') {
-        snprintf(message, message_size, "no addresses; name the nodes as HOST:PORT,HOST:PORT");
+    if (!address_list_check(from->addresses != NULL ? from->addresses : "", message, message_size))
         return -EINVAL;
-    }
-    size_t count = plan_count(from->addresses);
+    size_t count = address_list_count(from->addresses);
     if (count > KHO_MAP_NODES_MAX) {
         snprintf(message, message_size, "%zu nodes: at most %u", count, KHO_MAP_NODES_MAX);
         return -EINVAL;

@@ -13,15 +13,15 @@ struct plan {
     uint8_t replicas, write_quorum, read_quorum;
 };
 
-/* Fills *ret_plan, whose nodes the caller frees with plan_fini(). -EINVAL, KHO_ETOOLARGE, -ENOMEM,
- * with a sentence in `message` that names the offending part. */
+/* Fills *ret_plan, whose nodes the caller frees with plan_fini(). -EINVAL, KHO_EADDRESS,
+ * KHO_ETOOLARGE, -ENOMEM, with a sentence in `message` that names the offending part. */
 int plan_read(const struct kho_cluster_plan *from, struct plan *ret_plan, char *message,
               size_t message_size);
 /* Takes a zeroed struct. */
 void plan_fini(struct plan *plan);
 
-/* "HOST:PORT" or "[IPV6]:PORT" of `len` bytes. 0, or -EINVAL: no port, a port that isn't 1 to
- * 65,535, a host that is empty, over 64 bytes or not printable. */
-int plan_address(const char *text, size_t len, char ret_host[65], uint16_t *ret_port);
+/* The node at index `routable` is known not to be on loopback. Returns 0 if no node of the plan has
+ * a loopback address, else KHO_EADDRESS with a sentence in `message`. */
+int plan_check_loopback(const struct plan *plan, uint32_t routable, char *message, size_t size);
 
 #endif

@@ -9,8 +9,11 @@
  * How it fails: a map that doesn't decode, is another cluster's, or has our epoch with another
  * hash, is refused, and the session that brought it remembers why. Memory is taken before anything
  * is changed. */
+#include <kho/address.h>
+
 #include "epoch.h"
 #include "item.h"
+#include "locate.h"
 
 /* --- Remotes ---------------------------------------------------------------------------------- */
 
@@ -64,41 +67,12 @@ uint32_t route_shard(const struct client *client, uint32_t node, uint32_t partit
 
 /* --- Seeds ------------------------------------------------------------------------------------ */
 
-/* HOST:PORT or [IPV6]:PORT in `len` bytes. */
-static int route_parse_seed(const char *text, size_t len, char *ret_host, uint16_t *ret_port)
-{
-    size_t colon = len;
-    while (colon > 0 && text[colon - 1] != ':')
-        colon--;
-    if (colon < 2 || colon == len)
-        return -EINVAL;
-    uint32_t port = 0;
-    for (size_t i = colon; i < len; i++) {
-        if (text[i] < '0' || text[i] > '9' || port > 6553)
-            return -EINVAL;
-        port = port * 10 + (uint32_t)(text[i] - '0');
-    }
-    size_t host_len = colon - 1;
-    if (host_len >= 2 && text[0] == '[' && text[host_len - 1] == ']') {
-        text++;
-        host_len -= 2;
-    }
-    if (port == 0 || port > 65535 || host_len == 0 || host_len > 64)
-        return -EINVAL;
-    memcpy(ret_host, text, host_len);
-    ret_host[host_len] = '\0';
-    *ret_port = (uint16_t)port;
-    return 0;
-}
-
 static int route_add_seed(struct client *client, const char *text, size_t len, struct kho_now now)
 {
-    char host[65];
-    uint16_t port;
-    int status = route_parse_seed(text, len, host, &port);
-    if (status != 0)
-        return status;
-    struct remote *remote = remote_create(client, host, port, 1);
+    struct address address;
+    if (address_parse(text, len, &address) != NULL)
+        return -EINVAL;
+    struct remote *remote = remote_create(client, address.host, address.port, 1);
     if (remote == NULL)
         return -ENOMEM;
     remote->seed = true;
@@ -118,23 +92,17 @@ static void route_seeds_close(struct client *client, struct kho_now now)
 static int route_seeds_open(struct client *client, struct kho_now now)
 {
     const char *seeds = client->seed_list;
-    size_t count = 1;
-    for (const char *c = seeds; *c != '\0'; c++)
-        count += *c == ',';
+    size_t count = address_list_count(seeds);
+    if (count == 0)
+        return -EINVAL;
     client->seeds =
         (struct remote **)client_allocate_zeroed(client, count * sizeof(struct remote *));
     if (client->seeds == NULL)
         return -ENOMEM;
-    for (const char *at = seeds;;) {
-        const char *end = strchr(at, ',');
-        size_t len = end == NULL ? strlen(at) : (size_t)(end - at);
-        int status = route_add_seed(client, at, len, now);
-        if (status != 0)
-            return status;
-        if (end == NULL)
-            return 0;
-        at = end + 1;
-    }
+    int status = 0;
+    for (struct address_list list = {.rest = seeds}; status == 0 && address_list_next(&list);)
+        status = route_add_seed(client, list.item, list.len, now);
+    return status;
 }
 
 int route_open(struct client *client, const char *seeds, struct kho_now now)
@@ -259,7 +227,7 @@ static struct remote **route_remotes(struct client *client, const struct map *ma
         return NULL;
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct map_node node;
-        map_node(map, i, &node);
+        locate_node(client, map, i, &node);
         if (remote_index(client, &node) >= 0)
             continue;
         remotes[i] = remote_create(client, node.address, node.port, node.shards);
@@ -274,7 +242,7 @@ static struct remote **route_remotes(struct client *client, const struct map *ma
     /* From here on nothing fails: the old ones that stay move over. */
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct map_node node;
-        map_node(map, i, &node);
+        locate_node(client, map, i, &node);
         int old = remotes[i] == NULL ? remote_index(client, &node) : -1;
         if (old >= 0) {
             remotes[i] = client->remotes[old];
@@ -413,5 +381,6 @@ void route_destroy(struct client *client)
     client_release(client, client->seeds);
     client_release(client, client->seed_list);
     client_release(client, client->map_bytes);
+    locate_destroy(client);
     client_release(client, client->conns);
 }

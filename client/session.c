@@ -497,7 +497,8 @@ void session_hold(struct session *session, struct kho_now now)
 static int session_message_length(const struct session *session, const uint8_t *bytes, size_t len)
 {
     if (session->state == SESSION_HELLO)
-        return KHO_HELLO_NODE_SIZE;
+        return len >= 4 && kho_load32(bytes) != KHO_HELLO_MAGIC ? KHO_ENOTKHO
+                                                                : (int)KHO_HELLO_NODE_SIZE;
     return wire_frame_length(bytes, len);
 }
 

@@ -201,7 +201,7 @@ struct session {
     struct client_op connect_op;
     struct client_op close_op;
     struct client_op hello_op;
-    char host[65];
+    char host[KHO_HOST_MAX + 1];
     uint8_t hello_bytes[KHO_HELLO_CLIENT_SIZE];
 };
 

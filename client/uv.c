@@ -514,6 +514,28 @@ int kho_map_export(struct kho *client, const void **ret_map, size_t *ret_len)
     return 0;
 }
 
+size_t kho_peer_errors(struct kho *client, struct kho_peer_error *ret_errors, size_t capacity)
+{
+    if (!usable(client))
+        return 0;
+    size_t count = client_peer_errors(client->core, ret_errors, capacity, api_now());
+    return client->etcd != NULL ? etcd_peer_errors(client->etcd, ret_errors, capacity, count)
+                                : count;
+}
+
+int kho_locate(struct kho *client, const char *addresses, uint32_t deadline_ms, kho_done_cb cb,
+               void *arg)
+{
+    kho_call_id call = 0;
+    if (!usable(client))
+        return KHO_ECLOSED;
+    struct callback *r = request(client, (struct callback){.done = cb, .arg = arg});
+    if (r == NULL)
+        return -ENOMEM;
+    int error = client_locate(client->core, addresses, deadline_ms, r, api_now(), &call);
+    return requested(client, r, error, call, NULL);
+}
+
 int kho_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void *arg)
 {
     kho_call_id call = 0;

@@ -15,6 +15,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include <kho/address.h>
+
 #include "uv_etcd_json.h"
 
 enum {
@@ -57,7 +59,8 @@ struct etcd {
     void (*closed)(void *owner);
 
     char *text; /* all options, copied; the others point into it */
-    const char *members[MEMBERS_MAX];
+    char members[MEMBERS_MAX][ADDRESS_URL_SIZE];
+    int causes[MEMBERS_MAX];  /* why the latest request to each member failed, or 0 */
     int member_count, member; /* the one to ask */
     const char *user, *password, *ca, *cert, *key;
     char *token;
@@ -83,45 +86,35 @@ static const char *keep(char **at, const char *text)
     return copy;
 }
 
-static int take_members(struct etcd *etcd, char *list)
+static int take_members(struct etcd *etcd, const char *text)
 {
-    for (char *at = list; at != NULL;) {
-        char *comma = strchr(at, ',');
-        if (comma != NULL)
-            *comma = '\0';
-        size_t scheme = strncmp(at, "http://", 7) == 0    ? 7
-                        : strncmp(at, "https://", 8) == 0 ? 8
-                                                          : 0;
-        size_t len = strlen(at);
-        while (len > scheme && at[len - 1] == '/')
-            at[--len] = '\0';
-        if (scheme == 0 || len == scheme || strpbrk(at, " \"'\\") != NULL ||
-            etcd->member_count == MEMBERS_MAX)
+    bool tls = etcd->ca != NULL || etcd->cert != NULL;
+    for (struct address_list list = {.rest = text}; address_list_next(&list);) {
+        if (etcd->member_count == MEMBERS_MAX ||
+            address_parse_etcd(list.item, list.len, tls, etcd->members[etcd->member_count++]) !=
+                NULL)
             return -EINVAL;
-        etcd->members[etcd->member_count++] = at;
-        at = comma != NULL ? comma + 1 : NULL;
     }
-    return 0;
+    return etcd->member_count > 0 ? 0 : -EINVAL;
 }
 
 static int take_options(struct etcd *etcd, const struct kho_options *options)
 {
-    const char *all[] = {options->etcd,    options->etcd_user, options->etcd_password,
-                         options->etcd_ca, options->etcd_cert, options->etcd_key};
-    size_t size = 0;
+    const char *all[] = {options->etcd_user, options->etcd_password, options->etcd_ca,
+                         options->etcd_cert, options->etcd_key};
+    size_t size = 1;
     for (size_t i = 0; i < KHO_COUNT_OF(all); i++)
         size += all[i] != NULL ? strlen(all[i]) + 1 : 0;
     etcd->text = api_allocate(&etcd->heap, size);
     if (etcd->text == NULL)
         return -ENOMEM;
     char *at = etcd->text;
-    keep(&at, options->etcd);
     etcd->user = keep(&at, options->etcd_user);
     etcd->password = keep(&at, options->etcd_password);
     etcd->ca = keep(&at, options->etcd_ca);
     etcd->cert = keep(&at, options->etcd_cert);
     etcd->key = keep(&at, options->etcd_key);
-    return take_members(etcd, etcd->text);
+    return take_members(etcd, options->etcd);
 }
 
 /* --- Sockets and time ------------------------------------------------------------------------- */
@@ -480,6 +473,20 @@ static int status_of(CURLcode code)
     }
 }
 
+/* Returns why a transfer failed, in more detail than the status that the core acts on. */
+static int cause_of(CURL *easy, CURLcode code)
+{
+    long error = 0;
+    if (code == CURLE_COULDNT_RESOLVE_HOST)
+        return KHO_ERESOLVE;
+    if (code == CURLE_OPERATION_TIMEDOUT)
+        return -ETIMEDOUT;
+    if (code == CURLE_COULDNT_CONNECT &&
+        curl_easy_getinfo(easy, CURLINFO_OS_ERRNO, &error) == CURLE_OK && error > 0)
+        return (int)-error;
+    return status_of(code);
+}
+
 static void finish(struct etcd_request *request, CURLcode code)
 {
     struct etcd *etcd = request->etcd;
@@ -487,6 +494,8 @@ static void finish(struct etcd_request *request, CURLcode code)
     long http = 0;
     if (request->easy != NULL)
         curl_easy_getinfo(request->easy, CURLINFO_RESPONSE_CODE, &http);
+    if (request->easy != NULL && !request->told)
+        etcd->causes[request->member] = cause_of(request->easy, code);
     if (status != 0 && request->member == etcd->member)
         etcd->member = (etcd->member + 1) % etcd->member_count;
     if (request->op == NULL)
@@ -563,6 +572,19 @@ void etcd_start(struct etcd *etcd, struct provider_op *op)
     } else {
         request_begin(request);
     }
+}
+
+size_t etcd_peer_errors(const struct etcd *etcd, struct kho_peer_error *errors, size_t capacity,
+                        size_t count)
+{
+    for (int i = 0; i < etcd->member_count; i++) {
+        if (etcd->causes[i] == 0 || count++ >= capacity)
+            continue;
+        struct kho_peer_error *error = &errors[count - 1];
+        *error = (struct kho_peer_error){.kind = KHO_PEER_ETCD, .cause = etcd->causes[i]};
+        memcpy(error->address, etcd->members[i], sizeof error->address - 1);
+    }
+    return count;
 }
 
 static void drop_all(struct queue *requests)

@@ -1,17 +1,21 @@
 /* uv_net.c: the connections of a core, and its turns, on a libuv loop.
  *
  * It owns sockets, look-ups and hooks. The happy path: a CONNECT op resolves its host (numeric ones
- * at once, others in libuv's pool), tries the addresses in turn and ends; SEND ops of one
- * connection are gathered and leave in one sendmsg; what the socket doesn't take waits until it is
- * writable; received bytes go to the core from one buffer; CLOSE ends what is in flight, then
+ * at once, others in libuv's pool), connects to the first address that accepts and ends; SEND ops
+ * of one connection are gathered and leave in one sendmsg; what the socket doesn't take waits until
+ * it is writable; received bytes go to the core from one buffer; CLOSE ends what is in flight, then
  * itself.
+ *
+ * If a host has several addresses, the next one is tried as soon as an attempt fails or has been
+ * pending for 250 ms, while the earlier attempts continue (RFC 8305). The address that won is tried
+ * first next time, unless its connection was closed before the peer had sent anything.
  *
  * Sockets are polled (uv_poll_t) rather than wrapped in uv_tcp_t, since libuv's writes raise
  * SIGPIPE when a node dies, and a library must not depend on the program's signal dispositions.
  *
- * How it fails: a look-up or a connect ends its op with -errno; a send that fails ends with -errno
- * those queued behind it; a connection that breaks is reported once and stays, silent, until the
- * core closes it. */
+ * How it fails: a look-up ends its op with KHO_ERESOLVE or KHO_ERESOLVER, a connect with -errno; a
+ * send that fails ends with -errno those queued behind it; a connection that breaks is reported
+ * once and stays, silent, until the core closes it. */
 #include "uv_net.h"
 
 #include <errno.h>
@@ -20,12 +24,15 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <kho/address.h>
+
 enum {
     RECEIVE_BYTES = 256 << 10,
     RECEIVES_PER_EVENT = 4, /* then others have their turn; the poll is level-triggered */
     SEND_VECTORS = 64,
     ADDRESSES_MAX = 8,
     CONNS_MAX = 1 << 20,
+    ATTEMPT_DELAY_NS = 250000000, /* the Connection Attempt Delay of RFC 8305 */
     SLOW_POLL_NS = 50000000,
     TICKS_PUT_OFF_MAX = 3,
     ROUNDS_PER_TURN = 8 /* then the loop polls without waiting and the next turn goes on */
@@ -41,11 +48,12 @@ struct sock {
     struct net *net;
     struct conn *conn; /* NULL once closed */
     int fd;
+    unsigned address; /* its index in conn->addresses */
 };
 
 /* The look-up of a host. It may take longer than the core waits for a connection (5 s a name server
  * that is dead), so it doesn't end with one: whoever tries again waits for the same look-up, or
- * finds its answer. */
+ * finds its answer. An expired answer is kept, and is used if no name server responds. */
 struct lookup {
     uv_getaddrinfo_t request;
     struct net *net;
@@ -54,6 +62,7 @@ struct lookup {
     uint64_t ended_ns;                                /* 0: it runs */
     struct sockaddr_storage addresses[ADDRESSES_MAX]; /* without a port */
     unsigned address_count;
+    unsigned first; /* the address to try first, modulo address_count */
     char host[];
 };
 
@@ -62,9 +71,15 @@ struct conn {
     int32_t handle;
     struct client_op *connect; /* until it is connected */
     struct queue looking;      /* in its look-up's waiting, or alone */
-    struct sock *sock;
+    struct sock *sock;         /* once it is connected */
+    struct lookup *lookup;     /* NULL for a numeric host */
     struct sockaddr_storage addresses[ADDRESSES_MAX];
+    struct sock *attempts[ADDRESSES_MAX]; /* pending, by address */
     unsigned address_count, address_next;
+    unsigned rotation;   /* the index of addresses[0] in the look-up */
+    struct queue racing; /* in net->racing while another address waits for its turn, or alone */
+    int error;           /* the most telling failure of an attempt */
+    bool heard;          /* the peer has sent something */
     struct queue sends;  /* of client_op */
     struct queue unsent; /* in net->unsent */
     uint32_t sent;       /* of the first send */
@@ -101,11 +116,19 @@ static void sock_closed(uv_handle_t *handle)
 
 static void sock_close(struct sock *sock)
 {
-    sock->conn->sock = NULL;
+    sock->conn->attempts[sock->address] = NULL;
     sock->conn = NULL;
     uv_poll_stop(&sock->poll);
     uv_close((uv_handle_t *)&sock->poll, sock_closed);
     close(sock->fd);
+}
+
+static void conn_stop_attempts(struct conn *conn)
+{
+    for (unsigned i = 0; i < conn->address_next; i++)
+        if (conn->attempts[i] != NULL)
+            sock_close(conn->attempts[i]);
+    queue_remove(&conn->racing);
 }
 
 static void conn_free(struct conn *conn)
@@ -114,6 +137,7 @@ static void conn_free(struct conn *conn)
     net->conns[conn->handle] = NULL;
     if (conn->sock != NULL)
         sock_close(conn->sock);
+    conn_stop_attempts(conn);
     queue_remove(&conn->looking);
     queue_remove(&conn->unsent);
     api_release(&net->heap, conn);
@@ -151,8 +175,9 @@ static void conn_broke(struct conn *conn, int error)
     net->due = true;
 }
 
-static int sock_open(struct conn *conn, const struct sockaddr *address)
+static int sock_open(struct conn *conn, unsigned index)
 {
+    const struct sockaddr *address = (const void *)&conn->addresses[index];
     struct net *net = conn->net;
     int one = 1, error;
     struct sock *sock = api_allocate_zeroed(&net->heap, sizeof *sock);
@@ -177,11 +202,11 @@ static int sock_open(struct conn *conn, const struct sockaddr *address)
     sock->poll.data = sock;
     sock->net = net;
     sock->conn = conn;
-    conn->sock = sock;
-    conn->events = 0;
+    sock->address = index;
+    conn->attempts[index] = sock;
     net->live++;
     uv_unref((uv_handle_t *)&sock->poll);
-    conn_watch(conn, UV_WRITABLE);
+    uv_poll_start(&sock->poll, UV_WRITABLE, on_poll);
     return 0;
 out_close:
     close(sock->fd);
@@ -190,16 +215,46 @@ out_free:
     return error;
 }
 
-/* Tries the next address, or fails with the last cause. */
-static void conn_try(struct conn *conn, int error)
+/* Records why an attempt failed. That this machine lacks one IP version says less than any other
+ * failure, so such an error never replaces another one. */
+static void conn_note(struct conn *conn, int error)
 {
+    bool unusable = error == -ENETUNREACH || error == -EADDRNOTAVAIL || error == -EAFNOSUPPORT;
+    if (conn->error == 0 || !unusable)
+        conn->error = error;
+}
+
+/* Starts an attempt at the next address. Fails the connection if none is left and none is pending.
+ */
+static void conn_try(struct conn *conn)
+{
+    queue_remove(&conn->racing);
     while (conn->address_next < conn->address_count) {
-        const void *address = &conn->addresses[conn->address_next++];
-        error = sock_open(conn, address);
-        if (error == 0)
-            return;
+        int error = sock_open(conn, conn->address_next++);
+        if (error != 0) {
+            conn_note(conn, error);
+            continue;
+        }
+        conn->connect->attempt_ns = api_now().mono_ns;
+        if (conn->address_next < conn->address_count)
+            queue_push(&conn->net->racing, &conn->racing);
+        conn->net->due = true; /* The next turn sets the timer. */
+        return;
     }
-    conn_fail(conn, error);
+    for (unsigned i = 0; i < conn->address_count; i++)
+        if (conn->attempts[i] != NULL)
+            return;
+    conn_fail(conn, conn->error);
+}
+
+/* Starts to connect, once the addresses are known. */
+static void conn_begin(struct conn *conn)
+{
+    conn->connect->loopback = true;
+    for (unsigned i = 0; i < conn->address_count; i++)
+        if (address_scope_socket((const void *)&conn->addresses[i]) != ADDRESS_LOOPBACK)
+            conn->connect->loopback = false;
+    conn_try(conn);
 }
 
 /* --- Sending and receiving ------------------------------------------------------------------- */
@@ -262,6 +317,7 @@ static void conn_receive(struct conn *conn, unsigned times)
     while (times-- > 0) {
         ssize_t n = recv(conn->sock->fd, net->buffer, RECEIVE_BYTES, MSG_DONTWAIT);
         if (n > 0) {
+            conn->heard = true;
             net->core->received(net->owner, conn->handle, net->buffer, (size_t)n, api_now());
             net->due = true;
             if (n < RECEIVE_BYTES)
@@ -287,14 +343,21 @@ static int sock_error(const struct sock *sock)
     return -error;
 }
 
-static void conn_connected(struct conn *conn)
+static void conn_connected(struct conn *conn, struct sock *sock)
 {
-    int error = sock_error(conn->sock);
+    int error = sock_error(sock);
     if (error != 0) {
-        sock_close(conn->sock);
-        conn_try(conn, error);
+        sock_close(sock);
+        conn_note(conn, error);
+        conn_try(conn);
         return;
     }
+    conn->attempts[sock->address] = NULL;
+    conn_stop_attempts(conn);
+    conn->sock = sock;
+    conn->events = UV_WRITABLE;
+    if (conn->lookup != NULL)
+        conn->lookup->first = conn->rotation + sock->address;
     op_end(conn->net, conn->connect, 0);
     conn->connect = NULL;
     conn_flush(conn);
@@ -319,7 +382,7 @@ static void on_poll(uv_poll_t *poll, int status, int events)
     if (conn == NULL)
         return;
     if (conn->connect != NULL) {
-        conn_connected(conn);
+        conn_connected(conn, sock);
         return;
     }
     if (status < 0) {
@@ -353,101 +416,135 @@ static void lookup_free(struct lookup *lookup)
     api_release(&lookup->net->heap, lookup);
 }
 
-static void lookup_keep(struct lookup *lookup, const struct addrinfo *info)
+static const struct addrinfo *lookup_next(const struct addrinfo *info, int family)
 {
-    for (; info != NULL && lookup->address_count < ADDRESSES_MAX; info = info->ai_next)
-        if (info->ai_family == AF_INET || info->ai_family == AF_INET6)
-            memcpy(&lookup->addresses[lookup->address_count++], info->ai_addr, info->ai_addrlen);
+    while (info != NULL && info->ai_family != family)
+        info = info->ai_next;
+    return info;
 }
 
-static void conn_take_addresses(struct conn *conn, const struct lookup *lookup)
+/* Stores the addresses, alternating between the IP versions and beginning with the version that the
+ * resolver prefers (RFC 8305, section 4). */
+static void lookup_keep(struct lookup *lookup, const struct addrinfo *info)
 {
+    const struct addrinfo *next[2] = {lookup_next(info, AF_INET), lookup_next(info, AF_INET6)};
+    unsigned turn = info != NULL && info == next[1];
+    lookup->address_count = 0;
+    for (; (next[0] != NULL || next[1] != NULL) && lookup->address_count < ADDRESSES_MAX;
+         turn ^= 1) {
+        info = next[turn];
+        if (info == NULL)
+            continue;
+        memcpy(&lookup->addresses[lookup->address_count++], info->ai_addr, info->ai_addrlen);
+        next[turn] = lookup_next(info->ai_next, info->ai_family);
+    }
+}
+
+/* Connects to the addresses of conn->lookup, or fails with `error` if it has none. */
+static void conn_resolved(struct conn *conn, int error)
+{
+    const struct lookup *lookup = conn->lookup;
     uint16_t port = htons(conn->connect->port);
-    size_t first = conn->connect->driver;
+    conn->connect->attempt_ns = api_now().mono_ns;
+    if (lookup->address_count == 0) {
+        conn_fail(conn, error);
+        return;
+    }
     conn->address_count = lookup->address_count;
+    conn->rotation = lookup->first % lookup->address_count;
     for (unsigned i = 0; i < lookup->address_count; i++) {
         struct sockaddr_storage *address = &conn->addresses[i];
-        *address = lookup->addresses[(first + i) % lookup->address_count];
+        *address = lookup->addresses[(conn->rotation + i) % lookup->address_count];
         if (address->ss_family == AF_INET)
             memcpy((char *)address + offsetof(struct sockaddr_in, sin_port), &port, sizeof port);
         else
             memcpy((char *)address + offsetof(struct sockaddr_in6, sin6_port), &port, sizeof port);
     }
+    conn_begin(conn);
 }
 
-/* The resolver's codes are no errno: what they mean to the core is that there is no way there. */
+/* Translates the status of a look-up that returned no address. */
 static int lookup_error(int status)
 {
-    return status == UV_EAI_MEMORY || status == UV_ENOMEM ? -ENOMEM : -EHOSTUNREACH;
+    switch (status) {
+    case UV_EAI_MEMORY:
+    case UV_ENOMEM:
+        return -ENOMEM;
+    case UV_EMFILE:
+    case UV_ENFILE:
+        return status;
+    case 0:
+    case UV_EAI_NONAME:
+    case UV_EAI_NODATA:
+    case UV_EAI_ADDRFAMILY:
+    case UV_EINVAL:
+        return KHO_ERESOLVE;
+    default:
+        return KHO_ERESOLVER;
+    }
 }
 
 static void on_lookup(uv_getaddrinfo_t *request, int status, struct addrinfo *info)
 {
     struct lookup *lookup = request->data;
     struct queue *link;
+    int error = lookup_error(status);
     lookup->net->live--;
     lookup->ended_ns = api_now().mono_ns;
-    if (status == 0)
-        lookup_keep(lookup, info);
+    /* The previous addresses stay valid unless the resolver has a definite answer. */
+    if (status == 0 || error == KHO_ERESOLVE)
+        lookup_keep(lookup, status == 0 ? info : NULL);
     uv_freeaddrinfo(info);
-    while ((link = queue_pop(&lookup->waiting)) != NULL) {
-        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, looking);
-        conn_take_addresses(conn, lookup);
-        conn_try(conn, status == 0 ? -EHOSTUNREACH : lookup_error(status));
-    }
-    if (lookup->address_count == 0 || lookup->net->closing)
+    while ((link = queue_pop(&lookup->waiting)) != NULL)
+        conn_resolved(KHO_CONTAINER_OF(link, struct conn, looking), error);
+    if (lookup->net->closing)
         lookup_free(lookup);
 }
 
-/* What is known of the host, or being looked up; answers that are too old go. */
-static struct lookup *lookup_find(struct net *net, const char *host)
+/* Returns the look-up of the host, which is created if there is none, or NULL without memory. */
+static struct lookup *lookup_get(struct net *net, const char *host)
 {
-    struct lookup *found = NULL;
-    uint64_t now_ns = api_now().mono_ns;
-    QUEUE_FOREACH_SAFE (link, &net->lookups) {
+    QUEUE_FOREACH (link, &net->lookups) {
         struct lookup *lookup = KHO_CONTAINER_OF(link, struct lookup, link);
-        if (lookup->ended_ns != 0 && now_ns - lookup->ended_ns >= ANSWER_NS)
-            lookup_free(lookup);
-        else if (strcmp(lookup->host, host) == 0)
-            found = lookup;
+        if (strcmp(lookup->host, host) == 0)
+            return lookup;
     }
-    return found;
-}
-
-static int lookup_start(struct net *net, const char *host, struct lookup **ret_lookup)
-{
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
     size_t len = strlen(host) + 1;
     struct lookup *lookup = api_allocate_zeroed(&net->heap, sizeof *lookup + len);
     if (lookup == NULL)
-        return -ENOMEM;
-    int error = uv_getaddrinfo(net->loop, &lookup->request, on_lookup, host, NULL, &hints);
-    if (error != 0) {
-        api_release(&net->heap, lookup);
-        return lookup_error(error);
-    }
+        return NULL;
     memcpy(lookup->host, host, len);
     lookup->request.data = lookup;
     lookup->net = net;
+    lookup->ended_ns = 1; /* It is not running, and it has no addresses. */
     queue_init(&lookup->waiting);
     queue_push(&net->lookups, &lookup->link);
-    net->live++;
-    *ret_lookup = lookup;
-    return 0;
+    return lookup;
 }
 
 static void conn_look_up(struct conn *conn, const char *host)
 {
-    struct lookup *lookup = lookup_find(conn->net, host);
-    int error = lookup == NULL ? lookup_start(conn->net, host, &lookup) : 0;
-    if (error != 0) {
-        conn_fail(conn, error);
-    } else if (lookup->ended_ns == 0) {
-        queue_push(&lookup->waiting, &conn->looking);
-    } else {
-        conn_take_addresses(conn, lookup);
-        conn_try(conn, -EHOSTUNREACH);
+    struct net *net = conn->net;
+    struct lookup *lookup = lookup_get(net, host);
+    if (lookup == NULL) {
+        conn_fail(conn, -ENOMEM);
+        return;
     }
+    conn->lookup = lookup;
+    if (lookup->ended_ns != 0) {
+        const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
+        bool fresh = lookup->address_count > 0 && api_now().mono_ns - lookup->ended_ns < ANSWER_NS;
+        int status =
+            fresh ? 0 : uv_getaddrinfo(net->loop, &lookup->request, on_lookup, host, NULL, &hints);
+        if (fresh || status != 0) {
+            conn_resolved(conn, lookup_error(status));
+            return;
+        }
+        lookup->ended_ns = 0;
+        net->live++;
+    }
+    conn->connect->attempt_ns = UINT64_MAX;
+    queue_push(&lookup->waiting, &conn->looking);
 }
 
 /* --- Ops ------------------------------------------------------------------------------------- */
@@ -493,11 +590,13 @@ static void op_connect(struct net *net, struct client_op *op)
     conn->connect = op;
     queue_init(&conn->sends);
     queue_init(&conn->looking);
+    queue_init(&conn->racing);
+    op->loopback = false;
     queue_init(&conn->unsent);
     net->conns[op->conn] = conn;
     if (address_numeric(op->host, op->port, &conn->addresses[0])) {
         conn->address_count = 1;
-        conn_try(conn, 0);
+        conn_begin(conn);
         return;
     }
     conn_look_up(conn, op->host);
@@ -519,11 +618,10 @@ static void op_close(struct net *net, struct client_op *op)
 {
     struct conn *conn = conn_find(net, op->conn);
     if (conn != NULL) {
-        if (conn->connect != NULL) {
-            /* The next try begins behind the address that says nothing. */
-            conn->connect->driver += conn->address_next;
+        if (conn->connect != NULL)
             op_end(net, conn->connect, -ECANCELED);
-        }
+        else if (conn->lookup != NULL && !conn->heard)
+            conn->lookup->first = conn->rotation + conn->sock->address + 1;
         sends_end(conn, -ECANCELED);
         conn_free(conn);
     }
@@ -560,9 +658,19 @@ static void on_timer(uv_timer_t *timer)
     net->due = true;
 }
 
+/* Returns when the first connection in net->racing tries its next address, or UINT64_MAX. */
+static uint64_t net_next_attempt_ns(const struct net *net)
+{
+    if (queue_empty(&net->racing))
+        return UINT64_MAX;
+    const struct conn *conn = KHO_CONTAINER_OF(net->racing.next, struct conn, racing);
+    return conn->connect->attempt_ns + ATTEMPT_DELAY_NS;
+}
+
 static void net_set_timer(struct net *net)
 {
     uint64_t deadline = net->core->deadline(net->owner);
+    deadline = kho_min(deadline, net_next_attempt_ns(net));
     if (deadline == UINT64_MAX) {
         uv_timer_stop(&net->timer);
         net->timer_ms = 0;
@@ -602,6 +710,8 @@ static void net_round(struct net *net, bool after_poll)
 {
     struct queue ended, *link;
     struct kho_now now = api_now();
+    while (net_next_attempt_ns(net) <= now.mono_ns)
+        conn_try(KHO_CONTAINER_OF(net->racing.next, struct conn, racing));
     queue_init(&ended);
     queue_append_all(&ended, &net->ended);
     while ((link = queue_pop(&ended)) != NULL)
@@ -686,6 +796,7 @@ int net_init(struct net *net, uv_loop_t *loop, const struct kho_heap *heap,
     queue_init(&net->unsent);
     queue_init(&net->ended);
     queue_init(&net->lookups);
+    queue_init(&net->racing);
     net->buffer = api_allocate(heap, RECEIVE_BYTES);
     return net->buffer == NULL ? -ENOMEM : 0;
 }

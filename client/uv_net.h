@@ -40,7 +40,8 @@ struct net {
     uint32_t conn_max;
     struct queue unsent;  /* connections with sends to try */
     struct queue ended;   /* ops to report */
-    struct queue lookups; /* under way, or answered a moment ago */
+    struct queue lookups; /* one per host name */
+    struct queue racing;  /* connections that have more addresses to try, by attempt_ns */
     size_t live;          /* sockets and look-ups that the loop still knows */
     uint8_t *buffer;      /* what any connection receives into */
 

@@ -13,46 +13,7 @@
 #include <time.h>
 #include <unistd.h>
 
-bool listen_split(const char *text, char *ret_host, size_t host_size, char *ret_port,
-                  size_t port_size)
-{
-    const char *colon = strrchr(text, ':');
-    if (colon == NULL)
-        return false;
-    const char *host = text;
-    size_t host_len = (size_t)(colon - text);
-    if (host_len >= 2 && host[0] == '[' && host[host_len - 1] == ']') {
-        host++;
-        host_len -= 2;
-    } else if (memchr(host, ':', host_len) != NULL) {
-        return false; /* an IPv6 address without brackets: where does it end? */
-    }
-    char *end;
-    size_t port_len = strlen(colon + 1);
-    unsigned long port = strtoul(colon + 1, &end, 10);
-    if (host_len == 0 || host_len >= host_size || port_len == 0 || port_len >= port_size ||
-        port_len > 5 || *end != '\0' || colon[1] < '0' || colon[1] > '9' || port > 65535)
-        return false;
-    memcpy(ret_host, host, host_len);
-    ret_host[host_len] = '\0';
-    memcpy(ret_port, colon + 1, port_len + 1);
-    return true;
-}
-
-static bool address_is_loopback(const struct sockaddr *address)
-{
-    if (address->sa_family == AF_INET) {
-        struct sockaddr_in in;
-        memcpy(&in, address, sizeof in);
-        return ntohl(in.sin_addr.s_addr) >> 24 == 127;
-    }
-    if (address->sa_family == AF_INET6) {
-        struct sockaddr_in6 in6;
-        memcpy(&in6, address, sizeof in6);
-        return IN6_IS_ADDR_LOOPBACK(&in6.sin6_addr);
-    }
-    return false;
-}
+#include <kho/address.h>
 
 static int socket_bind(const struct addrinfo *info)
 {
@@ -92,29 +53,33 @@ static int socket_address(int fd, char *ret, size_t size)
     if (getnameinfo((struct sockaddr *)&storage, len, host, sizeof host, port, sizeof port,
                     NI_NUMERICHOST | NI_NUMERICSERV) != 0)
         return -EINVAL;
-    bool six = strchr(host, ':') != NULL;
-    snprintf(ret, size, six ? "[%s]:%s" : "%s:%s", host, port);
+    struct address_text text;
+    snprintf(ret, size, "%s", address_format(host, (uint16_t)strtoul(port, NULL, 10), &text));
     return 0;
 }
 
 int listen_bind(const char *text, bool insecure, char *ret_address, size_t address_size,
                 char *error, size_t error_size)
 {
-    char host[256], port[8];
-    if (!listen_split(text, host, sizeof host, port, sizeof port)) {
-        snprintf(error, error_size, "--listen %s: expected HOST:PORT or [IPV6]:PORT", text);
+    struct address address;
+    char port[8];
+    const char *problem = address_parse_listen(text, &address);
+    if (problem != NULL) {
+        snprintf(error, error_size, "--listen %s: %s", text, problem);
         return -2;
     }
+    snprintf(port, sizeof port, "%u", address.port);
     struct addrinfo hints = {
         .ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV};
     struct addrinfo *found = NULL;
-    int code = getaddrinfo(host, port, &hints, &found);
+    int code = getaddrinfo(address.host, port, &hints, &found);
     if (code != 0) {
-        snprintf(error, error_size, "--listen %s: %s", text, gai_strerror(code));
+        snprintf(error, error_size, "--listen %s: the host name cannot be resolved: %s", text,
+                 code == EAI_SYSTEM ? strerror(errno) : gai_strerror(code));
         return -1;
     }
     int fd = -1;
-    if (!address_is_loopback(found->ai_addr) && !insecure) {
+    if (address_scope_socket(found->ai_addr) != ADDRESS_LOOPBACK && !insecure) {
         snprintf(error, error_size,
                  "--listen %s is reachable from other machines, and this version has no TLS: "
                  "listen on 127.0.0.1, or accept that anyone on the network can read and write "

@@ -6,9 +6,6 @@
 
 enum { LISTEN_TEXT_MAX = 300 };
 
-/* Splits "HOST:PORT" or "[IPV6]:PORT"; false: it is neither, or the port is above 65,535. */
-bool listen_split(const char *text, char *ret_host, size_t host_size, char *ret_port,
-                  size_t port_size);
 /* Resolves and binds `text`; listen_start() makes it reachable. Beyond loopback only with
  * `insecure`, since there is no TLS yet. Returns the descriptor and the address with the port that
  * was chosen, or with the cause and the remedy in `error` -1, or -2: the option itself must change.

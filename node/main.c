@@ -54,7 +54,7 @@ static const char help_text[] =
     "  SIGUSR1 and SIGUSR2 are logged and ignored.\n"
     "  --data DIR           the data folder, where it isn't given as a word\n"
     "  --listen HOST:PORT   where to listen; port 0: any free one, named in the log\n"
-    "                       (127.0.0.1:7700)\n"
+    "                       (127.0.0.1:7700); without :PORT, port 7700\n"
     "  --insecure           allows an address beyond loopback though there is no TLS: whoever\n"
     "                       reaches it can read, change and drop all records\n"
     "  --shards N           refuse to serve a folder of another number of shards\n"

@@ -14,8 +14,9 @@
 #include <getopt.h>
 #include <ini.h>
 
+#include <kho/address.h>
+
 #include "folder.h"
-#include "listen.h"
 #include "op.h"
 #include "shard.h"
 
@@ -39,7 +40,7 @@ struct spec {
 static const struct spec run_specs[] = {
     {"data", KIND_TEXT, true, AT(data), 1, OPTIONS_PATH_MAX},
     {"config", KIND_TEXT, false, AT(config), 1, OPTIONS_PATH_MAX},
-    {"listen", KIND_ADDRESS, true, AT(listen), 1, 256},
+    {"listen", KIND_ADDRESS, true, AT(listen), 1, KHO_ADDRESS_SIZE},
     {"insecure", KIND_SWITCH, true, AT(insecure), 0, 1},
     {"shards", KIND_NUMBER, true, AT(shards), 1, FOLDER_SHARDS_MAX},
     {"memory", KIND_SIZE, true, AT(memory_bytes), 64 * MIB, 16384 * GIB},
@@ -204,12 +205,13 @@ static bool text_set(struct reader *reader, const struct spec *spec, const char 
 
 static bool address_set(struct reader *reader, const struct spec *spec, const char *value, char *to)
 {
-    char host[256], port[8];
-    if (!text_set(reader, spec, value, to))
-        return false;
-    if (listen_split(value, host, sizeof host, port, sizeof port))
-        return true;
-    refuse(reader, spec, value, "HOST:PORT (or [IPV6]:PORT) with a port from 0 to 65535");
+    struct address address;
+    char wanted[160];
+    const char *problem = address_parse_listen(value, &address);
+    if (problem == NULL)
+        return text_set(reader, spec, value, to);
+    snprintf(wanted, sizeof wanted, "HOST:PORT or HOST (%s)", problem);
+    refuse(reader, spec, value, wanted);
     return false;
 }
 

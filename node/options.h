@@ -6,6 +6,7 @@
 #define KHO_NODE_OPTIONS_H
 
 #include <kho/base.h>
+#include <kho/kho.h>
 
 enum { OPTIONS_PATH_MAX = 4096, OPTIONS_ERROR_MAX = 1024 };
 
@@ -13,7 +14,7 @@ struct options {
     char data[OPTIONS_PATH_MAX];
     /* run */
     char config[OPTIONS_PATH_MAX];
-    char listen[256];
+    char listen[KHO_ADDRESS_SIZE];
     uint64_t insecure;
     uint64_t regroup_rate;
     uint64_t memory_bytes;

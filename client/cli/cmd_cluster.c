@@ -7,25 +7,37 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <kho/address.h>
+
 #include "cli.h"
 #include "cluster.h"
 #include "connect.h"
 #include "etcd.h"
 #include "print.h"
 
-/* "A B C" and "A,B C" alike: one list with commas. */
+/* Joins the arguments, each of which may be a list, into one list with commas. A valid address gets
+ * its canonical form. An invalid or empty one is kept, so that the library reports it. */
 static char *join(const struct args *args)
 {
-    size_t len = 1;
-    for (size_t i = 0; i < args->word_count; i++)
-        len += strlen(args->words[i]) + 1;
-    char *list = must(calloc(1, len));
+    char *joined = NULL;
+    size_t size = 0;
+    FILE *out = must(open_memstream(&joined, &size));
+    const char *separator = "";
     for (size_t i = 0; i < args->word_count; i++) {
-        if (i > 0)
-            strcat(list, ",");
-        strcat(list, args->words[i]);
+        const char *word = args->words[i];
+        struct address_list list = {.rest =
+                                        word[0] == '\0' ? "," : word + (i > 0 && word[0] == ',')};
+        for (; address_list_next(&list); separator = ",") {
+            struct address address;
+            struct address_text text;
+            if (address_parse(list.item, list.len, &address) == NULL)
+                fprintf(out, "%s%s", separator, address_format(address.host, address.port, &text));
+            else
+                fprintf(out, "%s%.*s%s", separator, (int)list.len, list.item,
+                        list.len == 0 ? "," : "");
+        }
     }
-    return list;
+    return must(fclose(out) == 0 ? joined : NULL);
 }
 
 static int move_at(const struct args *args, const char *addresses, uint32_t deadline_ms)
@@ -97,7 +109,9 @@ const struct command command_cluster_init = {
         "  The first node becomes the home of the map: later changes are decided there. A node\n"
         "  that belongs to a cluster already is refused. With --etcd they are decided in etcd "
         "from\n"
-        "  then on (see kho help cluster move).",
+        "  then on (see kho help cluster move).\n\n"
+        "  The default port is 7700. Clients must be able to use the addresses as they are given:\n"
+        "  use loopback addresses for all nodes or for none.",
     .options = init_options,
     .words_min = 1,
     .words_max = -1,

@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include <kho/address.h>
 #include <kho/map.h>
 
 #include "cli.h"
@@ -55,7 +56,7 @@ static void print_nodes(const struct map *map)
         struct map_node node;
         map_node(map, i, &node);
         table_add(&table, node.name);
-        table_addf(&table, "%s:%u", node.address, node.port);
+        table_add(&table, address_format(node.address, node.port, &(struct address_text){0}));
         table_add(&table, node.zone);
         table_addf(&table, "%u", node.weight);
         table_addf(&table, "%u", node.shards);

@@ -8,10 +8,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <kho/address.h>
+
 #include "cli.h"
 #include "connect.h"
 #include "members.h"
 #include "moving.h"
+#include "peers.h"
 #include "print.h"
 
 static bool is_zone(const char *zone)
@@ -49,8 +52,7 @@ static int say_invalid(const struct kho_node_change *wanted)
             "stay that drains ('kho node undrain')");
         return EXIT_OTHER;
     default:
-        say("node %s: a name has 1 to 32 of a-z 0-9 -, an address is HOST:PORT",
-            wanted->by != NULL ? wanted->by : name);
+        say("node %s: a name has 1 to 32 of a-z 0-9 -", wanted->by != NULL ? wanted->by : name);
         return EXIT_USAGE;
     }
 }
@@ -96,22 +98,40 @@ static int say_change(const struct kho_node_change *wanted, int rc)
             "what it holds make its folder anew with 'kho-node init'",
             wanted->address != NULL ? wanted->address : "that address");
         return EXIT_OTHER;
-    case -EHOSTUNREACH:
-        say("no node of kho answers at %s; is it running, and is the address right?",
-            wanted->address != NULL ? wanted->address : "that address");
-        return EXIT_UNAVAILABLE;
+    case KHO_EADDRESS:
+        say("node %s at %s would mix loopback with other addresses, and other machines cannot "
+            "reach a loopback address; use loopback for all nodes or for none ('kho node move' "
+            "takes nodes off loopback)",
+            wanted->by != NULL ? wanted->by : name, wanted->address);
+        return EXIT_USAGE;
+    case -EADDRINUSE:
+        say("another node of the map has the address %s; 'kho status' shows which, and 'kho node "
+            "replace' or 'kho node readmit' puts a new node in its place",
+            wanted->address);
+        return EXIT_OTHER;
+    case -EOPNOTSUPP:
+        say("%s: a host name of more than 64 characters needs a newer kho-node on every node; "
+            "upgrade them, or use a shorter name",
+            wanted->address);
+        return EXIT_OTHER;
     case KHO_EUNAVAILABLE:
         if (wanted->verb == KHO_NODE_HOME) {
-            say("node %s doesn't answer, or too few others do; 'kho node home %s --force --lost "
-                "NAME,…' names those that are lost for good",
-                name, name);
+            say("node %s doesn't answer, or too few others do; if nodes are permanently lost, see "
+                "'kho help node home'",
+                name);
             return EXIT_UNAVAILABLE;
         }
         say("a node that is needed is out of reach; 'kho status --why' shows which, and the same "
             "command goes on when it is back");
         return EXIT_UNAVAILABLE;
     default:
-        say("node %s: %s", name, kho_strerror(rc));
+        /* Errors of the kernel and of the resolver come from the connection to the new address. */
+        if (wanted->address != NULL && (kho_error_name(rc) == NULL || rc == KHO_ERESOLVE ||
+                                        rc == KHO_ERESOLVER || rc == KHO_ENOTKHO))
+            say("node %s (%s): %s", wanted->by != NULL ? wanted->by : name, wanted->address,
+                peers_cause(rc));
+        else
+            say("node %s: %s", name, kho_strerror(rc));
         return exit_of(rc);
     }
 }
@@ -216,6 +236,13 @@ static void tell_done(const struct args *args, const struct moving *moving,
         members_lost(connection->cluster, before, after))
         printf("export KHO_CLUSTER=%s\n", after);
     tell_zones(connection->client, wanted);
+    if (connection->located) {
+        struct peers peers = peers_get(connection->client);
+        peers_say_moved(&peers);
+        free(peers.errors);
+    }
+    if (wanted->verb == KHO_NODE_MOVE)
+        members_warn_addresses(connection->client);
     if (moving->change.partitions_left > 0)
         say("%u partitions aren't where weights and zones want them; 'kho node balance' moves them",
             moving->change.partitions_left);
@@ -242,6 +269,34 @@ static void interrupted_cb(void *arg)
     raise(SIGINT);
 }
 
+/* Returns false, after saying why, if no map can contain the address. */
+static bool check_address(const char *text)
+{
+    struct address address;
+    const char *problem = address_parse(text, strlen(text), &address);
+    if (problem != NULL)
+        say("invalid address '%s': %s", text, problem);
+    else if ((problem = address_unusable(address.host)) != NULL)
+        say("%s %s; give the address at which other machines reach the node", text, problem);
+    return problem == NULL;
+}
+
+/* Returns true, after saying so, if the home node was found running at another address. */
+static bool home_has_moved(struct kho *client)
+{
+    struct kho_cluster_info info;
+    struct peers peers = peers_get(client);
+    const struct kho_peer_error *home =
+        kho_cluster(client, &info) == 0 ? peers_find(&peers, info.home) : NULL;
+    bool moved = home != NULL && home->found_at[0] != '\0';
+    if (moved)
+        say("the home node %s is not lost: it is running at %s; record that with 'kho node move %s "
+            "%s'",
+            home->name, home->found_at, home->name, home->found_at);
+    free(peers.errors);
+    return moved;
+}
+
 /* Carries a change out, with all that follows. */
 static int run(const struct args *args, struct kho_node_change *wanted, const char *what)
 {
@@ -249,7 +304,8 @@ static int run(const struct args *args, struct kho_node_change *wanted, const ch
     int code;
     wanted->struct_size = sizeof *wanted;
     wanted->plan = args_flag(args, "plan");
-    if (!take_pace(args, &moving.pace))
+    if (!take_pace(args, &moving.pace) ||
+        (wanted->address != NULL && !check_address(wanted->address)))
         return EXIT_USAGE;
     moving.connection = connection_open_admin(args, &code);
     if (moving.connection == NULL)
@@ -259,6 +315,12 @@ static int run(const struct args *args, struct kho_node_change *wanted, const ch
         info.in_etcd) {
         say("changes are decided in etcd: 'kho cluster move --home %s' lets that node decide",
             wanted->name);
+        connection_close(moving.connection);
+        return EXIT_OTHER;
+    }
+    if (wanted->verb == KHO_NODE_MOVE || wanted->verb == KHO_NODE_HOME)
+        peers_locate(moving.connection, wanted->address);
+    if (wanted->force && home_has_moved(moving.connection->client)) {
         connection_close(moving.connection);
         return EXIT_OTHER;
     }
@@ -378,8 +440,51 @@ static int home_run(const struct args *args)
     return run(args, &wanted, "decides the changes of the map");
 }
 
+/* Records the address of every node that is found at a seed and not at its address in the map. */
+static int move_all(const struct args *args)
+{
+    int code;
+    struct moving moving = {.connection = connection_open(args, &code)};
+    if (moving.connection == NULL)
+        return code;
+    peers_locate(moving.connection, NULL);
+    struct peers peers = peers_get(moving.connection->client);
+    json_t *moved = must(json_object());
+    code = EXIT_DONE;
+    for (size_t i = 0; i < peers.count && code == EXIT_DONE; i++) {
+        const struct kho_node_change wanted = {.struct_size = sizeof wanted,
+                                               .verb = KHO_NODE_MOVE,
+                                               .name = peers.errors[i].name,
+                                               .address = peers.errors[i].found_at};
+        if (wanted.address[0] == '\0')
+            continue;
+        code = check_address(wanted.address) ? say_change(&wanted, moving_change(&moving, &wanted))
+                                             : EXIT_USAGE;
+        if (code == EXIT_DONE)
+            json_object_set_new(moved, wanted.name, json_string(wanted.address));
+        if (code == EXIT_DONE && !args_flag(args, "json"))
+            printf("node %s is now at %s, epoch %llu\n", wanted.name, wanted.address,
+                   (unsigned long long)moving.change.epoch);
+    }
+    if (code == EXIT_DONE && args_flag(args, "json"))
+        print_json(json_pack("{s:s, s:O}", "status", "ok", "moved", moved), false);
+    else if (code == EXIT_DONE && json_object_size(moved) == 0)
+        printf("no node was found at a new address; --cluster must list the new addresses\n");
+    json_decref(moved);
+    free(peers.errors);
+    members_warn_addresses(moving.connection->client);
+    connection_close(moving.connection);
+    return code;
+}
+
 static int move_run(const struct args *args)
 {
+    if (args->word_count != (args_flag(args, "all") ? 0 : 2)) {
+        say("wrong number of arguments: kho node move NAME HOST:PORT, or kho node move --all");
+        return EXIT_USAGE;
+    }
+    if (args_flag(args, "all"))
+        return move_all(args);
     struct kho_node_change wanted = {
         .verb = KHO_NODE_MOVE, .name = args->words[0], .address = args->words[1]};
     return run(args, &wanted, "answers there now");
@@ -404,6 +509,10 @@ static const struct option_spec come_options[] = {
     {NULL, NULL, NULL},
 };
 static const struct option_spec plan_options[] = {PLAN, PACE_OPTION, {NULL, NULL, NULL}};
+static const struct option_spec move_options[] = {
+    {"all", NULL, "record the address of every moved node that is found among the seeds"},
+    {NULL, NULL, NULL},
+};
 static const struct option_spec home_options[] = {
     {"force", NULL, "the present home is lost for good"},
     {"lost", "NAME,…",
@@ -501,12 +610,15 @@ const struct command command_node_home = {
 };
 const struct command command_node_move = {
     .words = "node move",
-    .arguments = "NAME HOST:PORT",
+    .arguments = "NAME HOST:PORT | --all",
     .summary = "say at which address a node answers from now on",
     .details =
         "  It runs there already. With its data folder lost, too, and a new one from 'kho-node\n"
-        "  init', it is readmitted; then 'kho repair' brings it what it held.",
-    .words_min = 2,
+        "  init', it is readmitted; then 'kho repair' brings it what it held.\n\n"
+        "  If several nodes have moved, list their new addresses in --cluster. The command\n"
+        "  recognises each node by its incarnation, so the nodes can be recorded in any order.",
+    .options = move_options,
+    .words_min = 0,
     .words_max = 2,
     .run = move_run,
 };

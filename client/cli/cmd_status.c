@@ -1,11 +1,13 @@
 /* cmd_status.c: status: what the map says of the cluster, and what each node says of itself. A node
  * that can't be asked is a row with the cause, and makes the exit code EXIT_UNAVAILABLE. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "cli.h"
 #include "connect.h"
 #include "members.h"
 #include "nodes.h"
+#include "peers.h"
 
 enum { LOOK_AGAIN_MS = 1000 };
 
@@ -87,6 +89,25 @@ static json_t *node_json(const struct kho_node_status *node)
         json_object_set_new(stats, node->stat_names[i], json_integer((json_int_t)node->stats[i]));
     json_object_set_new(json, "stats", stats);
     return json;
+}
+
+/* Adds why each unreachable node cannot be reached, as a stable code and as a sentence. */
+static void causes_json(struct kho *client, json_t *nodes)
+{
+    struct peers peers = peers_get(client);
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        json_t *node = json_array_get(nodes, i);
+        const struct kho_peer_error *peer =
+            peers_find(&peers, json_string_value(json_object_get(node, "name")));
+        if (peer == NULL || json_is_true(json_object_get(node, "reachable")))
+            continue;
+        const char *code = kho_error_name(peer->cause);
+        json_object_set_new(node, "cause",
+                            json_pack("{s:s?, s:s}", "code",
+                                      code != NULL ? code : strerrorname_np(-peer->cause),
+                                      "message", peers_cause(peer->cause)));
+    }
+    free(peers.errors);
 }
 
 static json_t *status_json(const struct kho_cluster_info *info, unsigned zones, unsigned sharing,
@@ -312,8 +333,8 @@ static void moving_print(struct asked_status *asked)
                "wait longer\n",
                human_bytes(asked->pace, &bytes));
     if (asked->home[0] != '\0')
-        printf("it can't end before node %s answers, which decides it; where that one is lost for "
-               "good, 'kho node home NAME --force' names another\n",
+        printf("it can't end before node %s answers, which decides it; if that node is permanently "
+               "lost, see 'kho help node home'\n",
                asked->home);
 }
 
@@ -375,8 +396,11 @@ static int status_run(const struct args *args)
         else
             moving_print(&asked);
     }
-    if (asked.json != NULL)
+    if (asked.json != NULL) {
+        causes_json(connection->client, json_object_get(asked.json, "nodes"));
         print_json(asked.json, true);
+    }
+    members_warn_addresses(connection->client);
     connection_close(connection);
     return asked.exit;
 }

@@ -11,9 +11,12 @@
 #include <string.h>
 #include <unistd.h>
 
+#include <kho/address.h>
+
 #include "cli.h"
 #include "etcd.h"
 #include "local.h"
+#include "peers.h"
 #include "print.h"
 
 enum { CLOSE_GRACE_MS = 300, TELL_WAITING_MS = 2000 };
@@ -26,8 +29,13 @@ char *cluster_addresses(const struct args *args, const char **ret_dir)
     const char *given = args_text(args, "cluster");
     if (given == NULL && args_text(args, "dir") == NULL)
         given = getenv("KHO_CLUSTER");
-    if (given != NULL && *given != '\0')
-        return must(strdup(given));
+    if (given != NULL && *given != '\0') {
+        char message[ADDRESS_MESSAGE_SIZE];
+        if (address_list_check(given, message, sizeof message))
+            return must(strdup(given));
+        say("%s: %s", args_text(args, "cluster") != NULL ? "--cluster" : "KHO_CLUSTER", message);
+        return NULL;
+    }
     const char *dir = args_text(args, "dir");
     char *local = local_addresses(dir != NULL ? dir : LOCAL_DIR);
     if (local == NULL)
@@ -184,14 +192,13 @@ struct connection *connection_open_at(const struct args *args, const char *addre
 static void tell_unopened(const char *addresses, bool local, uint32_t deadline_ms, int status)
 {
     struct small_text time;
-    if (status == -EINVAL)
-        say("'%s' isn't a list of HOST:PORT,HOST:PORT", addresses);
-    else if (status == KHO_EDEADLINE || exit_of(status) == EXIT_UNAVAILABLE)
-        say("no node of %s gave the cluster's map within %s: %s; are they running%s?", addresses,
-            human_seconds(deadline_ms / 1000.0, &time), kho_strerror(status),
-            local ? " ('kho local status', 'kho local up')" : "");
-    else
-        say("%s: %s", addresses, kho_strerror(status));
+    say("no node of %s gave the cluster's map within %s%s", addresses,
+        human_seconds(deadline_ms / 1000.0, &time),
+        local                     ? "; are they running ('kho local status', 'kho local up')?"
+        : status == -ECONNREFUSED ? "; are they running?"
+                                  : "");
+    if (!peers_say_saved())
+        say("%s", peers_cause(status == KHO_EDEADLINE ? -ETIMEDOUT : status));
 }
 
 struct connection *connection_open(const struct args *args, int *ret_exit)
@@ -302,10 +309,12 @@ void connection_close(struct connection *connection)
     if (connection == NULL)
         return;
     timer_begin(connection, CLOSE_GRACE_MS);
-    if (connection->client != NULL)
+    if (connection->client != NULL) {
+        peers_save(connection);
         kho_close(connection->client, closed_cb, connection);
-    else
+    } else {
         connection->closed = true;
+    }
     while (!connection->closed && !connection->timed_out)
         uv_run(&connection->loop, UV_RUN_ONCE);
     if (!connection->closed) {

@@ -20,6 +20,7 @@ struct connection {
     bool named;    /* by --cluster or KHO_CLUSTER, and not the local cluster's */
     uint32_t deadline_ms;
     int unconfirmed; /* 0, or why the map authority did not confirm the map at the last refresh */
+    bool located;    /* peers_locate() has run */
     bool closed;
     bool timed_out;
     struct connection *next; /* among those that couldn't be closed in time */

@@ -7,6 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <kho/address.h>
+
 #include "cli.h"
 #include "connect.h"
 #include "local.h"
@@ -29,15 +31,17 @@ static const char *first_line(const char *file)
     return NULL;
 }
 
-/* libkho looks closer; here it is about who is to blame. */
-static bool is_urls(const char *list)
+/* Returns false, after saying why, if an endpoint is invalid. */
+static bool check_endpoints(const char *text)
 {
-    for (const char *at = list; at != NULL; at = strchr(at, ',')) {
-        at += at != list; /* the comma */
-        if (strncmp(at, "http://", 7) != 0 && strncmp(at, "https://", 8) != 0)
-            return false;
-    }
-    return true;
+    char url[ADDRESS_URL_SIZE];
+    struct address_list list = {.rest = text, .item = text};
+    const char *problem = address_list_count(text) == 0 ? "it is empty" : NULL;
+    while (problem == NULL && address_list_next(&list))
+        problem = address_parse_etcd(list.item, list.len, false, url);
+    if (problem != NULL)
+        say("--etcd (or KHO_ETCD): invalid endpoint '%.*s': %s", (int)list.len, list.item, problem);
+    return problem == NULL;
 }
 
 bool etcd_options(const struct args *args, const char *dir, struct kho_options *options)
@@ -49,10 +53,8 @@ bool etcd_options(const struct args *args, const char *dir, struct kho_options *
     if (etcd == NULL)
         etcd = getenv("KHO_ETCD");
     options->etcd = etcd != NULL && *etcd != '\0' ? etcd : NULL;
-    if (options->etcd != NULL && !is_urls(etcd)) {
-        say("--etcd (or KHO_ETCD) takes http://HOST:PORT,https://HOST:PORT, not '%s'", etcd);
+    if (options->etcd != NULL && !check_endpoints(etcd))
         return false;
-    }
     if (args == NULL)
         return true;
     options->etcd_user = args_text(args, "etcd-user");

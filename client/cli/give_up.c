@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <kho/address.h>
+
 #include "members.h"
 #include "print.h"
 
@@ -33,10 +35,11 @@ static bool may_try_next(const struct moving *moving, int rc)
 
 static int replace(struct moving *moving, const char *name, const char *spares, char ret_by[33])
 {
-    char *list = must(strdup(spares)), *rest = NULL;
+    struct address_list list = {.rest = spares};
     int rc = -ENOENT;
-    for (char *spare = strtok_r(list, ",", &rest); spare != NULL && may_try_next(moving, rc);
-         spare = strtok_r(NULL, ",", &rest)) {
+    while (may_try_next(moving, rc) && address_list_next(&list)) {
+        char spare[KHO_ADDRESS_SIZE];
+        snprintf(spare, sizeof spare, "%.*s", (int)list.len, list.item);
         const struct kho_node_change wanted = {.struct_size = sizeof wanted,
                                                .verb = KHO_NODE_REPLACE,
                                                .name = name,
@@ -52,7 +55,6 @@ static int replace(struct moving *moving, const char *name, const char *spares, 
             rc = moving_run(moving, &wanted);
         }
     }
-    free(list);
     return rc;
 }
 

@@ -8,6 +8,7 @@
 #include <kho/standard.h>
 
 #include "cli.h"
+#include "peers.h"
 #include "print.h"
 
 static const struct command *const commands[] = {
@@ -215,6 +216,7 @@ int main(int argc, char **argv)
     /* A peer or a reader that went away is an error to be told, not a reason to die. */
     signal(SIGPIPE, SIG_IGN);
     int code = dispatch(&args, argc, argv);
+    peers_explain(&args, code);
     args_fini(&args);
     if (!print_flush() && code == EXIT_DONE)
         code = EXIT_OTHER;

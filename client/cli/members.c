@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <kho/address.h>
 #include <kho/map.h>
 
 #include "print.h"
@@ -26,9 +27,9 @@ char *members_addresses(struct kho *client)
     char *list = must(calloc(1, room));
     for (uint32_t i = 0; i < count; i++) {
         map_node(&map, i, &node);
-        bool colons = strchr(node.address, ':') != NULL; /* IPv6 */
-        at += (size_t)snprintf(list + at, room - at, colons ? "%s[%s]:%u" : "%s%s:%u",
-                               i > 0 ? "," : "", node.address, node.port);
+        struct address_text text;
+        at += (size_t)snprintf(list + at, room - at, "%s%s", i > 0 ? "," : "",
+                               address_format(node.address, node.port, &text));
     }
     return list;
 }
@@ -46,26 +47,44 @@ bool members_have(struct kho *client, const char *name)
     return false;
 }
 
-static bool list_has(const char *list, const char *one, size_t len)
+bool members_lost(const char *wanted, const char *before, const char *after)
 {
-    for (const char *at = list; *at != '\0'; at += *at == ',') {
-        size_t there = strcspn(at, ",");
-        if (there == len && memcmp(at, one, len) == 0)
+    struct address address;
+    for (struct address_list list = {.rest = wanted}; address_list_next(&list);)
+        if (address_parse(list.item, list.len, &address) == NULL &&
+            address_list_has(before, &address) && !address_list_has(after, &address))
             return true;
-        at += there;
-    }
     return false;
 }
 
-bool members_lost(const char *wanted, const char *before, const char *after)
+void members_warn_addresses(struct kho *client)
 {
-    for (const char *at = wanted; *at != '\0'; at += *at == ',') {
-        size_t len = strcspn(at, ",");
-        if (list_has(before, at, len) && !list_has(after, at, len))
-            return true;
-        at += len;
+    struct map map;
+    struct map_node node, other;
+    struct address_text text;
+    uint32_t count = take_map(client, &map) ? map.node_count : 0;
+    bool routable = false;
+    for (uint32_t i = 0; i < count; i++) {
+        map_node(&map, i, &node);
+        routable |= address_scope(node.address) == ADDRESS_ROUTABLE;
     }
-    return false;
+    for (uint32_t i = 0; i < count; i++) {
+        map_node(&map, i, &node);
+        const char *problem = address_unusable(node.address);
+        if (routable && address_scope(node.address) == ADDRESS_LOOPBACK)
+            problem = "is a loopback address, which other machines cannot reach";
+        address_format(node.address, node.port, &text);
+        if (problem != NULL)
+            say("warning: node %s: %s %s; change it with 'kho node move %s HOST:PORT'", node.name,
+                text.text, problem, node.name);
+        for (uint32_t k = 0; k < i; k++) {
+            map_node(&map, k, &other);
+            if (address_equal(node.address, node.port, other.address, other.port))
+                say("warning: the map lists both node %s and node %s at %s; correct one of them "
+                    "with 'kho node move'",
+                    other.name, node.name, text.text);
+        }
+    }
 }
 
 unsigned members_zones(struct kho *client)

@@ -12,6 +12,8 @@ char *members_addresses(struct kho *client);
 bool members_have(struct kho *client, const char *name);
 /* Is one of `wanted` among `before` and not among `after`? All are lists as above. */
 bool members_lost(const char *wanted, const char *before, const char *after);
+/* Prints a warning for each address in the map that cannot work from other machines. */
+void members_warn_addresses(struct kho *client);
 /* In how many zones the nodes stand that take records. */
 unsigned members_zones(struct kho *client);
 /* How many partitions have two replicas in one zone once the round under way has ended. */

@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include <kho/address.h>
+
 #include "cli.h"
 
 uint64_t node_number(const struct kho_node_status *node, const char *name)
@@ -92,7 +94,7 @@ static void node_row(struct table *table, const struct kho_node_status *node)
     const char *state = node_state(node, &mark);
     struct small_text text;
     table_add(table, node->name);
-    table_addf(table, "%s:%u", node->address, node->port);
+    table_add(table, address_format(node->address, node->port, &(struct address_text){0}));
     table_add(table, node->zone);
     if (node->status != 0) {
         for (int i = 0; i < NUMBERS; i++)

@@ -49,6 +49,7 @@ int exit_of(int status)
     case KHO_EVALUESIZE:
     case KHO_ECOLLECTIONNAME:
     case KHO_ETOKEN:
+    case KHO_EADDRESS:
     case -EINVAL:
         return EXIT_USAGE;
     case KHO_EUNAVAILABLE:
@@ -58,6 +59,8 @@ int exit_of(int status)
     case KHO_ENODEBUSY:
     case KHO_EETCDAWAY:
     case KHO_EHOMEAWAY:
+    case KHO_ERESOLVE:
+    case KHO_ERESOLVER:
     case -ECONNREFUSED:
     case -ECONNRESET:
     case -ETIMEDOUT:

@@ -20,6 +20,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include <kho/address.h>
 #include <kho/signals.h>
 
 #include "cli.h"
@@ -29,6 +30,7 @@
 #include "health.h"
 #include "nodes.h"
 #include "notice.h"
+#include "peers.h"
 #include "print.h"
 #include "progress.h"
 #include "repairing.h"
@@ -123,18 +125,24 @@ static void signals_log(void)
 
 /* --- The nodes -------------------------------------------------------------------------------- */
 
-static void tell_node(const struct health_node *node)
+static void tell_node(struct kho *client, const struct health_node *node)
 {
+    struct peers peers = peers_get(client);
+    const struct kho_peer_error *peer = peers_find(&peers, node->name);
     struct small_text time;
     json_t *facts = json_pack("{s:s}", "node", node->name);
     if (node->status == 0)
         notice(NOTICE_INFO, "node_back", facts, "node %s answers again, after %s", node->name,
                human_seconds((double)node->before_ms / 1000, &time));
+    else if (health_is_away(node->status) && peer != NULL)
+        notice(NOTICE_WARNING, "node_away", facts, "node %s doesn't answer at %s: %s", node->name,
+               peer->address, peers_cause(peer->cause));
     else if (health_is_away(node->status))
         notice(NOTICE_WARNING, "node_away", facts, "node %s doesn't answer", node->name);
     else
         notice(NOTICE_WARNING, "node_refused", facts, "node %s: %s", node->name,
                kho_strerror(node->status));
+    free(peers.errors);
 }
 
 /* Logs the conditions that started or ended, in the words of `kho status`. */
@@ -184,7 +192,7 @@ static void on_nodes(struct kho *client, int status, const struct kho_node_statu
     }
     for (size_t i = 0; status == 0 && watch->role == ROLE_WORKS && i < watch->health.count; i++) {
         if (watch->health.nodes[i].changed)
-            tell_node(&watch->health.nodes[i]);
+            tell_node(watch->connection->client, &watch->health.nodes[i]);
         log_conditions(&watch->health.nodes[i], &nodes[i]);
     }
     consider(watch);
@@ -207,7 +215,7 @@ static void take_role(struct watch *watch, enum role role, const char *holder)
         notice(NOTICE_INFO, "takes_over", NULL, "taking over");
         for (size_t i = 0; i < watch->health.count; i++) {
             if (watch->health.nodes[i].status != 0)
-                tell_node(&watch->health.nodes[i]);
+                tell_node(watch->connection->client, &watch->health.nodes[i]);
             watch->health.nodes[i].conditions = 0; /* so that the next check logs them */
         }
     }
@@ -344,7 +352,7 @@ static void tell_given_up(const struct watch *watch, const char *name, const cha
     else if (status == KHO_ENOTHOME)
         notice(NOTICE_ERROR, "given_up", facts,
                "node %s can't be given up, since changes are "
-               "decided there: if it is lost for good, 'kho node home OTHER --force'",
+               "decided there: if it is permanently lost, see 'kho help node home'",
                name);
     else if (status == -EINVAL)
         notice(NOTICE_ERROR, "given_up", facts,
@@ -435,30 +443,19 @@ static void begin(struct watch *watch)
            human_seconds(watch->heal.every_ms / 1000.0, &time));
 }
 
-static bool is_address(const char *text)
-{
-    const char *colon = strrchr(text, ':');
-    char *end;
-    if (colon == NULL || colon == text || colon[1] < '0' || colon[1] > '9')
-        return false;
-    unsigned long port = strtoul(colon + 1, &end, 10);
-    return *end == '\0' && port > 0 && port < 65536;
-}
-
 /* Spare nodes are looked at now, not on the day on which they are wanted. False: what was given
  * can't be addresses; said. */
 static bool look_at_spares(const char *spares)
 {
-    char *list = must(strdup(spares)), *rest = NULL;
-    bool good = true;
-    for (char *spare = strtok_r(list, ",", &rest); good && spare != NULL;
-         spare = strtok_r(NULL, ",", &rest)) {
+    char message[ADDRESS_MESSAGE_SIZE];
+    if (!address_list_check(spares, message, sizeof message)) {
+        say("--spare: %s", message);
+        return false;
+    }
+    for (struct address_list list = {.rest = spares}; address_list_next(&list);) {
+        char spare[KHO_ADDRESS_SIZE];
         int status = 0;
-        good = is_address(spare);
-        if (!good) {
-            say("--spare takes running nodes as HOST:PORT,HOST:PORT, not '%s'", spare);
-            break;
-        }
+        snprintf(spare, sizeof spare, "%.*s", (int)list.len, list.item);
         struct connection *connection = connection_open_at(NULL, spare, NULL, SPARE_MS, &status);
         if (connection != NULL)
             notice(NOTICE_WARNING, "spare_taken", json_pack("{s:s}", "spare", spare),
@@ -469,8 +466,7 @@ static bool look_at_spares(const char *spares)
                    "spare node %s doesn't answer: %s", spare, kho_strerror(status));
         connection_close(connection);
     }
-    free(list);
-    return good;
+    return true;
 }
 
 /* A node that hangs for a moment, or is started anew, keeps its share. */

@@ -79,8 +79,16 @@
     X(EETCDAWAY, -1052, "no member of etcd answers; what was asked may have been decided")         \
     X(EETCDTLS, -1053, "etcd's certificate isn't trusted, or a file of ours for TLS is no good")   \
     X(EHOMEAWAY, -1054,                                                                            \
-      "the node that decides the cluster's changes doesn't answer; where it is lost for good, "    \
-      "'kho node home NAME --force' names another")
+      "the home node, which commits map changes, does not respond at its address in the map; "     \
+      "start it, or list its new address among the seeds and run 'kho node move'; if it is "       \
+      "permanently lost, see 'kho help node home'")                                                \
+    X(ERESOLVE, -1062, "unknown host: the name does not resolve; check its spelling and DNS")      \
+    X(ERESOLVER, -1063,                                                                            \
+      "the host name cannot be resolved because no name server responds; check /etc/resolv.conf")  \
+    X(ENOTKHO, -1064, "the program at this address is not a kho node; check the port")             \
+    X(EADDRESS, -1065,                                                                             \
+      "the address cannot work from other machines: it is a wildcard, multicast or link-local "    \
+      "address, or it mixes loopback with other addresses")
 
 enum kho_error {
 #define KHO_ERROR_ENUM(name, code, sentence) KHO_##name = (code),

@@ -102,6 +102,13 @@ struct kho_result {
  * message from before it brings the record back. */
 #define KHO_DEADLINE_MAX_MS 86400000u
 
+/* An address is "HOST" or "HOST:PORT". HOST is a DNS name, an IPv4 address, or an IPv6 address,
+ * which needs brackets if a port follows. Commas, white space or both separate the items of a list.
+ */
+#define KHO_HOST_MAX     253
+#define KHO_PORT_DEFAULT 7700
+#define KHO_ADDRESS_SIZE 264 /* bytes for the longest "HOST:PORT" and its terminator */
+
 /* Memory comes from here. Zeroed members: malloc and free. `release` takes NULL. Of the blocking
  * layer it is called by several threads at once. */
 struct kho_heap {
@@ -141,7 +148,8 @@ struct kho_options {
     uint32_t compress_min;
     uint32_t reserved; /* 0 */
     /* Where the cluster's map is decided in etcd (kho_cluster_move), changes of it need this: the
-     * members' addresses, "http://HOST:PORT,https://HOST:PORT", any one reachable is enough.
+     * members' addresses, "http://HOST:PORT,https://HOST:PORT", any one reachable is enough. An
+     * address without a scheme has the default port 2379, and uses https if a PEM file is given.
      * Records never do: with etcd away they are read and written by the map that is in force. A
      * client that has it also follows etcd, and brings each new map to the nodes that are behind.
      * All are copied. NULL: none. What speaks to etcd (libcurl, jansson) allocates through malloc.
@@ -179,7 +187,7 @@ typedef uint64_t kho_call_id;
 
 /* Makes a client on `loop` and starts to look for the cluster. `opened` (may be NULL) runs once the
  * map is there, or with an error when the deadline passed without one; the client goes on trying
- * either way. Calls may be submitted at once. -EINVAL: no seeds, or one that isn't HOST:PORT. */
+ * either way. Calls may be submitted at once. -EINVAL: no seeds, or an invalid address. */
 KHO_API int kho_open(struct uv_loop_s *loop, const struct kho_options *options, kho_done_cb opened,
                      void *arg, struct kho **ret_client);
 
@@ -317,6 +325,35 @@ KHO_API int kho_cluster(struct kho *client, struct kho_cluster_info *ret_info);
  * map themselves, and nothing ever takes one back from a file, since an older one would undo what
  * was decided after it. KHO_ENOMAP before `opened`. */
 KHO_API int kho_map_export(struct kho *client, const void **ret_map, size_t *ret_len);
+
+/* A node, seed or etcd member that the client cannot use, and why. */
+enum kho_peer_kind { KHO_PEER_NODE = 1, KHO_PEER_SEED, KHO_PEER_ETCD };
+struct kho_peer_error {
+    enum kho_peer_kind kind;
+    /* KHO_ERESOLVE, KHO_ERESOLVER, KHO_ENOTKHO, KHO_ECLUSTER, KHO_EINCARNATION, -ECONNREFUSED,
+     * -ETIMEDOUT, -EMFILE, or another code that the node or the kernel reported. */
+    int cause;
+    char name[33];                   /* of a node in the map; otherwise empty */
+    char address[KHO_ADDRESS_SIZE];  /* "HOST:PORT", or the URL of an etcd member */
+    char found_at[KHO_ADDRESS_SIZE]; /* where kho_locate found the node instead; otherwise empty */
+};
+
+/* Explains a failed open, KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_EINDOUBT, KHO_EHOMEAWAY or
+ * KHO_EETCDAWAY: lists the peers whose latest connection failed or is overdue. Seeds are listed
+ * only while the client has no map. Writes up to `capacity` entries and returns how many there are,
+ * which may be more. It does no I/O and may be called in a callback. */
+KHO_API size_t kho_peer_errors(struct kho *client, struct kho_peer_error *ret_errors,
+                               size_t capacity);
+
+/* Finds nodes whose addresses have changed. It connects to every address in the map and in the list
+ * `addresses` (copied), and recognises the nodes by their incarnations. If a node does not respond
+ * at its address in the map but responds at another, this client uses the other from then on, and
+ * kho_peer_errors reports it. The map is unchanged until KHO_NODE_MOVE records the address.
+ * Addresses that are still silent at the deadline count as failed. The callback receives 0,
+ * KHO_ECANCELED or -ENOMEM. Errors of the call: KHO_ENOMAP before `opened`, -EINVAL for an invalid
+ * address, KHO_ECLOSED, -ENOMEM. */
+KHO_API int kho_locate(struct kho *client, const char *addresses, uint32_t deadline_ms,
+                       kho_done_cb cb, void *arg);
 
 /* What one node says of itself. */
 struct kho_node_status {
@@ -568,10 +605,12 @@ typedef void (*kho_node_change_cb)(struct kho *client, int status,
  * -EINVAL: a name, an address, a zone or a weight is no good, HOME of a node that joins or drains,
  * or fewer nodes would take records than each has replicas;
  * -EBUSY: REMOVE, and it holds partitions still, or MOVE to a new folder, and the node answers
- * where it was; KHO_EMOVING: another change's round is under way, run kho_repair; -EHOSTUNREACH: no
- * node answers at the address; KHO_ECLUSTER: the one there belongs to another cluster;
- * KHO_EINCARNATION: MOVE, and it has held something else; KHO_EHOMEAWAY: the home, which decides,
- * doesn't answer; KHO_ETOOLARGE. */
+ * where it was; KHO_EMOVING: another change's round is under way, run kho_repair; a cause
+ * from struct kho_peer_error: no node responds at the address; KHO_EADDRESS: the address cannot
+ * work from other machines; -EADDRINUSE: another node of the map has it; -EOPNOTSUPP: the host name
+ * has more than 64 characters and a node is too old for that; KHO_ECLUSTER: the one there belongs
+ * to another cluster; KHO_EINCARNATION: MOVE, and it has held something else; KHO_EHOMEAWAY: the
+ * home, which decides, doesn't answer; KHO_ETOOLARGE. */
 KHO_API int kho_node_change(struct kho *client, const struct kho_node_change *change,
                             uint32_t deadline_ms, kho_node_change_cb cb, void *arg);
 
@@ -646,7 +685,8 @@ typedef void (*kho_init_cb)(int status, const char *message, const void *map, si
 /* Asks each node for incarnation and shard count, computes the map and pushes it. `message` names
  * the node and the cause of a failure. `map` is lent: write it to a file for safe keeping. With a
  * failure it is NULL, unless the cluster exists by then and only some nodes lack the map: a repair
- * brings it. Refused with -EEXIST where a node has a map already. */
+ * brings it. Refused with -EEXIST where a node has a map already, and with KHO_EADDRESS if an
+ * address cannot work from other machines. */
 KHO_API int kho_cluster_init(struct uv_loop_s *loop, const struct kho_cluster_plan *plan,
                              uint32_t deadline_ms, kho_init_cb cb, void *arg);
 
@@ -694,6 +734,8 @@ typedef int (*kho_blocking_scan_cb)(const struct kho_result *results, size_t cou
 KHO_API int kho_blocking_scan(struct kho_blocking *client, const char *collection,
                               size_t memory_max, uint32_t deadline_ms, kho_blocking_scan_cb each,
                               void *arg);
+KHO_API size_t kho_blocking_peer_errors(struct kho_blocking *client,
+                                        struct kho_peer_error *ret_errors, size_t capacity);
 KHO_API int kho_blocking_flush(struct kho_blocking *client, uint32_t deadline_ms);
 KHO_API int kho_blocking_collection_create(struct kho_blocking *client, const char *name,
                                            int separator, unsigned replicas, uint32_t deadline_ms);

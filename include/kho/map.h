@@ -3,11 +3,12 @@
  * Head (128)
  *   off len field
  *     0   4 magic "khoM"
- *     4   2 format       4
+ *     4   2 format       4, or least_reader if that is higher
  *     6   2 least_reader the oldest format whose readers may use this map: 1; 2 while a layout
  *                        changes, since a reader that knows one layout only would break R5; 3 where
  *                        etcd decides, since a home that doesn't know that would go on deciding;
- *                        4 where there is a floor, since who doesn't know it brings deletes back
+ *                        4 where there is a floor, since who doesn't know it brings deletes back;
+ *                        5 if a host name has more than 64 characters
  *     8  16 cluster      id, drawn at creation, never zero
  *    24   8 epoch        1 at creation, one more with each change; below 2^32
  *    32  16 hash         XXH3-128, canonical order (big-endian, high half first), of all that
@@ -25,6 +26,7 @@
  *    70   2 flags        bit 0: a layout changes, and the rows of the previous one follow
  *                        bit 1: etcd decides changes: no node does, home or not
  *                        bit 2: there is a floor
+ *                        bit 3: a host name has more than 64 characters
  *    72   4 feature_level  1
  *    76   4 length       of the whole map
  *    80   8 changed_ms   wall time of this change, for people
@@ -37,26 +39,44 @@
  *   116   8 floor        tombstones at or below this counter may have been dropped (R7); never
  *                        falls; at most KHO_COUNTER_MAX; 0 unless flags bit 2
  *   124   4 term         the epoch of the latest forced map in this map's history, or 1 if there
- * was none; at most `epoch`. A forced map is distributed before it is committed, because no
- * authority is left to commit it (R5). 0: unknown, as in a first map and in the maps of older
- * programs then node_count nodes (192 each) 0  32 name         [a-z0-9-], NUL-padded, unique 32  16
- * incarnation 48  64 address      host name or IP, NUL-padded 112   2 port 114   2 shards       1
- * to 256 116   4 weight 120  32 zone         NUL-padded, may be empty 152   1 state        enum
- * map_node_state 153   7 reserved 160   8 since        epoch in which the node came in 168   8
- * readmitted   epoch in which its incarnation was replaced last, 0: never 176  16 reserved then
- * collection_count collections (128 each), by rising id 0  64 name         NUL-padded, unique 64 4
- * id           from 1, never given again: the epoch of creation. A first map with several has an
- * epoch that isn't below their ids 68   1 R            0: the cluster's; else 1 to width 69   1
- * mode         0 register (1 reserved: cas) 70   2 separator    of the placement key: a byte, or
- * 0xFFFF for none 72   8 since        epoch of creation 80  24 reserved     (retention 8, quota 8,
- * history 4, encryption 4) 104  24 agency       owner, NUL-padded, may be empty then the table: for
- * each partition `width` x { node 2 }, distinct nodes, the first R the replicas; then for each
- * partition `width` x { since 4 }: the epoch since which that node is a replica of it. No epoch
- * that a map names is above its own: a node drops what is older than `since`. Then, while a layout
- * changes, the rows that were others before, by rising partition: 0   4 partition 4   width x {
- * node 2 }, width x { since 4 }, both as in the table Every phase of an operation in such a
- * partition needs its majority among the first R of its row in the table and among the first R of
- * this row (R5).
+ *                        was none; at most `epoch`. A forced map is distributed before it is
+ *                        committed, because no authority is left to commit it (R5). 0: unknown, as
+ *                        in a first map and in the maps of older programs
+ * then node_count nodes (192 each)
+ *     0  32 name         [a-z0-9-], NUL-padded, unique
+ *    32  16 incarnation
+ *    48  64 address      host name or IP, NUL-padded; the first 64 characters of a longer name
+ *   112   2 port
+ *   114   2 shards       1 to 256
+ *   116   4 weight
+ *   120  32 zone         NUL-padded, may be empty
+ *   152   1 state        enum map_node_state
+ *   153   1 host_tail    with flags bit 3, the name's characters beyond 64: 0 to 189; else reserved
+ *   154   6 reserved
+ *   160   8 since        epoch in which the node came in
+ *   168   8 readmitted   epoch in which its incarnation was replaced last, 0: never
+ *   176  16 reserved
+ * then collection_count collections (128 each), by rising id
+ *     0  64 name         NUL-padded, unique
+ *    64   4 id           from 1, never given again: the epoch of creation. A first map with several
+ *                        has an epoch that isn't below their ids
+ *    68   1 R            0: the cluster's; else 1 to width
+ *    69   1 mode         0 register (1 reserved: cas)
+ *    70   2 separator    of the placement key: a byte, or 0xFFFF for none
+ *    72   8 since        epoch of creation
+ *    80  24 reserved     (retention 8, quota 8, history 4, encryption 4)
+ *   104  24 agency       owner, NUL-padded, may be empty
+ * then the table: for each partition `width` x { node 2 }, distinct nodes, the first R the
+ * replicas; then for each partition `width` x { since 4 }: the epoch since which that node is a
+ * replica of it. No epoch that a map names is above its own: a node drops what is older than
+ * `since`.
+ * Then, while a layout changes, the rows that were others before, by rising partition:
+ *     0   4 partition
+ *     4   width x { node 2 }, width x { since 4 }, both as in the table
+ * Every phase of an operation in such a partition needs its majority among the first R of its row
+ * in the table and among the first R of this row (R5).
+ * Last, with flags bit 3, come the host_tail remaining characters of each node's host name, in the
+ * order of the nodes and without terminators.
  *
  * A map is small and read-mostly: `struct map` is a checked view over the caller's bytes. */
 #ifndef KHO_MAP_H
@@ -66,13 +86,16 @@
 #include <kho/error.h>
 #include <kho/hash.h>
 #include <kho/key.h>
+#include <kho/kho.h>
 #include <kho/version.h>
 
 #define KHO_MAP_MAGIC           0x4D6F686Bu /* "khoM" */
-#define KHO_MAP_FORMAT          4u
+#define KHO_MAP_FORMAT          5u
 #define KHO_MAP_FLAG_MOVING     1u
 #define KHO_MAP_FLAG_ETCD       2u
 #define KHO_MAP_FLAG_FLOOR      4u
+#define KHO_MAP_FLAG_LONG_HOSTS 8u
+#define KHO_MAP_HOST_INLINE     64u /* characters of a host name that fit in a node's entry */
 #define KHO_MAP_HEAD            128u
 #define KHO_MAP_NODE            192u
 #define KHO_MAP_COLLECTION      128u
@@ -96,7 +119,7 @@ enum map_node_state {
 struct map_node {
     char name[33];
     struct kho_id incarnation;
-    char address[65];
+    char address[KHO_HOST_MAX + 1];
     uint16_t port;
     uint16_t shards;
     uint32_t weight;
@@ -135,6 +158,7 @@ struct map {
     const uint8_t *nodes, *collections, *table, *since;
     const uint8_t *previous; /* previous_count rows of map_row_size() bytes */
     uint32_t previous_count;
+    const uint8_t *host_tails; /* NULL without KHO_MAP_FLAG_LONG_HOSTS */
 };
 
 static inline struct kho_id map_hash(const uint8_t *bytes, size_t length)
@@ -215,13 +239,24 @@ static inline void map_text(char *to, const uint8_t *from, size_t len)
     memcpy(to, from, len);
     to[len] = '\0';
 }
+/* Returns the total length of the host name tails of the first `count` nodes. */
+static inline size_t map_host_tails_size(const struct map *m, uint32_t count)
+{
+    size_t size = 0;
+    for (uint32_t i = 0; i < count; i++)
+        size += m->nodes[(size_t)i * KHO_MAP_NODE + 153];
+    return size;
+}
 static inline void map_node(const struct map *m, uint32_t index, struct map_node *ret)
 {
     KHO_ASSERT(index < m->node_count);
     const uint8_t *p = m->nodes + (size_t)index * KHO_MAP_NODE;
     map_text(ret->name, p, 32);
     memcpy(ret->incarnation.bytes, p + 32, 16);
-    map_text(ret->address, p + 48, 64);
+    map_text(ret->address, p + 48, KHO_MAP_HOST_INLINE);
+    if (m->host_tails != NULL && p[153] > 0)
+        map_text(ret->address + KHO_MAP_HOST_INLINE, m->host_tails + map_host_tails_size(m, index),
+                 p[153]);
     ret->port = kho_load16(p + 112);
     ret->shards = kho_load16(p + 114);
     ret->weight = kho_load32(p + 116);
@@ -333,6 +368,22 @@ static inline bool map_padded_text_valid(const uint8_t *p, size_t len)
             return false;
     return true;
 }
+/* Checks the host name tails, which occupy the map from m->host_tails to its end. */
+static inline int map_check_host_tails(const struct map *m)
+{
+    size_t size = (size_t)(m->bytes + m->length - m->host_tails);
+    if (size != map_host_tails_size(m, m->node_count))
+        return KHO_EMALFORMED;
+    if (size == 0 || !map_padded_text_valid(m->host_tails, size) || m->host_tails[size - 1] == 0)
+        return KHO_EMAP;
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        const uint8_t *p = m->nodes + (size_t)i * KHO_MAP_NODE;
+        if (p[153] > KHO_HOST_MAX - KHO_MAP_HOST_INLINE ||
+            (p[153] > 0 && p[48 + KHO_MAP_HOST_INLINE - 1] == 0))
+            return KHO_EMAP;
+    }
+    return 0;
+}
 static inline int map_check_nodes(const struct map *m)
 {
     for (uint32_t i = 0; i < m->node_count; i++) {
@@ -385,14 +436,18 @@ static inline int map_check_previous(const struct map *m)
     }
     return 0;
 }
-static inline uint16_t map_flags(uint32_t previous_count, uint64_t etcd_since, uint64_t floor)
+static inline uint16_t map_flags(uint32_t previous_count, uint64_t etcd_since, uint64_t floor,
+                                 bool long_hosts)
 {
     return (uint16_t)((previous_count > 0 ? KHO_MAP_FLAG_MOVING : 0) |
                       (etcd_since > 0 ? KHO_MAP_FLAG_ETCD : 0) |
-                      (floor > 0 ? KHO_MAP_FLAG_FLOOR : 0));
+                      (floor > 0 ? KHO_MAP_FLAG_FLOOR : 0) |
+                      (long_hosts ? KHO_MAP_FLAG_LONG_HOSTS : 0));
 }
 static inline uint16_t map_least_reader(uint16_t flags)
 {
+    if ((flags & KHO_MAP_FLAG_LONG_HOSTS) != 0)
+        return 5;
     if ((flags & KHO_MAP_FLAG_FLOOR) != 0)
         return 4;
     return (flags & KHO_MAP_FLAG_ETCD) != 0 ? 3 : (flags & KHO_MAP_FLAG_MOVING) != 0 ? 2 : 1;
@@ -434,6 +489,7 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
         .term = kho_load32(bytes + 124),
     };
     memcpy(m.cluster.bytes, bytes + 8, 16);
+    bool long_hosts = (kho_load16(bytes + 70) & KHO_MAP_FLAG_LONG_HOSTS) != 0;
     if (kho_id_is_zero(&m.cluster) || m.epoch < 1 || m.epoch > UINT32_MAX || m.partitions < 1 ||
         m.partitions > KHO_PARTITIONS_MAX || (m.partitions & (m.partitions - 1)) != 0)
         return KHO_EMAP;
@@ -444,7 +500,7 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
         return KHO_EMAP;
     if (m.node_count < m.width || m.node_count > KHO_MAP_NODES_MAX || m.home >= m.node_count ||
         m.collection_count > KHO_MAP_COLLECTIONS_MAX ||
-        kho_load16(bytes + 70) != map_flags(m.previous_count, m.etcd_since, m.floor) ||
+        kho_load16(bytes + 70) != map_flags(m.previous_count, m.etcd_since, m.floor, long_hosts) ||
         m.floor > KHO_COUNTER_MAX || m.previous_count > m.partitions ||
         kho_load16(bytes + 6) != map_least_reader(kho_load16(bytes + 70)))
         return KHO_EMAP;
@@ -456,8 +512,15 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
     m.table = m.collections + (size_t)m.collection_count * KHO_MAP_COLLECTION;
     m.since = m.table + cells * 2;
     m.previous = m.since + cells * 4;
-    if ((size_t)(m.previous - bytes) + m.previous_count * map_row_size(m.width) != length)
+    size_t end = (size_t)(m.previous - bytes) + m.previous_count * map_row_size(m.width);
+    if (long_hosts ? end > length : end != length)
         return KHO_EMALFORMED;
+    if (long_hosts) {
+        m.host_tails = bytes + end;
+        int status = map_check_host_tails(&m);
+        if (status != 0)
+            return status;
+    }
     if (map_check_nodes(&m) != 0 || map_check_collections(&m) != 0)
         return KHO_EMAP;
     for (uint32_t p = 0; p < m.partitions; p++)
@@ -492,9 +555,22 @@ struct map_parts {
     uint32_t term;
 };
 
+/* Returns how many characters of the node's host name do not fit in its entry. */
+static inline size_t map_host_tail(const struct map_node *node)
+{
+    size_t len = strlen(node->address);
+    return len > KHO_MAP_HOST_INLINE ? len - KHO_MAP_HOST_INLINE : 0;
+}
+static inline size_t map_parts_host_tails(const struct map_parts *parts)
+{
+    size_t size = 0;
+    for (uint32_t i = 0; i < parts->node_count; i++)
+        size += map_host_tail(&parts->nodes[i]);
+    return size;
+}
 static inline size_t map_size(const struct map_parts *parts)
 {
-    return KHO_MAP_HEAD + (size_t)parts->node_count * KHO_MAP_NODE +
+    return KHO_MAP_HEAD + map_parts_host_tails(parts) + (size_t)parts->node_count * KHO_MAP_NODE +
            (size_t)parts->collection_count * KHO_MAP_COLLECTION +
            (size_t)parts->partitions * parts->width * 6 +
            parts->previous_count * map_row_size(parts->width);
@@ -511,8 +587,9 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     size_t length = map_size(parts), cells = (size_t)parts->partitions * parts->width;
     memset(to, 0, length);
     kho_store32(to, KHO_MAP_MAGIC);
-    kho_store16(to + 4, KHO_MAP_FORMAT);
-    uint16_t flags = map_flags(parts->previous_count, parts->etcd_since, parts->floor);
+    size_t tails = map_parts_host_tails(parts);
+    uint16_t flags = map_flags(parts->previous_count, parts->etcd_since, parts->floor, tails > 0);
+    kho_store16(to + 4, tails > 0 ? 5 : 4);
     kho_store16(to + 6, map_least_reader(flags));
     memcpy(to + 8, parts->cluster.bytes, 16);
     kho_store64(to + 24, parts->epoch);
@@ -535,12 +612,15 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     kho_store64(to + 108, parts->change_id);
     kho_store64(to + 116, parts->floor);
     kho_store32(to + 124, parts->term);
-    uint8_t *p = to + KHO_MAP_HEAD;
+    uint8_t *p = to + KHO_MAP_HEAD, *tail = to + length - tails;
     for (uint32_t i = 0; i < parts->node_count; i++, p += KHO_MAP_NODE) {
         const struct map_node *n = &parts->nodes[i];
         map_put_text(p, n->name, 32);
         memcpy(p + 32, n->incarnation.bytes, 16);
-        map_put_text(p + 48, n->address, 64);
+        map_put_text(p + 48, n->address, KHO_MAP_HOST_INLINE);
+        p[153] = (uint8_t)map_host_tail(n);
+        memcpy(tail, n->address + KHO_MAP_HOST_INLINE, p[153]);
+        tail += p[153];
         kho_store16(p + 112, n->port);
         kho_store16(p + 114, n->shards);
         kho_store32(p + 116, n->weight);

@@ -200,15 +200,16 @@
         */
 
 /* What a node can do that older ones can't: what is missing isn't asked of it. */
-#define KHO_FEATURE_LEASE  1u   /* LEASE */
-#define KHO_FEATURE_ACCEPT 2u   /* `accepted` in EPISODE_CLOSE and FORGET */
-#define KHO_FEATURE_PULL   4u   /* PULL, and WRITE_BLOCKS of copies */
-#define KHO_FEATURE_SCAN   8u   /* PULL of one collection */
-#define KHO_FEATURE_RELAY  16u  /* MAP_PUSH of a relayed map */
-#define KHO_FEATURE_HEALTH 128u /* a report in STATUS */
+#define KHO_FEATURE_LEASE      1u   /* LEASE */
+#define KHO_FEATURE_ACCEPT     2u   /* `accepted` in EPISODE_CLOSE and FORGET */
+#define KHO_FEATURE_PULL       4u   /* PULL, and WRITE_BLOCKS of copies */
+#define KHO_FEATURE_SCAN       8u   /* PULL of one collection */
+#define KHO_FEATURE_RELAY      16u  /* MAP_PUSH of a relayed map */
+#define KHO_FEATURE_LONG_HOSTS 64u  /* reads map format 5 */
+#define KHO_FEATURE_HEALTH     128u /* a report in STATUS */
 #define KHO_FEATURES                                                                               \
     (KHO_FEATURE_LEASE | KHO_FEATURE_ACCEPT | KHO_FEATURE_PULL | KHO_FEATURE_SCAN |                \
-     KHO_FEATURE_RELAY | KHO_FEATURE_HEALTH)
+     KHO_FEATURE_RELAY | KHO_FEATURE_LONG_HOSTS | KHO_FEATURE_HEALTH)
 
 /* Frame flags. */
 #define KHO_FRAME_MORE      1u  /* more frames of this answer, or of this value, follow */

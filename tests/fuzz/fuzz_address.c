@@ -5,26 +5,29 @@
 
 #include <errno.h>
 
+#include <kho/address.h>
+
 #include "client/client.h"
 #include "client/plan.h"
-#include "node/listen.h"
 
 enum { LINES = 3 };
 
 static void address_look(const char *text)
 {
-    char host[65], other[256], port_text[8], again[80];
-    uint16_t port, port_again;
-    if (plan_address(text, strlen(text), host, &port) != 0)
+    struct address address, other;
+    struct address_text formatted;
+    char url[ADDRESS_URL_SIZE];
+    (void)address_parse_etcd(text, strlen(text), false, url);
+    if (address_parse(text, strlen(text), &address) != NULL)
         return;
-    KHO_ASSERT(port > 0 && host[0] != '\0');
-    KHO_ASSERT(memchr(host, 0, sizeof host) != NULL);
+    KHO_ASSERT(address.port > 0 && address.host[0] != '\0');
+    KHO_ASSERT(memchr(address.host, 0, sizeof address.host) != NULL);
     /* What a client takes, a node can listen on. */
-    KHO_ASSERT(listen_split(text, other, sizeof other, port_text, sizeof port_text));
-    KHO_ASSERT(strcmp(host, other) == 0 && strtoul(port_text, NULL, 10) == port);
-    snprintf(again, sizeof again, strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u", host, port);
-    KHO_ASSERT(plan_address(again, strlen(again), other, &port_again) == 0);
-    KHO_ASSERT(port_again == port && strcmp(host, other) == 0);
+    KHO_ASSERT(address_parse_listen(text, &other) == NULL);
+    KHO_ASSERT(strcmp(address.host, other.host) == 0 && other.port == address.port);
+    address_format(address.host, address.port, &formatted);
+    KHO_ASSERT(address_parse(formatted.text, strlen(formatted.text), &other) == NULL);
+    KHO_ASSERT(strcmp(address.host, other.host) == 0 && other.port == address.port);
 }
 
 static void plan_look(const char *const lines[LINES], const struct kho_cluster_plan *from)
@@ -91,6 +94,8 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         "[::1]:7700,127.0.0.1:1,host-3.example:65535\na,b,c\nx,y,z",
         "a:1,b:2,c:3,d:4,e:5\n\nhanoi,hanoi,hue,hue,saigon",
         "a:1,a:2\nn-1,n-2",
+        " a , 10.0.0.1 ::2,[fe80::1%eth0]:1,\n a, b",
+        "https://user@[::ffff:10.0.0.1]:2379/path/",
     };
     if (n >= KHO_COUNT_OF(seeds) || strlen(seeds[n]) > max)
         return 0;

@@ -250,7 +250,7 @@ static void test_refusals(void **state)
     expect_refusal(&s, -EEXIST, "b (host-b:7002)", "epoch 7");
     scene_begin(&s);
     s.actors[2].connect = -ECONNREFUSED;
-    expect_refusal(&s, -ECONNREFUSED, "c (fd00::3:7003)", "can't be reached");
+    expect_refusal(&s, -ECONNREFUSED, "c ([fd00::3]:7003)", "can't be reached");
     scene_begin(&s);
     s.actors[2].hello.incarnation = s.actors[0].hello.incarnation;
     expect_refusal(&s, -EEXIST, "a (10.0.0.1:7001)", "same node");
@@ -289,7 +289,7 @@ static void test_another_refuses(void **state)
     scene_begin(&s);
     s.actors[2].push = KHO_ENOSPACE;
     assert_int_equal(run(&s, &plan_of_three, &message, &map), KHO_ENOSPACE);
-    assert_non_null(strstr(message, "c (fd00::3:7003)"));
+    assert_non_null(strstr(message, "c ([fd00::3]:7003)"));
     assert_non_null(strstr(message, "kho repair"));
     scene_end(&s);
 }
@@ -316,7 +316,7 @@ static void test_garbage(void **state)
         deliver(&s, (int32_t)(round % NODES), bytes, sizeof bytes);
         play(&s);
         assert_true(cluster_init_done(s.init, &status, &message, &map, &map_len));
-        assert_int_equal(status, KHO_EMALFORMED);
+        assert_int_equal(status, KHO_ENOTKHO);
         scene_end(&s);
     }
 }
@@ -332,11 +332,13 @@ static void test_plans(void **state)
         const char *says;
     } plans[] = {
         {"", NULL, NULL, 0, 0, 0, 0, "no addresses"},
-        {"host", NULL, NULL, 0, 0, 0, 0, "'host' isn't HOST:PORT"},
+        {"ho/st", NULL, NULL, 0, 0, 0, 0, "invalid address 'ho/st'"},
+        {"host:1,127.0.0.1:2,10.0.0.1:3", NULL, NULL, 0, 0, 0, 0,
+         "127.0.0.1:2 is a loopback address"},
         {"host:0", NULL, NULL, 0, 0, 0, 0, "HOST:PORT"},
         {"host:65536", NULL, NULL, 0, 0, 0, 0, "HOST:PORT"},
         {"h:1,,k:2", NULL, NULL, 0, 0, 0, 0, "HOST:PORT"},
-        {"fd00::3:7003", NULL, NULL, 0, 0, 0, 0, "[::1]:7001"},
+        {"fd00::3:7003", NULL, NULL, 0, 0, 0, 0, "[IPV6]:PORT"},
         {"h:1,h:1", NULL, NULL, 0, 0, 0, 0, "twice"},
         {"h:1,k:2", "a", NULL, 0, 0, 0, 0, "1 names for 2 nodes"},
         {"h:1,k:2", "a,a", NULL, 0, 0, 0, 0, "unique"},

@@ -395,6 +395,40 @@ static void test_floor(void **state)
     free(made.bytes);
 }
 
+/* Only a map with a host name of more than 64 characters needs format 5. */
+static void test_long_hosts(void **state)
+{
+    (void)state;
+    struct made made;
+    struct map m;
+    struct map_node node;
+    make_parts(&made);
+    memset(made.nodes[0].address, 'a', 64);
+    assert_int_equal(encode_and_decode(&made, &m), 0);
+    assert_int_equal(kho_load16(made.bytes + 4), 4);
+    assert_int_equal(kho_load16(made.bytes + 6), 1);
+    size_t short_length = made.length;
+    memset(made.nodes[1].address, 'b', 253);
+    memset(made.nodes[3].address, 'd', 65);
+    assert_int_equal(encode_and_decode(&made, &m), 0);
+    assert_int_equal(kho_load16(made.bytes + 4), 5);
+    assert_int_equal(kho_load16(made.bytes + 6), 5);
+    assert_int_equal(made.length, short_length + 189 + 1);
+    for (uint32_t i = 0; i < 4; i++) {
+        map_node(&m, i, &node);
+        assert_string_equal(node.address, made.nodes[i].address);
+    }
+    /* The same total with one tail that is too long. */
+    made.bytes[KHO_MAP_HEAD + KHO_MAP_NODE + 153] = 190;
+    made.bytes[KHO_MAP_HEAD + 3 * KHO_MAP_NODE + 153] = 0;
+    memcpy(made.bytes + 32, map_hash(made.bytes, made.length).bytes, 16);
+    assert_int_equal(map_decode(made.bytes, made.length, &m), KHO_EMAP);
+    made.bytes[KHO_MAP_HEAD + KHO_MAP_NODE + 153] = 189;
+    memcpy(made.bytes + 32, map_hash(made.bytes, made.length).bytes, 16);
+    assert_int_equal(map_decode(made.bytes, made.length, &m), KHO_EMALFORMED);
+    free(made.bytes);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -402,7 +436,7 @@ int main(void)
         cmocka_unit_test(test_collections),     cmocka_unit_test(test_too_long),
         cmocka_unit_test(test_flipped_bits),    cmocka_unit_test(test_rules),
         cmocka_unit_test(test_previous_layout), cmocka_unit_test(test_previous_rules),
-        cmocka_unit_test(test_floor),
+        cmocka_unit_test(test_floor),           cmocka_unit_test(test_long_hosts),
     };
     return cmocka_run_group_tests_name("map", tests, NULL, NULL);
 }

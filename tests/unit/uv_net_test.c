@@ -195,6 +195,7 @@ static void peer_stop(struct peer *peer)
 /* --- The resolver, in place of libc's: it takes its time where a test says so ----------------- */
 
 static unsigned lookup_ms;
+static int lookup_failure; /* what every look-up returns, if it is not 0 */
 
 __attribute__((visibility("default"))) int getaddrinfo(const char *name, const char *service,
                                                        const struct addrinfo *hints,
@@ -204,6 +205,12 @@ __attribute__((visibility("default"))) int getaddrinfo(const char *name, const c
     void *symbol = dlsym(RTLD_NEXT, "getaddrinfo");
     memcpy(&resolve, &symbol, sizeof resolve);
     usleep(lookup_ms * 1000);
+    if (lookup_failure != 0)
+        return lookup_failure;
+    if (strcmp(name, "two.test") == 0) {
+        int status = resolve("127.0.0.2", service, hints, ret);
+        return status != 0 ? status : resolve("127.0.0.1", service, hints, &(*ret)->ai_next);
+    }
     return resolve(name, service, hints, ret);
 }
 
@@ -313,6 +320,67 @@ static void slow_lookup(void **state)
     assert_int_equal(op->result, 0);
     run_until_ended(ask(CLIENT_OP_CLOSE, 1));
     peer_stop(&peer);
+}
+
+/* The first address of a host drops every packet, so the second is tried after 250 ms. */
+static void silent_first_address(void **state)
+{
+    struct peer peer = {.delay_ms = 0};
+    (void)state;
+    peer_start(&peer, UINT64_MAX);
+    /* A listener whose queue is full ignores further connection attempts. */
+    struct sockaddr_in address = {.sin_family = AF_INET,
+                                  .sin_port = htons(peer.port),
+                                  .sin_addr = {htonl(INADDR_LOOPBACK + 1)}};
+    int silent = socket(AF_INET, SOCK_STREAM, 0), filler = socket(AF_INET, SOCK_STREAM, 0);
+    assert_int_equal(bind(silent, (struct sockaddr *)&address, sizeof address), 0);
+    assert_int_equal(listen(silent, 0), 0);
+    assert_int_equal(connect(filler, (struct sockaddr *)&address, sizeof address), 0);
+    uint64_t began_ns = api_now().mono_ns;
+    struct client_op *op = ask_connect(1, "two.test", peer.port);
+    run_until_ended(op);
+    assert_int_equal(op->result, 0);
+    assert_true(op->loopback);
+    assert_true(op->attempt_ns - began_ns >= 250000000);
+    ask_send(1, piece, PIECE);
+    while (core.received < PIECE)
+        uv_run(&loop, UV_RUN_ONCE);
+    assert_int_equal(net.live, 1); /* The attempt that lost has been closed. */
+    run_until_ended(ask(CLIENT_OP_CLOSE, 1));
+    peer_stop(&peer);
+    close(filler);
+    close(silent);
+}
+
+/* An unknown name and a name server that does not respond are different errors. */
+static void lookup_fails(void **state)
+{
+    static const int cases[][2] = {{EAI_NONAME, KHO_ERESOLVE}, {EAI_AGAIN, KHO_ERESOLVER}};
+    (void)state;
+    for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
+        lookup_failure = cases[i][0];
+        struct client_op *op = ask_connect(1, "two.test", 9);
+        run_until_ended(op);
+        lookup_failure = 0;
+        assert_int_equal(op->result, cases[i][1]);
+    }
+}
+
+/* While no name server responds, the addresses from an expired answer remain in use. */
+static void resolver_outage(void **state)
+{
+    struct peer peer = {.delay_ms = 0};
+    (void)state;
+    for (int round = 0; round < 2; round++) {
+        peer_start(&peer, 0);
+        struct client_op *op = ask_connect(1, "two.test", peer.port);
+        run_until_ended(op);
+        assert_int_equal(op->result, 0);
+        run_until_ended(ask(CLIENT_OP_CLOSE, 1));
+        peer_stop(&peer);
+        lookup_failure = round == 0 ? EAI_AGAIN : 0;
+        usleep(round == 0 ? 5100000 : 0);
+    }
 }
 
 /* A port where nobody listens ends the connect; the handle is free again, and closing it is no
@@ -461,6 +529,9 @@ int main(void)
         cmocka_unit_test_setup_teardown(echo_numeric, setup, teardown),
         cmocka_unit_test_setup_teardown(echo_by_name, setup, teardown),
         cmocka_unit_test_setup_teardown(slow_lookup, setup, teardown),
+        cmocka_unit_test_setup_teardown(silent_first_address, setup, teardown),
+        cmocka_unit_test_setup_teardown(lookup_fails, setup, teardown),
+        cmocka_unit_test_setup_teardown(resolver_outage, setup, teardown),
         cmocka_unit_test_setup_teardown(refused, setup, teardown),
         cmocka_unit_test_setup_teardown(peer_dies, setup, teardown),
         cmocka_unit_test_setup_teardown(close_cancels, setup, teardown),

@@ -1,0 +1,112 @@
+"""Addresses as people write them, errors that name their cause, and a cluster whose nodes all move."""
+
+import re
+import socket
+import subprocess
+import threading
+
+from harness import KHO, OWN_NETWORK, check, done, path, run, say
+from members import Member, free_ports
+
+
+def lines(ended):
+    return ended.err.decode().splitlines()
+
+
+def expect_line(ended, line):
+    check("kho: " + line in lines(ended), "the line '%s' is missing: %s" % (line, ended))
+
+
+def other_program():
+    """Starts a server that greets every connection as an SSH server does. Returns its address."""
+    server = socket.create_server(("127.0.0.1", 0))
+    connections = []
+
+    def serve():
+        while True:
+            connections.append(server.accept()[0])
+            connections[-1].sendall(b"SSH-2.0-test\r\n")
+
+    threading.Thread(target=serve, daemon=True).start()
+    return "127.0.0.1:%d" % server.getsockname()[1]
+
+
+def has_ipv6():
+    try:
+        socket.create_server(("::1", 0), family=socket.AF_INET6).close()
+        return True
+    except OSError:
+        return False
+
+
+def kho(*words, **options):
+    return run(KHO, "--cluster", " , ".join(node.address for node in nodes), *words, **options)
+
+
+def listed():
+    return dict(re.findall(r"^([abc]) +(\S+:\d+) ", kho("status").out.decode(), re.MULTILINE))
+
+
+ports = free_ports(8)
+nodes = [Member(name, "%s:%d" % ("[::1]" if name == "c" and has_ipv6() else "127.0.0.1", port),
+                options=("--insecure",)).start() for name, port in zip("abc", ports)]
+a, b, c = nodes
+nowhere, stranger = "127.0.0.1:%d" % ports[7], other_program()
+REFUSED = "connection refused; nothing listens at this address"
+NOT_KHO = "the program at this address is not a kho node; check the port"
+
+say("a map whose addresses cannot work from other machines is rejected")
+ended = run(KHO, "cluster", "init", a.address, "10.9.9.9", expect=2)
+check("%s is a loopback address, but 10.9.9.9:7700 is not" % a.address in ended.text, str(ended))
+ended = run(KHO, "cluster", "init", "0.0.0.0:%d" % ports[0], expect=2)
+check("is a wildcard address" in ended.text, str(ended))
+ended = run(KHO, "cluster", "init", stranger, expect=6)
+check("node a (%s) sent an invalid HELLO: %s" % (stranger, NOT_KHO) in ended.text, str(ended))
+
+say("lists may contain spaces, and IPv6 addresses are printed in brackets")
+ended = run(KHO, "cluster", "init", a.address + ",", b.address + ", " + c.address, "--names",
+            "a, b, c", "--map", path("map"), "--partitions", "16", "--json")
+check(ended.json()["addresses"] == ",".join(node.address for node in nodes), str(ended))
+kho("collection", "create", "t")
+kho("put", "t", "k", "v")
+check(listed() == {node.name: node.address for node in nodes}, "status prints the addresses")
+
+say("errors name the peer and the cause")
+ended = run(KHO, "--cluster", nowhere + " " + stranger, "--deadline", "1500ms", "status", expect=None)
+check(lines(ended)[1:] == ["kho: seed %s: %s" % (nowhere, REFUSED),
+                           "kho: seed %s: %s" % (stranger, NOT_KHO)], str(ended))
+expect_line(kho("node", "add", "d", nowhere, expect=3), "node d (%s): %s" % (nowhere, REFUSED))
+
+say("every node restarts at another address")
+old = {node.name: node.address for node in nodes}
+for node, port in zip(nodes, ports[3:]):
+    node.stop()
+    node.address = "127.0.0.1:%d" % port
+    node.start()
+ended = kho("status", "--json", expect=3)
+check([node["cause"]["code"] for node in ended.json()["nodes"]] == ["ECONNREFUSED"] * 3, str(ended))
+for node in nodes:
+    expect_line(ended, "node %s has moved from %s to %s; record that with 'kho node move %s %s'" % (
+        node.name, old[node.name], node.address, node.name, node.address))
+ended = kho("--deadline", "3s", "collection", "create", "u", expect=3)
+check("--force" not in ended.text and "node a has moved" in ended.text, str(ended))
+ended = kho("node", "home", "b", "--force", expect=6)
+check("the home node a is not lost: it is running at " + a.address in ended.text, str(ended))
+kho("node", "move", "b", b.address)
+moved = kho("node", "move", "--all", "--json").json()["moved"]
+check(moved == {"a": a.address, "c": c.address}, "the other two were recorded: %s" % moved)
+check(listed() == {node.name: node.address for node in nodes}, "the map has the new addresses")
+check(kho("get", "t", "k").out.strip() == b"v", "the record is still there")
+
+if OWN_NETWORK and subprocess.run("ip address add 10.9.9.1/32 dev lo", shell=True).returncode == 0:
+    say("a loopback cluster takes no other address, but its nodes can move to one")
+    d = Member("d", "10.9.9.1", options=("--insecure",)).start()
+    check("would mix loopback" in kho("node", "add", "d", "10.9.9.1", expect=2).text, "add")
+    for node, port, warnings in zip(nodes, ports, (2, 1, 0)):
+        node.stop()
+        node.address = "10.9.9.1:%d" % port
+        node.start()
+        ended = kho("node", "move", node.name, node.address)
+        check(ended.text.count("is a loopback address") == warnings, str(ended))
+    kho("node", "add", "d", "10.9.9.1", "--plan")
+done()
