@@ -87,7 +87,7 @@ static void sentences(void **state)
 static void options_refused(void **state)
 {
     static const char *const wrong[] = {"",
-                                        "localhost",
+                                        "localhost:port",
                                         "localhost:",
                                         ":7701",
                                         "localhost:0",
