@@ -420,7 +420,7 @@ static struct map change_proposal(const struct change *change)
     return map;
 }
 
-/* Where the home of the map that is proposed stands in the map in force. */
+/* Returns the index of the proposed map's home node in the current map. */
 static int change_seat_of(const struct client *client, const struct change *change)
 {
     struct map map = change_proposal(change);

@@ -1,11 +1,11 @@
 /* epoch.h: which epoch the client works in while its nodes serve two.
  *
- * A change is decided at one place and reaches the nodes one after the other; or, where the admin
- * who decided it died, only some until a client relays it (relay.h). Who followed the first node at
- * once would be refused by all others. So services work in the epoch that most nodes in reach
- * serve: a newer map is kept until more nodes have it, and one that came into force too early (the
- * first that a seed told, or what admins' calls asked for) gives way to the older one again. Nodes
- * of another epoch count as out of reach meanwhile. Admins' calls want the newest map, and get it.
+ * A committed map reaches the nodes one after the other. If its admin dies, some nodes lack it
+ * until a client relays it (relay.h). If a client adopted a new map as soon as one node had it, the
+ * other nodes would reject its requests. Services therefore use the epoch that most reachable nodes
+ * serve. A client keeps a newer map aside until more nodes have it, and returns to the older map if
+ * it has adopted one too early. Nodes of another epoch count as unreachable meanwhile. Admin calls
+ * always use the newest map.
  *
  * To go back breaks nothing: such a client is like any that has not heard of the change. Each
  * answer counts in its own epoch only, and no partition has a majority in both (R5). */
@@ -17,8 +17,8 @@
 /* What is known of a node. */
 struct epoch_view {
     struct session *session; /* a connection on which it answers, or NULL */
-    uint64_t epoch, hash;    /* the highest that was heard, be it away by now; 0: none */
-    bool open;               /* it may answer yet */
+    uint64_t epoch, hash;    /* the highest reported, even if now disconnected; 0: none */
+    bool open;               /* a connection attempt is pending */
     bool behind;             /* it doesn't serve the epoch that is in force here */
 };
 

@@ -207,7 +207,7 @@ static enum relay_outcome relay_map(struct client *client, const struct map *map
         return RELAY_NOT_NEEDED;
     bool committed = relay_is_committed(client, map, &one_short, now);
     if (!committed) {
-        /* Only all nodes together can tell, and they get some rounds to connect. */
+        /* The decision needs the epochs of all nodes, so they get some rounds to connect. */
         for (uint32_t i = 0; i < client->remote_count && !relay->draining; i++)
             (void)route_session(client, i, 0, now);
         if (relay->rounds < 2 || KHO_PLANTED(forced_map_abandoned) ||

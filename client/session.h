@@ -61,7 +61,7 @@ struct request {
     struct session *session; /* NULL: not under way */
     uint32_t way;            /* index in session->ways once sent */
     bool sent;
-    bool may_resend; /* it only reads, and was neither answered in part nor sent twice */
+    bool may_resend; /* read-only, with no partial response, and not yet resent */
 };
 
 /* Sends a request to a shard of a node of the map in force. It waits for the session to be up, in

@@ -695,7 +695,7 @@ static int footers_begin(struct scan *scan)
     return error;
 }
 
-/* The head of a segment: its damage makes the shard suspect, another's identity means another file.
+/* Checks a segment header. Damage makes the shard suspect. Another identity means a foreign file.
  */
 static int segment_begin(struct scan *scan)
 {

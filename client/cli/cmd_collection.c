@@ -85,7 +85,8 @@ static int set_run(const struct args *args)
     rc = connection_verdict(connection, rc);
     bool renamed = rc == KHO_ENOCOLLECTION && connection_has_collection(connection, to);
     if (renamed)
-        say("collection '%s' does not exist, and collection '%s' does", name, to);
+        say("collection '%s' does not exist, but '%s' does; assuming that it was already renamed",
+            name, to);
     if (renamed || (rc == 0 && strcmp(name, to) == 0)) {
         say_unchanged();
         rc = 0;

@@ -52,7 +52,8 @@ static int say_invalid(const struct kho_node_change *wanted)
             "stay that drains ('kho node undrain')");
         return EXIT_OTHER;
     default:
-        say("node %s: a name has 1 to 32 of a-z 0-9 -", wanted->by != NULL ? wanted->by : name);
+        say("invalid node name '%s': use 1 to 32 of a-z, 0-9, '-'",
+            wanted->by != NULL ? wanted->by : name);
         return EXIT_USAGE;
     }
 }
@@ -116,7 +117,8 @@ static int say_change(const struct kho_node_change *wanted, int rc)
         return EXIT_OTHER;
     case KHO_EUNAVAILABLE:
         if (wanted->verb == KHO_NODE_HOME) {
-            say("node %s doesn't answer, or too few others do; if nodes are permanently lost, see "
+            say("node %s or a majority of the nodes is unreachable; if nodes are permanently lost, "
+                "see "
                 "'kho help node home'",
                 name);
             return EXIT_UNAVAILABLE;

@@ -85,7 +85,8 @@ int etcd_move(struct connection *connection, const struct kho_cluster_move *move
     else if (rc == KHO_EUNAVAILABLE && move->home != NULL) {
         struct kho_cluster_info info = {0};
         if (kho_cluster(connection->client, &info) == 0 && !info.in_etcd)
-            say("node %s decides from now on, but too few others answer; clients relay the map to "
+            say("node %s is now the map authority, but a majority is unreachable; clients relay "
+                "the map to "
                 "them when they are back",
                 info.home);
         else

@@ -333,10 +333,11 @@ static int choose_key_column(struct splitter *s, const struct format_record *hea
         return splitter_fail(
             s, line, -EINVAL,
             "without a header row --key is a column's number from 1, not \"%.60s\"", name);
-    return splitter_fail(s, line, -EINVAL,
-                         "the header row has no column \"%.60s\"; --key takes one of its names "
-                         "or a number from 1, --no-header a file without one",
-                         name);
+    return splitter_fail(
+        s, line, -EINVAL,
+        "the header row has no column \"%.60s\"; give --key a column name or number, "
+        "or --no-header if the file has no header",
+        name);
 }
 
 /* Returns true if s->key holds a number, a date or a long serial, not a column's name. */

@@ -376,10 +376,9 @@ static void test_csv_refusals(void **state)
            "skipped; close it, or give --no-quotes|");
     expect(&format_csv, "b", "a,b\n1\n1,2\n",
            "!f:2: the row has 1 columns, and the key is to be column 2|2@3=1,2|");
-    expect(
-        &format_csv, "c", "a,b\n1,2\n",
-        "!f:1: the header row has no column \"c\"; --key takes one of its names or a number from "
-        "1, --no-header a file without one|");
+    expect(&format_csv, "c", "a,b\n1,2\n",
+           "!f:1: the header row has no column \"c\"; give --key a column name or number, or "
+           "--no-header if the file has no header|");
 }
 
 /* Three records, in 6, 3 and 2 lines; the hashes were made by libxxhash alone. */
