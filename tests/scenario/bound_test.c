@@ -11,7 +11,7 @@
  * seed from *seed on that draws such a plan. */
 static void run_begin(struct sim *sim, struct workload *w, uint64_t *seed)
 {
-    struct limits limits = {.calls_max = 60, .rounds_max = 1};
+    struct limits limits = {.calls_max = 60, .rounds_max = 1, .keep_running = true};
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
         limits.without[i] = true;
     for (;; ++*seed) {

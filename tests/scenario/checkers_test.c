@@ -67,7 +67,7 @@ static bool seed_fits(struct sim *sim)
 /* A short run without any fault, its last view of the disks taken. */
 static struct run *run_begin(void)
 {
-    struct limits limits = {.calls_max = 60, .rounds_max = 1};
+    struct limits limits = {.calls_max = 60, .rounds_max = 1, .keep_running = true};
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
         limits.without[i] = true;
     for (uint64_t seed = 1; seed < 200; seed++) {

@@ -264,7 +264,7 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
         w->compacted += node_stat(&w->cluster->nodes[i], STAT_compacted_segments);
         w->recycled += node_stat(&w->cluster->nodes[i], STAT_recycled_segments);
     }
-    if (!sim->failed && !w->plan.beyond)
+    if (!sim->failed && !w->plan.beyond && !w->limits.keep_running)
         map_loss_check(w);
 }
 

@@ -26,12 +26,14 @@ struct limits {
     bool without[SIM_FAULT_COUNT];
     uint32_t calls_max; /* of each round; 0: as drawn */
     uint32_t rounds_max;
+    /* Skips the final check, which kills a node and all clients. For tests that use them later. */
+    bool keep_running;
 };
 
 static inline bool limits_same(const struct limits *a, const struct limits *b)
 {
     return memcmp(a->without, b->without, sizeof a->without) == 0 && a->calls_max == b->calls_max &&
-           a->rounds_max == b->rounds_max;
+           a->rounds_max == b->rounds_max && a->keep_running == b->keep_running;
 }
 
 struct plan {
