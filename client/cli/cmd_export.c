@@ -369,7 +369,7 @@ static const struct option_spec export_options[] = {
     {"key", "FIELD", "the field that import will take for the key, to be checked"},
     {"header", "ROW", "csv: the header row (default: as imported, else column1,column2,…)"},
     {"delimiter", "CHAR", "csv: the delimiter of rows that were not imported (default: comma)"},
-    {"allow-ragged", NULL, "csv: accept rows with more or fewer columns than the header"},
+    {"allow-ragged", NULL, "csv: accept rows with more columns than the header"},
     {"no-header", NULL, "csv: write no header row; import it with --no-header"},
     {"ordered", NULL, "in the order of key hashes, the same each time; slower"},
     {"memory", "SIZE", "at most, 30 bytes a record of a shard; less is slower (default 512M)"},

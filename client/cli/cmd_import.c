@@ -262,7 +262,7 @@ static const struct option_spec import_options_table[] = {
     {"header", NULL, "csv: the first row is the header, even if it looks like a record"},
     {"no-header", NULL, "csv: the first row is a record, --key a column's number"},
     {"no-quotes", NULL, "csv: a quote is an ordinary character"},
-    {"allow-ragged", NULL, "csv: accept rows with more or fewer columns than the first"},
+    {"allow-ragged", NULL, "csv: accept rows with more columns than the first"},
     {"create", NULL, "make the collection if it is missing"},
     {"rate", "N", "at most N records a second"},
     {"batch", "N", "records in a call (default 1000)"},

@@ -95,7 +95,7 @@ enum { CSV_NO_DELIMITER = '\n' };
 struct csv_dialect {
     uint8_t delimiter; /* 0: not known yet */
     bool no_quotes;    /* a quote is an ordinary character */
-    bool allow_ragged; /* rows may differ in their number of columns */
+    bool allow_ragged; /* rows may have more columns than the first */
     bool sep_line;     /* the file starts with Excel's "sep=" line */
     size_t columns;    /* the number of columns per row; 0: the first row decides */
 };
@@ -162,6 +162,7 @@ struct splitter {
     bool overlong;        /* its first part was dropped */
     bool midline;         /* bytes[scan] isn't the first of its line, for the same reason */
     uint64_t record_line; /* where it began, if overlong */
+    uint64_t short_rows;  /* csv: how many rows have omitted their last columns */
     unsigned mode;        /* csv, json: state of the scan */
     bool header_done;     /* csv; records: the last line was read */
     size_t column;        /* csv: of the key; records: how many were read */

@@ -414,7 +414,7 @@ static int csv_key(struct splitter *s, struct format_record *record)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "the row has %d columns, and the key is to be column %zu", columns,
                              s->column + 1);
-    if ((size_t)columns != s->csv.columns && !s->csv.allow_ragged)
+    if ((size_t)columns > s->csv.columns && !s->csv.allow_ragged)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "the row has %d columns instead of %zu; check its quotes and "
                              "delimiters, or give --allow-ragged",
@@ -423,6 +423,7 @@ static int csv_key(struct splitter *s, struct format_record *record)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "quotes join several complete rows into the one that begins here; "
                              "give --no-quotes, or --allow-ragged if it really is one row");
+    s->short_rows += (size_t)columns < s->csv.columns;
     return splitter_set_key(s, record, s->key, decode_field(s, key));
 }
 

@@ -510,6 +510,9 @@ static void import_destroy(struct import *im)
 static int conclude(struct import *im, struct import_result *ret_result)
 {
     struct splitter *s = &im->reader.splitter;
+    if (s->short_rows > 0 && !s->csv.allow_ragged)
+        say("%s: note: %llu rows have fewer columns than the first; each is a record of its own",
+            s->options.source, (unsigned long long)s->short_rows);
     struct small_text count;
     int code = im->exit;
     if (im->counts.repeated > 0 && !im->options->allow_duplicates) {

@@ -315,8 +315,7 @@ static void test_csv_unclear(void **state)
            "--no-header to store it, or --header to skip it|");
     expect(&format_csv, NULL, "a,b\n1,x2,y\n3\n4,z\n",
            "!f:2: the row has 3 columns instead of 2; check its quotes and delimiters, or give "
-           "--allow-ragged|!f:3: the row has 1 columns instead of 2; check its quotes and "
-           "delimiters, or give --allow-ragged|4@4=4,z|");
+           "--allow-ragged|3@3=3|4@4=4,z|");
     expect(&format_tsv, NULL, "a\tb\n1\t\"x\n2\ty\"\n",
            "!f:2: quotes join several complete rows into the one that begins here; give "
            "--no-quotes, or --allow-ragged if it really is one row|");
