@@ -13,6 +13,7 @@
 #include "cluster.h"
 #include "connect.h"
 #include "etcd.h"
+#include "members.h"
 #include "print.h"
 
 /* Joins the arguments, each of which may be a list, into one list with commas. A valid address gets
@@ -77,6 +78,8 @@ static int init_run(const struct args *args)
     const char *map = args_text(args, "map") != NULL ? args_text(args, "map") : "kho.map";
     bool kept = false;
     int rc = cluster_init_at(&plan, deadline_ms, map, &kept);
+    if (rc == 0)
+        members_warn_loopback_names(addresses, addresses);
     if (rc == 0 && args_text(args, "etcd") != NULL)
         rc = move_at(args, addresses, deadline_ms);
     if (rc == 0 && args_flag(args, "json"))

@@ -4,12 +4,27 @@
  * looked for where they aren't. Another collection with the same records can take the name, and
  * that is what `set` is for. */
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "cli.h"
 #include "connect.h"
+#include "members.h"
+#include "peers.h"
 #include "print.h"
+
+/* Returns true if a majority of the nodes responded to the refresh of the map. One of them holds
+ * every change that was completed, so the client's map has it too. */
+static bool majority_responded(struct kho *client)
+{
+    struct peers peers = peers_get(client);
+    size_t failed = 0;
+    for (size_t i = 0; i < peers.count; i++)
+        failed += peers.errors[i].kind == KHO_PEER_NODE;
+    free(peers.errors);
+    return 2 * failed < members_count(client);
+}
 
 static int create_run(const struct args *args)
 {
@@ -34,9 +49,12 @@ static int create_run(const struct args *args)
         connection_wait(connection, &waited.done);
         rc = waited.status;
     }
-    connection_close(connection);
-    if (rc == KHO_ECOLLECTIONEXISTS && args_flag(args, "if-missing"))
+    if (rc == KHO_ECOLLECTIONEXISTS && args_flag(args, "if-missing") &&
+        (connection->unconfirmed == 0 || majority_responded(connection->client)))
         rc = 0;
+    else if (rc == KHO_ECOLLECTIONEXISTS)
+        rc = connection_verdict(connection, rc);
+    connection_close(connection);
     if (rc == -EINVAL && replicas > 0)
         say("%s: --replicas %llu: the cluster's map names fewer nodes for each record; 'kho "
             "status' "
@@ -62,6 +80,24 @@ static int set_name(struct connection *connection, const char *name, const char 
     return waited.status;
 }
 
+/* Returns true if the map shows that the collection `name` took its name from an older one, which
+ * is then called NAME.ID. */
+static bool was_taken_over(struct connection *connection, const char *name)
+{
+    struct kho_cluster_info info;
+    uint32_t id = connection_collection_id(connection, name);
+    if (kho_cluster(connection->client, &info) != 0)
+        return false;
+    for (size_t i = 0; i < info.collection_count; i++) {
+        const struct kho_collection_info *older = &info.collections[i];
+        char displaced[128];
+        snprintf(displaced, sizeof displaced, "%s.%u", name, older->id);
+        if (older->id < id && strcmp(older->name, displaced) == 0)
+            return true;
+    }
+    return false;
+}
+
 static int set_run(const struct args *args)
 {
     const char *name = args->words[0], *to = args_text(args, "name");
@@ -83,7 +119,8 @@ static int set_run(const struct args *args)
         return code;
     int rc = set_name(connection, name, to, args_flag(args, "take-over"));
     rc = connection_verdict(connection, rc);
-    bool renamed = rc == KHO_ENOCOLLECTION && connection_has_collection(connection, to);
+    bool renamed = rc == KHO_ENOCOLLECTION && connection_has_collection(connection, to) &&
+                   (!args_flag(args, "take-over") || was_taken_over(connection, to));
     if (renamed)
         say("collection '%s' does not exist, but '%s' does; assuming that it was already renamed",
             name, to);

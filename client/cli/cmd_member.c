@@ -9,13 +9,17 @@
 #include <string.h>
 
 #include <kho/address.h>
+#include <kho/map.h>
 
 #include "cli.h"
 #include "connect.h"
 #include "members.h"
 #include "moving.h"
+#include "nodes.h"
 #include "peers.h"
 #include "print.h"
+
+enum { HOME_STATUS_MS = 2000 };
 
 static bool is_zone(const char *zone)
 {
@@ -283,6 +287,13 @@ static bool check_address(const char *text)
     return problem == NULL;
 }
 
+static void warn_loopback_name(struct kho *client, const char *address)
+{
+    char *all = members_addresses(client);
+    members_warn_loopback_names(address, all);
+    free(all);
+}
+
 /* Returns true, after saying so, if the home node was found running at another address. */
 static bool home_has_moved(struct kho *client)
 {
@@ -297,6 +308,88 @@ static bool home_has_moved(struct kho *client)
             home->name, home->found_at, home->name, home->found_at);
     free(peers.errors);
     return moved;
+}
+
+static void home_status_cb(struct kho *client, int status, const struct kho_node_status *nodes,
+                           size_t count, void *arg)
+{
+    struct waited_status *waited = arg;
+    struct kho_cluster_info info;
+    *waited = (struct waited_status){.done = true, .status = KHO_EHOMEAWAY};
+    if (status != 0 || kho_cluster(client, &info) != 0)
+        return;
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(nodes[i].name, info.home) == 0 && node_exit(&nodes[i]) == EXIT_DONE)
+            waited->status = 0;
+}
+
+/* Returns true if the home node responds and is healthy. An unhealthy one, such as one whose disk
+ * is read-only, may be unable to commit a handover. */
+static bool home_is_healthy(struct connection *connection)
+{
+    struct waited_status waited = {.done = false};
+    if (connection->unconfirmed != 0 ||
+        kho_status(connection->client, kho_min(connection->deadline_ms, HOME_STATUS_MS),
+                   home_status_cb, &waited) != 0)
+        return false;
+    connection_wait(connection, &waited.done);
+    return waited.status == 0;
+}
+
+/* Turns a forced handover into an ordinary one if that can work, and says which it will be. */
+static void review_force(struct connection *connection, struct kho_node_change *wanted)
+{
+    wanted->force = wanted->lost != NULL || !home_is_healthy(connection);
+    if (wanted->force)
+        say("--force: the home until now must be lost for good; if it still runs anywhere, it can "
+            "decide another map, and services that ask it fail until 'kho repair' reaches both");
+    else
+        say("--force is ignored because the home node responds; this is an ordinary handover");
+}
+
+/* An add or replace whose new node is in the map already counts as a repetition, which leaves the
+ * node's entry as it is. Returns an exit code, after naming the differences, if that entry is not
+ * the one that the command asks for. Otherwise it returns EXIT_DONE. */
+static int check_repetition(const struct connection *connection,
+                            const struct kho_node_change *wanted)
+{
+    const char *name = wanted->by != NULL ? wanted->by : wanted->name;
+    struct map_node node;
+    struct address address;
+    if ((wanted->verb != KHO_NODE_ADD && wanted->verb != KHO_NODE_REPLACE) ||
+        !members_find(connection->client, name, &node) ||
+        address_parse(wanted->address, strlen(wanted->address), &address) != NULL)
+        return EXIT_DONE;
+    bool old_missing = !members_have(connection->client, wanted->name);
+    bool draining = node.state == MAP_NODE_DRAINING;
+    if (draining && !old_missing)
+        return EXIT_DONE; /* It joins again, with the new settings. */
+    bool other_address = !address_equal(node.address, node.port, address.host, address.port);
+    bool other_zone = wanted->zone != NULL && strcmp(wanted->zone, node.zone) != 0;
+    bool other_weight = wanted->weight != 0 && wanted->weight != node.weight;
+    if (!draining && !other_address && !other_zone && !other_weight)
+        return EXIT_DONE;
+    if (connection->unconfirmed != 0) {
+        say("node %s: %s", name, kho_strerror(connection->unconfirmed));
+        return exit_of(connection->unconfirmed);
+    }
+    int code = old_missing ? say_change(wanted, -ENOENT) : EXIT_OTHER;
+    if (draining)
+        say("node %s is already in the map, but it is draining; see 'kho node undrain'", name);
+    if (other_address)
+        say("node %s is already in the map, but at %s, not %s; choose another name, or use 'kho "
+            "node move' if it has moved",
+            name, address_format(node.address, node.port, &(struct address_text){0}),
+            wanted->address);
+    if (other_zone)
+        say("node %s is already in the map, but its zone is '%s', not '%s'; 'kho node zone' "
+            "changes it",
+            name, node.zone, wanted->zone);
+    if (other_weight)
+        say("node %s is already in the map, but its weight is %u, not %u; 'kho node reweight' "
+            "changes it",
+            name, node.weight, wanted->weight);
+    return code;
 }
 
 /* Carries a change out, with all that follows. */
@@ -322,10 +415,15 @@ static int run(const struct args *args, struct kho_node_change *wanted, const ch
     }
     if (wanted->verb == KHO_NODE_MOVE || wanted->verb == KHO_NODE_HOME)
         peers_locate(moving.connection, wanted->address);
-    if (wanted->force && home_has_moved(moving.connection->client)) {
+    code = wanted->force && home_has_moved(moving.connection->client)
+               ? EXIT_OTHER
+               : check_repetition(moving.connection, wanted);
+    if (code != EXIT_DONE) {
         connection_close(moving.connection);
-        return EXIT_OTHER;
+        return code;
     }
+    if (wanted->force)
+        review_force(moving.connection, wanted);
     struct interrupted interrupted = {.moving = &moving, .wanted = wanted};
     char *before = members_addresses(moving.connection->client);
     bool had = wanted->by != NULL && members_have(moving.connection->client, wanted->by);
@@ -347,6 +445,8 @@ static int run(const struct args *args, struct kho_node_change *wanted, const ch
         print_plan(args, &moving);
     else if (rc == 0)
         tell_done(args, &moving, wanted, what, before);
+    if (rc == 0 && wanted->address != NULL)
+        warn_loopback_name(moving.connection->client, wanted->address);
     if (rc == 0 && wanted->plan && wanted->verb == KHO_NODE_REMOVE &&
         moving.change.partitions_left > 0)
         say("the removal moves nothing: this is what it leaves to 'kho node balance'");
@@ -436,9 +536,6 @@ static int home_run(const struct args *args)
         say("--lost goes with --force");
         return EXIT_USAGE;
     }
-    if (wanted.force)
-        say("--force: the home until now must be lost for good; if it still runs anywhere, it can "
-            "decide another map, and services that ask it fail until 'kho repair' reaches both");
     return run(args, &wanted, "decides the changes of the map");
 }
 
@@ -472,6 +569,9 @@ static int move_all(const struct args *args)
         print_json(json_pack("{s:s, s:O}", "status", "ok", "moved", moved), false);
     else if (code == EXIT_DONE && json_object_size(moved) == 0)
         printf("no node was found at a new address; --cluster must list the new addresses\n");
+    for (size_t i = 0; i < peers.count; i++)
+        if (json_object_get(moved, peers.errors[i].name) != NULL)
+            warn_loopback_name(moving.connection->client, peers.errors[i].found_at);
     json_decref(moved);
     free(peers.errors);
     members_warn_addresses(moving.connection->client);
@@ -604,7 +704,8 @@ const struct command command_node_home = {
         "  --force is for a home that is lost for good: the other nodes are told without its "
         "word.\n"
         "  That must be true: a home that still runs somewhere, cut off from here, could decide\n"
-        "  another map of the same epoch, and the two sides would refuse each other.",
+        "  another map of the same epoch, and the two sides would refuse each other.\n"
+        "  If the home responds and is healthy, --force without --lost is ignored.",
     .options = home_options,
     .words_min = 1,
     .words_max = 1,

@@ -63,7 +63,22 @@ static void conditions_print(const struct kho_node_status *nodes, size_t count)
     }
 }
 
-static json_t *node_json(const struct kho_node_status *node)
+/* Returns the state of a node that failed at its address in the map and was found at another, for
+ * the caller to free. Returns NULL for any other node. */
+static char *moved_state(const struct asked_status *asked, const struct kho_node_status *node)
+{
+    if (node->status == 0)
+        return NULL;
+    const struct kho_peer_error *peer =
+        peers_find(peers_search(asked->args, asked->connection), node->name);
+    if (peer == NULL || peer->found_at[0] == '\0')
+        return NULL;
+    char state[sizeof peer->found_at + 64];
+    snprintf(state, sizeof state, "moved to %s: run 'kho node move'", peer->found_at);
+    return must(strdup(state));
+}
+
+static json_t *node_json(const struct kho_node_status *node, const char *moved)
 {
     char incarnation[33];
     enum table_mark mark;
@@ -76,9 +91,9 @@ static json_t *node_json(const struct kho_node_status *node)
     json_object_set_new(json, "role", json_string(node->role));
     json_object_set_new(json, "forked", json_boolean(node->forked));
     json_object_set_new(json, "reachable", json_boolean(node->status == 0));
-    json_object_set_new(json, "status",
-                        json_string(node->status == 0 ? "ok" : node_state(node, &mark)));
-    json_object_set_new(json, "state", json_string(node_state(node, &mark)));
+    const char *state = moved != NULL ? moved : node_state(node, &mark);
+    json_object_set_new(json, "status", json_string(node->status == 0 ? "ok" : state));
+    json_object_set_new(json, "state", json_string(state));
     json_object_set_new(json, "conditions", conditions_json(node));
     if (node->status != 0)
         return json;
@@ -111,7 +126,7 @@ static void causes_json(struct kho *client, json_t *nodes)
 }
 
 static json_t *status_json(const struct kho_cluster_info *info, unsigned zones, unsigned sharing,
-                           const struct kho_node_status *nodes, size_t count)
+                           const struct kho_node_status *nodes, char *const *moved, size_t count)
 {
     char cluster[33];
     json_t *json = must(json_object()), *list = must(json_array());
@@ -128,13 +143,13 @@ static json_t *status_json(const struct kho_cluster_info *info, unsigned zones, 
     json_object_set_new(json, "home", json_string(info->home != NULL ? info->home : ""));
     json_object_set_new(json, "decided_in", json_string(info->in_etcd ? "etcd" : "home"));
     for (size_t i = 0; i < count; i++)
-        json_array_append_new(list, node_json(&nodes[i]));
+        json_array_append_new(list, node_json(&nodes[i], moved[i]));
     json_object_set_new(json, "nodes", list);
     return json;
 }
 
 static void print_status(const struct kho_cluster_info *info, unsigned zones, unsigned sharing,
-                         const struct kho_node_status *nodes, size_t count)
+                         const struct kho_node_status *nodes, char *const *moved, size_t count)
 {
     char cluster[33];
     struct table table;
@@ -147,7 +162,7 @@ static void print_status(const struct kho_cluster_info *info, unsigned zones, un
     printf("epoch %llu  partitions %s  replicas %u (write %u, read %u)  collections %zu\n\n",
            (unsigned long long)info->epoch, human_count(info->partitions, &partitions),
            info->replicas, info->write_quorum, info->read_quorum, info->collection_count);
-    nodes_table(nodes, count, &table);
+    nodes_table(nodes, moved, count, &table);
     table_print(&table);
     table_fini(&table);
     nodes_work_table(nodes, count, &table);
@@ -197,15 +212,20 @@ static void status_cb(struct kho *client, int status, const struct kho_node_stat
         return;
     }
     asked->in_etcd = info.in_etcd != 0;
+    char **moved = must(calloc(count + 1, sizeof *moved));
     for (size_t i = 0; i < count; i++) {
+        moved[i] = moved_state(asked, &nodes[i]);
         asked->exit = exit_worse(asked->exit, node_exit(&nodes[i]));
         if (nodes[i].status != 0 && info.home != NULL && strcmp(nodes[i].name, info.home) == 0)
             snprintf(asked->home, sizeof asked->home, "%s", info.home);
     }
     if (args_flag(asked->args, "json"))
-        asked->json = status_json(&info, zones, sharing, nodes, count);
+        asked->json = status_json(&info, zones, sharing, nodes, moved, count);
     else
-        print_status(&info, zones, sharing, nodes, count);
+        print_status(&info, zones, sharing, nodes, moved, count);
+    for (size_t i = 0; i < count; i++)
+        free(moved[i]);
+    free(moved);
 }
 
 /* --- A change under way ----------------------------------------------------------------------- */

@@ -33,7 +33,11 @@ char *cluster_addresses(const struct args *args, const char **ret_dir)
         char message[ADDRESS_MESSAGE_SIZE];
         if (address_list_check(given, message, sizeof message))
             return must(strdup(given));
-        say("%s: %s", args_text(args, "cluster") != NULL ? "--cluster" : "KHO_CLUSTER", message);
+        const char *source = args_text(args, "cluster") != NULL ? "--cluster" : "KHO_CLUSTER";
+        if (strpbrk(given, "," ADDRESS_SPACE) != NULL)
+            say("%s: %s (the list is '%s')", source, message, given);
+        else
+            say("%s: %s", source, message);
         return NULL;
     }
     const char *dir = args_text(args, "dir");

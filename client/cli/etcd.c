@@ -12,6 +12,7 @@
 #include "cli.h"
 #include "connect.h"
 #include "local.h"
+#include "members.h"
 #include "print.h"
 
 /* The first line of a file, or NULL, said to stderr. */
@@ -68,6 +69,20 @@ bool etcd_options(const struct args *args, const char *dir, struct kho_options *
     return file == NULL || (options->etcd_password != NULL && options->etcd_user != NULL);
 }
 
+/* The library refuses every move if no etcd is named. If a node is the map authority already, a
+ * move to `home` needs no etcd, so this returns its result instead of that refusal. */
+static int move_without_etcd(const struct connection *connection, const char *home)
+{
+    struct kho_cluster_info info;
+    if (kho_cluster(connection->client, &info) != 0 || info.in_etcd)
+        return KHO_EETCD;
+    if (connection->unconfirmed != 0)
+        return connection->unconfirmed;
+    if (!members_have(connection->client, home))
+        return -ENOENT;
+    return strcmp(info.home, home) == 0 ? 0 : KHO_ENOTHOME;
+}
+
 int etcd_move(struct connection *connection, const struct kho_cluster_move *move)
 {
     struct waited_status waited = {.done = false};
@@ -77,6 +92,8 @@ int etcd_move(struct connection *connection, const struct kho_cluster_move *move
         connection_wait(connection, &waited.done);
         rc = connection_verdict(connection, waited.status);
     }
+    if (rc == KHO_EETCD && move->home != NULL)
+        rc = move_without_etcd(connection, move->home);
     if (rc == -ENOENT)
         say("the map has no node %s; 'kho status' shows the names", move->home);
     else if (rc == KHO_ENOTHOME)

@@ -2,6 +2,7 @@
  * the next call. Without a map there are no nodes. */
 #include "members.h"
 
+#include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -34,17 +35,28 @@ char *members_addresses(struct kho *client)
     return list;
 }
 
-bool members_have(struct kho *client, const char *name)
+bool members_find(struct kho *client, const char *name, struct map_node *ret_node)
 {
     struct map map;
-    struct map_node node;
     uint32_t count = take_map(client, &map) ? map.node_count : 0;
     for (uint32_t i = 0; i < count; i++) {
-        map_node(&map, i, &node);
-        if (strcmp(node.name, name) == 0)
+        map_node(&map, i, ret_node);
+        if (strcmp(ret_node->name, name) == 0)
             return true;
     }
     return false;
+}
+
+bool members_have(struct kho *client, const char *name)
+{
+    struct map_node node;
+    return members_find(client, name, &node);
+}
+
+unsigned members_count(struct kho *client)
+{
+    struct map map;
+    return take_map(client, &map) ? map.node_count : 0;
 }
 
 bool members_lost(const char *wanted, const char *before, const char *after)
@@ -84,6 +96,47 @@ void members_warn_addresses(struct kho *client)
                     "with 'kho node move'",
                     other.name, node.name, text.text);
         }
+    }
+}
+
+static bool resolves_only_to_loopback(const char *host)
+{
+    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
+    struct addrinfo *results;
+    if (address_scope(host) != ADDRESS_NAME)
+        return address_scope(host) == ADDRESS_LOOPBACK;
+    if (getaddrinfo(host, NULL, &hints, &results) != 0)
+        return false;
+    bool loopback = true;
+    for (const struct addrinfo *result = results; result != NULL; result = result->ai_next)
+        loopback &= address_scope_socket(result->ai_addr) == ADDRESS_LOOPBACK;
+    freeaddrinfo(results);
+    return loopback;
+}
+
+static bool all_on_loopback(const char *addresses)
+{
+    struct address address;
+    for (struct address_list list = {.rest = addresses}; address_list_next(&list);)
+        if (address_parse(list.item, list.len, &address) == NULL &&
+            !resolves_only_to_loopback(address.host))
+            return false;
+    return true;
+}
+
+void members_warn_loopback_names(const char *entered, const char *all)
+{
+    struct address address;
+    for (struct address_list list = {.rest = entered}; address_list_next(&list);) {
+        if (address_parse(list.item, list.len, &address) != NULL ||
+            address_scope(address.host) != ADDRESS_NAME || !resolves_only_to_loopback(address.host))
+            continue;
+        if (all_on_loopback(all))
+            return;
+        say("warning: %s resolves only to loopback on this machine, but other nodes are not on "
+            "loopback; check that other machines reach the node under this name, or change it "
+            "with 'kho node move'",
+            address.host);
     }
 }
 

@@ -88,7 +88,7 @@ const char *node_state(const struct kho_node_status *node, enum table_mark *ret_
 
 enum { NUMBERS = 5 };
 
-static void node_row(struct table *table, const struct kho_node_status *node)
+static void node_row(struct table *table, const struct kho_node_status *node, const char *override)
 {
     enum table_mark mark;
     const char *state = node_state(node, &mark);
@@ -106,16 +106,17 @@ static void node_row(struct table *table, const struct kho_node_status *node)
         table_add(table, human_bytes(node_number(node, "disk_free"), &text));
         table_add(table, human_count(node_number(node, "episodes"), &text));
     }
-    table_add_marked(table, state, mark);
+    table_add_marked(table, override != NULL ? override : state, mark);
 }
 
-void nodes_table(const struct kho_node_status *nodes, size_t count, struct table *ret_table)
+void nodes_table(const struct kho_node_status *nodes, char *const *states, size_t count,
+                 struct table *ret_table)
 {
     static const char *const titles[] = {"NODE",    "ADDRESS",    "ZONE",      ">EPOCH", ">RECORDS",
                                          ">MEMORY", ">DISK FREE", ">EPISODES", "STATE"};
     table_init(ret_table, titles, sizeof titles / sizeof titles[0]);
     for (size_t i = 0; i < count; i++)
-        node_row(ret_table, &nodes[i]);
+        node_row(ret_table, &nodes[i], states != NULL ? states[i] : NULL);
 }
 
 /* --- What it does ----------------------------------------------------------------------------- */

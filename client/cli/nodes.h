@@ -30,8 +30,10 @@ int node_exit(const struct kho_node_status *node);
 /* What should be known first, and whether it is good. */
 const char *node_state(const struct kho_node_status *node, enum table_mark *ret_mark);
 
-/* The caller ends the table. A node that can't be asked has a row with the cause. */
-void nodes_table(const struct kho_node_status *nodes, size_t count, struct table *ret_table);
+/* The caller ends the table. A node that can't be asked has a row with the cause. `states` is
+ * NULL, or has one entry per node, which replaces the node's state unless it is NULL. */
+void nodes_table(const struct kho_node_status *nodes, char *const *states, size_t count,
+                 struct table *ret_table);
 /* Only of nodes that answered; without any it has no rows. */
 void nodes_work_table(const struct kho_node_status *nodes, size_t count, struct table *ret_table);
 

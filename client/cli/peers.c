@@ -14,6 +14,7 @@ enum { LOCATE_MS = 2000, LINES_MAX = 16 };
 
 static struct peers saved;
 static bool saved_may_have_moved;
+static struct peers searched; /* the result of peers_search(); `errors` is NULL without one */
 
 struct peers peers_get(struct kho *client)
 {
@@ -87,20 +88,29 @@ static void saved_forget(void)
     saved_may_have_moved = false;
 }
 
+/* Returns true if a node has failed, and either a seed is not in the map or another node responded.
+ */
+static bool may_have_moved(const struct connection *connection, const struct peers *failed)
+{
+    if (failed->count == 0 || failed->errors[0].kind != KHO_PEER_NODE || connection->located)
+        return false;
+    char *listed = members_addresses(connection->client);
+    struct address seed;
+    bool suspected = false;
+    for (struct address_list list = {.rest = connection->cluster}; address_list_next(&list);)
+        if (address_parse(list.item, list.len, &seed) == NULL && !address_list_has(listed, &seed))
+            suspected = true;
+    free(listed);
+    for (size_t i = 0; i < failed->count; i++)
+        suspected |= failed->errors[i].cause == KHO_EINCARNATION;
+    return suspected;
+}
+
 void peers_save(const struct connection *connection)
 {
     saved_forget();
     saved = peers_get(connection->client);
-    if (saved.count == 0 || saved.errors[0].kind != KHO_PEER_NODE || connection->located)
-        return;
-    char *listed = members_addresses(connection->client);
-    struct address seed;
-    for (struct address_list list = {.rest = connection->cluster}; address_list_next(&list);)
-        if (address_parse(list.item, list.len, &seed) == NULL && !address_list_has(listed, &seed))
-            saved_may_have_moved = true;
-    free(listed);
-    for (size_t i = 0; i < saved.count; i++)
-        saved_may_have_moved |= saved.errors[i].cause == KHO_EINCARNATION;
+    saved_may_have_moved = may_have_moved(connection, &saved);
 }
 
 /* Prints the saved errors, but for a node that `located` has found, its new address instead. */
@@ -153,17 +163,28 @@ static struct peers locate_again(const struct args *args)
     return located;
 }
 
+const struct peers *peers_search(const struct args *args, const struct connection *connection)
+{
+    struct peers failed = peers_get(connection->client);
+    if (searched.errors == NULL && may_have_moved(connection, &failed))
+        searched = locate_again(args);
+    free(failed.errors);
+    return &searched;
+}
+
 void peers_explain(const struct args *args, int code)
 {
     bool explains = code == EXIT_UNAVAILABLE || code == EXIT_IN_DOUBT;
     for (size_t i = 0; i < saved.count; i++)
         explains |= code == EXIT_OTHER && exit_of(saved.errors[i].cause) == EXIT_OTHER;
     if (explains && saved_may_have_moved) {
-        struct peers located = locate_again(args);
-        say_errors(&located);
-        free(located.errors);
+        if (searched.errors == NULL)
+            searched = locate_again(args);
+        say_errors(&searched);
     } else if (explains) {
         say_errors(&saved);
     }
+    free(searched.errors);
+    searched = (struct peers){.count = 0};
     saved_forget();
 }

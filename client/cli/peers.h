@@ -23,6 +23,11 @@ void peers_say_moved(const struct peers *peers);
  * connection then uses the addresses at which it found them. */
 void peers_locate(struct connection *connection, const char *address);
 
+/* Looks for moved nodes if the connection's errors suggest that there are some. It uses a second
+ * connection, so `connection` keeps the addresses of the map, and a callback may call it. The
+ * result is valid until peers_explain(), which reuses it. */
+const struct peers *peers_search(const struct args *args, const struct connection *connection);
+
 /* Saves the peer errors of a connection that is about to close, in place of those saved before. */
 void peers_save(const struct connection *connection);
 /* Prints and forgets the saved errors. Returns false if there were none. */

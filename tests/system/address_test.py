@@ -39,6 +39,17 @@ def has_ipv6():
         return False
 
 
+def loopback_name():
+    """Returns this machine's name if it resolves only to IPv4 loopback addresses, or None."""
+    host = socket.gethostname()
+    try:
+        found = socket.getaddrinfo(host, None)
+    except OSError:
+        return None
+    loopback = all(entry[4][0].startswith("127.") for entry in found)
+    return host if loopback and "localhost" not in host else None
+
+
 def kho(*words, **options):
     return run(KHO, "--cluster", " , ".join(node.address for node in nodes), *words, **options)
 
@@ -77,12 +88,36 @@ check(lines(ended)[1:] == ["kho: seed %s: %s" % (nowhere, REFUSED),
                            "kho: seed %s: %s" % (stranger, NOT_KHO)], str(ended))
 expect_line(kho("node", "add", "d", nowhere, expect=3), "node d (%s): %s" % (nowhere, REFUSED))
 
+ended = run(KHO, "--cluster", "a,,b", "status", expect=2)
+expect_line(ended, "--cluster: invalid address '': it is empty; write HOST:PORT (the list is 'a,,b')")
+
+
+def swap_and_restart():
+    a.stop()
+    b.stop()
+    a.address, b.address = b.address, a.address
+    a.start()
+    b.start()
+
+
+def expect_moved(moved):
+    table = kho("status", expect=3).out.decode()
+    states = dict(re.findall(r"^([abc]) .* moved to (\S+): run 'kho node move'$", table, re.MULTILINE))
+    check(states == {node.name: node.address for node in moved} and "readmit" not in table, table)
+
+
+say("two nodes swap their addresses")
+swap_and_restart()
+expect_moved((a, b))
+swap_and_restart()
+
 say("every node restarts at another address")
 old = {node.name: node.address for node in nodes}
 for node, port in zip(nodes, ports[3:]):
     node.stop()
     node.address = "127.0.0.1:%d" % port
     node.start()
+expect_moved(nodes)
 ended = kho("status", "--json", expect=3)
 check([node["cause"]["code"] for node in ended.json()["nodes"]] == ["ECONNREFUSED"] * 3, str(ended))
 for node in nodes:
@@ -108,5 +143,14 @@ if OWN_NETWORK and subprocess.run("ip address add 10.9.9.1/32 dev lo", shell=Tru
         node.start()
         ended = kho("node", "move", node.name, node.address)
         check(ended.text.count("is a loopback address") == warnings, str(ended))
-    kho("node", "add", "d", "10.9.9.1", "--plan")
+    check("warning" not in kho("node", "add", "d", "10.9.9.1", "--plan").text, "no warning")
+    host = loopback_name()
+    if host is not None:
+        say("a name that resolves only to loopback enters such a map with a warning")
+        e = Member("e", "%s:%d" % (host, ports[6]), options=("--insecure",)).start()
+        warning = "warning: %s resolves only to loopback" % host
+        check(warning in kho("node", "add", "e", e.address, "--plan").text, "add warns")
+        ended = run(KHO, "cluster", "init", d.address, e.address, "--map", path("other-map"),
+                    "--partitions", "16")
+        check(ended.text.count(warning) == 1, "init warns: %s" % ended)
 done()

@@ -206,7 +206,7 @@ check("kho cluster move --home b" in refused.text, "no node decides here: %s" % 
 kho("cluster", "move", "--home", "b")
 check(state()["decided_in"] == "home" and state()["home"] == "b", "b decides")
 forced = members.kho("node", "home", "b", "--force")
-check("must be lost for good" in forced.text, "this, too, says what must be true: %s" % forced)
+check("--force is ignored" in forced.text, "a home that responds is not forced: %s" % forced)
 members.kho("collection", "create", "at-home")
 kho("cluster", "move")
 kho("collection", "create", "in-etcd")

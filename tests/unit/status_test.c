@@ -113,7 +113,7 @@ static void test_numbers_shown(void **state)
     assert_string_equal(cell(&table, "CACHE"), "98 %");
     assert_string_equal(cell(&table, "INDEX/RECORD"), "32 B");
     table_fini(&table);
-    nodes_table(&shown->node, 1, &table);
+    nodes_table(&shown->node, NULL, 1, &table);
     assert_string_equal(cell(&table, "ADDRESS"), "10.0.0.1:7700");
     assert_string_equal(cell(&table, "RECORDS"), "2,000,000");
     assert_string_equal(cell(&table, "MEMORY"), "1.0 GiB");
@@ -141,7 +141,7 @@ static void test_nothing_to_show(void **state)
     nodes_work_table(&shown->node, 1, &table);
     assert_int_equal(table.count, 0);
     table_fini(&table);
-    nodes_table(&shown->node, 1, &table);
+    nodes_table(&shown->node, NULL, 1, &table);
     assert_string_equal(cell(&table, "RECORDS"), "-");
     assert_string_equal(cell(&table, "STATE"), "unreachable");
     table_fini(&table);
