@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "cli.h"
 #include "connect.h"
@@ -242,13 +243,15 @@ static void report(const struct exporting *ex, bool to_file)
                              (json_int_t)ex->other_keys),
                    false);
     else if (to_file)
-        printf("%s records, %s\n", human_count(ex->records, &count), human_bytes(ex->bytes, &size));
+        printf("%s record%s, %s\n", human_count(ex->records, &count), plural(ex->records),
+               human_bytes(ex->bytes, &size));
     if (ex->unfit + ex->failed > 0)
-        say("%s records were left out", human_count(ex->unfit + ex->failed, &count));
+        say("%s %s left out", human_count(ex->unfit + ex->failed, &count),
+            ex->unfit + ex->failed == 1 ? "record was" : "records were");
     if (ex->other_keys > 0)
-        say("%s records will get another key when this is imported: theirs isn't in the key's "
+        say("%s record%s will get another key when this is imported: the key isn't in the key's "
             "field (--key)",
-            human_count(ex->other_keys, &count));
+            human_count(ex->other_keys, &count), plural(ex->other_keys));
 }
 
 /* Finds the number of columns and the key's column by parsing the header as an import would.
@@ -274,6 +277,7 @@ static bool parse_header(struct csv_layout *layout, const char *key_field)
     if (rc != 0)
         say("%s", rc < 0 ? s.message : "--header must be a single row");
     layout->dialect.columns = s.csv.columns;
+    layout->dialect.trim_key = s.csv.trim_key;
     if (key_field != NULL)
         layout->key_column = s.column;
     splitter_fini(&s);
@@ -320,6 +324,10 @@ static int prepare_csv(struct exporting *ex, struct connection *connection,
     judge->csv = layout->dialect;
     judge->csv.allow_ragged |= args_flag(ex->args, "allow-ragged");
     ex->header_due = !args_flag(ex->args, "no-header");
+    if (layout->mixed && ex->header_due && header == NULL)
+        say("warning: %s was imported from files with different columns, so the header of the last "
+            "file may be wrong for older rows; check them, and give --header ROW or --no-header",
+            collection);
     return 0;
 }
 
@@ -330,6 +338,12 @@ static int export_run(const struct args *args)
     bool to_file = strcmp(file, "-") != 0;
     struct exporting ex = {.args = args, .out = stdout};
     int code;
+    size_t file_len = strlen(file);
+    if (file_len > 3 && strcasecmp(file + file_len - 3, ".gz") == 0) {
+        say("%s: an export is not compressed; export to - with --format, and pipe that into gzip",
+            file);
+        return EXIT_USAGE;
+    }
     ex.format = name != NULL ? format_find(name) : to_file ? format_guess(file) : NULL;
     if (ex.format == NULL) {
         say("give --format, one of %s%s%s", format_names(), name != NULL ? ", not " : "",

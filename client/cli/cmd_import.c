@@ -126,14 +126,23 @@ static void print_counts(const struct import_counts *counts)
     table_fini(&table);
 }
 
+static bool has_delimiter(const struct csv_dialect *dialect)
+{
+    return dialect->delimiter != CSV_NO_DELIMITER &&
+           (dialect->columns > 1 || dialect->allow_ragged);
+}
+
 /* Shows how a CSV file was read, above all which row was taken for the header and not stored. */
 static void print_layout(const struct csv_layout *layout)
 {
     enum { SHOWN_MAX = 200 };
     struct key_text text;
     char name[2];
-    printf("delimiter '%s', key in column %zu, ",
-           csv_delimiter_name(layout->dialect.delimiter, name), layout->key_column + 1);
+    if (has_delimiter(&layout->dialect))
+        printf("delimiter '%s', key in column %zu, ",
+               csv_delimiter_name(layout->dialect.delimiter, name), layout->key_column + 1);
+    else
+        printf("one column, ");
     if (layout->header == NULL)
         puts("no header");
     else
@@ -157,8 +166,8 @@ static void print_preview(const struct import_result *result)
     if (result->key_count > 0)
         table_print(&table);
     table_fini(&table);
-    printf("dry run: %s records, %s repeated, %s failed; nothing was written\n",
-           human_count(result->counts.records, &records),
+    printf("dry run: %s record%s, %s repeated, %s failed; nothing was written\n",
+           human_count(result->counts.records, &records), plural(result->counts.records),
            human_count(result->counts.repeated, &repeated),
            human_count(result->counts.failed, &failed));
 }
@@ -174,9 +183,9 @@ static void print_result_json(const struct import_result *result, bool dry_run)
                   "bytes", (json_int_t)counts->bytes, "seconds", counts->seconds));
     if (layout->dialect.columns > 0)
         json_object_set_new(json, "delimiter",
-                            layout->dialect.delimiter == CSV_NO_DELIMITER
-                                ? json_null()
-                                : text_json(&layout->dialect.delimiter, 1));
+                            has_delimiter(&layout->dialect)
+                                ? text_json(&layout->dialect.delimiter, 1)
+                                : json_null());
     if (layout->header != NULL)
         json_object_set_new(json, "header",
                             json_stringn((char *)layout->header, layout->header_len));

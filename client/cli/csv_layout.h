@@ -15,6 +15,7 @@ struct csv_layout {
     size_t key_column;          /* from 0 */
     uint8_t *header;            /* without its line end; NULL if the file had none */
     size_t header_len;
+    bool mixed; /* an earlier import into the collection had other columns */
 };
 
 /* Reads the layout of a collection, which is all zeros if there is none. The caller frees its
@@ -23,9 +24,9 @@ int csv_layout_load(struct connection *connection, const char *collection,
                     struct csv_layout *ret_layout);
 
 /* Stores the layout of a collection, and warns if it replaces a different header. A file without a
- * header keeps the stored one if it has the same columns. Returns 0, or an exit code after printing
- * the error. */
-int csv_layout_save(struct connection *connection, const char *collection,
-                    const struct csv_layout *layout);
+ * header keeps the stored one if it has the same columns. A failure is only a warning, because
+ * the records are stored regardless. */
+void csv_layout_save(struct connection *connection, const char *collection,
+                     const struct csv_layout *layout);
 
 #endif

@@ -97,6 +97,7 @@ struct csv_dialect {
     bool no_quotes;    /* a quote is an ordinary character */
     bool allow_ragged; /* rows may have more columns than the first */
     bool sep_line;     /* the file starts with Excel's "sep=" line */
+    bool trim_key;     /* spaces around a key are padding, as they are around its column's name */
     size_t columns;    /* the number of columns per row; 0: the first row decides */
 };
 
@@ -169,6 +170,10 @@ struct splitter {
     struct csv_dialect csv;
     uint8_t *header; /* csv: a copy of the header row, owned by the splitter; NULL: none */
     size_t header_len;
+    uint64_t unverified_header_line; /* csv: not 0 until the header is compared with a record */
+    uint64_t repeated_headers;       /* csv: how many rows equal the header and were skipped */
+    uint64_t joined_rows;            /* csv: how many rows look like several, joined by quotes */
+    uint64_t first_joined_line;
     struct json_scan json;
     enum json_position json_position;
     uint8_t key[FORMAT_KEY_MAX + 1];

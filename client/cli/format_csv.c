@@ -6,8 +6,8 @@
  * The delimiter comes from the options, from Excel's "sep=" line, or from a sample of the file: the
  * candidate wins with which most rows have as many columns as the first row.
  *
- * A row is reported and skipped if its quotes are malformed or its number of columns differs from
- * that of the first row. The file is refused if its delimiter or its key column is unclear. */
+ * A row is reported and skipped if its quotes are malformed or it has more columns than the first
+ * row. The file is refused if its delimiter, its header or its key column is unclear. */
 #include "format.h"
 
 #include <errno.h>
@@ -118,6 +118,82 @@ static struct survey survey(const struct splitter *s, uint8_t delimiter, bool no
     return result;
 }
 
+static int refuse_delimiter(struct splitter *s, char delimiter)
+{
+    return splitter_fail(s, s->line, -EINVAL,
+                         "the columns appear to be separated by '%c'; give --delimiter '%c', or "
+                         "--delimiter none if the file has one column",
+                         delimiter, delimiter);
+}
+
+/* Returns the length of the text at `at` if it could separate columns, else 0. That is two spaces,
+ * or a symbol that is unusual in the name of a column. */
+static size_t separator_len(const uint8_t *at, const uint8_t *end)
+{
+    static const uint16_t symbols[][2] = {{0xA1, 0xBF},     {0x60C, 0x60C},   {0x61B, 0x61B},
+                                          {0x2020, 0x2BFF}, {0x3000, 0x3002}, {0xFF01, 0xFF06},
+                                          {0xFF0C, 0xFF0C}, {0xFF1A, 0xFF1B}, {0xFF5C, 0xFF5C}};
+    if (*at == ' ')
+        return end - at >= 2 && at[1] == ' ' ? 2 : 0;
+    if (*at < 0x80)
+        return *at < ' ' || strchr("!#$%&*+=?\\^`~", *at) != NULL;
+    size_t len = (*at & 0xE0) == 0xC0 ? 2 : (*at & 0xF0) == 0xE0 ? 3 : 0;
+    if (len == 0 || (size_t)(end - at) < len)
+        return 0;
+    unsigned code_point = *at & 0x1F;
+    for (size_t i = 1; i < len; i++)
+        code_point = code_point << 6 | (at[i] & 0x3F);
+    for (size_t i = 0; i < sizeof symbols / sizeof symbols[0]; i++)
+        if (code_point >= symbols[i][0] && code_point <= symbols[i][1])
+            return len;
+    return 0;
+}
+
+/* Returns true if most lines in [at, end) that are not empty contain the text. */
+static bool most_lines_contain(const uint8_t *at, const uint8_t *end, const uint8_t *text,
+                               size_t len)
+{
+    size_t lines = 0, matches = 0;
+    while (at < end) {
+        const uint8_t *line_end = format_find_line_end(at, end);
+        lines += line_end > at;
+        matches += memmem(at, (size_t)(line_end - at), text, len) != NULL;
+        at = line_end + (line_end < end);
+    }
+    return 2 * matches > lines;
+}
+
+/* Refuses a file that seems to have one column only because its delimiter is not one of those that
+ * are detected. Returns 1 or -EINVAL. */
+static int refuse_unknown_delimiter(struct splitter *s)
+{
+    const uint8_t *line;
+    const uint8_t *end =
+        s->bytes + (s->end - s->begin < SAMPLE_MAX ? s->end : s->begin + SAMPLE_MAX);
+    size_t line_len;
+    (void)splitter_first_line(s, &line, &line_len);
+    while (line_len > 0 && line[line_len - 1] == ' ')
+        line_len--;
+    if (line_len == 0 || *line == '"')
+        return 1;
+    const uint8_t *line_end = line + line_len, *rest = format_find_line_end(line_end, end);
+    for (const uint8_t *at = line + 1; at < line_end; at++) {
+        size_t len = separator_len(at, line_end);
+        if (len == 0 || at + len == line_end ||
+            memmem(line, (size_t)(at - line), at, len) != NULL ||
+            !most_lines_contain(rest, end, at, len))
+            continue;
+        if (len == 1)
+            return refuse_delimiter(s, (char)*at);
+        return splitter_fail(s, s->line, -EINVAL,
+                             "the columns appear to be separated by '%.*s', which is not one ASCII "
+                             "character; replace it with a tab, or give --delimiter none if the "
+                             "file has one column",
+                             (int)len, (const char *)at);
+    }
+    return 1;
+}
+
 /* Decides for a file whose first row has none of the common delimiters. Returns 1 or -EINVAL. */
 static int detect_rare_delimiter(struct splitter *s)
 {
@@ -135,16 +211,15 @@ static int detect_rare_delimiter(struct splitter *s)
         struct survey found = survey(s, (uint8_t)*c, s->csv.no_quotes);
         if (found.columns < 2 || found.rows < 2 || found.misfits > 0)
             continue;
+        if (*c == ' ' && refuse_unknown_delimiter(s) < 0)
+            return -EINVAL;
         if (*c == ' ' || s->options.no_header)
-            return splitter_fail(s, s->line, -EINVAL,
-                                 "the columns appear to be separated by '%c'; give --delimiter "
-                                 "'%c', or --delimiter none if the file has one column",
-                                 *c, *c);
+            return refuse_delimiter(s, *c);
         s->csv.delimiter = (uint8_t)*c;
         return 1;
     }
     s->csv.delimiter = s->options.format == &format_tsv ? '\t' : ',';
-    return 1;
+    return refuse_unknown_delimiter(s);
 }
 
 /* Returns 1 or -EINVAL. */
@@ -284,6 +359,18 @@ static size_t decode_field(struct splitter *s, struct field field)
     return len;
 }
 
+/* Returns a field without the spaces around it, and without the quotes that those enclose. */
+static struct field trim_field(const struct splitter *s, struct field field)
+{
+    while (field.begin < field.end && *field.begin == ' ')
+        field.begin++;
+    while (field.begin < field.end && field.end[-1] == ' ')
+        field.end--;
+    field.quoted = !s->csv.no_quotes && field.end - field.begin >= 2 && *field.begin == '"' &&
+                   field.end[-1] == '"';
+    return field;
+}
+
 /* Checks a whole row and finds the field in the key's column, if the row has it. Returns the number
  * of columns, or KHO_EMALFORMED. */
 static int split_row(struct splitter *s, const struct format_record *row, struct field *ret_key)
@@ -302,6 +389,26 @@ static int split_row(struct splitter *s, const struct format_record *row, struct
     }
 }
 
+/* Sets s->column and returns true if the header has a column that --key names. */
+static bool find_named_column(struct splitter *s, const struct format_record *header, bool trim)
+{
+    const char *name = s->options.key_field;
+    const uint8_t *at = header->value;
+    struct field field;
+    for (size_t column = 0; find_field(s, header, at, &field) == 0; column++) {
+        size_t len = decode_field(s, trim ? trim_field(s, field) : field);
+        if (len == strlen(name) && len < sizeof s->key && memcmp(name, s->key, len) == 0) {
+            s->column = column;
+            s->csv.trim_key = trim;
+            return true;
+        }
+        if (field.end == header->value + header->value_len)
+            break;
+        at = field.end + 1;
+    }
+    return false;
+}
+
 /* Sets s->column from --key, which is a name in `header` or a number from 1. `header` is NULL if
  * the file has none. Returns 0 or -EINVAL. */
 static int choose_key_column(struct splitter *s, const struct format_record *header, uint64_t line)
@@ -309,19 +416,10 @@ static int choose_key_column(struct splitter *s, const struct format_record *hea
     const char *name = s->options.key_field;
     if (name == NULL)
         return 0;
-    const uint8_t *at = header != NULL ? header->value : NULL;
-    for (size_t column = 0; header != NULL; column++) {
-        struct field field;
-        if (find_field(s, header, at, &field) < 0)
-            return -EINVAL;
-        size_t len = decode_field(s, field);
-        if (len == strlen(name) && len < sizeof s->key && memcmp(name, s->key, len) == 0) {
-            s->column = column;
-            return 0;
-        }
-        if (field.end == header->value + header->value_len)
-            break;
-        at = field.end + 1;
+    if (header != NULL &&
+        (find_named_column(s, header, false) || find_named_column(s, header, true))) {
+        s->unverified_header_line = 0; /* A row in which --key names a column is a header. */
+        return 0;
     }
     char *rest;
     unsigned long number = strtoul(name, &rest, 10);
@@ -352,14 +450,95 @@ static bool looks_like_data(struct splitter *s, size_t len)
     return strspn((char *)s->key, "0123456789+-.,:/ ") == len ? digits > 0 : digits >= 8;
 }
 
+/* What a field holds. FIELD_FORMATTED is a date, a time, an email address or the like. */
+enum field_kind { FIELD_EMPTY, FIELD_TEXT, FIELD_NUMBER, FIELD_FORMATTED };
+
+/* Sets *ret_number for FIELD_NUMBER. */
+static enum field_kind classify_field(struct splitter *s, struct field field, double *ret_number)
+{
+    size_t len = decode_field(s, trim_field(s, field));
+    if (len == 0 || len > FORMAT_KEY_MAX)
+        return len == 0 ? FIELD_EMPTY : FIELD_TEXT;
+    char *text = (char *)s->key, *rest;
+    text[len] = '\0';
+    const char *at_sign = strchr(text, '@');
+    if (at_sign != NULL && at_sign > text && strchr(at_sign, '.') != NULL &&
+        strchr(text, ' ') == NULL)
+        return FIELD_FORMATTED;
+    if (strspn(text, "0123456789+-.,:/ eETZ") != len || strpbrk(text, "0123456789") == NULL ||
+        strchr("eETZ", *text) != NULL)
+        return FIELD_TEXT;
+    char *decimal_comma = strchr(text, ',');
+    if (decimal_comma != NULL)
+        *decimal_comma = '.';
+    *ret_number = strtod(text, &rest);
+    return *rest == '\0' ? FIELD_NUMBER : FIELD_FORMATTED;
+}
+
+static bool is_year(double number)
+{
+    return number >= 1700 && number <= 2200 && number == (int)number;
+}
+
+/* Returns true if the header has numbers, dates or email addresses where the first record has them,
+ * and nothing shows that they are the names of columns. `row` must be well-formed. */
+static bool header_resembles(struct splitter *s, const struct format_record *row)
+{
+    struct format_record header = {.value = s->header, .value_len = s->header_len};
+    const uint8_t *above_at = header.value, *below_at = row->value;
+    size_t numbers = 0;
+    bool formatted = false, ascending = true, consecutive = true;
+    bool years_above = true, years_below = true;
+    double previous = 0;
+    for (size_t column = 0;; column++) {
+        struct field above, below;
+        double number = 0, number_below = 0;
+        if (find_field(s, &header, above_at, &above) < 0 ||
+            find_field(s, row, below_at, &below) < 0)
+            return false;
+        enum field_kind kind = classify_field(s, above, &number);
+        enum field_kind kind_below = classify_field(s, below, &number_below);
+        /* A name above a value marks a header, and so does an unnamed index column. */
+        if ((kind == FIELD_TEXT && kind_below == FIELD_NUMBER) ||
+            (kind == FIELD_EMPTY && column == s->column))
+            return false;
+        formatted |= kind == FIELD_FORMATTED && kind_below == FIELD_FORMATTED;
+        if (kind == FIELD_NUMBER && (kind_below == FIELD_NUMBER || kind_below == FIELD_EMPTY)) {
+            ascending &= numbers == 0 || number > previous;
+            consecutive &= numbers == 0 || number == previous + 1 ||
+                           (is_year(number) && number == previous - 1);
+            years_above &= is_year(number);
+            years_below &= is_year(number_below);
+            previous = number;
+            numbers++;
+        }
+        if (above.end == header.value + header.value_len ||
+            below.end == row->value + row->value_len)
+            break;
+        above_at = above.end + 1;
+        below_at = below.end + 1;
+    }
+    bool labels = (years_above && !years_below) || (numbers >= 2 && consecutive) ||
+                  (numbers >= 3 && ascending);
+    return formatted || (numbers > 0 && !labels);
+}
+
+/* Returns true if a row repeats the header, as it does where files were concatenated. In a file
+ * with one column, such a row may well be a record. */
+static bool repeats_header(const struct splitter *s, const struct format_record *row)
+{
+    size_t mark = row->value_len > 3 && memcmp(row->value, "\xEF\xBB\xBF", 3) == 0 ? 3 : 0;
+    return s->header != NULL && s->csv.columns > 1 && row->value_len - mark == s->header_len &&
+           memcmp(row->value + mark, s->header, s->header_len) == 0;
+}
+
 static int read_header(struct splitter *s, const struct format_record *row)
 {
     struct field key = {0};
-    if (choose_key_column(s, row, row->line) < 0)
+    s->unverified_header_line = s->options.force_header ? 0 : row->line;
+    if (split_row(s, row, &key) < 0 || choose_key_column(s, row, row->line) < 0)
         return -EINVAL;
     int columns = split_row(s, row, &key);
-    if (columns < 0)
-        return -EINVAL;
     if (!s->options.force_header && (size_t)columns > s->column &&
         looks_like_data(s, decode_field(s, key)))
         return splitter_fail(s, row->line, -EINVAL,
@@ -375,18 +554,18 @@ static int read_header(struct splitter *s, const struct format_record *row)
     return 0;
 }
 
-/* Returns true if a row of TSV spans several lines that would each be a complete row. Then two
- * stray quotes have most likely joined them. */
+/* Returns true if a row spans several lines that would each be a complete row. In TSV, two stray
+ * quotes have most likely joined them. With other delimiters, it may also be an ordinary address.
+ */
 static bool joins_rows(const struct splitter *s, const struct format_record *row)
 {
     const uint8_t *end = row->value + row->value_len;
-    if (s->csv.delimiter != '\t' || s->csv.columns < 2 ||
-        format_find_line_end(row->value, end) == end)
+    if (s->csv.columns < 2 || format_find_line_end(row->value, end) == end)
         return false;
     for (const uint8_t *at = row->value; at < end;) {
         size_t columns = 1;
         for (; at < end && !format_is_line_end(*at); at++)
-            columns += *at == '\t';
+            columns += *at == s->csv.delimiter;
         if (columns != s->csv.columns)
             return false;
         while (at < end && format_is_line_end(*at))
@@ -404,25 +583,40 @@ static int csv_key(struct splitter *s, struct format_record *record)
         if (choose_key_column(s, NULL, record->line) < 0)
             return -EINVAL;
     }
+    if (repeats_header(s, record)) {
+        s->repeated_headers++;
+        return 0;
+    }
     struct field key = {0};
     int columns = split_row(s, record, &key);
     if (columns < 0)
         return columns;
+    if (s->unverified_header_line != 0 && header_resembles(s, record))
+        return splitter_fail(s, s->unverified_header_line, -EINVAL,
+                             "the first row looks like a record, because it has numbers, dates or "
+                             "addresses where the next row has them; give --no-header to store "
+                             "it, or --header to skip it");
+    s->unverified_header_line = 0;
     if (s->csv.columns == 0)
         s->csv.columns = (size_t)columns;
     if (key.begin == NULL)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
-                             "the row has %d columns, and the key is to be column %zu", columns,
-                             s->column + 1);
+                             "the row has %d column%s, and the key is to be column %zu", columns,
+                             columns == 1 ? "" : "s", s->column + 1);
     if ((size_t)columns > s->csv.columns && !s->csv.allow_ragged)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "the row has %d columns instead of %zu; check its quotes and "
                              "delimiters, or give --allow-ragged",
                              columns, s->csv.columns);
-    if (!s->csv.allow_ragged && joins_rows(s, record))
+    bool joined = !s->csv.allow_ragged && joins_rows(s, record);
+    if (joined && s->csv.delimiter == '\t')
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "quotes join several complete rows into the one that begins here; "
                              "give --no-quotes, or --allow-ragged if it really is one row");
+    if (joined && s->joined_rows++ == 0)
+        s->first_joined_line = record->line;
+    if (s->csv.trim_key)
+        key = trim_field(s, key);
     s->short_rows += (size_t)columns < s->csv.columns;
     return splitter_set_key(s, record, s->key, decode_field(s, key));
 }

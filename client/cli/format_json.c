@@ -145,16 +145,6 @@ static bool json_scan(struct splitter *s)
     return complete ? end_record(s, s->end, s->end) : end_broken_record(s, s->end);
 }
 
-/* Returns true if the text looks like an object that only wraps an array of records. */
-static bool wraps_array(struct json_text text)
-{
-    uint8_t last[3] = {0};
-    for (size_t found = 0; found < sizeof last && text.end > text.begin;)
-        if (!json_text_is_space(*--text.end))
-            last[found++] = *text.end;
-    return last[0] == '}' && last[1] == ']' && last[2] == '}';
-}
-
 static int json_key(struct splitter *s, struct format_record *record)
 {
     struct json_text text = {record->value, record->value + record->value_len}, key;
@@ -178,9 +168,10 @@ static int json_key(struct splitter *s, struct format_record *record)
     if (rc == 0)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
                              "the record has no member \"%.60s\"; name the key with --key%s", path,
-                             wraps_array(text) ? ". If this object wraps the array of records, "
-                                                 "extract the array first, for example with jq"
-                                               : "");
+                             json_text_wraps_array(text)
+                                 ? ". If this object wraps the array of records, "
+                                   "extract the array first, for example with jq"
+                                 : "");
     if (rc > 0 && (*key.begin == '-' || isdigit(*key.begin)))
         return splitter_set_key(s, record, key.begin, (size_t)(key.end - key.begin));
     if (rc > 0 && *key.begin != '"')

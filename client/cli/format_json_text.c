@@ -225,3 +225,26 @@ int json_text_find(struct json_text text, const char *path, struct json_text *re
     }
     return exact || found;
 }
+
+bool json_text_wraps_array(struct json_text text)
+{
+    size_t depth = 0;
+    uint8_t last = 0;
+    bool in_string = false;
+    for (const uint8_t *at = text.begin; at < text.end; at++) {
+        if (in_string) {
+            in_string = *at != '"';
+            at += *at == '\\';
+        } else if (!json_text_is_space(*at)) {
+            if (depth == 0 && *at != '{')
+                return false;
+            if (depth == 2 && last == '[' && *at == '{')
+                return true;
+            depth += *at == '{' || *at == '[';
+            depth -= *at == '}' || *at == ']';
+            in_string = *at == '"';
+            last = *at;
+        }
+    }
+    return false;
+}

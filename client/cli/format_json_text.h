@@ -30,6 +30,9 @@ const char *json_text_check(struct json_text text, size_t *ret_offset);
  * last of several members with one name counts. Returns 1, 0 if there is none, or -ENOMEM. */
 int json_text_find(struct json_text text, const char *path, struct json_text *ret_value);
 
+/* Returns true if valid text is an object with a member that is an array of objects. */
+bool json_text_wraps_array(struct json_text text);
+
 /* Decodes a valid string, given with its quotes, and copies it to `to` if it fits. Returns its
  * length, -EILSEQ if it contains an unpaired surrogate, or -ENOMEM. */
 ssize_t json_text_decode(struct json_text string, uint8_t *to, size_t room);

@@ -25,6 +25,7 @@
 #include "batch.h"
 #include "cli.h"
 #include "format_detect.h"
+#include "format_json_text.h"
 #include "format_reader.h"
 #include "print.h"
 #include "seen.h"
@@ -42,8 +43,9 @@ struct import {
     uint64_t expected;           /* records, by the look-ahead */
     struct format_record record; /* taken from the splitter, not yet in a batch */
     bool have_record;
-    bool barrier;    /* the record waits until no batch is under way */
-    uint64_t number; /* of the next record */
+    bool first_wraps_array; /* the first record is a JSON object around an array of objects */
+    bool barrier;           /* the record waits until no batch is under way */
+    uint64_t number;        /* of the next record */
     uint64_t read_bytes;
     struct batch *current;
     struct batch *waiting; /* for room */
@@ -393,6 +395,10 @@ static bool take_record(struct import *im)
         if (rc >= 0) {
             im->have_record = rc == 1;
             im->read_end = rc == 0;
+            if (rc == 1 && im->counts.records == 0 &&
+                im->reader.splitter.json_position == JSON_IN_SEQUENCE)
+                im->first_wraps_array = json_text_wraps_array(
+                    (struct json_text){im->record.value, im->record.value + im->record.value_len});
             return im->have_record;
         }
         count_bad_input(im, rc);
@@ -505,14 +511,35 @@ static void import_destroy(struct import *im)
     free(im);
 }
 
+/* Points out what is valid, but may not be what the file's author meant. */
+static void print_notes(const struct import *im)
+{
+    const struct splitter *s = &im->reader.splitter;
+    const char *source = s->options.source;
+    struct small_text count;
+    if (s->short_rows > 0 && !s->csv.allow_ragged)
+        say("%s: note: %s %s fewer columns than the first; each row is a record of its own", source,
+            human_count(s->short_rows, &count), s->short_rows == 1 ? "row has" : "rows have");
+    if (s->joined_rows > 0)
+        say("%s:%llu: note: in %s row%s, starting here, a quoted field spans lines that look like "
+            "complete rows; if its quotes are ordinary characters, give --no-quotes",
+            source, (unsigned long long)s->first_joined_line, human_count(s->joined_rows, &count),
+            plural(s->joined_rows));
+    if (s->repeated_headers > 0)
+        say("%s: note: skipped %s repeated header row%s", source,
+            human_count(s->repeated_headers, &count), plural(s->repeated_headers));
+    if (im->first_wraps_array && im->counts.records == 1)
+        say("%s: note: the whole file is one record; if the array in it holds the records, extract "
+            "the array first, for example with jq",
+            source);
+}
+
 /* Reports records that were merged or never found, fills in the result, and frees the import.
  * Returns the exit code. */
 static int conclude(struct import *im, struct import_result *ret_result)
 {
     struct splitter *s = &im->reader.splitter;
-    if (s->short_rows > 0 && !s->csv.allow_ragged)
-        say("%s: note: %llu rows have fewer columns than the first; each is a record of its own",
-            s->options.source, (unsigned long long)s->short_rows);
+    print_notes(im);
     struct small_text count;
     int code = im->exit;
     if (im->counts.repeated > 0 && !im->options->allow_duplicates) {
@@ -558,8 +585,7 @@ int import_run(struct connection *connection, const struct import_options *optio
     bool outage = code == EXIT_UNAVAILABLE || code == EXIT_IN_DOUBT;
     if (format_is_csv(options->splitter.format) && !outage &&
         ret_result->counts.stored + ret_result->counts.skipped > 0)
-        code =
-            exit_worse(code, csv_layout_save(connection, options->collection, &ret_result->layout));
+        csv_layout_save(connection, options->collection, &ret_result->layout);
     return code;
 }
 

@@ -45,8 +45,15 @@ int key_unescape(const char *text, uint8_t *to, size_t max);
 struct small_text {
     char text[48];
 };
-const char *human_bytes(uint64_t bytes, struct small_text *text);   /* "12.3 MiB" */
-const char *human_count(uint64_t count, struct small_text *text);   /* "63,666" */
+const char *human_bytes(uint64_t bytes, struct small_text *text); /* "12.3 MiB" */
+const char *human_count(uint64_t count, struct small_text *text); /* "63,666" */
+
+/* Returns the ending of a regular noun that follows `count`. */
+static inline const char *plural(uint64_t count)
+{
+    return count == 1 ? "" : "s";
+}
+
 const char *human_seconds(double seconds, struct small_text *text); /* "1 h 02 min", "3 d 04 h" */
 /* "1789569971234567890-1a2b3c4d" */
 const char *version_text(struct kho_version version, struct small_text *text);

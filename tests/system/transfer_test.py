@@ -46,6 +46,16 @@ same(ended.out, b"delimiter ',', key in column 1, header: id,name\nLINE  KEY\n  
      b"dry run: 2 records, 1 repeated, 0 failed; nothing was written\n")
 check("twice.csv:3: duplicate key 'a'" in ended.text, "the duplicate is named: %s" % ended)
 
+for name, content, text in (
+        ("joined.csv", b'id,d\na,"5 disk\nb,4 disk"\n', "joined.csv:2: note: in 1 row,"),
+        ("both.csv", b"id,d\na,x\nid,d\nb,y\n", "skipped 1 repeated header row"),
+        ("reply.json", b'{"id":"r","data":[{"id":1},{"id":2}]}', "the whole file is one record")):
+    ended = run(KHO, "import", "c", write(name, content), "--dry-run")
+    check(text in ended.text, "'%s' is missing: %s" % (text, ended))
+same(run(KHO, "import", "c", write("names.csv", b"name\nAn Le\n"), "--dry-run").out,
+     b"one column, header: name\nLINE  KEY\n   2  An Le\n"
+     b"dry run: 1 record, 0 repeated, 0 failed; nothing was written\n")
+
 say("a file that is refused says what it appears to be, and creates nothing")
 cluster = Cluster(None)
 rows = b"id,name\n" + b"".join(b"%d,x\n" % n for n in range(50000))
@@ -84,7 +94,15 @@ same(cluster.kho("export", "again", "--format", "csv", "--key", "mã; số").out
 check("';'" in cluster.kho("export", "again", path("people.tsv"), expect=2).text, "it is not TSV")
 ended = cluster.kho("import", "again", write("other.csv", b"sep=|\na|b\n001|x\n"))
 check("another header" in ended.text, "a changed header is reported: %s" % ended)
-same(cluster.kho("export", "again", "--format", "csv").out, b"sep=|\na|b\n001|x\n")
+cluster.kho("import", "again", path("other.csv"))
+ended = cluster.kho("export", "again", "--format", "csv")
+same(ended.out, b"sep=|\na|b\n001|x\n")
+check("different columns" in ended.text, "the export doubts its header: %s" % ended)
+same(cluster.kho("export", "again", "--format", "csv", "--header", "c|d").err, b"")
+check("not compressed" in cluster.kho("export", "again", path("a.csv.gz"), expect=2).text, "no gzip")
+cluster.kho("import", "padded", write("padded.csv", b"id, name\n1, Bo\n"), "--key", "name", "--create")
+same(records("padded"), {"Bo": "1, Bo"})
+same(cluster.kho("export", "padded", "--format", "csv").err, b"")
 
 say("a JSON array with a nested key is stored unaltered, and exported as an array or as lines")
 element = '{\n  "doc": {"code": "a b"},\n  "n": 1e999, "big": 18446744073709551616\n}'
@@ -124,4 +142,11 @@ for words in (("export", "docs"), ("cluster", "map", "--export")):
 os.symlink(path("good.csv"), path("good.kho.part"))
 cluster.kho("export", "docs", path("good.kho"), expect=6)
 same(read("good.csv"), b"yesterday")
+
+say("the first CSV import succeeds while the map authority is down")
+cluster = Cluster("rows", folder="second")
+cluster.kill("a")
+ended = cluster.kho("import", "rows", write("rows.csv", b"id,name\n1,a\n"), "--deadline", "3s")
+check("warning: the records were imported" in ended.text, "the lost header is reported: %s" % ended)
+same(records("rows"), {"1": "1,a"})
 done()

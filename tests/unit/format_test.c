@@ -10,6 +10,7 @@
 #include <kho/error.h>
 
 #include "client/cli/format.h"
+#include "client/cli/format_json_text.h"
 
 /* What a splitter made of a file, as text: one "key@line=value|" a record, "!message|" a refusal;
  * a NUL is a "~" there. */
@@ -325,6 +326,112 @@ static void test_csv_unclear(void **state)
                 "that as --delimiter, or none if the file has one column|");
 }
 
+/* A first row that resembles the second is refused, but years and ascending labels are names. */
+static void test_csv_missing_header(void **state)
+{
+    static const char *const records[] = {"bob@x.com,12,3.5\nal@x.com,14,4.5\n",
+                                          "bob,12\nal,14\n",
+                                          "bob,12,14\nal,,3\n",
+                                          "bob,1985\nal,1990\n",
+                                          "bob;3,5\nal;4\n",
+                                          "bob,2020-01-31\nal,2021-02-01\n",
+                                          "bob@x.com\nal@x.com\n"};
+    static const char *const headers[][2] = {{"country,2020,2021", "a,1,2"},
+                                             {"country,2021,2020", "a,1999,2000"},
+                                             {"country,2020", "a,5"},
+                                             {"country,1990,2000", "a,,7"},
+                                             {"id,0,1", "a,5,6"},
+                                             {"call,50,90,99", "a,1,2,3"},
+                                             {"name,age,7", "a,30,1"},
+                                             {",0", "a,5"},
+                                             {"place,1/22/20,1/23/20", "a,0,1"},
+                                             {"id,T1,E2", "a,1,2"}};
+    char file[64], expected[64];
+    (void)state;
+    for (size_t i = 0; i < sizeof records / sizeof records[0]; i++)
+        expect(
+            &format_csv, NULL, records[i],
+            "!f:1: the first row looks like a record, because it has numbers, dates or addresses "
+            "where the next row has them; give --no-header to store it, or --header to skip it|");
+    for (size_t i = 0; i < sizeof headers / sizeof headers[0]; i++) {
+        snprintf(file, sizeof file, "%s\n%s\n", headers[i][0], headers[i][1]);
+        snprintf(expected, sizeof expected, "a@2=%s|", headers[i][1]);
+        expect(&format_csv, NULL, file, expected);
+    }
+    expect(&format_csv, "size", "size,10\na,5\n", "a@2=a,5|");
+    struct splitter_options options = {.format = &format_csv, .source = "f", .force_header = true};
+    expect_with(&options, "size,10\na,5\n", 12, "a@2=a,5|");
+}
+
+/* Whole rows do not become keys because the delimiter is unusual, but single columns are read. */
+static void test_csv_unknown_delimiter(void **state)
+{
+    static const char *const cases[][2] = {{"id  name  age\n1   Bob   30\n22  Al    4\n", "  "},
+                                           {"id  n\n1  x\n", "  "},
+                                           {"id§n\n1§x\n", "§"},
+                                           {"id；n\n1；x\n", "；"}};
+    char expected[256];
+    (void)state;
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        snprintf(
+            expected, sizeof expected,
+            "!f:1: the columns appear to be separated by '%s', which is not one ASCII character; "
+            "replace it with a tab, or give --delimiter none if the file has one column|",
+            cases[i][1]);
+        expect(&format_csv, NULL, cases[i][0], expected);
+    }
+    expect(&format_csv, NULL, "id#n\n1#x\n",
+           "!f:1: the columns appear to be separated by '#'; give --delimiter '#', or --delimiter "
+           "none if the file has one column|");
+    expect(&format_csv, NULL, "name\nAn Le\nBo  Vu\n", "An Le@2=An Le|Bo  Vu@3=Bo  Vu|");
+    expect(&format_csv, NULL, "tên\nLê\n", "Lê@2=Lê|");
+    expect(&format_csv, NULL, "order#\nA#1\n", "A#1@2=A#1|");
+    expect(&format_csv, NULL, "owner/name\na/b\n", "a/b@2=a/b|");
+}
+
+/* Rows that quotes may have joined are kept, repeated headers are skipped, and both are counted. */
+static void test_csv_notes(void **state)
+{
+    static const char file[] = "id,d\nz,\"x, y\nw\"\na,\"5 disk\nb,4 disk\"\nid,d\n\xEF\xBB\xBF"
+                               "id,d\nid,x\n";
+    static struct story story;
+    struct splitter s;
+    (void)state;
+    splitter_init(&s, &(struct splitter_options){.format = &format_csv});
+    feed(&s, &story, file, strlen(file));
+    assert_string_equal(story.text, "z@2=z,\"x, y\nw\"|a@4=a,\"5 disk\nb,4 disk\"|id@8=id,x|");
+    assert_int_equal(s.joined_rows, 1);
+    assert_int_equal(s.first_joined_line, 4);
+    assert_int_equal(s.repeated_headers, 2);
+    splitter_fini(&s);
+    expect(&format_csv, NULL, "word\nword\n", "word@2=word|");
+}
+
+/* If the key's column is found only without its padding, the keys lose their padding too. */
+static void test_csv_padded_names(void **state)
+{
+    (void)state;
+    expect(&format_csv, "name", "id, name, city\n1, Bob, Hue\n2, \"Al\" , Hue\n",
+           "Bob@2=1, Bob, Hue|Al@3=2, \"Al\" , Hue|");
+    expect(&format_csv, "name", "id, name,name\n1, x, y\n", " y@2=1, x, y|");
+}
+
+static bool wraps_array(const char *text)
+{
+    const uint8_t *begin = (const uint8_t *)text;
+    return json_text_wraps_array((struct json_text){begin, begin + strlen(text)});
+}
+
+/* An array of objects is recognised in any member of the outer object, but not within a string. */
+static void test_json_wrapper(void **state)
+{
+    (void)state;
+    assert_true(wraps_array("{\"id\":\"r\",\"data\":[{},{}]}"));
+    assert_true(wraps_array(" {\"data\": [ {} ], \"id\": 1}"));
+    assert_false(wraps_array("{\"id\":\"\\\"[{\",\"tags\":[1]}"));
+    assert_false(wraps_array("[[{}]]"));
+}
+
 static void test_other_text(void **state)
 {
     (void)state;
@@ -374,7 +481,7 @@ static void test_csv_refusals(void **state)
            "!f:2: a quote in the row that begins here is never closed, so the rest of the file is "
            "skipped; close it, or give --no-quotes|");
     expect(&format_csv, "b", "a,b\n1\n1,2\n",
-           "!f:2: the row has 1 columns, and the key is to be column 2|2@3=1,2|");
+           "!f:2: the row has 1 column, and the key is to be column 2|2@3=1,2|");
     expect(&format_csv, "c", "a,b\n1,2\n",
            "!f:1: the header row has no column \"c\"; give --key a column name or number, or "
            "--no-header if the file has no header|");
@@ -705,19 +812,36 @@ static void test_largest_records(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_lines),           cmocka_unit_test(test_deb822),
-        cmocka_unit_test(test_deb822_refusals), cmocka_unit_test(test_jsonl),
-        cmocka_unit_test(test_jsonl_refusals),  cmocka_unit_test(test_csv),
-        cmocka_unit_test(test_csv_refusals),    cmocka_unit_test(test_records),
-        cmocka_unit_test(test_records_damage),  cmocka_unit_test(test_records_heads),
-        cmocka_unit_test(test_overlong),        cmocka_unit_test(test_overlong_ends),
-        cmocka_unit_test(test_long_keys),       cmocka_unit_test(test_fit),
-        cmocka_unit_test(test_guess),           cmocka_unit_test(test_largest),
-        cmocka_unit_test(test_largest_records), cmocka_unit_test(test_jsonl_recovery),
-        cmocka_unit_test(test_json_layouts),    cmocka_unit_test(test_json_array_refusals),
-        cmocka_unit_test(test_json_keys),       cmocka_unit_test(test_json_syntax),
-        cmocka_unit_test(test_csv_dialects),    cmocka_unit_test(test_csv_unclear),
+        cmocka_unit_test(test_lines),
+        cmocka_unit_test(test_deb822),
+        cmocka_unit_test(test_deb822_refusals),
+        cmocka_unit_test(test_jsonl),
+        cmocka_unit_test(test_jsonl_refusals),
+        cmocka_unit_test(test_csv),
+        cmocka_unit_test(test_csv_refusals),
+        cmocka_unit_test(test_records),
+        cmocka_unit_test(test_records_damage),
+        cmocka_unit_test(test_records_heads),
+        cmocka_unit_test(test_overlong),
+        cmocka_unit_test(test_overlong_ends),
+        cmocka_unit_test(test_long_keys),
+        cmocka_unit_test(test_fit),
+        cmocka_unit_test(test_guess),
+        cmocka_unit_test(test_largest),
+        cmocka_unit_test(test_largest_records),
+        cmocka_unit_test(test_jsonl_recovery),
+        cmocka_unit_test(test_json_layouts),
+        cmocka_unit_test(test_json_array_refusals),
+        cmocka_unit_test(test_json_keys),
+        cmocka_unit_test(test_json_syntax),
+        cmocka_unit_test(test_csv_dialects),
+        cmocka_unit_test(test_csv_unclear),
         cmocka_unit_test(test_other_text),
+        cmocka_unit_test(test_csv_missing_header),
+        cmocka_unit_test(test_csv_unknown_delimiter),
+        cmocka_unit_test(test_csv_notes),
+        cmocka_unit_test(test_csv_padded_names),
+        cmocka_unit_test(test_json_wrapper),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
