@@ -325,7 +325,7 @@ static int find_field(struct splitter *s, const struct format_record *row, const
 {
     const uint8_t *end = row->value + row->value_len;
     enum csv_mode mode = CSV_FIELD;
-    *ret_field = (struct field){.begin = at};
+    *ret_field = (struct field){.begin = at, .end = end};
     for (; at < end; at++) {
         enum csv_mode next = next_mode(&s->csv, mode, *at);
         if (next == CSV_FIELD)
@@ -591,7 +591,7 @@ static int csv_key(struct splitter *s, struct format_record *record)
     int columns = split_row(s, record, &key);
     if (columns < 0)
         return columns;
-    if (s->unverified_header_line != 0 && header_resembles(s, record))
+    if (s->header != NULL && s->unverified_header_line != 0 && header_resembles(s, record))
         return splitter_fail(s, s->unverified_header_line, -EINVAL,
                              "the first row looks like a record, because it has numbers, dates or "
                              "addresses where the next row has them; give --no-header to store "
