@@ -18,6 +18,11 @@ struct status_call {
     struct capacity capacity;
 };
 
+struct count_call {
+    struct session *session;
+    uint64_t records;
+};
+
 static int fail(const char *what, int status)
 {
     fprintf(stderr, "kho-bench: %s: %s\n", what, kho_strerror(status));
@@ -110,6 +115,8 @@ static int check_capacity(struct collections *collections, struct session *sessi
     int error = capacity_read(session, &collections->initial);
     if (error != 0)
         return fail("cannot read the status of the nodes", error);
+    if (collections->existing)
+        return 0;
     double records = (double)collections->records * replicas;
     const struct capacity needed = {.disk_bytes = (double)collections->bytes * replicas,
                                     .index_bytes = records * INDEX_BYTES_PER_RECORD};
@@ -130,6 +137,32 @@ int collections_check_usage(const struct collections *collections)
                                   .index_bytes =
                                       collections->initial.index_bytes - now.index_bytes};
     return check_half(collections, used, "stopped: the run has used");
+}
+
+static void on_verified(struct kho *client, int status, const struct kho_verify_result *results,
+                        size_t count, void *arg)
+{
+    struct count_call *call = arg;
+    call->records = count > 0 ? results[0].records : 0;
+    session_done(client, status, call->session);
+}
+
+/* Checks that an earlier run has left enough records in the collection. */
+static int check_loaded(const struct collections *collections, struct session *session)
+{
+    struct count_call call = {.session = session};
+    const char *name = collections->names[0];
+    int error = session_wait(
+        session, kho_verify(session->client, name, SESSION_DEADLINE_MS, on_verified, &call));
+    if (error != 0)
+        return fail(name, error);
+    if (call.records >= collections->records)
+        return 0;
+    fprintf(stderr,
+            "kho-bench: --loaded expects %llu records in '%s', but it holds %llu; give the "
+            "--records of the run that loaded it\n",
+            (unsigned long long)collections->records, name, (unsigned long long)call.records);
+    return -1;
 }
 
 static int create_all(struct collections *collections, struct session *session)
@@ -159,6 +192,8 @@ int collections_prepare(struct collections *collections)
         error = check_names(collections, &cluster);
     if (error == 0)
         error = check_capacity(collections, &session, cluster.replicas);
+    if (error == 0 && collections->existing)
+        error = check_loaded(collections, &session);
     if (error == 0)
         error = create_all(collections, &session);
     session_close(&session);

@@ -22,7 +22,8 @@ struct collections {
     const char *seeds;        /* the cluster's addresses; borrowed */
     const char *const *names; /* borrowed; each starts with COLLECTIONS_PREFIX */
     size_t count;
-    bool existing; /* An earlier run has filled them, so they are neither created nor dropped. */
+    bool existing; /* An earlier run has put `records` into the only collection, which is not
+                      dropped. */
     /* What one replica of the run's records will need, or 0 if that is not known in advance. */
     uint64_t records, bytes;
 

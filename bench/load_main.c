@@ -330,7 +330,7 @@ static int collection_prepare(struct bench *b)
     const struct load_options *o = b->options;
     b->collection = (struct collections){
         .seeds = b->seeds, .names = &o->collection, .count = 1, .existing = o->loaded};
-    if (o->cluster != NULL && !o->loaded) {
+    if (o->cluster != NULL) {
         b->collection.records = o->records;
         b->collection.bytes = o->records * (VALUE_KEY + o->value_max);
     }

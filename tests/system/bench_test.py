@@ -89,7 +89,7 @@ run(BENCH, "put", *BESIDE, "--collection", "bench.mine")
 ended = run(BENCH, "get", *BESIDE, "--loaded", "--seed", "2", expect=1)
 check("weren't as written" in ended.text, "values of another seed are told: %s" % ended)
 ended = run(BENCH, "get", "--cluster", seeds, "--records", "2000", "--loaded", expect=1)
-check("weren't found" in ended.text, "records that aren't there are told: %s" % ended)
+check("but it holds 1000" in ended.text, "records that aren't there are told: %s" % ended)
 
 say("wrong use")
 run(BENCH, "put", "--batch", "0", expect=2)

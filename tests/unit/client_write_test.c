@@ -94,8 +94,8 @@ static void test_submission_errors(void **state)
     assert_int_equal(done.first.outcome, KHO_NOT_APPLIED);
     struct kho_options options = fake_options(cluster);
     struct client *other = NULL;
-    static const char *const bad[] = {"",       "host",       "host:",    ":7000",
-                                      "host:0", "host:65536", "host:70x", "a:1,"};
+    static const char *const bad[] = {"",       "[::1",       "host:",    ":7000",
+                                      "host:0", "host:65536", "host:70x", ","};
     for (size_t i = 0; i < KHO_COUNT_OF(bad); i++) {
         options.cluster = bad[i];
         assert_int_equal(client_create(&options, 1, cluster->now, &other), -EINVAL);
