@@ -52,7 +52,9 @@ static const char *collections_refusal(const struct map *current, const struct m
             continue;
         }
         map_collection(current, (uint32_t)at, &before);
-        if (next->epoch == current->epoch + 1 && collection.separator != before.separator)
+        /* After a map conflict, two different collections may have had the same id. */
+        bool same = next->epoch == current->epoch + 1 || strcmp(collection.name, before.name) == 0;
+        if (same && collection.separator != before.separator)
             return "it changes the separator of a collection";
     }
     return NULL;
