@@ -229,8 +229,10 @@ static enum relay_outcome relay_map(struct client *client, const struct map *map
         /* The decision needs the epochs of all nodes, so they get some rounds to connect. */
         for (uint32_t i = 0; i < client->remote_count && !relay->draining; i++)
             (void)route_session(client, i, 0, now);
+        /* If half of the nodes hold the map, the client has adopted it and will not go back. */
+        bool adopted = map == &client->map && client->newest_wanted == 0;
         if (relay->rounds < 2 || KHO_PLANTED(forced_map_abandoned) ||
-            !relay_quorum_is_blocked(client, map->epoch, now))
+            (!adopted && !relay_quorum_is_blocked(client, map->epoch, now)))
             return RELAY_NOT_ALLOWED;
     }
     relay->home_allowed = committed || one_short;
