@@ -272,9 +272,9 @@ enum job_result serve_list_step(struct request *request)
         if (request->ask.ask == KHO_LIST_RECORDS && queue_empty(&request->window) &&
             list_at_once(request))
             continue;
-        if (serve->units == 0)
-            return JOB_UNITS;
-        serve->units--;
+        /* The search for a group may have used up the units and moved the cursor back. One entry is
+         * handled all the same, or every turn would repeat that search. */
+        serve->units -= serve->units > 0;
         if (!list_next(request, &request->ask, &entry))
             continue;
         if (!list_issue(request, &entry, &why))

@@ -154,6 +154,43 @@ static void test_list_fills_connection(void **state)
     serving_destroy(s);
 }
 
+/* A listing advances even if each turn's work units run out during the search for a group whose
+ * first record is not cached, as they do in a sparse collection with thousands of partitions. */
+static void test_list_advances_with_few_units(void **state)
+{
+    (void)state;
+    struct serving *s = serving_ready();
+    struct wire_list_ask ask = {
+        .collection = 1, .partition_to = SERVING_PARTITIONS, .ask = KHO_LIST_RECORDS};
+    char key[32];
+    for (uint32_t i = 0; i < 10; i++) {
+        serving_key(s, i, true, key, sizeof key);
+        serving_put(s, 0, key, 100, "value", 5);
+    }
+    fake->hold_reads = true;
+    frame_begin(&frame);
+    wire_list_ask_encode(&ask, frame_add(&frame, WIRE_LIST_ASK));
+    serving_send(s, 0, &frame, WIRE_LIST, 0);
+    serving_turn(s);
+    assert_int_equal(fake->read_count, 10);
+    /* The reads of the first listing lead to the shard's work units. */
+    struct read_slot *slot = KHO_CONTAINER_OF(fake->reads[0], struct read_slot, read);
+    struct serve *serve = serve_of(slot->request->conn);
+
+    frame_begin(&frame);
+    wire_list_ask_encode(&ask, frame_add(&frame, WIRE_LIST_ASK));
+    serving_send(s, 0, &frame, WIRE_LIST, 0);
+    for (int turn = 0; turn < 20; turn++) {
+        serve->units = 4;
+        serve_work(serve);
+    }
+    assert_int_equal(fake->read_count, 20);
+    while (fake_reads_end(100) > 0)
+        serving_turn(s);
+    assert_int_equal(fake->pinned, 0);
+    serving_destroy(s);
+}
+
 /* An episode in the listed range is flagged; ranges that the map doesn't have are refused. */
 static void test_list_flags(void **state)
 {
@@ -230,6 +267,7 @@ int main(void)
         cmocka_unit_test(test_list),
         cmocka_unit_test(test_list_window),
         cmocka_unit_test(test_list_fills_connection),
+        cmocka_unit_test(test_list_advances_with_few_units),
         cmocka_unit_test(test_list_flags),
         cmocka_unit_test(test_digest),
     };
