@@ -144,6 +144,7 @@ struct client {
     struct kho_id cluster;      /* the one to be a client of; zero: whichever answers first */
     uint32_t writer;            /* of our versions; drawn anew after a write ended in doubt */
     uint64_t stamp_serial;      /* the low bits of their counters */
+    bool has_written;           /* some write has reached its write phase */
     uint32_t change_serial;     /* of the maps we proposed */
     struct kho_id lease_holder; /* who we are to those who keep leases; zero: not drawn yet */
     uint32_t default_deadline_ms;

@@ -72,6 +72,7 @@ static void item_check_write(struct client *client, struct item *item, struct kh
 
 static void item_write_begin(struct client *client, struct item *item, struct kho_now now)
 {
+    client->has_written = true;
     item->phase = ITEM_WRITE;
     item->acks = 0;
     item->refusal = 0;

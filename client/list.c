@@ -75,7 +75,7 @@ struct list {
 
     /* The range under way. */
     uint32_t collection;
-    uint16_t mark; /* of the collection that is listed; 0: this is its first page */
+    uint16_t mark; /* of the collection that is listed; 0: no range has been listed yet */
     uint8_t replicas, write_quorum, read_quorum;
     uint32_t width; /* partitions of the next range, at most: 1 behind damage, then more again */
     uint32_t reach;
@@ -493,6 +493,13 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
         list_retry(client, list, status, now);
         return;
     }
+    /* Only a quorum's response ties the listing to this collection. Until then, the name may have
+     * been looked up in an outdated map. */
+    list->mark = list_mark(list->collection);
+    if (list->part != NULL) {
+        list->part->collection = list->collection;
+        list->part->bound = true;
+    }
     /* The next range's size follows from this one's records. */
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < merge->count; i++)
@@ -576,7 +583,6 @@ static void list_round(struct client *client, struct list *list, struct kho_now 
         return;
     }
     list->collection = collection.id;
-    list->mark = list_mark(collection.id);
     list->replicas = collection.replicas;
     list->write_quorum = quorum_write(map, collection.replicas);
     list->read_quorum = quorum_read(map, collection.replicas);
@@ -725,7 +731,7 @@ int list_part_page(struct client *client, struct list_part *part, uint32_t deadl
     list->part = part;
     list->values = true;
     list->limit = LIST_PART_LIMIT;
-    list->mark = list_mark(part->collection);
+    list->mark = part->bound ? list_mark(part->collection) : 0;
     *ret_call = &list->call;
     return 0;
 }

@@ -17,6 +17,7 @@ enum list_way {
 struct list_part {
     char name[KHO_NAME_MAX + 1];
     uint32_t collection; /* which has to have that name */
+    bool bound;          /* a range has been listed, so `collection` no longer follows the name */
     struct place at;     /* where the next page begins: it moves when one ends well */
     uint8_t *ways;       /* by partition; INDEX becomes RECORDS where values turn out to be large */
     /* True: the entry is to have no result. `settled`: W replicas have its version, which is no

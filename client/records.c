@@ -386,13 +386,22 @@ void records_detach_all(struct client *client)
     }
 }
 
+/* Returns true if an unfinished item may start again in the collection that now has the name. A
+ * read always may. A write may if the client has never sent one: no replica can have it, and the
+ * name may have been looked up in the outdated map of a seed. A retry with a token may have been
+ * applied. */
+static bool records_may_follow_name(const struct client *client, const struct item *item)
+{
+    return !records_write(item->call) || (!client->has_written && !item->token);
+}
+
 /* The map in force has no collection of that name, or another one: its id tells. What was written
  * under way belongs to the one that was meant, and ends. A read asks the one that has the name now.
  */
 static void records_lost_collection(struct client *client, struct records *call, bool found,
                                     struct kho_now now)
 {
-    bool again = found && !records_write(call) && records_widen(client, call);
+    bool again = found && records_widen(client, call);
     uint32_t left = call->all_ended ? call->held : call->count;
     bool ended = call->all_ended;
     for (uint32_t i = 0; left > 0; i++) {
@@ -402,7 +411,11 @@ static void records_lost_collection(struct client *client, struct records *call,
             item->slots = NULL;
         if (item->held) {
             item_background_end(client, item);
-        } else if (again && item->phase < ITEM_ENDED) {
+        } else if (again && item->phase < ITEM_ENDED && records_may_follow_name(client, item)) {
+            /* A write waits in a queue that belongs to its key in the old collection. */
+            if (item->phase == ITEM_LINED)
+                queue_remove(&item->link);
+            line_leave(client, item);
             records_locate(client, call, item);
             records_start_item(client, call, item, now);
         } else {

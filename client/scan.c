@@ -100,10 +100,8 @@ static void scan_list_end(struct client *client, struct kho_scan *scan)
 /* Finds the collection, at the first page that has a map. */
 static int scan_find(struct client *client, struct kho_scan *scan)
 {
-    struct map_collection collection;
     uint32_t count = client->map.partitions;
-    int index = map_collection_by_name(&client->map, scan->part.name);
-    if (index < 0)
+    if (map_collection_by_name(&client->map, scan->part.name) < 0)
         return KHO_ENOCOLLECTION;
     size_t bytes = count * (sizeof *scan->partitions + 1) + scan_ask_bytes(count);
     scan->partitions = client_allocate_zeroed(client, bytes);
@@ -112,11 +110,23 @@ static int scan_find(struct client *client, struct kho_scan *scan)
     scan->part.ways = (uint8_t *)(scan->partitions + count);
     scan->ask = scan->part.ways + count;
     scan->partition_count = count;
+    return 0;
+}
+
+/* Copies the collection's settings from the current map. The scan follows the name to another
+ * collection only until its first range has been listed. */
+static void scan_follow_name(const struct client *client, struct kho_scan *scan)
+{
+    struct map_collection collection;
+    int index = map_collection_by_name(&client->map, scan->part.name);
+    if (index < 0)
+        return;
     map_collection(&client->map, (uint32_t)index, &collection);
+    if (scan->part.bound && collection.id != scan->part.collection)
+        return;
     scan->part.collection = collection.id;
     scan->separator = collection.separator;
     scan->replicas = collection.replicas;
-    return 0;
 }
 
 /* --- Pages that are no listing's -------------------------------------------------------------- */
@@ -147,6 +157,7 @@ static int page_fill(struct client *client, struct scan_page *page, struct kho_n
 {
     struct kho_scan *scan = page->scan;
     int rc = scan->partition_count == 0 ? scan_find(client, scan) : 0;
+    scan_follow_name(client, scan);
     if (rc == 0 && scan->phase == SCAN_PLAN && !scan_asks(scan))
         rc = scan_plan(client, scan, now);
     if (rc == 0 && scan->phase == SCAN_PULL)

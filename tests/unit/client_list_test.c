@@ -580,6 +580,20 @@ static void test_many_deletes(void **state)
     fake_destroy(cluster);
 }
 
+/* A first page lists the collection that has the name now, even if the first map is outdated. */
+static void test_outdated_first_map(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open();
+    struct page page = {0};
+    fake_outdated_first_map(cluster);
+    fake_place(cluster, 1, "r0", "v", 1000);
+    fake_place(cluster, 2, "r0", "v", 1000);
+    assert_int_equal(list_page(cluster, &page, 10, 0), 0);
+    assert_int_equal(page.count, 1);
+    fake_destroy(cluster);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -600,6 +614,7 @@ int main(void)
         cmocka_unit_test(test_records_come_last),
         cmocka_unit_test(test_records_stall),
         cmocka_unit_test(test_many_deletes),
+        cmocka_unit_test(test_outdated_first_map),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -311,6 +311,29 @@ static void test_young_collection(void **state)
     fake_destroy(cluster);
 }
 
+/* The first writes of a client go to the collection that has the name now, in their order, even if
+ * its first map is outdated. Once it has written, a change of the name's owner fails a write. */
+static void test_first_map_names_another_collection(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open();
+    struct fake_done first, second;
+    fake_outdated_first_map(cluster);
+    fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, 0, &first);
+    fake_submit(cluster, CLIENT_PUT, "people", "k", "w", NULL, 0, &second);
+    fake_run(cluster, 5000, &second);
+    assert_true(first.come && second.come);
+    assert_int_equal(first.first.status, 0);
+    assert_int_equal(second.first.status, 0);
+    assert_in_range(fake_holders(cluster, "k", "w"), 2, 3);
+
+    cluster->names_swapped = true;
+    for (int i = 0; i < FAKE_NODES; i++)
+        fake_node_map(cluster, i, 3);
+    assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "x").first.status, KHO_ECOLLECTIONGONE);
+    fake_destroy(cluster);
+}
+
 /* A node that was readmitted under a new incarnation and a higher epoch brings that map itself. */
 static void test_readmitted_node_brings_the_map(void **state)
 {
@@ -364,6 +387,7 @@ int main(void)
         cmocka_unit_test(test_named_cluster),
         cmocka_unit_test(test_wrong_incarnation_and_rollback),
         cmocka_unit_test(test_young_collection),
+        cmocka_unit_test(test_first_map_names_another_collection),
         cmocka_unit_test(test_readmitted_node_brings_the_map),
         cmocka_unit_test(test_readmitted_alone),
     };

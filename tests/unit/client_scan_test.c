@@ -412,6 +412,17 @@ static void test_tags_fall_together(void **state)
     roster_fini(&client, &roster);
 }
 
+/* A scan returns the collection that has the name now, even if the first map is outdated. */
+static void test_outdated_first_map(void **state)
+{
+    (void)state;
+    struct scanning s;
+    begin(&s, LIE_NONE, false);
+    fake_outdated_first_map(s.cluster);
+    assert_int_equal(expect_each_once(&s), 0);
+    fake_destroy(s.cluster);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -424,6 +435,7 @@ int main(void)
         cmocka_unit_test(test_closed_before_told),
         cmocka_unit_test(test_other_partitions),
         cmocka_unit_test(test_tags_fall_together),
+        cmocka_unit_test(test_outdated_first_map),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -328,6 +328,17 @@ static inline void fake_place(struct fake_cluster *cluster, int node, const char
     assert_int_equal(fake_store(&cluster->nodes[node], &record, true), 0);
 }
 
+/* Gives a new client an outdated first map, which only node 0 still holds. In that map "people" is
+ * collection 2; on the other nodes it is collection 1. */
+static inline void fake_outdated_first_map(struct fake_cluster *cluster)
+{
+    cluster->names_swapped = true;
+    fake_node_map(cluster, 0, 1);
+    cluster->names_swapped = false;
+    fake_node_map(cluster, 1, 2);
+    fake_node_map(cluster, 2, 2);
+}
+
 /* How long it is since. */
 static inline uint64_t fake_elapsed_ms(const struct fake_cluster *cluster, uint64_t since_ns)
 {

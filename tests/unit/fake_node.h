@@ -118,6 +118,7 @@ struct fake_cluster {
     uint64_t allocations, fail_at, live;
     bool fail_on;          /* and every one after it */
     bool third_collection; /* in the maps made from now on */
+    bool names_swapped;    /* the same: the first two collections have exchanged their names */
     bool two_replicas;     /* of `events`, likewise */
     /* Of the maps, likewise; and who carries out the client's ops of the provider. */
     uint64_t etcd_id, etcd_since;
@@ -144,6 +145,10 @@ static uint8_t *fake_map(uint64_t epoch, const struct fake_cluster *cluster, siz
         {.name = "young", .id = 3, .replicas = 3, .separator = KHO_NO_SEPARATOR, .since = 2}};
     if (cluster->two_replicas)
         collections[1].replicas = 2;
+    if (cluster->names_swapped) {
+        snprintf(collections[0].name, sizeof collections[0].name, "events");
+        snprintf(collections[1].name, sizeof collections[1].name, "people");
+    }
     uint16_t table[FAKE_PARTITIONS * FAKE_NODES];
     uint32_t since[FAKE_PARTITIONS * FAKE_NODES];
     for (int i = 0; i < FAKE_NODES; i++) {
