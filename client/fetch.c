@@ -161,6 +161,8 @@ static void fetch_frame(struct client *client, struct request *request,
         fetch->serial; /* within a record's callback it may be stopped, started anew */
     int rc = 0;
     if (head->type == WIRE_DATA) {
+        if (len > 0)
+            request->deadline_ns = kho_max(request->deadline_ns, now.mono_ns + fetch->stall_ns);
         rc = fetch_large_data(client, fetch, head, body, len, now);
         if (rc != 0)
             fetch_fail(client, fetch, rc, now);

@@ -395,6 +395,7 @@ static void list_mend(struct client *client, struct list *list, struct kho_now n
     mend->entries = list->batch;
     mend->count = list->batch_count;
     mend->deadline_ns = kho_min(list->call.deadline_ns, now.mono_ns + (LIST_ASK_NS << list->late));
+    mend->stall_ns = LIST_ASK_NS << list->late;
     mend->record = list_mended_record;
     mend->end = list_mended;
     mend->owner = list;

@@ -149,6 +149,7 @@ void mend_read(struct client *client, struct mend *mend, struct kho_now now)
         column->fetch.node = mend->nodes[k];
         column->fetch.collection = mend->collection;
         column->fetch.deadline_ns = mend->deadline_ns;
+        column->fetch.stall_ns = mend->stall_ns;
         column->fetch.record = mend_fetched;
         column->fetch.end = mend_fetch_ended;
         column->fetch.owner = column;

@@ -594,6 +594,46 @@ static void test_outdated_first_map(void **state)
     fake_destroy(cluster);
 }
 
+/* A large value that keeps arriving is requested once, although it takes eight seconds. */
+static void test_slow_large_value(void **state)
+{
+    (void)state;
+    enum { SIZE = 800000, STEP_MS = 50, STEP_BYTES = 5000 };
+    char *value = (char *)calloc(SIZE + 1, 1);
+    memset(value, 'x', SIZE);
+    struct fake_cluster *cluster = begin(0);
+    struct page page = {.value = value};
+    place(cluster, 7, 0, 1, value, 1000);
+    list_begin(cluster, &page, "people", 1, 10000);
+    while (!page.done.come) {
+        struct client_op *op;
+        for (int i = 0; i < FAKE_CONNS; i++) {
+            struct fake_conn *conn = &cluster->conns[i];
+            if (!conn->open)
+                continue;
+            fake_work(cluster, conn);
+            size_t len = (size_t)kho_min(conn->out_len, STEP_BYTES);
+            if (len == 0)
+                continue;
+            client_received(cluster->client, i, conn->out, len, cluster->now);
+            conn->out_len -= len;
+            memmove(conn->out, conn->out + len, conn->out_len);
+        }
+        client_tick(cluster->client, cluster->now);
+        client_step_end(cluster->client, cluster->now);
+        while ((op = client_next_op(cluster->client)) != NULL)
+            fake_op(cluster, op);
+        fake_dones(cluster);
+        cluster->now.mono_ns += STEP_MS * CLIENT_MS_NS;
+    }
+    assert_int_equal(page.done.done.status, 0);
+    assert_int_equal(page.bytes, SIZE);
+    assert_int_equal(cluster->nodes[0].reads + cluster->nodes[1].reads + cluster->nodes[2].reads,
+                     1);
+    fake_destroy(cluster);
+    free(value);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -614,6 +654,7 @@ int main(void)
         cmocka_unit_test(test_records_come_last),
         cmocka_unit_test(test_records_stall),
         cmocka_unit_test(test_many_deletes),
+        cmocka_unit_test(test_slow_large_value),
         cmocka_unit_test(test_outdated_first_map),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
