@@ -31,10 +31,12 @@ uint64_t session_out_since(const struct session *session)
     return session->behind_since_ns != 0 ? kho_min(since, session->behind_since_ns) : since;
 }
 
-/* Returns true if the node is not the map's node. Waiting does not help until somebody acts. */
+/* Returns true if the node is not the map's node. Waiting does not help until somebody acts.
+ * While another incarnation sends its newer map, that is still open, because the map may name it.
+ */
 static bool wrong_node(const struct session *session)
 {
-    int error = serving(session) ? 0 : session->error;
+    int error = session->state == SESSION_UP ? 0 : session->error;
     return error == KHO_EINCARNATION || error == KHO_EROLLEDBACK || error == KHO_ECLUSTER ||
            error == KHO_EVERSION || error == KHO_ESHARD;
 }
