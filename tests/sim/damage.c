@@ -234,6 +234,16 @@ bool damage_zero_segment(struct sim *sim, struct kho_random *dice, struct vdisk 
     return segment_draw(dice, disk, &name) && damage_zero(sim, dice, disk, name);
 }
 
+bool damage_zero_tail(struct sim *sim, struct kho_random *dice, struct vdisk *disk)
+{
+    struct file_name name;
+    if (!segment_draw(dice, disk, &name))
+        return false;
+    uint64_t used = vdisk_used(disk, name);
+    uint64_t from = used - kho_min(used, 4096 * dice_between(dice, 1, 3));
+    return zero_range(sim, disk, name, kho_max(from - from % 4096, 4096), used);
+}
+
 bool damage_zero_checkpoint(struct sim *sim, struct vdisk *disk)
 {
     struct file_name name = {.kind = FILE_MANIFEST};

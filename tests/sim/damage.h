@@ -27,6 +27,9 @@ bool damage_zero(struct sim *sim, struct kho_random *dice, struct vdisk *disk,
                  struct file_name name);
 /* Does the same to a segment, in half of all cases to the one in which the log ends. */
 bool damage_zero_segment(struct sim *sim, struct kho_random *dice, struct vdisk *disk);
+/* Zeroes the last pages of a segment, mostly of the newest. That looks like an interrupted write.
+ */
+bool damage_zero_tail(struct sim *sim, struct kho_random *dice, struct vdisk *disk);
 /* Zeroes the manifest's checkpoint and leaves the rest of the file intact. */
 bool damage_zero_checkpoint(struct sim *sim, struct vdisk *disk);
 /* Truncates a segment within its part in use, or removes it. The node must be down. */

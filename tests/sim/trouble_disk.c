@@ -112,8 +112,11 @@ void trouble_while_down(struct workload *w, struct node *node)
     struct trouble *zero = &w->troubles[SIM_FAULT_zero];
     if (!node_weak(w, node) || node->cloned || w->swapped[0] >= 0)
         return;
-    if (zero->on && dice_below(&zero->dice, 2) == 0)
+    uint64_t what = zero->on ? dice_below(&zero->dice, 4) : 3;
+    if (what == 0)
         zero_log(zero, node);
+    else if (what < 3)
+        damage_zero_tail(w->sim, &zero->dice, disk_draw(zero, node));
     for (int fault = SIM_FAULT_truncate; fault <= SIM_FAULT_unlink; fault++) {
         struct trouble *t = &w->troubles[fault];
         if (t->on && (int32_t)node->index == w->weak && dice_below(&t->dice, 8) == 0)
