@@ -32,6 +32,8 @@
  * made anew holds none. */
 #include "change.h"
 
+#include "relay.h"
+
 #define CHANGE_TRIES    16u
 #define CHANGE_STRANGER 5u /* tries with a home that isn't the one of our map */
 #define CHANGE_PAUSE_NS (200 * CLIENT_MS_NS)
@@ -757,7 +759,14 @@ static void change_again(struct client *client, struct change *change, int cause
     case KHO_EBEHIND:
     case KHO_ENOMAP:
     case KHO_ENOTHOME:
-        if (change->phase == CHANGE_DECIDE && change->push.nodes == NULL) {
+        if (cause == KHO_ENOMAP && change->phase == CHANGE_DECIDE &&
+            !relay_may_be_first(client, &client->map, now)) {
+            /* The home node has lost its files, and our map may not be the last one it committed.
+             */
+            for (uint32_t i = 0; i < client->remote_count; i++)
+                (void)route_session(client, i, 0, now);
+            change->home_away = true;
+        } else if (change->phase == CHANGE_DECIDE && change->push.nodes == NULL) {
             change_bring_home(client, change, now);
             return;
         }

@@ -137,12 +137,7 @@ static bool relay_quorum_is_blocked(const struct client *client, uint64_t epoch,
 
 /* --- Rounds ----------------------------------------------------------------------------------- */
 
-/* Returns true if a node without a map may get `map` as its first. Such a node may have lost its
- * files, and it judges by its first map what it has lost. An outdated map would let it vote with no
- * data, so a majority of the other nodes must hold this map. The home node never gets its first map
- * from a relay, because it may have committed a later one. */
-static bool relay_may_be_first(const struct client *client, const struct map *map, uint32_t node,
-                               struct kho_now now)
+bool relay_may_be_first(const struct client *client, const struct map *map, struct kho_now now)
 {
     uint32_t holders = 0;
     for (uint32_t i = 0; i < client->remote_count; i++) {
@@ -151,7 +146,7 @@ static bool relay_may_be_first(const struct client *client, const struct map *ma
             return false;
         holders += view.epoch == map->epoch && view.hash == map->hash;
     }
-    return 2 * holders >= map->node_count && relay_member(client, map, node) != map->home;
+    return 2 * holders >= map->node_count;
 }
 
 /* Returns a session of the node if that node is behind `map` and accepts relays, else NULL. */
@@ -162,7 +157,9 @@ static struct session *relay_lagging(const struct client *client, const struct m
     if (view.session == NULL || view.session->foreign || view.epoch >= map->epoch ||
         (view.session->hello.features & KHO_FEATURE_RELAY) == 0)
         return NULL;
-    if (view.epoch == 0 && !relay_may_be_first(client, map, node, now))
+    /* A home node without a map has lost its files, and it may have committed a later map. */
+    if (view.epoch == 0 &&
+        (relay_member(client, map, node) == map->home || !relay_may_be_first(client, map, now)))
         return NULL;
     return relay_member(client, map, node) >= 0 ? view.session : NULL;
 }
