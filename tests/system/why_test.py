@@ -26,7 +26,7 @@ with open(path("lines.txt"), "wb") as file:
         file.write(noise(10000) + MARK + noise(10000) + b"\n")
     for _ in range(2000):
         file.write(random.randbytes(500).hex().encode() + b"\n")
-members.kho("import", "records", "lines.txt")
+members.kho("import", "records", "lines.txt", "--encoding", "binary")
 
 
 def why():
