@@ -15,7 +15,7 @@ a, b, c, d = members.members
 
 
 def noise(size):
-    return random.randbytes(size).replace(b"\n", b" ")
+    return random.randbytes(size).replace(b"\n", b" ").replace(b"\r", b" ")
 
 
 # The first will be lost: several, since where their partitions move is drawn with the cluster. Each is
