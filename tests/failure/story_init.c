@@ -172,7 +172,7 @@ void story_formats(void)
     } files[] = {
         {&format_deb822, "Package: a\nTag: x,\n y\n\n", 5, 5},
         {&format_jsonl, "{\"id\":\"\\u0061\",\"n\":[1,2.5],\"o\":{\"x\":null}}\n", 5, 5},
-        {&format_csv, "id,name\n", 5, 4},
+        {&format_csv, "id,name\na,b\n", 5, 5}, /* repeated headers are skipped */
         {&format_lines, "one\n", 5, 5},
         {&format_records, "3 5 e84582f5c8fe2c1351ad8f295ea71283\nkeyvalue\nend 1\n", 1, 1},
         /* One record of many pieces: the buffer grows. */
