@@ -360,7 +360,7 @@ int splitter_next(struct splitter *s, struct format_record *ret_record)
         s->json = (struct json_scan){0};
         if (rc == 1)
             *ret_record = record;
-        s->refused = rc == -EINVAL;
+        s->refused |= rc == -EINVAL;
         if (rc != 0)
             return rc;
     }

@@ -547,8 +547,10 @@ static int read_header(struct splitter *s, const struct format_record *row)
                              s->key);
     s->csv.columns = (size_t)columns;
     s->header = malloc(row->value_len);
-    if (s->header == NULL)
+    if (s->header == NULL) {
+        s->refused = true; /* Otherwise the next row would be taken for the header. */
         return splitter_fail(s, row->line, -ENOMEM, "there is not enough memory for the header");
+    }
     memcpy(s->header, row->value, row->value_len);
     s->header_len = row->value_len;
     return 0;
