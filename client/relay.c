@@ -19,10 +19,10 @@
 #define RELAY_DELAY_NS     (100 * CLIENT_MS_NS) /* before the first round; up to twice as long */
 #define RELAY_ROUND_NS     (200 * CLIENT_MS_NS)
 #define RELAY_PAUSE_MAX_NS (5000 * CLIENT_MS_NS)
-/* A reported epoch is recent for this long, and a node is silent after this long. */
-#define RELAY_RECENT_NS (500 * CLIENT_MS_NS)
-#define RELAY_PUSH_NS   (3000 * CLIENT_MS_NS)
-#define RELAY_DRAIN_NS  (200 * CLIENT_MS_NS) /* how long a closing client waits for responses */
+#define RELAY_RECENT_NS    (500 * CLIENT_MS_NS)  /* how long a reported epoch counts as recent */
+#define RELAY_SILENT_NS    (1200 * CLIENT_MS_NS) /* a busy node sends a heartbeat within this time */
+#define RELAY_PUSH_NS      (3000 * CLIENT_MS_NS)
+#define RELAY_DRAIN_NS     (200 * CLIENT_MS_NS) /* how long a closing client waits for responses */
 
 struct relay {
     uint64_t round_ns; /* when the next round is due; CLIENT_NEVER: none is */
@@ -108,7 +108,7 @@ static bool relay_serves_below(const struct client *client, uint32_t node, uint6
     for (uint32_t i = 0; i < remote->shards; i++) {
         const struct session *session = remote->sessions[i];
         if (session != NULL && session->way_count > 0 &&
-            now.mono_ns > session->asked_ns + RELAY_RECENT_NS)
+            now.mono_ns > kho_max(session->asked_ns, session->heard_ns) + RELAY_SILENT_NS)
             return false;
     }
     return view.session != NULL && view.epoch != 0 && view.epoch < epoch;
