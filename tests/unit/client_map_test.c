@@ -372,6 +372,25 @@ static void test_readmitted_alone(void **state)
     fake_destroy(cluster);
 }
 
+/* A call that finds a majority of readmitted nodes waits for their newer map instead of failing. */
+static void test_call_waits_for_readmitted_majority(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open();
+    fake_call(cluster, CLIENT_PUT, "k", "v");
+    for (int i = 0; i < FAKE_NODES; i++)
+        memset(cluster->nodes[i].incarnation.bytes, 90 + i, 16);
+    for (int i = 0; i < FAKE_NODES; i++) {
+        fake_node_map(cluster, i, 2);
+        cluster->nodes[i].durable = 0;
+        cluster->nodes[i].delay_ns = 200 * CLIENT_MS_NS;
+        fake_break(cluster, i);
+    }
+    assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "w").first.status, 0);
+    assert_int_equal(client_map(cluster->client)->epoch, 2);
+    fake_destroy(cluster);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -390,6 +409,7 @@ int main(void)
         cmocka_unit_test(test_first_map_names_another_collection),
         cmocka_unit_test(test_readmitted_node_brings_the_map),
         cmocka_unit_test(test_readmitted_alone),
+        cmocka_unit_test(test_call_waits_for_readmitted_majority),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -131,6 +131,9 @@ static void other_fields_are_bounded(void **state)
         next.since[1] = field == 5 ? 6 : 1;
         assert_int_equal(push(&current, &next, MAP_UNCONFIRMED), field == 0 ? 0 : KHO_EMAPLIMIT);
     }
+    draft_init(&next, 9); /* Skipping epochs does not allow another separator. */
+    next.collection.separator = '/';
+    assert_int_equal(push(&current, &next, MAP_COMMITTED), KHO_EMAPLIMIT);
     const char *reason = NULL;
     draft_init(&next, 6);
     const struct map *map = draft_map(&next);
