@@ -357,7 +357,7 @@ static int check_repetition(const struct connection *connection,
     struct map_node node;
     struct address address;
     if ((wanted->verb != KHO_NODE_ADD && wanted->verb != KHO_NODE_REPLACE) ||
-        !members_find(connection->client, name, &node) ||
+        wanted->address == NULL || !members_find(connection->client, name, &node) ||
         address_parse(wanted->address, strlen(wanted->address), &address) != NULL)
         return EXIT_DONE;
     bool old_missing = !members_have(connection->client, wanted->name);
