@@ -423,15 +423,38 @@ void serve_flush(struct serve *serve)
     serve_gone(serve);
 }
 
+/* Reverses the order in which connections wait for the memory of a large value. Senders often stall
+ * together, for example behind a failed switch, and the node notices a stall only after it has
+ * given the sender the memory. After one stall, the newest sender is the most likely to be alive.
+ */
+static void serve_reverse_large_waiters(struct serve *serve)
+{
+    struct queue reversed;
+    queue_init(&reversed);
+    QUEUE_FOREACH_SAFE (link, &serve->paused) {
+        if (KHO_CONTAINER_OF(link, struct conn, paused)->waiting != CONN_WAIT_LARGE)
+            continue;
+        queue_remove(link);
+        queue_push_front(&reversed, link);
+    }
+    queue_append_all(&serve->paused, &reversed);
+}
+
 void serve_tick(struct serve *serve)
 {
     if (serve->host.now.mono_ns < serve->host.sweep_at_ns)
         return;
-    bool owed = false, large_wanted = false;
+    bool owed = false, large_wanted = false, sender_stalled = false;
     QUEUE_FOREACH (link, &serve->paused)
         large_wanted |= KHO_CONTAINER_OF(link, struct conn, paused)->waiting == CONN_WAIT_LARGE;
-    QUEUE_FOREACH (link, &serve->host.in_use)
-        owed |= conn_sweep(KHO_CONTAINER_OF(link, struct conn, use), large_wanted);
+    QUEUE_FOREACH (link, &serve->host.in_use) {
+        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, use);
+        bool sending_value = conn->phase == CONN_OPEN && !queue_empty(&conn->assemblies);
+        owed |= conn_sweep(conn, large_wanted);
+        sender_stalled |= sending_value && conn->phase == CONN_CLOSING;
+    }
+    if (sender_stalled)
+        serve_reverse_large_waiters(serve);
     owed |= serve_restore_reserve(serve);
     serve->host.sweep_at_ns = owed ? serve->host.now.mono_ns + CONN_SWEEP_NS : UINT64_MAX;
 }

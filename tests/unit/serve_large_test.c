@@ -251,6 +251,28 @@ static void test_large_trickle(void **state)
     serving_destroy(s);
 }
 
+/* A live sender behind 24 stalled ones waits for one stall timeout, not for all of them. */
+static void test_large_stalled_senders(void **state)
+{
+    (void)state;
+    enum { STALLED = 24, LIVE = STALLED + 1 };
+    struct serving *s = serving_ready();
+    large_fill();
+    for (int32_t c = 1; c <= LIVE; c++)
+        serving_connect(s, c);
+    for (int32_t c = 1; c <= STALLED; c++)
+        large_begin(s, c, "key-1", KHO_VALUE_MAX);
+    uint64_t request = large_begin(s, LIVE, "key-2", KHO_VALUE_MAX);
+    serving_turn(s);
+    assert_false(s->conns[LIVE].receiving);
+    for (int second = 0; second < 6; second++)
+        serving_sleep(s, 1000);
+    assert_true(s->conns[1].closed);
+    assert_true(s->conns[LIVE].receiving);
+    large_end(s, LIVE, request, 0, KHO_VALUE_MAX);
+    serving_destroy(s);
+}
+
 /* Who doesn't take his answers gains no time by asking for more. */
 static void test_asks_on(void **state)
 {
@@ -277,6 +299,7 @@ int main(void)
         cmocka_unit_test(test_large_refused),
         cmocka_unit_test(test_large_bound),
         cmocka_unit_test(test_large_trickle),
+        cmocka_unit_test(test_large_stalled_senders),
         cmocka_unit_test(test_asks_on),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
