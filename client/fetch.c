@@ -161,8 +161,6 @@ static void fetch_frame(struct client *client, struct request *request,
         fetch->serial; /* within a record's callback it may be stopped, started anew */
     int rc = 0;
     if (head->type == WIRE_DATA) {
-        if (len > 0)
-            request->deadline_ns = kho_max(request->deadline_ns, now.mono_ns + fetch->stall_ns);
         rc = fetch_large_data(client, fetch, head, body, len, now);
         if (rc != 0)
             fetch_fail(client, fetch, rc, now);
@@ -219,6 +217,7 @@ int fetch_start(struct client *client, struct fetch *fetch, const struct fetch_a
         .body = fetch->body,
         .body_len = count * WIRE_READ_ASK,
         .deadline_ns = fetch->deadline_ns,
+        .stall_ns = fetch->stall_ns,
         .frame = fetch_frame,
         .end = fetch_ended,
         .owner = fetch,

@@ -32,7 +32,7 @@ struct fetch {
     uint32_t node; /* filled by the owner */
     uint32_t collection;
     uint64_t deadline_ns;
-    uint64_t stall_ns; /* each part of a large value leaves at least this long for the next one */
+    uint64_t stall_ns; /* see struct request */
     fetch_record_fn record;
     fetch_end_fn end;
     void *owner;

@@ -597,6 +597,7 @@ static void list_round(struct client *client, struct list *list, struct kho_now 
     merge->votes = list->read_quorum;
     merge->records = list_way(list, list->at.partition) == LIST_WAY_RECORDS;
     merge->deadline_ns = kho_min(list->call.deadline_ns, now.mono_ns + (LIST_ASK_NS << list->late));
+    merge->stall_ns = LIST_ASK_NS << list->late;
     merge->end = list_merged;
     merge->owner = list;
     if (merge_start(client, merge, now) != 0) {

@@ -70,7 +70,7 @@ struct mend {
     uint32_t count;
     uint64_t deadline_ns;
     uint64_t ask_ns;       /* each request has so long; 0: all until deadline_ns */
-    uint64_t stall_ns;     /* see struct fetch; if not 0, the owner enforces its own deadline */
+    uint64_t stall_ns;     /* see struct request; it can postpone the deadline of a read */
     struct pace *pace;     /* NULL: as fast as it goes, as many bytes at once as memory may hold */
     mend_record_fn record; /* may be NULL */
     mend_end_fn end;

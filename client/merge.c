@@ -445,6 +445,7 @@ static int merge_ask(struct client *client, struct merge *merge, uint32_t k, str
         .body = column->body,
         .body_len = WIRE_LIST_ASK,
         .deadline_ns = merge->deadline_ns,
+        .stall_ns = merge->stall_ns,
         .frame = merge_frame,
         .end = merge_ended,
         .owner = column,

@@ -79,6 +79,7 @@ struct merge {
     bool records;   /* one replica sends records along: with votes the first that is asked, */
     uint8_t source; /* else this column */
     uint64_t deadline_ns;
+    uint64_t stall_ns; /* see struct request; if not 0, the owner enforces its own deadline */
     merge_end_fn end;
     void *owner;
 

@@ -221,6 +221,7 @@ int plan_read(const struct kho_cluster_plan *from, struct plan *ret_plan, char *
     if (!address_list_check(from->addresses != NULL ? from->addresses : "", message, message_size))
         return -EINVAL;
     size_t count = address_list_count(from->addresses);
+    KHO_ASSERT(count > 0);
     if (count > KHO_MAP_NODES_MAX) {
         snprintf(message, message_size, "%zu nodes: at most %u", count, KHO_MAP_NODES_MAX);
         return -EINVAL;

@@ -197,7 +197,7 @@ static bool unit_mend(struct client *client, struct repair_unit *unit, struct kh
     mend->skip = layouts_all(merge->layouts) & (columns_t)~merge->answered;
     mend->entries = unit->entries;
     mend->count = count;
-    mend->ask_ns = REPAIR_ASK_NS;
+    mend->ask_ns = mend->stall_ns = REPAIR_ASK_NS;
     mend->pace = &unit->repair->pace;
     mend->end = unit_mended;
     mend->owner = unit;

@@ -381,8 +381,12 @@ void request_answered(struct client *client, struct session *session, const uint
     }
     uint64_t id = way->id;
     uint8_t type = way->type;
-    if (way->request != NULL)
+    if (way->request != NULL) {
         way->request->may_resend = false;
+        if (head.length > KHO_FRAME_HEAD)
+            way->request->deadline_ns =
+                kho_max(way->request->deadline_ns, now.mono_ns + way->request->stall_ns);
+    }
     if (way->request != NULL && way->request->frame != NULL)
         way->request->frame(client, way->request, &head, body, head.length - KHO_FRAME_HEAD, now);
     /* The handler may have broken the session (a map that retires it, a body of the wrong length):

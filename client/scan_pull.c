@@ -145,6 +145,7 @@ static void pull_ask(struct client *client, struct kho_scan *scan, struct kho_no
                                      .body = scan->ask,
                                      .body_len = scan_ask_bytes(scan->partition_count),
                                      .deadline_ns = now.mono_ns + SCAN_ASK_NS,
+                                     .stall_ns = SCAN_ASK_NS,
                                      .frame = pull_frame,
                                      .end = pull_ended,
                                      .owner = scan};

@@ -51,6 +51,7 @@ struct request {
         *data; /* WRITE_LARGE: the value, sent as DATA frames behind the body; else NULL */
     uint32_t data_len;
     uint64_t deadline_ns;   /* CLIENT_NEVER: none of its own */
+    uint64_t stall_ns;      /* each frame of the response leaves at least this long for the next */
     request_frame_fn frame; /* may be NULL: frames are skipped */
     request_end_fn end;
     void *owner;  /* the owner's own */

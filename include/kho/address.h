@@ -309,6 +309,7 @@ struct address_list {
  * row enclose an empty item, which the parser rejects: it is usually an unset shell variable. */
 static inline bool address_list_next(struct address_list *list)
 {
+    KHO_ASSERT(list->rest != NULL);
     const char *at = list->rest + strspn(list->rest, ADDRESS_SPACE);
     if (*at == '\0')
         return false;

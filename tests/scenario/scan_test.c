@@ -209,6 +209,24 @@ static void test_at_once(void **state)
     story_end(s);
 }
 
+/* On a slow link a streamed page takes longer than the timeout of one request. The scan waits while
+ * frames arrive, and does not fall back to reading records one by one. */
+static void test_slow_link(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 6);
+    write_keys(s, "records", 0, KEYS, 'a', 900);
+    struct scanning scanning = scan_open(s, 0);
+    scan_enter(&scanning);
+    uint64_t began_ns = s->sim.now_ns;
+    vnet_options(s->cluster->net)->chunk_bytes_max = 16;
+    vnet_options(s->cluster->net)->delay_ns = 8 * SIM_MS;
+    expect(&scanning, 0, KEYS, 'a');
+    assert_true(s->sim.now_ns - began_ns > SCAN_ASK_NS);
+    assert_int_equal(reads(s), 0);
+    story_end(s);
+}
+
 /* A scan whose collection is dropped and made anew doesn't end as if it were whole. */
 static void test_collection_goes(void **state)
 {
@@ -236,7 +254,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_passes),          cmocka_unit_test(test_overwritten),
         cmocka_unit_test(test_source_goes),     cmocka_unit_test(test_at_once),
-        cmocka_unit_test(test_collection_goes),
+        cmocka_unit_test(test_collection_goes), cmocka_unit_test(test_slow_link),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
