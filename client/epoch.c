@@ -109,11 +109,9 @@ static bool epoch_ripe(const struct client *client, struct kho_now now)
            epoch_refreshed(client, now);
 }
 
-static int epoch_follow(struct client *client, struct kho_now now)
+static int epoch_adopt_kept(struct client *client, struct kho_now now)
 {
     struct newer_map newer = client->newer;
-    if (newer.bytes == NULL || !epoch_ripe(client, now))
-        return 0;
     client->newer = (struct newer_map){0};
     int status = route_map_install(client, newer.bytes, newer.len, now);
     if (status >= 0) {
@@ -123,6 +121,12 @@ static int epoch_follow(struct client *client, struct kho_now now)
         client->newer = newer;
     }
     return status;
+}
+
+static int epoch_follow(struct client *client, struct kho_now now)
+{
+    bool ripe = client->newer.bytes != NULL && epoch_ripe(client, now);
+    return ripe ? epoch_adopt_kept(client, now) : 0;
 }
 
 static void epoch_ask_soon(struct client *client, struct kho_now now)
@@ -234,6 +238,10 @@ int epoch_map_heard(struct client *client, struct session *session, const uint8_
     int status = epoch_keep(client, &map, now);
     if (status < 0)
         return status;
+    /* The current map rejects a node with another incarnation, so calls would fail while the client
+     * waits for more holders. It adopts the newer map instead, unless it has already left it. */
+    if (session->foreign && !client->newer.left)
+        return epoch_adopt_kept(client, now);
     if (session->behind_since_ns == 0)
         epoch_ask_soon(client, now);
     return epoch_follow(client, now);

@@ -372,6 +372,28 @@ static void test_readmitted_alone(void **state)
     fake_destroy(cluster);
 }
 
+/* A client whose map is older than a node's incarnation adopts that node's map without waiting for
+ * slow nodes. If they turn out to be behind, it returns to their epoch and stays there. */
+static void test_readmitted_node_responds_first(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open();
+    fake_call(cluster, CLIENT_PUT, "k", "v");
+    memset(cluster->nodes[0].incarnation.bytes, 99, 16);
+    fake_node_map(cluster, 0, 2);
+    cluster->nodes[0].durable = 0;
+    cluster->nodes[1].delay_ns = cluster->nodes[2].delay_ns = 200 * CLIENT_MS_NS;
+    fake_break(cluster, 0);
+    fake_run(cluster, 100, NULL);
+    assert_int_equal(client_map(cluster->client)->epoch, 2);
+    assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "w").first.status, 0);
+    for (int i = 0; i < 100; i++) {
+        fake_run(cluster, 50, NULL);
+        assert_int_equal(client_map(cluster->client)->epoch, 1);
+    }
+    fake_destroy(cluster);
+}
+
 /* A call that finds a majority of readmitted nodes waits for their newer map instead of failing. */
 static void test_call_waits_for_readmitted_majority(void **state)
 {
@@ -409,6 +431,7 @@ int main(void)
         cmocka_unit_test(test_first_map_names_another_collection),
         cmocka_unit_test(test_readmitted_node_brings_the_map),
         cmocka_unit_test(test_readmitted_alone),
+        cmocka_unit_test(test_readmitted_node_responds_first),
         cmocka_unit_test(test_call_waits_for_readmitted_majority),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
