@@ -174,12 +174,27 @@ static int member_edit_nodes(struct member *member, struct change_parts *parts)
 
 /* --- What is ---------------------------------------------------------------------------------- */
 
+/* Returns true if the change starts to replace a node that was already drained, fully or in part.
+ * The new node then joins like any other, because the old one has too little to hand over. */
+static bool member_replaces_drained(const struct map *map, const struct member *member)
+{
+    struct map_node old, by = {.state = MAP_NODE_DRAINING};
+    int old_index = map_node_by_name(map, member->name),
+        by_index = map_node_by_name(map, member->by);
+    KHO_ASSERT(old_index >= 0);
+    map_node(map, (uint32_t)old_index, &old);
+    if (by_index >= 0)
+        map_node(map, (uint32_t)by_index, &by);
+    return map->previous_count == 0 && old.state == MAP_NODE_DRAINING &&
+           by.state == MAP_NODE_DRAINING;
+}
+
 /* The table that the nodes call for. Replacing leaves all others where they are. */
-static int member_target(const struct member *member, const struct change_parts *parts,
-                         uint16_t *ret_table)
+static int member_target(const struct client *client, const struct member *member,
+                         const struct change_parts *parts, uint16_t *ret_table)
 {
     const struct map_parts *p = &parts->parts;
-    if (member->verb != KHO_NODE_REPLACE)
+    if (member->verb != KHO_NODE_REPLACE || member_replaces_drained(&client->map, member))
         return placement_balance(parts->nodes, p->node_count, p->partitions, p->width, parts->table,
                                  ret_table);
     int from = parts_node(parts, member->name), to = parts_node(parts, member->by);
@@ -324,7 +339,7 @@ static int member_edit_layout(struct client *client, struct member *member,
     uint16_t *target = client_allocate(client, cells * sizeof *target);
     if (target == NULL)
         return -ENOMEM;
-    int rc = member_target(member, parts, target);
+    int rc = member_target(client, member, parts, target);
     if (rc == 0) {
         member_fullest(member, parts, target);
         rc = member_round(client, member, parts, target);
@@ -393,7 +408,7 @@ static int member_count_left(struct client *client, struct member *member,
     uint16_t *target = client_allocate(client, cells * sizeof *target);
     if (target == NULL)
         return -ENOMEM;
-    int rc = member_target(member, parts, target);
+    int rc = member_target(client, member, parts, target);
     if (rc == 0)
         member_fullest(member, parts, target);
     for (size_t at = 0; rc == 0 && at < cells; at += p->width) {

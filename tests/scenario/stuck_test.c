@@ -687,6 +687,23 @@ static void test_beside_a_full_round(void **state)
     story_end(s);
 }
 
+/* A node that replaces a drained node gets its target number of replicas instead of none. */
+static void test_drained_node_replaced(void **state)
+{
+    (void)state;
+    struct story *s = begin(1, 90);
+    char address[32];
+    snprintf(address, sizeof address, "n4:%u", VNET_PORT + 4u);
+    assert_int_equal(change_node(s, KHO_NODE_DRAIN, "n2", NULL, false), 0);
+    assert_int_equal(story_repair(s, NULL), 0);
+    assert_int_equal(replace(s, "n2", "n4", address), 0);
+    assert_int_equal(moving(s), 12); /* a quarter of 16 partitions times 3 replicas */
+    assert_int_equal(story_repair(s, NULL), 0);
+    story_expect_filled(s, s->client, "r", RECORDS);
+    story_expect_verified(s);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -705,6 +722,7 @@ int main(void)
         cmocka_unit_test(test_home_elsewhere),
         cmocka_unit_test(test_two_new_homes),
         cmocka_unit_test(test_old_map),
+        cmocka_unit_test(test_drained_node_replaced),
         cmocka_unit_test(test_home_comes_back),
         cmocka_unit_test(test_beside_a_full_round),
     };
