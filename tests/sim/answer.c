@@ -168,6 +168,11 @@ void answer_take(struct client_end *end, const struct client_done *done)
         return;
     a->status = done->status;
     copy_done(a, done);
+    sim_mix(sim, (uint32_t)done->status);
+    for (size_t i = 0; a->results != NULL && i < a->count; i++) {
+        sim_mix(sim, (uint32_t)a->results[i].status);
+        sim_mix(sim, a->results[i].version.counter ^ XXH3_64bits(a->results[i].hash, 16));
+    }
     answer_end(a, sim->now_ns);
 }
 

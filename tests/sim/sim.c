@@ -93,23 +93,23 @@ bool sim_run(struct sim *sim, uint64_t until_ns, const bool *done)
 
 void sim_trace(struct sim *sim, const char *format, ...)
 {
+    if (sim->listen == NULL && !sim->story)
+        return;
     char line[512];
     va_list arguments;
     va_start(arguments, format);
-    int n = vsnprintf(line, sizeof line, format, arguments);
+    vsnprintf(line, sizeof line, format, arguments);
     va_end(arguments);
-    size_t len = n < 0 ? 0 : kho_min((uint64_t)n, sizeof line - 1);
-    sim->trace = XXH3_64bits_withSeed(line, len, sim->trace ^ sim->now_ns);
     if (sim->listen != NULL)
         sim->listen(sim->listener, sim->now_ns, line);
     if (sim->story)
         printf("%12.6f %s\n", (double)sim->now_ns / 1e9, line);
 }
 
-void sim_mix(struct sim *sim, uint64_t hash)
+void sim_mix(struct sim *sim, uint64_t value)
 {
-    uint64_t state = sim->trace ^ hash;
-    sim->trace = kho_splitmix(&state);
+    uint64_t state = (sim->hash + sim->now_ns) ^ value;
+    sim->hash = kho_splitmix(&state);
 }
 
 void sim_give_back(void *bytes, size_t len)

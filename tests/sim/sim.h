@@ -2,7 +2,8 @@
  *
  * One process, one thread: everything that happens is a call at a moment of virtual time. Calls of
  * the same moment run in the order in which they were asked for, so a seed decides a run to the
- * byte. All that matters is told to the trace; its hash is the run's fingerprint. */
+ * byte. The run's hash covers the network bytes, the disk bytes and the outcomes of calls, with
+ * their times. It covers no text, so a change that only renames or rewords leaves it unchanged. */
 #ifndef KHO_SIM_SIM_H
 #define KHO_SIM_SIM_H
 
@@ -114,8 +115,8 @@ struct sim {
     size_t heap_count, heap_room;
     uint64_t orders;
     uint64_t steps;
-    uint64_t trace; /* hash of all trace lines so far, and of what was sent and written */
-    bool story;     /* print them */
+    uint64_t hash; /* of everything that sim_mix() was given */
+    bool story;    /* print the trace */
     /* Is told each line of it; NULL: nobody is. Neither changes the hash. */
     void (*listen)(void *listener, uint64_t now_ns, const char *line);
     void *listener;
@@ -136,8 +137,8 @@ bool sim_step(struct sim *sim);
 bool sim_run(struct sim *sim, uint64_t until_ns, const bool *done);
 
 void sim_trace(struct sim *sim, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Bytes that a core sent or wrote are part of the fingerprint by their hash. */
-void sim_mix(struct sim *sim, uint64_t hash);
+/* Adds a number and the current time to the run's hash. */
+void sim_mix(struct sim *sim, uint64_t value);
 /* Frees bytes that a core was lent for a call, as noise: whoever still reads them shows, with or
  * without a sanitizer. */
 void sim_give_back(void *bytes, size_t len);

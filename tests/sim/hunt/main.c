@@ -9,7 +9,7 @@
 
 static const char help[] =
     "kho-sim SEED               one run; if it breaks a promise, the shortest story of it\n"
-    "kho-sim --replay SEED      the same run twice: both must have the same trace\n"
+    "kho-sim --replay SEED      the same run twice: both must have the same hash\n"
     "kho-sim --seeds A..[B]     all runs from A to B, or on and on\n"
     "\n"
     "  --without FAULT,...      leaves faults out (all: all of them)\n"
@@ -37,8 +37,8 @@ struct options {
 
 static void print_result(const struct run_result *r)
 {
-    printf("seed %llu trace %016llx: %llu ok, %llu failed, %llu in doubt, %.1f s, %llu steps;",
-           (unsigned long long)r->seed, (unsigned long long)r->trace,
+    printf("seed %llu hash %016llx: %llu ok, %llu failed, %llu in doubt, %.1f s, %llu steps;",
+           (unsigned long long)r->seed, (unsigned long long)r->hash,
            (unsigned long long)r->records_ok, (unsigned long long)r->records_failed,
            (unsigned long long)r->records_doubtful, (double)r->now_ns / 1e9,
            (unsigned long long)r->steps);
@@ -111,11 +111,11 @@ static int run_twice(const struct options *o)
     struct run_result first, second;
     run_one(o, &first);
     run_one(o, &second);
-    if (first.trace != second.trace)
-        printf("seed %llu isn't replayed: traces %016llx and %016llx\n",
-               (unsigned long long)o->seed, (unsigned long long)first.trace,
-               (unsigned long long)second.trace);
-    return first.broke || second.broke || first.trace != second.trace;
+    if (first.hash != second.hash)
+        printf("seed %llu does not replay: the hashes are %016llx and %016llx\n",
+               (unsigned long long)o->seed, (unsigned long long)first.hash,
+               (unsigned long long)second.hash);
+    return first.broke || second.broke || first.hash != second.hash;
 }
 
 static int run_range(const struct options *o)

@@ -20,7 +20,7 @@ static void run_workload(struct sim *sim, const struct limits *limits, struct ru
     KHO_ASSERT(w != NULL);
     workload_run_limited(w, sim, limits);
     *r = (struct run_result){.seed = sim->seed,
-                             .trace = sim->trace,
+                             .hash = sim->hash,
                              .now_ns = sim->now_ns,
                              .steps = sim->steps,
                              .calls = w->calls_made,

@@ -9,7 +9,7 @@
 #include "tests/sim/workload.h"
 
 struct run_result {
-    uint64_t seed, trace;
+    uint64_t seed, hash;
     uint64_t now_ns, steps;        /* virtual time at the end; calls of the queue */
     uint64_t cpu_ns, memory_bytes; /* of a run apart; the most that it had */
     uint64_t calls;                /* of clients */
