@@ -1,6 +1,6 @@
 # libkho: the pure core (kho_client_core), the libuv driver with the public API, and the command
 # line, which stands on the public API alone.
-set(KHO_CLIENT_DRIVER api.c uv.c uv_net.c uv_init.c uv_etcd.c uv_etcd_json.c blocking.c)
+set(KHO_CLIENT_DRIVER api.c uv.c uv_net.c uv_etcd.c uv_etcd_json.c blocking.c)
 
 file(GLOB KHO_CLIENT_CORE RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS *.c)
 list(REMOVE_ITEM KHO_CLIENT_CORE ${KHO_CLIENT_DRIVER})

@@ -14,26 +14,14 @@
  * They fail as change.c and push.c do; readmit with -ENOENT (no such node), -EALREADY (its
  * incarnation is the map's, and it has a map), KHO_ECLUSTER (another cluster's node), -EEXIST
  * (another node of the map answers there), KHO_EINCARNATION (an old folder). */
-#include "change.h"
+#include "admin_call.h"
 
 #include "epoch.h"
 
 #define ADMIN_PAUSE_NS (100 * CLIENT_MS_NS)
 
-enum admin_phase { ADMIN_WAIT, ADMIN_ASK, ADMIN_CHANGE, ADMIN_PUSH, ADMIN_ENDED };
-
-/* Allowed moves, as bits of the phases that may follow. */
-static const uint8_t admin_moves[] = {
-    [ADMIN_WAIT] = 1u << ADMIN_ASK | 1u << ADMIN_CHANGE | 1u << ADMIN_PUSH | 1u << ADMIN_ENDED,
-    [ADMIN_ASK] = 1u << ADMIN_WAIT | 1u << ADMIN_CHANGE | 1u << ADMIN_ENDED,
-    [ADMIN_CHANGE] = 1u << ADMIN_PUSH | 1u << ADMIN_ENDED,
-    [ADMIN_PUSH] = 1u << ADMIN_WAIT | 1u << ADMIN_CHANGE | 1u << ADMIN_ENDED,
-    [ADMIN_ENDED] = 0,
-};
-
 struct admin {
-    struct call call;
-    enum admin_phase phase;
+    struct admin_call base;
     char name[KHO_NAME_MAX + 1]; /* of the node */
     struct change change;
     struct push push;
@@ -47,19 +35,14 @@ struct admin {
     int new_home; /* where the node was the map's home and has no map any more */
 };
 
-static struct admin *admin_of(struct call *call)
+static struct admin *admin_of(struct admin_call *base)
 {
-    return KHO_CONTAINER_OF(call, struct admin, call);
+    return KHO_CONTAINER_OF(base, struct admin, base);
 }
 
-static void admin_move(struct admin *admin, enum admin_phase to)
+static void admin_stop(struct client *client, struct admin_call *base)
 {
-    KHO_ASSERT((admin_moves[admin->phase] & (1u << to)) != 0);
-    admin->phase = to;
-}
-
-static void admin_stop(struct client *client, struct admin *admin)
-{
+    struct admin *admin = admin_of(base);
     if (admin->asked)
         request_drop(client, &admin->request);
     admin->asked = false;
@@ -67,26 +50,9 @@ static void admin_stop(struct client *client, struct admin *admin)
     push_stop(client, &admin->push);
 }
 
-static void admin_end(struct client *client, struct admin *admin, int status)
-{
-    admin_stop(client, admin);
-    admin_move(admin, ADMIN_ENDED);
-    call_end(client, &admin->call, status);
-}
-
-/* One timer serves the deadline and what the change waits for. */
-static void admin_timer_set(struct client *client, struct admin *admin)
-{
-    if (admin->phase != ADMIN_ENDED)
-        call_timer_set(client, &admin->call,
-                       kho_min(admin->call.deadline_ns, admin->change.wake_ns));
-}
-
 static void admin_look_again(struct client *client, struct admin *admin, struct kho_now now)
 {
-    admin_move(admin, ADMIN_WAIT);
-    call_timer_set(client, &admin->call,
-                   kho_min(now.mono_ns + ADMIN_PAUSE_NS, admin->call.deadline_ns));
+    admin_call_retry(client, &admin->base, now.mono_ns + ADMIN_PAUSE_NS);
 }
 
 /* --- Push ------------------------------------------------------------------------------------- */
@@ -98,17 +64,16 @@ static void admin_pushed(struct client *client, struct push *push, struct kho_no
     struct admin *admin = push->owner;
     if (push->waiting > 0)
         return;
-    bool readmit = admin->call.done.verb == CLIENT_READMIT;
+    bool readmit = admin->base.call.done.verb == CLIENT_READMIT;
     KHO_ASSERT(!readmit || admin->node < push->node_count);
     int status = readmit ? push->nodes[admin->node].status : push->error;
     if (readmit && status == KHO_EEPOCHOLD) {
-        admin_end(client, admin, 0); /* it took a newer one, which names it, too */
+        admin_call_end(client, &admin->base, 0, now); /* it took a newer one, which names it, too */
         return;
     }
     if (push->error == KHO_EEPOCHOLD) { /* a newer map is in force: that one then */
         push_stop(client, push);
-        admin_move(admin, ADMIN_WAIT);
-        call_timer_set(client, &admin->call, now.mono_ns);
+        admin_call_retry(client, &admin->base, now.mono_ns);
         return;
     }
     if (push_forked(push) && !admin->raised) {
@@ -120,28 +85,27 @@ static void admin_pushed(struct client *client, struct push *push, struct kho_no
     if (status == KHO_EBUSY)
         admin_look_again(client, admin, now);
     else
-        admin_end(client, admin, status);
+        admin_call_end(client, &admin->base, status, now);
 }
 
 static void admin_push(struct client *client, struct admin *admin, struct kho_now now)
 {
-    uint64_t left = admin->call.deadline_ns - now.mono_ns;
+    uint64_t left = admin->base.call.deadline_ns - now.mono_ns;
     /* The map may have become another one since: nodes leave, and those behind them move up. */
-    if (admin->call.done.verb == CLIENT_READMIT) {
+    if (admin->base.call.done.verb == CLIENT_READMIT) {
         int index = map_node_by_name(&client->map, admin->name);
         if (index < 0) {
-            admin_end(client, admin, -ENOENT);
+            admin_call_end(client, &admin->base, -ENOENT, now);
             return;
         }
         admin->node = (uint32_t)index;
     }
-    admin_move(admin, ADMIN_PUSH);
     /* A little before the call's own end, so that it is told which way it went. */
     admin->push.deadline_ns = now.mono_ns + (left - left / 8);
     admin->push.told = admin_pushed;
     admin->push.owner = admin;
     if (push_start(client, &admin->push, &client->map, -1, -1, now) != 0)
-        admin_end(client, admin, -ENOMEM);
+        admin_call_end(client, &admin->base, -ENOMEM, now);
 }
 
 /* --- Change ----------------------------------------------------------------------------------- */
@@ -199,28 +163,18 @@ static void admin_changed(struct client *client, struct change *change, int stat
     if (status == 0)
         admin_push(client, admin, now);
     else
-        admin_end(client, admin, status);
-    admin_timer_set(client, admin);
-}
-
-static void admin_wake(struct client *client, struct change *change)
-{
-    admin_timer_set(client, change->owner);
+        admin_call_end(client, &admin->base, status, now);
+    admin_call_set_timer(client, &admin->base);
 }
 
 static void admin_change(struct client *client, struct admin *admin, struct kho_now now)
 {
-    admin_move(admin, ADMIN_CHANGE);
-    admin->change.edit = admin->raised ? change_raise : admin_edit_readmit;
-    admin->change.end = admin_changed;
-    admin->change.wake = admin_wake;
-    admin->change.owner = admin;
-    admin->change.deadline_ns = admin->call.deadline_ns;
-    admin->change.lost_home = -1;
+    admin_call_prepare_change(&admin->base, &admin->change,
+                              admin->raised ? change_raise : admin_edit_readmit, admin_changed);
     int rc = change_start(client, &admin->change, now);
     if (rc != 0)
-        admin_end(client, admin, rc);
-    admin_timer_set(client, admin);
+        admin_call_end(client, &admin->base, rc, now);
+    admin_call_set_timer(client, &admin->base);
 }
 
 /* Who is at the address is known. A lost home needs another first, which may take a moment to
@@ -261,12 +215,13 @@ static void admin_judge(struct client *client, struct admin *admin, struct sessi
         /* The map names it and hasn't reached it: an earlier readmit stopped half-way. */
         admin->decided = newest && status == 0 && session->epoch == 0;
         if (newest && !admin->decided)
-            admin_end(client, admin, status == 0 || status == KHO_EROLLEDBACK ? -EALREADY : status);
+            admin_call_end(client, &admin->base,
+                           status == 0 || status == KHO_EROLLEDBACK ? -EALREADY : status, now);
         else
             admin_look_again(client, admin, now);
     } else if (!kho_id_is_zero(&hello->cluster) &&
                !kho_id_equal(&hello->cluster, &client->map.cluster)) {
-        admin_end(client, admin, KHO_ECLUSTER);
+        admin_call_end(client, &admin->base, KHO_ECLUSTER, now);
     } else if (status == 0) {
         admin_look_again(client, admin, now); /* it brought a newer map */
     } else {
@@ -283,11 +238,11 @@ static void admin_asked(struct client *client, struct request *request, int stat
     admin->asked = false;
     struct session *session = index >= 0 ? route_session(client, (uint32_t)index, 0, now) : NULL;
     if (session == NULL)
-        admin_end(client, admin, index < 0 ? -ENOENT : -ENOMEM);
+        admin_call_end(client, &admin->base, index < 0 ? -ENOENT : -ENOMEM, now);
     else if (status == KHO_EUNAVAILABLE && !session_unavailable(client, session, now))
         admin_look_again(client, admin, now); /* the connection broke: who answers now? */
     else if (!session->hello_known)
-        admin_end(client, admin, status != 0 ? status : KHO_EUNAVAILABLE);
+        admin_call_end(client, &admin->base, status != 0 ? status : KHO_EUNAVAILABLE, now);
     else
         admin_judge(client, admin, session, status, now);
 }
@@ -295,12 +250,11 @@ static void admin_asked(struct client *client, struct request *request, int stat
 static void admin_ask(struct client *client, struct admin *admin, struct kho_now now)
 {
     int index = map_node_by_name(&client->map, admin->name);
-    uint64_t left = admin->call.deadline_ns - now.mono_ns;
+    uint64_t left = admin->base.call.deadline_ns - now.mono_ns;
     if (index < 0) {
-        admin_end(client, admin, -ENOENT);
+        admin_call_end(client, &admin->base, -ENOENT, now);
         return;
     }
-    admin_move(admin, ADMIN_ASK);
     admin->node = (uint32_t)index;
     admin->new_home = -1;
     admin->request = (struct request){
@@ -312,80 +266,24 @@ static void admin_ask(struct client *client, struct admin *admin, struct kho_now
     int rc = request_send(client, &admin->request, admin->node, 0, now);
     admin->asked = rc == 0;
     if (rc != 0)
-        admin_end(client, admin, rc);
+        admin_call_end(client, &admin->base, rc, now);
 }
 
 /* --- The calls -------------------------------------------------------------------------------- */
 
-static void admin_start(struct client *client, struct admin *admin, struct kho_now now)
+static void admin_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
-    call_timer_set(client, &admin->call, admin->call.deadline_ns);
-    if (admin->call.done.verb == CLIENT_MAP_PUSH || admin->decided)
+    struct admin *admin = admin_of(base);
+    if (admin->base.call.done.verb == CLIENT_MAP_PUSH || admin->decided)
         admin_push(client, admin, now);
     else
         admin_ask(client, admin, now);
 }
 
-static void admin_timer(struct client *client, struct call *call, struct kho_now now)
-{
-    struct admin *admin = admin_of(call);
-    if (admin->phase == ADMIN_CHANGE)
-        change_tick(client, &admin->change, now);
-    if (admin->phase == ADMIN_ENDED)
-        return;
-    if (now.mono_ns >= call->deadline_ns)
-        admin_end(client, admin,
-                  !client_has_map(client) && client->map_error != 0 ? client->map_error
-                                                                    : KHO_EDEADLINE);
-    else if (admin->phase == ADMIN_WAIT && client_has_map(client))
-        admin_start(client, admin, now);
-    else
-        admin_timer_set(client, admin);
-}
-
-static void admin_cancel(struct client *client, struct call *call, struct kho_now now)
-{
-    (void)now;
-    admin_end(client, admin_of(call), KHO_ECANCELED);
-}
-
-static void admin_map_changed(struct client *client, struct call *call, struct kho_now now)
-{
-    if (admin_of(call)->phase == ADMIN_WAIT)
-        call_timer_set(client, call, now.mono_ns);
-}
-
-static void admin_release(struct client *client, struct call *call)
-{
-    struct admin *admin = admin_of(call);
-    admin_stop(client, admin);
-    client_release(client, admin);
-}
-
-static const struct call_kind admin_kind = {
-    .timer = admin_timer,
-    .cancel = admin_cancel,
-    .map_changed = admin_map_changed,
-    .release = admin_release,
+static const struct admin_kind admin_kind = {
+    .start = admin_start,
+    .stop = admin_stop,
 };
-
-static int admin_begin(struct client *client, struct admin *admin, enum client_verb verb,
-                       uint32_t deadline_ms, void *context, struct kho_now now,
-                       kho_call_id *ret_call)
-{
-    admin->phase = ADMIN_WAIT;
-    admin->change.wake_ns = CLIENT_NEVER;
-    int rc = call_begin(client, &admin->call, &admin_kind, verb, deadline_ms, context, now);
-    if (rc != 0) {
-        client_release(client, admin);
-        return rc;
-    }
-    if (ret_call != NULL)
-        *ret_call = admin->call.done.call;
-    if (client_has_map(client))
-        call_timer_set(client, &admin->call, now.mono_ns);
-    return 0;
-}
 
 int client_map_push(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
                     kho_call_id *ret_call)
@@ -393,7 +291,8 @@ int client_map_push(struct client *client, uint32_t deadline_ms, void *context, 
     struct admin *admin = client_allocate_zeroed(client, sizeof *admin);
     if (admin == NULL)
         return -ENOMEM;
-    return admin_begin(client, admin, CLIENT_MAP_PUSH, deadline_ms, context, now, ret_call);
+    return admin_call_submit(client, &admin->base, &admin_kind, CLIENT_MAP_PUSH, deadline_ms,
+                             context, now, ret_call);
 }
 
 int client_readmit(struct client *client, const char *node, uint32_t deadline_ms, void *context,
@@ -405,5 +304,6 @@ int client_readmit(struct client *client, const char *node, uint32_t deadline_ms
     if (admin == NULL)
         return -ENOMEM;
     memcpy(admin->name, node, strlen(node));
-    return admin_begin(client, admin, CLIENT_READMIT, deadline_ms, context, now, ret_call);
+    return admin_call_submit(client, &admin->base, &admin_kind, CLIENT_READMIT, deadline_ms,
+                             context, now, ret_call);
 }

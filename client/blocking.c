@@ -337,11 +337,18 @@ static int job_wait(struct job *job)
     return status;
 }
 
+static bool usable(const struct kho_blocking *b)
+{
+    return b != NULL && b->forks == api_forks();
+}
+
 /* Hands a job to the loop and waits for its end. The wake-up is sent under the lock: the loop may
  * close what it is sent through as soon as it has seen the last job. */
 static int job_run(struct job *job, uint32_t deadline_ms)
 {
     struct kho_blocking *b = job->blocking;
+    if (!usable(b))
+        return KHO_ECLOSED;
     if (deadline_ms == 0)
         deadline_ms = b->deadline_ms;
     job->deadline_ns = api_now().mono_ns + (uint64_t)deadline_ms * 1000000u;
@@ -357,9 +364,16 @@ static int job_run(struct job *job, uint32_t deadline_ms)
     return status;
 }
 
-static bool usable(const struct kho_blocking *b)
+/* Runs a job that produces results. The caller owns them on success. */
+static int job_run_for_results(struct job *job, uint32_t deadline_ms,
+                               struct kho_results **ret_results)
 {
-    return b != NULL && b->forks == api_forks();
+    int error = job_run(job, deadline_ms);
+    if (error != 0)
+        api_release(&job->blocking->heap, job->results);
+    else
+        *ret_results = &job->results->shown;
+    return error;
 }
 
 /* The thread takes no signals but those that its own faults raise: the program's handlers run in
@@ -493,13 +507,7 @@ static int blocking_records(struct kho_blocking *client, records_call call, cons
         if (job.results == NULL)
             return -ENOMEM;
     }
-    int error = job_run(&job, deadline_ms);
-    if (error != 0) {
-        api_release(&client->heap, job.results);
-        return error;
-    }
-    *ret_results = &job.results->shown;
-    return 0;
+    return job_run_for_results(&job, deadline_ms, ret_results);
 }
 
 int kho_blocking_put(struct kho_blocking *client, const char *collection,
@@ -551,13 +559,7 @@ int kho_blocking_list(struct kho_blocking *client, const char *collection,
                       .from = from,
                       .count = limit,
                       .flags = flags};
-    int error = job_run(&job, deadline_ms);
-    if (error != 0) {
-        api_release(&client->heap, job.results);
-        return error;
-    }
-    *ret_results = &job.results->shown;
-    return 0;
+    return job_run_for_results(&job, deadline_ms, ret_results);
 }
 
 int kho_blocking_scan(struct kho_blocking *client, const char *collection, size_t memory_max,
@@ -594,13 +596,11 @@ size_t kho_blocking_peer_errors(struct kho_blocking *client, struct kho_peer_err
 {
     struct job job = {
         .kind = JOB_PEER_ERRORS, .blocking = client, .errors = ret_errors, .count = capacity};
-    return usable(client) && job_run(&job, 0) == 0 ? job.count : 0;
+    return job_run(&job, 0) == 0 ? job.count : 0;
 }
 
 int kho_blocking_flush(struct kho_blocking *client, uint32_t deadline_ms)
 {
-    if (!usable(client))
-        return KHO_ECLOSED;
     struct job job = {.kind = JOB_FLUSH, .blocking = client};
     return job_run(&job, deadline_ms);
 }
@@ -608,8 +608,6 @@ int kho_blocking_flush(struct kho_blocking *client, uint32_t deadline_ms)
 int kho_blocking_collection_create(struct kho_blocking *client, const char *name, int separator,
                                    unsigned replicas, uint32_t deadline_ms)
 {
-    if (!usable(client))
-        return KHO_ECLOSED;
     struct job job = {.kind = JOB_CREATE,
                       .blocking = client,
                       .collection = name,

@@ -85,6 +85,23 @@ int call_begin(struct client *client, struct call *call, const struct call_kind 
     return 0;
 }
 
+int call_submit(struct client *client, struct call *call, const struct call_kind *kind,
+                enum client_verb verb, uint32_t deadline_ms, void *context, struct kho_now now,
+                kho_call_id *ret_call)
+{
+    int rc = call_begin(client, call, kind, verb, deadline_ms, context, now);
+    if (rc != 0)
+        call_free(client, call);
+    else if (ret_call != NULL)
+        *ret_call = call->done.call;
+    return rc;
+}
+
+void call_free(struct client *client, struct call *call)
+{
+    client_release(client, call);
+}
+
 void call_forget(struct client *client, struct call *call)
 {
     struct call_table *table = &client->table;
@@ -122,12 +139,7 @@ void client_cancel(struct client *client, kho_call_id id, struct kho_now now)
 
 /* --- Progress --------------------------------------------------------------------------------- */
 
-static void progress_release(struct client *client, struct call *call)
-{
-    client_release(client, call);
-}
-
-static const struct call_kind progress_kind = {.release = progress_release};
+static const struct call_kind progress_kind = {.release = call_free};
 
 void call_progress(struct client *client, struct call *call)
 {

@@ -41,8 +41,8 @@ static void client_options_take(struct client *client, const struct kho_options 
     client->compress_min = options->compress_min != 0 ? options->compress_min : CLIENT_COMPRESS_MIN;
 }
 
-int client_create(const struct kho_options *options, uint64_t seed, struct kho_now now,
-                  struct client **ret_client)
+int client_create_unseeded(const struct kho_options *options, uint64_t seed, struct kho_now now,
+                           struct client **ret_client)
 {
     struct client boot = {.heap = options->heap};
     if (options->zone != NULL && strlen(options->zone) >= sizeof boot.zone)
@@ -72,8 +72,21 @@ int client_create(const struct kho_options *options, uint64_t seed, struct kho_n
     client->piece = (uint8_t *)client_allocate(client, KHO_PIECE_MAX);
     if (client->has_provider)
         client->watch = watch_create(client, now);
-    bool lacks = client->piece == NULL || (client->has_provider && client->watch == NULL);
-    int status = !lacks ? route_open(client, options->cluster, now) : -ENOMEM;
+    if (client->piece == NULL || (client->has_provider && client->watch == NULL)) {
+        client_destroy(client);
+        return -ENOMEM;
+    }
+    *ret_client = client;
+    return 0;
+}
+
+int client_create(const struct kho_options *options, uint64_t seed, struct kho_now now,
+                  struct client **ret_client)
+{
+    struct client *client = NULL;
+    int status = client_create_unseeded(options, seed, now, &client);
+    if (status == 0)
+        status = route_open(client, options->cluster, now);
     if (status != 0) {
         client_destroy(client);
         return status;
@@ -302,17 +315,12 @@ static void opened_map_changed(struct client *client, struct call *call, struct 
     call_end(client, call, 0);
 }
 
-static void opened_release(struct client *client, struct call *call)
-{
-    client_release(client, call);
-}
-
 static const struct call_kind opened_kind = {
     .timer = opened_timer,
     .cancel = opened_cancel,
     .map_changed = opened_map_changed,
     .older_will_do = true,
-    .release = opened_release,
+    .release = call_free,
 };
 
 int client_opened(struct client *client, void *context, struct kho_now now, kho_call_id *ret_call)
@@ -320,12 +328,9 @@ int client_opened(struct client *client, void *context, struct kho_now now, kho_
     struct call *call = (struct call *)client_allocate_zeroed(client, sizeof *call);
     if (call == NULL)
         return -ENOMEM;
-    int status = call_begin(client, call, &opened_kind, CLIENT_OPENED, 0, context, now);
-    if (status != 0) {
-        client_release(client, call);
+    int status = call_submit(client, call, &opened_kind, CLIENT_OPENED, 0, context, now, ret_call);
+    if (status != 0)
         return status;
-    }
-    *ret_call = call->done.call;
     if (client_has_map(client))
         call_end(client, call, 0);
     return 0;
@@ -369,15 +374,10 @@ static void flush_cancel(struct client *client, struct call *call, struct kho_no
     flush_end(client, KHO_CONTAINER_OF(call, struct flush, call), KHO_ECANCELED);
 }
 
-static void flush_release(struct client *client, struct call *call)
-{
-    client_release(client, KHO_CONTAINER_OF(call, struct flush, call));
-}
-
 static const struct call_kind flush_kind = {
     .timer = flush_timer,
     .cancel = flush_cancel,
-    .release = flush_release,
+    .release = call_free,
 };
 
 void flush_settled(struct client *client, uint64_t serial)
@@ -409,13 +409,10 @@ int client_flush(struct client *client, uint32_t deadline_ms, void *context, str
     struct flush *flush = (struct flush *)client_allocate_zeroed(client, sizeof *flush);
     if (flush == NULL)
         return -ENOMEM;
-    int status =
-        call_begin(client, &flush->call, &flush_kind, CLIENT_FLUSH, deadline_ms, context, now);
-    if (status != 0) {
-        client_release(client, flush);
+    int status = call_submit(client, &flush->call, &flush_kind, CLIENT_FLUSH, deadline_ms, context,
+                             now, ret_call);
+    if (status != 0)
         return status;
-    }
-    *ret_call = flush->call.done.call;
     flush->serial = client->write_serial;
     flush->remaining = client->unsettled;
     flush->told = client->given_up_told;

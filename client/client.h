@@ -24,6 +24,9 @@ struct client;
  * kernel (and anew after fork); the simulator from its own stream. */
 int client_create(const struct kho_options *options, uint64_t seed, struct kho_now now,
                   struct client **ret_client);
+/* Creates a client for client_cluster_init(). It ignores options.cluster and looks for no map. */
+int client_create_unseeded(const struct kho_options *options, uint64_t seed, struct kho_now now,
+                           struct client **ret_client);
 /* When client_closed(), or to drop it as a crash does. Takes NULL. */
 void client_destroy(struct client *client);
 
@@ -72,6 +75,7 @@ enum client_verb {
     CLIENT_MOVING,
     CLIENT_LEASE,
     CLIENT_MAP_REFRESH,
+    CLIENT_CLUSTER_INIT,
     CLIENT_CLOSED,
     CLIENT_ROOM
 };
@@ -127,6 +131,11 @@ int client_moving(struct client *client, uint32_t deadline_ms, void *context, st
                   kho_call_id *ret_call);
 int client_lease(struct client *client, const char *name, uint32_t ttl_ms, uint32_t deadline_ms,
                  void *context, struct kho_now now, kho_call_id *ret_call);
+/* Implements kho_cluster_init. It must be the only call of a client from client_create_unseeded().
+ * An invalid plan is reported in the done, with a message. */
+int client_cluster_init(struct client *client, const struct kho_cluster_plan *plan,
+                        uint32_t deadline_ms, void *context, struct kho_now now,
+                        kho_call_id *ret_call);
 void client_cancel(struct client *client, kho_call_id call, struct kho_now now);
 /* Asks for one CLIENT_ROOM done when the bytes under way fall to half of the bound. */
 void client_on_room(struct client *client, void *context);
@@ -139,6 +148,8 @@ uint64_t client_inflight_bytes(const struct client *client);
 const struct map *client_map(const struct client *client);
 
 /* --- What ended ------------------------------------------------------------------------------- */
+
+#define CLIENT_INIT_MESSAGE_SIZE 1024u
 
 struct client_done {
     enum client_verb verb;
@@ -169,31 +180,16 @@ struct client_done {
         struct kho_node_change_result member;
         struct kho_moving moving;
         struct kho_lease lease;
+        struct {
+            const char *message; /* empty on success */
+            const uint8_t *map;  /* NULL unless the cluster exists */
+            size_t map_len;
+        } init;
     };
 };
 
 /* The next ended call. What it points to is freed by the next client_next_done() or
  * client_destroy(). */
 bool client_next_done(struct client *client, struct client_done *ret_done);
-
-/* --- A new cluster (kho_cluster_init): a state machine of its own over the same ops
- * --------------- */
-
-struct cluster_init;
-int cluster_init_create(const struct kho_cluster_plan *plan, uint32_t deadline_ms, uint64_t seed,
-                        struct kho_now now, struct cluster_init **ret_init);
-void cluster_init_destroy(struct cluster_init *init);
-void cluster_init_completed(struct cluster_init *init, struct client_op *op, struct kho_now now);
-void cluster_init_received(struct cluster_init *init, int32_t conn, const uint8_t *bytes,
-                           size_t len, struct kho_now now);
-void cluster_init_disconnected(struct cluster_init *init, int32_t conn, int error,
-                               struct kho_now now);
-void cluster_init_tick(struct cluster_init *init, struct kho_now now);
-uint64_t cluster_init_deadline(const struct cluster_init *init);
-struct client_op *cluster_init_next_op(struct cluster_init *init);
-/* True once it ended and all its connections are closed: status, a sentence for a person, the map.
- */
-bool cluster_init_done(const struct cluster_init *init, int *ret_status, const char **ret_message,
-                       const uint8_t **ret_map, size_t *ret_map_len);
 
 #endif

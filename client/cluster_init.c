@@ -1,109 +1,67 @@
-/* cluster_init.c: owns the making of a cluster from running nodes that have no map yet.
+/* cluster_init.c: owns CLIENT_CLUSTER_INIT, which creates a cluster from nodes that have no map.
  *
- * Happy path: connect to every node at once, HELLO with cluster zero; each tells its incarnation
- * and shard count. When all have: compute the assignment table, draw cluster id and key seed from
- * the generator, encode the map (epoch 1), push it to the first node, which becomes its home, as a
- * decision against "no map" (so that two admins who try at once can't make two clusters with one
- * home), then to all others as a decided map. Close all connections, end.
+ * The call opens an ad hoc connection to every node. Each HELLO reports the node's incarnation and
+ * shard count. When all nodes have responded, the call builds the map of epoch 1 and installs it in
+ * the client. The first node becomes the map authority. It commits the map on condition that it has
+ * none, so two admins cannot create two clusters with it. The other nodes get the map afterwards.
  *
- * It fails, with a sentence that names the node and the cause, when the plan is no good; a node
- * can't be reached, speaks another protocol, has a map already (-EEXIST) or is the same as another;
- * a push is refused; or the deadline passes. Once the home has decided, the cluster exists: then
- * the map is handed out even where a later push failed, and a repair brings it to the rest. */
-#include "client.h"
+ * The call fails if the plan is invalid, or if a node cannot be reached, speaks another protocol,
+ * already has a map, is listed twice, refuses the map or does not respond before the deadline. The
+ * message names the node and the cause. The cluster exists once the first node has committed the
+ * map. From then on the map is returned even with an error, and a repair completes the work. */
+#include <kho/address.h>
+
 #include "placement.h"
 #include "plan.h"
+#include "session.h"
 
-#include <errno.h>
-#include <kho/address.h>
-#include <kho/wire_codec.h>
+#define INIT_POLL_NS     (10 * CLIENT_MS_NS) /* how often the sessions are checked */
+#define INIT_COMMIT_FLAG 16u                 /* its offset in the body of MAP_PUSH */
 
-enum {
-    INIT_DEADLINE_MS = 10000,
-    INIT_FRAME_LENGTH = 4 /* bytes of a frame until its length is known */
-};
-
-enum init_phase { INIT_HELLO, INIT_PUSH_HOME, INIT_PUSH_REST, INIT_CLOSING, INIT_ENDED };
-
-/* Allowed moves, as bits of the phases that may follow. */
-static const uint8_t init_moves[] = {
-    [INIT_HELLO] = 1u << INIT_PUSH_HOME | 1u << INIT_CLOSING,
-    [INIT_PUSH_HOME] = 1u << INIT_PUSH_REST | 1u << INIT_CLOSING,
-    [INIT_PUSH_REST] = 1u << INIT_CLOSING,
-    [INIT_CLOSING] = 1u << INIT_ENDED,
-    [INIT_ENDED] = 0,
-};
+enum init_node_state { INIT_CONNECTING, INIT_IDENTIFIED, INIT_PUSHING, INIT_STORED };
 
 struct init_node {
-    struct client_op connect, greet, push, close;
-    bool opened, closing; /* the handle is in use; CLOSE was issued */
-    bool told;            /* HELLO was answered */
-    bool asked, pushed;   /* the map was sent there; it is durable there */
-    uint8_t hello[KHO_HELLO_CLIENT_SIZE];
-    uint8_t *in; /* what has come of the answer under way */
-    size_t in_len, in_size;
-    size_t wanted; /* bytes until it means something */
+    enum init_node_state state;
+    struct remote *visit;
+    struct request push;
 };
 
 struct cluster_init {
-    enum init_phase phase;
-    struct plan plan;
-    struct init_node *nodes;
-    struct queue outbox;
-    struct kho_random random;
-    uint64_t deadline_ns;
+    struct call call;
     uint32_t deadline_ms;
-    uint8_t *map;
+    struct plan plan;
+    struct init_node *nodes;     /* one per node of the plan; NULL if the plan is invalid */
+    uint32_t identified, stored; /* how many nodes have reached these states */
+    uint8_t *body; /* of MAP_PUSH: its header, then the map; NULL until the map is built */
     size_t map_len;
-    uint8_t *push_home, *push_rest; /* the two frames with the map */
-    size_t push_len;
-    bool decided;
-    int status;
-    char message[1024];
+    char message[CLIENT_INIT_MESSAGE_SIZE];
 };
 
-static void init_move(struct cluster_init *init, enum init_phase to)
+static struct cluster_init *init_of(struct call *call)
 {
-    KHO_ASSERT((init_moves[init->phase] & (1u << to)) != 0);
-    init->phase = to;
+    return KHO_CONTAINER_OF(call, struct cluster_init, call);
 }
 
-static void init_close_node(struct cluster_init *init, uint32_t index)
+static void init_drop_requests(struct client *client, struct cluster_init *init)
 {
-    struct init_node *node = &init->nodes[index];
-    if (!node->opened || node->closing)
-        return;
-    node->closing = true;
-    node->close =
-        (struct client_op){.kind = CLIENT_OP_CLOSE, .conn = (int32_t)index, .owner = init};
-    queue_push(&init->outbox, &node->close.link);
+    for (uint32_t i = 0; init->nodes != NULL && i < init->plan.node_count; i++)
+        request_drop(client, &init->nodes[i].push);
 }
 
-static void init_end_if_closed(struct cluster_init *init)
+/* Ends the call. If `status` is an error, the message has been written. */
+static void init_end(struct client *client, struct cluster_init *init, int status,
+                     struct kho_now now)
 {
-    if (init->phase != INIT_CLOSING)
-        return;
-    for (uint32_t i = 0; i < init->plan.node_count; i++)
-        if (init->nodes[i].opened)
-            return;
-    init_move(init, INIT_ENDED);
-}
-
-static void init_close(struct cluster_init *init)
-{
-    init_move(init, INIT_CLOSING);
-    for (uint32_t i = 0; i < init->plan.node_count; i++)
-        init_close_node(init, i);
-    init_end_if_closed(init);
-}
-
-/* The first failure counts; its sentence is already written. */
-static void init_fail(struct cluster_init *init, int status)
-{
-    if (init->phase >= INIT_CLOSING)
-        return;
-    init->status = status;
-    init_close(init);
+    init_drop_requests(client, init);
+    for (uint32_t i = 0; init->nodes != NULL && i < init->plan.node_count; i++)
+        if (init->nodes[i].visit != NULL)
+            route_leave(client, init->nodes[i].visit, now);
+    init->call.done.init.message = init->message;
+    if (init->stored > 0) {
+        init->call.done.init.map = init->body + WIRE_MAP_PUSH_HEAD;
+        init->call.done.init.map_len = init->map_len;
+    }
+    call_end(client, &init->call, status);
 }
 
 /* What a code means to a person. The core may not ask the system for its sentences. */
@@ -144,11 +102,9 @@ static const char *init_cause(int status, char *number, size_t size)
     }
 }
 
-/* Names the node and the cause; what a person can do follows from the code. */
-static void init_fail_node(struct cluster_init *init, uint32_t index, int status, const char *what)
+/* Writes a message that names the node and the cause. Returns `status`. */
+static int init_node_error(struct cluster_init *init, uint32_t index, int status, const char *what)
 {
-    if (init->phase >= INIT_CLOSING)
-        return;
     const struct map_node *n = &init->plan.nodes[index];
     char number[32];
     struct address_text address;
@@ -157,56 +113,42 @@ static void init_fail_node(struct cluster_init *init, uint32_t index, int status
     snprintf(init->message, sizeof init->message, "node %s (%s) %s: %s%s", n->name,
              address_format(n->address, n->port, &address), what,
              init_cause(cause, number, sizeof number),
-             init->decided ? "; the cluster exists, 'kho repair' brings the map to this node" : "");
-    init_fail(init, status);
+             init->stored > 0 ? "; the cluster exists, 'kho repair' brings the map to this node"
+                              : "");
+    return status;
 }
 
-static void init_send(struct cluster_init *init, uint32_t index, struct client_op *op,
-                      const uint8_t *data, size_t len)
+/* Reports why the session to a node broke. Returns the error. */
+static int init_session_error(struct cluster_init *init, uint32_t index)
 {
-    *op = (struct client_op){.kind = CLIENT_OP_SEND,
-                             .conn = (int32_t)index,
-                             .data = data,
-                             .len = (uint32_t)len,
-                             .owner = init};
-    queue_push(&init->outbox, &op->link);
-}
-
-static void init_push(struct cluster_init *init, uint32_t index, const uint8_t *frame)
-{
-    init->nodes[index].asked = true;
-    init_send(init, index, &init->nodes[index].push, frame, init->push_len);
+    const struct session *session = init->nodes[index].visit->sessions[0];
+    int error = session->error;
+    const char *what = "closed the connection";
+    if (error == -ETIMEDOUT)
+        return init_node_error(init, index, KHO_EDEADLINE, "stopped responding");
+    if (session->connect_op.result < 0 || error == -ENOMEM)
+        what = "can't be reached";
+    else if (session->hello_op.result < 0)
+        what = "can't be sent to";
+    else if (error == KHO_ENOTKHO)
+        what = "sent an invalid HELLO";
+    else if (init->nodes[index].state == INIT_CONNECTING && kho_error_name(error) != NULL)
+        what = "refused HELLO";
+    else if (error != KHO_ECONNLIMIT && kho_error_name(error) != NULL)
+        what = "sent no kho frame";
+    return init_node_error(init, index, error, what);
 }
 
 /* --- The map ---------------------------------------------------------------------------------- */
 
-static void init_seal_push(const struct cluster_init *init, const struct map *map, uint8_t *frame,
-                           bool decide)
-{
-    uint8_t *body = frame + KHO_FRAME_HEAD;
-    memset(body, 0, WIRE_MAP_PUSH_HEAD); /* expected epoch and hash: none */
-    body[16] = decide;
-    memcpy(body + WIRE_MAP_PUSH_HEAD, init->map, init->map_len);
-    struct wire_head head = {
-        .length = (uint32_t)init->push_len,
-        .type = WIRE_MAP_PUSH,
-        .count = 1,
-        .request = 1,
-        .epoch = map->epoch,
-        .map_hash = map->hash,
-        .cluster = map->cluster,
-    };
-    wire_frame_seal(frame, &head, false);
-}
-
-static int init_encode(struct cluster_init *init, struct kho_now now, const uint16_t *table,
-                       const uint32_t *since)
+static int init_encode(struct client *client, struct cluster_init *init, const uint16_t *table,
+                       const uint32_t *since, struct kho_now now)
 {
     const struct plan *plan = &init->plan;
     struct map_parts parts = {
-        .cluster = kho_random_id(&init->random),
+        .cluster = kho_random_id(&client->random),
         .epoch = 1,
-        .seed = kho_random_next(&init->random),
+        .seed = kho_random_next(&client->random),
         .changed_ms = now.wall_ms,
         .partitions = plan->partitions,
         .replicas = plan->replicas,
@@ -219,59 +161,82 @@ static int init_encode(struct cluster_init *init, struct kho_now now, const uint
         .since = since,
     };
     init->map_len = map_size(&parts);
-    init->push_len = KHO_FRAME_HEAD + WIRE_MAP_PUSH_HEAD + init->map_len;
-    init->map = malloc(init->map_len);
-    init->push_home = malloc(init->push_len);
-    init->push_rest = malloc(init->push_len);
-    if (init->map == NULL || init->push_home == NULL || init->push_rest == NULL)
+    /* The header stays zero, which means that the node is expected to have no map. */
+    init->body = client_allocate_zeroed(client, WIRE_MAP_PUSH_HEAD + init->map_len);
+    if (init->body == NULL)
         return -ENOMEM;
-    map_encode(&parts, init->map);
-    struct map map;
-    int rc = map_decode(init->map, init->map_len, &map);
-    if (rc != 0)
-        return rc;
-    init_seal_push(init, &map, init->push_home, true);
-    init_seal_push(init, &map, init->push_rest, false);
-    return 0;
+    map_encode(&parts, init->body + WIRE_MAP_PUSH_HEAD);
+    int rc = route_map_install(client, init->body + WIRE_MAP_PUSH_HEAD, init->map_len, now);
+    return rc < 0 ? rc : 0;
 }
 
-static int init_build(struct cluster_init *init, struct kho_now now)
+static int init_build(struct client *client, struct cluster_init *init, struct kho_now now)
 {
     const struct plan *plan = &init->plan;
     size_t cells = (size_t)plan->partitions * plan->replicas;
-    uint16_t *table = malloc(cells * sizeof *table);
-    uint32_t *since = malloc(cells * sizeof *since);
+    uint16_t *table = client_allocate(client, cells * sizeof *table);
+    uint32_t *since = client_allocate(client, cells * sizeof *since);
     int rc = -ENOMEM;
-    if (table == NULL || since == NULL)
-        goto out;
-    rc = placement_balance(plan->nodes, plan->node_count, plan->partitions, plan->replicas, NULL,
-                           table);
+    if (table != NULL && since != NULL) {
+        for (size_t i = 0; i < cells; i++)
+            since[i] = 1;
+        rc = placement_balance(plan->nodes, plan->node_count, plan->partitions, plan->replicas,
+                               NULL, table);
+    }
+    if (rc == 0)
+        rc = init_encode(client, init, table, since, now);
+    client_release(client, table);
+    client_release(client, since);
     if (rc != 0)
-        goto out;
-    for (size_t i = 0; i < cells; i++)
-        since[i] = 1;
-    rc = init_encode(init, now, table, since);
-out:
-    free(table);
-    free(since);
+        snprintf(init->message, sizeof init->message, "the map can't be made: %s",
+                 rc == -ENOMEM ? "no memory" : "the nodes' answers don't fit together");
     return rc;
 }
 
-/* All nodes have told who they are: the map can be made and goes to its home. */
-static void init_decide(struct cluster_init *init, struct kho_now now)
+static void init_pushed(struct client *client, struct request *request, int status,
+                        struct kho_now now);
+
+static void init_push(struct client *client, struct cluster_init *init, uint32_t index,
+                      struct kho_now now)
 {
-    int rc = init_build(init, now);
-    if (rc != 0) {
-        snprintf(init->message, sizeof init->message, "the map can't be made: %s",
-                 rc == -ENOMEM ? "no memory" : "the nodes' answers don't fit together");
-        init_fail(init, rc);
-        return;
-    }
-    init_move(init, INIT_PUSH_HOME);
-    init_push(init, 0, init->push_home);
+    struct init_node *node = &init->nodes[index];
+    KHO_ASSERT(node->state == INIT_IDENTIFIED && (index == 0) == (init->stored == 0));
+    node->state = INIT_PUSHING;
+    /* The body can be shared because the first node responds before any other node is asked. */
+    init->body[INIT_COMMIT_FLAG] = index == 0;
+    node->push = (struct request){.type = WIRE_MAP_PUSH,
+                                  .count = 1,
+                                  .body = init->body,
+                                  .body_len = (uint32_t)(WIRE_MAP_PUSH_HEAD + init->map_len),
+                                  .deadline_ns = CLIENT_NEVER,
+                                  .end = init_pushed,
+                                  .owner = init,
+                                  .tag = index};
+    request_send_on(client, &node->push, node->visit->sessions[0], now);
 }
 
-/* --- Answers ---------------------------------------------------------------------------------- */
+static void init_pushed(struct client *client, struct request *request, int status,
+                        struct kho_now now)
+{
+    struct cluster_init *init = request->owner;
+    uint32_t index = (uint32_t)request->tag;
+    if (status != 0) {
+        bool broke =
+            status == KHO_EUNAVAILABLE && init->nodes[index].visit->sessions[0]->error != 0;
+        status = broke ? init_session_error(init, index)
+                       : init_node_error(init, index, status, "refused the new map");
+        init_end(client, init, status, now);
+        return;
+    }
+    init->nodes[index].state = INIT_STORED;
+    init->stored++;
+    for (uint32_t i = 1; index == 0 && i < init->plan.node_count; i++)
+        init_push(client, init, i, now);
+    if (init->stored == init->plan.node_count)
+        init_end(client, init, 0, now);
+}
+
+/* --- The nodes -------------------------------------------------------------------------------- */
 
 static bool init_has_long_host(const struct cluster_init *init)
 {
@@ -279,291 +244,155 @@ static bool init_has_long_host(const struct cluster_init *init)
     return map_parts_host_tails(&parts) > 0;
 }
 
-static void init_hello(struct cluster_init *init, uint32_t index, const uint8_t *bytes,
-                       struct kho_now now)
+/* Checks a node's HELLO and records it in the plan. Returns 0, or an error with a message. */
+static int init_identify(struct cluster_init *init, uint32_t index,
+                         const struct wire_hello_node *hello)
 {
     struct map_node *n = &init->plan.nodes[index];
-    struct wire_hello_node hello;
-    struct address_text address, other;
+    struct address_text address, other_address;
     address_format(n->address, n->port, &address);
-    int rc = wire_hello_node_decode(bytes, &hello);
-    if (rc == 0)
-        rc = hello.status;
-    if (rc == 0 && (hello.epoch != 0 || !kho_id_is_zero(&hello.cluster))) {
+    if (hello->epoch != 0 || !kho_id_is_zero(&hello->cluster)) {
         snprintf(init->message, sizeof init->message,
                  "node %s (%s) has a map already (epoch %llu): it belongs to a cluster; make a "
                  "new data folder with 'kho-node init' to use it in another",
-                 n->name, address.text, (unsigned long long)hello.epoch);
-        init_fail(init, -EEXIST);
-        return;
+                 n->name, address.text, (unsigned long long)hello->epoch);
+        return -EEXIST;
     }
-    if (rc == 0 &&
-        (hello.shard_count < 1 || hello.shard_count > 256 || kho_id_is_zero(&hello.incarnation)))
-        rc = KHO_EMALFORMED;
-    if (rc != 0) {
-        init_fail_node(init, index, rc, "refused HELLO");
-        return;
-    }
-    if ((hello.features & KHO_FEATURE_LONG_HOSTS) == 0 && init_has_long_host(init)) {
-        init_fail_node(init, index, -EOPNOTSUPP, "cannot store the map");
-        return;
-    }
-    n->incarnation = hello.incarnation;
-    n->shards = (uint16_t)hello.shard_count;
-    init->nodes[index].told = true;
-    for (uint32_t i = 0; i < init->plan.node_count; i++)
-        if (i != index && init->nodes[i].told &&
-            kho_id_equal(&init->plan.nodes[i].incarnation, &n->incarnation)) {
-            snprintf(init->message, sizeof init->message,
-                     "nodes %s (%s) and %s (%s) are the same node, or one's data folder is a "
-                     "copy of the other's",
-                     init->plan.nodes[i].name,
-                     address_format(init->plan.nodes[i].address, init->plan.nodes[i].port, &other),
-                     n->name, address.text);
-            init_fail(init, -EEXIST);
-            return;
-        }
-    for (uint32_t i = 0; i < init->plan.node_count; i++)
-        if (!init->nodes[i].told)
-            return;
-    init_decide(init, now);
-}
-
-static void init_push_rest(struct cluster_init *init)
-{
-    init->decided = true;
-    init_move(init, INIT_PUSH_REST);
-    for (uint32_t i = 1; i < init->plan.node_count; i++)
-        init_push(init, i, init->push_rest);
-}
-
-static void init_answer(struct cluster_init *init, uint32_t index, const uint8_t *frame)
-{
-    struct init_node *node = &init->nodes[index];
-    struct wire_head head;
-    int rc = wire_frame_decode(frame, &head);
-    if (rc == 0 &&
-        (head.type != WIRE_MAP_PUSH || head.request != 1 || !node->asked || node->pushed))
-        rc = KHO_EMALFORMED;
-    if (rc == 0)
-        rc = head.status;
-    if (rc != 0) {
-        init_fail_node(init, index, rc, "refused the new map");
-        return;
-    }
-    node->pushed = true;
-    if (init->phase == INIT_PUSH_HOME)
-        init_push_rest(init);
-    for (uint32_t i = 0; i < init->plan.node_count; i++)
-        if (!init->nodes[i].pushed)
-            return;
-    init_close(init);
-}
-
-static bool init_reserve(struct init_node *node)
-{
-    if (node->wanted <= node->in_size)
-        return true;
-    uint8_t *in = realloc(node->in, node->wanted);
-    if (in == NULL)
-        return false;
-    node->in = in;
-    node->in_size = node->wanted;
-    return true;
-}
-
-/* The bytes that were wanted are there: a HELLO, the length of a frame, or a frame. */
-static void init_whole(struct cluster_init *init, uint32_t index, struct kho_now now)
-{
-    struct init_node *node = &init->nodes[index];
-    if (!node->told) {
-        node->in_len = 0;
-        node->wanted = INIT_FRAME_LENGTH;
-        init_hello(init, index, node->in, now);
-    } else if (node->wanted == INIT_FRAME_LENGTH) {
-        int length = wire_frame_length(node->in, node->in_len);
-        if (length < 0)
-            init_fail_node(init, index, length, "sent no kho frame");
-        else
-            node->wanted = (size_t)length;
-    } else {
-        node->in_len = 0;
-        node->wanted = INIT_FRAME_LENGTH;
-        init_answer(init, index, node->in);
-    }
-}
-
-void cluster_init_received(struct cluster_init *init, int32_t conn, const uint8_t *bytes,
-                           size_t len, struct kho_now now)
-{
-    KHO_ASSERT(conn >= 0 && conn < (int32_t)init->plan.node_count);
-    uint32_t index = (uint32_t)conn;
-    struct init_node *node = &init->nodes[index];
-    while (len > 0 && init->phase < INIT_CLOSING) {
-        if (!init_reserve(node)) {
-            init_fail_node(init, index, -ENOMEM, "answered, but there is no memory here");
-            return;
-        }
-        size_t take = kho_min(len, node->wanted - node->in_len);
-        memcpy(node->in + node->in_len, bytes, take);
-        node->in_len += take;
-        bytes += take;
-        len -= take;
-        if (!node->told && node->in_len >= 4 && kho_load32(node->in) != KHO_HELLO_MAGIC)
-            init_fail_node(init, index, KHO_ENOTKHO, "sent an invalid HELLO");
-        else if (node->in_len == node->wanted)
-            init_whole(init, index, now);
-    }
-}
-
-/* --- Connections ------------------------------------------------------------------------------ */
-
-static void init_connected(struct cluster_init *init, uint32_t index)
-{
-    struct init_node *node = &init->nodes[index];
-    /* Only now is it known whether a host name stands for a loopback address. */
-    if (address_scope(init->plan.nodes[index].address) == ADDRESS_NAME && !node->connect.loopback &&
-        plan_check_loopback(&init->plan, index, init->message, sizeof init->message) != 0) {
-        init_fail(init, KHO_EADDRESS);
-        return;
-    }
-    struct wire_hello_client hello = {.protocol_min = KHO_PROTOCOL, .protocol_max = KHO_PROTOCOL};
-    wire_hello_client_encode(&hello, node->hello);
-    init_send(init, index, &node->greet, node->hello, sizeof node->hello);
-}
-
-void cluster_init_completed(struct cluster_init *init, struct client_op *op, struct kho_now now)
-{
-    (void)now;
-    KHO_ASSERT(op->conn >= 0 && op->conn < (int32_t)init->plan.node_count);
-    uint32_t index = (uint32_t)op->conn;
-    struct init_node *node = &init->nodes[index];
-    if (op->kind == CLIENT_OP_CLOSE) {
-        node->opened = false;
-        init_end_if_closed(init);
-    } else if (init->phase >= INIT_CLOSING) {
-        return;
-    } else if (op->result < 0) {
-        init_fail_node(init, index, op->result,
-                       op->kind == CLIENT_OP_CONNECT ? "can't be reached" : "can't be sent to");
-    } else if (op->kind == CLIENT_OP_CONNECT) {
-        init_connected(init, index);
-    }
-}
-
-void cluster_init_disconnected(struct cluster_init *init, int32_t conn, int error,
-                               struct kho_now now)
-{
-    (void)now;
-    KHO_ASSERT(conn >= 0 && conn < (int32_t)init->plan.node_count);
-    if (init->nodes[conn].pushed) {
-        init_close_node(init, (uint32_t)conn); /* its part is done */
-        return;
-    }
-    init_fail_node(init, (uint32_t)conn, error != 0 ? error : -ECONNRESET, "closed the connection");
-}
-
-void cluster_init_tick(struct cluster_init *init, struct kho_now now)
-{
-    if (init->phase >= INIT_CLOSING || now.mono_ns < init->deadline_ns)
-        return;
+    if (hello->shard_count < 1 || hello->shard_count > 256 || kho_id_is_zero(&hello->incarnation))
+        return init_node_error(init, index, KHO_EMALFORMED, "refused HELLO");
+    if ((hello->features & KHO_FEATURE_LONG_HOSTS) == 0 && init_has_long_host(init))
+        return init_node_error(init, index, -EOPNOTSUPP, "cannot store the map");
     for (uint32_t i = 0; i < init->plan.node_count; i++) {
-        const struct init_node *node = &init->nodes[i];
-        bool awaited = init->phase == INIT_HELLO ? !node->told : node->asked && !node->pushed;
-        if (awaited) {
-            char what[64];
-            snprintf(what, sizeof what, "gave no answer within %u ms", init->deadline_ms);
-            bool resolving = node->connect.attempt_ns == UINT64_MAX;
-            init_fail_node(init, i, resolving ? KHO_ERESOLVER : KHO_EDEADLINE, what);
-            return;
-        }
+        const struct map_node *other = &init->plan.nodes[i];
+        if (init->nodes[i].state == INIT_CONNECTING ||
+            !kho_id_equal(&other->incarnation, &hello->incarnation))
+            continue;
+        snprintf(init->message, sizeof init->message,
+                 "nodes %s (%s) and %s (%s) are the same node, or one's data folder is a "
+                 "copy of the other's",
+                 other->name, address_format(other->address, other->port, &other_address), n->name,
+                 address.text);
+        return -EEXIST;
     }
+    n->incarnation = hello->incarnation;
+    n->shards = (uint16_t)hello->shard_count;
+    init->nodes[index].state = INIT_IDENTIFIED;
+    init->identified++;
+    return 0;
 }
 
-uint64_t cluster_init_deadline(const struct cluster_init *init)
+/* Checks the session to a node. Returns 0, or an error with a message. */
+static int init_check_node(struct cluster_init *init, uint32_t index)
 {
-    return init->phase < INIT_CLOSING ? init->deadline_ns : UINT64_MAX;
-}
-
-struct client_op *cluster_init_next_op(struct cluster_init *init)
-{
-    struct queue *link = queue_pop(&init->outbox);
-    return link != NULL ? KHO_CONTAINER_OF(link, struct client_op, link) : NULL;
-}
-
-/* --- Life ------------------------------------------------------------------------------------- */
-
-static int init_start(struct cluster_init *init, const struct kho_cluster_plan *plan)
-{
-    int rc = plan_read(plan, &init->plan, init->message, sizeof init->message);
-    if (rc == -ENOMEM)
-        return rc;
-    if (rc != 0) {
-        init_fail(init, rc); /* no nodes, so it ends at once and the caller reads the sentence */
+    const struct init_node *node = &init->nodes[index];
+    const struct session *session = node->visit->sessions[0];
+    /* After a timeout the session connects again, and the call waits until its own deadline. */
+    if (node->state != INIT_STORED && session->error != 0 && session->error != -ETIMEDOUT)
+        return init_session_error(init, index);
+    if (node->state != INIT_CONNECTING ||
+        (session->state != SESSION_HELLO && session->state != SESSION_UP))
         return 0;
+    /* Only now is it known whether a host name stands for a loopback address. */
+    if (address_scope(node->visit->address) == ADDRESS_NAME && !session->connect_op.loopback &&
+        plan_check_loopback(&init->plan, index, init->message, sizeof init->message) != 0)
+        return KHO_EADDRESS;
+    return session->state == SESSION_UP ? init_identify(init, index, &session->hello) : 0;
+}
+
+/* Reports the first node that the call is still waiting for. Returns the error. */
+static int init_timeout_error(struct cluster_init *init)
+{
+    uint32_t index = 0;
+    while (init->nodes[index].state != INIT_CONNECTING && init->nodes[index].state != INIT_PUSHING)
+        index++;
+    KHO_ASSERT(index < init->plan.node_count);
+    char what[64];
+    snprintf(what, sizeof what, "gave no answer within %u ms", init->deadline_ms);
+    bool resolving = init->nodes[index].visit->sessions[0]->connect_op.attempt_ns == UINT64_MAX;
+    return init_node_error(init, index, resolving ? KHO_ERESOLVER : KHO_EDEADLINE, what);
+}
+
+/* --- The call --------------------------------------------------------------------------------- */
+
+static void init_timer(struct client *client, struct call *call, struct kho_now now)
+{
+    struct cluster_init *init = init_of(call);
+    int rc = 0;
+    for (uint32_t i = 0; rc == 0 && i < init->plan.node_count; i++)
+        rc = init_check_node(init, i);
+    if (rc == 0 && init->identified == init->plan.node_count && init->body == NULL) {
+        rc = init_build(client, init, now);
+        if (rc == 0)
+            init_push(client, init, 0, now);
     }
-    init->nodes = calloc(init->plan.node_count, sizeof *init->nodes);
+    if (rc == 0 && now.mono_ns >= call->deadline_ns)
+        rc = init_timeout_error(init);
+    if (rc != 0)
+        init_end(client, init, rc, now);
+    else
+        call_timer_set(client, call, kho_min(now.mono_ns + INIT_POLL_NS, call->deadline_ns));
+}
+
+static void init_cancel(struct client *client, struct call *call, struct kho_now now)
+{
+    struct cluster_init *init = init_of(call);
+    snprintf(init->message, sizeof init->message, "the call was cancelled");
+    init_end(client, init, KHO_ECANCELED, now);
+}
+
+/* If the call has not ended, its visits are freed with the client. */
+static void init_release(struct client *client, struct call *call)
+{
+    struct cluster_init *init = init_of(call);
+    init_drop_requests(client, init);
+    plan_fini(&init->plan);
+    client_release(client, init->nodes);
+    client_release(client, init->body);
+    client_release(client, init);
+}
+
+static const struct call_kind init_kind = {
+    .timer = init_timer,
+    .cancel = init_cancel,
+    .release = init_release,
+};
+
+/* Opens a connection to every node of the plan. Returns 0 or -ENOMEM. */
+static int init_connect(struct client *client, struct cluster_init *init, struct kho_now now)
+{
+    init->nodes = client_allocate_zeroed(client, init->plan.node_count * sizeof *init->nodes);
     if (init->nodes == NULL)
         return -ENOMEM;
     for (uint32_t i = 0; i < init->plan.node_count; i++) {
-        struct init_node *node = &init->nodes[i];
-        node->wanted = KHO_HELLO_NODE_SIZE;
-        node->opened = true;
-        node->connect = (struct client_op){.kind = CLIENT_OP_CONNECT,
-                                           .conn = (int32_t)i,
-                                           .host = init->plan.nodes[i].address,
-                                           .port = init->plan.nodes[i].port,
-                                           .owner = init};
-        queue_push(&init->outbox, &node->connect.link);
+        const struct map_node *node = &init->plan.nodes[i];
+        init->nodes[i].visit = route_visit(client, node->address, node->port, now);
+        if (init->nodes[i].visit == NULL)
+            return -ENOMEM;
     }
     return 0;
 }
 
-int cluster_init_create(const struct kho_cluster_plan *plan, uint32_t deadline_ms, uint64_t seed,
-                        struct kho_now now, struct cluster_init **ret_init)
+int client_cluster_init(struct client *client, const struct kho_cluster_plan *plan,
+                        uint32_t deadline_ms, void *context, struct kho_now now,
+                        kho_call_id *ret_call)
 {
-    if (plan == NULL)
-        return -EINVAL;
-    struct cluster_init *init = calloc(1, sizeof *init);
+    KHO_ASSERT(client->seed_list == NULL && !client_has_map(client));
+    struct cluster_init *init = client_allocate_zeroed(client, sizeof *init);
     if (init == NULL)
         return -ENOMEM;
-    init->phase = INIT_HELLO;
-    init->deadline_ms = deadline_ms != 0 ? deadline_ms : INIT_DEADLINE_MS;
-    init->deadline_ns = now.mono_ns + (uint64_t)init->deadline_ms * 1000000u;
-    queue_init(&init->outbox);
-    kho_random_init(&init->random, seed);
-    int rc = init_start(init, plan);
-    if (rc != 0) {
-        cluster_init_destroy(init);
+    int rc = call_submit(client, &init->call, &init_kind, CLIENT_CLUSTER_INIT, deadline_ms, context,
+                         now, ret_call);
+    if (rc != 0)
         return rc;
-    }
-    *ret_init = init;
+    init->deadline_ms = (uint32_t)((init->call.deadline_ns - now.mono_ns) / CLIENT_MS_NS);
+    rc = plan_read(plan, &init->plan, init->message, sizeof init->message);
+    if (rc == 0)
+        rc = init_connect(client, init, now);
+    if (rc == -ENOMEM)
+        snprintf(init->message, sizeof init->message, "out of memory");
+    if (rc != 0)
+        init_end(client, init, rc, now);
+    else
+        call_timer_set(client, &init->call, now.mono_ns);
     return 0;
-}
-
-void cluster_init_destroy(struct cluster_init *init)
-{
-    if (init == NULL)
-        return;
-    if (init->nodes != NULL)
-        for (uint32_t i = 0; i < init->plan.node_count; i++)
-            free(init->nodes[i].in);
-    free(init->nodes);
-    plan_fini(&init->plan);
-    free(init->map);
-    free(init->push_home);
-    free(init->push_rest);
-    free(init);
-}
-
-bool cluster_init_done(const struct cluster_init *init, int *ret_status, const char **ret_message,
-                       const uint8_t **ret_map, size_t *ret_map_len)
-{
-    if (init->phase != INIT_ENDED)
-        return false;
-    *ret_status = init->status;
-    *ret_message = init->message;
-    *ret_map = init->decided ? init->map : NULL;
-    *ret_map_len = init->decided ? init->map_len : 0;
-    return true;
 }

@@ -9,15 +9,12 @@
  * told that it is gone, and one that somebody makes under its name meanwhile stays. */
 #include <stdio.h>
 
-#include "change.h"
+#include "admin_call.h"
 
 #define COLLECTION_LOOK_NS (20 * CLIENT_MS_NS)
 
-enum collection_phase { COLLECTION_WAIT, COLLECTION_CHANGE, COLLECTION_ENDED };
-
 struct collection {
-    struct call call;
-    enum collection_phase phase;
+    struct admin_call base;
     char name[KHO_NAME_MAX + 1];
     uint16_t separator;
     uint8_t replicas;
@@ -29,17 +26,15 @@ struct collection {
     struct change change;
 };
 
-static struct collection *collection_of(struct call *call)
+static struct collection *collection_of(struct admin_call *base)
 {
-    return KHO_CONTAINER_OF(call, struct collection, call);
+    return KHO_CONTAINER_OF(base, struct collection, base);
 }
 
-static void collection_end(struct client *client, struct collection *collection, int status)
+static void collection_stop(struct client *client, struct admin_call *base)
 {
-    KHO_ASSERT(collection->phase != COLLECTION_ENDED);
+    struct collection *collection = collection_of(base);
     change_stop(client, &collection->change);
-    collection->phase = COLLECTION_ENDED;
-    call_end(client, &collection->call, status);
 }
 
 /* --- The next map ----------------------------------------------------------------------------- */
@@ -131,23 +126,14 @@ static int collection_edit_drop(struct client *client, struct change *change,
 static void collection_changed(struct client *client, struct change *change, int status,
                                struct kho_now now)
 {
-    (void)now;
-    collection_end(client, change->owner, status);
-}
-
-/* One timer serves the deadline and what the change waits for. */
-static void collection_wake(struct client *client, struct change *change)
-{
-    struct collection *collection = change->owner;
-    call_timer_set(client, &collection->call,
-                   kho_min(collection->call.deadline_ns, change->wake_ns));
+    admin_call_end(client, change->owner, status, now);
 }
 
 /* What shall be changed may be younger than our map: true while the nodes are asked for theirs. */
 static bool collection_awaits_map(struct client *client, struct collection *collection,
                                   struct kho_now now)
 {
-    if (collection->call.done.verb == CLIENT_COLLECTION_CREATE ||
+    if (collection->base.call.done.verb == CLIENT_COLLECTION_CREATE ||
         map_collection_by_name(&client->map, collection->name) >= 0)
         return false;
     if (!collection->looked)
@@ -156,73 +142,27 @@ static bool collection_awaits_map(struct client *client, struct collection *coll
     return client->refreshing > 0;
 }
 
-static void collection_change(struct client *client, struct collection *collection,
-                              struct kho_now now)
+static void collection_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
+    struct collection *collection = collection_of(base);
     if (collection_awaits_map(client, collection, now)) {
-        call_timer_set(client, &collection->call,
-                       kho_min(collection->call.deadline_ns, now.mono_ns + COLLECTION_LOOK_NS));
+        admin_call_retry(client, base, now.mono_ns + COLLECTION_LOOK_NS);
         return;
     }
-    enum client_verb verb = collection->call.done.verb;
-    collection->phase = COLLECTION_CHANGE;
-    collection->change.edit = verb == CLIENT_COLLECTION_DROP     ? collection_edit_drop
-                              : verb == CLIENT_COLLECTION_RENAME ? collection_edit_rename
-                                                                 : collection_edit_create;
+    enum client_verb verb = collection->base.call.done.verb;
+    change_edit_fn edit = verb == CLIENT_COLLECTION_DROP     ? collection_edit_drop
+                          : verb == CLIENT_COLLECTION_RENAME ? collection_edit_rename
+                                                             : collection_edit_create;
     collection->change.discards = verb == CLIENT_COLLECTION_DROP;
-    collection->change.end = collection_changed;
-    collection->change.wake = collection_wake;
-    collection->change.owner = collection;
-    collection->change.deadline_ns = collection->call.deadline_ns;
-    collection->change.lost_home = -1;
+    admin_call_prepare_change(&collection->base, &collection->change, edit, collection_changed);
     int rc = change_start(client, &collection->change, now);
     if (rc != 0)
-        collection_end(client, collection, rc);
+        admin_call_end(client, &collection->base, rc, now);
 }
 
-static void collection_timer(struct client *client, struct call *call, struct kho_now now)
-{
-    struct collection *collection = collection_of(call);
-    if (collection->phase == COLLECTION_CHANGE)
-        change_tick(client, &collection->change, now);
-    if (collection->phase == COLLECTION_ENDED)
-        return;
-    if (now.mono_ns >= call->deadline_ns)
-        collection_end(client, collection,
-                       !client_has_map(client) && client->map_error != 0 ? client->map_error
-                                                                         : KHO_EDEADLINE);
-    else if (collection->phase == COLLECTION_WAIT && client_has_map(client))
-        collection_change(client, collection, now);
-    else if (collection->phase == COLLECTION_CHANGE)
-        collection_wake(client, &collection->change);
-    else
-        call_timer_set(client, call, call->deadline_ns);
-}
-
-static void collection_cancel(struct client *client, struct call *call, struct kho_now now)
-{
-    (void)now;
-    collection_end(client, collection_of(call), KHO_ECANCELED);
-}
-
-static void collection_map_changed(struct client *client, struct call *call, struct kho_now now)
-{
-    if (collection_of(call)->phase == COLLECTION_WAIT)
-        call_timer_set(client, call, now.mono_ns);
-}
-
-static void collection_release(struct client *client, struct call *call)
-{
-    struct collection *collection = collection_of(call);
-    change_stop(client, &collection->change);
-    client_release(client, collection);
-}
-
-static const struct call_kind collection_kind = {
-    .timer = collection_timer,
-    .cancel = collection_cancel,
-    .map_changed = collection_map_changed,
-    .release = collection_release,
+static const struct admin_kind collection_kind = {
+    .start = collection_start,
+    .stop = collection_stop,
 };
 
 /* What shall be done with a collection of that name; NULL: no memory. */
@@ -232,7 +172,6 @@ static struct collection *collection_new(struct client *client, const char *name
     if (collection == NULL)
         return NULL;
     memcpy(collection->name, name, strlen(name));
-    collection->change.wake_ns = CLIENT_NEVER;
     return collection;
 }
 
@@ -242,17 +181,8 @@ static int collection_begin(struct client *client, struct collection *collection
 {
     if (collection == NULL)
         return -ENOMEM;
-    int rc =
-        call_begin(client, &collection->call, &collection_kind, verb, deadline_ms, context, now);
-    if (rc != 0) {
-        client_release(client, collection);
-        return rc;
-    }
-    if (ret_call != NULL)
-        *ret_call = collection->call.done.call;
-    if (client_has_map(client))
-        call_timer_set(client, &collection->call, now.mono_ns);
-    return 0;
+    return admin_call_submit(client, &collection->base, &collection_kind, verb, deadline_ms,
+                             context, now, ret_call);
 }
 
 static bool name_valid(const char *name)

@@ -8,24 +8,15 @@
  * A node that can't be asked has its status in DIGESTS and makes its partitions `unreached` in
  * VERIFY; one that the map in force is still on its way to is waited for, as long as a node may be
  * away. The call fails only without a map, for memory, an unknown collection or its deadline. */
+#include "admin_call.h"
 #include "quorum.h"
 #include "survey.h"
 
 #define COMPARE_ASK_NS    (30000 * CLIENT_MS_NS)
 #define COMPARE_BEHIND_NS (50 * CLIENT_MS_NS) /* between two questions to who is behind */
 
-enum compare_phase { COMPARE_WAIT, COMPARE_SURVEY, COMPARE_ENDED };
-
-/* Allowed moves, as bits of the phases that may follow. */
-static const uint8_t compare_moves[] = {
-    [COMPARE_WAIT] = 1u << COMPARE_SURVEY | 1u << COMPARE_ENDED,
-    [COMPARE_SURVEY] = 1u << COMPARE_WAIT | 1u << COMPARE_ENDED,
-    [COMPARE_ENDED] = 0,
-};
-
 struct compare {
-    struct call call;
-    enum compare_phase phase;
+    struct admin_call base;
     bool all;
     char name[KHO_NAME_MAX + 1];
     uint64_t asked_ns;  /* when the survey began */
@@ -38,22 +29,15 @@ struct compare {
     struct kho_verify_result *results;
 };
 
-static struct compare *compare_of(struct call *call)
+static struct compare *compare_of(struct admin_call *base)
 {
-    return KHO_CONTAINER_OF(call, struct compare, call);
+    return KHO_CONTAINER_OF(base, struct compare, base);
 }
 
-static void compare_move(struct compare *compare, enum compare_phase to)
+static void compare_stop(struct client *client, struct admin_call *base)
 {
-    KHO_ASSERT((compare_moves[compare->phase] & (1u << to)) != 0);
-    compare->phase = to;
-}
-
-static void compare_end(struct client *client, struct compare *compare, int status)
-{
+    struct compare *compare = compare_of(base);
     survey_stop(client, &compare->survey);
-    compare_move(compare, COMPARE_ENDED);
-    call_end(client, &compare->call, status);
 }
 
 /* The collections that are compared, by index in the map: first to past. */
@@ -129,8 +113,8 @@ static int compare_digests(struct client *client, struct compare *compare)
             compare_sum(&compare->survey, i, collection.id, digest);
         }
     }
-    compare->call.done.digests.digests = compare->digests;
-    compare->call.done.digests.count = count;
+    compare->base.call.done.digests.digests = compare->digests;
+    compare->base.call.done.digests.count = count;
     return 0;
 }
 
@@ -192,8 +176,8 @@ static int compare_verify(struct client *client, struct compare *compare)
         for (uint32_t partition = 0; partition < map->partitions; partition++)
             compare_partition(client, compare, &collection, partition, result);
     }
-    compare->call.done.verify.results = compare->results;
-    compare->call.done.verify.count = past - first;
+    compare->base.call.done.verify.results = compare->results;
+    compare->base.call.done.verify.count = past - first;
     return 0;
 }
 
@@ -218,8 +202,7 @@ static bool compare_behind(const struct client *client, struct compare *compare,
 static void compare_again(struct client *client, struct compare *compare, uint64_t at_ns)
 {
     survey_stop(client, &compare->survey);
-    compare_move(compare, COMPARE_WAIT);
-    call_timer_set(client, &compare->call, kho_min(at_ns, compare->call.deadline_ns));
+    admin_call_retry(client, &compare->base, at_ns);
 }
 
 static void compare_surveyed(struct client *client, struct survey *survey, int status,
@@ -237,26 +220,26 @@ static void compare_surveyed(struct client *client, struct survey *survey, int s
     if (status == 0 && !compare_names(client, compare))
         status = -ENOMEM;
     if (status == 0)
-        status = compare->call.done.verb == CLIENT_DIGESTS ? compare_digests(client, compare)
-                                                           : compare_verify(client, compare);
-    compare_end(client, compare, status);
+        status = compare->base.call.done.verb == CLIENT_DIGESTS ? compare_digests(client, compare)
+                                                                : compare_verify(client, compare);
+    admin_call_end(client, &compare->base, status, now);
 }
 
-static void compare_start(struct client *client, struct compare *compare, struct kho_now now)
+static void compare_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
-    uint64_t deadline_ns = compare->call.deadline_ns;
+    struct compare *compare = compare_of(base);
+    uint64_t deadline_ns = compare->base.call.deadline_ns;
     uint32_t collection = KHO_ALL;
     if (!compare->all) {
         struct map_collection c;
         int index = map_collection_by_name(&client->map, compare->name);
         if (index < 0) {
-            compare_end(client, compare, KHO_ENOCOLLECTION);
+            admin_call_end(client, &compare->base, KHO_ENOCOLLECTION, now);
             return;
         }
         map_collection(&client->map, (uint32_t)index, &c);
         collection = c.id;
     }
-    compare_move(compare, COMPARE_SURVEY);
     compare->asked_ns = now.mono_ns;
     compare->survey.collection = collection;
     /* Those that are silent end a little earlier than the call, so that the others are told. */
@@ -264,52 +247,23 @@ static void compare_start(struct client *client, struct compare *compare, struct
     compare->survey.deadline_ns = now.mono_ns + kho_min(left - left / 8, COMPARE_ASK_NS);
     compare->survey.end = compare_surveyed;
     compare->survey.owner = compare;
-    call_timer_set(client, &compare->call, deadline_ns);
     if (survey_start(client, &compare->survey, now) != 0)
-        compare_end(client, compare, -ENOMEM);
+        admin_call_end(client, &compare->base, -ENOMEM, now);
 }
 
-static void compare_timer(struct client *client, struct call *call, struct kho_now now)
+static void compare_free_result(struct client *client, struct admin_call *base)
 {
-    struct compare *compare = compare_of(call);
-    if (now.mono_ns >= call->deadline_ns)
-        compare_end(client, compare,
-                    !client_has_map(client) && client->map_error != 0 ? client->map_error
-                                                                      : KHO_EDEADLINE);
-    else if (compare->phase == COMPARE_WAIT && client_has_map(client))
-        compare_start(client, compare, now);
-    else
-        call_timer_set(client, call, call->deadline_ns);
-}
-
-static void compare_cancel(struct client *client, struct call *call, struct kho_now now)
-{
-    (void)now;
-    compare_end(client, compare_of(call), KHO_ECANCELED);
-}
-
-static void compare_map_changed(struct client *client, struct call *call, struct kho_now now)
-{
-    if (compare_of(call)->phase == COMPARE_WAIT)
-        call_timer_set(client, call, now.mono_ns);
-}
-
-static void compare_release(struct client *client, struct call *call)
-{
-    struct compare *compare = compare_of(call);
-    survey_stop(client, &compare->survey);
+    struct compare *compare = compare_of(base);
     client_release(client, compare->collections);
     client_release(client, compare->nodes);
     client_release(client, compare->digests);
     client_release(client, compare->results);
-    client_release(client, compare);
 }
 
-static const struct call_kind compare_kind = {
-    .timer = compare_timer,
-    .cancel = compare_cancel,
-    .map_changed = compare_map_changed,
-    .release = compare_release,
+static const struct admin_kind compare_kind = {
+    .start = compare_start,
+    .stop = compare_stop,
+    .free_result = compare_free_result,
 };
 
 int client_compare(struct client *client, enum client_verb verb, const char *collection,
@@ -322,18 +276,9 @@ int client_compare(struct client *client, enum client_verb verb, const char *col
     struct compare *compare = client_allocate_zeroed(client, sizeof *compare);
     if (compare == NULL)
         return -ENOMEM;
-    compare->phase = COMPARE_WAIT;
     compare->all = collection == NULL;
     if (collection != NULL)
         memcpy(compare->name, collection, strlen(collection) + 1);
-    int rc = call_begin(client, &compare->call, &compare_kind, verb, deadline_ms, context, now);
-    if (rc != 0) {
-        client_release(client, compare);
-        return rc;
-    }
-    if (ret_call != NULL)
-        *ret_call = compare->call.done.call;
-    if (client_has_map(client))
-        call_timer_set(client, &compare->call, now.mono_ns);
-    return 0;
+    return admin_call_submit(client, &compare->base, &compare_kind, verb, deadline_ms, context, now,
+                             ret_call);
 }

@@ -77,6 +77,13 @@ struct call {
  * client is closing: then nothing happened and the caller frees it. */
 int call_begin(struct client *client, struct call *call, const struct call_kind *kind,
                enum client_verb verb, uint32_t deadline_ms, void *context, struct kho_now now);
+/* Like call_begin(), for a call that is the first member of a block from client_allocate(). Frees
+ * the block on failure. On success, stores the id in `ret_call` unless that is NULL. */
+int call_submit(struct client *client, struct call *call, const struct call_kind *kind,
+                enum client_verb verb, uint32_t deadline_ms, void *context, struct kho_now now,
+                kho_call_id *ret_call);
+/* The `release` of a call that owns nothing but such a block. */
+void call_free(struct client *client, struct call *call);
 /* Sets (CLIENT_NEVER: clears) the one timer. Never fails: call_begin reserved its place. */
 void call_timer_set(struct client *client, struct call *call, uint64_t mono_ns);
 /* The call is over: its done goes out with this status after the step. Exactly once. */

@@ -9,22 +9,14 @@
  *   KNOCK  an empty PROBE: is the node there, and does its HELLO say that it knows leases?
  *   ASK    LEASE.
  * A node that is away, behind, or too old is passed over. */
-#include "session.h"
+#include "admin_call.h"
 
 #define LEASE_PAUSE_NS (100 * CLIENT_MS_NS)
 
-enum lease_phase { LEASE_WAIT, LEASE_KNOCK, LEASE_ASK, LEASE_ENDED };
-
-/* Allowed moves, as bits of the phases that may follow. */
-static const uint8_t lease_moves[] = {
-    [LEASE_WAIT] = 1u << LEASE_KNOCK | 1u << LEASE_ENDED,
-    [LEASE_KNOCK] = 1u << LEASE_WAIT | 1u << LEASE_KNOCK | 1u << LEASE_ASK | 1u << LEASE_ENDED,
-    [LEASE_ASK] = 1u << LEASE_WAIT | 1u << LEASE_KNOCK | 1u << LEASE_ENDED,
-    [LEASE_ENDED] = 0,
-};
+enum lease_phase { LEASE_KNOCK, LEASE_ASK };
 
 struct lease {
-    struct call call;
+    struct admin_call base;
     enum lease_phase phase;
     struct wire_lease_ask ask;
     uint32_t passed; /* nodes, from the home on */
@@ -37,27 +29,27 @@ struct lease {
     char name[WIRE_LEASE_NAME + 1];
 };
 
-static struct lease *lease_of(struct call *call)
+static struct lease *lease_of(struct admin_call *base)
 {
-    return KHO_CONTAINER_OF(call, struct lease, call);
+    return KHO_CONTAINER_OF(base, struct lease, base);
 }
 
-static void lease_move(struct lease *lease, enum lease_phase to)
+static void lease_stop(struct client *client, struct admin_call *base)
 {
-    KHO_ASSERT((lease_moves[lease->phase] & (1u << to)) != 0);
-    lease->phase = to;
-}
-
-static void lease_end(struct client *client, struct lease *lease, int status)
-{
+    struct lease *lease = lease_of(base);
     if (lease->asked)
         request_drop(client, &lease->request);
     lease->asked = false;
-    lease_move(lease, LEASE_ENDED);
+}
+
+static void lease_finish(struct client *client, struct admin_call *base, int status,
+                         struct kho_now now)
+{
+    struct lease *lease = lease_of(base);
+    (void)client, (void)status, (void)now;
     memcpy(lease->name, lease->answer.name, WIRE_LEASE_NAME);
-    lease->call.done.lease = (struct kho_lease){
+    base->call.done.lease = (struct kho_lease){
         .held = lease->answer.held, .left_ms = lease->answer.left_ms, .name = lease->name};
-    call_end(client, &lease->call, status);
 }
 
 static void lease_knock(struct client *client, struct lease *lease, struct kho_now now);
@@ -69,9 +61,7 @@ static void lease_send(struct client *client, struct lease *lease, enum wire_typ
 static void lease_again(struct client *client, struct lease *lease, struct kho_now now)
 {
     lease->passed = lease->old = 0;
-    lease_move(lease, LEASE_WAIT);
-    call_timer_set(client, &lease->call,
-                   kho_min(now.mono_ns + LEASE_PAUSE_NS, lease->call.deadline_ns));
+    admin_call_retry(client, &lease->base, now.mono_ns + LEASE_PAUSE_NS);
 }
 
 static uint32_t lease_node(const struct client *client, const struct lease *lease)
@@ -99,15 +89,15 @@ static void lease_told(struct client *client, struct request *request, int statu
     struct lease *lease = request->owner;
     lease->asked = false;
     if (status == -ENOMEM) {
-        lease_end(client, lease, status);
+        admin_call_end(client, &lease->base, status, now);
     } else if (status == KHO_EEPOCHOLD) {
         lease_again(client, lease, now);
     } else if (lease->phase == LEASE_ASK && lease->heard) {
-        lease_end(client, lease, 0);
+        admin_call_end(client, &lease->base, 0, now);
     } else if (lease->phase == LEASE_KNOCK && status == 0) {
         const struct session *session = route_session(client, lease_node(client, lease), 0, now);
         if (session != NULL && (session->hello.features & KHO_FEATURE_LEASE) != 0) {
-            lease_move(lease, LEASE_ASK);
+            lease->phase = LEASE_ASK;
             lease_send(client, lease, WIRE_LEASE, now);
             return;
         }
@@ -130,7 +120,7 @@ static void lease_send(struct client *client, struct lease *lease, enum wire_typ
         .count = asks,
         .body = lease->body,
         .body_len = asks ? WIRE_LEASE_ASK : 0,
-        .deadline_ns = lease->call.deadline_ns,
+        .deadline_ns = lease->base.call.deadline_ns,
         .frame = lease_frame,
         .end = lease_told,
         .owner = lease,
@@ -138,60 +128,31 @@ static void lease_send(struct client *client, struct lease *lease, enum wire_typ
     int rc = request_send(client, &lease->request, lease_node(client, lease), 0, now);
     lease->asked = rc == 0;
     if (rc != 0)
-        lease_end(client, lease, rc);
+        admin_call_end(client, &lease->base, rc, now);
 }
 
 static void lease_knock(struct client *client, struct lease *lease, struct kho_now now)
 {
     if (lease->passed >= client->map.node_count) {
-        lease_end(client, lease, lease->old > 0 ? -EOPNOTSUPP : KHO_EUNAVAILABLE);
+        admin_call_end(client, &lease->base, lease->old > 0 ? -EOPNOTSUPP : KHO_EUNAVAILABLE, now);
         return;
     }
-    lease_move(lease, LEASE_KNOCK);
+    lease->phase = LEASE_KNOCK;
     lease_send(client, lease, WIRE_PROBE, now);
 }
 
 /* --- The call --------------------------------------------------------------------------------- */
 
-static void lease_timer(struct client *client, struct call *call, struct kho_now now)
+static void lease_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
-    struct lease *lease = lease_of(call);
-    if (now.mono_ns >= call->deadline_ns) {
-        lease_end(client, lease,
-                  !client_has_map(client) && client->map_error != 0 ? client->map_error
-                                                                    : KHO_EDEADLINE);
-        return;
-    }
-    call_timer_set(client, call, call->deadline_ns);
-    if (lease->phase == LEASE_WAIT && client_has_map(client))
-        lease_knock(client, lease, now);
+    struct lease *lease = lease_of(base);
+    lease_knock(client, lease, now);
 }
 
-static void lease_cancel(struct client *client, struct call *call, struct kho_now now)
-{
-    (void)now;
-    lease_end(client, lease_of(call), KHO_ECANCELED);
-}
-
-static void lease_map_changed(struct client *client, struct call *call, struct kho_now now)
-{
-    if (lease_of(call)->phase == LEASE_WAIT)
-        call_timer_set(client, call, now.mono_ns);
-}
-
-static void lease_release(struct client *client, struct call *call)
-{
-    struct lease *lease = lease_of(call);
-    if (lease->asked)
-        request_drop(client, &lease->request);
-    client_release(client, lease);
-}
-
-static const struct call_kind lease_kind = {
-    .timer = lease_timer,
-    .cancel = lease_cancel,
-    .map_changed = lease_map_changed,
-    .release = lease_release,
+static const struct admin_kind lease_kind = {
+    .start = lease_start,
+    .stop = lease_stop,
+    .finish = lease_finish,
 };
 
 int client_lease(struct client *client, const char *name, uint32_t ttl_ms, uint32_t deadline_ms,
@@ -201,23 +162,17 @@ int client_lease(struct client *client, const char *name, uint32_t ttl_ms, uint3
     struct lease *lease = client_allocate_zeroed(client, sizeof *lease);
     if (lease == NULL)
         return -ENOMEM;
-    lease->phase = LEASE_WAIT;
     lease->ask.ttl_ms = ttl_ms;
     if (len > 0)
         memcpy(lease->ask.name, name, kho_min(len, WIRE_LEASE_NAME));
-    int rc = call_begin(client, &lease->call, &lease_kind, CLIENT_LEASE, deadline_ms, context, now);
-    if (rc != 0) {
-        client_release(client, lease);
+    int rc = admin_call_submit(client, &lease->base, &lease_kind, CLIENT_LEASE, deadline_ms,
+                               context, now, ret_call);
+    if (rc != 0)
         return rc;
-    }
     if (kho_id_is_zero(&client->lease_holder)) {
         kho_store64(client->lease_holder.bytes, kho_random_next(&client->random) | 1);
         kho_store64(client->lease_holder.bytes + 8, kho_random_next(&client->random));
     }
     lease->ask.holder = client->lease_holder;
-    if (ret_call != NULL)
-        *ret_call = lease->call.done.call;
-    if (client_has_map(client))
-        call_timer_set(client, &lease->call, now.mono_ns);
     return 0;
 }

@@ -240,16 +240,10 @@ static void locate_cancel(struct client *client, struct call *call, struct kho_n
     locate_end(client, locate_of(call), KHO_ECANCELED, now);
 }
 
-/* If the call has not ended, its visits are freed with the client. */
-static void locate_release(struct client *client, struct call *call)
-{
-    client_release(client, locate_of(call));
-}
-
 static const struct call_kind locate_kind = {
     .timer = locate_timer,
     .cancel = locate_cancel,
-    .release = locate_release,
+    .release = call_free, /* if the call has not ended, its visits are freed with the client */
 };
 
 /* Connects to an address unless the call does so already. Returns false if memory is out. */
@@ -277,14 +271,10 @@ int client_locate(struct client *client, const char *addresses, uint32_t deadlin
         client_allocate_zeroed(client, sizeof *locate + capacity * sizeof(struct remote *));
     if (locate == NULL)
         return -ENOMEM;
-    int status =
-        call_begin(client, &locate->call, &locate_kind, CLIENT_LOCATE, deadline_ms, context, now);
-    if (status != 0) {
-        client_release(client, locate);
+    int status = call_submit(client, &locate->call, &locate_kind, CLIENT_LOCATE, deadline_ms,
+                             context, now, ret_call);
+    if (status != 0)
         return status;
-    }
-    if (ret_call != NULL)
-        *ret_call = locate->call.done.call;
     bool ok = true;
     for (struct address_list list = {.rest = addresses}; ok && address_list_next(&list);) {
         struct address address;

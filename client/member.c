@@ -14,26 +14,9 @@
 
 #define MEMBER_PAUSE_NS (100 * CLIENT_MS_NS)
 
-/* Allowed moves, as bits of the phases that may follow. */
-static const uint8_t member_moves[] = {
-    [MEMBER_WAIT] =
-        1u << MEMBER_VISIT | 1u << MEMBER_SURVEY | 1u << MEMBER_CHANGE | 1u << MEMBER_ENDED,
-    [MEMBER_VISIT] =
-        1u << MEMBER_WAIT | 1u << MEMBER_SURVEY | 1u << MEMBER_CHANGE | 1u << MEMBER_ENDED,
-    [MEMBER_SURVEY] = 1u << MEMBER_WAIT | 1u << MEMBER_ENDED,
-    [MEMBER_CHANGE] = 1u << MEMBER_WAIT | 1u << MEMBER_ENDED,
-    [MEMBER_ENDED] = 0,
-};
-
-static struct member *member_of(struct call *call)
+static struct member *member_of(struct admin_call *base)
 {
-    return KHO_CONTAINER_OF(call, struct member, call);
-}
-
-static void member_move(struct member *member, enum member_phase to)
-{
-    KHO_ASSERT((member_moves[member->phase] & (1u << to)) != 0);
-    member->phase = to;
+    return KHO_CONTAINER_OF(base, struct member, base);
 }
 
 static void member_leave(struct client *client, struct member *member, struct kho_now now)
@@ -46,26 +29,34 @@ static void member_leave(struct client *client, struct member *member, struct kh
     member->visit = NULL;
 }
 
-static void member_end(struct client *client, struct member *member, int status, struct kho_now now)
+/* If the call has not ended, its visit is freed with the client. */
+static void member_stop(struct client *client, struct admin_call *base)
 {
-    if (member->phase == MEMBER_ENDED)
-        return;
+    struct member *member = member_of(base);
+    if (member->asked)
+        request_drop(client, &member->request);
+    member->asked = false;
     survey_stop(client, &member->survey);
     change_stop(client, &member->change);
+}
+
+static void member_finish(struct client *client, struct admin_call *base, int status,
+                          struct kho_now now)
+{
+    struct member *member = member_of(base);
+    (void)status;
+    member_stop(client, base); /* the change may have a request on the visit */
     member_leave(client, member, now);
-    member_move(member, MEMBER_ENDED);
     member->result.epoch = client_has_map(client) ? client->map.epoch : 0;
     member->result.unchanged =
         member->change.found_epoch != 0 && member->change.proposed_epoch == 0;
-    member->call.done.member = member->result;
-    call_end(client, &member->call, status);
+    base->call.done.member = member->result;
 }
 
-static void member_timer_set(struct client *client, struct member *member)
+static void member_end(struct client *client, struct member *member, int status, struct kho_now now)
 {
-    if (member->phase != MEMBER_ENDED)
-        call_timer_set(client, &member->call,
-                       kho_min(member->call.deadline_ns, member->change.wake_ns));
+    if (!member->base.call.ended)
+        admin_call_end(client, &member->base, status, now);
 }
 
 /* --- Change ----------------------------------------------------------------------------------- */
@@ -76,42 +67,28 @@ static void member_changed(struct client *client, struct change *change, int sta
     member_end(client, change->owner, status, now);
 }
 
-static void member_wake(struct client *client, struct change *change)
-{
-    member_timer_set(client, change->owner);
-}
-
 static void member_look_again(struct client *client, struct member *member, struct kho_now now)
 {
     survey_stop(client, &member->survey);
     member->surveyed = false;
-    member_move(member, MEMBER_WAIT);
-    call_timer_set(client, &member->call,
-                   kho_min(now.mono_ns + MEMBER_PAUSE_NS, member->call.deadline_ns));
+    admin_call_retry(client, &member->base, now.mono_ns + MEMBER_PAUSE_NS);
 }
 
 static void member_change(struct client *client, struct member *member, struct kho_now now)
 {
-    member->change.edit = member_edit;
-    member->change.end = member_changed;
-    member->change.wake = member_wake;
-    member->change.owner = member;
-    member->change.deadline_ns = member->call.deadline_ns;
-    member->change.lost_home = -1;
+    admin_call_prepare_change(&member->base, &member->change, member_edit, member_changed);
     member->change.visit = member->visit;
     member->change.lost = member->lost[0] != '\0' ? member->lost : NULL;
-    if (!member->plan)
-        member_move(member, MEMBER_CHANGE);
     int rc = member->plan ? change_preview(client, &member->change, now)
                           : change_start(client, &member->change, now);
     /* The home leaves, and nobody else was heard yet who could be it: that may take a moment. */
-    member->homeless = rc == KHO_EUNAVAILABLE;
-    if (member->homeless)
+    member->base.cause = rc == KHO_EUNAVAILABLE ? rc : 0;
+    if (rc == KHO_EUNAVAILABLE)
         member_look_again(client, member, now);
     else if (member->plan || rc != 0)
         member_end(client, member, member->plan && rc == -EALREADY ? 0 : rc, now);
     else
-        member_timer_set(client, member);
+        admin_call_set_timer(client, &member->base);
 }
 
 /* --- The survey of a plan --------------------------------------------------------------------- */
@@ -138,8 +115,7 @@ static void member_go_on(struct client *client, struct member *member, struct kh
         member_change(client, member, now);
         return;
     }
-    uint64_t left = member->call.deadline_ns - now.mono_ns;
-    member_move(member, MEMBER_SURVEY);
+    uint64_t left = member->base.call.deadline_ns - now.mono_ns;
     member->survey.collection = KHO_ALL;
     member->survey.deadline_ns = now.mono_ns + left / 2;
     member->survey.end = member_surveyed;
@@ -192,8 +168,7 @@ static void member_asked(struct client *client, struct request *request, int sta
 
 static void member_visit(struct client *client, struct member *member, struct kho_now now)
 {
-    uint64_t left = member->call.deadline_ns - now.mono_ns;
-    member_move(member, MEMBER_VISIT);
+    uint64_t left = member->base.call.deadline_ns - now.mono_ns;
     member->visit = route_visit(client, member->address, member->port, now);
     if (member->visit == NULL) {
         member_end(client, member, -ENOMEM, now);
@@ -211,9 +186,9 @@ static void member_visit(struct client *client, struct member *member, struct kh
 
 /* --- The call --------------------------------------------------------------------------------- */
 
-static void member_start(struct client *client, struct member *member, struct kho_now now)
+static void member_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
-    call_timer_set(client, &member->call, member->call.deadline_ns);
+    struct member *member = member_of(base);
     if (member->verb == KHO_NODE_REPLACE && map_node_by_name(&client->map, member->name) < 0) {
         member_end(client, member, -ENOENT, now);
         return;
@@ -224,52 +199,10 @@ static void member_start(struct client *client, struct member *member, struct kh
         member_go_on(client, member, now);
 }
 
-static void member_timer(struct client *client, struct call *call, struct kho_now now)
-{
-    struct member *member = member_of(call);
-    if (member->phase == MEMBER_CHANGE)
-        change_tick(client, &member->change, now);
-    if (member->phase == MEMBER_ENDED)
-        return;
-    if (now.mono_ns >= call->deadline_ns)
-        member_end(client, member,
-                   member->homeless                                    ? KHO_EUNAVAILABLE
-                   : !client_has_map(client) && client->map_error != 0 ? client->map_error
-                                                                       : KHO_EDEADLINE,
-                   now);
-    else if (member->phase == MEMBER_WAIT && client_has_map(client))
-        member_start(client, member, now);
-    else
-        member_timer_set(client, member);
-}
-
-static void member_cancel(struct client *client, struct call *call, struct kho_now now)
-{
-    member_end(client, member_of(call), KHO_ECANCELED, now);
-}
-
-static void member_map_changed(struct client *client, struct call *call, struct kho_now now)
-{
-    if (member_of(call)->phase == MEMBER_WAIT)
-        call_timer_set(client, call, now.mono_ns);
-}
-
-static void member_release(struct client *client, struct call *call)
-{
-    struct member *member = member_of(call);
-    /* The visit goes with the client where the call didn't end. */
-    if (member->asked)
-        request_drop(client, &member->request);
-    survey_stop(client, &member->survey);
-    change_stop(client, &member->change);
-    client_release(client, member);
-}
-
-static const struct call_kind member_kind = {
-    .timer = member_timer,
-    .cancel = member_cancel,
-    .map_changed = member_map_changed,
-    .release = member_release,
+static const struct admin_kind member_kind = {
+    .start = member_start,
+    .stop = member_stop,
+    .finish = member_finish,
 };
 
 /* Copies a name. False: it is none. */
@@ -346,19 +279,11 @@ int client_member(struct client *client, const struct kho_node_change *change, u
     struct member *member = client_allocate_zeroed(client, sizeof *member);
     if (member == NULL)
         return -ENOMEM;
-    member->phase = MEMBER_WAIT;
-    member->change.wake_ns = CLIENT_NEVER;
     int rc = member_read(member, change);
-    if (rc == 0)
-        rc = call_begin(client, &member->call, &member_kind, CLIENT_MEMBER, deadline_ms, context,
-                        now);
     if (rc != 0) {
         client_release(client, member);
         return rc;
     }
-    if (ret_call != NULL)
-        *ret_call = member->call.done.call;
-    if (client_has_map(client))
-        call_timer_set(client, &member->call, now.mono_ns);
-    return 0;
+    return admin_call_submit(client, &member->base, &member_kind, CLIENT_MEMBER, deadline_ms,
+                             context, now, ret_call);
 }

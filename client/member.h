@@ -3,14 +3,11 @@
 #ifndef KHO_CLIENT_MEMBER_H
 #define KHO_CLIENT_MEMBER_H
 
-#include "change.h"
+#include "admin_call.h"
 #include "survey.h"
 
-enum member_phase { MEMBER_WAIT, MEMBER_VISIT, MEMBER_SURVEY, MEMBER_CHANGE, MEMBER_ENDED };
-
 struct member {
-    struct call call;
-    enum member_phase phase;
+    struct admin_call base;
     /* What is wanted, copied. */
     enum kho_node_verb verb;
     char name[33], by[33], address[KHO_HOST_MAX + 1], zone[33];
@@ -26,7 +23,6 @@ struct member {
 
     struct survey survey;
     bool surveyed;
-    bool homeless;        /* nobody can be the home in its place, so far */
     struct kho_id passed; /* the lost home that an admin's word is about */
     char lost[512];       /* names of further nodes that are lost, too */
     struct change change;

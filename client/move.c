@@ -11,68 +11,40 @@
  * Each step may be interrupted, and the same call again goes on from there: a map in force that
  * hands over is given to etcd by the first client that wants a change. It fails as keeper.c and
  * change.c do; where the map has changed meanwhile, it begins again. */
-#include "change.h"
+#include "admin_call.h"
 
 #define MOVE_PAUSE_NS (200 * CLIENT_MS_NS)
 
-enum move_phase { MOVE_WAIT, MOVE_STAGE, MOVE_CHANGE, MOVE_SETTLE, MOVE_BRING, MOVE_ENDED };
-
-/* Allowed moves, as bits of the phases that may follow. */
-static const uint8_t move_moves[] = {
-    [MOVE_WAIT] = 1u << MOVE_STAGE | 1u << MOVE_CHANGE | 1u << MOVE_SETTLE | 1u << MOVE_ENDED,
-    [MOVE_STAGE] = 1u << MOVE_WAIT | 1u << MOVE_CHANGE | 1u << MOVE_ENDED,
-    [MOVE_CHANGE] = 1u << MOVE_WAIT | 1u << MOVE_SETTLE | 1u << MOVE_ENDED,
-    [MOVE_SETTLE] = 1u << MOVE_WAIT | 1u << MOVE_BRING | 1u << MOVE_ENDED,
-    [MOVE_BRING] = 1u << MOVE_ENDED,
-    [MOVE_ENDED] = 0,
-};
-
 struct move {
-    struct call call;
-    enum move_phase phase;
+    struct admin_call base;
     char home[33]; /* empty: to etcd */
     bool force, forced;
     bool brought; /* a majority of the nodes has the map that hands over */
     uint64_t etcd_id;
-    int cause; /* of the last failure that is tried again */
+    bool bringing; /* the change is the BRING step */
     struct keeper keeper;
     struct change change;
 };
 
-static void move_change(struct client *client, struct move *move, enum move_phase phase,
+static void move_change(struct client *client, struct move *move, bool bringing,
                         struct kho_now now);
 
-static struct move *move_of(struct call *call)
+static struct move *move_of(struct admin_call *base)
 {
-    return KHO_CONTAINER_OF(call, struct move, call);
+    return KHO_CONTAINER_OF(base, struct move, base);
 }
 
-static void move_to(struct move *move, enum move_phase to)
+static void move_stop(struct client *client, struct admin_call *base)
 {
-    KHO_ASSERT((move_moves[move->phase] & (1u << to)) != 0);
-    move->phase = to;
-}
-
-static void move_end(struct client *client, struct move *move, int status)
-{
+    struct move *move = move_of(base);
     keeper_stop(&move->keeper);
     change_stop(client, &move->change);
-    move_to(move, MOVE_ENDED);
-    call_end(client, &move->call, status);
-}
-
-static void move_timer_set(struct client *client, struct move *move)
-{
-    if (move->phase != MOVE_ENDED)
-        call_timer_set(client, &move->call, kho_min(move->call.deadline_ns, move->change.wake_ns));
 }
 
 static void move_pause(struct client *client, struct move *move, int cause, struct kho_now now)
 {
-    move->cause = cause;
-    move_to(move, MOVE_WAIT);
-    call_timer_set(client, &move->call,
-                   kho_min(now.mono_ns + MOVE_PAUSE_NS, move->call.deadline_ns));
+    move->base.cause = cause;
+    admin_call_retry(client, &move->base, now.mono_ns + MOVE_PAUSE_NS);
 }
 
 /* Etcd said this: begun again, or the end. */
@@ -81,7 +53,7 @@ static void move_again(struct client *client, struct move *move, int status, str
     if (status == KHO_EETCDAWAY || status == KHO_EEPOCHOLD)
         move_pause(client, move, status == KHO_EETCDAWAY ? status : 0, now);
     else
-        move_end(client, move, status);
+        admin_call_end(client, &move->base, status, now);
 }
 
 /* --- Settle ----------------------------------------------------------------------------------- */
@@ -93,20 +65,19 @@ static void move_settled(struct client *client, struct keeper *keeper, int statu
     if (status != 0)
         move_again(client, move, status, now);
     else if (move->brought)
-        move_end(client, move, 0);
+        admin_call_end(client, &move->base, 0, now);
     else
-        move_change(client, move, MOVE_BRING, now);
+        move_change(client, move, true, now);
 }
 
-static void move_settle(struct client *client, struct move *move)
+static void move_settle(struct client *client, struct move *move, struct kho_now now)
 {
-    move_to(move, MOVE_SETTLE);
     move->keeper = (struct keeper){.want = KEEPER_SETTLE, .end = move_settled, .owner = move};
     int rc = keeper_start(client, &move->keeper);
     if (rc != 0)
-        move_end(client, move, rc);
+        admin_call_end(client, &move->base, rc, now);
     else
-        call_timer_set(client, &move->call, move->call.deadline_ns);
+        call_timer_set(client, &move->base.call, move->base.call.deadline_ns);
 }
 
 /* --- Change ----------------------------------------------------------------------------------- */
@@ -116,7 +87,7 @@ static int move_edit(struct client *client, struct change *change, struct change
     struct move *move = change->owner;
     bool kept = map_in_etcd(&client->map);
     if (move->home[0] == '\0') {
-        if (move->phase == MOVE_BRING || (kept && !move->force))
+        if (move->bringing || (kept && !move->force))
             return -EALREADY;
         if (kept && client->map.etcd_id == move->etcd_id &&
             client->map.etcd_since == change->proposed_epoch)
@@ -141,33 +112,21 @@ static void move_changed(struct client *client, struct change *change, int statu
                          struct kho_now now)
 {
     struct move *move = change->owner;
-    (void)now;
     /* Decided, though a majority of the nodes wasn't reached: etcd is given it all the same. */
     bool decided = status == 0 || (status == KHO_EUNAVAILABLE && map_in_etcd(&client->map));
     bool back = status == 0 && !map_in_etcd(&client->map); /* another admin has undone it since */
     move->brought = status == 0;
-    if (!decided || move->phase == MOVE_BRING || move->home[0] != '\0' || move->forced || back)
-        move_end(client, move, status);
+    if (!decided || move->bringing || move->home[0] != '\0' || move->forced || back)
+        admin_call_end(client, &move->base, status, now);
     else
-        move_settle(client, move);
+        move_settle(client, move, now);
 }
 
-static void move_wake(struct client *client, struct change *change)
+/* Runs CHANGE, or BRING if `bringing`. In BRING the edit finds nothing left to change. */
+static void move_change(struct client *client, struct move *move, bool bringing, struct kho_now now)
 {
-    move_timer_set(client, change->owner);
-}
-
-/* `phase`: CHANGE, or BRING, in which the edit finds nothing left to change. */
-static void move_change(struct client *client, struct move *move, enum move_phase phase,
-                        struct kho_now now)
-{
-    move_to(move, phase);
-    move->change.edit = move_edit;
-    move->change.end = move_changed;
-    move->change.wake = move_wake;
-    move->change.owner = move;
-    move->change.deadline_ns = move->call.deadline_ns;
-    move->change.lost_home = -1;
+    move->bringing = bringing;
+    admin_call_prepare_change(&move->base, &move->change, move_edit, move_changed);
     move->change.seize = move->forced;
     int rc = change_start(client, &move->change, now);
     if (rc == KHO_EUNAVAILABLE && move->home[0] != '\0') { /* it may only not have been heard yet */
@@ -175,8 +134,8 @@ static void move_change(struct client *client, struct move *move, enum move_phas
         return;
     }
     if (rc != 0)
-        move_end(client, move, rc);
-    move_timer_set(client, move);
+        admin_call_end(client, &move->base, rc, now);
+    admin_call_set_timer(client, &move->base);
 }
 
 /* --- Stage ------------------------------------------------------------------------------------ */
@@ -187,80 +146,40 @@ static void move_staged(struct client *client, struct keeper *keeper, int status
     struct move *move = keeper->owner;
     move->etcd_id = keeper->etcd_id;
     if (status == 0)
-        move_change(client, move, MOVE_CHANGE, now);
+        move_change(client, move, false, now);
     else
         move_again(client, move, status, now);
 }
 
-static void move_stage(struct client *client, struct move *move)
+static void move_stage(struct client *client, struct move *move, struct kho_now now)
 {
-    move_to(move, MOVE_STAGE);
     move->keeper = (struct keeper){
         .want = KEEPER_STAGE, .seize = move->force, .end = move_staged, .owner = move};
     int rc = keeper_start(client, &move->keeper);
     if (rc != 0)
-        move_end(client, move, rc);
+        admin_call_end(client, &move->base, rc, now);
     else
-        call_timer_set(client, &move->call, move->call.deadline_ns);
+        call_timer_set(client, &move->base.call, move->base.call.deadline_ns);
 }
 
 /* --- The call --------------------------------------------------------------------------------- */
 
-static void move_start(struct client *client, struct move *move, struct kho_now now)
+static void move_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
+    struct move *move = move_of(base);
     bool kept = map_in_etcd(&client->map);
     move->forced = kept && move->force && move->home[0] == '\0';
     if (move->home[0] != '\0')
-        move_change(client, move, MOVE_CHANGE, now);
+        move_change(client, move, false, now);
     else if (kept && !move->force)
-        move_settle(client, move);
+        move_settle(client, move, now);
     else
-        move_stage(client, move);
+        move_stage(client, move, now);
 }
 
-static void move_timer(struct client *client, struct call *call, struct kho_now now)
-{
-    struct move *move = move_of(call);
-    if (move->phase == MOVE_CHANGE || move->phase == MOVE_BRING)
-        change_tick(client, &move->change, now);
-    if (move->phase == MOVE_ENDED)
-        return;
-    if (now.mono_ns >= call->deadline_ns)
-        move_end(client, move,
-                 move->cause != 0                                    ? move->cause
-                 : !client_has_map(client) && client->map_error != 0 ? client->map_error
-                                                                     : KHO_EDEADLINE);
-    else if (move->phase == MOVE_WAIT && client_has_map(client))
-        move_start(client, move, now);
-    else
-        move_timer_set(client, move);
-}
-
-static void move_cancel(struct client *client, struct call *call, struct kho_now now)
-{
-    (void)now;
-    move_end(client, move_of(call), KHO_ECANCELED);
-}
-
-static void move_map_changed(struct client *client, struct call *call, struct kho_now now)
-{
-    if (move_of(call)->phase == MOVE_WAIT)
-        call_timer_set(client, call, now.mono_ns);
-}
-
-static void move_release(struct client *client, struct call *call)
-{
-    struct move *move = move_of(call);
-    keeper_stop(&move->keeper);
-    change_stop(client, &move->change);
-    client_release(client, move);
-}
-
-static const struct call_kind move_kind = {
-    .timer = move_timer,
-    .cancel = move_cancel,
-    .map_changed = move_map_changed,
-    .release = move_release,
+static const struct admin_kind move_kind = {
+    .start = move_start,
+    .stop = move_stop,
 };
 
 int client_move(struct client *client, const struct kho_cluster_move *wanted, uint32_t deadline_ms,
@@ -274,19 +193,9 @@ int client_move(struct client *client, const struct kho_cluster_move *wanted, ui
     struct move *move = client_allocate_zeroed(client, sizeof *move);
     if (move == NULL)
         return -ENOMEM;
-    move->phase = MOVE_WAIT;
-    move->change.wake_ns = CLIENT_NEVER;
     move->force = wanted->force != 0;
     if (len > 0)
         memcpy(move->home, wanted->home, len);
-    int rc = call_begin(client, &move->call, &move_kind, CLIENT_MOVE, deadline_ms, context, now);
-    if (rc != 0) {
-        client_release(client, move);
-        return rc;
-    }
-    if (ret_call != NULL)
-        *ret_call = move->call.done.call;
-    if (client_has_map(client))
-        call_timer_set(client, &move->call, now.mono_ns);
-    return 0;
+    return admin_call_submit(client, &move->base, &move_kind, CLIENT_MOVE, deadline_ms, context,
+                             now, ret_call);
 }

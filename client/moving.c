@@ -11,15 +11,14 @@
  * stands whose value nobody in reach can give. Only damage does that, and damage opens an episode,
  * so that only partitions with one are listed for it, one after the other, up to the first such
  * record. */
-#include "client.h"
+#include "admin_call.h"
 #include "merge.h"
 #include "survey.h"
 
 #define MOVING_PAGE 2048u
 
 struct moving {
-    struct call call;
-    bool asks;
+    struct admin_call base;
     struct survey survey;
     struct merge merge;
     uint32_t partition, collection; /* that are listed, by their index in the map */
@@ -27,17 +26,24 @@ struct moving {
     char name[33], of[KHO_NAME_MAX + 1];
 };
 
-static struct moving *moving_of(struct call *call)
+static struct moving *moving_of(struct admin_call *base)
 {
-    return KHO_CONTAINER_OF(call, struct moving, call);
+    return KHO_CONTAINER_OF(base, struct moving, base);
 }
 
-static void moving_end(struct client *client, struct moving *moving, int status)
+static void moving_stop(struct client *client, struct admin_call *base)
 {
-    moving->call.done.moving = moving->result;
+    struct moving *moving = moving_of(base);
     merge_stop(client, &moving->merge);
     survey_stop(client, &moving->survey);
-    call_end(client, &moving->call, status);
+}
+
+static void moving_finish(struct client *client, struct admin_call *base, int status,
+                          struct kho_now now)
+{
+    struct moving *moving = moving_of(base);
+    (void)client, (void)status, (void)now;
+    base->call.done.moving = moving->result;
 }
 
 /* --- What is left ----------------------------------------------------------------------------- */
@@ -198,7 +204,7 @@ static void moving_listed(struct client *client, struct merge *merge, int status
     /* Some refused it under a newer map, so that the others' word isn't all, nor about this map. */
     for (uint32_t k = 0; k < merge->replicas; k++)
         if (merge->columns[k].ended && merge->columns[k].status == KHO_EEPOCHOLD) {
-            moving_end(client, moving, 0);
+            admin_call_end(client, &moving->base, 0, now);
             return;
         }
     for (uint32_t i = 0; status == 0 && i < merge->count; i++) {
@@ -215,7 +221,7 @@ static void moving_listed(struct client *client, struct merge *merge, int status
         uint32_t column = (uint32_t)__builtin_ctz(entry->have);
         result->node = NULL;
         lacks(client, moving, moving->partition, merge->nodes[column]);
-        moving_end(client, moving, 0);
+        admin_call_end(client, &moving->base, 0, now);
         return;
     }
     merge->from = merge->next;
@@ -251,7 +257,7 @@ static void moving_list(struct client *client, struct moving *moving, struct kho
            !moving_damaged(client, moving, moving->partition))
         moving->partition++;
     if (moving->partition >= map->partitions || map->collection_count == 0) {
-        moving_end(client, moving, 0);
+        admin_call_end(client, &moving->base, 0, now);
         return;
     }
     if (merge->partition_to == 0) {
@@ -266,10 +272,10 @@ static void moving_list(struct client *client, struct moving *moving, struct kho
         merge->end = moving_listed;
         merge->owner = moving;
     }
-    uint64_t left = moving->call.deadline_ns - now.mono_ns;
+    uint64_t left = moving->base.call.deadline_ns - now.mono_ns;
     merge->deadline_ns = now.mono_ns + left - left / 8;
     if (merge_start(client, merge, now) != 0)
-        moving_end(client, moving, -ENOMEM);
+        admin_call_end(client, &moving->base, -ENOMEM, now);
 }
 
 /* --- The call --------------------------------------------------------------------------------- */
@@ -278,86 +284,60 @@ static void moving_surveyed(struct client *client, struct survey *survey, int st
                             struct kho_now now)
 {
     struct moving *moving = survey->owner;
-    moving->asks = false;
     if (status == KHO_EEPOCHOLD) { /* a newer map: from the start */
         survey_stop(client, survey);
-        call_timer_set(client, &moving->call, now.mono_ns);
+        admin_call_retry(client, &moving->base, now.mono_ns);
         return;
     }
     if (status != 0) {
-        moving_end(client, moving, status);
+        admin_call_end(client, &moving->base, status, now);
         return;
     }
     moving_count(client, moving);
-    moving->asks = true;
     moving_list(client, moving, now);
 }
 
-static void moving_start(struct client *client, struct moving *moving, struct kho_now now)
+static void moving_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
-    uint64_t left = moving->call.deadline_ns - now.mono_ns;
+    struct moving *moving = moving_of(base);
+    uint64_t left = moving->base.call.deadline_ns - now.mono_ns;
     moving->result.epoch = client->map.epoch;
     if (client->map.previous_count == 0) {
-        moving_end(client, moving, 0);
+        admin_call_end(client, &moving->base, 0, now);
         return;
     }
-    moving->asks = true;
     moving->survey.collection = KHO_ALL;
     /* Who is silent ends a little earlier than the call, so that the others are told. */
     moving->survey.deadline_ns = now.mono_ns + left - left / 8;
     moving->survey.end = moving_surveyed;
     moving->survey.owner = moving;
-    call_timer_set(client, &moving->call, moving->call.deadline_ns);
     if (survey_start(client, &moving->survey, now) != 0)
-        moving_end(client, moving, -ENOMEM);
+        admin_call_end(client, &moving->base, -ENOMEM, now);
     else if (moving->survey.waiting == 0)
         moving_surveyed(client, &moving->survey, 0, now);
 }
 
-static void moving_timer(struct client *client, struct call *call, struct kho_now now)
+/* The counts are a valid result even if the listing has not finished. */
+static int moving_timeout_status(struct admin_call *base, int status)
 {
-    struct moving *moving = moving_of(call);
-    if (now.mono_ns >= call->deadline_ns && moving->result.partitions > 0)
-        moving_end(client, moving, 0); /* what was counted holds, whatever is listed still */
-    else if (now.mono_ns >= call->deadline_ns)
-        moving_end(client, moving,
-                   !client_has_map(client) && client->map_error != 0 ? client->map_error
-                                                                     : KHO_EDEADLINE);
-    else if (!moving->asks && client_has_map(client))
-        moving_start(client, moving, now);
-    else
-        call_timer_set(client, call, call->deadline_ns);
+    struct moving *moving = moving_of(base);
+    return moving->result.partitions > 0 ? 0 : status;
 }
 
-static void moving_cancel(struct client *client, struct call *call, struct kho_now now)
+/* The replicas may have changed, so the call reports what it has counted. */
+static void moving_map_changed(struct client *client, struct admin_call *base, struct kho_now now)
 {
-    (void)now;
-    moving_end(client, moving_of(call), KHO_ECANCELED);
+    struct moving *moving = moving_of(base);
+    if (moving->result.partitions > 0)
+        admin_call_end(client, base, 0, now);
 }
 
-static void moving_map_changed(struct client *client, struct call *call, struct kho_now now)
-{
-    struct moving *moving = moving_of(call);
-    if (moving->result.partitions >
-        0) /* the replicas may be others now: what was counted is told */
-        moving_end(client, moving, 0);
-    else if (!moving->asks)
-        call_timer_set(client, call, now.mono_ns);
-}
-
-static void moving_release(struct client *client, struct call *call)
-{
-    struct moving *moving = moving_of(call);
-    merge_stop(client, &moving->merge);
-    survey_stop(client, &moving->survey);
-    client_release(client, moving);
-}
-
-static const struct call_kind moving_kind = {
-    .timer = moving_timer,
-    .cancel = moving_cancel,
+static const struct admin_kind moving_kind = {
+    .start = moving_start,
+    .stop = moving_stop,
+    .finish = moving_finish,
+    .timeout_status = moving_timeout_status,
     .map_changed = moving_map_changed,
-    .release = moving_release,
 };
 
 int client_moving(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
@@ -366,15 +346,6 @@ int client_moving(struct client *client, uint32_t deadline_ms, void *context, st
     struct moving *moving = client_allocate_zeroed(client, sizeof *moving);
     if (moving == NULL)
         return -ENOMEM;
-    int rc =
-        call_begin(client, &moving->call, &moving_kind, CLIENT_MOVING, deadline_ms, context, now);
-    if (rc != 0) {
-        client_release(client, moving);
-        return rc;
-    }
-    if (ret_call != NULL)
-        *ret_call = moving->call.done.call;
-    if (client_has_map(client))
-        call_timer_set(client, &moving->call, now.mono_ns);
-    return 0;
+    return admin_call_submit(client, &moving->base, &moving_kind, CLIENT_MOVING, deadline_ms,
+                             context, now, ret_call);
 }

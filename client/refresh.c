@@ -7,12 +7,12 @@
  *
  * If the authority does not respond, the call ends with that error once all nodes have responded or
  * failed. */
-#include "change.h"
+#include "admin_call.h"
 
 #define REFRESH_RETRY_NS (10 * CLIENT_MS_NS)
 
 struct refresh {
-    struct call call;
+    struct admin_call base;
     struct request *probes; /* one per node of the map; NULL: no round is in flight */
     uint32_t probe_count;
     uint32_t waiting; /* probes, and the read of etcd */
@@ -20,13 +20,14 @@ struct refresh {
     struct keeper keeper;
 };
 
-static struct refresh *refresh_of(struct call *call)
+static struct refresh *refresh_of(struct admin_call *base)
 {
-    return KHO_CONTAINER_OF(call, struct refresh, call);
+    return KHO_CONTAINER_OF(base, struct refresh, base);
 }
 
-static void refresh_stop(struct client *client, struct refresh *refresh)
+static void refresh_stop(struct client *client, struct admin_call *base)
 {
+    struct refresh *refresh = refresh_of(base);
     for (uint32_t i = 0; i < refresh->probe_count; i++)
         request_drop(client, &refresh->probes[i]);
     client_release(client, refresh->probes);
@@ -35,16 +36,10 @@ static void refresh_stop(struct client *client, struct refresh *refresh)
     keeper_stop(&refresh->keeper);
 }
 
-static void refresh_end(struct client *client, struct refresh *refresh, int status)
-{
-    refresh_stop(client, refresh);
-    call_end(client, &refresh->call, status);
-}
-
 static void refresh_restart(struct client *client, struct refresh *refresh, uint64_t at_ns)
 {
-    refresh_stop(client, refresh);
-    call_timer_set(client, &refresh->call, kho_min(at_ns, refresh->call.deadline_ns));
+    refresh_stop(client, &refresh->base);
+    admin_call_retry(client, &refresh->base, at_ns);
 }
 
 /* Handles the response of a node or of etcd. */
@@ -54,9 +49,9 @@ static void refresh_heard(struct client *client, struct refresh *refresh, bool c
     if (status == KHO_EEPOCHOLD)
         refresh_restart(client, refresh, now.mono_ns + REFRESH_RETRY_NS);
     else if (confirmed)
-        refresh_end(client, refresh, 0);
+        admin_call_end(client, &refresh->base, 0, now);
     else if (--refresh->waiting == 0)
-        refresh_end(client, refresh, refresh->authority);
+        admin_call_end(client, &refresh->base, refresh->authority, now);
 }
 
 static void refresh_probed(struct client *client, struct request *request, int status,
@@ -79,7 +74,7 @@ static void refresh_etcd_read(struct client *client, struct keeper *keeper, int 
     refresh_heard(client, refresh, status == 0, status, now);
 }
 
-static int refresh_start(struct client *client, struct refresh *refresh, struct kho_now now)
+static int refresh_send(struct client *client, struct refresh *refresh, struct kho_now now)
 {
     uint32_t count = client->map.node_count;
     refresh->probes = client_allocate_zeroed(client, count * sizeof *refresh->probes);
@@ -106,42 +101,32 @@ static int refresh_start(struct client *client, struct refresh *refresh, struct 
     return 0;
 }
 
-static void refresh_timer(struct client *client, struct call *call, struct kho_now now)
+static void refresh_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
-    struct refresh *refresh = refresh_of(call);
-    if (now.mono_ns >= call->deadline_ns) {
-        refresh_end(client, refresh, refresh->authority != 0 ? refresh->authority : KHO_EDEADLINE);
-        return;
-    }
-    call_timer_set(client, call, call->deadline_ns);
-    int rc =
-        refresh->probes == NULL && client_has_map(client) ? refresh_start(client, refresh, now) : 0;
+    struct refresh *refresh = refresh_of(base);
+    int rc = refresh_send(client, refresh, now);
     if (rc != 0)
-        refresh_end(client, refresh, rc);
+        admin_call_end(client, base, rc, now);
 }
 
-static void refresh_cancel(struct client *client, struct call *call, struct kho_now now)
+static int refresh_timeout_status(struct admin_call *base, int status)
 {
-    (void)now;
-    refresh_end(client, refresh_of(call), KHO_ECANCELED);
+    struct refresh *refresh = refresh_of(base);
+    (void)status;
+    return refresh->authority != 0 ? refresh->authority : KHO_EDEADLINE;
 }
 
-static void refresh_map_changed(struct client *client, struct call *call, struct kho_now now)
+static void refresh_map_changed(struct client *client, struct admin_call *base, struct kho_now now)
 {
-    refresh_restart(client, refresh_of(call), now.mono_ns);
+    struct refresh *refresh = refresh_of(base);
+    refresh_restart(client, refresh, now.mono_ns);
 }
 
-static void refresh_release(struct client *client, struct call *call)
-{
-    refresh_stop(client, refresh_of(call));
-    client_release(client, refresh_of(call));
-}
-
-static const struct call_kind refresh_kind = {
-    .timer = refresh_timer,
-    .cancel = refresh_cancel,
+static const struct admin_kind refresh_kind = {
+    .start = refresh_start,
+    .stop = refresh_stop,
+    .timeout_status = refresh_timeout_status,
     .map_changed = refresh_map_changed,
-    .release = refresh_release,
 };
 
 int client_map_refresh(struct client *client, uint32_t deadline_ms, void *context,
@@ -150,14 +135,9 @@ int client_map_refresh(struct client *client, uint32_t deadline_ms, void *contex
     struct refresh *refresh = client_allocate_zeroed(client, sizeof *refresh);
     if (refresh == NULL)
         return -ENOMEM;
-    int rc = call_begin(client, &refresh->call, &refresh_kind, CLIENT_MAP_REFRESH, deadline_ms,
-                        context, now);
-    if (rc != 0) {
-        client_release(client, refresh);
-        return rc;
-    }
-    if (ret_call != NULL)
-        *ret_call = refresh->call.done.call;
-    call_timer_set(client, &refresh->call, now.mono_ns);
-    return 0;
+    int rc = admin_call_submit(client, &refresh->base, &refresh_kind, CLIENT_MAP_REFRESH,
+                               deadline_ms, context, now, ret_call);
+    if (rc == 0)
+        call_timer_set(client, &refresh->base.call, now.mono_ns);
+    return rc;
 }

@@ -148,7 +148,7 @@ static bool route_lost(const struct client *client)
 
 void route_tick(struct client *client, struct kho_now now)
 {
-    if (!client_has_map(client))
+    if (!client_has_map(client) || client->seed_list == NULL)
         return;
     bool lost = route_lost(client);
     if (lost == (client->seeds != NULL))

@@ -5,16 +5,8 @@
  * has its status; its incarnation is the one that it told last, since a node that was made anew
  * answers HELLO and is what a person wants to see. The call fails only without a map, for memory,
  * or when it is cancelled: at its deadline it tells what it has. */
+#include "admin_call.h"
 #include "skew.h"
-
-enum status_phase { STATUS_WAIT, STATUS_ASK, STATUS_ENDED };
-
-/* Allowed moves, as bits of the phases that may follow. */
-static const uint8_t status_moves[] = {
-    [STATUS_WAIT] = 1u << STATUS_ASK | 1u << STATUS_ENDED,
-    [STATUS_ASK] = 1u << STATUS_WAIT | 1u << STATUS_ENDED,
-    [STATUS_ENDED] = 0,
-};
 
 static const char *const status_names[] = {
 #define STATUS_NAME(name, sentence) #name,
@@ -36,8 +28,7 @@ struct status_node {
 };
 
 struct status {
-    struct call call;
-    enum status_phase phase;
+    struct admin_call base;
     struct status_part *parts;
     uint32_t part_count;
     uint32_t waiting;
@@ -46,19 +37,14 @@ struct status {
     uint32_t node_count;
 };
 
-static struct status *status_of(struct call *call)
+static struct status *status_of(struct admin_call *base)
 {
-    return KHO_CONTAINER_OF(call, struct status, call);
+    return KHO_CONTAINER_OF(base, struct status, base);
 }
 
-static void status_move(struct status *status, enum status_phase to)
+static void status_stop(struct client *client, struct admin_call *base)
 {
-    KHO_ASSERT((status_moves[status->phase] & (1u << to)) != 0);
-    status->phase = to;
-}
-
-static void status_drop(struct client *client, struct status *status)
-{
+    struct status *status = status_of(base);
     for (uint32_t i = 0; i < status->part_count; i++)
         if (status->parts[i].asked)
             request_drop(client, &status->parts[i].request);
@@ -67,9 +53,10 @@ static void status_drop(struct client *client, struct status *status)
     status->part_count = status->waiting = 0;
 }
 
-static void status_forget(struct client *client, struct status *status)
+static void status_free_result(struct client *client, struct admin_call *base)
 {
-    status_drop(client, status);
+    struct status *status = status_of(base);
+    status_stop(client, base);
     client_release(client, status->nodes);
     client_release(client, status->results);
     status->nodes = NULL;
@@ -106,22 +93,21 @@ static void status_compare(struct client *client, struct status *status, struct 
     }
 }
 
-static void status_end(struct client *client, struct status *status, int code, struct kho_now now)
+static void status_finish(struct client *client, struct admin_call *base, int code,
+                          struct kho_now now)
 {
+    struct status *status = status_of(base);
     if (code == 0)
         for (uint32_t i = 0; i < status->part_count; i++)
             if (status->parts[i].asked && status->results[status->parts[i].node].status == 0)
                 status->results[status->parts[i].node].status = KHO_EDEADLINE;
     if (code == 0)
         status_compare(client, status, now);
-    status_drop(client, status);
-    status_move(status, STATUS_ENDED);
     for (uint32_t i = 0; i < status->node_count; i++)
         if (status->results[i].status != 0)
             status->results[i].stat_count = 0;
-    status->call.done.node_status.nodes = status->results;
-    status->call.done.node_status.count = status->node_count;
-    call_end(client, &status->call, code);
+    status->base.call.done.node_status.nodes = status->results;
+    status->base.call.done.node_status.count = status->node_count;
 }
 
 /* Numbers of the node rather than of one of its shards. */
@@ -185,13 +171,13 @@ static void status_ended(struct client *client, struct request *request, int cod
         status->results[part->node].status = code;
     status_hello(client, status, part, now);
     if (--status->waiting == 0)
-        status_end(client, status, 0, now);
+        admin_call_end(client, &status->base, 0, now);
 }
 
 static int status_ask(struct client *client, struct status *status, struct status_part *part,
                       uint32_t node, uint32_t shard, struct kho_now now)
 {
-    uint64_t left = status->call.deadline_ns - now.mono_ns;
+    uint64_t left = status->base.call.deadline_ns - now.mono_ns;
     part->status = status;
     part->node = node;
     part->request = (struct request){
@@ -235,15 +221,13 @@ static const char *role_of(uint8_t state)
     return roles[state];
 }
 
-static int status_start(struct client *client, struct status *status, struct kho_now now)
+static int status_ask_all(struct client *client, struct status *status, struct kho_now now)
 {
     const struct map *map = &client->map;
-    status_forget(client, status);
+    status_free_result(client, &status->base);
     int rc = status_reserve(client, status);
     if (rc != 0)
         return rc;
-    status_move(status, STATUS_ASK);
-    call_timer_set(client, &status->call, status->call.deadline_ns);
     uint32_t at = 0;
     for (uint32_t i = 0; i < map->node_count && rc == 0; i++) {
         struct status_node *node = &status->nodes[i];
@@ -268,52 +252,34 @@ static int status_start(struct client *client, struct status *status, struct kho
 
 /* --- The call --------------------------------------------------------------------------------- */
 
-static void status_timer(struct client *client, struct call *call, struct kho_now now)
+static void status_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
-    struct status *status = status_of(call);
-    if (now.mono_ns >= call->deadline_ns) {
-        if (status->phase == STATUS_ASK)
-            status_end(client, status, 0, now);
-        else
-            status_end(client, status, client->map_error != 0 ? client->map_error : KHO_EDEADLINE,
-                       now);
-    } else if (status->phase == STATUS_WAIT && client_has_map(client)) {
-        int rc = status_start(client, status, now);
-        if (rc != 0)
-            status_end(client, status, rc, now);
-    } else {
-        call_timer_set(client, call, call->deadline_ns);
-    }
+    struct status *status = status_of(base);
+    int rc = status_ask_all(client, status, now);
+    if (rc != 0)
+        admin_call_end(client, base, rc, now);
 }
 
-static void status_cancel(struct client *client, struct call *call, struct kho_now now)
+/* If the nodes have been asked, the responses so far are the result. */
+static int status_timeout_status(struct admin_call *base, int code)
 {
-    status_end(client, status_of(call), KHO_ECANCELED, now);
+    return base->waiting ? code : 0;
 }
 
 /* The nodes of the newer map are asked: some may have come, gone or moved. */
-static void status_map_changed(struct client *client, struct call *call, struct kho_now now)
+static void status_map_changed(struct client *client, struct admin_call *base, struct kho_now now)
 {
-    struct status *status = status_of(call);
-    if (status->phase == STATUS_ASK) {
-        status_forget(client, status);
-        status_move(status, STATUS_WAIT);
-    }
-    call_timer_set(client, call, now.mono_ns);
+    status_free_result(client, base);
+    admin_call_retry(client, base, now.mono_ns);
 }
 
-static void status_release(struct client *client, struct call *call)
-{
-    struct status *status = status_of(call);
-    status_forget(client, status);
-    client_release(client, status);
-}
-
-static const struct call_kind status_kind = {
-    .timer = status_timer,
-    .cancel = status_cancel,
+static const struct admin_kind status_kind = {
+    .start = status_start,
+    .stop = status_stop,
+    .finish = status_finish,
+    .timeout_status = status_timeout_status,
     .map_changed = status_map_changed,
-    .release = status_release,
+    .free_result = status_free_result,
 };
 
 int client_status(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
@@ -322,16 +288,6 @@ int client_status(struct client *client, uint32_t deadline_ms, void *context, st
     struct status *status = client_allocate_zeroed(client, sizeof *status);
     if (status == NULL)
         return -ENOMEM;
-    status->phase = STATUS_WAIT;
-    int rc =
-        call_begin(client, &status->call, &status_kind, CLIENT_STATUS, deadline_ms, context, now);
-    if (rc != 0) {
-        client_release(client, status);
-        return rc;
-    }
-    if (ret_call != NULL)
-        *ret_call = status->call.done.call;
-    if (client_has_map(client))
-        call_timer_set(client, &status->call, now.mono_ns);
-    return 0;
+    return admin_call_submit(client, &status->base, &status_kind, CLIENT_STATUS, deadline_ms,
+                             context, now, ret_call);
 }

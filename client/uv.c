@@ -7,6 +7,7 @@
  * with KHO_ECLOSED, since two processes on one connection, and with one writer id, would damage
  * each other's writes. */
 #include <errno.h>
+#include <kho/wire.h>
 
 #include "client.h"
 #include "uv_etcd.h"
@@ -27,6 +28,7 @@ struct callback {
         kho_node_change_cb member;
         kho_moving_cb moving;
         kho_lease_cb lease;
+        void (*init)(const struct client_done *done, void *arg);
     };
     void *arg;
     struct callback *next; /* among the free ones */
@@ -194,6 +196,9 @@ static void deliver_admin(struct kho *client, const struct client_done *d, struc
     case CLIENT_LEASE:
         cb.lease(client, d->status, &d->lease, cb.arg);
         break;
+    case CLIENT_CLUSTER_INIT:
+        cb.init(d, cb.arg);
+        break;
     default:
         cb.done(client, d->status, cb.arg);
         break;
@@ -256,27 +261,39 @@ static bool usable(const struct kho *client)
     return client->core != NULL && client->forks == api_forks();
 }
 
-/* A request for the core to hand back, or NULL. */
-static struct callback *request(struct kho *client, struct callback cb)
+/* A call on its way into the core. */
+struct submission {
+    int error;
+    struct callback *callback; /* the core's context for the call */
+    kho_call_id call;
+};
+
+/* Checks the client and stores the callback. `valid` says whether the arguments are valid. If the
+ * result has no error, the caller passes the call to the core. submission_end() follows always. */
+static struct submission submission_begin(struct kho *client, bool valid, struct callback cb)
 {
-    struct callback *r = callback_take(client);
-    if (r != NULL)
-        *r = cb;
-    return r;
+    if (!usable(client))
+        return (struct submission){.error = KHO_ECLOSED};
+    if (!valid)
+        return (struct submission){.error = -EINVAL};
+    struct callback *stored = callback_take(client);
+    if (stored == NULL)
+        return (struct submission){.error = -ENOMEM};
+    *stored = cb;
+    return (struct submission){.callback = stored};
 }
 
-/* What the core said to a call: the request is its own from now on, or freed. */
-static int requested(struct kho *client, struct callback *r, int error, kho_call_id call,
-                     kho_call_id *ret_call)
+/* Returns the result of the public function. Frees the callback if the core did not take it. */
+static int submission_end(struct kho *client, const struct submission *s, kho_call_id *ret_call)
 {
-    if (error < 0) {
-        if (r != NULL)
-            callback_give(client, r);
-        return error;
+    if (s->error < 0) {
+        if (s->callback != NULL)
+            callback_give(client, s->callback);
+        return s->error;
     }
     net_touch(&client->net);
     if (ret_call != NULL)
-        *ret_call = call;
+        *ret_call = s->call;
     return 0;
 }
 
@@ -286,44 +303,57 @@ static void on_unopened_closed(void *owner)
     (void)owner;
 }
 
+/* Creates a client that has no core yet. Returns 0, or an error after which nothing is left. */
+static int kho_create(struct uv_loop_s *loop, const struct kho_options *options,
+                      struct kho **ret_client)
+{
+    struct kho *client = api_allocate_zeroed(&options->heap, sizeof *client);
+    if (client == NULL)
+        return -ENOMEM;
+    client->heap = options->heap;
+    client->forks = api_forks();
+    int error = api_forks_watch();
+    if (error == 0)
+        error = net_init(&client->net, loop, &options->heap, &kho_core, client);
+    if (error == 0 && options->etcd != NULL)
+        error = etcd_create(loop, options, on_etcd_report, client, &client->etcd);
+    if (error != 0) {
+        kho_free(client);
+        return error;
+    }
+    *ret_client = client;
+    return 0;
+}
+
 int kho_open(struct uv_loop_s *loop, const struct kho_options *options, kho_done_cb opened,
              void *arg, struct kho **ret_client)
 {
     struct kho_options taken;
     struct kho_now now = api_now();
-    struct callback *r;
-    kho_call_id call = 0;
+    struct kho *client;
     int error = api_options_take(options, &taken);
     if (loop == NULL || ret_client == NULL || error != 0)
         return -EINVAL;
-    struct kho *client = api_allocate_zeroed(&taken.heap, sizeof *client);
-    if (client == NULL)
-        return -ENOMEM;
-    client->heap = taken.heap;
-    client->forks = api_forks();
-    error = api_forks_watch();
-    if (error == 0)
-        error = net_init(&client->net, loop, &taken.heap, &kho_core, client);
-    if (error == 0 && taken.etcd != NULL)
-        error = etcd_create(loop, &taken, on_etcd_report, client, &client->etcd);
+    error = kho_create(loop, &taken, &client);
     if (error != 0)
-        goto out;
+        return error;
     error = client_create(&taken, api_seed(), now, &client->core);
-    if (error != 0)
-        goto out;
-    r = request(client, (struct callback){.done = opened, .arg = arg});
-    error = r == NULL ? -ENOMEM : client_opened(client->core, r, now, &call);
-    error = requested(client, r, error, call, NULL);
-    if (error != 0)
-        goto out;
+    if (error == 0) {
+        struct submission s =
+            submission_begin(client, true, (struct callback){.done = opened, .arg = arg});
+        if (s.error == 0)
+            s.error = client_opened(client->core, s.callback, now, &s.call);
+        error = submission_end(client, &s, NULL);
+    }
+    if (error != 0) {
+        if (client->etcd != NULL)
+            etcd_close(client->etcd, on_unopened_closed);
+        kho_free(client);
+        return error;
+    }
     net_start(&client->net);
     *ret_client = client;
     return 0;
-out:
-    if (client->etcd != NULL)
-        etcd_close(client->etcd, on_unopened_closed);
-    kho_free(client);
-    return error;
 }
 
 void kho_close(struct kho *client, kho_done_cb closed, void *arg)
@@ -349,17 +379,13 @@ static int call_records(struct kho *client, enum client_verb verb, const char *c
                         const struct kho_item *items, size_t count, uint32_t deadline_ms,
                         kho_records_cb cb, void *arg, kho_call_id *ret_call)
 {
-    kho_call_id call = 0;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    if (collection == NULL || items == NULL || count < 1 || count > ITEMS_MAX)
-        return -EINVAL;
-    struct callback *r = request(client, (struct callback){.records = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error = client_records(client->core, verb, collection, items, count, deadline_ms, r,
-                               api_now(), &call);
-    return requested(client, r, error, call, ret_call);
+    bool valid = collection != NULL && items != NULL && count >= 1 && count <= ITEMS_MAX;
+    struct submission s =
+        submission_begin(client, valid, (struct callback){.records = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_records(client->core, verb, collection, items, count, deadline_ms,
+                                 s.callback, api_now(), &s.call);
+    return submission_end(client, &s, ret_call);
 }
 
 int kho_put(struct kho *client, const char *collection, const struct kho_item *items, size_t count,
@@ -414,14 +440,10 @@ void kho_on_room(struct kho *client, kho_done_cb cb, void *arg)
 
 int kho_flush(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg)
 {
-    kho_call_id call = 0;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    struct callback *r = request(client, (struct callback){.done = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error = client_flush(client->core, deadline_ms, r, api_now(), &call);
-    return requested(client, r, error, call, NULL);
+    struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_flush(client->core, deadline_ms, s.callback, api_now(), &s.call);
+    return submission_end(client, &s, NULL);
 }
 
 int kho_list(struct kho *client, const char *collection, const struct kho_cursor *from,
@@ -429,17 +451,14 @@ int kho_list(struct kho *client, const char *collection, const struct kho_cursor
              kho_call_id *ret_call)
 {
     static const struct kho_cursor start = {{0}};
-    kho_call_id call = 0;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    if (collection == NULL || limit < 1 || limit > ITEMS_MAX || flags > KHO_LIST_WITH_VALUES)
-        return -EINVAL;
-    struct callback *r = request(client, (struct callback){.list = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error = client_list(client->core, collection, from != NULL ? from : &start, limit, flags,
-                            deadline_ms, r, api_now(), &call);
-    return requested(client, r, error, call, ret_call);
+    bool valid =
+        collection != NULL && limit >= 1 && limit <= ITEMS_MAX && flags <= KHO_LIST_WITH_VALUES;
+    struct submission s =
+        submission_begin(client, valid, (struct callback){.list = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_list(client->core, collection, from != NULL ? from : &start, limit, flags,
+                              deadline_ms, s.callback, api_now(), &s.call);
+    return submission_end(client, &s, ret_call);
 }
 
 int kho_scan_open(struct kho *client, const char *collection, size_t memory_max,
@@ -455,16 +474,12 @@ int kho_scan_open(struct kho *client, const char *collection, size_t memory_max,
 int kho_scan_next(struct kho *client, struct kho_scan *scan, uint32_t deadline_ms, kho_scan_cb cb,
                   void *arg, kho_call_id *ret_call)
 {
-    kho_call_id call = 0;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    if (scan == NULL || cb == NULL)
-        return -EINVAL;
-    struct callback *r = request(client, (struct callback){.scan = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error = client_scan_next(client->core, scan, deadline_ms, r, api_now(), &call);
-    return requested(client, r, error, call, ret_call);
+    bool valid = scan != NULL && cb != NULL;
+    struct submission s =
+        submission_begin(client, valid, (struct callback){.scan = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_scan_next(client->core, scan, deadline_ms, s.callback, api_now(), &s.call);
+    return submission_end(client, &s, ret_call);
 }
 
 void kho_scan_close(struct kho *client, struct kho_scan *scan)
@@ -526,209 +541,228 @@ size_t kho_peer_errors(struct kho *client, struct kho_peer_error *ret_errors, si
 int kho_locate(struct kho *client, const char *addresses, uint32_t deadline_ms, kho_done_cb cb,
                void *arg)
 {
-    kho_call_id call = 0;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    struct callback *r = request(client, (struct callback){.done = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error = client_locate(client->core, addresses, deadline_ms, r, api_now(), &call);
-    return requested(client, r, error, call, NULL);
+    struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error =
+            client_locate(client->core, addresses, deadline_ms, s.callback, api_now(), &s.call);
+    return submission_end(client, &s, NULL);
 }
 
 int kho_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void *arg)
 {
-    kho_call_id call = 0;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    struct callback *r = request(client, (struct callback){.status = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error = client_status(client->core, deadline_ms, r, api_now(), &call);
-    return requested(client, r, error, call, NULL);
+    struct submission s =
+        submission_begin(client, true, (struct callback){.status = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_status(client->core, deadline_ms, s.callback, api_now(), &s.call);
+    return submission_end(client, &s, NULL);
 }
 
 int kho_digests(struct kho *client, const char *collection, uint32_t deadline_ms, kho_digests_cb cb,
                 void *arg)
 {
-    kho_call_id call = 0;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    struct callback *r = request(client, (struct callback){.digests = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error =
-        client_compare(client->core, CLIENT_DIGESTS, collection, deadline_ms, r, api_now(), &call);
-    return requested(client, r, error, call, NULL);
+    struct submission s =
+        submission_begin(client, true, (struct callback){.digests = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_compare(client->core, CLIENT_DIGESTS, collection, deadline_ms, s.callback,
+                                 api_now(), &s.call);
+    return submission_end(client, &s, NULL);
 }
 
 int kho_verify(struct kho *client, const char *collection, uint32_t deadline_ms, kho_verify_cb cb,
                void *arg)
 {
-    kho_call_id call = 0;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    struct callback *r = request(client, (struct callback){.verify = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error =
-        client_compare(client->core, CLIENT_VERIFY, collection, deadline_ms, r, api_now(), &call);
-    return requested(client, r, error, call, NULL);
+    struct submission s =
+        submission_begin(client, true, (struct callback){.verify = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_compare(client->core, CLIENT_VERIFY, collection, deadline_ms, s.callback,
+                                 api_now(), &s.call);
+    return submission_end(client, &s, NULL);
 }
 
 int kho_repair(struct kho *client, const struct kho_repair_options *options, kho_repair_cb cb,
                void *arg, kho_call_id *ret_call)
 {
     struct kho_repair_options taken;
-    kho_call_id call = 0;
     if (options != NULL && !api_struct_take(options, &taken, sizeof taken))
         return -EINVAL;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    struct callback *r = request(client, (struct callback){.repair = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error = client_repair(client->core, options != NULL ? &taken : NULL, r, api_now(), &call);
-    return requested(client, r, error, call, ret_call);
+    struct submission s =
+        submission_begin(client, true, (struct callback){.repair = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_repair(client->core, options != NULL ? &taken : NULL, s.callback,
+                                api_now(), &s.call);
+    return submission_end(client, &s, ret_call);
 }
 
 int kho_lease(struct kho *client, const char *name, uint32_t ttl_ms, uint32_t deadline_ms,
               kho_lease_cb cb, void *arg)
 {
-    kho_call_id call = 0;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    struct callback *r = request(client, (struct callback){.lease = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error = client_lease(client->core, name, ttl_ms, deadline_ms, r, api_now(), &call);
-    return requested(client, r, error, call, NULL);
+    struct submission s =
+        submission_begin(client, true, (struct callback){.lease = cb, .arg = arg});
+    if (s.error == 0)
+        s.error =
+            client_lease(client->core, name, ttl_ms, deadline_ms, s.callback, api_now(), &s.call);
+    return submission_end(client, &s, NULL);
 }
 
 int kho_collection_create(struct kho *client, const char *name, int separator, unsigned replicas,
                           uint32_t deadline_ms, kho_done_cb cb, void *arg)
 {
-    kho_call_id call = 0;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    if (name == NULL || separator < -1 || separator > 255)
-        return -EINVAL;
-    struct callback *r = request(client, (struct callback){.done = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error = client_collection_create(client->core, name, separator, replicas, deadline_ms, r,
-                                         api_now(), &call);
-    return requested(client, r, error, call, NULL);
+    bool valid = name != NULL && separator >= -1 && separator <= 255;
+    struct submission s =
+        submission_begin(client, valid, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_collection_create(client->core, name, separator, replicas, deadline_ms,
+                                           s.callback, api_now(), &s.call);
+    return submission_end(client, &s, NULL);
 }
 
 int kho_collection_drop(struct kho *client, const char *name, uint32_t deadline_ms, kho_done_cb cb,
                         void *arg)
 {
-    kho_call_id call = 0;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    if (name == NULL)
-        return -EINVAL;
-    struct callback *r = request(client, (struct callback){.done = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error = client_collection_drop(client->core, name, deadline_ms, r, api_now(), &call);
-    return requested(client, r, error, call, NULL);
+    struct submission s =
+        submission_begin(client, name != NULL, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error =
+            client_collection_drop(client->core, name, deadline_ms, s.callback, api_now(), &s.call);
+    return submission_end(client, &s, NULL);
 }
 
 int kho_collection_rename(struct kho *client, const char *name, const char *to, int take_over,
                           uint32_t deadline_ms, kho_done_cb cb, void *arg)
 {
-    kho_call_id call = 0;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    struct callback *r = request(client, (struct callback){.done = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error = client_collection_rename(client->core, name, to, take_over, deadline_ms, r,
-                                         api_now(), &call);
-    return requested(client, r, error, call, NULL);
+    struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_collection_rename(client->core, name, to, take_over, deadline_ms,
+                                           s.callback, api_now(), &s.call);
+    return submission_end(client, &s, NULL);
 }
 
 int kho_map_push(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg)
 {
-    kho_call_id call = 0;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    struct callback *r = request(client, (struct callback){.done = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error = client_map_push(client->core, deadline_ms, r, api_now(), &call);
-    return requested(client, r, error, call, NULL);
+    struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_map_push(client->core, deadline_ms, s.callback, api_now(), &s.call);
+    return submission_end(client, &s, NULL);
 }
 
 int kho_map_refresh(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg)
 {
-    kho_call_id call = 0;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    struct callback *r = request(client, (struct callback){.done = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error = client_map_refresh(client->core, deadline_ms, r, api_now(), &call);
-    return requested(client, r, error, call, NULL);
+    struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_map_refresh(client->core, deadline_ms, s.callback, api_now(), &s.call);
+    return submission_end(client, &s, NULL);
 }
 
 int kho_node_readmit(struct kho *client, const char *name, uint32_t deadline_ms, kho_done_cb cb,
                      void *arg)
 {
-    kho_call_id call = 0;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    if (name == NULL)
-        return -EINVAL;
-    struct callback *r = request(client, (struct callback){.done = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error = client_readmit(client->core, name, deadline_ms, r, api_now(), &call);
-    return requested(client, r, error, call, NULL);
+    struct submission s =
+        submission_begin(client, name != NULL, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_readmit(client->core, name, deadline_ms, s.callback, api_now(), &s.call);
+    return submission_end(client, &s, NULL);
 }
 
 int kho_moving(struct kho *client, uint32_t deadline_ms, kho_moving_cb cb, void *arg)
 {
-    kho_call_id call = 0;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    struct callback *r = request(client, (struct callback){.moving = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error = client_moving(client->core, deadline_ms, r, api_now(), &call);
-    return requested(client, r, error, call, NULL);
+    struct submission s =
+        submission_begin(client, true, (struct callback){.moving = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_moving(client->core, deadline_ms, s.callback, api_now(), &s.call);
+    return submission_end(client, &s, NULL);
 }
 
 int kho_node_change(struct kho *client, const struct kho_node_change *change, uint32_t deadline_ms,
                     kho_node_change_cb cb, void *arg)
 {
     struct kho_node_change taken;
-    kho_call_id call = 0;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    if (!api_struct_take(change, &taken, sizeof taken))
-        return -EINVAL;
-    struct callback *r = request(client, (struct callback){.member = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error = client_member(client->core, &taken, deadline_ms, r, api_now(), &call);
-    return requested(client, r, error, call, NULL);
+    bool valid = api_struct_take(change, &taken, sizeof taken);
+    struct submission s =
+        submission_begin(client, valid, (struct callback){.member = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_member(client->core, &taken, deadline_ms, s.callback, api_now(), &s.call);
+    return submission_end(client, &s, NULL);
 }
 
 int kho_cluster_move(struct kho *client, const struct kho_cluster_move *move, uint32_t deadline_ms,
                      kho_done_cb cb, void *arg)
 {
     struct kho_cluster_move taken;
-    kho_call_id call = 0;
-    if (!usable(client))
-        return KHO_ECLOSED;
-    if (!api_struct_take(move, &taken, sizeof taken))
+    bool valid = api_struct_take(move, &taken, sizeof taken);
+    struct submission s =
+        submission_begin(client, valid, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_move(client->core, &taken, deadline_ms, s.callback, api_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
+/* --- Creating a cluster ---------------------------------------------------------------------- */
+
+/* kho_cluster_init uses a temporary client. The result is kept here until that client has closed,
+ * so that the caller may close the loop as soon as the callback has run. */
+struct init_result {
+    kho_init_cb cb;
+    void *arg;
+    int status;
+    char message[CLIENT_INIT_MESSAGE_SIZE];
+    size_t map_len;
+    uint8_t map[KHO_FRAME_MAX];
+};
+
+static void on_init_done(const struct client_done *done, void *arg)
+{
+    struct init_result *result = arg;
+    KHO_ASSERT(done->init.map_len <= sizeof result->map);
+    result->status = done->status;
+    snprintf(result->message, sizeof result->message, "%s", done->init.message);
+    result->map_len = done->init.map_len;
+    if (done->init.map != NULL)
+        memcpy(result->map, done->init.map, done->init.map_len);
+}
+
+static void on_init_closed(struct kho *client, int status, void *arg)
+{
+    struct init_result *result = arg;
+    (void)status;
+    if (result->cb != NULL)
+        result->cb(result->status, result->message, result->map_len > 0 ? result->map : NULL,
+                   result->map_len, result->arg);
+    api_release(&client->heap, result);
+}
+
+int kho_cluster_init(struct uv_loop_s *loop, const struct kho_cluster_plan *plan,
+                     uint32_t deadline_ms, kho_init_cb cb, void *arg)
+{
+    struct kho_options options, defaults = {.struct_size = sizeof defaults, .cluster = ""};
+    struct kho_cluster_plan taken;
+    struct kho *client;
+    if (loop == NULL || !api_struct_take(plan, &taken, sizeof taken) || taken.addresses == NULL ||
+        taken.struct_size < offsetof(struct kho_cluster_plan, names))
         return -EINVAL;
-    struct callback *r = request(client, (struct callback){.done = cb, .arg = arg});
-    if (r == NULL)
-        return -ENOMEM;
-    int error = client_move(client->core, &taken, deadline_ms, r, api_now(), &call);
-    return requested(client, r, error, call, NULL);
+    int error = api_options_take(&defaults, &options);
+    KHO_ASSERT(error == 0);
+    error = kho_create(loop, &options, &client);
+    if (error != 0)
+        return error;
+    struct init_result *result = api_allocate_zeroed(&client->heap, sizeof *result);
+    error = result == NULL ? -ENOMEM
+                           : client_create_unseeded(&options, api_seed(), api_now(), &client->core);
+    if (error == 0) {
+        struct submission s =
+            submission_begin(client, true, (struct callback){.init = on_init_done, .arg = result});
+        if (s.error == 0)
+            s.error = client_cluster_init(client->core, &taken, deadline_ms, s.callback, api_now(),
+                                          &s.call);
+        error = submission_end(client, &s, NULL);
+    }
+    if (error != 0) {
+        api_release(&client->heap, result);
+        kho_free(client);
+        return error;
+    }
+    result->cb = cb;
+    result->arg = arg;
+    net_start(&client->net);
+    kho_close(client, on_init_closed, result); /* closing waits for the call */
+    return 0;
 }

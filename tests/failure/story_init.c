@@ -16,7 +16,7 @@
 enum { NODES = 3 };
 
 struct scene {
-    struct cluster_init *init;
+    struct client *client;
     struct kho_now now;
     bool greeted[NODES];
     bool open[NODES];
@@ -40,7 +40,7 @@ static void answer(struct scene *s, const struct client_op *op)
         memset(hello.incarnation.bytes, 0x10 + conn, 16);
         wire_hello_node_encode(&hello, bytes);
         s->greeted[conn] = true;
-        cluster_init_received(s->init, conn, bytes, KHO_HELLO_NODE_SIZE, s->now);
+        client_received(s->client, conn, bytes, KHO_HELLO_NODE_SIZE, s->now);
         return;
     }
     struct wire_head head = {0};
@@ -50,13 +50,19 @@ static void answer(struct scene *s, const struct client_op *op)
         .length = KHO_FRAME_HEAD, .type = WIRE_MAP_PUSH, .request = head.request};
     wire_frame_seal(bytes, &told, true);
     s->made[conn] = true;
-    cluster_init_received(s->init, conn, bytes, KHO_FRAME_HEAD, s->now);
+    client_received(s->client, conn, bytes, KHO_FRAME_HEAD, s->now);
+}
+
+static struct client_op *next_op(struct scene *s)
+{
+    client_step_end(s->client, s->now);
+    return client_next_op(s->client);
 }
 
 static void play(struct scene *s)
 {
     struct client_op *op;
-    while ((op = cluster_init_next_op(s->init)) != NULL) {
+    while ((op = next_op(s)) != NULL) {
         struct client_op copy = *op;
         KHO_ASSERT(op->conn >= 0 && op->conn < NODES);
         int error = failure_chance(FAILURE_CLIENT_NET, op->kind);
@@ -65,7 +71,7 @@ static void play(struct scene *s)
             s->open[op->conn] = error == 0;
         if (op->kind == CLIENT_OP_CLOSE)
             s->open[op->conn] = false;
-        cluster_init_completed(s->init, op, s->now);
+        client_completed(s->client, op, s->now);
         if (copy.kind == CLIENT_OP_SEND && error == 0 && s->open[copy.conn])
             answer(s, &copy);
     }
@@ -75,27 +81,32 @@ static void play(struct scene *s)
 static int make(void)
 {
     struct scene s = {.now = {.mono_ns = 5000000000u, .wall_ms = 1700000000000u}};
-    const char *message = NULL;
-    const uint8_t *map_bytes = NULL;
-    size_t map_len = 0;
+    struct kho_options options = {.struct_size = sizeof options};
+    struct client_done done = {0};
     struct map map;
-    int status = 0;
-    int rc = cluster_init_create(&plan_of_three, 3000, 42, s.now, &s.init);
-    failure_typed(rc, "cluster_init_create");
-    if (rc != 0)
+    int rc = client_create_unseeded(&options, 42, s.now, &s.client);
+    if (rc == 0)
+        rc = client_cluster_init(s.client, &plan_of_three, 3000, NULL, s.now, NULL);
+    failure_typed(rc, "client_cluster_init");
+    if (rc != 0) {
+        client_destroy(s.client);
         return rc;
+    }
     play(&s);
-    for (int i = 0; i < 10 && !cluster_init_done(s.init, &status, &message, &map_bytes, &map_len);
-         i++) {
-        uint64_t at = cluster_init_deadline(s.init);
-        if (at == UINT64_MAX)
+    for (int i = 0; !client_next_done(s.client, &done); i++) {
+        uint64_t at = client_deadline(s.client);
+        if (at == UINT64_MAX || i == 1000) {
+            failure_violation("the making of a cluster never ends");
             break;
+        }
         s.now.mono_ns = kho_max(at, s.now.mono_ns);
-        cluster_init_tick(s.init, s.now);
+        client_tick(s.client, s.now);
         play(&s);
     }
-    if (!cluster_init_done(s.init, &status, &message, &map_bytes, &map_len))
-        failure_violation("the making of a cluster never ends");
+    int status = done.status;
+    const char *message = done.init.message;
+    const uint8_t *map_bytes = done.init.map;
+    size_t map_len = done.init.map_len;
     failure_typed(status, "the making of a cluster");
     if (status != 0 && (message == NULL || message[0] == '\0'))
         failure_violation("it ended with %d and no sentence", status);
@@ -105,7 +116,7 @@ static int make(void)
     for (int i = 0; i < NODES; i++)
         if (s.open[i])
             failure_violation("connection %d stays open", i);
-    cluster_init_destroy(s.init);
+    client_destroy(s.client);
     return status;
 }
 

@@ -30,7 +30,7 @@ struct actor {
 
 struct scene {
     struct actor actors[NODES];
-    struct cluster_init *init;
+    struct client *client;
     struct kho_now now;
     size_t piece; /* bytes delivered at once, 0: all */
     unsigned pushed_before_home;
@@ -50,7 +50,7 @@ static void scene_begin(struct scene *s)
 
 static void scene_end(struct scene *s)
 {
-    cluster_init_destroy(s->init);
+    client_destroy(s->client);
     for (int i = 0; i < NODES; i++)
         free(s->actors[i].map);
 }
@@ -59,7 +59,7 @@ static void deliver(struct scene *s, int32_t conn, const uint8_t *bytes, size_t 
 {
     size_t piece = s->piece != 0 ? s->piece : len;
     for (size_t at = 0; at < len; at += piece)
-        cluster_init_received(s->init, conn, bytes + at, kho_min(piece, len - at), s->now);
+        client_received(s->client, conn, bytes + at, kho_min(piece, len - at), s->now);
 }
 
 static void play_hello(struct scene *s, const struct client_op *op)
@@ -82,6 +82,8 @@ static void play_push(struct scene *s, const struct client_op *op)
     assert_int_equal(wire_frame_length(op->data, op->len), op->len);
     assert_int_equal(wire_frame_decode(op->data, &head), 0);
     assert_int_equal(head.type, WIRE_MAP_PUSH);
+    assert_int_equal(head.epoch, 1);
+    assert_false(kho_id_is_zero(&head.cluster));
     const uint8_t *body = op->data + KHO_FRAME_HEAD;
     assert_int_equal(kho_load64(body), 0); /* expected: no map */
     assert_int_equal(kho_load64(body + 8), 0);
@@ -101,18 +103,24 @@ static void play_push(struct scene *s, const struct client_op *op)
     deliver(s, op->conn, answer, sizeof answer);
 }
 
+static struct client_op *next_op(struct scene *s)
+{
+    client_step_end(s->client, s->now);
+    return client_next_op(s->client);
+}
+
 /* Carries out ops until none is left. */
 static void play(struct scene *s)
 {
     struct client_op *op;
-    while ((op = cluster_init_next_op(s->init)) != NULL) {
+    while ((op = next_op(s)) != NULL) {
         struct actor *actor = &s->actors[op->conn];
         bool greeting = op->kind == CLIENT_OP_SEND && op->len == KHO_HELLO_CLIENT_SIZE;
         op->result = op->kind == CLIENT_OP_CONNECT ? actor->connect : 0;
         if (op->kind == CLIENT_OP_CLOSE)
             actor->closed = true;
         struct client_op copy = *op;
-        cluster_init_completed(s->init, op, s->now);
+        client_completed(s->client, op, s->now);
         if (copy.kind == CLIENT_OP_SEND && greeting && !actor->mute)
             play_hello(s, &copy);
         else if (copy.kind == CLIENT_OP_SEND && !greeting)
@@ -120,27 +128,42 @@ static void play(struct scene *s)
     }
 }
 
+static void submit(struct scene *s, const struct kho_cluster_plan *plan)
+{
+    struct kho_options options = {.struct_size = sizeof options};
+    assert_int_equal(client_create_unseeded(&options, 42, s->now, &s->client), 0);
+    assert_int_equal(client_cluster_init(s->client, plan, 3000, NULL, s->now, NULL), 0);
+    client_tick(s->client, s->now);
+    play(s);
+}
+
+/* Advances the time until the call ends. Only a timeout may take until the deadline. */
+static struct client_done await(struct scene *s)
+{
+    struct client_done done;
+    uint64_t deadline_ns = s->now.mono_ns + 3000000000u;
+    while (!client_next_done(s->client, &done)) {
+        s->now.mono_ns = kho_max(s->now.mono_ns, client_deadline(s->client));
+        assert_true(s->now.mono_ns <= deadline_ns);
+        client_tick(s->client, s->now);
+        play(s);
+    }
+    assert_int_equal(s->now.mono_ns == deadline_ns, done.status == KHO_EDEADLINE);
+    assert_int_equal(client_deadline(s->client), UINT64_MAX);
+    return done;
+}
+
 static int run(struct scene *s, const struct kho_cluster_plan *plan, const char **ret_message,
                struct map *ret_map)
 {
-    int status;
-    const uint8_t *map;
-    size_t map_len;
-    assert_int_equal(cluster_init_create(plan, 3000, 42, s->now, &s->init), 0);
-    play(s);
-    if (!cluster_init_done(s->init, &status, ret_message, &map, &map_len)) {
-        assert_int_equal(cluster_init_deadline(s->init), s->now.mono_ns + 3000000000u);
-        s->now.mono_ns += 3000000000u;
-        cluster_init_tick(s->init, s->now);
-        play(s);
-    }
-    assert_true(cluster_init_done(s->init, &status, ret_message, &map, &map_len));
-    assert_int_equal(cluster_init_deadline(s->init), UINT64_MAX);
+    submit(s, plan);
+    struct client_done done = await(s);
+    *ret_message = done.init.message;
     if (ret_map != NULL)
-        assert_int_equal(map_decode(map, map_len, ret_map), 0);
+        assert_int_equal(map_decode(done.init.map, done.init.map_len, ret_map), 0);
     else
-        assert_null(map);
-    return status;
+        assert_null(done.init.map);
+    return done.status;
 }
 
 static const struct kho_cluster_plan plan_of_three = {
@@ -303,20 +326,14 @@ static void test_garbage(void **state)
     for (int round = 0; round < 200; round++) {
         struct scene s;
         uint8_t bytes[400];
-        int status;
-        const char *message;
-        const uint8_t *map;
-        size_t map_len;
         scene_begin(&s);
         s.actors[0].mute = s.actors[1].mute = s.actors[2].mute = true;
-        assert_int_equal(cluster_init_create(&plan_of_three, 3000, 42, s.now, &s.init), 0);
-        play(&s);
+        submit(&s, &plan_of_three);
         for (size_t i = 0; i < sizeof bytes; i++)
             bytes[i] = (uint8_t)kho_random_next(&random);
         deliver(&s, (int32_t)(round % NODES), bytes, sizeof bytes);
         play(&s);
-        assert_true(cluster_init_done(s.init, &status, &message, &map, &map_len));
-        assert_int_equal(status, KHO_ENOTKHO);
+        assert_int_equal(await(&s).status, KHO_ENOTKHO);
         scene_end(&s);
     }
 }
@@ -368,7 +385,7 @@ static void test_plans(void **state)
         assert_true(run(&s, &plan, &message, NULL) < 0);
         if (strstr(message, plans[i].says) == NULL)
             fail_msg("'%s' doesn't say '%s'", message, plans[i].says);
-        assert_null(cluster_init_next_op(s.init));
+        assert_null(client_next_op(s.client));
         scene_end(&s);
     }
 }
