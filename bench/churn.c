@@ -8,8 +8,6 @@
  * and 'kho repair' do. */
 #include "churn.h"
 
-#include <errno.h>
-#include <getopt.h>
 #include <math.h>
 #include <signal.h>
 #include <stdio.h>
@@ -30,47 +28,60 @@ enum { NODES = 5, REPLICAS = 3, CHANGE_MS = 60000, REPAIRS_MAX = 50, VERIFIES = 
 #define GONE_S 2.5 /* after which clients take a node that was killed for gone */
 enum phase { WARM, CALM_1, DRAIN, CALM_2, REPLACE, CALM_3, AWAY, REPAIR, REST, PHASES };
 
-const char churn_help[] =
-    "usage: kho-bench churn [OPTION…]\n"
-    "\n"
-    "  Five local nodes, clients that read and write all the time; a node is drained, one is "
-    "killed\n"
-    "  and replaced, one is away for a while and repaired. Rows: p99 before and during each, "
-    "their\n"
-    "  ratio; how long the node that was away takes to be whole, and what it was sent over what "
-    "it\n"
-    "  missed; how long a comparison of all replicas takes; and, without load, how fast a "
-    "replacement\n"
-    "  goes with no bound on its pace once the dead node counts as gone, beside what the same "
-    "nodes\n"
-    "  take from clients that only put.\n"
-    "\n"
-    "  --records N      records, put at the start (default 200,000)\n"
-    "  --value BYTES    of each value (default 300)\n"
-    "  --rate R         operations a second while the cluster changes (default 2,000)\n"
-    "  --reads P        percent of them that read (default 50)\n"
-    "  --clients N      client processes, 1 to 8 (default 2)\n"
-    "  --seconds S      of each calm (default 10)\n"
-    "  --away S         how long a node is away (default 60)\n"
-    "  --pace BYTES     a second, of the repairs under load (default: the library's)\n"
-    "  --shards N       of each node (default 1)\n"
-    "  --seed N         the same seed makes the same records (default 1)\n"
-    "  --dir DIR        where the nodes' temporary directory is created (default: $TMPDIR or\n"
-    "                   /var/tmp)\n"
-    "  --keep           do not remove the nodes' data at the end\n"
-    "  --json FILE      the report, as JSON (-: standard output)\n"
-    "  --check          judge the figures, too: p99 within twice the calm, a replacement at 0.7\n"
-    "                   of what the nodes take from clients, the node that was away whole within\n"
-    "                   10 s and sent 1.2 times what it missed at most, a comparison in 100 ms\n"
-    "\n"
-    "Exit codes: 0 every record was right, 1 something failed or differed, or --check misses a\n"
-    "bound, 2 wrong use.\n";
-
 struct options {
-    unsigned long long records, value, rate, reads, clients, seconds, away, shards, seed, pace;
+    uint64_t records, value, rate, reads, clients, shards, seed, pace;
+    double seconds, away;
     const char *dir, *json;
     bool check, keep;
 };
+
+#define AT(member) offsetof(struct options, member)
+
+static const struct arg option_table[] = {
+    {"records", "N", ARG_COUNT, AT(records), 1000, 1e8, .initial = "200000",
+     .help = "Records to load at the start."},
+    {"value", "SIZE", ARG_SIZE, AT(value), VALUE_MIN, 65536, .initial = "300",
+     .help = "Size of each value."},
+    {"rate", "R", ARG_COUNT, AT(rate), 10, 1e6, .initial = "2000",
+     .help = "Operations per second while the cluster changes."},
+    {"reads", "P", ARG_COUNT, AT(reads), 0, 100, .initial = "50",
+     .help = "Percentage of operations that are reads."},
+    {"clients", "N", ARG_COUNT, AT(clients), 1, CHURN_CLIENTS_MAX, .initial = "2",
+     .help = "Client processes."},
+    {"seconds", "TIME", ARG_SECONDS, AT(seconds), 1, 3600, .initial = "10s",
+     .help = "Length of the calm period before each change."},
+    {"away", "TIME", ARG_SECONDS, AT(away), 1, 3600, .initial = "60s",
+     .help = "Length of the outage of one node."},
+    {"pace", "SIZE", ARG_SIZE, AT(pace), 1000, 1ull << 40,
+     .help = "Bytes per second that a repair may copy under load. By default the library's limit "
+             "applies."},
+    {"shards", "N", ARG_COUNT, AT(shards), 1, 64, .initial = "1", .help = "Shards per node."},
+    {"seed", "N", ARG_COUNT, AT(seed), 0, UINT32_MAX, .initial = "1",
+     .help = "Seed of the generated records."},
+    {"dir", "DIR", ARG_TEXT, AT(dir),
+     .help = "Parent of the local nodes' temporary directory. Default: $TMPDIR or /var/tmp."},
+    {"keep", NULL, ARG_FLAG, AT(keep), .help = "Keep the nodes' data at the end."},
+    {"json", "FILE", ARG_TEXT, AT(json),
+     .help = "Write the report as JSON to FILE, or to standard output if FILE is '-'."},
+    {"check", NULL, ARG_FLAG, AT(check),
+     .help = "Fail unless p99 stays within twice that of the calm period, a replacement reaches "
+             "0.7 of the nodes' put rate, the node that was away is repaired within 10 s and "
+             "receives at most 1.2 times what it missed, and a comparison takes at most 100 ms."},
+    {.name = NULL},
+};
+
+const struct args_command churn_command = {
+    .name = "churn",
+    .summary =
+        "Runs continuous reads and writes on five local nodes while one node is drained, one is "
+        "killed and replaced, and one is stopped and later repaired. Reports the p99 latency "
+        "before and during each change, how long the stopped node takes to catch up, how much it "
+        "receives relative to what it missed, and how long a comparison of all replicas takes. "
+        "Finally it measures an unthrottled replacement without load, from the time the dead node "
+        "is considered gone, and compares it with the put rate of the same nodes.",
+    .options = option_table,
+    .notes = "Exit codes: 0 all records were correct; 1 an operation failed, a record differed\n"
+             "or a --check limit was missed; 2 usage error.\n"};
 
 struct churn {
     const struct options *options;
@@ -264,7 +275,7 @@ static void calm(struct churn *c, enum phase phase)
     rest(c, 2); /* what the step before left behind */
     step("calm");
     churn_load_phase(&c->load, phase);
-    rest(c, (double)c->options->seconds);
+    rest(c, c->options->seconds);
 }
 
 static int drain(struct churn *c)
@@ -308,7 +319,7 @@ static int away(struct churn *c)
     step("a node is away");
     churn_load_phase(&c->load, AWAY);
     kill(pid, SIGSTOP);
-    rest(c, (double)c->options->away);
+    rest(c, c->options->away);
     churn_load_phase(&c->load, REPAIR);
     double back = now_s();
     kill(pid, SIGCONT);
@@ -524,82 +535,13 @@ static void run(struct churn *c)
     judge(c);
 }
 
-static int number_of(const char *option, const char *text, unsigned long long min,
-                     unsigned long long max, unsigned long long *ret)
-{
-    char *end;
-    errno = 0;
-    unsigned long long n = strtoull(text, &end, 10);
-    if (errno != 0 || *text < '0' || *text > '9' || *end != '\0' || n < min || n > max) {
-        fprintf(stderr, "kho-bench: --%s takes a number from %llu to %llu, not '%s'\n", option, min,
-                max, text);
-        return -1;
-    }
-    *ret = n;
-    return 0;
-}
-
-static int options_parse(int argc, char **argv, struct options *o)
-{
-    const struct {
-        const char *name;
-        unsigned long long min, max, *to;
-    } numbers[] = {{"records", 1000, 100000000, &o->records},
-                   {"value", VALUE_MIN, 65536, &o->value},
-                   {"rate", 10, 1000000, &o->rate},
-                   {"reads", 0, 100, &o->reads},
-                   {"clients", 1, CHURN_CLIENTS_MAX, &o->clients},
-                   {"seconds", 1, 3600, &o->seconds},
-                   {"away", 1, 3600, &o->away},
-                   {"pace", 1000, 1ull << 40, &o->pace},
-                   {"shards", 1, 64, &o->shards},
-                   {"seed", 0, UINT32_MAX, &o->seed}};
-    enum { NUMBERS = sizeof numbers / sizeof numbers[0] };
-    struct option known[NUMBERS + 5] = {{NULL, 0, NULL, 0}};
-    for (int i = 0; i < NUMBERS; i++)
-        known[i] = (struct option){numbers[i].name, required_argument, NULL, i + 1};
-    known[NUMBERS] = (struct option){"dir", required_argument, NULL, 'd'};
-    known[NUMBERS + 1] = (struct option){"json", required_argument, NULL, 'j'};
-    known[NUMBERS + 2] = (struct option){"check", no_argument, NULL, 'c'};
-    known[NUMBERS + 3] = (struct option){"keep", no_argument, NULL, 'k'};
-    for (int option; (option = getopt_long(argc, argv, "", known, NULL)) != -1;) {
-        if (option >= 1 && option <= NUMBERS) {
-            if (number_of(numbers[option - 1].name, optarg, numbers[option - 1].min,
-                          numbers[option - 1].max, numbers[option - 1].to) != 0)
-                return -1;
-        } else if (option == 'd') {
-            o->dir = optarg;
-        } else if (option == 'j') {
-            o->json = optarg;
-        } else if (option == 'c') {
-            o->check = true;
-        } else if (option == 'k') {
-            o->keep = true;
-        } else {
-            return -1;
-        }
-    }
-    if (optind < argc)
-        fprintf(stderr, "kho-bench: churn takes no argument '%s'\n", argv[optind]);
-    return optind < argc ? -1 : 0;
-}
-
 int churn_main(int argc, char **argv)
 {
-    struct options options = {.records = 200000,
-                              .value = 300,
-                              .rate = 2000,
-                              .reads = 50,
-                              .clients = 2,
-                              .seconds = 10,
-                              .away = 60,
-                              .shards = 1,
-                              .seed = 1};
+    char message[ARGS_ERROR_MAX];
+    struct options options = {.dir = NULL};
     struct churn c = {.options = &options};
-    if (options_parse(argc, argv, &options) != 0) {
-        fprintf(stderr, "'kho-bench help churn' lists the options\n");
-        return 2;
-    }
+    if (args_parse(&churn_command, argc - 1, argv + 1, &options, message, sizeof message) != 0)
+        return args_usage_error(&churn_command, message);
     int error = values_init(&c.values, options.value, options.value, true, options.seed);
     if (error != 0)
         return complain(&c, "values", error) == 0 ? 0 : 1;

@@ -3,7 +3,9 @@
 #ifndef KHO_BENCH_CHURN_H
 #define KHO_BENCH_CHURN_H
 
-extern const char churn_help[];
+#include "args.h"
+
+extern const struct args_command churn_command;
 
 /* The command line behind "churn". 0: all came through and every record was right; 1; 2: wrong use.
  */

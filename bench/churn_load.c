@@ -1,7 +1,5 @@
-/* churn_load.c: forks the clients before the parent has any thread. A timer of the kernel's, finer
- * than the loop's milliseconds, wakes a client when the next operation is due: what it came late
- * would count as latency, in calm and change alike, and hide how much they differ. One that finds
- * all places taken begins late, which its latency tells. */
+/* churn_load.c: forks the clients before the parent has any thread. Each client loads its records
+ * in a closed loop, and then reads and writes them in an open loop until the parent stops it. */
 #include "churn_load.h"
 
 #include <errno.h>
@@ -11,24 +9,20 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
-#include <sys/timerfd.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <kho/base.h>
+
 #include "dice.h"
-#include "load.h"
-#include "schedule.h"
+#include "pipeline.h"
 #include "session.h"
 
-enum { PLACES = 1024, BATCH = 256, BATCHES = 8, DEADLINE_MS = 10000, RETRY_MS = 1, LOOK_MS = 50 };
-
-struct churn_client;
+enum { PLACES = 1024, BATCH = 256, BATCHES = 8, DEADLINE_MS = 10000, LOOK_MS = 50 };
 
 struct churn_op {
-    struct churn_client *client;
-    struct churn_op *next; /* idle */
-    uint64_t due_ns;
-    uint64_t own; /* which of the client's records */
+    struct pipeline_call slot;
+    uint64_t own; /* which of the client's records; in a batch, the first one */
     uint32_t phase, revision;
     bool write;
 };
@@ -41,11 +35,7 @@ struct churn_client {
     uint64_t count; /* of its records */
     uint32_t *acked, *sent;
     uint8_t *written_in; /* the last phase, plus 1, in which it was */
-    struct churn_op ops[PLACES], *idle;
-    size_t under_way;
-    struct schedule schedule;
-    uint64_t due_ns;
-    int timer;
+    struct churn_op ops[PLACES];
     struct dice dice;
     char *value;
     /* The first puts. */
@@ -68,64 +58,74 @@ static void failed(struct churn_client *c, int error)
 
 /* --- The first puts --------------------------------------------------------------------------- */
 
-static void preload_more(struct churn_client *c);
-
 static void preloaded(struct kho *client, const struct kho_result *results, size_t count, void *arg)
 {
-    struct churn_client *c = arg;
+    struct pipeline_call *slot = arg;
     (void)client;
     for (size_t i = 0; i < count; i++)
         if (results[i].status != 0)
-            failed(c, results[i].status);
-    c->under_way--;
-    preload_more(c);
+            failed(slot->pipeline->owner, results[i].status);
+    pipeline_complete(slot, uv_hrtime());
 }
 
-static void preload_more(struct churn_client *c)
+static bool preload_prepare(struct pipeline_call *slot)
 {
-    while (c->under_way < BATCHES && c->next < c->count) {
-        size_t n = 0, room = c->load->values->max + VALUE_KEY;
-        for (; n < BATCH && c->next + n < c->count; n++) {
-            char *at = c->bytes + n * room;
-            uint64_t number = number_of(c, c->next + n);
-            value_key(number, at);
-            c->items[n] = (struct kho_item){
-                .key = at,
-                .key_len = VALUE_KEY,
-                .value = at + VALUE_KEY,
-                .value_len = value_make(c->load->values, number, 0, at + VALUE_KEY)};
-        }
-        int error =
-            kho_put(c->session.client, CHURN_COLLECTION, c->items, n, 60000, preloaded, c, NULL);
-        if (error == KHO_EBUSY)
-            return; /* the next end of a call makes room */
-        if (error != 0) {
-            failed(c, error);
-            return;
-        }
-        c->next += n;
-        c->under_way++;
+    struct churn_op *op = KHO_CONTAINER_OF(slot, struct churn_op, slot);
+    struct churn_client *c = slot->pipeline->owner;
+    op->own = c->next;
+    c->next += BATCH;
+    return op->own < c->count;
+}
+
+static int preload_submit(struct pipeline_call *slot)
+{
+    const struct churn_op *op = KHO_CONTAINER_OF(slot, struct churn_op, slot);
+    struct churn_client *c = slot->pipeline->owner;
+    size_t count = kho_min(BATCH, c->count - op->own);
+    for (size_t i = 0; i < count; i++) {
+        char *at = c->bytes + i * (c->load->values->max + VALUE_KEY);
+        uint64_t number = number_of(c, op->own + i);
+        value_key(number, at);
+        c->items[i] =
+            (struct kho_item){.key = at,
+                              .key_len = VALUE_KEY,
+                              .value = at + VALUE_KEY,
+                              .value_len = value_make(c->load->values, number, 0, at + VALUE_KEY)};
     }
+    return kho_put(c->session.client, CHURN_COLLECTION, c->items, count, 60000, preloaded, slot,
+                   NULL);
+}
+
+static int run(struct churn_client *c, struct pipeline pipeline, size_t slots)
+{
+    pipeline.client = c->session.client;
+    pipeline.owner = c;
+    for (size_t i = 0; i < slots; i++)
+        pipeline_add(&pipeline, &c->ops[i].slot);
+    int error = pipeline_run(&pipeline, &c->session.loop);
+    if (pipeline.call_error != 0)
+        failed(c, pipeline.call_error);
+    return error;
 }
 
 static int preload(struct churn_client *c)
 {
     uint64_t began_ns = uv_hrtime();
-    preload_more(c);
-    while (c->under_way > 0)
-        uv_run(&c->session.loop, UV_RUN_ONCE);
-    int error = session_flush(&c->session);
+    int error =
+        run(c, (struct pipeline){.prepare = preload_prepare, .submit = preload_submit}, BATCHES);
+    if (error == 0)
+        error = session_flush(&c->session);
     c->shared->clients[c->index].preload_ns = uv_hrtime() - began_ns;
     return error;
 }
 
 /* --- Operations ------------------------------------------------------------------------------- */
 
-static void op_end(struct churn_op *op, const struct kho_result *result)
+static void op_record(struct churn_op *op, const struct kho_result *result, uint64_t now_ns)
 {
-    struct churn_client *c = op->client;
+    struct churn_client *c = op->slot.pipeline->owner;
     struct churn_figures *figures = &c->shared->clients[c->index].phases[op->phase];
-    histogram_add(&figures->latency, uv_hrtime() - op->due_ns, 1);
+    histogram_add(&figures->latency, now_ns - op->slot.began_ns, 1);
     if (result->status != 0) {
         failed(c, result->status);
     } else if (op->write) {
@@ -142,26 +142,30 @@ static void op_end(struct churn_op *op, const struct kho_result *result)
             revision < op->revision || revision > c->sent[op->own])
             c->shared->clients[c->index].wrong++;
     }
-    c->under_way--;
-    op->next = c->idle;
-    c->idle = op;
 }
 
 static void op_ended(struct kho *client, const struct kho_result *results, size_t count, void *arg)
 {
+    struct churn_op *op = arg;
+    uint64_t now_ns = uv_hrtime();
     (void)client;
     (void)count;
-    op_end(arg, results);
+    op_record(op, results, now_ns);
+    pipeline_complete(&op->slot, now_ns);
 }
 
-static void op_begin(struct churn_client *c, uint64_t due_ns)
+static bool op_prepare(struct pipeline_call *slot)
 {
-    struct churn_op *op = c->idle;
+    const struct churn_client *c = slot->pipeline->owner;
+    return __atomic_load_n(&c->shared->over, __ATOMIC_ACQUIRE) == 0;
+}
+
+/* An operation that the library rejects counts as failed, even if the client is only busy. */
+static int op_submit(struct pipeline_call *slot)
+{
+    struct churn_op *op = KHO_CONTAINER_OF(slot, struct churn_op, slot);
+    struct churn_client *c = slot->pipeline->owner;
     char key[VALUE_KEY];
-    c->idle = op->next;
-    c->under_way++;
-    op->client = c;
-    op->due_ns = due_ns;
     op->own = dice_below(&c->dice, c->count);
     op->phase = __atomic_load_n(&c->shared->phase, __ATOMIC_ACQUIRE);
     op->write = (double)dice_below(&c->dice, 1000000) >= c->load->reads * 1e6;
@@ -180,61 +184,19 @@ static void op_begin(struct churn_client *c, uint64_t due_ns)
         error =
             kho_get(c->session.client, CHURN_COLLECTION, &item, 1, DEADLINE_MS, op_ended, op, NULL);
     }
-    if (error != 0)
-        op_end(op, &(struct kho_result){.status = error});
-}
-
-static void wake_at(const struct churn_client *c, uint64_t at_ns)
-{
-    struct itimerspec at = {.it_value = {.tv_sec = (time_t)(at_ns / 1000000000),
-                                         .tv_nsec = (long)(at_ns % 1000000000)}};
-    timerfd_settime(c->timer, TFD_TIMER_ABSTIME, &at, NULL);
-}
-
-static void on_timer(uv_poll_t *poll, int status, int events)
-{
-    struct churn_client *c = poll->data;
-    uint64_t expirations, now_ns = uv_hrtime();
-    (void)status;
-    (void)events;
-    if (read(c->timer, &expirations, sizeof expirations) < 0)
-        return;
-    if (__atomic_load_n(&c->shared->over, __ATOMIC_ACQUIRE) != 0) {
-        uv_close((uv_handle_t *)poll, NULL);
-        return;
-    }
-    while (c->due_ns <= now_ns && c->idle != NULL) {
-        op_begin(c, c->due_ns);
-        c->due_ns = schedule_next(&c->schedule);
-    }
-    /* Until a place is free, or the next is due; now and then it looks whether it is over. */
-    uint64_t at_ns = now_ns + (c->due_ns <= now_ns ? RETRY_MS : LOOK_MS) * UINT64_C(1000000);
-    wake_at(c, c->due_ns > now_ns && c->due_ns < at_ns ? c->due_ns : at_ns);
+    if (error == 0)
+        return 0;
+    op_record(op, &(struct kho_result){.status = error}, uv_hrtime());
+    return PIPELINE_SKIPPED;
 }
 
 static int work(struct churn_client *c)
 {
-    uv_poll_t poll;
-    double rate = c->load->rate / (double)c->load->clients;
-    for (size_t i = 0; i < PLACES; i++) {
-        c->ops[i].next = c->idle;
-        c->idle = &c->ops[i];
-    }
-    schedule_init(&c->schedule, uv_hrtime(), rate, true, c->load->seed + c->index);
-    c->due_ns = schedule_next(&c->schedule);
-    c->timer = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC);
-    if (c->timer < 0)
-        return -errno;
-    int error = uv_poll_init(&c->session.loop, &poll, c->timer);
-    if (error == 0) {
-        poll.data = c;
-        uv_poll_start(&poll, UV_READABLE, on_timer);
-        wake_at(c, c->due_ns);
-        while (uv_is_active((uv_handle_t *)&poll) || c->under_way > 0)
-            uv_run(&c->session.loop, UV_RUN_ONCE);
-    }
-    close(c->timer);
-    return error;
+    const struct pipeline pipeline = {.prepare = op_prepare,
+                                      .submit = op_submit,
+                                      .calls_per_second = c->load->rate / (double)c->load->clients,
+                                      .seed = c->load->seed + c->index};
+    return run(c, pipeline, PLACES);
 }
 
 /* --- Processes -------------------------------------------------------------------------------- */

@@ -148,12 +148,10 @@ static int engine_run(struct engine *engine)
 
 int engine_main(int argc, char **argv)
 {
-    char error[ENGINE_ERROR_MAX];
+    char error[ARGS_ERROR_MAX];
     struct engine_options options;
-    if (engine_options_read(argc, argv, &options, error) != 0) {
-        fprintf(stderr, "kho-bench: %s\n'kho-bench help engine' lists the options\n", error);
-        return 2;
-    }
+    if (engine_options_read(argc, argv, &options, error) != 0)
+        return args_usage_error(&engine_command, error);
     struct engine engine = {.options = &options, .terminal = isatty(STDERR_FILENO) == 1};
     journal_open(EVENT_WARNING);
     report_init(&engine.report, "engine");

@@ -2,26 +2,35 @@
  * and what is allowed. */
 #include "engine_options.h"
 
-#include <errno.h>
-#include <getopt.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include <kho/base.h>
 
 #include "engine_rows.h"
 
-static const uint64_t RECORDS_MIN = 1000, RECORDS_MAX = 100000000;
+#define AT(member) offsetof(struct engine_options, member)
 
-const char engine_help[] =
-    "usage: kho-bench engine [OPTION…]\n"
-    "\n"
-    "Measures one shard's engine without sockets: the node's own core, ring and disk driver on a\n"
-    "data folder. In the same rounds it measures the floor: bare io_uring requests of the same\n"
-    "size, depth and sync on the same disk, or the bare work on the core. Prints kho's figure,\n"
-    "the floor's and kho's over the floor's, each the median of all rounds.\n"
-    "\n"
+static const struct arg option_table[] = {
+    {"folder", "DIR", ARG_TEXT, AT(folder),
+     .help = "Parent of the temporary data directory, which is removed at the end. Default: "
+             "$TMPDIR or /var/tmp."},
+    {"rows", "LIST", ARG_TEXT, AT(rows),
+     .help = "Measure only these comma-separated rows. A prefix such as 'append' selects all rows "
+             "that start with it."},
+    {"rounds", "N", ARG_COUNT, AT(rounds), 1, ROUNDS_MAX, .initial = "5",
+     .help = "Number of rounds."},
+    {"records", "N", ARG_COUNT, AT(records), 1000, 1e8, .initial = "10000000",
+     .help = "Records in the data set."},
+    {"seconds", "TIME", ARG_SECONDS, AT(seconds), 0.01, 60, .initial = "1s",
+     .help = "Maximum length of each measurement in a round."},
+    {"json", "FILE", ARG_TEXT, AT(json),
+     .help = "Write the report as JSON to FILE, or to standard output if FILE is '-'."},
+    {.name = NULL},
+};
+
+static const char notes[] =
+    "Rows\n"
     "  append.1m .64k .16k .1k  values of that size that don't compress, over synced writes of "
     "the\n"
     "                           engine's mean commit, as many in flight, to a file that was "
@@ -66,15 +75,17 @@ const char engine_help[] =
     "                           the blocks alone of a node that never compacts\n"
     "  compact.foreground       records taken a second meanwhile, over that node's\n"
     "\n"
-    "  --folder DIR     where the data goes: a folder of its own in DIR, removed at the end\n"
-    "                   (default: $TMPDIR or /var/tmp)\n"
-    "  --rows LIST      only these, with commas; \"append\" stands for all that begin with it\n"
-    "  --rounds N       1 to 99 (5)\n"
-    "  --records N      of the data set, 1,000 to 100,000,000 (10,000,000)\n"
-    "  --seconds F      of each measurement in a round, at most, 0.01 to 60 (1)\n"
-    "  --json FILE      the report, as JSON (-: standard output)\n"
-    "\n"
     "Exit codes: 0 done, 1 something failed, 2 wrong use.\n";
+
+const struct args_command engine_command = {
+    .name = "engine",
+    .summary =
+        "Measures one shard without sockets: the node's core, ring and disk driver on a data "
+        "directory. The same rounds measure a baseline, the floor: plain io_uring requests of the "
+        "same size, depth and sync mode on the same disk, or the same computation in a plain loop. "
+        "Prints kho's result, the floor and their ratio, each as the median of all rounds.",
+    .options = option_table,
+    .notes = notes};
 
 static const char *const known_rows[] = {
     "append.1m",           "append.64k",
@@ -126,83 +137,17 @@ static const char *rows_unknown(const char *rows, size_t *ret_len)
     }
 }
 
-static int whole_read(const char *option, const char *text, uint64_t min, uint64_t max,
-                      uint64_t *ret, char *error)
-{
-    char *end, least[32], most[32];
-    errno = 0;
-    unsigned long long n = strtoull(text, &end, 10);
-    if (errno == 0 && *text >= '0' && *text <= '9' && *end == '\0' && n >= min && n <= max) {
-        *ret = n;
-        return 0;
-    }
-    snprintf(error, ENGINE_ERROR_MAX, "--%s takes a number from %s to %s, not '%.100s'", option,
-             report_thousands(least, (double)min), report_thousands(most, (double)max), text);
-    return -1;
-}
-
-static int option_take(int option, const char *value, struct engine_options *options, char *error)
-{
-    char *end;
-    size_t len;
-    switch (option) {
-    case 'f':
-        options->folder = value;
-        return 0;
-    case 'j':
-        options->json = value;
-        return 0;
-    case 'o':
-        return whole_read("rounds", value, 1, ROUNDS_MAX, &options->rounds, error);
-    case 'n':
-        return whole_read("records", value, RECORDS_MIN, RECORDS_MAX, &options->records, error);
-    case 's':
-        options->seconds = strtod(value, &end);
-        if (end != value && *end == '\0' && options->seconds >= 0.01 && options->seconds <= 60)
-            return 0;
-        snprintf(error, ENGINE_ERROR_MAX, "--seconds takes a number from 0.01 to 60, not '%.100s'",
-                 value);
-        return -1;
-    default:
-        KHO_ASSERT(option == 'r');
-        options->rows = value;
-        const char *unknown = rows_unknown(value, &len);
-        if (unknown == NULL)
-            return 0;
-        snprintf(error, ENGINE_ERROR_MAX,
-                 "--rows: there is no row '%.*s'; 'kho-bench help engine' lists them",
-                 (int)kho_min(len, 100), unknown);
-        return -1;
-    }
-}
-
 int engine_options_read(int argc, char **argv, struct engine_options *ret_options, char *error)
 {
-    static const struct option known[] = {{"folder", required_argument, NULL, 'f'},
-                                          {"rows", required_argument, NULL, 'r'},
-                                          {"rounds", required_argument, NULL, 'o'},
-                                          {"records", required_argument, NULL, 'n'},
-                                          {"seconds", required_argument, NULL, 's'},
-                                          {"json", required_argument, NULL, 'j'},
-                                          {NULL, 0, NULL, 0}};
-    struct engine_options options = {.rounds = 5, .records = 10000000, .seconds = 1};
-    int option;
-    opterr = 0;
-    optind = 0; /* glibc's getopt starts anew, whoever has used it before */
-    while ((option = getopt_long(argc, argv, ":", known, NULL)) != -1) {
-        if (option == '?' || option == ':') {
-            snprintf(error, ENGINE_ERROR_MAX, "%s '%.100s'",
-                     option == '?' ? "engine takes no option" : "a value is missing behind",
-                     argv[optind - 1]);
-            return -1;
-        }
-        if (option_take(option, optarg, &options, error) != 0)
-            return -1;
-    }
-    if (optind < argc) {
-        snprintf(error, ENGINE_ERROR_MAX, "engine takes no argument '%.100s'", argv[optind]);
+    struct engine_options options = {.rows = NULL};
+    size_t len = 0;
+    if (args_parse(&engine_command, argc - 1, argv + 1, &options, error, ARGS_ERROR_MAX) != 0)
         return -1;
-    }
+    const char *unknown = options.rows != NULL ? rows_unknown(options.rows, &len) : NULL;
+    if (unknown != NULL)
+        return args_fail(error, ARGS_ERROR_MAX,
+                         "--rows: there is no row '%.*s'; 'kho-bench help engine' lists them",
+                         (int)kho_min(len, 100), unknown);
     *ret_options = options;
     return 0;
 }

@@ -6,7 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { ENGINE_ERROR_MAX = 320 };
+#include "args.h"
 
 struct engine_options {
     const char *folder; /* where data goes; NULL: a temporary folder */
@@ -17,9 +17,10 @@ struct engine_options {
     double seconds;   /* of each measurement in a round */
 };
 
-extern const char engine_help[];
+extern const struct args_command engine_command;
 
-/* Reads the words behind the command, argv[0]. 0, or -1 with the reason in `error`. */
+/* Reads the words behind the command, argv[0]. 0, or -1 with the reason in `error`, which has
+ * ARGS_ERROR_MAX bytes. */
 int engine_options_read(int argc, char **argv, struct engine_options *ret_options, char *error);
 /* Whether that row is to be measured. */
 bool engine_options_want(const struct engine_options *options, const char *row);

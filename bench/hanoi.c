@@ -43,6 +43,45 @@ enum {
     RECORD_BYTES = 400 /* a little above the mean, with the key and before compression */
 };
 
+struct hanoi_options {
+    double scale; /* 1: 6,018,769 citizens, and what belongs to them */
+    uint64_t seed;
+    uint64_t batch, inflight;
+    const char *dir;     /* the parent of the local nodes' directory, or NULL */
+    const char *cluster; /* the addresses of a running cluster to use instead, or NULL */
+    bool keep;        /* The collections, or the data of local nodes, are not removed at the end. */
+    const char *json; /* where the report goes; NULL: nowhere */
+};
+
+#define AT(member) offsetof(struct hanoi_options, member)
+
+static const struct arg option_table[] = {
+    {"scale", "F", ARG_REAL, AT(scale), 1e-9, 20, .initial = "0.01",
+     .help = "Size of the population. 1 means 6,018,769 citizens, 4,026,354 identity files and "
+             "543,906 activation events."},
+    {"seed", "N", ARG_COUNT, AT(seed), 0, (double)UINT64_MAX, .initial = "1",
+     .help = "Seed of the generated records."},
+    {"batch", "N", ARG_COUNT, AT(batch), 1, 65536, .initial = "256", .help = "Records per call."},
+    {"inflight", "N", ARG_COUNT, AT(inflight), 1, 1024, .initial = "8", .help = "Calls in flight."},
+    {"dir", "DIR", ARG_TEXT, AT(dir),
+     .help = "Parent of the local nodes' temporary directory. Default: $TMPDIR or /var/tmp."},
+    {"cluster", "LIST", ARG_TEXT, AT(cluster),
+     .help = "Use the running cluster at HOST:PORT,… instead of local nodes."},
+    {"keep", NULL, ARG_FLAG, AT(keep),
+     .help = "Keep the collections, or the local nodes' data, at the end."},
+    {"json", "FILE", ARG_TEXT, AT(json),
+     .help = "Write the report as JSON to FILE, or to standard output if FILE is '-'."},
+    {.name = NULL},
+};
+
+const struct args_command hanoi_command = {
+    .name = "hanoi",
+    .summary = "Loads a population like Hà Nội's into the collections bench.population, bench.eid "
+               "and bench.activation. Then it updates one citizen in a hundred, reads every record "
+               "back and compares all replicas.",
+    .options = option_table,
+    .notes = "Exit codes: 0 all records were equal; 1 a failure or difference; 2 usage error.\n"};
+
 static const char *const collection_names[COLLECTIONS] = {POPULATION, EID, ACTIVATION};
 
 static const struct {
@@ -60,8 +99,7 @@ struct hanoi {
     struct census census;
     struct local local;
     struct collections collections;
-    uv_loop_t loop;
-    struct kho *client;
+    struct session session;
     struct report report;
     char *event_keys; /* as append returned them */
     uint64_t event_count;
@@ -73,9 +111,6 @@ struct hanoi {
     bool scan_done;
     struct kho_verify_result verified; /* the sums over all collections */
     int failures;
-    /* What the call that is waited for brought. */
-    bool waited;
-    int waited_status;
 };
 
 static volatile int interrupted;
@@ -232,7 +267,7 @@ static void phase_of(struct hanoi *h, struct phase_plan plan)
     plan.record_max = CITIZEN_NUMBER + CITIZEN_RECORD_MAX;
     plan.batch = h->options->batch;
     plan.inflight = h->options->inflight;
-    int error = phase_run(h->client, &h->loop, &plan, &interrupted, f);
+    int error = phase_run(h->session.client, &h->session.loop, &plan, &interrupted, f);
     f->cpu_nodes = local_usage(&h->local).cpu_seconds - nodes;
     f->cpu_client = cpu_of_client() - client;
     if (error == 0)
@@ -296,25 +331,6 @@ static void phases_run(struct hanoi *h)
 
 /* --- Waiting for single calls ---------------------------------------------------------------- */
 
-static void on_done(struct kho *client, int status, void *arg)
-{
-    struct hanoi *h = arg;
-    (void)client;
-    h->waited = true;
-    h->waited_status = status;
-}
-
-/* `error` is what the call returned. */
-static int wait_done(struct hanoi *h, int error)
-{
-    if (error != 0)
-        return error;
-    while (!h->waited)
-        uv_run(&h->loop, UV_RUN_ONCE);
-    h->waited = false;
-    return h->waited_status;
-}
-
 static void on_scanned(struct kho *client, int status, const struct kho_result *results,
                        size_t count, int done, void *arg)
 {
@@ -322,17 +338,18 @@ static void on_scanned(struct kho *client, int status, const struct kho_result *
     for (size_t i = 0; i < count; i++)
         tally_add(&h->scanned, &results[i]);
     h->scan_done = done != 0;
-    on_done(client, status, arg);
+    session_done(client, status, &h->session);
 }
 
 static void scan_citizens(struct hanoi *h)
 {
     struct kho_scan *scan = NULL;
     uint64_t began_ns = uv_hrtime();
-    int error = kho_scan_open(h->client, POPULATION, 0, &scan);
+    int error = kho_scan_open(h->session.client, POPULATION, 0, &scan);
     while (error == 0 && !h->scan_done && !interrupted)
-        error = wait_done(h, kho_scan_next(h->client, scan, 0, on_scanned, h, NULL));
-    kho_scan_close(h->client, scan);
+        error = session_wait(&h->session,
+                             kho_scan_next(h->session.client, scan, 0, on_scanned, h, NULL));
+    kho_scan_close(h->session.client, scan);
     double seconds = (double)(uv_hrtime() - began_ns) / 1e9;
     if (error != 0)
         complain(h, "scan", error);
@@ -357,7 +374,7 @@ static void on_verified(struct kho *client, int status, const struct kho_verify_
         h->verified.partitions_damaged += results[i].partitions_damaged;
         h->verified.records += results[i].records;
     }
-    on_done(client, status, arg);
+    session_done(client, status, &h->session);
 }
 
 /* Compares the replicas of the benchmark's own collections. The cluster may hold others. */
@@ -365,8 +382,8 @@ static void verify(struct hanoi *h)
 {
     uint64_t began_ns = uv_hrtime();
     for (size_t i = 0; i < COLLECTIONS; i++) {
-        int error = wait_done(
-            h, kho_verify(h->client, collection_names[i], ADMIN_DEADLINE_MS, on_verified, h));
+        int error = session_wait(&h->session, kho_verify(h->session.client, collection_names[i],
+                                                         ADMIN_DEADLINE_MS, on_verified, h));
         if (error != 0)
             complain(h, "verify", error);
     }
@@ -390,7 +407,8 @@ static void verify(struct hanoi *h)
 static void flush(struct hanoi *h)
 {
     uint64_t began_ns = uv_hrtime();
-    int error = wait_done(h, kho_flush(h->client, ADMIN_DEADLINE_MS, on_done, h));
+    int error = session_wait(
+        &h->session, kho_flush(h->session.client, ADMIN_DEADLINE_MS, session_done, &h->session));
     if (error != 0)
         complain(h, "flush", error);
     report_row(&h->report, "flush.seconds", (double)(uv_hrtime() - began_ns) / 1e9, "s");
@@ -477,12 +495,13 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
         report_row(&h->report, "disk.per_record", disk / records, "bytes");
     if (count > 0 && records / (double)count >= MANY_RECORDS)
         report_row(&h->report, "memory.per_record", index / records, "bytes");
-    on_done(client, status, arg);
+    session_done(client, status, &h->session);
 }
 
 static void measure(struct hanoi *h)
 {
-    int error = wait_done(h, kho_status(h->client, ADMIN_DEADLINE_MS, on_status, h));
+    int error =
+        session_wait(&h->session, kho_status(h->session.client, ADMIN_DEADLINE_MS, on_status, h));
     if (error != 0)
         complain(h, "status", error);
     for (size_t i = 0; i < h->local.node_count; i++) {
@@ -538,24 +557,6 @@ static void print_rows(const struct hanoi *h)
 
 /* --- The run --------------------------------------------------------------------------------- */
 
-static int client_open(struct hanoi *h)
-{
-    struct kho_options options;
-    kho_options_init(&options);
-    options.cluster = h->collections.seeds;
-    int error = wait_done(h, kho_open(&h->loop, &options, on_done, h, &h->client));
-    if (error != 0)
-        complain(h, options.cluster, error);
-    return error;
-}
-
-static void client_close(struct hanoi *h)
-{
-    if (h->client != NULL)
-        kho_close(h->client, NULL, NULL);
-    uv_run(&h->loop, UV_RUN_DEFAULT);
-}
-
 static void work(struct hanoi *h)
 {
     h->collections = (struct collections){
@@ -565,8 +566,13 @@ static void work(struct hanoi *h)
         h->collections.records = record_count(h);
         h->collections.bytes = record_count(h) * RECORD_BYTES;
     }
-    if (collections_prepare(&h->collections) != 0 || client_open(h) != 0) {
+    if (collections_prepare(&h->collections) != 0) {
         h->failures++;
+        return;
+    }
+    int error = session_open(&h->session, h->collections.seeds, false);
+    if (error != 0) {
+        complain(h, h->collections.seeds, error);
         return;
     }
     phases_run(h);
@@ -592,14 +598,12 @@ static int prepare(struct hanoi *h)
         h->phases = calloc(PHASES, sizeof *h->phases);
         error = h->event_keys == NULL || h->phases == NULL ? -ENOMEM : 0;
     }
-    if (error == 0)
-        error = uv_loop_init(&h->loop);
     if (error != 0)
         complain(h, "start", error);
     return error;
 }
 
-int hanoi_run(const struct hanoi_options *options)
+static int hanoi_run(const struct hanoi_options *options)
 {
     struct hanoi h = {.options = options};
     char memory[32];
@@ -614,8 +618,7 @@ int hanoi_run(const struct hanoi_options *options)
         h.failures++;
     else
         work(&h);
-    client_close(&h);
-    uv_loop_close(&h.loop);
+    session_close(&h.session);
     if (options->cluster != NULL && collections_cleanup(&h.collections, options->keep) != 0)
         h.failures++;
     local_down(&h.local, options->keep);
@@ -633,4 +636,13 @@ out:
     free(h.event_keys);
     free(h.phases);
     return h.failures == 0 ? 0 : 1;
+}
+
+int hanoi_main(int argc, char **argv)
+{
+    char error[ARGS_ERROR_MAX];
+    struct hanoi_options options = {.dir = NULL};
+    if (args_parse(&hanoi_command, argc - 1, argv + 1, &options, error, sizeof error) != 0)
+        return args_usage_error(&hanoi_command, error);
+    return hanoi_run(&options);
 }

@@ -6,6 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "args.h"
 #include "mix.h"
 
 enum load_command { LOAD_PUT, LOAD_APPEND, LOAD_GET, LOAD_MIXED, LOAD_COMMANDS };
@@ -38,6 +39,8 @@ struct load_options {
     const char *histogram; /* where the distribution of latencies goes; NULL: nowhere */
 };
 
+extern const struct args_command load_commands[LOAD_COMMANDS];
+
 /* "put", … */
 const char *load_command_name(enum load_command command);
 
@@ -45,7 +48,5 @@ const char *load_command_name(enum load_command command);
  * Texts stay the caller's. */
 int load_options_parse(enum load_command command, int count, char *const *words,
                        struct load_options *ret_options, char *why, size_t room);
-/* Prints what the command does and its options. */
-void load_options_help(enum load_command command);
 
 #endif

@@ -1,7 +1,6 @@
-/* phase.c: keeps `inflight` batches under way: each is made into one buffer of its own, sent, taken
- * when it has ended, made anew. When the client's bound of bytes is reached, the batch waits for
- * room. A call that is refused ends the phase; a record that fails is counted. On a terminal a line
- * shows how far it is. */
+/* phase.c: sends a fixed number of records through a pipeline. Each batch has its own buffer. A
+ * call that the library rejects ends the phase. A failed record is counted. Progress is shown if
+ * stderr is a terminal. */
 #include "phase.h"
 
 #include <errno.h>
@@ -10,29 +9,28 @@
 #include <string.h>
 #include <unistd.h>
 
+#include <kho/base.h>
+
+#include "pipeline.h"
 #include "report.h"
 
 enum { PROGRESS_NS = 200000000, DEADLINE_MS = 60000, FAILURES_SHOWN = 5 };
 
-struct run;
-
 struct batch {
-    struct run *run;
-    struct batch *next; /* among those that wait for room */
-    uint64_t first, began_ns;
+    struct pipeline_call slot;
+    uint64_t first;
     size_t count;
     struct kho_item *items;
     char *bytes;
 };
 
 struct run {
-    struct kho *client;
+    struct pipeline pipeline;
     const struct phase_plan *plan;
     struct phase_figures *figures;
     const volatile int *interrupted;
     uint64_t next, began_ns, shown_ns;
-    size_t under_way;
-    struct batch *batches, *waiting;
+    struct batch *batches;
     bool terminal;
 };
 
@@ -58,17 +56,15 @@ static void record_failed(struct run *run, uint64_t i, const struct kho_result *
                 result->status != 0 ? kho_strerror(result->status) : "not as generated");
 }
 
-static void batch_begin(struct batch *batch);
-
 static void on_records(struct kho *client, const struct kho_result *results, size_t count,
                        void *arg)
 {
     struct batch *batch = arg;
-    struct run *run = batch->run;
+    struct run *run = batch->slot.pipeline->owner;
     struct phase_figures *f = run->figures;
     uint64_t now_ns = uv_hrtime();
     (void)client;
-    histogram_add(&f->latency, now_ns - batch->began_ns, count);
+    histogram_add(&f->latency, now_ns - batch->slot.began_ns, count);
     for (size_t i = 0; i < count; i++) {
         const struct kho_item *item = &batch->items[i];
         f->bytes += item->value != NULL ? item->key_len + item->value_len
@@ -77,53 +73,29 @@ static void on_records(struct kho *client, const struct kho_result *results, siz
             record_failed(run, batch->first + i, &results[i]);
     }
     f->records += count;
-    run->under_way--;
     progress(run, now_ns);
-    batch_begin(batch);
+    pipeline_complete(&batch->slot, now_ns);
 }
 
-static void batch_send(struct batch *batch);
-
-static void on_room(struct kho *client, int status, void *arg)
+static int batch_submit(struct pipeline_call *slot)
 {
-    struct run *run = arg;
-    struct batch *waiting = run->waiting;
-    (void)client;
-    (void)status;
-    run->waiting = NULL;
-    while (waiting != NULL) {
-        struct batch *next = waiting->next;
-        batch_send(waiting);
-        waiting = next;
-    }
+    struct batch *batch = KHO_CONTAINER_OF(slot, struct batch, slot);
+    const struct run *run = slot->pipeline->owner;
+    /* The latency excludes generating the records and waiting for capacity. */
+    slot->began_ns = uv_hrtime();
+    return run->plan->call(run->pipeline.client, run->plan->collection, batch->items, batch->count,
+                           DEADLINE_MS, on_records, batch, NULL);
 }
 
-static void batch_send(struct batch *batch)
+static bool batch_prepare(struct pipeline_call *slot)
 {
-    struct run *run = batch->run;
-    const struct phase_plan *plan = run->plan;
-    batch->began_ns = uv_hrtime();
-    int error = plan->call(run->client, plan->collection, batch->items, batch->count, DEADLINE_MS,
-                           on_records, batch, NULL);
-    if (error == 0) {
-        run->under_way++;
-    } else if (error == KHO_EBUSY) {
-        batch->next = run->waiting;
-        run->waiting = batch;
-        kho_on_room(run->client, on_room, run);
-    } else {
-        run->figures->call_error = error;
-    }
-}
-
-static void batch_begin(struct batch *batch)
-{
-    struct run *run = batch->run;
+    struct batch *batch = KHO_CONTAINER_OF(slot, struct batch, slot);
+    struct run *run = batch->slot.pipeline->owner;
     const struct phase_plan *plan = run->plan;
     char *at = batch->bytes;
     uint64_t left = plan->total - run->next;
-    if (left == 0 || run->figures->call_error != 0 || *run->interrupted)
-        return;
+    if (left == 0 || *run->interrupted)
+        return false;
     batch->first = run->next;
     batch->count = left < plan->batch ? (size_t)left : plan->batch;
     run->next += batch->count;
@@ -131,7 +103,7 @@ static void batch_begin(struct batch *batch)
         batch->items[i] = (struct kho_item){.key = NULL};
         plan->make(plan->owner, batch->first + i, &batch->items[i], &at);
     }
-    batch_send(batch);
+    return true;
 }
 
 static int batches_make(struct run *run)
@@ -142,7 +114,7 @@ static int batches_make(struct run *run)
         return -ENOMEM;
     for (size_t i = 0; i < plan->inflight; i++) {
         struct batch *batch = &run->batches[i];
-        batch->run = run;
+        pipeline_add(&run->pipeline, &batch->slot);
         batch->items = calloc(plan->batch, sizeof *batch->items);
         batch->bytes = malloc(plan->batch * plan->record_max);
         if (batch->items == NULL || batch->bytes == NULL)
@@ -163,7 +135,10 @@ static void batches_free(struct run *run)
 int phase_run(struct kho *client, uv_loop_t *loop, const struct phase_plan *plan,
               const volatile int *interrupted, struct phase_figures *ret_figures)
 {
-    struct run run = {.client = client,
+    struct run run = {.pipeline = {.client = client,
+                                   .owner = &run,
+                                   .prepare = batch_prepare,
+                                   .submit = batch_submit},
                       .plan = plan,
                       .figures = ret_figures,
                       .interrupted = interrupted,
@@ -172,10 +147,8 @@ int phase_run(struct kho *client, uv_loop_t *loop, const struct phase_plan *plan
     int error = batches_make(&run);
     if (error == 0) {
         run.began_ns = run.shown_ns = uv_hrtime();
-        for (size_t i = 0; i < plan->inflight; i++)
-            batch_begin(&run.batches[i]);
-        while (run.under_way > 0 || run.waiting != NULL)
-            uv_run(loop, UV_RUN_ONCE);
+        error = pipeline_run(&run.pipeline, loop);
+        ret_figures->call_error = run.pipeline.call_error;
         ret_figures->seconds = (double)(uv_hrtime() - run.began_ns) / 1e9;
         if (run.terminal)
             fprintf(stderr, "\r\033[K");

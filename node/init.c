@@ -8,6 +8,8 @@
 #include <sys/random.h>
 #include <time.h>
 
+#include <kho/units.h>
+
 #include "capacity.h"
 #include "folder.h"
 #include "shard.h"
@@ -31,7 +33,7 @@ static void volume_report(const struct options *options, const struct identity *
 
 int init_run(const struct options *options)
 {
-    char error[FOLDER_ERROR_MAX], incarnation[33], size[32];
+    char error[FOLDER_ERROR_MAX], incarnation[33], size[UNITS_TEXT_SIZE];
     struct identity identity = {.shard_count = (uint32_t)options->shards,
                                 .segment_bytes = options->segment_bytes};
     struct shard_options defaults;
@@ -55,7 +57,7 @@ int init_run(const struct options *options)
     }
     volume_report(options, &identity, free_bytes, &defaults);
     folder_id_text(&identity.incarnation, incarnation);
-    options_size_text(identity.segment_bytes, size, sizeof size);
+    units_format_size(identity.segment_bytes, size);
     if (options->json)
         printf("{\"incarnation\":\"%s\",\"shards\":%u,\"segment_bytes\":%llu,"
                "\"created_ms\":%llu}\n",

@@ -11,6 +11,7 @@
 
 #include <kho/signals.h>
 #include <kho/standard.h>
+#include <kho/units.h>
 
 #include "capacity.h"
 #include "folder.h"
@@ -153,7 +154,7 @@ static uint32_t clients_fit(uint64_t wanted, uint32_t shards)
 static int folder_serve(const struct options *options, const struct folder *folder, int listen_fd,
                         const char *address)
 {
-    char incarnation[33], memory[32], serving[OPTIONS_PATH_MAX + 128];
+    char incarnation[33], memory[UNITS_TEXT_SIZE], serving[OPTIONS_PATH_MAX + 128];
     struct shards_options shards = {.folder = folder,
                                     .watch_ns = options->watch_us * 1000,
                                     .listen_fd = listen_fd,
@@ -180,7 +181,7 @@ static int folder_serve(const struct options *options, const struct folder *fold
         return EXIT_FAILED;
     }
     folder_id_text(&folder->identity.incarnation, incarnation);
-    options_size_text(options->memory_bytes, memory, sizeof memory);
+    units_format_size(options->memory_bytes, memory);
     capacity_check_memory(options->memory_bytes);
     capacity_check_volumes(options->data, folder, options->reserve_bytes);
     snprintf(serving, sizeof serving, "folder %s, incarnation %s, memory %s", options->data,

@@ -15,6 +15,7 @@
 #include <ini.h>
 
 #include <kho/address.h>
+#include <kho/units.h>
 
 #include "folder.h"
 #include "op.h"
@@ -77,44 +78,6 @@ struct reader {
     char *error;  /* of OPTIONS_ERROR_MAX bytes; the first refusal stays */
 };
 
-bool options_size(const char *text, uint64_t *ret_bytes)
-{
-    static const struct {
-        const char *suffix;
-        unsigned shift;
-    } units[] = {{"", 0},     {"B", 0},  {"K", 10},   {"KiB", 10}, {"M", 20},
-                 {"MiB", 20}, {"G", 30}, {"GiB", 30}, {"T", 40},   {"TiB", 40}};
-    char *end;
-    if (text[0] < '0' || text[0] > '9')
-        return false;
-    errno = 0;
-    unsigned long long number = strtoull(text, &end, 10);
-    if (errno != 0)
-        return false;
-    for (size_t i = 0; i < KHO_COUNT_OF(units); i++) {
-        if (strcmp(end, units[i].suffix) != 0)
-            continue;
-        if (number > UINT64_MAX >> units[i].shift)
-            return false;
-        *ret_bytes = (uint64_t)number << units[i].shift;
-        return true;
-    }
-    return false;
-}
-
-void options_size_text(uint64_t bytes, char *ret, size_t size)
-{
-    static const char units[] = {'T', 'G', 'M', 'K'};
-    for (unsigned i = 0; i < KHO_COUNT_OF(units); i++) {
-        unsigned shift = 40 - 10 * i;
-        if (bytes != 0 && bytes % ((uint64_t)1 << shift) == 0) {
-            snprintf(ret, size, "%llu%c", (unsigned long long)(bytes >> shift), units[i]);
-            return;
-        }
-    }
-    snprintf(ret, size, "%llu", (unsigned long long)bytes);
-}
-
 static void refuse(struct reader *reader, const struct spec *spec, const char *value,
                    const char *allowed)
 {
@@ -127,25 +90,15 @@ static bool number_set(struct reader *reader, const struct spec *spec, const cha
                        uint64_t *to)
 {
     uint64_t number = 0;
-    bool good;
-    if (spec->kind == KIND_SIZE) {
-        good = options_size(value, &number);
-    } else {
-        char *end;
-        errno = 0;
-        number = strtoull(value, &end, 10);
-        good = value[0] >= '0' && value[0] <= '9' && *end == '\0' && errno == 0;
-    }
+    bool good = (spec->kind == KIND_SIZE ? units_parse_size : units_parse_count)(value, &number);
     if (good && number >= spec->min && number <= spec->max) {
         *to = number;
         return true;
     }
-    char allowed[128], min[32], max[32];
+    char allowed[128], min[UNITS_TEXT_SIZE], max[UNITS_TEXT_SIZE];
     if (spec->kind == KIND_SIZE) {
-        options_size_text(spec->min, min, sizeof min);
-        options_size_text(spec->max, max, sizeof max);
-        snprintf(allowed, sizeof allowed, "a size from %s to %s (bytes, or with K, M, G, T)", min,
-                 max);
+        snprintf(allowed, sizeof allowed, "a size from %s to %s (bytes, or with K, M, G, T)",
+                 units_format_size(spec->min, min), units_format_size(spec->max, max));
     } else {
         snprintf(allowed, sizeof allowed, "a number from %llu to %llu",
                  (unsigned long long)spec->min, (unsigned long long)spec->max);
@@ -354,7 +307,7 @@ uint64_t options_shard_memory(const struct options *options, uint32_t shards)
 
 int options_shards_check(const struct options *options, uint32_t shards, char *error)
 {
-    char least[32], memory[32];
+    char memory[UNITS_TEXT_SIZE];
     if (options->shards != 0 && options->shards != shards) {
         snprintf(
             error, OPTIONS_ERROR_MAX,
@@ -368,11 +321,11 @@ int options_shards_check(const struct options *options, uint32_t shards, char *e
     const uint64_t need = (uint64_t)shards * 72 * MIB;
     if (options->memory_bytes >= need)
         return 0;
-    options_size_text(kho_round_up(need, MIB), least, sizeof least);
-    options_size_text(options->memory_bytes, memory, sizeof memory);
+    /* The minimum is printed in MiB, because a rounded value could be too small. */
     snprintf(error, OPTIONS_ERROR_MAX,
-             "--memory %s is too little for %u shard%s (72M each): at least %s", memory, shards,
-             shards == 1 ? "" : "s", least);
+             "--memory %s is too little for %u shard%s (72 MiB each): at least %llu MiB",
+             units_format_size(options->memory_bytes, memory), shards, shards == 1 ? "" : "s",
+             (unsigned long long)(need / MIB));
     return -1;
 }
 

@@ -46,9 +46,4 @@ int options_shards_check(const struct options *options, uint32_t shards, char *e
  */
 uint64_t options_shard_memory(const struct options *options, uint32_t shards);
 
-/* "1G", "64M", "500K", "1234": bytes, as people write sizes. False: not a size. */
-bool options_size(const char *text, uint64_t *ret_bytes);
-/* The shortest exact way to write `bytes`. */
-void options_size_text(uint64_t bytes, char *ret, size_t size);
-
 #endif

@@ -2,13 +2,13 @@
 #include "peer.h"
 
 #include <errno.h>
-#include <getopt.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "args.h"
 #include "clock.h"
 #include "process.h"
 #include "report.h"
@@ -31,84 +31,51 @@ void *peer_alloc(const struct peer *peer, size_t count, size_t size)
 
 /* --- Options ---------------------------------------------------------------------------------- */
 
-static void servers_take(struct peer *peer, char *list)
+/* Parses a comma-separated list of process IDs. Its member is the whole struct. */
+static bool parse_servers(const char *text, void *ret_peer)
 {
-    for (char *word = strtok(list, ","); word != NULL; word = strtok(NULL, ",")) {
+    struct peer *peer = ret_peer;
+    for (; *text != '\0'; text += strcspn(text, ","), text += *text == ',') {
         if (peer->server_count == PEER_SERVERS_MAX)
-            peer_die(peer, "too many --servers");
-        peer->servers[peer->server_count++] = (pid_t)strtol(word, NULL, 10);
+            return false;
+        peer->servers[peer->server_count++] = (pid_t)strtol(text, NULL, 10);
     }
+    return true;
 }
 
-static uint64_t count_take(const struct peer *peer, const char *word)
-{
-    char *end;
-    errno = 0;
-    uint64_t count = strtoull(word, &end, 10);
-    if (errno != 0 || end == word || *end != '\0' || count > UINT32_MAX)
-        peer_die(peer, "an option wants a number");
-    return count;
-}
+#define AT(member) offsetof(struct peer, member)
 
-static void option_take(struct peer *peer, int option)
-{
-    switch (option) {
-    case 'a':
-        peer->at = optarg;
-        break;
-    case 's':
-        peer->seconds = strtod(optarg, NULL);
-        break;
-    case 'w':
-        peer->warmup = strtod(optarg, NULL);
-        break;
-    case 'l':
-        peer->lanes = count_take(peer, optarg);
-        break;
-    case 'f':
-        peer->flight = count_take(peer, optarg);
-        break;
-    case 'b':
-        peer->batch = count_take(peer, optarg);
-        break;
-    case 'r':
-        peer->records = count_take(peer, optarg);
-        break;
-    case 'k':
-        peer->replicas = count_take(peer, optarg);
-        break;
-    case 'p':
-        servers_take(peer, optarg);
-        break;
-    case 'j':
-        peer->json = optarg;
-        break;
-    default:
-        exit(2);
-    }
-}
+static const struct arg option_table[] = {
+    {"at", "WHERE", ARG_TEXT, AT(at), .help = "HOST:PORT of the server, or a data directory."},
+    {"seconds", "TIME", ARG_SECONDS, AT(seconds), 1e-9, 1e9, .initial = "3s",
+     .help = "Length of the measurement."},
+    {"warmup", "TIME", ARG_SECONDS, AT(warmup), 0, 1e9, .initial = "1s",
+     .help = "Length of the warm-up."},
+    {"lanes", "N", ARG_COUNT, AT(lanes), 1, UINT32_MAX, .initial = "1",
+     .help = "Connections or threads."},
+    {"flight", "N", ARG_COUNT, AT(flight), 1, UINT32_MAX, .initial = "1",
+     .help = "Requests in flight per lane."},
+    {"batch", "N", ARG_COUNT, AT(batch), 1, UINT32_MAX, .initial = "1",
+     .help = "Records per request."},
+    {"records", "N", ARG_COUNT, AT(records), 0, UINT32_MAX,
+     .help = "Records to load and then read."},
+    {"replicas", "N", ARG_COUNT, AT(replicas), 0, UINT32_MAX,
+     .help = "Redis replicas that must confirm a write."},
+    {"servers", "LIST", ARG_CUSTOM, 0, .parse = parse_servers,
+     .help = "Process IDs of at most 8 servers."},
+    {"json", "FILE", ARG_TEXT, AT(json), .help = "Destination of the report."},
+    {.name = NULL},
+};
 
 void peer_init(struct peer *peer, const char *name, int argc, char **argv)
 {
-    static const struct option known[] = {{"at", required_argument, NULL, 'a'},
-                                          {"seconds", required_argument, NULL, 's'},
-                                          {"warmup", required_argument, NULL, 'w'},
-                                          {"lanes", required_argument, NULL, 'l'},
-                                          {"flight", required_argument, NULL, 'f'},
-                                          {"batch", required_argument, NULL, 'b'},
-                                          {"records", required_argument, NULL, 'r'},
-                                          {"replicas", required_argument, NULL, 'k'},
-                                          {"servers", required_argument, NULL, 'p'},
-                                          {"json", required_argument, NULL, 'j'},
-                                          {NULL, 0, NULL, 0}};
-    int option;
-    *peer = (struct peer){.name = name, .seconds = 3, .warmup = 1, .read_back_max = PEER_READ_BACK};
-    peer->lanes = peer->flight = peer->batch = 1;
-    while ((option = getopt_long(argc, argv, "", known, NULL)) != -1)
-        option_take(peer, option);
-    if (optind < argc || peer->at == NULL || peer->lanes == 0 || peer->flight == 0 ||
-        peer->batch == 0 || !(peer->seconds > 0) || !(peer->warmup >= 0))
-        peer_die(peer, "wants --at, and numbers above 0");
+    const struct args_command command = {.name = name, .options = option_table};
+    char error[ARGS_ERROR_MAX];
+    *peer = (struct peer){.name = name, .read_back_max = PEER_READ_BACK};
+    if (args_parse(&command, argc - 1, argv + 1, peer, error, sizeof error) != 0)
+        peer_die(peer, error);
+    if (peer->at == NULL)
+        peer_die(peer, "--at is required");
     if (values_init(&peer->values, VALUE_BYTES, VALUE_BYTES, true, 1) != 0)
         peer_die(peer, "no memory");
     peer->dice = dice_of(1);

@@ -3,9 +3,10 @@
  * EXIT_USAGE. */
 #include "args.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+
+#include <kho/units.h>
 
 #include "cli.h"
 #include "print.h"
@@ -117,29 +118,14 @@ bool args_flag(const struct args *args, const char *name)
     return args_text(args, name) != NULL;
 }
 
-/* Digits, then at most `suffix` characters more in *ret_rest. */
-static bool digits(const char *text, uint64_t *ret_number, const char **ret_rest)
-{
-    char *rest;
-    if (*text < '0' || *text > '9')
-        return false;
-    errno = 0;
-    unsigned long long number = strtoull(text, &rest, 10);
-    if (errno != 0)
-        return false;
-    *ret_number = number;
-    *ret_rest = rest;
-    return true;
-}
-
 bool args_number(const struct args *args, const char *name, uint64_t least, uint64_t most,
                  uint64_t *ret_number)
 {
-    const char *text = args_text(args, name), *rest;
+    const char *text = args_text(args, name);
     uint64_t number;
     if (text == NULL)
         return true;
-    if (!digits(text, &number, &rest) || *rest != '\0' || number < least || number > most) {
+    if (!units_parse_count(text, &number) || number < least || number > most) {
         say("--%s takes a number from %llu to %llu, not '%s'", name, (unsigned long long)least,
             (unsigned long long)most, text);
         return false;
@@ -150,42 +136,12 @@ bool args_number(const struct args *args, const char *name, uint64_t least, uint
 
 bool args_size(const struct args *args, const char *name, uint64_t *ret_size)
 {
-    const char *text = args_text(args, name), *rest;
-    uint64_t number = 0;
-    if (text == NULL)
-        return true;
-    int shift = -1;
-    if (digits(text, &number, &rest)) {
-        static const char units[] = "KMGT";
-        const char *unit = *rest != '\0' ? strchr(units, *rest & ~0x20) : NULL;
-        if (*rest == '\0')
-            shift = 0;
-        else if (unit != NULL && rest[1] == '\0')
-            shift = 10 * (int)(unit - units + 1);
-    }
-    if (shift < 0 || number > (UINT64_MAX >> shift)) {
+    const char *text = args_text(args, name);
+    if (text != NULL && !units_parse_size(text, ret_size)) {
         say("--%s takes a size such as 64K, 32M or 4G, not '%s'", name, text);
         return false;
     }
-    *ret_size = number << shift;
     return true;
-}
-
-/* Milliseconds behind "500ms", "10s", "5m", "2h"; 0: it is none. */
-static uint64_t duration(const char *text)
-{
-    static const struct {
-        const char *name;
-        uint64_t ms;
-    } units[] = {{"ms", 1}, {"s", 1000}, {"m", 60000}, {"h", 3600000}};
-    const char *rest;
-    uint64_t number;
-    if (!digits(text, &number, &rest) || number > UINT32_MAX)
-        return 0;
-    for (size_t i = 0; i < sizeof units / sizeof units[0]; i++)
-        if (strcmp(rest, units[i].name) == 0)
-            return number * units[i].ms;
-    return 0;
 }
 
 /* Whoever writes "30" may mean anything. */
@@ -204,8 +160,8 @@ bool args_duration(const struct args *args, const char *name, uint32_t *ret_ms)
         return true;
     if (lacks_unit(name, text))
         return false;
-    uint64_t ms = duration(text);
-    if (ms == 0 || ms > 3600000) {
+    uint64_t ms;
+    if (!units_parse_duration(text, &ms) || ms == 0 || ms > 3600000) {
         say("--%s takes a time such as 500ms or 10s, up to an hour, not '%s'", name, text);
         return false;
     }
@@ -220,8 +176,8 @@ bool args_long_duration(const struct args *args, const char *name, uint64_t *ret
         return true;
     if (lacks_unit(name, text))
         return false;
-    uint64_t ms = duration(text);
-    if (ms == 0 || ms > 30ull * 24 * 3600000) {
+    uint64_t ms;
+    if (!units_parse_duration(text, &ms) || ms == 0 || ms > 30ull * 24 * 3600000) {
         say("--%s takes a time such as 90m or 12h, up to 30 days, not '%s'", name, text);
         return false;
     }

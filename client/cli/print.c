@@ -11,6 +11,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include <kho/units.h>
+
 #include "cli.h"
 
 /* Why the first write failed: by the end errno tells something else. */
@@ -236,44 +238,17 @@ int key_unescape(const char *text, uint8_t *to, size_t max)
 
 const char *human_bytes(uint64_t bytes, struct small_text *text)
 {
-    static const char *const units[] = {"B", "KiB", "MiB", "GiB", "TiB", "PiB"};
-    double value = (double)bytes;
-    size_t unit = 0;
-    while (value >= 1024 && unit + 1 < sizeof units / sizeof units[0]) {
-        value /= 1024;
-        unit++;
-    }
-    snprintf(text->text, sizeof text->text, unit == 0 || value >= 99.95 ? "%.0f %s" : "%.1f %s",
-             value, units[unit]);
-    return text->text;
+    return units_format_size(bytes, text->text);
 }
 
 const char *human_count(uint64_t count, struct small_text *text)
 {
-    char plain[24];
-    int len = snprintf(plain, sizeof plain, "%llu", (unsigned long long)count);
-    char *to = text->text;
-    for (int i = 0; i < len; i++) {
-        if (i > 0 && (len - i) % 3 == 0)
-            *to++ = ',';
-        *to++ = plain[i];
-    }
-    *to = '\0';
-    return text->text;
+    return units_format_count(count, text->text);
 }
 
 const char *human_seconds(double seconds, struct small_text *text)
 {
-    unsigned long whole = seconds < 0 ? 0 : (unsigned long)seconds;
-    if (whole < 60)
-        snprintf(text->text, sizeof text->text, "%.*f s", seconds < 10 ? 1 : 0, seconds);
-    else if (whole < 3600)
-        snprintf(text->text, sizeof text->text, "%lu min %02lu s", whole / 60, whole % 60);
-    else if (whole < 2ul * 86400)
-        snprintf(text->text, sizeof text->text, "%lu h %02lu min", whole / 3600, whole / 60 % 60);
-    else
-        snprintf(text->text, sizeof text->text, "%lu d %02lu h", whole / 86400, whole / 3600 % 24);
-    return text->text;
+    return units_format_duration(seconds, text->text);
 }
 
 const char *version_text(struct kho_version version, struct small_text *text)

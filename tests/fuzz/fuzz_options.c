@@ -7,6 +7,8 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include <kho/units.h>
+
 #include "node/options.h"
 
 enum { WORDS_MAX = 24 };
@@ -30,14 +32,16 @@ static const char *config_path(const uint8_t *bytes, size_t len)
 
 static void options_look(const struct options *options)
 {
-    char text[32], error[OPTIONS_ERROR_MAX] = "";
+    char text[UNITS_TEXT_SIZE], error[OPTIONS_ERROR_MAX] = "";
     uint64_t bytes;
     if (options->help)
         return;
     KHO_ASSERT(options->data[0] != '\0');
     KHO_ASSERT(memchr(options->data, 0, sizeof options->data) != NULL);
-    options_size_text(options->memory_bytes, text, sizeof text);
-    KHO_ASSERT(options_size(text, &bytes) && bytes == options->memory_bytes);
+    /* The printed size is accepted again. It is rounded to one decimal, so by at most 5 %. */
+    KHO_ASSERT(units_parse_size(units_format_size(options->memory_bytes, text), &bytes));
+    KHO_ASSERT(kho_max(bytes, options->memory_bytes) - kho_min(bytes, options->memory_bytes) <=
+               options->memory_bytes / 20);
     KHO_ASSERT(options->shards <= 1024);
     for (uint32_t shards = 1; shards <= 8; shards++)
         if (options_shards_check(options, shards, error) == 0)

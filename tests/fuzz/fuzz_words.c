@@ -5,7 +5,6 @@
 
 #include <stdarg.h>
 
-#include "bench/dictionary_options.h"
 #include "bench/engine_options.h"
 #include "bench/load_options.h"
 #include "client/cli/cli.h"
@@ -103,10 +102,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         KHO_ASSERT((status == 0) == (error[0] == '\0'));
         if (status == 0)
             g_sink += engine_options_want(&options, "append.small");
-    } else if (bytes[0] % 7 == LOAD_COMMANDS + 1) {
-        struct dictionary_options options;
-        int status = dictionary_options_read(argc, argv, &options, error);
-        KHO_ASSERT((status == 0) == (error[0] == '\0'));
     } else {
         kho_look(argc, argv);
     }
@@ -122,7 +117,7 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         "\x02--records=1000\n--pick=zipf\n--cluster=a:1,b:2\n--warmup=0.5",
         "\x03--mix=b\n--records\n10K\n--value\n1K\n--incompressible",
         "\x04--rounds=3\n--rows=append,read\n--records=1000\n--seconds=0.5\n--json=x\ndir",
-        "\x05--rounds=2\n--order=random\n--records=5000\n--json\nx",
+        "\x05--memory=1.5 GiB\n--deadline\n1 min 30 s",
         "\x06--limit=5\npeople\n--memory\n64K\n--values\n--deadline=500ms\n--\n-x",
     };
     if (n >= KHO_COUNT_OF(seeds) || strlen(seeds[n]) > max)

@@ -81,7 +81,7 @@ check("kho local up --dir " + kept in ended.text and os.path.isdir(kept + "/a/da
 
 say("--help")
 for option in ("--help", "-h"):
-    for command in ("hanoi", "put", "append", "get", "mixed", "churn", "engine", "dictionary"):
+    for command in ("hanoi", "put", "append", "get", "mixed", "churn", "engine"):
         for words in ([command, option], [command, "--json", "-", option], ["help", command]):
             ended = run(BENCH, *words)
             check(re.match(r"(usage: )?kho-bench %s " % command, ended.out.decode()), str(ended))

@@ -79,7 +79,7 @@ static int options_of(const char *const *words, struct engine_options *ret, char
 
 static void options(void **state)
 {
-    char error[ENGINE_ERROR_MAX];
+    char error[ARGS_ERROR_MAX];
     struct engine_options o;
     (void)state;
     assert_int_equal(options_of((const char *[]){NULL}, &o, error), 0);
@@ -114,19 +114,19 @@ static void refusals(void **state)
         {{"--rounds", "100"}, "--rounds takes a number from 1 to 99, not '100'"},
         {{"--records", "x"}, "--records takes a number from 1,000 to 100,000,000, not 'x'"},
         {{"--records", "-1"}, "--records takes a number from 1,000 to 100,000,000, not '-1'"},
-        {{"--seconds", "nan"}, "--seconds takes a number from 0.01 to 60, not 'nan'"},
-        {{"--seconds", "1s"}, "--seconds takes a number from 0.01 to 60, not '1s'"},
+        {{"--seconds", "nan"}, "--seconds takes a duration from 0.01 to 60 s, not 'nan'"},
+        {{"--seconds", "2m"}, "--seconds takes a duration from 0.01 to 60 s, not '2m'"},
         {{"--rows", "append.2m"},
          "--rows: there is no row 'append.2m'; 'kho-bench help engine' "
          "lists them"},
         {{"--rows", "append,"}, "--rows: there is no row ''; 'kho-bench help engine' lists them"},
-        {{"--rows"}, "a value is missing behind '--rows'"},
-        {{"--speed", "1"}, "engine takes no option '--speed'"},
+        {{"--rows"}, "--rows needs a value"},
+        {{"--speed", "1"}, "engine has no option '--speed'"},
         {{"fast"}, "engine takes no argument 'fast'"},
     };
     (void)state;
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
-        char error[ENGINE_ERROR_MAX] = "";
+        char error[ARGS_ERROR_MAX] = "";
         struct engine_options o = {.rounds = 42};
         assert_int_equal(options_of(cases[i].words, &o, error), -1);
         assert_string_equal(error, cases[i].said);
