@@ -49,7 +49,7 @@ pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(ZLIB REQUIRED IMPORTED_TARGET zlib)
 pkg_check_modules(INIH REQUIRED IMPORTED_TARGET inih)
 
-# libxxhash may carry a dispatcher that hashes with the processor's widest vectors (kho/hash.h).
+# libxxhash may carry a dispatcher that hashes with the processor's widest vectors (base/hash.h).
 set(CMAKE_REQUIRED_LIBRARIES PkgConfig::XXHASH)
 check_symbol_exists(XXH3_64bits_dispatch xxh_x86dispatch.h KHO_XXH_DISPATCH)
 unset(CMAKE_REQUIRED_LIBRARIES)
@@ -60,7 +60,8 @@ target_compile_options(kho_flags_plain INTERFACE
   -Wall -Wextra $<$<BOOL:${KHO_WERROR}>:-Werror> -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith
   -Wcast-align -Wwrite-strings -Wformat=2 -Wundef -Wvla -fno-common -fstack-protector-strong)
 target_compile_definitions(kho_flags_plain INTERFACE _GNU_SOURCE KHO_VERSION="${PROJECT_VERSION}")
-target_include_directories(kho_flags_plain INTERFACE ${PROJECT_SOURCE_DIR}/include)
+target_include_directories(kho_flags_plain INTERFACE ${PROJECT_SOURCE_DIR}
+  ${PROJECT_SOURCE_DIR}/include)
 if(KHO_XXH_DISPATCH)
   target_compile_definitions(kho_flags_plain INTERFACE KHO_XXH_DISPATCH)
 endif()
@@ -96,8 +97,15 @@ endif()
 function(kho_install_conf file)
   install(CODE "
     if(NOT EXISTS \"\$ENV{DESTDIR}${KHO_CONF_DIR}/${file}\")
-      file(INSTALL \"${CMAKE_CURRENT_SOURCE_DIR}/${file}\" DESTINATION \"${KHO_CONF_DIR}\")
+      file(INSTALL \"${CMAKE_CURRENT_SOURCE_DIR}/dist/${file}\" DESTINATION \"${KHO_CONF_DIR}\")
     endif()")
+endfunction()
+
+# Sets the variable to the C files in the given directories and below them.
+function(kho_sources variable)
+  list(TRANSFORM ARGN APPEND /*.c OUTPUT_VARIABLE patterns)
+  file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${patterns})
+  set(${variable} ${sources} PARENT_SCOPE)
 endfunction()
 
 # Only what ships or is measured gains by it, and only that pays for the link.

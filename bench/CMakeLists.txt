@@ -2,20 +2,19 @@
 # measures what the disk does without them.
 # What needs neither cluster nor disk is a library of its own, for the unit tests.
 # The report's shape is that of the simulator's hunt, too.
-add_library(kho_report STATIC report.c)
+add_library(kho_report STATIC util/report.c)
 target_link_libraries(kho_report PRIVATE kho_flags PUBLIC PkgConfig::JANSSON m)
 
-add_library(kho_bench_lib STATIC args.c citizen.c tables.c histogram.c process.c
-  value.c workload.c load_options.c zipf.c pick.c mix.c schedule.c herd.c engine_options.c engine_rows.c)
-target_include_directories(kho_bench_lib PRIVATE ${PROJECT_SOURCE_DIR})
+add_library(kho_bench_lib STATIC util/args.c data/citizen.c data/name_tables.c util/histogram.c util/proc_stats.c
+  data/value.c load/workload.c load/load_options.c data/zipf.c data/key_choice.c data/ycsb.c data/arrivals.c rig/record_set.c engine/options.c engine/rows.c)
 target_link_libraries(kho_bench_lib PRIVATE kho_flags PkgConfig::LZ4
   PUBLIC kho_report PkgConfig::JANSSON PkgConfig::XXHASH m)
 
-add_executable(kho-bench main.c hanoi.c local.c pipeline.c phase.c load.c
-  load_main.c load_report.c clients.c collections.c session.c dry.c
-  churn.c churn_load.c churn_node.c
-  engine.c engine_node.c engine_conn.c engine_intake.c engine_append.c engine_fill.c
-  engine_stored.c engine_read.c engine_serve.c engine_compact.c floor.c floor_pack.c)
+add_executable(kho-bench main.c scenarios/hanoi.c cluster/local_cluster.c load/pipeline.c scenarios/phase.c load/load.c
+  load/load_main.c load/load_report.c load/workers.c cluster/collections.c cluster/connection.c load/overhead.c
+  scenarios/churn.c scenarios/churn_load.c cluster/extra_node.c
+  engine/engine.c rig/shard_rig.c rig/memory_conn.c rig/writer.c engine/append.c engine/preload.c
+  engine/stored.c engine/read.c engine/serve.c engine/compact.c rig/baseline_disk.c rig/baseline_cpu.c)
 target_link_libraries(kho-bench PRIVATE kho_flags kho_bench_lib kho_static kho_node_whole
   PkgConfig::UV)
 set_target_properties(kho-bench PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${KHO_NODE_WHOLE})

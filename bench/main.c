@@ -3,13 +3,13 @@
 #include <stdio.h>
 #include <string.h>
 
+#include <base/std_fds.h>
 #include <kho/kho.h>
-#include <kho/standard.h>
 
-#include "churn.h"
-#include "engine.h"
-#include "hanoi.h"
-#include "load_main.h"
+#include "bench/engine/engine.h"
+#include "bench/load/load_main.h"
+#include "bench/scenarios/churn.h"
+#include "bench/scenarios/hanoi.h"
 
 static const char usage[] =
     "usage: kho-bench COMMAND [OPTION…]\n"

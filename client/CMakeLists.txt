@@ -1,21 +1,18 @@
 # libkho: the pure core (kho_client_core), the libuv driver with the public API, and the command
 # line, which stands on the public API alone.
-set(KHO_CLIENT_DRIVER api.c uv.c uv_net.c uv_etcd.c uv_etcd_json.c blocking.c)
+kho_sources(KHO_CLIENT_DRIVER api io)
+kho_sources(KHO_CLIENT_CORE repair admin scan kv reconcile map rpc placement base)
+list(APPEND KHO_CLIENT_CORE ${CMAKE_CURRENT_SOURCE_DIR}/client.c ${CMAKE_CURRENT_SOURCE_DIR}/send.c)
 
-file(GLOB KHO_CLIENT_CORE RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS *.c)
-list(REMOVE_ITEM KHO_CLIENT_CORE ${KHO_CLIENT_DRIVER})
 add_library(kho_client_core STATIC ${KHO_CLIENT_CORE})
 set_target_properties(kho_client_core PROPERTIES C_VISIBILITY_PRESET hidden LINKER_LANGUAGE C)
 target_link_libraries(kho_client_core PRIVATE kho_flags PUBLIC PkgConfig::LZ4 PkgConfig::XXHASH)
-target_include_directories(kho_client_core PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}
-  ${PROJECT_SOURCE_DIR}/include)
 
 # The driver's objects serve both libraries; only what kho.h marks KHO_API leaves either.
 add_library(kho_driver OBJECT ${KHO_CLIENT_DRIVER})
 set_target_properties(kho_driver PROPERTIES C_VISIBILITY_PRESET hidden)
 target_link_libraries(kho_driver PRIVATE kho_flags PkgConfig::UV PkgConfig::CURL PkgConfig::JANSSON
   PkgConfig::XXHASH Threads::Threads)
-target_include_directories(kho_driver PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 
 set(KHO_OBJECTS $<TARGET_OBJECTS:kho_driver> $<TARGET_OBJECTS:kho_client_core>)
 set(KHO_LIBRARIES PkgConfig::UV PkgConfig::CURL PkgConfig::JANSSON PkgConfig::LZ4 PkgConfig::XXHASH
@@ -25,9 +22,9 @@ set(KHO_INCLUDES $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/include>
 
 add_library(kho SHARED ${KHO_OBJECTS})
 set_target_properties(kho PROPERTIES VERSION 1.0.0 SOVERSION 1 LINKER_LANGUAGE C
-  LINK_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/libkho.map)
+  LINK_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/dist/libkho.map)
 target_link_libraries(kho PRIVATE $<BUILD_INTERFACE:kho_flags> ${KHO_LIBRARIES})
-target_link_options(kho PRIVATE LINKER:--version-script=${CMAKE_CURRENT_SOURCE_DIR}/libkho.map)
+target_link_options(kho PRIVATE LINKER:--version-script=${CMAKE_CURRENT_SOURCE_DIR}/dist/libkho.map)
 target_include_directories(kho PUBLIC ${KHO_INCLUDES})
 if(NOT KHO_SANITIZE AND NOT KHO_FUZZ)
   target_link_options(kho PRIVATE LINKER:--no-undefined)
@@ -48,23 +45,22 @@ target_include_directories(kho_static PUBLIC ${KHO_INCLUDES})
 
 # The command line. Static, so that build/bin/kho runs from anywhere. Its record formats are pure
 # and a library of their own, for their tests and fuzzers.
-file(GLOB KHO_CLI CONFIGURE_DEPENDS cli/*.c)
-file(GLOB KHO_CLI_FORMATS CONFIGURE_DEPENDS cli/format*.c)
+kho_sources(KHO_CLI cli)
+file(GLOB KHO_CLI_FORMATS CONFIGURE_DEPENDS cli/transfer/format*.c)
 if(KHO_CLI)
   list(REMOVE_ITEM KHO_CLI ${KHO_CLI_FORMATS})
   add_library(kho_cli_formats STATIC ${KHO_CLI_FORMATS})
   target_link_libraries(kho_cli_formats PRIVATE kho_flags PUBLIC PkgConfig::JANSSON PkgConfig::XXHASH
     PkgConfig::ZLIB)
-  target_include_directories(kho_cli_formats PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}/cli)
   add_executable(kho_cli ${KHO_CLI})
   set_target_properties(kho_cli PROPERTIES OUTPUT_NAME kho)
   target_link_libraries(kho_cli PRIVATE kho_flags kho_cli_formats kho_static PkgConfig::UV
     PkgConfig::JANSSON PkgConfig::XXHASH Threads::Threads)
   install(TARGETS kho_cli RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
-  install(FILES cli/kho.bash-completion RENAME kho
+  install(FILES dist/kho.bash-completion RENAME kho
     DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
   # For systemd: the daemon of repairs.
-  configure_file(kho-repair.service.in kho-repair.service @ONLY)
+  configure_file(dist/kho-repair.service.in kho-repair.service @ONLY)
   install(FILES ${CMAKE_CURRENT_BINARY_DIR}/kho-repair.service DESTINATION lib/systemd/system)
   kho_install_conf(kho-repair.conf)
 endif()
@@ -86,7 +82,7 @@ install(TARGETS kho_static EXPORT kho-static-targets ARCHIVE DESTINATION ${CMAKE
 install(EXPORT kho-targets NAMESPACE kho:: DESTINATION ${KHO_CMAKE_DIR})
 install(EXPORT kho-static-targets NAMESPACE kho:: DESTINATION ${KHO_CMAKE_DIR})
 
-configure_package_config_file(kho-config.cmake.in ${CMAKE_CURRENT_BINARY_DIR}/kho-config.cmake
+configure_package_config_file(dist/kho-config.cmake.in ${CMAKE_CURRENT_BINARY_DIR}/kho-config.cmake
   INSTALL_DESTINATION ${KHO_CMAKE_DIR})
 write_basic_package_version_file(${CMAKE_CURRENT_BINARY_DIR}/kho-config-version.cmake
   VERSION ${PROJECT_VERSION} COMPATIBILITY SameMajorVersion)
@@ -95,5 +91,5 @@ install(FILES ${CMAKE_CURRENT_BINARY_DIR}/kho-config.cmake
 
 # The path from the .pc file up to the prefix, so that an installed tree may be moved.
 file(RELATIVE_PATH KHO_PC_PREFIX /prefix/${CMAKE_INSTALL_LIBDIR}/pkgconfig /prefix)
-configure_file(kho.pc.in ${CMAKE_CURRENT_BINARY_DIR}/kho.pc @ONLY)
+configure_file(dist/kho.pc.in ${CMAKE_CURRENT_BINARY_DIR}/kho.pc @ONLY)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/kho.pc DESTINATION ${CMAKE_INSTALL_LIBDIR}/pkgconfig)

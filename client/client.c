@@ -4,12 +4,12 @@
  * A step takes inputs, each of which moves items and requests on at once, and ends with
  * client_step_end: writes whose turn came are started, what waits is packed into sends, held-back
  * values are bounded. Nothing here fails but client_create and submissions. */
-#include "epoch.h"
-#include "item.h"
-#include "relay.h"
-#include "watch.h"
+#include "client/kv/item.h"
+#include "client/map/etcd_watch.h"
+#include "client/map/relay.h"
+#include "client/rpc/epoch.h"
 
-#include <kho/piece.h>
+#include <proto/value_codec.h>
 
 #define CLIENT_DEADLINE_MS    10000u
 #define CLIENT_UNAVAILABLE_MS 2000u

@@ -11,12 +11,12 @@
 #ifndef KHO_CLIENT_CLIENT_H
 #define KHO_CLIENT_CLIENT_H
 
-#include <kho/base.h>
+#include <base/base.h>
 #include <kho/kho.h>
-#include <kho/map.h>
+#include <proto/map.h>
 
-#include "op.h"
-#include "provider.h"
+#include "client/base/etcd_op.h"
+#include "client/base/op.h"
 
 struct client;
 

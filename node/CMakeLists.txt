@@ -1,15 +1,13 @@
 # The core is pure (no I/O, time, threads: tests/lib/purity checks it with nm); the driver adds
 # io_uring, sockets, the data folder, options, the log. Both are libraries, since kho-bench measures
 # the engine without the program around it.
-set(KHO_NODE_DRIVER options.c init.c folder.c listen.c journal.c shards.c team.c driver.c disk.c
-  greet.c peers.c uring.c capacity.c)
+kho_sources(KHO_NODE_DRIVER daemon io)
+list(FILTER KHO_NODE_DRIVER EXCLUDE REGEX "/daemon/main\\.c$")
+kho_sources(KHO_NODE_CORE server rpc store base)
+list(APPEND KHO_NODE_CORE ${CMAKE_CURRENT_SOURCE_DIR}/shard.c)
 
-file(GLOB KHO_NODE_CORE RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS *.c)
-list(REMOVE_ITEM KHO_NODE_CORE main.c ${KHO_NODE_DRIVER})
 add_library(kho_node_core STATIC ${KHO_NODE_CORE})
 target_link_libraries(kho_node_core PRIVATE kho_flags PUBLIC PkgConfig::LZ4 PkgConfig::XXHASH)
-target_include_directories(kho_node_core PUBLIC ${CMAKE_CURRENT_SOURCE_DIR}
-  ${PROJECT_SOURCE_DIR}/include)
 
 add_library(kho_node_driver STATIC ${KHO_NODE_DRIVER})
 target_link_libraries(kho_node_driver PRIVATE kho_flags
@@ -21,20 +19,19 @@ if(KHO_NODE_WHOLE)
   add_library(kho_node_whole STATIC ${KHO_NODE_CORE} ${KHO_NODE_DRIVER})
   set_target_properties(kho_node_whole PROPERTIES INTERPROCEDURAL_OPTIMIZATION ON)
   target_compile_options(kho_node_whole PRIVATE -fno-semantic-interposition)
-  target_include_directories(kho_node_whole PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
   target_link_libraries(kho_node_whole PRIVATE kho_flags PUBLIC PkgConfig::LZ4 PkgConfig::XXHASH
     PkgConfig::URING PkgConfig::INIH Threads::Threads)
 else()
   add_library(kho_node_whole ALIAS kho_node_driver)
 endif()
 
-add_executable(kho-node main.c)
+add_executable(kho-node daemon/main.c)
 target_link_libraries(kho-node PRIVATE kho_flags kho_node_whole)
 set_target_properties(kho-node PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${KHO_NODE_WHOLE})
 install(TARGETS kho-node RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
 
 # For systemd: the unit, its user, and a configuration to begin with.
-configure_file(kho-node.service.in kho-node.service @ONLY)
+configure_file(dist/kho-node.service.in kho-node.service @ONLY)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/kho-node.service DESTINATION lib/systemd/system)
-install(FILES kho-node.sysusers DESTINATION lib/sysusers.d RENAME kho.conf)
+install(FILES dist/kho-node.sysusers DESTINATION lib/sysusers.d RENAME kho.conf)
 kho_install_conf(kho-node.conf)

@@ -4,10 +4,10 @@
  * A shard starts (the store recovers), serves, stops (requests end, the store marks the end of its
  * log, connections close) and has stopped. It fails only at its start; a disk that fails later
  * leaves it serving reads (R4). */
-#include "shard.h"
+#include "node/shard.h"
 
-#include "footer.h"
-#include "serve.h"
+#include "node/server/server.h"
+#include "node/store/format/footer.h"
 
 #include <errno.h>
 #include <kho/kho.h>

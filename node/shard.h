@@ -15,11 +15,11 @@
 #ifndef KHO_NODE_SHARD_H
 #define KHO_NODE_SHARD_H
 
-#include <kho/base.h>
-#include <kho/map.h>
-#include <kho/wire.h>
+#include <base/base.h>
+#include <proto/map.h>
+#include <proto/wire.h>
 
-#include "op.h"
+#include "node/base/op.h"
 
 struct shard;
 

@@ -24,5 +24,5 @@ endforeach()
 # What only computes, over millions of states or seeds, is no matter for a sanitizer.
 if(NOT KHO_SANITIZE)
   add_subdirectory(model)
-  add_subdirectory(planted)
+  add_subdirectory(mutation)
 endif()

@@ -16,8 +16,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "clock.h"
-#include "lane.h"
+#include "bench/peers/conn.h"
+#include "bench/util/clock.h"
 
 enum {
     HEAD = 5,           /* bytes before a gRPC message */

@@ -1,5 +1,5 @@
 /* peer.c: options, window and figures. Whatever fails ends the program. */
-#include "peer.h"
+#include "bench/peers/peer.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -8,10 +8,10 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "args.h"
-#include "clock.h"
-#include "process.h"
-#include "report.h"
+#include "bench/util/args.h"
+#include "bench/util/clock.h"
+#include "bench/util/proc_stats.h"
+#include "bench/util/report.h"
 
 enum { VALUE_BYTES = 300 };
 

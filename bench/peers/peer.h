@@ -11,9 +11,9 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "dice.h"
-#include "histogram.h"
-#include "value.h"
+#include "bench/data/value.h"
+#include "bench/util/histogram.h"
+#include "bench/util/rng.h"
 
 enum {
     PEER_SERVERS_MAX = 8,

@@ -10,8 +10,8 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "clock.h"
-#include "peer.h"
+#include "bench/peers/peer.h"
+#include "bench/util/clock.h"
 
 enum { VALUE_ROOM = 512, FLIGHT_MAX = 4096 /* their numbers fit the pipe */ };
 

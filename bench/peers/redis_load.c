@@ -8,8 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "clock.h"
-#include "lane.h"
+#include "bench/peers/conn.h"
+#include "bench/util/clock.h"
 
 enum { WAIT_MS = 10000, COMMAND_MAX = 96 /* bytes of a command, without value */ };
 

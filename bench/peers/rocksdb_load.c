@@ -6,8 +6,8 @@
 #include <rocksdb/c.h>
 #include <stdlib.h>
 
-#include "clock.h"
-#include "peer.h"
+#include "bench/peers/peer.h"
+#include "bench/util/clock.h"
 
 enum { CACHE_BYTES = 256 << 20, BLOOM_BITS = 10, VALUE_ROOM = 512 };
 #define THREAD_NUMBERS UINT64_C(1000000000) /* how many records a thread may write */

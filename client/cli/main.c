@@ -5,11 +5,11 @@
 #include <signal.h>
 #include <string.h>
 
-#include <kho/standard.h>
+#include <base/std_fds.h>
 
-#include "cli.h"
-#include "peers.h"
-#include "print.h"
+#include "client/cli/cluster/peer_errors.h"
+#include "client/cli/util/command.h"
+#include "client/cli/util/print.h"
 
 static const struct command *const commands[] = {
     &command_put,

@@ -1,7 +1,6 @@
 # kho-crash-states: what each power cut in the stories of a store could leave, recovered.
 file(GLOB KHO_CRASH CONFIGURE_DEPENDS *.c)
 add_executable(kho-crash-states ${KHO_CRASH})
-target_include_directories(kho-crash-states BEFORE PRIVATE ${PROJECT_SOURCE_DIR})
 target_link_libraries(kho-crash-states PRIVATE kho_flags kho_test_lib kho_node_core
   PkgConfig::XXHASH)
 

@@ -2,7 +2,7 @@
  *
  * op.driver is the number of the op in its upper half and the moment of its beginning in its lower:
  * what a sync makes stable had ended before that. */
-#include "disk.h"
+#include "tests/crash/disk.h"
 
 #include <errno.h>
 

@@ -8,7 +8,7 @@
 #ifndef KHO_TESTS_CRASH_DISK_H
 #define KHO_TESTS_CRASH_DISK_H
 
-#include "image.h"
+#include "tests/crash/image.h"
 
 enum { DISK_HANDLES = 64 };
 

@@ -1,7 +1,7 @@
 /* hunt.c: moments, choices, verdicts (hunt.h). */
-#include "hunt.h"
+#include "tests/crash/hunt.h"
 
-#include "node/depot.h"
+#include "node/store/state/state.h"
 
 #include <stdio.h>
 

@@ -15,7 +15,7 @@
 #ifndef KHO_TESTS_CRASH_HUNT_H
 #define KHO_TESTS_CRASH_HUNT_H
 
-#include "life.h"
+#include "tests/crash/life.h"
 
 struct hunt_id {
     uint64_t round, moment, choice;

@@ -1,5 +1,5 @@
 /* image.c: folders that share pages (image.h). */
-#include "image.h"
+#include "tests/crash/image.h"
 
 #include <xxhash.h>
 

@@ -6,7 +6,7 @@
 #ifndef KHO_TESTS_CRASH_IMAGE_H
 #define KHO_TESTS_CRASH_IMAGE_H
 
-#include "node/op.h"
+#include "node/base/op.h"
 
 enum {
     IMAGE_SECTOR = 512,

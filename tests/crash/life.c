@@ -1,7 +1,7 @@
 /* life.c: turns of a store, op by op (life.h). */
-#include "life.h"
+#include "tests/crash/life.h"
 
-#include "node/depot.h"
+#include "node/store/state/state.h"
 
 #include <stdio.h>
 

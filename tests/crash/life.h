@@ -3,8 +3,8 @@
 #ifndef KHO_TESTS_CRASH_LIFE_H
 #define KHO_TESTS_CRASH_LIFE_H
 
-#include "disk.h"
-#include "shelf.h"
+#include "tests/crash/disk.h"
+#include "tests/crash/shelf.h"
 
 enum { LIFE_FLYING = 64 };
 

@@ -10,7 +10,7 @@
  *
  * Exit 0: no violation, and each story reached its number of states; with --lies: violations
  * in each story, which shows that they can be found. */
-#include "stories.h"
+#include "tests/crash/stories.h"
 
 #include <getopt.h>
 #include <malloc.h>

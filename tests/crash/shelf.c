@@ -1,7 +1,7 @@
 /* shelf.c: writes and their acknowledgements (shelf.h). */
-#include "shelf.h"
+#include "tests/crash/shelf.h"
 
-#include <kho/piece.h>
+#include <proto/value_codec.h>
 
 static const uint64_t T0 = 1700000000000ull << KHO_COUNTER_TIME_BITS;
 

@@ -3,7 +3,7 @@
 #ifndef KHO_TESTS_CRASH_SHELF_H
 #define KHO_TESTS_CRASH_SHELF_H
 
-#include "tests/lib/store_rig.h"
+#include "tests/lib/node/store_rig.h"
 
 enum { SHELF_KEYS = 24, SHELF_VERSIONS = 256 };
 

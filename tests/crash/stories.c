@@ -2,9 +2,9 @@
  *
  * Each tells the way to what it is about with the hunt closed, opens it, and makes sure that what
  * it is about did happen. */
-#include "stories.h"
+#include "tests/crash/stories.h"
 
-#include "node/store_inside.h"
+#include "node/store/store_internal.h"
 
 #include <assert.h>
 

@@ -2,7 +2,7 @@
 #ifndef KHO_TESTS_CRASH_STORIES_H
 #define KHO_TESTS_CRASH_STORIES_H
 
-#include "hunt.h"
+#include "tests/crash/hunt.h"
 
 struct story {
     const char *name;

@@ -24,15 +24,14 @@ kho_failing_archive(kho_cli_formats client)
 kho_failing_archive(kho_node_driver node)
 kho_failing_archive(kho_static client)
 
-file(GLOB KHO_FAILURES CONFIGURE_DEPENDS *.c)
+file(GLOB_RECURSE KHO_FAILURES CONFIGURE_DEPENDS *.c)
 
 # The node's program is called by a story.
-set_source_files_properties(${PROJECT_SOURCE_DIR}/node/main.c PROPERTIES
+set_source_files_properties(${PROJECT_SOURCE_DIR}/node/daemon/main.c PROPERTIES
   COMPILE_OPTIONS "-Dmain=kho_node_main;-Wno-missing-prototypes")
-add_executable(kho-failures ${PROJECT_SOURCE_DIR}/node/main.c ${KHO_FAILURES}
+add_executable(kho-failures ${PROJECT_SOURCE_DIR}/node/daemon/main.c ${KHO_FAILURES}
   $<TARGET_OBJECTS:kho_sim_lib> $<TARGET_OBJECTS:kho_test_lib>)
 target_compile_definitions(kho-failures PRIVATE KHO_SOURCE="${PROJECT_SOURCE_DIR}")
-target_include_directories(kho-failures BEFORE PRIVATE ${PROJECT_SOURCE_DIR})
 foreach(call shard_create shard_destroy shard_start shard_accepted shard_received
     shard_disconnected shard_completed shard_tick shard_turn_end shard_stop shard_map_set
     shard_map_spread vdisk_create vdisk_submit vnet_create vnet_node_op vnet_client_op

@@ -1,8 +1,8 @@
 /* classes.c: each kind of op with each way in which it can end badly; and the heaps. */
-#include "classes.h"
+#include "tests/failure/classes.h"
 
-#include "client/op.h"
-#include "node/op.h"
+#include "client/base/op.h"
+#include "node/base/op.h"
 
 #include <errno.h>
 

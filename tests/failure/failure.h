@@ -7,7 +7,7 @@
 #ifndef KHO_FAILURE_FAILURE_H
 #define KHO_FAILURE_FAILURE_H
 
-#include <kho/base.h>
+#include <base/base.h>
 
 /* Where something can fail. */
 enum failure_point {

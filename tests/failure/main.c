@@ -13,10 +13,10 @@
  *   kho-failures --json FILE        the table as rows
  *
  * Exit 0: no run broke a promise, each class fired. */
-#include "classes.h"
-#include "report.h"
-#include "sites.h"
-#include "stories.h"
+#include "tests/failure/classes.h"
+#include "tests/failure/report.h"
+#include "tests/failure/sites.h"
+#include "tests/failure/stories/stories.h"
 
 #include <getopt.h>
 #include <signal.h>

@@ -1,6 +1,6 @@
 /* report.c: a row a story and class, each violation with its first run, and the sums. */
-#include "report.h"
-#include "sites.h"
+#include "tests/failure/report.h"
+#include "tests/failure/sites.h"
 
 enum { ROWS_MAX = 1024, SORTS_MAX = 12, TEXT = 200 };
 

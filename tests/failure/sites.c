@@ -1,5 +1,5 @@
 /* sites.c: asks addr2line about the addresses of stacks, and grep about the source. */
-#include "sites.h"
+#include "tests/failure/sites.h"
 
 #include <link.h>
 #include <unistd.h>

@@ -1,14 +1,14 @@
 /* Are addresses, names and zones as a person writes them (kho cluster init, --cluster, --listen)
  * read alike at all places, to what a map allows, or refused with a sentence? Input: addresses,
  * names and zones, a line each. */
-#include "fuzz.h"
+#include "tests/fuzz/lib/fuzz.h"
 
 #include <errno.h>
 
-#include <kho/address.h>
+#include <proto/address.h>
 
+#include "client/admin/bootstrap_spec.h"
 #include "client/client.h"
-#include "client/plan.h"
 
 enum { LINES = 3 };
 

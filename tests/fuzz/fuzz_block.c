@@ -2,11 +2,11 @@
  * value that its writer compressed unpack alike as a whole and piece by piece?
  *
  * Input: raw length 4, codec 1, then the body as stored. */
-#include "fuzz.h"
+#include "tests/fuzz/lib/fuzz.h"
 
-#include <kho/piece.h>
+#include <proto/value_codec.h>
 
-#include "node/block.h"
+#include "node/store/format/block.h"
 
 enum { FIXED = 5 };
 

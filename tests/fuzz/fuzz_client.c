@@ -4,13 +4,13 @@
  * call ends once and by its deadline, the client can be closed, and gives back all its memory.
  *
  * Input: calls 2, then for each thing that a node says: how 1, then what that wants. */
-#include "fuzz.h"
+#include "tests/fuzz/lib/fuzz.h"
 
 #include <errno.h>
 #include <lz4.h>
 
 #include "client/client.h"
-#include <kho/wire_codec.h>
+#include <proto/wire_codec.h>
 
 enum { NODES = 3, PARTITIONS = 4, CONNS = 256, CALLS = 3, STEPS_MAX = 20000, BODY_MAX = 4096 };
 enum { DEADLINE_MS = 400, SAID_MAX = 200 };

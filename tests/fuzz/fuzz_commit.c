@@ -1,10 +1,10 @@
 /* Commits and blocks as a damaged disk could give them: as they are, and with the heads' checksums
  * mended, so that what is behind the checksums is reached. */
-#include "fuzz.h"
+#include "tests/fuzz/lib/fuzz.h"
 
-#include <kho/hash.h>
+#include <base/hash.h>
 
-#include "node/segment.h"
+#include "node/store/format/segment.h"
 
 enum { COMMIT_ROOM = 16384 };
 

@@ -1,9 +1,9 @@
 /* Footers as a damaged disk could give them: as they are, and with their hashes mended, so that
  * what is behind the hashes is reached. */
-#include "fuzz.h"
+#include "tests/fuzz/lib/fuzz.h"
 
-#include "node/footer.h"
-#include "node/store.h"
+#include "node/store/format/footer.h"
+#include "node/store/store.h"
 
 enum { ALIGNMENT = 512, FROM = 4096, AT = 1 << 20, SEED_ENTRIES = 40 };
 

@@ -1,15 +1,15 @@
 /* The formats and decoders of import: any bytes, in any pieces, give the same records and errors;
  * gzip and UTF-16 do not change the records; a record that was read can be written and read again;
  * and the JSON check agrees with jansson. The first two bytes choose format, options and pieces. */
-#include "fuzz.h"
+#include "tests/fuzz/lib/fuzz.h"
 
 #include <errno.h>
 
 #include <jansson.h>
 
-#include "client/cli/format_detect.h"
-#include "client/cli/format_json_text.h"
-#include "client/cli/format_reader.h"
+#include "client/cli/transfer/format_detect.h"
+#include "client/cli/transfer/format_json_text.h"
+#include "client/cli/transfer/format_reader.h"
 
 static const struct format *const formats[2][4] = {
     {&format_deb822, &format_jsonl, &format_csv, &format_lines},

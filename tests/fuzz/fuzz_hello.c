@@ -1,8 +1,8 @@
 /* Does a HELLO, from a client or from a node, decode to what it says or to an error? Its hash is
  * mended, so that what lies behind it is reached. */
-#include "fuzz.h"
+#include "tests/fuzz/lib/fuzz.h"
 
-#include <kho/wire_codec.h>
+#include <proto/wire_codec.h>
 
 static void from_client(uint8_t *hello)
 {

@@ -1,10 +1,10 @@
 /* Is a manifest, as a damaged disk could give it, refused, or does it work as one of our own: is it
  * encoded to the same, are its segments retired, its damage cut, its episodes closed? Its checksum
  * is mended, so that what lies behind it is reached. */
-#include "fuzz.h"
+#include "tests/fuzz/lib/fuzz.h"
 
-#include "node/manifest.h"
-#include "node/store.h"
+#include "node/store/format/manifest.h"
+#include "node/store/store.h"
 
 enum { MEMORY = 64 << 20, WORK_MAX = 64 };
 

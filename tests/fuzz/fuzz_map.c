@@ -1,13 +1,13 @@
 /* Is a cluster map, as a node or a client could receive or read it, refused, or can all that use it
  * use it: look-ups, quorums, what a shard holds, a new placement of its nodes, encoding it again?
  * With its own hash, and with the hash mended. */
-#include "fuzz.h"
+#include "tests/fuzz/lib/fuzz.h"
 
-#include <kho/map.h>
+#include <proto/map.h>
 
-#include "client/placement.h"
-#include "client/quorum.h"
-#include "node/depot.h"
+#include "client/base/quorum.h"
+#include "client/placement/placement.h"
+#include "node/store/state/state.h"
 
 enum { PLACED_MAX = 1 << 14 };
 

@@ -1,15 +1,15 @@
 /* Are kho-node's flags and its configuration file, whatever is written in them, read to options in
  * their ranges or refused with a sentence? Input: the words of the command line, a line each, then
  * after a line "%" the file. */
-#include "fuzz.h"
+#include "tests/fuzz/lib/fuzz.h"
 
 #include <fcntl.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include <kho/units.h>
+#include <base/units.h>
 
-#include "node/options.h"
+#include "node/daemon/options.h"
 
 enum { WORDS_MAX = 24 };
 

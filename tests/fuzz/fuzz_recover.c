@@ -10,14 +10,14 @@
  *   - it goes on: takes a write, stops, starts again, and still has it.
  *
  * Input: mode 1, then edits: what 1, place 4, value. */
-#include "fuzz.h"
+#include "tests/fuzz/lib/fuzz.h"
 
-#include "recover_image.h"
+#include "tests/fuzz/recover_image.h"
 
 #include <errno.h>
 
-#include "node/footer.h"
-#include "node/segment.h"
+#include "node/store/format/footer.h"
+#include "node/store/format/segment.h"
 
 enum {
     MODE_CRASHED = 1,

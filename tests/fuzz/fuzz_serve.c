@@ -7,11 +7,11 @@
  * Input: steps: what 1, then what the step wants. */
 #include <setjmp.h>
 
-#include "fuzz.h"
+#include "tests/fuzz/lib/fuzz.h"
 
 #include <lz4.h>
 
-#include "tests/unit/serving.h"
+#include "tests/lib/node/server_rig.h"
 
 enum step {
     STEP_FRAME,  /* flags 1, length 2, frame from its type on: head and checksum are mended */

@@ -2,12 +2,12 @@
  * for what they say, or refused? A token that is taken is the one of that very write.
  *
  * Input: cursor 16, token 64, mended 1, key length 1, key, value. */
-#include "fuzz.h"
+#include "tests/fuzz/lib/fuzz.h"
 
 #include <errno.h>
 
 #include "client/client.h"
-#include "client/item.h"
+#include "client/kv/item.h"
 
 static struct client *g_client;
 static const struct kho_now g_now = {.mono_ns = 1000000000, .wall_ms = 1700000000000};

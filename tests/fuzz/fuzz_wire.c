@@ -1,11 +1,11 @@
 /* Does a frame of any kind, as a peer could send it, decode to what it says or to an error, at the
  * node (requests) and at the client (answers)? What decodes is encoded again, to the same bytes.
  * The checksum is mended, since a fuzzer can't guess it and what lies behind it is the question. */
-#include "fuzz.h"
+#include "tests/fuzz/lib/fuzz.h"
 
-#include <kho/map.h>
-#include <kho/piece.h>
-#include <kho/wire_codec.h>
+#include <proto/map.h>
+#include <proto/value_codec.h>
+#include <proto/wire_codec.h>
 
 static volatile uint64_t g_sink;
 static uint8_t g_piece[KHO_PIECE_MAX];

@@ -1,14 +1,14 @@
 /* Are the words of a command line of kho and kho-bench, whatever they are, taken apart into values
  * in their ranges or refused? Input: a byte that chooses the program, then the words, a line each.
  */
-#include "fuzz.h"
+#include "tests/fuzz/lib/fuzz.h"
 
 #include <stdarg.h>
 
-#include "bench/engine_options.h"
-#include "bench/load_options.h"
-#include "client/cli/cli.h"
-#include "client/cli/print.h"
+#include "bench/engine/options.h"
+#include "bench/load/load_options.h"
+#include "client/cli/util/command.h"
+#include "client/cli/util/print.h"
 
 enum { WORDS_MAX = 40 };
 

@@ -1,10 +1,10 @@
 /* recover_image.c: makes an image with a rig, and carries out a store's file ops on it
  * (recover_image.h). */
-#include "recover_image.h"
+#include "tests/fuzz/recover_image.h"
 
-#include "node/footer.h"
-#include "node/manifest.h"
-#include "node/segment.h"
+#include "node/store/format/footer.h"
+#include "node/store/format/manifest.h"
+#include "node/store/format/segment.h"
 
 #include <errno.h>
 

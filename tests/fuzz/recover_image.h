@@ -3,8 +3,8 @@
 #ifndef KHO_TESTS_FUZZ_RECOVER_IMAGE_H
 #define KHO_TESTS_FUZZ_RECOVER_IMAGE_H
 
-#include "node/block.h"
-#include "tests/lib/store_rig.h"
+#include "node/store/format/block.h"
+#include "tests/lib/node/store_rig.h"
 
 enum {
     IMAGE_FILES = 24,

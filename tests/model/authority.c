@@ -15,9 +15,9 @@
  * The rule in the code: client/relay.c (evidence, and finishing a forced change), client/push.c
  * push_ask_withheld() and client/change.c change_spread_told() (the new home node gets a forced map
  * last), client/change.c change_seal(), node/serve_admin.c map_check_relayed(). */
-#include "models.h"
+#include "tests/model/models.h"
 
-#include <kho/base.h>
+#include <base/base.h>
 
 enum { NODES_MAX = 5, OLD_HOME = 0, NOBODY = 0xFF };
 enum { FIRST, NEXT, LATER, FORCED_A, FORCED_B, SEALED_A, SEALED_B, MAPS };

@@ -19,9 +19,9 @@
  * epoch than that in which it opened), client/repair_unit.c unit_prove() (who was dominated),
  * client/repair.c (raises the epoch), client/item.c and client/read.c (a suspect's answer is no
  * vote). As there, a suspect may be listed; of three replicas both others are always needed. */
-#include "models.h"
+#include "tests/model/models.h"
 
-#include <kho/base.h>
+#include <base/base.h>
 
 enum { NODES = 3, MAJORITY = 2, PUTS = 2, GETS = 2, OPS = PUTS + GETS, COUNTER_MAX = 3 };
 

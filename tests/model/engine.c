@@ -3,9 +3,9 @@
  * Two levels of whole states are kept, this one and the next; of all states their hash, whence they
  * came and by which step. That is enough to walk a story again. Memory that runs out ends the
  * program: a walk that stopped early would look like one that found nothing. */
-#include "engine.h"
+#include "tests/model/engine.h"
 
-#include <kho/base.h>
+#include <base/base.h>
 
 #include <stdarg.h>
 #include <xxhash.h>

@@ -8,9 +8,9 @@
  *
  * The rules in the code: include/kho/version.h version_counter_limit(), node/store_write.c
  * too_far(), client/item.c item_resend_as_copy(), node/store_drop.c may_purge(). */
-#include "models.h"
+#include "tests/model/models.h"
 
-#include <kho/base.h>
+#include <base/base.h>
 
 enum { NODES = 3, DAY = 1, CENTURY = 4, STEP = 1, TICK = 6, PER_TICK = 5, TICKS = 1, TOP = 24 };
 

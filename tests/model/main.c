@@ -10,9 +10,9 @@
  * With all clauses each world of a model must hold in every state that can be reached, and without
  * a clause the walk must find a loss, but for the known gaps, which are told as such. Exit 0: so it
  * is; 1: not; 2: it was called wrongly. */
-#include "models.h"
+#include "tests/model/models.h"
 
-#include <kho/base.h>
+#include <base/base.h>
 
 #include <getopt.h>
 #include <time.h>

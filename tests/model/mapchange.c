@@ -25,9 +25,9 @@
  * node/serve_admin.c map_decide() and client/change.c (compare-and-swap), client/member.c
  * parts_back() (the change is given up) and parts_row() (the old layout stays beside a third one).
  */
-#include "models.h"
+#include "tests/model/models.h"
 
-#include <kho/base.h>
+#include <base/base.h>
 
 enum { NODES = 6, MAJORITY = 2, PUTS = 2, GETS = 2, OPS = PUTS + GETS, ADMINS = 2 };
 enum { COUNTER_MAX = 3 };

@@ -2,7 +2,7 @@
 #ifndef KHO_TESTS_MODEL_MODELS_H
 #define KHO_TESTS_MODEL_MODELS_H
 
-#include "engine.h"
+#include "tests/model/engine.h"
 
 extern const struct model model_register;
 extern const struct model model_limits;

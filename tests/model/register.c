@@ -15,9 +15,9 @@
  * acknowledged), node/store_write.c judge() (what answers for a write that isn't stored),
  * node/serve_write.c (which sequence an answer waits for), node/recover.c (flushed before it is
  * served), client/item.c (stamp and write), client/read.c (votes and write-back). */
-#include "models.h"
+#include "tests/model/models.h"
 
-#include <kho/base.h>
+#include <base/base.h>
 
 enum {
     NODES = 3,

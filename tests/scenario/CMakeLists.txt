@@ -1,9 +1,13 @@
 # Each *_test.c is a cmocka program: a few stories on the simulator, told step by step.
-file(GLOB KHO_SCENARIOS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS *_test.c)
+add_library(kho_story STATIC lib/story.c)
+target_link_libraries(kho_story PRIVATE kho_flags kho_sim_lib PkgConfig::CMOCKA)
+target_compile_options(kho_story PRIVATE ${KHO_TEST_CODE})
+
+file(GLOB_RECURSE KHO_SCENARIOS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS *_test.c)
 foreach(source ${KHO_SCENARIOS})
-  string(REPLACE ".c" "" name ${source})
-  add_executable(scenario_${name} ${source} story.c)
-  target_link_libraries(scenario_${name} PRIVATE kho_flags kho_sim_lib PkgConfig::CMOCKA)
+  get_filename_component(name ${source} NAME_WE)
+  add_executable(scenario_${name} ${source})
+  target_link_libraries(scenario_${name} PRIVATE kho_flags kho_story kho_sim_lib PkgConfig::CMOCKA)
   target_compile_options(scenario_${name} PRIVATE ${KHO_TEST_CODE})
   add_test(NAME scenario.${name} COMMAND scenario_${name})
   set_tests_properties(scenario.${name} PROPERTIES LABELS scenario TIMEOUT 120)

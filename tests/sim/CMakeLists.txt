@@ -1,8 +1,6 @@
 # The simulator: both cores on virtual time. kho_sim_lib is what the scenarios stand on, too.
-file(GLOB KHO_SIM RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS *.c)
-add_library(kho_sim_lib STATIC ${KHO_SIM})
-# Both cores have an op.h: it is named by its room, from the root of the tree.
-target_include_directories(kho_sim_lib BEFORE PUBLIC ${PROJECT_SOURCE_DIR})
+kho_sources(KHO_SIM check workload cluster net disk)
+add_library(kho_sim_lib STATIC ${CMAKE_CURRENT_SOURCE_DIR}/sim.c ${KHO_SIM})
 target_link_libraries(kho_sim_lib PRIVATE kho_flags PUBLIC kho_node_core kho_client_core)
 
 add_subdirectory(hunt)

@@ -1,5 +1,5 @@
 /* sim.c: a binary heap of calls by (moment, order), the seeded generator, the trace. */
-#include "sim.h"
+#include "tests/sim/sim.h"
 
 #include <stdarg.h>
 

@@ -7,9 +7,9 @@
 #ifndef KHO_SIM_SIM_H
 #define KHO_SIM_SIM_H
 
-#include <kho/base.h>
-#include <kho/hash.h>
-#include <kho/version.h>
+#include <base/base.h>
+#include <base/hash.h>
+#include <proto/version.h>
 
 #define SIM_US 1000ull
 #define SIM_MS (1000 * SIM_US)

@@ -7,39 +7,40 @@ if(NOT Python3_FOUND)
   return()
 endif()
 # The mixed load of some of them.
-add_executable(system_load load.c)
+add_executable(system_load lib/load.c)
 target_link_libraries(system_load PRIVATE kho_flags kho Threads::Threads)
 # Many clients at once.
-add_executable(system_crowd crowd.c)
+add_executable(system_crowd lib/crowd.c)
 target_link_libraries(system_crowd PRIVATE kho_flags kho PkgConfig::UV)
 # Histories of real clients, and the simulator's checker over them.
-add_library(system_history STATIC history_file.c)
+add_library(system_history STATIC history/history_file.c)
 target_link_libraries(system_history PRIVATE kho_flags PkgConfig::XXHASH)
-add_executable(history_load history_load.c history_call.c)
-add_executable(history_back history_back.c history_call.c)
+add_executable(history_load history/history_load.c history/history_call.c)
+add_executable(history_back history/history_back.c history/history_call.c)
 foreach(program history_load history_back)
   target_link_libraries(${program} PRIVATE kho_flags system_history kho PkgConfig::XXHASH
     Threads::Threads)
 endforeach()
-add_executable(kho-history-check history_check.c)
+add_executable(kho-history-check history/history_check.c)
 target_link_libraries(kho-history-check PRIVATE kho_flags system_history kho_sim_lib)
 # Moves the wall clock of what runs with it in LD_PRELOAD: no sanitizer, which would want to come first.
-add_library(clock_shift SHARED clock_shift.c)
+add_library(clock_shift SHARED lib/clock_shift.c)
 target_compile_options(clock_shift PRIVATE -Wall -Wextra -Werror)
 target_compile_definitions(clock_shift PRIVATE _GNU_SOURCE)
 set(KHO_SYSTEM_SECONDS 300) # harness has a test fail shortly before that
-file(GLOB KHO_SYSTEM_TESTS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS *_test.py)
+file(GLOB_RECURSE KHO_SYSTEM_TESTS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS *_test.py)
 foreach(script ${KHO_SYSTEM_TESTS})
-  string(REPLACE ".py" "" name ${script})
+  get_filename_component(name ${script} NAME_WE)
   add_test(NAME system.${name} COMMAND ${Python3_EXECUTABLE} -B
     ${CMAKE_CURRENT_SOURCE_DIR}/${script} ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
   # 77: what it needs isn't installed, or the machine doesn't allow it.
   set_tests_properties(system.${name} PROPERTIES LABELS system SKIP_RETURN_CODE 77
-    TIMEOUT ${KHO_SYSTEM_SECONDS} ENVIRONMENT KHO_TEST_SECONDS=${KHO_SYSTEM_SECONDS})
+    TIMEOUT ${KHO_SYSTEM_SECONDS}
+    ENVIRONMENT "KHO_TEST_SECONDS=${KHO_SYSTEM_SECONDS};PYTHONPATH=${CMAKE_CURRENT_SOURCE_DIR}/lib")
 endforeach()
 # What tests/run does with the release build alone: stories that take longest, of code that the others
 # and the simulator go through under sanitizers; and a bound on memory, which sanitizers would break.
-foreach(name cut engine large member pause replace watch)
+foreach(name network_partition engine large membership pause replace repair_daemon)
   set_tests_properties(system.${name}_test PROPERTIES LABELS "system;long")
 endforeach()
 set_tests_properties(system.memory_test PROPERTIES LABELS "system;long")
@@ -47,4 +48,4 @@ set_tests_properties(system.memory_test PROPERTIES LABELS "system;long")
 set_tests_properties(system.threads_test system.shards_test PROPERTIES LABELS "system;threads")
 # The longest begin first, so that none runs alone at the end: a fresh build knows no times.
 set_tests_properties(system.replace_test system.bench_test system.etcd_test PROPERTIES COST 90)
-set_tests_properties(system.member_test system.watch_test system.zones_test PROPERTIES COST 50)
+set_tests_properties(system.membership_test system.repair_daemon_test system.zones_test PROPERTIES COST 50)

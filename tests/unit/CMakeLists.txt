@@ -1,36 +1,31 @@
 # Each *_test.c is a cmocka program of its own, linked with both cores.
-file(GLOB KHO_UNIT_TESTS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS *_test.c)
+file(GLOB_RECURSE KHO_UNIT_TESTS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS *_test.c)
 foreach(source ${KHO_UNIT_TESTS})
-  string(REPLACE ".c" "" name ${source})
+  get_filename_component(name ${source} NAME_WE)
   add_executable(unit_${name} ${source})
   target_link_libraries(unit_${name} PRIVATE kho_flags kho_test_lib kho_node_core kho_client_core
     $<TARGET_NAME_IF_EXISTS:kho_cli_formats> $<TARGET_NAME_IF_EXISTS:kho_bench_lib>
     PkgConfig::CMOCKA)
-  # Two rooms may have headers of one name (op.h): a test names the room: "node/op.h".
-  target_include_directories(unit_${name} BEFORE PRIVATE ${PROJECT_SOURCE_DIR})
   target_compile_options(unit_${name} PRIVATE ${KHO_TEST_CODE})
   add_test(NAME unit.${name} COMMAND unit_${name})
   set_tests_properties(unit.${name} PROPERTIES LABELS unit TIMEOUT 120)
 endforeach()
 
 # The client's driver runs on a real loop.
-target_sources(unit_uv_net_test PRIVATE ${PROJECT_SOURCE_DIR}/client/uv_net.c
-  ${PROJECT_SOURCE_DIR}/client/api.c)
-target_include_directories(unit_uv_net_test PRIVATE ${PROJECT_SOURCE_DIR}/client)
-target_link_libraries(unit_uv_net_test PRIVATE PkgConfig::UV Threads::Threads)
+target_sources(unit_net_test PRIVATE ${PROJECT_SOURCE_DIR}/client/io/net.c
+  ${PROJECT_SOURCE_DIR}/client/io/os.c)
+target_link_libraries(unit_net_test PRIVATE PkgConfig::UV Threads::Threads)
 
 # The node's ring does what it is asked on a real kernel.
-target_sources(unit_uring_test PRIVATE ${PROJECT_SOURCE_DIR}/node/uring.c)
-target_include_directories(unit_uring_test PRIVATE ${PROJECT_SOURCE_DIR}/node)
+target_sources(unit_uring_test PRIVATE ${PROJECT_SOURCE_DIR}/node/io/uring.c)
 target_link_libraries(unit_uring_test PRIVATE PkgConfig::URING)
 
 # What carries out the core's file ops, on a ring that the test plays.
-target_sources(unit_disk_test PRIVATE ${PROJECT_SOURCE_DIR}/node/disk.c)
-target_include_directories(unit_disk_test PRIVATE ${PROJECT_SOURCE_DIR}/node)
+target_sources(unit_disk_test PRIVATE ${PROJECT_SOURCE_DIR}/node/io/disk.c)
 
 # The node's checks of memory and disk limits.
-target_sources(unit_capacity_test PRIVATE ${PROJECT_SOURCE_DIR}/node/capacity.c
-  ${PROJECT_SOURCE_DIR}/node/journal.c)
+target_sources(unit_capacity_test PRIVATE ${PROJECT_SOURCE_DIR}/node/daemon/capacity.c
+  ${PROJECT_SOURCE_DIR}/node/io/logger.c)
 
 # What runs many seeds, on runs that the test makes up.
 target_link_libraries(unit_hunt_test PRIVATE kho_sim_hunt)
@@ -40,27 +35,27 @@ target_link_libraries(unit_api_test PRIVATE kho_static PkgConfig::UV Threads::Th
 set_tests_properties(unit.api_test PROPERTIES LABELS "unit;threads")
 
 # What a person is shown of nodes: two files of the command line.
-target_sources(unit_status_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/nodes.c
-  ${PROJECT_SOURCE_DIR}/client/cli/print.c ${PROJECT_SOURCE_DIR}/client/api.c)
+target_sources(unit_status_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/io/os.c)
 
 # What the daemon of repairs makes of what it sees.
-target_sources(unit_heal_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/heal.c
-  ${PROJECT_SOURCE_DIR}/client/cli/health.c ${PROJECT_SOURCE_DIR}/client/cli/nodes.c
-  ${PROJECT_SOURCE_DIR}/client/cli/print.c ${PROJECT_SOURCE_DIR}/client/api.c)
+target_sources(unit_schedule_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/schedule.c
+  ${PROJECT_SOURCE_DIR}/client/cli/repaird/health.c ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/io/os.c)
 
 # The N-th allocation of a store fails.
-target_link_options(unit_start_memory_test PRIVATE LINKER:--wrap=world_allocate)
+target_link_options(unit_startup_memory_test PRIVATE LINKER:--wrap=world_allocate)
 target_link_options(unit_placement_memory_test PRIVATE LINKER:--wrap=malloc LINKER:--wrap=calloc)
 
 target_compile_definitions(unit_wire_vectors_test PRIVATE
-  KHO_WIRE_VECTORS="${CMAKE_CURRENT_SOURCE_DIR}/wire_vectors.txt")
+  KHO_WIRE_VECTORS="${CMAKE_CURRENT_SOURCE_DIR}/include/proto/wire_vectors.txt")
 
 # Sweeps of the index are counted.
-target_link_options(unit_read_test PRIVATE LINKER:--wrap=index_scan)
+target_link_options(unit_reader_test PRIVATE LINKER:--wrap=index_scan)
 
 # The N-th reply buffer of a connection isn't to be had.
-target_link_options(unit_serve_memory_test PRIVATE LINKER:--wrap=share_buffer)
+target_link_options(unit_response_memory_test PRIVATE LINKER:--wrap=share_buffer)
 
 # What is said to etcd.
-target_sources(unit_uv_etcd_json_test PRIVATE ${PROJECT_SOURCE_DIR}/client/uv_etcd_json.c)
-target_link_libraries(unit_uv_etcd_json_test PRIVATE PkgConfig::JANSSON)
+target_sources(unit_etcd_json_test PRIVATE ${PROJECT_SOURCE_DIR}/client/io/etcd_json.c)
+target_link_libraries(unit_etcd_json_test PRIVATE PkgConfig::JANSSON)

@@ -1,7 +1,7 @@
 /* counts.c: adds up what runs tell; their file; the summary and its rows. */
-#include "counts.h"
+#include "tests/sim/hunt/counts.h"
 
-#include "bench/report.h"
+#include "bench/util/report.h"
 
 #include <errno.h>
 #include <jansson.h>

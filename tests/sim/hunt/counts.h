@@ -5,7 +5,7 @@
 #ifndef KHO_SIM_COUNTS_H
 #define KHO_SIM_COUNTS_H
 
-#include "run.h"
+#include "tests/sim/hunt/run.h"
 
 struct violation {
     uint64_t seed;

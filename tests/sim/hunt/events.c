@@ -1,5 +1,5 @@
 /* events.c: which lines of a trace matter, and whose they are. */
-#include "events.h"
+#include "tests/sim/hunt/events.h"
 
 #include <ctype.h>
 

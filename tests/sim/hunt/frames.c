@@ -1,5 +1,5 @@
 /* frames.c: addresses from backtrace(3), names from addr2line. */
-#include "frames.h"
+#include "tests/sim/hunt/frames.h"
 
 #include <execinfo.h>
 #include <stdbool.h>

@@ -1,7 +1,7 @@
 /* hunt.c: gives out seeds to processes and takes in what they tell. */
-#include "hunt.h"
+#include "tests/sim/hunt/hunt.h"
 
-#include "reduce.h"
+#include "tests/sim/hunt/reduce.h"
 
 #include <signal.h>
 #include <time.h>

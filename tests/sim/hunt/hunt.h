@@ -2,7 +2,7 @@
 #ifndef KHO_SIM_HUNT_H
 #define KHO_SIM_HUNT_H
 
-#include "counts.h"
+#include "tests/sim/hunt/counts.h"
 
 enum { HUNT_JOBS_MAX = 64, HUNT_STORIES_MAX = 3 };
 

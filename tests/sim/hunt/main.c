@@ -1,6 +1,6 @@
 /* main.c: kho-sim, seeded runs of both cores. */
-#include "hunt.h"
-#include "reduce.h"
+#include "tests/sim/hunt/hunt.h"
+#include "tests/sim/hunt/reduce.h"
 
 #include <errno.h>
 #include <getopt.h>

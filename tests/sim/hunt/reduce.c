@@ -1,5 +1,5 @@
 /* reduce.c: leaves out one thing after another, and keeps what still fails. */
-#include "reduce.h"
+#include "tests/sim/hunt/reduce.h"
 
 #include <ctype.h>
 #include <signal.h>

@@ -6,7 +6,7 @@
 #ifndef KHO_SIM_REDUCE_H
 #define KHO_SIM_REDUCE_H
 
-#include "run.h"
+#include "tests/sim/hunt/run.h"
 
 enum { REDUCE_RUNS_MAX = 60, REDUCE_SECONDS_MAX = 60 };
 

@@ -1,7 +1,7 @@
 /* run.c: a seed's run; in a process of its own, whatever becomes of that. */
-#include "run.h"
+#include "tests/sim/hunt/run.h"
 
-#include "frames.h"
+#include "tests/sim/hunt/frames.h"
 
 #include <errno.h>
 #include <execinfo.h>

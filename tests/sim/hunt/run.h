@@ -5,8 +5,8 @@
 #ifndef KHO_SIM_RUN_H
 #define KHO_SIM_RUN_H
 
-#include "events.h"
-#include "tests/sim/workload.h"
+#include "tests/sim/hunt/events.h"
+#include "tests/sim/workload/workload.h"
 
 struct run_result {
     uint64_t seed, hash;

@@ -1,0 +1,231 @@
+/* collections.c: checks, creates and drops a benchmark's collections. Each call uses a client of
+ * its own, so the caller may fork between the calls, and the cleanup does not depend on the state
+ * of a client that was interrupted. */
+#include "bench/cluster/collections.h"
+
+#include <math.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <base/base.h>
+
+#include "bench/cluster/connection.h"
+
+enum { INDEX_BYTES_PER_RECORD = 32, BUFFER_BYTES = 72 << 20, DROP_DEADLINE_MS = 10000 };
+
+struct status_call {
+    struct session *session;
+    struct capacity capacity;
+};
+
+struct count_call {
+    struct session *session;
+    uint64_t records;
+};
+
+static int fail(const char *what, int status)
+{
+    fprintf(stderr, "kho-bench: %s: %s\n", what, kho_strerror(status));
+    return -1;
+}
+
+static bool exists(const struct kho_cluster_info *cluster, const char *name)
+{
+    for (size_t i = 0; i < cluster->collection_count; i++)
+        if (strcmp(cluster->collections[i].name, name) == 0)
+            return true;
+    return false;
+}
+
+static int check_names(const struct collections *collections,
+                       const struct kho_cluster_info *cluster)
+{
+    for (size_t i = 0; i < collections->count; i++) {
+        const char *name = collections->names[i];
+        KHO_ASSERT(strncmp(name, COLLECTIONS_PREFIX, strlen(COLLECTIONS_PREFIX)) == 0);
+        if (exists(cluster, name) == collections->existing)
+            continue;
+        if (collections->existing)
+            fprintf(stderr,
+                    "kho-bench: --loaded needs the collection '%s', which does not exist; run the "
+                    "benchmark once with --keep and without --loaded\n",
+                    name);
+        else
+            fprintf(stderr,
+                    "kho-bench: the benchmark collection '%s' already exists, so nothing was "
+                    "written. Another benchmark is using it, or an earlier one has left it behind "
+                    "('kho collection drop %s' removes it).\n",
+                    name, name);
+        return -1;
+    }
+    return 0;
+}
+
+static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,
+                      size_t count, void *arg)
+{
+    struct status_call *call = arg;
+    double disk = 0, index = 0, responded = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (nodes[i].status != 0)
+            continue;
+        responded++;
+        disk += (double)session_stat(&nodes[i], "disk_free");
+        /* An estimate: the cache takes an eighth of the limit, and the buffers a fixed amount. */
+        index += (double)session_stat(&nodes[i], "memory_max") * 7 / 8 - BUFFER_BYTES -
+                 (double)session_stat(&nodes[i], "index_bytes");
+    }
+    if (responded > 0)
+        call->capacity = (struct capacity){.disk_bytes = disk / responded * (double)count,
+                                           .index_bytes = index / responded * (double)count};
+    session_done(client, responded > 0 ? status : KHO_EUNAVAILABLE, call->session);
+}
+
+static int capacity_read(struct session *session, struct capacity *ret_capacity)
+{
+    struct status_call call = {.session = session};
+    int error =
+        session_wait(session, kho_status(session->client, COLLECTIONS_CHECK_MS, on_status, &call));
+    if (error == 0)
+        *ret_capacity = call.capacity;
+    return error;
+}
+
+/* Checks that `needed` is at most half of the initial capacity. `verb` starts the message. */
+static int check_half(const struct collections *collections, struct capacity needed,
+                      const char *verb)
+{
+    const double mib = 1 << 20;
+    const struct capacity *initial = &collections->initial;
+    bool disk = needed.disk_bytes > initial->disk_bytes / 2;
+    if (!disk && needed.index_bytes <= initial->index_bytes / 2)
+        return 0;
+    fprintf(stderr,
+            "kho-bench: %s %.0f MiB of %s, but a benchmark may take only half of the %.0f MiB that "
+            "the cluster had free; make the run smaller\n",
+            verb, (disk ? needed.disk_bytes : needed.index_bytes) / mib,
+            disk ? "disk space" : "index memory",
+            fmax(disk ? initial->disk_bytes : initial->index_bytes, 0) / mib);
+    return -1;
+}
+
+static int check_capacity(struct collections *collections, struct session *session,
+                          unsigned replicas)
+{
+    int error = capacity_read(session, &collections->initial);
+    if (error != 0)
+        return fail("cannot read the status of the nodes", error);
+    if (collections->existing)
+        return 0;
+    double records = (double)collections->records * replicas;
+    const struct capacity needed = {.disk_bytes = (double)collections->bytes * replicas,
+                                    .index_bytes = records * INDEX_BYTES_PER_RECORD};
+    return check_half(collections, needed, "nothing was written: the run needs up to");
+}
+
+int collections_check_usage(const struct collections *collections)
+{
+    struct session session;
+    struct capacity now;
+    int error = session_open(&session, collections->seeds, false);
+    if (error == 0)
+        error = capacity_read(&session, &now);
+    session_close(&session);
+    if (error != 0)
+        return 0;
+    const struct capacity used = {.disk_bytes = collections->initial.disk_bytes - now.disk_bytes,
+                                  .index_bytes =
+                                      collections->initial.index_bytes - now.index_bytes};
+    return check_half(collections, used, "stopped: the run has used");
+}
+
+static void on_verified(struct kho *client, int status, const struct kho_verify_result *results,
+                        size_t count, void *arg)
+{
+    struct count_call *call = arg;
+    call->records = count > 0 ? results[0].records : 0;
+    session_done(client, status, call->session);
+}
+
+/* Checks that an earlier run has left enough records in the collection. */
+static int check_loaded(const struct collections *collections, struct session *session)
+{
+    struct count_call call = {.session = session};
+    const char *name = collections->names[0];
+    int error = session_wait(
+        session, kho_verify(session->client, name, SESSION_DEADLINE_MS, on_verified, &call));
+    if (error != 0)
+        return fail(name, error);
+    if (call.records >= collections->records)
+        return 0;
+    fprintf(stderr,
+            "kho-bench: --loaded expects %llu records in '%s', but it holds %llu; give the "
+            "--records of the run that loaded it\n",
+            (unsigned long long)collections->records, name, (unsigned long long)call.records);
+    return -1;
+}
+
+static int create_all(struct collections *collections, struct session *session)
+{
+    while (!collections->existing && collections->created < collections->count) {
+        const char *name = collections->names[collections->created];
+        int error = session_collection(session, name);
+        /* After any other error, the change may have been committed nevertheless. */
+        if (error != KHO_ECOLLECTIONEXISTS)
+            collections->created++;
+        if (error != 0)
+            return fail(name, error);
+    }
+    return 0;
+}
+
+int collections_prepare(struct collections *collections)
+{
+    struct session session;
+    struct kho_cluster_info cluster;
+    int error = session_open(&session, collections->seeds, false);
+    if (error == 0)
+        error = kho_cluster(session.client, &cluster);
+    if (error != 0)
+        error = fail(collections->seeds, error);
+    if (error == 0)
+        error = check_names(collections, &cluster);
+    if (error == 0)
+        error = check_capacity(collections, &session, cluster.replicas);
+    if (error == 0 && collections->existing)
+        error = check_loaded(collections, &session);
+    if (error == 0)
+        error = create_all(collections, &session);
+    session_close(&session);
+    return error;
+}
+
+static int drop(const char *seeds, const char *name)
+{
+    struct session session;
+    int error = session_open(&session, seeds, false);
+    if (error == 0)
+        error = session_wait(&session, kho_collection_drop(session.client, name, DROP_DEADLINE_MS,
+                                                           session_done, &session));
+    session_close(&session);
+    if (error == 0 || error == KHO_ENOCOLLECTION)
+        return 0;
+    fprintf(stderr,
+            "kho-bench: cannot drop the benchmark collection '%s': %s; remove it later with 'kho "
+            "collection drop %s'\n",
+            name, kho_strerror(error), name);
+    return -1;
+}
+
+int collections_cleanup(struct collections *collections, bool keep)
+{
+    int result = 0;
+    for (size_t i = 0; i < collections->created; i++) {
+        if (keep)
+            fprintf(stderr, "kho-bench: kept the collection '%s'\n", collections->names[i]);
+        else if (drop(collections->seeds, collections->names[i]) != 0)
+            result = -1;
+    }
+    collections->created = 0;
+    return result;
+}

@@ -1,0 +1,210 @@
+/* load_options.c: the options of put, append, get and mixed, and the rules that span options. */
+#include "bench/load/load_options.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include <base/units.h>
+
+#include "bench/cluster/collections.h"
+#include "bench/data/value.h"
+
+#define COLLECTION_DEFAULT COLLECTIONS_PREFIX "load"
+
+enum {
+    OF_PUT = 1 << LOAD_PUT,
+    OF_APPEND = 1 << LOAD_APPEND,
+    OF_GET = 1 << LOAD_GET,
+    OF_MIXED = 1 << LOAD_MIXED,
+    OF_LOADED = OF_GET | OF_MIXED,
+    OF_KEYED = OF_PUT | OF_LOADED
+};
+
+static const char *const pick_names[PICK_KINDS] = {
+    [PICK_TURN] = "turn",
+    [PICK_UNIFORM] = "uniform",
+    [PICK_ZIPFIAN] = "zipfian",
+    [PICK_LATEST] = "latest",
+};
+
+/* Parses "300" or "100..4K" into value_min and value_max. Its member is the whole struct. */
+static bool parse_value_sizes(const char *text, void *ret_options)
+{
+    struct load_options *o = ret_options;
+    const char *dots = strstr(text, "..");
+    size_t len = dots != NULL ? (size_t)(dots - text) : strlen(text);
+    char low[UNITS_TEXT_SIZE];
+    if (len >= sizeof low)
+        return false;
+    snprintf(low, sizeof low, "%.*s", (int)len, text);
+    return units_parse_size(low, &o->value_min) &&
+           units_parse_size(dots != NULL ? dots + 2 : low, &o->value_max) &&
+           VALUE_MIN <= o->value_min && o->value_min <= o->value_max && o->value_max <= 16 << 20;
+}
+
+static bool parse_pick(const char *text, void *ret_pick)
+{
+    unsigned kind = 0;
+    while (kind < PICK_KINDS && strcmp(text, pick_names[kind]) != 0)
+        kind++;
+    *(enum pick_kind *)ret_pick = kind;
+    return kind < PICK_KINDS;
+}
+
+static bool parse_mix(const char *text, void *ret_mix)
+{
+    return (*(const struct mix **)ret_mix = mix_find(text)) != NULL;
+}
+
+#define AT(member) offsetof(struct load_options, member)
+
+static const struct arg option_table[] = {
+    {"local", "N", ARG_COUNT, AT(local), 1, 9,
+     .help = "Number of local nodes to start (3 by default)."},
+    {"shards", "N", ARG_COUNT, AT(shards), 1, 16, .initial = "1", .help = "Shards per local node."},
+    {"cluster", "LIST", ARG_TEXT, AT(cluster), 1,
+     .help = "Use the running cluster at HOST:PORT,… instead of local nodes. The CPU time of its "
+             "nodes is not measured."},
+    {"collection", "NAME", ARG_TEXT, AT(collection), 1, .initial = COLLECTION_DEFAULT,
+     .help = "Collection to create or, with --loaded, to reuse. The name must start with "
+             "'" COLLECTIONS_PREFIX "'."},
+    {"dir", "DIR", ARG_TEXT, AT(dir), 1,
+     .help = "Parent of the local nodes' temporary directory. Default: $TMPDIR or /var/tmp."},
+    {"keep", NULL, ARG_FLAG, AT(keep),
+     .help = "Keep the collection, or the local nodes' data, at the end."},
+    {"memory", "SIZE", ARG_TEXT, AT(memory), 1,
+     .help = "Memory limit of each local node. By default it depends on the number of records, and "
+             "is 2G for new records."},
+    {"seconds", "TIME", ARG_SECONDS, AT(seconds), 0.05, 86400, .initial = "5s",
+     .help = "Length of the measurement."},
+    {"warmup", "TIME", ARG_SECONDS, AT(warmup), 0, 3600, .initial = "1s",
+     .help = "Length of the warm-up before the measurement."},
+    {"workload", "A", ARG_CUSTOM, AT(mix), .initial = "a", .parse = parse_mix, .variants = OF_MIXED,
+     .help = "YCSB workload, from a to f."},
+    {"batch", "N", ARG_COUNT, AT(batch), 1, 65536,
+     .help = "Records per call (256 by default, 1 for mixed). The library batches single calls "
+             "itself."},
+    {"inflight", "N", ARG_COUNT, AT(inflight), 1, 65536,
+     .help = "Calls in flight per client (8 by default, 64 for mixed). With --rate this is an "
+             "upper limit, which by default allows 65,536 records."},
+    {"rate", "R", ARG_REAL, AT(rate), 1, 1e9,
+     .help = "Run an open loop at R records per second over all clients, instead of a closed loop. "
+             "Latency counts from the scheduled start of a call."},
+    {"fixed", NULL, ARG_FLAG, AT(fixed),
+     .help = "With --rate, start calls at equal intervals instead of as Poisson arrivals."},
+    {"clients", "N", ARG_COUNT, AT(clients), 1, 64, .initial = "1",
+     .help = "Client processes that share the work."},
+    {"records", "N", ARG_COUNT, AT(records), 0, 1e10, .variants = OF_KEYED,
+     .help =
+         "For put, the number of keys to overwrite repeatedly (0 by default, which always writes "
+         "new keys). For get and mixed, the number of records to load first (100,000 by default)."},
+    {"loaded", NULL, ARG_FLAG, AT(loaded), .variants = OF_LOADED,
+     .help = "With --cluster, use the records that an earlier run loaded with --keep and the same "
+             "values and seed. Their collection is kept."},
+    {"distribution", "D", ARG_CUSTOM, AT(pick), .parse = parse_pick, .variants = OF_KEYED,
+     .help = "Key distribution: turn (sequential, the default of put), uniform (the default of "
+             "get), zipfian or latest. For mixed, the workload sets the default."},
+    {"value", "SIZE", ARG_CUSTOM, 0, .initial = "300", .parse = parse_value_sizes,
+     .help = "Value size from 40 B to 16 MiB, or a uniformly distributed range such as 100..4K."},
+    {"incompressible", NULL, ARG_FLAG, AT(incompressible),
+     .help = "Use random bytes as values instead of JSON records of citizens."},
+    {"plain", NULL, ARG_FLAG, AT(plain),
+     .help = "Disable the client's compression of individual values."},
+    {"seed", "N", ARG_COUNT, AT(seed), 0, 1e18, .initial = "1",
+     .help = "Seed of the generated records and operations."},
+    {"json", "FILE", ARG_TEXT, AT(json), 1,
+     .help = "Write the report as JSON to FILE, or to standard output if FILE is '-'."},
+    {"histogram", "FILE", ARG_TEXT, AT(histogram), 1,
+     .help =
+         "Write the latency distribution to FILE, in microseconds and in HdrHistogram's format."},
+    {.name = NULL},
+};
+
+static const char workload_notes[] =
+    "YCSB workloads\n"
+    "  a  50 % reads, 50 % updates, zipfian\n"
+    "  b  95 % reads, 5 % updates, zipfian\n"
+    "  c  only reads, zipfian\n"
+    "  d  95 % reads of the latest records, 5 % inserts\n"
+    "  e  95 % scans of 1 to 100 records, 5 % inserts\n"
+    "  f  50 % reads, 50 % read-modify-writes\n"
+    "A scan reads one page of a listing, in key hash order, from a random position.\n";
+
+const struct args_command load_commands[LOAD_COMMANDS] = {
+    [LOAD_PUT] = {"put",
+                  "Writes records by key. A record is acknowledged when a majority of its replicas "
+                  "has it on stable storage.",
+                  option_table, NULL, OF_PUT},
+    [LOAD_APPEND] = {"append", "Writes records under keys that the library generates.",
+                     option_table, NULL, OF_APPEND},
+    [LOAD_GET] = {"get", "Reads records by key from a majority of their replicas.", option_table,
+                  NULL, OF_GET},
+    [LOAD_MIXED] = {"mixed", "Reads and writes records according to a YCSB workload.", option_table,
+                    workload_notes, OF_MIXED},
+};
+
+const char *load_command_name(enum load_command command)
+{
+    return load_commands[command].name;
+}
+
+static void options_complete(struct load_options *o)
+{
+    bool mixed = o->command == LOAD_MIXED;
+    if (o->cluster == NULL && o->local == 0)
+        o->local = 3;
+    if (o->batch == 0)
+        o->batch = mixed ? 1 : 256;
+    if (o->inflight == 0 && o->rate > 0)
+        o->inflight = 65536 / o->batch;
+    else if (o->inflight == 0)
+        o->inflight = mixed ? 64 : 8;
+    if (o->pick == PICK_KINDS)
+        o->pick = mixed ? o->mix->pick : o->command == LOAD_GET ? PICK_UNIFORM : PICK_TURN;
+}
+
+/* Rules that span options. */
+static int options_check(const struct load_options *o, char *why, size_t room)
+{
+    if (strncmp(o->collection, COLLECTIONS_PREFIX, strlen(COLLECTIONS_PREFIX)) != 0)
+        return args_fail(
+            why, room,
+            "--collection '%s' is not allowed: to protect real data, benchmarks use only "
+            "collections whose names start with '" COLLECTIONS_PREFIX "'",
+            o->collection);
+    if (o->cluster != NULL && o->local != 0)
+        return args_fail(
+            why, room, "--cluster uses a running cluster and --local starts one: only one of them");
+    if (o->cluster != NULL && o->shards != 1)
+        return args_fail(why, room,
+                         "--shards is of new local nodes: a running cluster has its own");
+    if (o->loaded && o->cluster == NULL)
+        return args_fail(why, room,
+                         "--loaded: new local nodes have no records; with --cluster only");
+    if ((OF_LOADED & 1u << o->command) != 0 && o->records == 0)
+        return args_fail(why, room, "%s reads what is there: --records 1 or more",
+                         load_command_name(o->command));
+    if (o->records > 0 && o->records < o->clients)
+        return args_fail(why, room, "--records: at least one for each of --clients");
+    if (o->command == LOAD_PUT && o->records == 0 && o->pick != PICK_KINDS)
+        return args_fail(why, room,
+                         "--distribution is of the keys of --records, which isn't given");
+    if (o->fixed && o->rate == 0)
+        return args_fail(why, room, "--fixed is of --rate, which isn't given");
+    return 0;
+}
+
+int load_options_parse(enum load_command command, int count, char *const *words,
+                       struct load_options *ret_options, char *why, size_t room)
+{
+    /* 0 and PICK_KINDS mark the options that options_complete() sets if the user does not. */
+    struct load_options options = {.command = command,
+                                   .records = (OF_LOADED & 1u << command) != 0 ? 100000 : 0,
+                                   .pick = PICK_KINDS};
+    if (args_parse(&load_commands[command], count, words, &options, why, room) != 0 ||
+        options_check(&options, why, room) != 0)
+        return -1;
+    options_complete(&options);
+    *ret_options = options;
+    return 0;
+}

@@ -1,0 +1,184 @@
+/* pipeline.c: starts calls and limits how many are in flight.
+ *
+ * A closed loop starts the next call from the callback of the previous one. An open loop wakes on a
+ * timerfd, because libuv's timers only have millisecond resolution. If all slots are in use, a due
+ * call starts when one becomes free. Its latency still counts from the scheduled start, so that a
+ * slow response cannot hide the delay of later calls.
+ *
+ * If the client's buffer is full, calls wait in the order in which they were prepared. */
+#include "bench/load/pipeline.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/timerfd.h>
+#include <unistd.h>
+
+#include <base/base.h>
+
+void pipeline_add(struct pipeline *p, struct pipeline_call *call)
+{
+    call->pipeline = p;
+    call->next = p->idle;
+    p->idle = call;
+}
+
+/* Returns false if the client's buffer is full. */
+static bool try_submit(struct pipeline *p, struct pipeline_call *call)
+{
+    int error = p->submit(call);
+    if (error == 0) {
+        p->in_flight++;
+    } else if (error == PIPELINE_SKIPPED) {
+        KHO_ASSERT(p->calls_per_second > 0);
+        pipeline_add(p, call);
+    } else if (error != KHO_EBUSY) {
+        p->call_error = error;
+        p->over = true;
+    }
+    return error != KHO_EBUSY;
+}
+
+static void on_capacity(struct kho *client, int status, void *arg)
+{
+    struct pipeline *p = arg;
+    (void)status;
+    while (p->waiting != NULL) {
+        struct pipeline_call *next = p->waiting->next;
+        if (!try_submit(p, p->waiting)) {
+            kho_on_room(client, on_capacity, p);
+            return;
+        }
+        p->waiting = next;
+    }
+    p->waiting_end = &p->waiting;
+}
+
+static void submit_or_wait(struct pipeline *p, struct pipeline_call *call)
+{
+    bool first = p->waiting == NULL;
+    if (first && try_submit(p, call))
+        return;
+    call->next = NULL;
+    *p->waiting_end = call;
+    p->waiting_end = &call->next;
+    if (first)
+        kho_on_room(p->client, on_capacity, p);
+}
+
+/* Starts a call in an idle slot. */
+static void start(struct pipeline *p, uint64_t began_ns)
+{
+    struct pipeline_call *call = p->idle;
+    p->idle = call->next;
+    call->began_ns = began_ns;
+    if (p->prepare(call))
+        submit_or_wait(p, call);
+    else
+        p->over = true;
+}
+
+/* Starts the calls of an open loop that are due, and sets the timer for the next one. */
+static void start_due(struct pipeline *p, uint64_t now_ns)
+{
+    if (!p->over && now_ns >= p->end_ns) {
+        for (; p->due_ns < p->end_ns; p->due_ns = schedule_next(&p->schedule))
+            p->missed(p, p->due_ns, now_ns);
+        p->over = true;
+    }
+    while (!p->over && p->due_ns <= now_ns) {
+        if (p->idle == NULL) {
+            p->delayed++;
+            return; /* The next completion starts the call. */
+        }
+        start(p, p->due_ns);
+        p->due_ns = schedule_next(&p->schedule);
+        p->armed = false;
+    }
+    if (p->over || p->armed)
+        return;
+    uint64_t next_ns = kho_min(p->due_ns, p->end_ns);
+    struct itimerspec at = {.it_value = {.tv_sec = (time_t)(next_ns / 1000000000),
+                                         .tv_nsec = (long)(next_ns % 1000000000)}};
+    timerfd_settime(p->timer, TFD_TIMER_ABSTIME, &at, NULL);
+    p->armed = true;
+}
+
+static void on_timer(uv_poll_t *poll, int status, int events)
+{
+    struct pipeline *p = poll->data;
+    uint64_t expirations;
+    (void)status;
+    (void)events;
+    if (read(p->timer, &expirations, sizeof expirations) > 0)
+        p->armed = false;
+    start_due(p, uv_hrtime());
+}
+
+void pipeline_resubmit(struct pipeline_call *call)
+{
+    call->pipeline->in_flight--;
+    submit_or_wait(call->pipeline, call);
+}
+
+void pipeline_complete(struct pipeline_call *call, uint64_t now_ns)
+{
+    struct pipeline *p = call->pipeline;
+    KHO_ASSERT(p->in_flight > 0);
+    p->in_flight--;
+    pipeline_add(p, call);
+    if (p->calls_per_second > 0) {
+        if (p->due_ns <= now_ns)
+            start_due(p, now_ns);
+    } else if (now_ns >= p->end_ns) {
+        p->over = true;
+    } else if (!p->over) {
+        start(p, now_ns);
+    }
+}
+
+static void run_until_done(struct pipeline *p, uv_loop_t *loop)
+{
+    while (!p->over || p->in_flight > 0 || p->waiting != NULL)
+        uv_run(loop, UV_RUN_ONCE);
+}
+
+static void on_timer_closed(uv_handle_t *handle)
+{
+    free(handle);
+}
+
+static int run_open_loop(struct pipeline *p, uv_loop_t *loop)
+{
+    schedule_init(&p->schedule, uv_hrtime(), p->calls_per_second, !p->fixed, p->seed);
+    p->due_ns = schedule_next(&p->schedule);
+    p->timer = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC);
+    if (p->timer < 0)
+        return -errno;
+    uv_poll_t *poll = calloc(1, sizeof *poll);
+    int error = poll != NULL ? uv_poll_init(loop, poll, p->timer) : -ENOMEM;
+    if (error == 0) {
+        poll->data = p;
+        uv_poll_start(poll, UV_READABLE, on_timer);
+        start_due(p, uv_hrtime());
+        run_until_done(p, loop);
+        uv_close((uv_handle_t *)poll, on_timer_closed);
+    } else {
+        free(poll);
+    }
+    close(p->timer);
+    return error;
+}
+
+int pipeline_run(struct pipeline *p, uv_loop_t *loop)
+{
+    KHO_ASSERT(p->idle != NULL);
+    p->waiting_end = &p->waiting;
+    if (p->end_ns == 0)
+        p->end_ns = UINT64_MAX;
+    if (p->calls_per_second > 0)
+        return run_open_loop(p, loop);
+    while (!p->over && p->idle != NULL)
+        start(p, uv_hrtime());
+    run_until_done(p, loop);
+    return 0;
+}

@@ -1,0 +1,69 @@
+/* pipeline.h: keeps a bounded number of library calls in flight. Every load on a cluster uses it.
+ *
+ * In a closed loop, each call that completes starts the next one. In an open loop, calls start on a
+ * schedule, however long earlier calls take. The owner decides what a call does and records its
+ * outcome. It measures latency from `began_ns`. */
+#ifndef KHO_BENCH_PIPELINE_H
+#define KHO_BENCH_PIPELINE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <uv.h>
+
+#include <kho/kho.h>
+
+#include "bench/data/arrivals.h"
+
+enum { PIPELINE_SKIPPED = 1 };
+
+/* A slot for one call in flight. The owner embeds it in its own state for the call. */
+struct pipeline_call {
+    struct pipeline *pipeline;
+    struct pipeline_call *next; /* in the idle list or the waiting list */
+    uint64_t began_ns;          /* in an open loop, the scheduled start */
+};
+
+struct pipeline {
+    /* The owner sets these members and zeroes all others. */
+    struct kho *client;
+    void *owner;
+    /* Chooses the work of the next call. Returns false if no work remains. */
+    bool (*prepare)(struct pipeline_call *call);
+    /* Makes the library call and returns its result. KHO_EBUSY causes a retry when the client has
+     * capacity, and any other error ends the run. In an open loop it may return PIPELINE_SKIPPED,
+     * which frees the slot and continues the run. */
+    int (*submit)(struct pipeline_call *call);
+    /* Reports a scheduled call that had not started at `end_ns`. Only an open loop that has an
+     * `end_ns` needs it. */
+    void (*missed)(struct pipeline *pipeline, uint64_t due_ns, uint64_t now_ns);
+    uint64_t end_ns;         /* no call starts after this uv_hrtime(); 0 means no limit */
+    double calls_per_second; /* 0 selects a closed loop */
+    bool fixed;              /* an open loop uses equal intervals instead of Poisson arrivals */
+    uint64_t seed;           /* of the Poisson arrivals */
+
+    /* Results. */
+    int call_error;   /* the error of `submit` that ended the run, or 0 */
+    uint64_t delayed; /* how often a call was due while all slots were in use */
+
+    /* Private. */
+    size_t in_flight;
+    bool over;
+    struct pipeline_call *idle, *waiting, **waiting_end;
+    struct schedule schedule;
+    uint64_t due_ns; /* of the next call */
+    bool armed;      /* the timer is set for the next call */
+    int timer;
+};
+
+/* Adds a slot before the run. The slot is borrowed until pipeline_run() returns. */
+void pipeline_add(struct pipeline *pipeline, struct pipeline_call *call);
+/* Runs the client's loop until no more calls start and all calls have completed. Returns 0, or
+ * -errno if the timer of an open loop cannot be created. */
+int pipeline_run(struct pipeline *pipeline, uv_loop_t *loop);
+
+/* The callback of each library call must end with one of these two functions. The first frees the
+ * slot. The second submits the call again, for work that takes several steps. */
+void pipeline_complete(struct pipeline_call *call, uint64_t now_ns);
+void pipeline_resubmit(struct pipeline_call *call);
+
+#endif

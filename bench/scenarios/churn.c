@@ -1,0 +1,567 @@
+/* churn.c: one run, in which clients read and write all the time:
+ *
+ *   calm, drain, calm, replace (a node killed for good, a further one in its place), calm, away (a
+ *   node stopped), repair; then without load: verify, and a replacement as fast as it goes.
+ *
+ * Each change is measured beside the calm just before it, so that what else the machine does falls
+ * on both. Changes are made and repaired by a client of the library in this process, as 'kho node'
+ * and 'kho repair' do. */
+#include "bench/scenarios/churn.h"
+
+#include <math.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "bench/cluster/connection.h"
+#include "bench/cluster/extra_node.h"
+#include "bench/cluster/local_cluster.h"
+#include "bench/load/load.h"
+#include "bench/scenarios/churn_load.h"
+#include "bench/util/report.h"
+#include "bench/util/signals.h"
+
+enum { NODES = 5, REPLICAS = 3, CHANGE_MS = 60000, REPAIRS_MAX = 50, VERIFIES = 5 };
+#define GONE_S 2.5 /* after which clients take a node that was killed for gone */
+enum phase { WARM, CALM_1, DRAIN, CALM_2, REPLACE, CALM_3, AWAY, REPAIR, REST, PHASES };
+
+struct options {
+    uint64_t records, value, rate, reads, clients, shards, seed, pace;
+    double seconds, away;
+    const char *dir, *json;
+    bool check, keep;
+};
+
+#define AT(member) offsetof(struct options, member)
+
+static const struct arg option_table[] = {
+    {"records", "N", ARG_COUNT, AT(records), 1000, 1e8, .initial = "200000",
+     .help = "Records to load at the start."},
+    {"value", "SIZE", ARG_SIZE, AT(value), VALUE_MIN, 65536, .initial = "300",
+     .help = "Size of each value."},
+    {"rate", "R", ARG_COUNT, AT(rate), 10, 1e6, .initial = "2000",
+     .help = "Operations per second while the cluster changes."},
+    {"reads", "P", ARG_COUNT, AT(reads), 0, 100, .initial = "50",
+     .help = "Percentage of operations that are reads."},
+    {"clients", "N", ARG_COUNT, AT(clients), 1, CHURN_CLIENTS_MAX, .initial = "2",
+     .help = "Client processes."},
+    {"seconds", "TIME", ARG_SECONDS, AT(seconds), 1, 3600, .initial = "10s",
+     .help = "Length of the calm period before each change."},
+    {"away", "TIME", ARG_SECONDS, AT(away), 1, 3600, .initial = "60s",
+     .help = "Length of the outage of one node."},
+    {"pace", "SIZE", ARG_SIZE, AT(pace), 1000, 1ull << 40,
+     .help = "Bytes per second that a repair may copy under load. By default the library's limit "
+             "applies."},
+    {"shards", "N", ARG_COUNT, AT(shards), 1, 64, .initial = "1", .help = "Shards per node."},
+    {"seed", "N", ARG_COUNT, AT(seed), 0, UINT32_MAX, .initial = "1",
+     .help = "Seed of the generated records."},
+    {"dir", "DIR", ARG_TEXT, AT(dir),
+     .help = "Parent of the local nodes' temporary directory. Default: $TMPDIR or /var/tmp."},
+    {"keep", NULL, ARG_FLAG, AT(keep), .help = "Keep the nodes' data at the end."},
+    {"json", "FILE", ARG_TEXT, AT(json),
+     .help = "Write the report as JSON to FILE, or to standard output if FILE is '-'."},
+    {"check", NULL, ARG_FLAG, AT(check),
+     .help = "Fail unless p99 stays within twice that of the calm period, a replacement reaches "
+             "0.7 of the nodes' put rate, the node that was away is repaired within 10 s and "
+             "receives at most 1.2 times what it missed, and a comparison takes at most 100 ms."},
+    {.name = NULL},
+};
+
+const struct args_command churn_command = {
+    .name = "churn",
+    .summary =
+        "Runs continuous reads and writes on five local nodes while one node is drained, one is "
+        "killed and replaced, and one is stopped and later repaired. Reports the p99 latency "
+        "before and during each change, how long the stopped node takes to catch up, how much it "
+        "receives relative to what it missed, and how long a comparison of all replicas takes. "
+        "Finally it measures an unthrottled replacement without load, from the time the dead node "
+        "is considered gone, and compares it with the put rate of the same nodes.",
+    .options = option_table,
+    .notes = "Exit codes: 0 all records were correct; 1 an operation failed, a record differed\n"
+             "or a --check limit was missed; 2 usage error.\n"};
+
+struct churn {
+    const struct options *options;
+    struct values values;
+    struct local local;
+    struct churn_node spares[2];
+    struct churn_load load;
+    struct session session;
+    struct report report;
+    /* What the last repair, change or comparison told. */
+    struct kho_repair_result repaired;
+    struct kho_node_change_result changed;
+    uint64_t differing;
+    uint64_t written[NODES]; /* records that each of the first nodes stored since its start */
+    int failures;
+};
+
+static volatile sig_atomic_t interrupted;
+
+static void on_signal(int number)
+{
+    interrupted = number;
+}
+
+static int complain(struct churn *c, const char *what, int status)
+{
+    fprintf(stderr, "kho-bench: %s: %s\n", what, kho_strerror(status));
+    c->failures++;
+    return -1;
+}
+
+static double now_s(void)
+{
+    return (double)uv_hrtime() / 1e9;
+}
+
+static void step(const char *what)
+{
+    fprintf(stderr, "kho-bench: %s\n", what);
+}
+
+/* The loop goes on meanwhile: the admin's client keeps its sessions. */
+static void on_timer(uv_timer_t *timer)
+{
+    uv_stop(timer->loop);
+}
+
+static void rest(struct churn *c, double seconds)
+{
+    uv_timer_t timer;
+    double until = now_s() + seconds;
+    uv_timer_init(&c->session.loop, &timer);
+    uv_timer_start(&timer, on_timer, 100, 100);
+    while (now_s() < until && interrupted == 0)
+        uv_run(&c->session.loop, UV_RUN_DEFAULT);
+    uv_close((uv_handle_t *)&timer, NULL);
+    uv_run(&c->session.loop, UV_RUN_NOWAIT);
+}
+
+/* --- Calls ------------------------------------------------------------------------------------ */
+
+static void on_repair(struct kho *client, int status, const struct kho_repair_result *result,
+                      int done, void *arg)
+{
+    struct churn *c = arg;
+    c->repaired = *result;
+    if (done)
+        session_done(client, status, &c->session);
+}
+
+static void on_change(struct kho *client, int status, const struct kho_node_change_result *result,
+                      void *arg)
+{
+    struct churn *c = arg;
+    c->changed = *result;
+    session_done(client, status, &c->session);
+}
+
+static void on_verify(struct kho *client, int status, const struct kho_verify_result *results,
+                      size_t count, void *arg)
+{
+    struct churn *c = arg;
+    c->differing = 0;
+    for (size_t i = 0; i < count; i++)
+        c->differing += results[i].partitions_differing + results[i].partitions_unreached;
+    session_done(client, status, &c->session);
+}
+
+static int repair_once(struct churn *c, uint64_t pace)
+{
+    struct kho_repair_options options = {.struct_size = sizeof options, .bytes_per_second = pace};
+    return session_wait(&c->session, kho_repair(c->session.client, &options, on_repair, c, NULL));
+}
+
+static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,
+                      size_t count, void *arg)
+{
+    struct churn *c = arg;
+    for (size_t i = 0; i < count; i++)
+        for (size_t n = 0; n < NODES; n++)
+            for (size_t s = 0; s < nodes[i].stat_count; s++)
+                if (strcmp(nodes[i].name, c->local.nodes[n].name) == 0 &&
+                    strcmp(nodes[i].stat_names[s], "written") == 0)
+                    c->written[n] = nodes[i].stats[s];
+    session_done(client, status, &c->session);
+}
+
+/* How many records that node stored since its start; -1: it didn't say. */
+static double written(struct churn *c, size_t node)
+{
+    c->written[node] = UINT64_MAX;
+    int status = session_wait(&c->session, kho_status(c->session.client, CHANGE_MS, on_status, c));
+    if (status == 0 && c->written[node] != UINT64_MAX)
+        return (double)c->written[node];
+    return complain(c, "status", status != 0 ? status : KHO_EUNAVAILABLE);
+}
+
+/* Repairs until one comes to its end; adds up what they copied. */
+static int repair(struct churn *c, uint64_t pace, struct kho_repair_result *sum)
+{
+    int status = KHO_EUNAVAILABLE;
+    for (int i = 0; i < REPAIRS_MAX && status != 0 && interrupted == 0; i++) {
+        status = repair_once(c, pace);
+        sum->records_copied += c->repaired.records_copied;
+        sum->bytes_copied += c->repaired.bytes_copied;
+        if (status != 0)
+            rest(c, 0.2);
+    }
+    return status == 0 ? 0 : complain(c, "repair", status);
+}
+
+/* Repairs until what is under way is over; a node that is gone for good doesn't stop it. */
+static int move(struct churn *c, uint64_t pace, struct kho_repair_result *sum)
+{
+    int status = KHO_EMOVING;
+    for (int i = 0; i < REPAIRS_MAX && interrupted == 0; i++) {
+        status = repair_once(c, pace);
+        sum->records_copied += c->repaired.records_copied;
+        sum->bytes_copied += c->repaired.bytes_copied;
+        if (c->repaired.partitions_moving == 0 && (status == 0 || status == KHO_EUNAVAILABLE))
+            return 0;
+        rest(c, 0.2);
+    }
+    return complain(c, "repair", status);
+}
+
+static int change_once(struct churn *c, struct kho_node_change *change)
+{
+    int status = KHO_EUNAVAILABLE;
+    change->struct_size = sizeof *change;
+    for (int i = 0; i < REPAIRS_MAX && status == KHO_EUNAVAILABLE && interrupted == 0; i++) {
+        status = session_wait(&c->session,
+                              kho_node_change(c->session.client, change, CHANGE_MS, on_change, c));
+        if (status == KHO_EUNAVAILABLE)
+            rest(c, 0.2);
+    }
+    return status == 0 ? 0 : complain(c, "a change of nodes", status);
+}
+
+/* A change and all its rounds. */
+static int change(struct churn *c, struct kho_node_change change, uint64_t pace,
+                  struct kho_repair_result *sum)
+{
+    int rc = change_once(c, &change);
+    change.verb = KHO_NODE_BALANCE;
+    while (rc == 0 && c->changed.partitions > 0) {
+        rc = move(c, pace, sum);
+        if (rc == 0)
+            rc = change_once(c, &change);
+    }
+    return rc;
+}
+
+/* `by` takes the place of a node that was killed; that one leaves the map. */
+static int replaced(struct churn *c, size_t index, const struct churn_node *by, uint64_t pace,
+                    struct kho_repair_result *sum)
+{
+    struct kho_node_change replace = {.verb = KHO_NODE_REPLACE,
+                                      .name = c->local.nodes[index].name,
+                                      .by = strrchr(by->folder, '/') + 1,
+                                      .address = by->address};
+    struct kho_node_change gone = {.verb = KHO_NODE_REMOVE, .name = replace.name};
+    int rc = change(c, replace, pace, sum);
+    return rc == 0 ? change_once(c, &gone) : rc;
+}
+
+/* --- Phases ----------------------------------------------------------------------------------- */
+
+static void calm(struct churn *c, enum phase phase)
+{
+    rest(c, 2); /* what the step before left behind */
+    step("calm");
+    churn_load_phase(&c->load, phase);
+    rest(c, c->options->seconds);
+}
+
+static int drain(struct churn *c)
+{
+    struct kho_repair_result sum = {0};
+    double began = now_s();
+    step("a node is drained");
+    churn_load_phase(&c->load, DRAIN);
+    const struct kho_node_change wanted = {.verb = KHO_NODE_DRAIN, .name = c->local.nodes[4].name};
+    if (change(c, wanted, c->options->pace, &sum) != 0)
+        return -1;
+    churn_load_phase(&c->load, REST);
+    report_row(&c->report, "drain.seconds", now_s() - began, "s");
+    report_row(&c->report, "drain.bytes", (double)sum.bytes_copied, "bytes");
+    return 0;
+}
+
+static int replace(struct churn *c)
+{
+    struct kho_repair_result sum = {0};
+    double began = now_s();
+    step("a node is killed and replaced");
+    churn_load_phase(&c->load, REPLACE);
+    kill(c->local.nodes[3].pid, SIGKILL);
+    if (replaced(c, 3, &c->spares[0], c->options->pace, &sum) != 0)
+        return -1;
+    churn_load_phase(&c->load, REST);
+    report_row(&c->report, "replace.seconds", now_s() - began, "s");
+    report_row(&c->report, "replace.bytes", (double)sum.bytes_copied, "bytes");
+    return 0;
+}
+
+static int away(struct churn *c)
+{
+    struct kho_repair_result sum = {0};
+    struct churn_figures *figures = malloc(sizeof *figures);
+    pid_t pid = c->local.nodes[2].pid;
+    if (figures == NULL)
+        return complain(c, "figures", UV_ENOMEM);
+    double before = written(c, 2);
+    step("a node is away");
+    churn_load_phase(&c->load, AWAY);
+    kill(pid, SIGSTOP);
+    rest(c, c->options->away);
+    churn_load_phase(&c->load, REPAIR);
+    double back = now_s();
+    kill(pid, SIGCONT);
+    int rc = repair(c, c->options->pace, &sum);
+    report_row(&c->report, "away.seconds", now_s() - back, "s");
+    double after = written(c, 2);
+    if (before < 0 || after < 0)
+        rc = -1;
+    churn_load_phase(&c->load, REST);
+    /* Of four nodes, each has three quarters of the records, which are all of one size. What it was
+     * sent is all that it stored since, by repair or from clients who had held it back, but for
+     * what was written after its return. */
+    const double share = (double)REPLICAS / (NODES - 1);
+    churn_load_figures(&c->load, REPAIR, figures);
+    double sent = after - before - (double)figures->writes * share;
+    churn_load_figures(&c->load, AWAY, figures);
+    double missed = (double)figures->touched * share;
+    report_row(&c->report, "away.missed", missed, "records");
+    report_row(&c->report, "away.sent", sent > 0 ? sent : 0, "records");
+    report_row(&c->report, "away.sent.ratio", missed > 0 && sent > 0 ? sent / missed : 0, "");
+    free(figures);
+    return rc;
+}
+
+static int verify(struct churn *c)
+{
+    double least = 1e9;
+    step("all replicas are compared");
+    for (int i = 0; i < VERIFIES; i++) {
+        double began = now_s();
+        int status =
+            session_wait(&c->session, kho_verify(c->session.client, NULL, CHANGE_MS, on_verify, c));
+        if (status != 0)
+            return complain(c, "comparison", status);
+        least = now_s() - began < least ? now_s() - began : least;
+    }
+    report_row(&c->report, "verify.seconds", least, "s");
+    if (c->differing == 0)
+        return 0;
+    fprintf(stderr, "kho-bench: %llu partitions differ behind the repair\n",
+            (unsigned long long)c->differing);
+    c->failures++;
+    return -1;
+}
+
+static int replace_unpaced(struct churn *c, double put_rate)
+{
+    struct kho_repair_result sum = {0};
+    step("a node is replaced without load, as fast as it goes");
+    kill(c->local.nodes[1].pid, SIGKILL);
+    rest(c, GONE_S);
+    double began = now_s();
+    if (replaced(c, 1, &c->spares[1], KHO_PACE_NONE, &sum) != 0)
+        return -1;
+    report_row_floor(&c->report, "replace.rate", (double)sum.records_copied / (now_s() - began),
+                     "records/s", put_rate);
+    return 0;
+}
+
+/* --- Figures ---------------------------------------------------------------------------------- */
+
+static double p99_of(struct churn *c, enum phase phase, const char *name)
+{
+    struct churn_figures *figures = malloc(sizeof *figures);
+    char row[48];
+    if (figures == NULL)
+        return 0;
+    churn_load_figures(&c->load, phase, figures);
+    double p99 = (double)histogram_percentile(&figures->latency, 99) / 1e3;
+    snprintf(row, sizeof row, "%s.p99", name);
+    report_row(&c->report, row, p99, "us");
+    snprintf(row, sizeof row, "%s.operations", name);
+    report_row(&c->report, row, (double)figures->latency.count, "");
+    free(figures);
+    return p99;
+}
+
+static void report_latencies(struct churn *c)
+{
+    static const struct {
+        enum phase calm, during;
+        const char *calm_name, *name;
+    } pairs[] = {{CALM_1, DRAIN, "calm.drain", "drain"},
+                 {CALM_2, REPLACE, "calm.replace", "replace"},
+                 {CALM_3, REPAIR, "calm.repair", "repair"}};
+    double worst = 0;
+    for (size_t i = 0; i < sizeof pairs / sizeof pairs[0]; i++) {
+        char row[48];
+        double before = p99_of(c, pairs[i].calm, pairs[i].calm_name);
+        double during = p99_of(c, pairs[i].during, pairs[i].name);
+        double ratio = before > 0 ? during / before : 0;
+        snprintf(row, sizeof row, "%s.p99.ratio", pairs[i].name);
+        report_row(&c->report, row, ratio, "");
+        worst = ratio > worst ? ratio : worst;
+    }
+    p99_of(c, AWAY, "away");
+    report_row(&c->report, "p99.ratio", worst, "");
+}
+
+static void judge(struct churn *c)
+{
+    uint64_t failed = 0, wrong = 0;
+    int first = 0;
+    for (size_t i = 0; c->load.shared != NULL && i < c->load.clients; i++) {
+        failed += c->load.shared->clients[i].failed;
+        wrong += c->load.shared->clients[i].wrong;
+        if (first == 0)
+            first = c->load.shared->clients[i].first_error;
+    }
+    report_row(&c->report, "errors", (double)failed, "operations");
+    report_row(&c->report, "wrong", (double)wrong, "records");
+    if (failed > 0)
+        complain(c, "an operation failed", first);
+    if (wrong > 0) {
+        fprintf(stderr, "kho-bench: %llu records weren't as written\n", (unsigned long long)wrong);
+        c->failures++;
+    }
+}
+
+/* Says which figures are beyond their bounds; returns how many. */
+static int check(const struct churn *c)
+{
+    static const struct {
+        const char *row;
+        double least, most;
+    } bounds[] = {{"p99.ratio", 0, 2},
+                  {"replace.rate", 0.7, INFINITY},
+                  {"away.seconds", 0, 10},
+                  {"away.sent.ratio", 0, 1.2},
+                  {"verify.seconds", 0, 0.1}};
+    int missed = 0;
+    for (size_t i = 0; i < sizeof bounds / sizeof bounds[0]; i++) {
+        double figure = report_figure(&c->report, bounds[i].row);
+        if (figure >= bounds[i].least && figure <= bounds[i].most)
+            continue;
+        bool high = figure > bounds[i].most;
+        fprintf(stderr, "kho-bench: %s is %.3g, and should be %.3g at %s\n", bounds[i].row, figure,
+                high ? bounds[i].most : bounds[i].least, high ? "most" : "least");
+        missed++;
+    }
+    return missed;
+}
+
+/* --- The run ---------------------------------------------------------------------------------- */
+
+static int prepare(struct churn *c)
+{
+    const struct options *o = c->options;
+    char memory[32];
+    local_memory(memory, 4 * o->records, o->records * o->value);
+    if (local_up(&c->local, o->dir, NODES, (unsigned)o->shards, memory) != 0)
+        return -1;
+    for (size_t i = 0; i < 2; i++)
+        if (churn_node_start(&c->spares[i], c->local.dir, i == 0 ? "spare-1" : "spare-2",
+                             (unsigned)o->shards, memory) != 0)
+            return -1;
+    int error = session_open(&c->session, c->local.cluster, false);
+    if (error == 0)
+        error = session_collection(&c->session, CHURN_COLLECTION);
+    session_close(&c->session);
+    if (error != 0)
+        return complain(c, c->local.cluster, error);
+    c->load = (struct churn_load){.seeds = c->local.cluster,
+                                  .values = &c->values,
+                                  .records = o->records,
+                                  .rate = (double)o->rate,
+                                  .reads = (double)o->reads / 100,
+                                  .seed = o->seed,
+                                  .clients = (size_t)o->clients};
+    step("records are put");
+    if (churn_load_start(&c->load) != 0)
+        return -1;
+    error = session_open(&c->session, c->local.cluster, false);
+    return error == 0 ? 0 : complain(c, c->local.cluster, error);
+}
+
+/* Copies a second that clients which only put have the nodes store. */
+static double put_rate(const struct churn *c)
+{
+    double slowest = 0;
+    for (size_t i = 0; i < c->load.clients; i++) {
+        double seconds = (double)c->load.shared->clients[i].preload_ns / 1e9;
+        slowest = seconds > slowest ? seconds : slowest;
+    }
+    return slowest > 0 ? (double)c->options->records * REPLICAS / slowest : 0;
+}
+
+static int changes(struct churn *c)
+{
+    calm(c, CALM_1);
+    if (drain(c) != 0)
+        return -1;
+    calm(c, CALM_2);
+    if (replace(c) != 0)
+        return -1;
+    calm(c, CALM_3);
+    return away(c);
+}
+
+static void run(struct churn *c)
+{
+    if (prepare(c) != 0) {
+        c->failures++;
+        return;
+    }
+    report_row_floor(&c->report, "put.rate", put_rate(c), "copies/s", 0);
+    int rc = changes(c);
+    c->failures += (int)churn_load_stop(&c->load);
+    if (rc == 0)
+        report_latencies(c);
+    if (rc == 0 && verify(c) == 0)
+        (void)replace_unpaced(c, put_rate(c));
+    judge(c);
+}
+
+int churn_main(int argc, char **argv)
+{
+    char message[ARGS_ERROR_MAX];
+    struct options options = {.dir = NULL};
+    struct churn c = {.options = &options};
+    if (args_parse(&churn_command, argc - 1, argv + 1, &options, message, sizeof message) != 0)
+        return args_usage_error(&churn_command, message);
+    int error = values_init(&c.values, options.value, options.value, true, options.seed);
+    if (error != 0)
+        return complain(&c, "values", error) == 0 ? 0 : 1;
+    report_init(&c.report, "churn");
+    report_claim_output(&c.report, options.json);
+    signals_catch(on_signal);
+    run(&c);
+    c.failures += interrupted != 0;
+    c.failures += (int)churn_load_stop(&c.load);
+    if (c.failures == 0)
+        report_print(&c.report);
+    if (options.json != NULL && report_write(&c.report, c.failures == 0, options.json) != 0)
+        c.failures++;
+    if (options.check && c.failures == 0)
+        c.failures += check(&c);
+    session_close(&c.session);
+    for (size_t i = 0; i < 2; i++)
+        churn_node_stop(&c.spares[i], options.keep);
+    local_down(&c.local, options.keep);
+    report_fini(&c.report);
+    values_fini(&c.values);
+    return c.failures == 0 ? 0 : 1;
+}

@@ -1,0 +1,398 @@
+/* cluster_init.c: owns CLIENT_CLUSTER_INIT, which creates a cluster from nodes that have no map.
+ *
+ * The call opens an ad hoc connection to every node. Each HELLO reports the node's incarnation and
+ * shard count. When all nodes have responded, the call builds the map of epoch 1 and installs it in
+ * the client. The first node becomes the map authority. It commits the map on condition that it has
+ * none, so two admins cannot create two clusters with it. The other nodes get the map afterwards.
+ *
+ * The call fails if the plan is invalid, or if a node cannot be reached, speaks another protocol,
+ * already has a map, is listed twice, refuses the map or does not respond before the deadline. The
+ * message names the node and the cause. The cluster exists once the first node has committed the
+ * map. From then on the map is returned even with an error, and a repair completes the work. */
+#include <proto/address.h>
+
+#include "client/admin/bootstrap_spec.h"
+#include "client/placement/placement.h"
+#include "client/rpc/session.h"
+
+#define INIT_POLL_NS     (10 * CLIENT_MS_NS) /* how often the sessions are checked */
+#define INIT_COMMIT_FLAG 16u                 /* its offset in the body of MAP_PUSH */
+
+enum init_node_state { INIT_CONNECTING, INIT_IDENTIFIED, INIT_PUSHING, INIT_STORED };
+
+struct init_node {
+    enum init_node_state state;
+    struct remote *visit;
+    struct request push;
+};
+
+struct cluster_init {
+    struct call call;
+    uint32_t deadline_ms;
+    struct plan plan;
+    struct init_node *nodes;     /* one per node of the plan; NULL if the plan is invalid */
+    uint32_t identified, stored; /* how many nodes have reached these states */
+    uint8_t *body; /* of MAP_PUSH: its header, then the map; NULL until the map is built */
+    size_t map_len;
+    char message[CLIENT_INIT_MESSAGE_SIZE];
+};
+
+static struct cluster_init *init_of(struct call *call)
+{
+    return KHO_CONTAINER_OF(call, struct cluster_init, call);
+}
+
+static void init_drop_requests(struct client *client, struct cluster_init *init)
+{
+    for (uint32_t i = 0; init->nodes != NULL && i < init->plan.node_count; i++)
+        request_drop(client, &init->nodes[i].push);
+}
+
+/* Ends the call. If `status` is an error, the message has been written. */
+static void init_end(struct client *client, struct cluster_init *init, int status,
+                     struct kho_now now)
+{
+    init_drop_requests(client, init);
+    for (uint32_t i = 0; init->nodes != NULL && i < init->plan.node_count; i++)
+        if (init->nodes[i].visit != NULL)
+            route_leave(client, init->nodes[i].visit, now);
+    init->call.done.init.message = init->message;
+    if (init->stored > 0) {
+        init->call.done.init.map = init->body + WIRE_MAP_PUSH_HEAD;
+        init->call.done.init.map_len = init->map_len;
+    }
+    call_end(client, &init->call, status);
+}
+
+/* What a code means to a person. The core may not ask the system for its sentences. */
+static const char *init_cause(int status, char *number, size_t size)
+{
+    const char *sentence = kho_error_sentence(status);
+    if (sentence != NULL)
+        return sentence;
+    switch (status) {
+    case -ECONNREFUSED:
+        return "the connection was refused; is kho-node running there?";
+    case -ECONNRESET:
+    case -EPIPE:
+        return "the connection broke";
+    case -ETIMEDOUT:
+        return "the connection timed out; the machine is down, a firewall drops its packets, or "
+               "the program there is stopped or is not a kho node";
+    case -EHOSTUNREACH:
+        return "there is no route to the host";
+    case -ENETUNREACH:
+        return "the network is unreachable";
+    case -EADDRNOTAVAIL:
+    case -EAFNOSUPPORT:
+        return "this machine has no local address of that IP version, or no free port";
+    case -EACCES:
+    case -EPERM:
+        return "a firewall rule or route of this machine forbids the connection";
+    case -EMFILE:
+    case -ENFILE:
+        return "too many open files; raise the limit with 'ulimit -n'";
+    case -EOPNOTSUPP:
+        return "host names of more than 64 characters need a newer kho-node; upgrade it";
+    case -ENOMEM:
+        return "no memory";
+    default:
+        snprintf(number, size, "error %d", -status);
+        return number;
+    }
+}
+
+/* Writes a message that names the node and the cause. Returns `status`. */
+static int init_node_error(struct cluster_init *init, uint32_t index, int status, const char *what)
+{
+    const struct map_node *n = &init->plan.nodes[index];
+    char number[32];
+    struct address_text address;
+    /* The sentence of KHO_EDEADLINE is about a majority, which does not apply to one node. */
+    int cause = status == KHO_EDEADLINE ? -ETIMEDOUT : status;
+    snprintf(init->message, sizeof init->message, "node %s (%s) %s: %s%s", n->name,
+             address_format(n->address, n->port, &address), what,
+             init_cause(cause, number, sizeof number),
+             init->stored > 0 ? "; the cluster exists, 'kho repair' brings the map to this node"
+                              : "");
+    return status;
+}
+
+/* Reports why the session to a node broke. Returns the error. */
+static int init_session_error(struct cluster_init *init, uint32_t index)
+{
+    const struct session *session = init->nodes[index].visit->sessions[0];
+    int error = session->error;
+    const char *what = "closed the connection";
+    if (error == -ETIMEDOUT)
+        return init_node_error(init, index, KHO_EDEADLINE, "stopped responding");
+    if (session->connect_op.result < 0 || error == -ENOMEM)
+        what = "can't be reached";
+    else if (session->hello_op.result < 0)
+        what = "can't be sent to";
+    else if (error == KHO_ENOTKHO)
+        what = "sent an invalid HELLO";
+    else if (init->nodes[index].state == INIT_CONNECTING && kho_error_name(error) != NULL)
+        what = "refused HELLO";
+    else if (error != KHO_ECONNLIMIT && kho_error_name(error) != NULL)
+        what = "sent no kho frame";
+    return init_node_error(init, index, error, what);
+}
+
+/* --- The map ---------------------------------------------------------------------------------- */
+
+static int init_encode(struct client *client, struct cluster_init *init, const uint16_t *table,
+                       const uint32_t *since, struct kho_now now)
+{
+    const struct plan *plan = &init->plan;
+    struct map_parts parts = {
+        .cluster = kho_random_id(&client->random),
+        .epoch = 1,
+        .seed = kho_random_next(&client->random),
+        .changed_ms = now.wall_ms,
+        .partitions = plan->partitions,
+        .replicas = plan->replicas,
+        .write_quorum = plan->write_quorum,
+        .read_quorum = plan->read_quorum,
+        .width = plan->replicas,
+        .node_count = plan->node_count,
+        .nodes = plan->nodes,
+        .table = table,
+        .since = since,
+    };
+    init->map_len = map_size(&parts);
+    /* The header stays zero, which means that the node is expected to have no map. */
+    init->body = client_allocate_zeroed(client, WIRE_MAP_PUSH_HEAD + init->map_len);
+    if (init->body == NULL)
+        return -ENOMEM;
+    map_encode(&parts, init->body + WIRE_MAP_PUSH_HEAD);
+    int rc = route_map_install(client, init->body + WIRE_MAP_PUSH_HEAD, init->map_len, now);
+    return rc < 0 ? rc : 0;
+}
+
+static int init_build(struct client *client, struct cluster_init *init, struct kho_now now)
+{
+    const struct plan *plan = &init->plan;
+    size_t cells = (size_t)plan->partitions * plan->replicas;
+    uint16_t *table = client_allocate(client, cells * sizeof *table);
+    uint32_t *since = client_allocate(client, cells * sizeof *since);
+    int rc = -ENOMEM;
+    if (table != NULL && since != NULL) {
+        for (size_t i = 0; i < cells; i++)
+            since[i] = 1;
+        rc = placement_balance(plan->nodes, plan->node_count, plan->partitions, plan->replicas,
+                               NULL, table);
+    }
+    if (rc == 0)
+        rc = init_encode(client, init, table, since, now);
+    client_release(client, table);
+    client_release(client, since);
+    if (rc != 0)
+        snprintf(init->message, sizeof init->message, "the map can't be made: %s",
+                 rc == -ENOMEM ? "no memory" : "the nodes' answers don't fit together");
+    return rc;
+}
+
+static void init_pushed(struct client *client, struct request *request, int status,
+                        struct kho_now now);
+
+static void init_push(struct client *client, struct cluster_init *init, uint32_t index,
+                      struct kho_now now)
+{
+    struct init_node *node = &init->nodes[index];
+    KHO_ASSERT(node->state == INIT_IDENTIFIED && (index == 0) == (init->stored == 0));
+    node->state = INIT_PUSHING;
+    /* The body can be shared because the first node responds before any other node is asked. */
+    init->body[INIT_COMMIT_FLAG] = index == 0;
+    node->push = (struct request){.type = WIRE_MAP_PUSH,
+                                  .count = 1,
+                                  .body = init->body,
+                                  .body_len = (uint32_t)(WIRE_MAP_PUSH_HEAD + init->map_len),
+                                  .deadline_ns = CLIENT_NEVER,
+                                  .end = init_pushed,
+                                  .owner = init,
+                                  .tag = index};
+    request_send_on(client, &node->push, node->visit->sessions[0], now);
+}
+
+static void init_pushed(struct client *client, struct request *request, int status,
+                        struct kho_now now)
+{
+    struct cluster_init *init = request->owner;
+    uint32_t index = (uint32_t)request->tag;
+    if (status != 0) {
+        bool broke =
+            status == KHO_EUNAVAILABLE && init->nodes[index].visit->sessions[0]->error != 0;
+        status = broke ? init_session_error(init, index)
+                       : init_node_error(init, index, status, "refused the new map");
+        init_end(client, init, status, now);
+        return;
+    }
+    init->nodes[index].state = INIT_STORED;
+    init->stored++;
+    for (uint32_t i = 1; index == 0 && i < init->plan.node_count; i++)
+        init_push(client, init, i, now);
+    if (init->stored == init->plan.node_count)
+        init_end(client, init, 0, now);
+}
+
+/* --- The nodes -------------------------------------------------------------------------------- */
+
+static bool init_has_long_host(const struct cluster_init *init)
+{
+    struct map_parts parts = {.nodes = init->plan.nodes, .node_count = init->plan.node_count};
+    return map_parts_host_tails(&parts) > 0;
+}
+
+/* Checks a node's HELLO and records it in the plan. Returns 0, or an error with a message. */
+static int init_identify(struct cluster_init *init, uint32_t index,
+                         const struct wire_hello_node *hello)
+{
+    struct map_node *n = &init->plan.nodes[index];
+    struct address_text address, other_address;
+    address_format(n->address, n->port, &address);
+    if (hello->epoch != 0 || !kho_id_is_zero(&hello->cluster)) {
+        snprintf(init->message, sizeof init->message,
+                 "node %s (%s) has a map already (epoch %llu): it belongs to a cluster; make a "
+                 "new data folder with 'kho-node init' to use it in another",
+                 n->name, address.text, (unsigned long long)hello->epoch);
+        return -EEXIST;
+    }
+    if (hello->shard_count < 1 || hello->shard_count > 256 || kho_id_is_zero(&hello->incarnation))
+        return init_node_error(init, index, KHO_EMALFORMED, "refused HELLO");
+    if ((hello->features & KHO_FEATURE_LONG_HOSTS) == 0 && init_has_long_host(init))
+        return init_node_error(init, index, -EOPNOTSUPP, "cannot store the map");
+    for (uint32_t i = 0; i < init->plan.node_count; i++) {
+        const struct map_node *other = &init->plan.nodes[i];
+        if (init->nodes[i].state == INIT_CONNECTING ||
+            !kho_id_equal(&other->incarnation, &hello->incarnation))
+            continue;
+        snprintf(init->message, sizeof init->message,
+                 "nodes %s (%s) and %s (%s) are the same node, or one's data folder is a "
+                 "copy of the other's",
+                 other->name, address_format(other->address, other->port, &other_address), n->name,
+                 address.text);
+        return -EEXIST;
+    }
+    n->incarnation = hello->incarnation;
+    n->shards = (uint16_t)hello->shard_count;
+    init->nodes[index].state = INIT_IDENTIFIED;
+    init->identified++;
+    return 0;
+}
+
+/* Checks the session to a node. Returns 0, or an error with a message. */
+static int init_check_node(struct cluster_init *init, uint32_t index)
+{
+    const struct init_node *node = &init->nodes[index];
+    const struct session *session = node->visit->sessions[0];
+    /* After a timeout the session connects again, and the call waits until its own deadline. */
+    if (node->state != INIT_STORED && session->error != 0 && session->error != -ETIMEDOUT)
+        return init_session_error(init, index);
+    if (node->state != INIT_CONNECTING ||
+        (session->state != SESSION_HELLO && session->state != SESSION_UP))
+        return 0;
+    /* Only now is it known whether a host name stands for a loopback address. */
+    if (address_scope(node->visit->address) == ADDRESS_NAME && !session->connect_op.loopback &&
+        plan_check_loopback(&init->plan, index, init->message, sizeof init->message) != 0)
+        return KHO_EADDRESS;
+    return session->state == SESSION_UP ? init_identify(init, index, &session->hello) : 0;
+}
+
+/* Reports the first node that the call is still waiting for. Returns the error. */
+static int init_timeout_error(struct cluster_init *init)
+{
+    uint32_t index = 0;
+    while (init->nodes[index].state != INIT_CONNECTING && init->nodes[index].state != INIT_PUSHING)
+        index++;
+    KHO_ASSERT(index < init->plan.node_count);
+    char what[64];
+    snprintf(what, sizeof what, "gave no answer within %u ms", init->deadline_ms);
+    bool resolving = init->nodes[index].visit->sessions[0]->connect_op.attempt_ns == UINT64_MAX;
+    return init_node_error(init, index, resolving ? KHO_ERESOLVER : KHO_EDEADLINE, what);
+}
+
+/* --- The call --------------------------------------------------------------------------------- */
+
+static void init_timer(struct client *client, struct call *call, struct kho_now now)
+{
+    struct cluster_init *init = init_of(call);
+    int rc = 0;
+    for (uint32_t i = 0; rc == 0 && i < init->plan.node_count; i++)
+        rc = init_check_node(init, i);
+    if (rc == 0 && init->identified == init->plan.node_count && init->body == NULL) {
+        rc = init_build(client, init, now);
+        if (rc == 0)
+            init_push(client, init, 0, now);
+    }
+    if (rc == 0 && now.mono_ns >= call->deadline_ns)
+        rc = init_timeout_error(init);
+    if (rc != 0)
+        init_end(client, init, rc, now);
+    else
+        call_timer_set(client, call, kho_min(now.mono_ns + INIT_POLL_NS, call->deadline_ns));
+}
+
+static void init_cancel(struct client *client, struct call *call, struct kho_now now)
+{
+    struct cluster_init *init = init_of(call);
+    snprintf(init->message, sizeof init->message, "the call was cancelled");
+    init_end(client, init, KHO_ECANCELED, now);
+}
+
+/* If the call has not ended, its visits are freed with the client. */
+static void init_release(struct client *client, struct call *call)
+{
+    struct cluster_init *init = init_of(call);
+    init_drop_requests(client, init);
+    plan_fini(&init->plan);
+    client_release(client, init->nodes);
+    client_release(client, init->body);
+    client_release(client, init);
+}
+
+static const struct call_kind init_kind = {
+    .timer = init_timer,
+    .cancel = init_cancel,
+    .release = init_release,
+};
+
+/* Opens a connection to every node of the plan. Returns 0 or -ENOMEM. */
+static int init_connect(struct client *client, struct cluster_init *init, struct kho_now now)
+{
+    init->nodes = client_allocate_zeroed(client, init->plan.node_count * sizeof *init->nodes);
+    if (init->nodes == NULL)
+        return -ENOMEM;
+    for (uint32_t i = 0; i < init->plan.node_count; i++) {
+        const struct map_node *node = &init->plan.nodes[i];
+        init->nodes[i].visit = route_visit(client, node->address, node->port, now);
+        if (init->nodes[i].visit == NULL)
+            return -ENOMEM;
+    }
+    return 0;
+}
+
+int client_cluster_init(struct client *client, const struct kho_cluster_plan *plan,
+                        uint32_t deadline_ms, void *context, struct kho_now now,
+                        kho_call_id *ret_call)
+{
+    KHO_ASSERT(client->seed_list == NULL && !client_has_map(client));
+    struct cluster_init *init = client_allocate_zeroed(client, sizeof *init);
+    if (init == NULL)
+        return -ENOMEM;
+    int rc = call_submit(client, &init->call, &init_kind, CLIENT_CLUSTER_INIT, deadline_ms, context,
+                         now, ret_call);
+    if (rc != 0)
+        return rc;
+    init->deadline_ms = (uint32_t)((init->call.deadline_ns - now.mono_ns) / CLIENT_MS_NS);
+    rc = plan_read(plan, &init->plan, init->message, sizeof init->message);
+    if (rc == 0)
+        rc = init_connect(client, init, now);
+    if (rc == -ENOMEM)
+        snprintf(init->message, sizeof init->message, "out of memory");
+    if (rc != 0)
+        init_end(client, init, rc, now);
+    else
+        call_timer_set(client, &init->call, now.mono_ns);
+    return 0;
+}

@@ -1,0 +1,232 @@
+/* collection.c: owns CLIENT_COLLECTION_CREATE, _DROP and _RENAME: which collections the map names,
+ * and how.
+ *
+ * Happy path: WAIT until there is a map; CHANGE: the next one, with the collection, without it or
+ * with its new name, is decided and brought to all nodes (change.c, whose failures are these, too).
+ * A node that takes a map without a collection drops its records.
+ *
+ * A collection is known by its id, which no other ever gets: of two admins who drop it both are
+ * told that it is gone, and one that somebody makes under its name meanwhile stays. */
+#include <stdio.h>
+
+#include "client/admin/admin_call.h"
+
+#define COLLECTION_LOOK_NS (20 * CLIENT_MS_NS)
+
+struct collection {
+    struct admin_call base;
+    char name[KHO_NAME_MAX + 1];
+    uint16_t separator;
+    uint8_t replicas;
+    char to[KHO_NAME_MAX + 1]; /* RENAME */
+    bool take_over;
+    uint32_t
+        id; /* of the one that is dropped or renamed, once the map in force was seen to have it */
+    bool looked; /* nodes were asked for a newer map, since ours doesn't have it */
+    struct change change;
+};
+
+static struct collection *collection_of(struct admin_call *base)
+{
+    return KHO_CONTAINER_OF(base, struct collection, base);
+}
+
+static void collection_stop(struct client *client, struct admin_call *base)
+{
+    struct collection *collection = collection_of(base);
+    change_stop(client, &collection->change);
+}
+
+/* --- The next map ----------------------------------------------------------------------------- */
+
+static int collection_edit_create(struct client *client, struct change *change,
+                                  struct change_parts *parts)
+{
+    const struct collection *wanted = change->owner;
+    int index = map_collection_by_name(&client->map, wanted->name);
+    if (index >= 0) {
+        const struct map_collection *there = &parts->collections[index];
+        /* Were our proposal the map in force, it wouldn't be edited anew. */
+        bool ours = change->in_doubt && client->map.epoch > change->proposed_epoch &&
+                    there->since == change->proposed_epoch && there->separator == wanted->separator;
+        return ours ? -EALREADY : KHO_ECOLLECTIONEXISTS;
+    }
+    uint16_t count = parts->parts.collection_count;
+    uint8_t replicas = wanted->replicas != 0 ? wanted->replicas : parts->parts.replicas;
+    if (replicas > parts->parts.width)
+        return -EINVAL;
+    if (count == KHO_MAP_COLLECTIONS_MAX)
+        return KHO_ETOOLARGE;
+    struct map_collection *collection = &parts->collections[count];
+    memset(collection, 0, sizeof *collection);
+    memcpy(collection->name, wanted->name, sizeof wanted->name);
+    /* No map before had it as its epoch, so no collection that was dropped had it as its id. */
+    collection->id = (uint32_t)parts->parts.epoch;
+    if (count > 0)
+        collection->id = kho_max(collection->id, parts->collections[count - 1].id + 1);
+    collection->replicas = replicas;
+    collection->separator = wanted->separator;
+    collection->since = parts->parts.epoch;
+    parts->parts.collection_count++;
+    return 0;
+}
+
+/* Where the collection stands that is meant, whatever its name is by now; -1: nowhere (any more).
+ */
+static int collection_index(const struct client *client, struct collection *wanted)
+{
+    int index = wanted->id == 0 ? map_collection_by_name(&client->map, wanted->name)
+                                : map_collection_by_id(&client->map, wanted->id);
+    if (index >= 0)
+        wanted->id = kho_load32(client->map.collections + (size_t)index * KHO_MAP_COLLECTION + 64);
+    return index;
+}
+
+static int collection_edit_rename(struct client *client, struct change *change,
+                                  struct change_parts *parts)
+{
+    struct collection *wanted = change->owner;
+    int index = collection_index(client, wanted);
+    int other = map_collection_by_name(&client->map, wanted->to);
+    if (index < 0)
+        return KHO_ENOCOLLECTION;
+    if (other == index)
+        return -EALREADY;
+    if (other >= 0) {
+        /* Its id is in no other name of that kind, since no other has it. */
+        struct map_collection *holder = &parts->collections[other];
+        char name[KHO_NAME_MAX + 16];
+        int len = snprintf(name, sizeof name, "%s.%u", holder->name, holder->id);
+        if (!wanted->take_over || map_collection_by_name(&client->map, name) >= 0)
+            return KHO_ECOLLECTIONEXISTS;
+        if (len > (int)KHO_NAME_MAX)
+            return KHO_ECOLLECTIONNAME;
+        memcpy(holder->name, name, (size_t)len + 1);
+    }
+    memcpy(parts->collections[index].name, wanted->to, sizeof wanted->to);
+    return 0;
+}
+
+static int collection_edit_drop(struct client *client, struct change *change,
+                                struct change_parts *parts)
+{
+    struct collection *wanted = change->owner;
+    bool seen = wanted->id != 0;
+    int index = collection_index(client, wanted);
+    if (index < 0)
+        return seen ? -EALREADY : KHO_ENOCOLLECTION;
+    uint16_t left = --parts->parts.collection_count;
+    memmove(&parts->collections[index], &parts->collections[index + 1],
+            (size_t)(left - index) * sizeof parts->collections[0]);
+    return 0;
+}
+
+/* --- The call --------------------------------------------------------------------------------- */
+
+static void collection_changed(struct client *client, struct change *change, int status,
+                               struct kho_now now)
+{
+    admin_call_end(client, change->owner, status, now);
+}
+
+/* What shall be changed may be younger than our map: true while the nodes are asked for theirs. */
+static bool collection_awaits_map(struct client *client, struct collection *collection,
+                                  struct kho_now now)
+{
+    if (collection->base.call.done.verb == CLIENT_COLLECTION_CREATE ||
+        map_collection_by_name(&client->map, collection->name) >= 0)
+        return false;
+    if (!collection->looked)
+        route_refresh(client, now);
+    collection->looked = true;
+    return client->refreshing > 0;
+}
+
+static void collection_start(struct client *client, struct admin_call *base, struct kho_now now)
+{
+    struct collection *collection = collection_of(base);
+    if (collection_awaits_map(client, collection, now)) {
+        admin_call_retry(client, base, now.mono_ns + COLLECTION_LOOK_NS);
+        return;
+    }
+    enum client_verb verb = collection->base.call.done.verb;
+    change_edit_fn edit = verb == CLIENT_COLLECTION_DROP     ? collection_edit_drop
+                          : verb == CLIENT_COLLECTION_RENAME ? collection_edit_rename
+                                                             : collection_edit_create;
+    collection->change.discards = verb == CLIENT_COLLECTION_DROP;
+    admin_call_prepare_change(&collection->base, &collection->change, edit, collection_changed);
+    int rc = change_start(client, &collection->change, now);
+    if (rc != 0)
+        admin_call_end(client, &collection->base, rc, now);
+}
+
+static const struct admin_kind collection_kind = {
+    .start = collection_start,
+    .stop = collection_stop,
+};
+
+/* What shall be done with a collection of that name; NULL: no memory. */
+static struct collection *collection_new(struct client *client, const char *name)
+{
+    struct collection *collection = client_allocate_zeroed(client, sizeof *collection);
+    if (collection == NULL)
+        return NULL;
+    memcpy(collection->name, name, strlen(name));
+    return collection;
+}
+
+static int collection_begin(struct client *client, struct collection *collection,
+                            enum client_verb verb, uint32_t deadline_ms, void *context,
+                            struct kho_now now, kho_call_id *ret_call)
+{
+    if (collection == NULL)
+        return -ENOMEM;
+    return admin_call_submit(client, &collection->base, &collection_kind, verb, deadline_ms,
+                             context, now, ret_call);
+}
+
+static bool name_valid(const char *name)
+{
+    return name != NULL && key_name_valid(name, strlen(name));
+}
+
+int client_collection_create(struct client *client, const char *name, int separator,
+                             unsigned replicas, uint32_t deadline_ms, void *context,
+                             struct kho_now now, kho_call_id *ret_call)
+{
+    if (!name_valid(name))
+        return KHO_ECOLLECTIONNAME;
+    if (separator < -1 || separator > 255 || replicas > KHO_MAP_REPLICAS_MAX)
+        return -EINVAL;
+    struct collection *collection = collection_new(client, name);
+    if (collection != NULL) {
+        collection->separator = separator >= 0 ? (uint16_t)separator : KHO_NO_SEPARATOR;
+        collection->replicas = (uint8_t)replicas;
+    }
+    return collection_begin(client, collection, CLIENT_COLLECTION_CREATE, deadline_ms, context, now,
+                            ret_call);
+}
+
+int client_collection_drop(struct client *client, const char *name, uint32_t deadline_ms,
+                           void *context, struct kho_now now, kho_call_id *ret_call)
+{
+    if (!name_valid(name))
+        return KHO_ECOLLECTIONNAME;
+    return collection_begin(client, collection_new(client, name), CLIENT_COLLECTION_DROP,
+                            deadline_ms, context, now, ret_call);
+}
+
+int client_collection_rename(struct client *client, const char *name, const char *to, int take_over,
+                             uint32_t deadline_ms, void *context, struct kho_now now,
+                             kho_call_id *ret_call)
+{
+    if (!name_valid(name) || !name_valid(to))
+        return KHO_ECOLLECTIONNAME;
+    struct collection *collection = collection_new(client, name);
+    if (collection != NULL) {
+        memcpy(collection->to, to, strlen(to));
+        collection->take_over = take_over != 0;
+    }
+    return collection_begin(client, collection, CLIENT_COLLECTION_RENAME, deadline_ms, context, now,
+                            ret_call);
+}

@@ -1,0 +1,294 @@
+/* locate.c: owns CLIENT_LOCATE and the client's list of relocated nodes.
+ *
+ * The call connects once to each address in the map and to each address that the caller gives. A
+ * HELLO tells which incarnation of which cluster is there. A node is relocated if it is missing at
+ * its address in the map and present at another. The client then installs its map again, so that
+ * the node's sessions use the other address. A relocation only changes where this client connects:
+ * every session still checks the incarnation, and the map stays as it is.
+ *
+ * An address that fails or stays silent is a result, not an error. The call fails only if it is
+ * cancelled or memory runs out. */
+#include "client/admin/locate.h"
+
+#include <proto/address.h>
+
+#define LOCATE_POLL_NS (10 * CLIENT_MS_NS)
+/* A connection attempt that has been pending for this long is reported as timed out. */
+#define LOCATE_OVERDUE_NS (500 * CLIENT_MS_NS)
+
+struct relocation {
+    struct relocation *next;
+    struct kho_id incarnation;
+    struct address listed, found;
+    int cause; /* why the node was missing at `listed` */
+};
+
+struct locate {
+    struct call call;
+    size_t count;
+    struct remote *visits[];
+};
+
+/* --- Relocated nodes -------------------------------------------------------------------------- */
+
+/* Returns the latest relocation that applies to a node as a map lists it, or NULL. */
+static const struct relocation *relocation_of(const struct client *client,
+                                              const struct map_node *node)
+{
+    for (const struct relocation *r = client->relocations; r != NULL; r = r->next)
+        if (kho_id_equal(&r->incarnation, &node->incarnation) &&
+            address_equal(r->listed.host, r->listed.port, node->address, node->port))
+            return r;
+    return NULL;
+}
+
+static void relocation_forget(struct client *client, const struct kho_id *incarnation)
+{
+    for (struct relocation **at = &client->relocations, *r; (r = *at) != NULL; at = &r->next)
+        if (kho_id_equal(&r->incarnation, incarnation)) {
+            *at = r->next;
+            client_release(client, r);
+            return;
+        }
+}
+
+void locate_node(const struct client *client, const struct map *map, uint32_t index,
+                 struct map_node *ret_node)
+{
+    map_node(map, index, ret_node);
+    const struct relocation *relocation = relocation_of(client, ret_node);
+    if (relocation == NULL)
+        return;
+    memcpy(ret_node->address, relocation->found.host, sizeof ret_node->address);
+    ret_node->port = relocation->found.port;
+}
+
+void locate_destroy(struct client *client)
+{
+    while (client->relocations != NULL)
+        relocation_forget(client, &client->relocations->incarnation);
+}
+
+/* --- Causes ----------------------------------------------------------------------------------- */
+
+int locate_cause(const struct session *session)
+{
+    if (session->error != 0)
+        return session->error;
+    return session->connect_op.attempt_ns == UINT64_MAX ? KHO_ERESOLVER : -ETIMEDOUT;
+}
+
+/* Returns why a session of the remote has failed or is overdue, or 0 if none has or is. */
+static int remote_cause(const struct remote *remote, struct kho_now now)
+{
+    for (uint32_t shard = 0; shard < remote->shards; shard++) {
+        const struct session *session = remote->sessions[shard];
+        if (session == NULL || (session->state == SESSION_UP && !session->foreign))
+            continue;
+        bool pending = session->state == SESSION_CONNECTING || session->state == SESSION_HELLO;
+        if (session->error != 0 ||
+            (pending && now.mono_ns >= session->since_ns + LOCATE_OVERDUE_NS))
+            return locate_cause(session);
+    }
+    return 0;
+}
+
+static void copy_address(char to[KHO_ADDRESS_SIZE], const char *host, uint16_t port)
+{
+    struct address_text text;
+    snprintf(to, KHO_ADDRESS_SIZE, "%s", address_format(host, port, &text));
+}
+
+size_t client_peer_errors(const struct client *client, struct kho_peer_error *ret_errors,
+                          size_t capacity, struct kho_now now)
+{
+    bool seeds = !client_has_map(client);
+    size_t count = 0;
+    for (uint32_t i = 0; i < (seeds ? client->seed_count : client->remote_count); i++) {
+        const struct remote *remote = seeds ? client->seeds[i] : client->remotes[i];
+        struct kho_peer_error error = {.kind = seeds ? KHO_PEER_SEED : KHO_PEER_NODE,
+                                       .cause = remote_cause(remote, now)};
+        copy_address(error.address, remote->address, remote->port);
+        if (!seeds) {
+            struct map_node node;
+            map_node(&client->map, i, &node);
+            memcpy(error.name, node.name, sizeof error.name);
+            const struct relocation *relocation = relocation_of(client, &node);
+            if (relocation != NULL && error.cause == 0) {
+                memcpy(error.found_at, error.address, sizeof error.found_at);
+                copy_address(error.address, node.address, node.port);
+                error.cause = relocation->cause;
+            }
+        }
+        if (error.cause != 0 && count++ < capacity)
+            ret_errors[count - 1] = error;
+    }
+    return count;
+}
+
+/* --- The call --------------------------------------------------------------------------------- */
+
+static struct locate *locate_of(struct call *call)
+{
+    return KHO_CONTAINER_OF(call, struct locate, call);
+}
+
+static const struct remote *locate_visit_at(const struct locate *locate, const char *host,
+                                            uint16_t port)
+{
+    for (size_t i = 0; i < locate->count; i++)
+        if (address_equal(locate->visits[i]->address, locate->visits[i]->port, host, port))
+            return locate->visits[i];
+    return NULL;
+}
+
+static bool visit_ended(const struct remote *visit)
+{
+    return visit->sessions[0]->hello_known || visit->sessions[0]->error != 0;
+}
+
+/* Returns 0 if `node` responded at the visited address, and otherwise why it did not. */
+static int visit_result(const struct client *client, const struct remote *visit,
+                        const struct map_node *node)
+{
+    const struct session *session = visit->sessions[0];
+    const struct wire_hello_node *hello = &session->hello;
+    if (!session->hello_known)
+        return locate_cause(session);
+    if (!kho_id_is_zero(&hello->cluster) && !kho_id_equal(&hello->cluster, &client->map.cluster))
+        return KHO_ECLUSTER;
+    if (kho_id_equal(&hello->incarnation, &node->incarnation))
+        return 0;
+    return hello->status != 0 ? hello->status : KHO_EINCARNATION;
+}
+
+/* Returns true if no pending connection attempt can change the result. */
+static bool locate_complete(const struct client *client, const struct locate *locate)
+{
+    bool all_ended = true, all_present = true;
+    for (size_t i = 0; i < locate->count; i++)
+        all_ended &= visit_ended(locate->visits[i]);
+    for (uint32_t i = 0; !all_ended && all_present && i < client->map.node_count; i++) {
+        struct map_node node;
+        map_node(&client->map, i, &node);
+        const struct remote *visit = locate_visit_at(locate, node.address, node.port);
+        all_present = visit == NULL || visit_result(client, visit, &node) == 0;
+    }
+    return all_ended || all_present;
+}
+
+/* Records where the node was found. Returns 0 or -ENOMEM. */
+static int locate_record(struct client *client, const struct locate *locate,
+                         const struct map_node *node)
+{
+    const struct remote *listed = locate_visit_at(locate, node->address, node->port);
+    if (listed == NULL)
+        return 0; /* The address comes from a map that arrived during the call. */
+    int cause = visit_result(client, listed, node);
+    relocation_forget(client, &node->incarnation);
+    for (size_t i = 0; cause != 0 && i < locate->count; i++) {
+        const struct remote *visit = locate->visits[i];
+        if (visit_result(client, visit, node) != 0)
+            continue;
+        struct relocation *r = client_allocate(client, sizeof *r);
+        if (r == NULL)
+            return -ENOMEM;
+        *r = (struct relocation){.next = client->relocations,
+                                 .incarnation = node->incarnation,
+                                 .listed.port = node->port,
+                                 .found.port = visit->port,
+                                 .cause = cause};
+        memcpy(r->listed.host, node->address, sizeof r->listed.host);
+        memcpy(r->found.host, visit->address, sizeof r->found.host);
+        client->relocations = r;
+        break;
+    }
+    return 0;
+}
+
+static void locate_end(struct client *client, struct locate *locate, int status, struct kho_now now)
+{
+    while (locate->count > 0)
+        route_leave(client, locate->visits[--locate->count], now);
+    call_end(client, &locate->call, status);
+}
+
+static void locate_timer(struct client *client, struct call *call, struct kho_now now)
+{
+    struct locate *locate = locate_of(call);
+    if (now.mono_ns < call->deadline_ns && !locate_complete(client, locate)) {
+        call_timer_set(client, call, kho_min(now.mono_ns + LOCATE_POLL_NS, call->deadline_ns));
+        return;
+    }
+    int status = 0;
+    bool changed = false;
+    for (uint32_t i = 0; status == 0 && i < client->map.node_count; i++) {
+        struct map_node node;
+        map_node(&client->map, i, &node);
+        status = locate_record(client, locate, &node);
+        locate_node(client, &client->map, i, &node);
+        changed |= !address_equal(node.address, node.port, client->remotes[i]->address,
+                                  client->remotes[i]->port);
+    }
+    if (status == 0 && changed)
+        status = route_map_adopt(client, client->map.bytes, client->map.length, now);
+    locate_end(client, locate, status < 0 ? status : 0, now);
+}
+
+static void locate_cancel(struct client *client, struct call *call, struct kho_now now)
+{
+    locate_end(client, locate_of(call), KHO_ECANCELED, now);
+}
+
+static const struct call_kind locate_kind = {
+    .timer = locate_timer,
+    .cancel = locate_cancel,
+    .release = call_free, /* if the call has not ended, its visits are freed with the client */
+};
+
+/* Connects to an address unless the call does so already. Returns false if memory is out. */
+static bool locate_visit(struct client *client, struct locate *locate, const char *host,
+                         uint16_t port, struct kho_now now)
+{
+    if (locate_visit_at(locate, host, port) != NULL)
+        return true;
+    struct remote *visit = route_visit(client, host, port, now);
+    if (visit != NULL)
+        locate->visits[locate->count++] = visit;
+    return visit != NULL;
+}
+
+int client_locate(struct client *client, const char *addresses, uint32_t deadline_ms, void *context,
+                  struct kho_now now, kho_call_id *ret_call)
+{
+    char message[ADDRESS_MESSAGE_SIZE];
+    if (addresses == NULL || !address_list_check(addresses, message, sizeof message))
+        return -EINVAL;
+    if (!client_has_map(client))
+        return KHO_ENOMAP;
+    size_t capacity = address_list_count(addresses) + client->map.node_count;
+    struct locate *locate =
+        client_allocate_zeroed(client, sizeof *locate + capacity * sizeof(struct remote *));
+    if (locate == NULL)
+        return -ENOMEM;
+    int status = call_submit(client, &locate->call, &locate_kind, CLIENT_LOCATE, deadline_ms,
+                             context, now, ret_call);
+    if (status != 0)
+        return status;
+    bool ok = true;
+    for (struct address_list list = {.rest = addresses}; ok && address_list_next(&list);) {
+        struct address address;
+        ok = address_parse(list.item, list.len, &address) == NULL &&
+             locate_visit(client, locate, address.host, address.port, now);
+    }
+    for (uint32_t i = 0; ok && i < client->map.node_count; i++) {
+        struct map_node node;
+        map_node(&client->map, i, &node);
+        ok = locate_visit(client, locate, node.address, node.port, now);
+    }
+    if (ok)
+        call_timer_set(client, &locate->call, now.mono_ns);
+    else
+        locate_end(client, locate, -ENOMEM, now);
+    return 0;
+}

@@ -1,0 +1,90 @@
+/* member_address.c: decides whether an add, replace or move may record an address in the map.
+ *
+ * Only the new address is judged, so a map that was stored before these rules existed can still be
+ * changed. The rules are:
+ *   - No other node has the address, except the node that is being replaced. A node that moves with
+ *     its data may take another node's address: its HELLO proves that the other entry is outdated,
+ *     and two nodes that have swapped addresses are recorded one after the other.
+ *   - Loopback addresses are not mixed with others. A node may always move away from loopback, so
+ *     that a cluster can leave loopback one node at a time. A host name that resolves to loopback
+ * on this machine fits either kind of map, because other machines may resolve it differently.
+ *   - A host name of more than 64 characters needs map format 5 on every node that responds. */
+#include <proto/address.h>
+
+#include "client/admin/locate.h"
+#include "client/admin/membership.h"
+
+/* Sets *ret_session to the session of a node once its first connection attempt has ended. Returns
+ * 0, -ENOMEM, or KHO_EUNAVAILABLE until then. */
+static int settled_session(struct client *client, uint32_t index, struct kho_now now,
+                           const struct session **ret_session)
+{
+    const struct session *session = route_session(client, index, 0, now);
+    if (session == NULL)
+        return -ENOMEM;
+    *ret_session = session;
+    return session->hello_known || session->error != 0 ? 0 : KHO_EUNAVAILABLE;
+}
+
+/* Checks the new address against the node at `index` in the current map. */
+static int check_loopback(struct client *client, const struct member *member, uint32_t index,
+                          struct kho_now now)
+{
+    struct map_node other;
+    const struct session *session = NULL;
+    locate_node(client, &client->map, index, &other);
+    enum address_scope ours = address_scope(member->address), theirs = address_scope(other.address);
+    if (ours != ADDRESS_LOOPBACK) {
+        bool leaves = member->verb == KHO_NODE_MOVE;
+        return theirs == ADDRESS_LOOPBACK && !member->loopback && !leaves ? KHO_EADDRESS : 0;
+    }
+    if (theirs != ADDRESS_NAME)
+        return theirs == ADDRESS_ROUTABLE ? KHO_EADDRESS : 0;
+    int status = settled_session(client, index, now, &session);
+    if (status != 0)
+        return status;
+    return session->connect_op.loopback ? 0 : KHO_EADDRESS;
+}
+
+static int check_format(struct client *client, uint32_t index, struct kho_now now)
+{
+    const struct session *session = NULL;
+    int status = settled_session(client, index, now, &session);
+    if (status != 0 || session->state != SESSION_UP)
+        return status;
+    return (session->hello.features & KHO_FEATURE_LONG_HOSTS) != 0 ? 0 : -EOPNOTSUPP;
+}
+
+int member_address_check(struct client *client, const struct member *member, struct kho_now now)
+{
+    const struct map *map = &client->map;
+    struct map_node node;
+    bool was_loopback = false;
+    int self = map_node_by_incarnation(map, &member->hello.incarnation);
+    if (self >= 0) {
+        map_node(map, (uint32_t)self, &node);
+        if (address_equal(node.address, node.port, member->address, member->port))
+            return 0;
+        was_loopback = address_scope(node.address) == ADDRESS_LOOPBACK;
+    }
+    bool moves_with_data = member->verb == KHO_NODE_MOVE && self >= 0;
+    bool long_host = strlen(member->address) > KHO_MAP_HOST_INLINE && map->host_tails == NULL;
+    if (long_host && (member->hello.features & KHO_FEATURE_LONG_HOSTS) == 0)
+        return -EOPNOTSUPP;
+    int result = 0;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        map_node(map, i, &node);
+        bool other = strcmp(node.name, member->name) != 0 && (int)i != self;
+        if (other && !moves_with_data &&
+            address_equal(node.address, node.port, member->address, member->port))
+            return -EADDRINUSE;
+        int status = other && !was_loopback ? check_loopback(client, member, i, now) : 0;
+        if (status == 0 && long_host)
+            status = check_format(client, i, now);
+        if (status != 0 && status != KHO_EUNAVAILABLE)
+            return status;
+        if (status != 0)
+            result = status; /* The loop goes on, so that all connections open at once. */
+    }
+    return result;
+}

@@ -1,0 +1,293 @@
+/* status.c: owns CLIENT_STATUS: what every node says of itself.
+ *
+ * Happy path: every shard of every node is asked for its numbers; those of one node are added up
+ * (but for the ones that are the node's own, where the largest counts). A node that can't be asked
+ * has its status; its incarnation is the one that it told last, since a node that was made anew
+ * answers HELLO and is what a person wants to see. The call fails only without a map, for memory,
+ * or when it is cancelled: at its deadline it tells what it has. */
+#include "client/admin/admin_call.h"
+#include "client/rpc/clock_skew.h"
+
+static const char *const status_names[] = {
+#define STATUS_NAME(name, sentence) #name,
+    KHO_STATS(STATUS_NAME)
+#undef STATUS_NAME
+};
+
+struct status_part {
+    struct status *status;
+    struct request request;
+    uint32_t node;
+    bool asked;
+};
+
+struct status_node {
+    struct map_node node;
+    uint64_t stats[STAT_COUNT];
+    bool answered;
+};
+
+struct status {
+    struct admin_call base;
+    struct status_part *parts;
+    uint32_t part_count;
+    uint32_t waiting;
+    struct status_node *nodes;
+    struct kho_node_status *results;
+    uint32_t node_count;
+};
+
+static struct status *status_of(struct admin_call *base)
+{
+    return KHO_CONTAINER_OF(base, struct status, base);
+}
+
+static void status_stop(struct client *client, struct admin_call *base)
+{
+    struct status *status = status_of(base);
+    for (uint32_t i = 0; i < status->part_count; i++)
+        if (status->parts[i].asked)
+            request_drop(client, &status->parts[i].request);
+    client_release(client, status->parts);
+    status->parts = NULL;
+    status->part_count = status->waiting = 0;
+}
+
+static void status_free_result(struct client *client, struct admin_call *base)
+{
+    struct status *status = status_of(base);
+    status_stop(client, base);
+    client_release(client, status->nodes);
+    client_release(client, status->results);
+    status->nodes = NULL;
+    status->results = NULL;
+    status->node_count = 0;
+}
+
+/* A node only knows what clients told it about the cluster's time and epoch. This call has just
+ * compared all nodes, so it replaces those statistics, and corrects a node that believes otherwise.
+ */
+static void status_compare(struct client *client, struct status *status, struct kho_now now)
+{
+    struct skew_reference reference = skew_reference(client, now);
+    struct wire_health_report report = {.epoch = client->map.epoch};
+    for (uint32_t i = 0; i < status->node_count; i++)
+        if (status->nodes[i].answered)
+            report.epoch = kho_max(report.epoch, status->results[i].epoch);
+    for (uint32_t i = 0; i < status->node_count && i < client->remote_count; i++) {
+        if (status->results[i].status != 0 || !status->nodes[i].answered)
+            continue;
+        const struct remote *remote = client->remotes[i];
+        uint64_t *stats = status->nodes[i].stats;
+        uint64_t believed_behind = stats[STAT_epochs_behind];
+        bool believed_wrong = stats[STAT_clock_ahead_ms] != 0 || stats[STAT_clock_behind_ms] != 0;
+        report.clock_skew_ms = skew_of(remote->sessions[0], &reference, now);
+        if (report.clock_skew_ms != KHO_CLOCK_SKEW_UNKNOWN)
+            wire_clock_stats(report.clock_skew_ms, stats);
+        stats[STAT_epochs_behind] = report.epoch - status->results[i].epoch;
+        if (!believed_wrong && believed_behind == 0 && stats[STAT_clock_ahead_ms] == 0 &&
+            stats[STAT_clock_behind_ms] == 0 && stats[STAT_epochs_behind] == 0)
+            continue;
+        for (uint32_t shard = 0; shard < remote->shards; shard++)
+            skew_report(client, remote->sessions[shard], &report, now);
+    }
+}
+
+static void status_finish(struct client *client, struct admin_call *base, int code,
+                          struct kho_now now)
+{
+    struct status *status = status_of(base);
+    if (code == 0)
+        for (uint32_t i = 0; i < status->part_count; i++)
+            if (status->parts[i].asked && status->results[status->parts[i].node].status == 0)
+                status->results[status->parts[i].node].status = KHO_EDEADLINE;
+    if (code == 0)
+        status_compare(client, status, now);
+    for (uint32_t i = 0; i < status->node_count; i++)
+        if (status->results[i].status != 0)
+            status->results[i].stat_count = 0;
+    status->base.call.done.node_status.nodes = status->results;
+    status->base.call.done.node_status.count = status->node_count;
+}
+
+/* Numbers of the node rather than of one of its shards. */
+static bool status_is_shared(uint32_t stat)
+{
+    return stat == STAT_disk_free || stat == STAT_epoch || stat == STAT_recovery_ms ||
+           stat == STAT_scrub_age || stat == STAT_disk_stalled_ms ||
+           stat == STAT_writes_stalled_ms || stat == STAT_clock_behind_ms ||
+           stat == STAT_clock_ahead_ms || stat == STAT_epochs_behind ||
+           stat == STAT_clients_refused_ms;
+}
+
+static void status_frame(struct client *client, struct request *request,
+                         const struct wire_head *head, const uint8_t *body, size_t len,
+                         struct kho_now now)
+{
+    struct status_part *part = request->owner;
+    struct status *status = part->status;
+    struct status_node *node = &status->nodes[part->node];
+    uint64_t *stats = node->stats;
+    (void)now;
+    /* A newer node may tell more numbers than we know, an older one fewer. */
+    for (uint32_t i = 0; i < head->count && i < STAT_COUNT && len >= WIRE_STAT_VALUE; i++) {
+        uint64_t value = kho_load64(body);
+        if (i == STAT_epoch && node->answered)
+            stats[i] = kho_min(stats[i], value); /* the node goes by what all its shards go by */
+        else
+            stats[i] = status_is_shared(i) ? kho_max(stats[i], value) : stats[i] + value;
+        body += WIRE_STAT_VALUE;
+        len -= WIRE_STAT_VALUE;
+    }
+    uint64_t *epoch = &status->results[part->node].epoch;
+    *epoch = node->answered ? kho_min(*epoch, head->epoch) : head->epoch;
+    node->answered = true;
+    status->results[part->node].forked |=
+        head->epoch == client->map.epoch && head->map_hash != client->map.hash;
+}
+
+/* What the node's HELLO told, if it told more than the map knows. */
+static void status_hello(struct client *client, struct status *status, struct status_part *part,
+                         struct kho_now now)
+{
+    struct kho_node_status *result = &status->results[part->node];
+    if (part->node >= client->map.node_count)
+        return;
+    struct session *session = route_session(client, part->node, 0, now);
+    if (session == NULL || !session->hello_known)
+        return;
+    memcpy(result->incarnation, session->hello.incarnation.bytes, sizeof result->incarnation);
+    if (!status->nodes[part->node].answered)
+        result->epoch = session->hello.epoch;
+}
+
+static void status_ended(struct client *client, struct request *request, int code,
+                         struct kho_now now)
+{
+    struct status_part *part = request->owner;
+    struct status *status = part->status;
+    part->asked = false;
+    if (code != 0 && status->results[part->node].status == 0)
+        status->results[part->node].status = code;
+    status_hello(client, status, part, now);
+    if (--status->waiting == 0)
+        admin_call_end(client, &status->base, 0, now);
+}
+
+static int status_ask(struct client *client, struct status *status, struct status_part *part,
+                      uint32_t node, uint32_t shard, struct kho_now now)
+{
+    uint64_t left = status->base.call.deadline_ns - now.mono_ns;
+    part->status = status;
+    part->node = node;
+    part->request = (struct request){
+        .type = WIRE_STATUS,
+        .deadline_ns = now.mono_ns + (left - left / 8),
+        .frame = status_frame,
+        .end = status_ended,
+        .owner = part,
+    };
+    int rc = request_send(client, &part->request, node, shard, now);
+    part->asked = rc == 0;
+    status->waiting += rc == 0;
+    return rc;
+}
+
+static int status_reserve(struct client *client, struct status *status)
+{
+    const struct map *map = &client->map;
+    uint32_t parts = 0;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        struct map_node node;
+        map_node(map, i, &node);
+        parts += node.shards;
+    }
+    status->nodes = client_allocate_zeroed(client, map->node_count * sizeof *status->nodes);
+    status->results = client_allocate_zeroed(client, map->node_count * sizeof *status->results);
+    status->parts = client_allocate_zeroed(client, (parts + 1u) * sizeof *status->parts);
+    if (status->nodes == NULL || status->results == NULL || status->parts == NULL)
+        return -ENOMEM;
+    status->node_count = map->node_count;
+    status->part_count = parts;
+    return 0;
+}
+
+static const char *role_of(uint8_t state)
+{
+    static const char *const roles[] = {[MAP_NODE_JOINING] = "joining",
+                                        [MAP_NODE_UP] = "member",
+                                        [MAP_NODE_DRAINING] = "draining",
+                                        [MAP_NODE_OUT] = "out"};
+    return roles[state];
+}
+
+static int status_ask_all(struct client *client, struct status *status, struct kho_now now)
+{
+    const struct map *map = &client->map;
+    status_free_result(client, &status->base);
+    int rc = status_reserve(client, status);
+    if (rc != 0)
+        return rc;
+    uint32_t at = 0;
+    for (uint32_t i = 0; i < map->node_count && rc == 0; i++) {
+        struct status_node *node = &status->nodes[i];
+        map_node(map, i, &node->node);
+        struct kho_node_status *result = &status->results[i];
+        *result = (struct kho_node_status){
+            .name = node->node.name,
+            .address = node->node.address,
+            .port = node->node.port,
+            .zone = node->node.zone,
+            .role = role_of(node->node.state),
+            .stat_count = STAT_COUNT,
+            .stat_names = status_names,
+            .stats = node->stats,
+        };
+        memcpy(result->incarnation, node->node.incarnation.bytes, sizeof result->incarnation);
+        for (uint32_t shard = 0; shard < node->node.shards && rc == 0; shard++)
+            rc = status_ask(client, status, &status->parts[at++], i, shard, now);
+    }
+    return rc;
+}
+
+/* --- The call --------------------------------------------------------------------------------- */
+
+static void status_start(struct client *client, struct admin_call *base, struct kho_now now)
+{
+    struct status *status = status_of(base);
+    int rc = status_ask_all(client, status, now);
+    if (rc != 0)
+        admin_call_end(client, base, rc, now);
+}
+
+/* If the nodes have been asked, the responses so far are the result. */
+static int status_timeout_status(struct admin_call *base, int code)
+{
+    return base->waiting ? code : 0;
+}
+
+/* The nodes of the newer map are asked: some may have come, gone or moved. */
+static void status_map_changed(struct client *client, struct admin_call *base, struct kho_now now)
+{
+    status_free_result(client, base);
+    admin_call_retry(client, base, now.mono_ns);
+}
+
+static const struct admin_kind status_kind = {
+    .start = status_start,
+    .stop = status_stop,
+    .finish = status_finish,
+    .timeout_status = status_timeout_status,
+    .map_changed = status_map_changed,
+    .free_result = status_free_result,
+};
+
+int client_status(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
+                  kho_call_id *ret_call)
+{
+    struct status *status = client_allocate_zeroed(client, sizeof *status);
+    if (status == NULL)
+        return -ENOMEM;
+    return admin_call_submit(client, &status->base, &status_kind, CLIENT_STATUS, deadline_ms,
+                             context, now, ret_call);
+}

@@ -1,0 +1,330 @@
+/* connect.c: finds the cluster (--cluster, KHO_CLUSTER, the local folder), opens a client on a loop
+ * of its own and runs that loop until a call has ended.
+ *
+ * A client that can't finish closing within its grace (a replica is away, its writes are held back;
+ * a name is still being looked up) is left to the end of the process, with its loop. */
+#include "client/cli/cluster/connect.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <proto/address.h>
+
+#include "client/cli/cluster/etcd.h"
+#include "client/cli/cluster/local_dir.h"
+#include "client/cli/cluster/peer_errors.h"
+#include "client/cli/util/command.h"
+#include "client/cli/util/print.h"
+
+enum { CLOSE_GRACE_MS = 300, TELL_WAITING_MS = 2000 };
+
+static struct connection *left_open; /* those that couldn't be closed in time */
+
+char *cluster_addresses(const struct args *args, const char **ret_dir)
+{
+    *ret_dir = NULL;
+    const char *given = args_text(args, "cluster");
+    if (given == NULL && args_text(args, "dir") == NULL)
+        given = getenv("KHO_CLUSTER");
+    if (given != NULL && *given != '\0') {
+        char message[ADDRESS_MESSAGE_SIZE];
+        if (address_list_check(given, message, sizeof message))
+            return must(strdup(given));
+        const char *source = args_text(args, "cluster") != NULL ? "--cluster" : "KHO_CLUSTER";
+        if (strpbrk(given, "," ADDRESS_SPACE) != NULL)
+            say("%s: %s (the list is '%s')", source, message, given);
+        else
+            say("%s: %s", source, message);
+        return NULL;
+    }
+    const char *dir = args_text(args, "dir");
+    char *local = local_addresses(dir != NULL ? dir : LOCAL_DIR);
+    if (local == NULL)
+        say("no cluster is named and there is none in %s: give --cluster HOST:PORT,…, set "
+            "KHO_CLUSTER, or start one with 'kho local up'",
+            dir != NULL ? dir : LOCAL_DIR);
+    *ret_dir = dir != NULL ? dir : LOCAL_DIR;
+    return local;
+}
+
+void waited_status_cb(struct kho *client, int status, void *arg)
+{
+    struct waited_status *waited = arg;
+    (void)client;
+    waited->status = status;
+    waited->done = true;
+}
+
+void connection_wait(struct connection *connection, const bool *done)
+{
+    while (!*done) {
+        if (uv_run(&connection->loop, UV_RUN_ONCE) == 0 && !*done) {
+            say("%s: the loop has nothing left to wait for", kho_strerror(KHO_EINTERNAL));
+            exit(EXIT_OTHER);
+        }
+    }
+}
+
+static void timer_cb(uv_timer_t *timer)
+{
+    struct connection *connection = timer->data;
+    connection->timed_out = true;
+}
+
+static void timer_begin(struct connection *connection, uint32_t ms)
+{
+    connection->timed_out = false;
+    uv_timer_start(&connection->timer, timer_cb, ms, 0);
+}
+
+static void interrupt_cb(uv_signal_t *handle, int number)
+{
+    struct connection *connection = handle->data;
+    (void)number;
+    uv_signal_stop(handle);
+    connection->interrupted(connection->interrupted_arg);
+}
+
+void connection_on_interrupt(struct connection *connection, void (*cb)(void *arg), void *arg)
+{
+    connection->interrupted = cb;
+    connection->interrupted_arg = arg;
+    uv_signal_init(&connection->loop, &connection->interrupt);
+    connection->interrupt.data = connection;
+    uv_signal_start(&connection->interrupt, interrupt_cb, SIGINT);
+}
+
+void connection_off_interrupt(struct connection *connection)
+{
+    if (connection->interrupted != NULL)
+        uv_signal_stop(&connection->interrupt);
+}
+
+void connection_rest(struct connection *connection, uint32_t ms)
+{
+    timer_begin(connection, ms);
+    connection_wait(connection, &connection->timed_out);
+}
+
+static void tell_waiting_cb(uv_timer_t *timer)
+{
+    const struct connection *connection = timer->data;
+    struct small_text time;
+    say("no answer of %s yet; it is waited for up to %s", connection->cluster,
+        human_seconds(connection->deadline_ms / 1000.0, &time));
+}
+
+/* Whoever sits there is told why nothing happens: once, since a daemon tries again and again. */
+static void tell_waiting(struct connection *connection)
+{
+    static bool told;
+    if (!told && isatty(STDERR_FILENO) && connection->deadline_ms > TELL_WAITING_MS)
+        uv_timer_start(&connection->timer, tell_waiting_cb, TELL_WAITING_MS, 0);
+    told = true;
+}
+
+static void connection_free(struct connection *connection)
+{
+    uv_close((uv_handle_t *)&connection->timer, NULL);
+    if (connection->interrupted != NULL)
+        uv_close((uv_handle_t *)&connection->interrupt, NULL);
+    uv_run(&connection->loop, UV_RUN_DEFAULT);
+    uv_loop_close(&connection->loop);
+    free(connection->cluster);
+    free(connection);
+}
+
+/* What held them open, a slow look-up of a name, may have ended since: a daemon would run out of
+ * files. */
+static void left_open_free(void)
+{
+    for (struct connection **at = &left_open, *connection; (connection = *at) != NULL;) {
+        uv_run(&connection->loop, UV_RUN_NOWAIT);
+        if (connection->closed) {
+            *at = connection->next;
+            connection_free(connection);
+        } else {
+            at = &connection->next;
+        }
+    }
+}
+
+struct connection *connection_open_at(const struct args *args, const char *addresses,
+                                      const char *dir, uint32_t deadline_ms, int *ret_status)
+{
+    uint8_t cluster_id[LOCAL_CLUSTER_ID];
+    struct kho_options options;
+    struct waited_status opened = {.done = false};
+    kho_options_init(&options);
+    left_open_free();
+    if (!etcd_options(args, dir, &options)) {
+        *ret_status = -EPERM;
+        return NULL;
+    }
+    struct connection *connection = must(calloc(1, sizeof *connection));
+    connection->deadline_ms = deadline_ms;
+    int rc = uv_loop_init(&connection->loop);
+    if (rc < 0) {
+        free(connection);
+        *ret_status = rc;
+        return NULL;
+    }
+    connection->cluster = must(strdup(addresses));
+    uv_timer_init(&connection->loop, &connection->timer);
+    connection->timer.data = connection;
+    options.cluster = connection->cluster;
+    options.deadline_ms = deadline_ms;
+    if (dir != NULL && local_cluster_id(dir, cluster_id))
+        options.cluster_id = cluster_id;
+    rc = kho_open(&connection->loop, &options, waited_status_cb, &opened, &connection->client);
+    if (rc == 0) {
+        tell_waiting(connection);
+        connection_wait(connection, &opened.done);
+        uv_timer_stop(&connection->timer);
+        rc = opened.status;
+    }
+    if (rc == 0)
+        return connection;
+    *ret_status = rc;
+    connection_close(connection);
+    return NULL;
+}
+
+static void tell_unopened(const char *addresses, bool local, uint32_t deadline_ms, int status)
+{
+    struct small_text time;
+    say("no node of %s gave the cluster's map within %s%s", addresses,
+        human_seconds(deadline_ms / 1000.0, &time),
+        local                     ? "; are they running ('kho local status', 'kho local up')?"
+        : status == -ECONNREFUSED ? "; are they running?"
+                                  : "");
+    if (!peers_say_saved())
+        say("%s", peers_cause(status == KHO_EDEADLINE ? -ETIMEDOUT : status));
+}
+
+struct connection *connection_open(const struct args *args, int *ret_exit)
+{
+    uint32_t deadline_ms = CONNECT_DEADLINE_MS;
+    int status = 0;
+    *ret_exit = EXIT_USAGE;
+    if (!args_duration(args, "deadline", &deadline_ms))
+        return NULL;
+    const char *dir;
+    char *addresses = cluster_addresses(args, &dir);
+    if (addresses == NULL)
+        return NULL;
+    struct connection *connection = connection_open_at(args, addresses, dir, deadline_ms, &status);
+    if (connection == NULL && status != -EPERM) {
+        tell_unopened(addresses, dir != NULL, deadline_ms, status);
+        *ret_exit = exit_of(status);
+    }
+    if (connection != NULL)
+        connection->named = dir == NULL;
+    free(addresses);
+    return connection;
+}
+
+static void connection_refresh(struct connection *connection)
+{
+    struct waited_status waited = {.done = false};
+    int rc =
+        kho_map_refresh(connection->client, connection->deadline_ms, waited_status_cb, &waited);
+    if (rc == 0)
+        connection_wait(connection, &waited.done);
+    connection->unconfirmed = rc != 0 ? rc : waited.status;
+}
+
+struct connection *connection_open_admin(const struct args *args, int *ret_exit)
+{
+    struct connection *connection = connection_open(args, ret_exit);
+    if (connection != NULL)
+        connection_refresh(connection);
+    return connection;
+}
+
+int connection_verdict(const struct connection *connection, int status)
+{
+    bool of_map = status == -ENOENT || status == -EEXIST || status == -EBUSY || status == -EINVAL ||
+                  status == -EALREADY || status == KHO_ENOCOLLECTION ||
+                  status == KHO_ECOLLECTIONEXISTS || status == KHO_ENOTHOME;
+    return of_map && connection->unconfirmed != 0 ? connection->unconfirmed : status;
+}
+
+bool connection_has_collection(const struct connection *connection, const char *collection)
+{
+    struct kho_cluster_info info;
+    if (kho_cluster(connection->client, &info) != 0)
+        return false;
+    for (size_t i = 0; i < info.collection_count; i++)
+        if (strcmp(info.collections[i].name, collection) == 0)
+            return true;
+    return false;
+}
+
+void connection_seek(struct connection *connection, const char *collection)
+{
+    if (!connection_has_collection(connection, collection))
+        connection_refresh(connection);
+}
+
+void say_unchanged(void)
+{
+    say("nothing to do: the cluster map already contains this change");
+}
+
+uint32_t connection_collection_id(struct connection *connection, const char *name)
+{
+    struct kho_cluster_info info;
+    connection_seek(connection, name);
+    if (kho_cluster(connection->client, &info) != 0)
+        return 0;
+    for (size_t i = 0; i < info.collection_count; i++)
+        if (strcmp(info.collections[i].name, name) == 0)
+            return info.collections[i].id;
+    return 0;
+}
+
+int connection_create(struct connection *connection, const char *collection)
+{
+    struct waited_status waited = {.done = false};
+    int rc = kho_collection_create(connection->client, collection, -1, 0, connection->deadline_ms,
+                                   waited_status_cb, &waited);
+    if (rc == 0) {
+        connection_wait(connection, &waited.done);
+        rc = waited.status;
+    }
+    return rc == KHO_ECOLLECTIONEXISTS ? 0 : rc;
+}
+
+static void closed_cb(struct kho *client, int status, void *arg)
+{
+    struct connection *connection = arg;
+    (void)client;
+    (void)status;
+    connection->closed = true;
+    connection->client = NULL;
+}
+
+void connection_close(struct connection *connection)
+{
+    if (connection == NULL)
+        return;
+    timer_begin(connection, CLOSE_GRACE_MS);
+    if (connection->client != NULL) {
+        peers_save(connection);
+        kho_close(connection->client, closed_cb, connection);
+    } else {
+        connection->closed = true;
+    }
+    while (!connection->closed && !connection->timed_out)
+        uv_run(&connection->loop, UV_RUN_ONCE);
+    if (!connection->closed) {
+        connection->next = left_open;
+        left_open = connection;
+        return;
+    }
+    connection_free(connection);
+}

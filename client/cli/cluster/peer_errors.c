@@ -1,0 +1,190 @@
+/* peers.c: see peers.h. Every command closes its connection before it returns, so the errors are
+ * saved there and printed by main(). No command needs to know about them. */
+#include "client/cli/cluster/peer_errors.h"
+
+#include <errno.h>
+
+#include <proto/address.h>
+
+#include "client/cli/cluster/topology.h"
+#include "client/cli/util/command.h"
+#include "client/cli/util/print.h"
+
+enum { LOCATE_MS = 2000, LINES_MAX = 16 };
+
+static struct peers saved;
+static bool saved_may_have_moved;
+static struct peers searched; /* the result of peers_search(); `errors` is NULL without one */
+
+struct peers peers_get(struct kho *client)
+{
+    size_t count = kho_peer_errors(client, NULL, 0);
+    struct peers peers = {.errors = must(calloc(count + 1, sizeof *peers.errors))};
+    peers.count = kho_peer_errors(client, peers.errors, count);
+    peers.count = kho_min(peers.count, count);
+    return peers;
+}
+
+const struct kho_peer_error *peers_find(const struct peers *peers, const char *name)
+{
+    for (size_t i = 0; i < peers->count; i++)
+        if (strcmp(peers->errors[i].name, name) == 0)
+            return &peers->errors[i];
+    return NULL;
+}
+
+const char *peers_cause(int cause)
+{
+    switch (cause) {
+    case -ECONNREFUSED:
+        return "connection refused; nothing listens at this address";
+    case -ETIMEDOUT:
+        return "timed out; the machine is down, a firewall drops its packets, or the program there "
+               "is stopped or speaks another protocol";
+    case -EMFILE:
+        return "this process has too many open files; raise its limit with 'ulimit -n'";
+    case -ENFILE:
+        return "this machine has too many open files; raise fs.file-max";
+    case -EADDRNOTAVAIL:
+    case -EAFNOSUPPORT:
+        return "this machine has no local address of that IP version, or no free port";
+    default:
+        return kho_strerror(cause);
+    }
+}
+
+void peers_say_moved(const struct peers *peers)
+{
+    size_t moved = 0;
+    for (size_t i = 0; i < peers->count; i++) {
+        const struct kho_peer_error *peer = &peers->errors[i];
+        if (peer->found_at[0] != '\0' && moved++ < LINES_MAX)
+            say("node %s has moved from %s to %s; record that with 'kho node move %s %s'",
+                peer->name, peer->address, peer->found_at, peer->name, peer->found_at);
+    }
+    if (moved > 1)
+        say("'kho node move --all' records the new addresses of these %zu nodes", moved);
+}
+
+void peers_locate(struct connection *connection, const char *address)
+{
+    struct waited_status waited = {.done = false};
+    size_t size = strlen(connection->cluster) + (address != NULL ? strlen(address) : 0) + 2;
+    char *list = must(malloc(size));
+    /* The address that the user named comes first, because the first match wins. */
+    snprintf(list, size, "%s %s", address != NULL ? address : "", connection->cluster);
+    /* If this fails, the command goes on with the addresses in the map and reports their errors. */
+    if (kho_locate(connection->client, list, kho_min(connection->deadline_ms, LOCATE_MS),
+                   waited_status_cb, &waited) == 0)
+        connection_wait(connection, &waited.done);
+    connection->located = true;
+    free(list);
+}
+
+static void saved_forget(void)
+{
+    free(saved.errors);
+    saved = (struct peers){.count = 0};
+    saved_may_have_moved = false;
+}
+
+/* Returns true if a node has failed, and either a seed is not in the map or another node responded.
+ */
+static bool may_have_moved(const struct connection *connection, const struct peers *failed)
+{
+    if (failed->count == 0 || failed->errors[0].kind != KHO_PEER_NODE || connection->located)
+        return false;
+    char *listed = members_addresses(connection->client);
+    struct address seed;
+    bool suspected = false;
+    for (struct address_list list = {.rest = connection->cluster}; address_list_next(&list);)
+        if (address_parse(list.item, list.len, &seed) == NULL && !address_list_has(listed, &seed))
+            suspected = true;
+    free(listed);
+    for (size_t i = 0; i < failed->count; i++)
+        suspected |= failed->errors[i].cause == KHO_EINCARNATION;
+    return suspected;
+}
+
+void peers_save(const struct connection *connection)
+{
+    saved_forget();
+    saved = peers_get(connection->client);
+    saved_may_have_moved = may_have_moved(connection, &saved);
+}
+
+/* Prints the saved errors, but for a node that `located` has found, its new address instead. */
+static void say_errors(const struct peers *located)
+{
+    size_t lines = 0;
+    for (size_t i = 0; i < saved.count; i++) {
+        const struct kho_peer_error *peer = &saved.errors[i];
+        const struct kho_peer_error *found =
+            peer->kind == KHO_PEER_NODE ? peers_find(located, peer->name) : NULL;
+        if ((found != NULL && found->found_at[0] != '\0') || lines++ >= LINES_MAX)
+            continue;
+        if (peer->kind == KHO_PEER_NODE)
+            say("node %s (%s): %s", peer->name, peer->address, peers_cause(peer->cause));
+        else
+            say("%s %s: %s", peer->kind == KHO_PEER_SEED ? "seed" : "etcd member", peer->address,
+                peers_cause(peer->cause));
+    }
+    if (lines > LINES_MAX)
+        say("%zu more addresses cannot be reached", lines - LINES_MAX);
+    peers_say_moved(located);
+}
+
+bool peers_say_saved(void)
+{
+    bool any = saved.count > 0;
+    say_errors(&saved);
+    saved_forget();
+    return any;
+}
+
+/* Opens the cluster again to look for moved nodes. The saved errors stay as they are. */
+static struct peers locate_again(const struct args *args)
+{
+    struct peers failures = saved, located = {.count = 0};
+    const char *dir;
+    int status;
+    saved = located;
+    char *seeds = cluster_addresses(args, &dir);
+    struct connection *connection =
+        seeds != NULL ? connection_open_at(NULL, seeds, dir, LOCATE_MS, &status) : NULL;
+    if (connection != NULL) {
+        peers_locate(connection, NULL);
+        located = peers_get(connection->client);
+    }
+    connection_close(connection);
+    free(seeds);
+    saved_forget();
+    saved = failures;
+    return located;
+}
+
+const struct peers *peers_search(const struct args *args, const struct connection *connection)
+{
+    struct peers failed = peers_get(connection->client);
+    if (searched.errors == NULL && may_have_moved(connection, &failed))
+        searched = locate_again(args);
+    free(failed.errors);
+    return &searched;
+}
+
+void peers_explain(const struct args *args, int code)
+{
+    bool explains = code == EXIT_UNAVAILABLE || code == EXIT_IN_DOUBT;
+    for (size_t i = 0; i < saved.count; i++)
+        explains |= code == EXIT_OTHER && exit_of(saved.errors[i].cause) == EXIT_OTHER;
+    if (explains && saved_may_have_moved) {
+        if (searched.errors == NULL)
+            searched = locate_again(args);
+        say_errors(&searched);
+    } else if (explains) {
+        say_errors(&saved);
+    }
+    free(searched.errors);
+    searched = (struct peers){.count = 0};
+    saved_forget();
+}

@@ -1,0 +1,39 @@
+/* peers.h: tells the user which nodes, seeds and etcd members a failed command could not reach,
+ * why, and whether a node has moved to another address. */
+#ifndef KHO_CLI_PEERS_H
+#define KHO_CLI_PEERS_H
+
+#include "client/cli/cluster/connect.h"
+
+struct peers {
+    struct kho_peer_error *errors; /* the owner of the struct frees it */
+    size_t count;
+};
+
+/* Returns the client's current peer errors. */
+struct peers peers_get(struct kho *client);
+/* Returns the entry of the node with this name, or NULL. */
+const struct kho_peer_error *peers_find(const struct peers *peers, const char *name);
+/* Returns a static sentence with the meaning and the remedy of a connection error. */
+const char *peers_cause(int cause);
+/* Prints one line per node that was found at another address, and how to record the addresses. */
+void peers_say_moved(const struct peers *peers);
+
+/* Looks for moved nodes at the connection's seeds and at `address`, which may be NULL. The
+ * connection then uses the addresses at which it found them. */
+void peers_locate(struct connection *connection, const char *address);
+
+/* Looks for moved nodes if the connection's errors suggest that there are some. It uses a second
+ * connection, so `connection` keeps the addresses of the map, and a callback may call it. The
+ * result is valid until peers_explain(), which reuses it. */
+const struct peers *peers_search(const struct args *args, const struct connection *connection);
+
+/* Saves the peer errors of a connection that is about to close, in place of those saved before. */
+void peers_save(const struct connection *connection);
+/* Prints and forgets the saved errors. Returns false if there were none. */
+bool peers_say_saved(void);
+/* Ends a command whose exit code is `code`. If the saved errors can explain the code, it prints
+ * them, after looking for moved nodes if the seeds or the errors suggest that there are some. */
+void peers_explain(const struct args *args, int code);
+
+#endif

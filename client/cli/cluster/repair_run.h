@@ -1,0 +1,33 @@
+/* repairing.h: one repair to its end, with a line of progress, and what is printed of it. */
+#ifndef KHO_CLI_REPAIRING_H
+#define KHO_CLI_REPAIRING_H
+
+#include <jansson.h>
+
+#include "client/cli/cluster/connect.h"
+#include "client/cli/util/args.h"
+#include "client/cli/util/progress.h"
+
+struct repairing {
+    int status;
+    struct kho_repair_result result; /* its losses copied, until repairing_fini() */
+    struct progress progress;
+    bool done;
+};
+
+/* Runs it; the status is that of the call, too, where it didn't begin. */
+void repairing_run(struct connection *connection, const struct kho_repair_options *options,
+                   struct repairing *ret_repairing);
+void repairing_fini(struct repairing *repairing);
+
+/* How it ended, in a few words. */
+const char *repairing_status(int status);
+/* Its numbers as an object, or as a table on stdout. */
+json_t *repairing_json(const struct repairing *repairing);
+void repairing_print(const struct repairing *repairing);
+/* What a person should know of how it ended, on stderr. */
+void repairing_tell(const struct repairing *repairing);
+/* All of that, as the arguments want it. */
+void repairing_show(const struct args *args, const struct repairing *repairing);
+
+#endif

@@ -1,0 +1,182 @@
+/* members.c: see members.h. The map is decoded anew each time: what the client lends is gone with
+ * the next call. Without a map there are no nodes. */
+#include "client/cli/cluster/topology.h"
+
+#include <netdb.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <proto/address.h>
+#include <proto/map.h>
+
+#include "client/cli/util/print.h"
+
+static bool take_map(struct kho *client, struct map *ret_map)
+{
+    const void *bytes;
+    size_t len;
+    return kho_map_export(client, &bytes, &len) == 0 && map_decode(bytes, len, ret_map) == 0;
+}
+
+char *members_addresses(struct kho *client)
+{
+    struct map map;
+    struct map_node node;
+    uint32_t count = take_map(client, &map) ? map.node_count : 0;
+    size_t room = 1 + count * (sizeof node.address + sizeof "[]:65535,"), at = 0;
+    char *list = must(calloc(1, room));
+    for (uint32_t i = 0; i < count; i++) {
+        map_node(&map, i, &node);
+        struct address_text text;
+        at += (size_t)snprintf(list + at, room - at, "%s%s", i > 0 ? "," : "",
+                               address_format(node.address, node.port, &text));
+    }
+    return list;
+}
+
+bool members_find(struct kho *client, const char *name, struct map_node *ret_node)
+{
+    struct map map;
+    uint32_t count = take_map(client, &map) ? map.node_count : 0;
+    for (uint32_t i = 0; i < count; i++) {
+        map_node(&map, i, ret_node);
+        if (strcmp(ret_node->name, name) == 0)
+            return true;
+    }
+    return false;
+}
+
+bool members_have(struct kho *client, const char *name)
+{
+    struct map_node node;
+    return members_find(client, name, &node);
+}
+
+unsigned members_count(struct kho *client)
+{
+    struct map map;
+    return take_map(client, &map) ? map.node_count : 0;
+}
+
+bool members_lost(const char *wanted, const char *before, const char *after)
+{
+    struct address address;
+    for (struct address_list list = {.rest = wanted}; address_list_next(&list);)
+        if (address_parse(list.item, list.len, &address) == NULL &&
+            address_list_has(before, &address) && !address_list_has(after, &address))
+            return true;
+    return false;
+}
+
+void members_warn_addresses(struct kho *client)
+{
+    struct map map;
+    struct map_node node, other;
+    struct address_text text;
+    uint32_t count = take_map(client, &map) ? map.node_count : 0;
+    bool routable = false;
+    for (uint32_t i = 0; i < count; i++) {
+        map_node(&map, i, &node);
+        routable |= address_scope(node.address) == ADDRESS_ROUTABLE;
+    }
+    for (uint32_t i = 0; i < count; i++) {
+        map_node(&map, i, &node);
+        const char *problem = address_unusable(node.address);
+        if (routable && address_scope(node.address) == ADDRESS_LOOPBACK)
+            problem = "is a loopback address, which other machines cannot reach";
+        address_format(node.address, node.port, &text);
+        if (problem != NULL)
+            say("warning: node %s: %s %s; change it with 'kho node move %s HOST:PORT'", node.name,
+                text.text, problem, node.name);
+        for (uint32_t k = 0; k < i; k++) {
+            map_node(&map, k, &other);
+            if (address_equal(node.address, node.port, other.address, other.port))
+                say("warning: the map lists both node %s and node %s at %s; correct one of them "
+                    "with 'kho node move'",
+                    other.name, node.name, text.text);
+        }
+    }
+}
+
+static bool resolves_only_to_loopback(const char *host)
+{
+    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
+    struct addrinfo *results;
+    if (address_scope(host) != ADDRESS_NAME)
+        return address_scope(host) == ADDRESS_LOOPBACK;
+    if (getaddrinfo(host, NULL, &hints, &results) != 0)
+        return false;
+    bool loopback = true;
+    for (const struct addrinfo *result = results; result != NULL; result = result->ai_next)
+        loopback &= address_scope_socket(result->ai_addr) == ADDRESS_LOOPBACK;
+    freeaddrinfo(results);
+    return loopback;
+}
+
+static bool all_on_loopback(const char *addresses)
+{
+    struct address address;
+    for (struct address_list list = {.rest = addresses}; address_list_next(&list);)
+        if (address_parse(list.item, list.len, &address) == NULL &&
+            !resolves_only_to_loopback(address.host))
+            return false;
+    return true;
+}
+
+void members_warn_loopback_names(const char *entered, const char *all)
+{
+    struct address address;
+    for (struct address_list list = {.rest = entered}; address_list_next(&list);) {
+        if (address_parse(list.item, list.len, &address) != NULL ||
+            address_scope(address.host) != ADDRESS_NAME || !resolves_only_to_loopback(address.host))
+            continue;
+        if (all_on_loopback(all))
+            return;
+        say("warning: %s resolves only to loopback on this machine, but other nodes are not on "
+            "loopback; check that other machines reach the node under this name, or change it "
+            "with 'kho node move'",
+            address.host);
+    }
+}
+
+unsigned members_zones(struct kho *client)
+{
+    struct map map;
+    struct map_node node, other;
+    uint32_t count = take_map(client, &map) ? map.node_count : 0;
+    unsigned zones = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        map_node(&map, i, &node);
+        bool first = node.state == MAP_NODE_UP || node.state == MAP_NODE_JOINING;
+        for (uint32_t k = 0; k < i && first; k++) {
+            map_node(&map, k, &other);
+            bool takes = other.state == MAP_NODE_UP || other.state == MAP_NODE_JOINING;
+            first = !takes || node.zone[0] == '\0' || strcmp(other.zone, node.zone) != 0;
+        }
+        zones += first;
+    }
+    return zones;
+}
+
+static bool shares_zone(const struct map *map, uint32_t partition)
+{
+    struct map_node nodes[KHO_MAP_REPLICAS_MAX];
+    for (uint32_t k = 0; k < map->width; k++) {
+        map_node(map, map_replica(map, partition, k), &nodes[k]);
+        for (uint32_t j = 0; j < k && nodes[k].zone[0] != '\0'; j++)
+            if (strcmp(nodes[j].zone, nodes[k].zone) == 0)
+                return true;
+    }
+    return false;
+}
+
+unsigned members_sharing_zone(struct kho *client)
+{
+    struct map map;
+    uint32_t partitions = take_map(client, &map) ? map.partitions : 0;
+    unsigned sharing = 0;
+    for (uint32_t partition = 0; partition < partitions; partition++)
+        sharing += shares_zone(&map, partition);
+    return sharing;
+}

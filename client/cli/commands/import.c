@@ -1,0 +1,304 @@
+/* cmd_import.c: import: takes the records of a file or of standard input into a collection. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "client/cli/transfer/format_reader.h"
+#include "client/cli/transfer/importer.h"
+#include "client/cli/util/command.h"
+#include "client/cli/util/print.h"
+
+/* Guesses the format from a file's name, ignoring a final ".gz". */
+static const struct format *guess_format(const char *file)
+{
+    size_t len = strlen(file);
+    if (len > 3 && strcasecmp(file + len - 3, ".gz") == 0)
+        len -= 3;
+    char *name = must(strndup(file, len));
+    const struct format *format = format_guess(name);
+    free(name);
+    return format;
+}
+
+/* Fills in the options that say how to parse the file. Returns false after printing an error. */
+static bool take_format_options(const struct args *args, struct import_options *options)
+{
+    static const char *const csv_options[] = {"delimiter", "header", "no-header", "no-quotes",
+                                              "allow-ragged"};
+    struct splitter_options *splitter = &options->splitter;
+    const char *name = args_text(args, "format");
+    splitter->source = args->words[1];
+    splitter->format = name != NULL ? format_find(name) : guess_format(splitter->source);
+    if (name == NULL && args_text(args, "delimiter") != NULL &&
+        (splitter->format == NULL || splitter->format == &format_lines))
+        splitter->format = &format_csv;
+    splitter->key_field = args_text(args, "key");
+    splitter->no_header = args_flag(args, "no-header");
+    splitter->force_header = args_flag(args, "header");
+    splitter->csv.no_quotes = args_flag(args, "no-quotes");
+    splitter->csv.allow_ragged = args_flag(args, "allow-ragged");
+    options->encoding = args_text(args, "encoding");
+    if (!take_delimiter(args, &splitter->csv.delimiter))
+        return false;
+    if (options->encoding != NULL && !format_reader_knows_encoding(options->encoding)) {
+        say("unknown encoding '%s': use a name from 'iconv -l', or binary", options->encoding);
+        return false;
+    }
+    if (splitter->no_header && splitter->force_header) {
+        say("--header and --no-header contradict each other; give one of them");
+        return false;
+    }
+    if (splitter->format == NULL) {
+        if (name != NULL)
+            say("there is no format '%s'; --format takes one of %s", name, format_names());
+        return name == NULL;
+    }
+    if (splitter->format->no_fields != NULL && splitter->key_field != NULL) {
+        say("--key %s: %s", splitter->key_field, splitter->format->no_fields);
+        return false;
+    }
+    for (size_t i = 0; i < sizeof csv_options / sizeof csv_options[0]; i++) {
+        if (args_text(args, csv_options[i]) != NULL && !format_is_csv(splitter->format)) {
+            say("--%s applies only to csv and tsv, but the format is %s; check --format",
+                csv_options[i], splitter->format->name);
+            return false;
+        }
+    }
+    return true;
+}
+
+bool take_delimiter(const struct args *args, uint8_t *ret_delimiter)
+{
+    const char *text = args_text(args, "delimiter");
+    *ret_delimiter = text != NULL ? csv_delimiter_parse(text) : 0;
+    if (text == NULL || *ret_delimiter != 0)
+        return true;
+    say("invalid delimiter '%s': use one ASCII character other than a quote, or tab, or none",
+        text);
+    return false;
+}
+
+/* Opens the file. Returns 0, or an exit code after printing an error. */
+static int open_source(struct import_options *options)
+{
+    const char *file = options->splitter.source;
+    options->fd = strcmp(file, "-") == 0 ? STDIN_FILENO : open(file, O_RDONLY | O_CLOEXEC);
+    if (options->splitter.format == NULL) {
+        if (options->fd < 0 || isatty(options->fd) || !import_describe(options))
+            say("can't tell the format of '%s'; give --format, one of %s", file, format_names());
+        return EXIT_USAGE;
+    }
+    struct stat stat;
+    if (options->fd < 0 || fstat(options->fd, &stat) != 0 || S_ISDIR(stat.st_mode)) {
+        say("can't read %s: %s", file,
+            strerror(options->fd >= 0 && S_ISDIR(stat.st_mode) ? EISDIR : errno));
+        return EXIT_OTHER;
+    }
+    off_t here = lseek(options->fd, 0, SEEK_CUR);
+    options->regular = S_ISREG(stat.st_mode) && here == 0;
+    options->size = S_ISREG(stat.st_mode) && here >= 0 ? (uint64_t)(stat.st_size - here) : 0;
+    return 0;
+}
+
+static void print_counts(const struct import_counts *counts)
+{
+    static const char *const titles[] = {">RECORDS", ">STORED", ">SKIPPED", ">REPEATED",
+                                         ">FAILED",  ">BYTES",  ">TIME",    ">RECORDS/S"};
+    struct table table;
+    struct small_text text;
+    table_init(&table, titles, sizeof titles / sizeof titles[0]);
+    table_add(&table, human_count(counts->records, &text));
+    table_add(&table, human_count(counts->stored, &text));
+    table_add(&table, human_count(counts->skipped, &text));
+    table_add(&table, human_count(counts->repeated, &text));
+    table_add_marked(&table, human_count(counts->failed, &text),
+                     counts->failed > 0 ? MARK_BAD : MARK_NONE);
+    table_add(&table, human_bytes(counts->bytes, &text));
+    table_add(&table, human_seconds(counts->seconds, &text));
+    table_add(&table, human_count(counts->seconds > 0
+                                      ? (uint64_t)((double)counts->records / counts->seconds)
+                                      : counts->records,
+                                  &text));
+    table_print(&table);
+    table_fini(&table);
+}
+
+static bool has_delimiter(const struct csv_dialect *dialect)
+{
+    return dialect->delimiter != CSV_NO_DELIMITER &&
+           (dialect->columns > 1 || dialect->allow_ragged);
+}
+
+/* Shows how a CSV file was read, above all which row was taken for the header and not stored. */
+static void print_layout(const struct csv_layout *layout)
+{
+    enum { SHOWN_MAX = 200 };
+    struct key_text text;
+    char name[2];
+    if (has_delimiter(&layout->dialect))
+        printf("delimiter '%s', key in column %zu, ",
+               csv_delimiter_name(layout->dialect.delimiter, name), layout->key_column + 1);
+    else
+        printf("one column, ");
+    if (layout->header == NULL)
+        puts("no header");
+    else
+        printf("header: %s%s\n",
+               key_escape(layout->header,
+                          layout->header_len < SHOWN_MAX ? layout->header_len : SHOWN_MAX, &text),
+               layout->header_len > SHOWN_MAX ? "..." : "");
+}
+
+static void print_preview(const struct import_result *result)
+{
+    static const char *const titles[] = {">LINE", "KEY"};
+    struct table table;
+    struct key_text key;
+    struct small_text records, repeated, failed;
+    table_init(&table, titles, sizeof titles / sizeof titles[0]);
+    for (size_t i = 0; i < result->key_count; i++) {
+        table_addf(&table, "%llu", (unsigned long long)result->keys[i].line);
+        table_add(&table, key_escape(result->keys[i].bytes, result->keys[i].len, &key));
+    }
+    if (result->key_count > 0)
+        table_print(&table);
+    table_fini(&table);
+    printf("dry run: %s record%s, %s repeated, %s failed; nothing was written\n",
+           human_count(result->counts.records, &records), plural(result->counts.records),
+           human_count(result->counts.repeated, &repeated),
+           human_count(result->counts.failed, &failed));
+}
+
+static void print_result_json(const struct import_result *result, bool dry_run)
+{
+    const struct import_counts *counts = &result->counts;
+    const struct csv_layout *layout = &result->layout;
+    json_t *json = must(
+        json_pack("{s:I, s:I, s:I, s:I, s:I, s:I, s:f}", "records", (json_int_t)counts->records,
+                  "stored", (json_int_t)counts->stored, "skipped", (json_int_t)counts->skipped,
+                  "repeated", (json_int_t)counts->repeated, "failed", (json_int_t)counts->failed,
+                  "bytes", (json_int_t)counts->bytes, "seconds", counts->seconds));
+    if (layout->dialect.columns > 0)
+        json_object_set_new(json, "delimiter",
+                            has_delimiter(&layout->dialect)
+                                ? text_json(&layout->dialect.delimiter, 1)
+                                : json_null());
+    if (layout->header != NULL)
+        json_object_set_new(json, "header",
+                            json_stringn((char *)layout->header, layout->header_len));
+    if (dry_run) {
+        json_t *keys = must(json_array());
+        struct key_text key;
+        for (size_t i = 0; i < result->key_count; i++)
+            json_array_append_new(
+                keys, json_string(key_escape(result->keys[i].bytes, result->keys[i].len, &key)));
+        json_object_set_new(json, "dry_run", json_true());
+        json_object_set_new(json, "keys", keys);
+    }
+    print_json(json, false);
+}
+
+static void print_result(const struct args *args, const struct import_result *result)
+{
+    bool dry_run = args_flag(args, "dry-run");
+    if (args_flag(args, "json")) {
+        print_result_json(result, dry_run);
+        return;
+    }
+    if (result->layout.dialect.columns > 0)
+        print_layout(&result->layout);
+    if (dry_run)
+        print_preview(result);
+    else
+        print_counts(&result->counts);
+}
+
+/* Returns an exit code. */
+static int import_into_cluster(const struct args *args, struct import_options *options,
+                               struct import_result *ret_result)
+{
+    const char *name = options->collection;
+    int code;
+    struct connection *connection = connection_open(args, &code);
+    if (connection == NULL)
+        return code;
+    options->create = connection_collection_id(connection, name) == 0;
+    if (options->create && !args_flag(args, "create")) {
+        say("the cluster has no collection %s: add --create, or run 'kho collection create %s'",
+            name, name);
+        code = exit_of(KHO_ENOCOLLECTION);
+    } else {
+        code = import_run(connection, options, ret_result);
+        print_result(args, ret_result);
+    }
+    connection_close(connection);
+    return code;
+}
+
+static int import_command(const struct args *args)
+{
+    struct import_options options = {.collection = args->words[0], .batch = 1000};
+    struct import_result result = {0};
+    if (!args_number(args, "rate", 1, 1000000000, &options.rate) ||
+        !args_number(args, "batch", 1, 65536, &options.batch) ||
+        !take_format_options(args, &options))
+        return EXIT_USAGE;
+    options.store_all = args_flag(args, "all");
+    options.allow_duplicates = args_flag(args, "allow-duplicates");
+    int code = open_source(&options);
+    if (code == 0 && args_flag(args, "dry-run")) {
+        code = import_dry_run(&options, &result);
+        print_result(args, &result);
+    } else if (code == 0) {
+        code = import_into_cluster(args, &options, &result);
+    }
+    free(result.layout.header);
+    if (options.fd > STDIN_FILENO)
+        close(options.fd);
+    return code;
+}
+
+static const struct option_spec import_options_table[] = {
+    {"format", "FORMAT", "one of the formats above; guessed from the file's name"},
+    {"key", "FIELD", "the field that is the key; in JSON also a path such as doc.code"},
+    {"dry-run", NULL, "check the whole file and show the first keys; write nothing"},
+    {"allow-duplicates", NULL, "accept repeated keys; the last record of each key is kept"},
+    {"encoding", "NAME", "for example WINDOWS-1252, or binary (default: UTF-8 or UTF-16)"},
+    {"delimiter", "CHAR", "csv: one character, tab, or none (default: detected)"},
+    {"header", NULL, "csv: the first row is the header, even if it looks like a record"},
+    {"no-header", NULL, "csv: the first row is a record, --key a column's number"},
+    {"no-quotes", NULL, "csv: a quote is an ordinary character"},
+    {"allow-ragged", NULL, "csv: accept rows with more columns than the first"},
+    {"create", NULL, "make the collection if it is missing"},
+    {"rate", "N", "at most N records a second"},
+    {"batch", "N", "records in a call (default 1000)"},
+    {"all", NULL, "store all records without asking first what is there"},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_import = {
+    .words = "import",
+    .arguments = "COLLECTION FILE|-",
+    .summary = "store the records of a file; those already there are skipped",
+    .details =
+        "  The value of a record is its raw bytes, without the end of its last line. Formats, "
+        "with\n"
+        "  where the key comes from:\n"
+        "    deb822       Debian's control format, stanzas separated by empty lines; Package, or "
+        "--key\n"
+        "    json, jsonl  JSON lines or a top-level array; the member id, or --key\n"
+        "    csv, tsv     delimited text with a header row; the first column, or --key\n"
+        "    lines        plain lines; the file's name and the line's number, \"notes.txt:17\"\n"
+        "    records      whole records as export writes them (.kho); the keys are in the file\n"
+        "  The file may be compressed with gzip. Invalid records are reported and skipped, and of\n"
+        "  several records with one key only the last is kept. In both cases the exit code is 6.\n"
+        "  A second run skips what the cluster has with the same content hash, so it continues\n"
+        "  where the first one stopped. The import uses up to 48 bytes of memory per key.",
+    .options = import_options_table,
+    .words_min = 2,
+    .words_max = 2,
+    .run = import_command,
+};

@@ -1,0 +1,269 @@
+/* cmd_map.c: cluster map: the map in words, of the cluster or of a file that was kept; and a copy
+ * of it as a file.
+ *
+ * A file is looked at and never put in force: the nodes keep the map themselves, and an older one
+ * would undo what was decided after it. */
+#include <errno.h>
+#include <string.h>
+
+#include <proto/address.h>
+#include <proto/map.h>
+
+#include "client/cli/cluster/connect.h"
+#include "client/cli/cluster/create.h"
+#include "client/cli/util/atomic_file.h"
+#include "client/cli/util/command.h"
+#include "client/cli/util/print.h"
+
+static const char *const states[] = {
+    [MAP_NODE_JOINING] = "joining",
+    [MAP_NODE_UP] = "up",
+    [MAP_NODE_DRAINING] = "draining",
+    [MAP_NODE_OUT] = "out",
+};
+
+/* Partitions that a node is a replica of, once the layout stands alone. */
+static uint32_t holds(const struct map *map, uint32_t node)
+{
+    uint32_t count = 0;
+    for (uint32_t p = 0; p < map->partitions; p++)
+        count += map_is_replica(map, p, map->width, node);
+    return count;
+}
+
+static const char *decider(const struct map *map, struct map_node *ret_home)
+{
+    map_node(map, map->home, ret_home);
+    return map_in_etcd(map) ? "etcd" : ret_home->name;
+}
+
+static const char *separator_text(uint16_t separator, struct key_text *text)
+{
+    uint8_t byte = (uint8_t)separator;
+    return separator == KHO_NO_SEPARATOR ? "-" : key_escape(&byte, 1, text);
+}
+
+/* --- In words --------------------------------------------------------------------------------- */
+
+static void print_nodes(const struct map *map)
+{
+    static const char *const titles[] = {"NODE",    "ADDRESS", "ZONE",   ">WEIGHT",
+                                         ">SHARDS", "STATE",   ">SINCE", ">PARTITIONS"};
+    struct table table;
+    struct small_text text;
+    table_init(&table, titles, sizeof titles / sizeof titles[0]);
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        struct map_node node;
+        map_node(map, i, &node);
+        table_add(&table, node.name);
+        table_add(&table, address_format(node.address, node.port, &(struct address_text){0}));
+        table_add(&table, node.zone);
+        table_addf(&table, "%u", node.weight);
+        table_addf(&table, "%u", node.shards);
+        table_add(&table, states[node.state]);
+        table_addf(&table, "%llu", (unsigned long long)node.since);
+        table_add(&table, human_count(holds(map, i), &text));
+    }
+    table_print(&table);
+    table_fini(&table);
+}
+
+static void print_collections(const struct map *map)
+{
+    static const char *const titles[] = {"COLLECTION", ">ID", ">REPLICAS", "SEPARATOR", ">SINCE"};
+    struct table table;
+    struct key_text text;
+    table_init(&table, titles, sizeof titles / sizeof titles[0]);
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct map_collection collection;
+        map_collection(map, i, &collection);
+        table_add(&table, collection.name);
+        table_addf(&table, "%u", collection.id);
+        table_addf(&table, "%u", collection.replicas);
+        table_add(&table, separator_text(collection.separator, &text));
+        table_addf(&table, "%llu", (unsigned long long)collection.since);
+    }
+    if (table.count > 0) {
+        putchar('\n');
+        table_print(&table);
+    }
+    table_fini(&table);
+}
+
+static void print_map(const struct map *map)
+{
+    const struct kho_version changed = {.counter = map->changed_ms << 20};
+    char cluster[33];
+    struct map_node home;
+    struct small_text time, partitions;
+    hex_encode(map->cluster.bytes, sizeof map->cluster.bytes, cluster);
+    printf("cluster %s  changes are decided %s%s\n", cluster, map_in_etcd(map) ? "in " : "at node ",
+           decider(map, &home));
+    printf("epoch %llu of %s  partitions %s  replicas %u (write %u, read %u)\n\n",
+           (unsigned long long)map->epoch, version_time(changed, &time),
+           human_count(map->partitions, &partitions), map->replicas, map->write_quorum,
+           map->read_quorum);
+    print_nodes(map);
+    print_collections(map);
+    if (map->previous_count > 0)
+        printf("\n%s partitions have their old replicas, too, until the new ones have everything\n",
+               human_count(map->previous_count, &partitions));
+}
+
+/* --- As JSON ---------------------------------------------------------------------------------- */
+
+static json_t *nodes_json(const struct map *map)
+{
+    json_t *list = must(json_array());
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        struct map_node node;
+        char incarnation[33];
+        map_node(map, i, &node);
+        hex_encode(node.incarnation.bytes, sizeof node.incarnation.bytes, incarnation);
+        json_array_append_new(
+            list, must(json_pack(
+                      "{s:s, s:s, s:s, s:i, s:s, s:I, s:i, s:s, s:I, s:I, s:I}", "name", node.name,
+                      "incarnation", incarnation, "address", node.address, "port", node.port,
+                      "zone", node.zone, "weight", (json_int_t)node.weight, "shards", node.shards,
+                      "state", states[node.state], "since", (json_int_t)node.since, "readmitted",
+                      (json_int_t)node.readmitted, "partitions", (json_int_t)holds(map, i))));
+    }
+    return list;
+}
+
+static json_t *collections_json(const struct map *map)
+{
+    json_t *list = must(json_array());
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct map_collection collection;
+        map_collection(map, i, &collection);
+        uint8_t byte = (uint8_t)collection.separator;
+        json_array_append_new(
+            list, must(json_pack(
+                      "{s:s, s:I, s:i, s:o, s:I}", "name", collection.name, "id",
+                      (json_int_t)collection.id, "replicas", collection.replicas, "separator",
+                      collection.separator == KHO_NO_SEPARATOR ? json_null() : text_json(&byte, 1),
+                      "since", (json_int_t)collection.since)));
+    }
+    return list;
+}
+
+/* For each partition the places of its replicas in the list of nodes, those of the previous layout
+ * behind them while it changes. */
+static json_t *table_json(const struct map *map)
+{
+    json_t *list = must(json_array());
+    for (uint32_t p = 0; p < map->partitions; p++) {
+        json_t *row = must(json_array());
+        const uint8_t *previous = map_previous(map, p);
+        for (uint32_t k = 0; k < map->width; k++)
+            json_array_append_new(row, json_integer(map_replica(map, p, k)));
+        for (uint32_t k = 0; previous != NULL && k < map->width; k++)
+            if (!map_is_replica(map, p, map->width, map_row_replica(previous, k)))
+                json_array_append_new(row, json_integer(map_row_replica(previous, k)));
+        json_array_append_new(list, row);
+    }
+    return list;
+}
+
+static json_t *map_json(const struct map *map)
+{
+    char cluster[33];
+    struct map_node home;
+    hex_encode(map->cluster.bytes, sizeof map->cluster.bytes, cluster);
+    map_node(map, map->home, &home);
+    return must(json_pack(
+        "{s:s, s:I, s:I, s:s, s:s, s:i, s:i, s:i, s:I, s:o, s:o, s:o}", "cluster", cluster, "epoch",
+        (json_int_t)map->epoch, "changed_ms", (json_int_t)map->changed_ms, "home", home.name,
+        "decided_in", map_in_etcd(map) ? "etcd" : "home", "replicas", map->replicas, "write_quorum",
+        map->write_quorum, "read_quorum", map->read_quorum, "partitions_moving",
+        (json_int_t)map->previous_count, "nodes", nodes_json(map), "collections",
+        collections_json(map), "partitions", table_json(map)));
+}
+
+/* --- The command ------------------------------------------------------------------------------ */
+
+static int show(const struct args *args, const void *bytes, size_t len)
+{
+    struct map map;
+    int rc = map_decode(bytes, len, &map);
+    if (rc != 0)
+        return rc;
+    if (args_flag(args, "json"))
+        print_json(map_json(&map), false);
+    else
+        print_map(&map);
+    return 0;
+}
+
+static int show_file(const struct args *args, const char *name)
+{
+    static uint8_t bytes[KHO_MAP_SIZE_MAX + 1];
+    FILE *file = fopen(name, "re");
+    size_t len = file != NULL ? fread(bytes, 1, sizeof bytes, file) : 0;
+    int rc = file == NULL || ferror(file) ? -errno : show(args, bytes, len);
+    if (file != NULL)
+        fclose(file);
+    if (rc != 0)
+        say("%s: %s", name, rc == KHO_EMALFORMED ? "this is no kho map" : kho_strerror(rc));
+    return rc == 0 ? EXIT_DONE : EXIT_OTHER;
+}
+
+static int keep(const struct args *args, const char *copy, const void *bytes, size_t len)
+{
+    int rc = whole_write(copy, bytes, len);
+    if (rc != 0)
+        say("%s: %s", copy, kho_strerror(rc));
+    else if (args_flag(args, "json"))
+        print_json(json_pack("{s:s, s:s}", "status", "ok", "map", copy), false);
+    else
+        printf("a copy of the map is in %s\n", copy);
+    return exit_of(rc);
+}
+
+static int map_run(const struct args *args)
+{
+    const char *copy = args_text(args, "export");
+    const void *bytes;
+    size_t len;
+    int code;
+    if (args->word_count > 0 && copy != NULL) {
+        say("--export is for the cluster's map; %s is a file already", args->words[0]);
+        return EXIT_USAGE;
+    }
+    if (args->word_count > 0)
+        return show_file(args, args->words[0]);
+    struct connection *connection = connection_open(args, &code);
+    if (connection == NULL)
+        return code;
+    int rc = kho_map_export(connection->client, &bytes, &len);
+    if (rc == 0 && copy == NULL)
+        rc = show(args, bytes, len);
+    if (rc != 0)
+        say("%s", kho_strerror(rc));
+    code = rc == 0 && copy != NULL ? keep(args, copy, bytes, len) : exit_of(rc);
+    connection_close(connection);
+    return code;
+}
+
+static const struct option_spec map_options[] = {
+    {"export", "FILE", "write a copy of the map there, as 'kho cluster init' does"},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_cluster_map = {
+    .words = "cluster map",
+    .arguments = "[FILE]",
+    .summary = "show the map: nodes, collections, and who decides; or that of a file",
+    .details =
+        "  SINCE        the epoch in which a node or a collection came in\n"
+        "  PARTITIONS   how many the node is a replica of\n\n"
+        "  With --json also the replicas of each partition, as places in the list of nodes.\n\n"
+        "  A copy is for looking at: the nodes keep the map themselves, and each change is "
+        "decided\n"
+        "  from the one in force. So no command takes a map back from a file.",
+    .options = map_options,
+    .words_min = 0,
+    .words_max = 1,
+    .run = map_run,
+};

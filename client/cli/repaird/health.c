@@ -1,0 +1,138 @@
+/* health.c: see health.h. A node is known by its name; what isn't in the map any more is forgotten.
+ */
+#include "client/cli/repaird/health.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/cli/cluster/node_table.h"
+
+bool health_is_away(int status)
+{
+    return status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE;
+}
+
+static const struct health_node *find(const struct health *health, const char *name)
+{
+    for (size_t i = 0; i < health->count; i++)
+        if (strcmp(health->nodes[i].name, name) == 0)
+            return &health->nodes[i];
+    return NULL;
+}
+
+/* Silent or slow is the same here: the one turns into the other from look to look. */
+static bool same_status(int a, int b)
+{
+    return a == b || (health_is_away(a) && health_is_away(b));
+}
+
+static struct health_node look(const struct health *health, const struct kho_node_status *node,
+                               bool steady, uint64_t now_ms)
+{
+    const struct health_node *before = find(health, node->name);
+    struct health_node after = {.status = node->status,
+                                .since_ms = now_ms,
+                                .lost_ms = now_ms,
+                                .episodes = node_number(node, "episodes")};
+    strncpy(after.name, node->name, sizeof after.name - 1);
+    strncpy(after.zone, node->zone, sizeof after.zone - 1);
+    memcpy(after.incarnation, node->incarnation, sizeof after.incarnation);
+    for (uint32_t i = 0; node_conditions[i].code != NULL; i++)
+        after.seen |= (uint32_t)node_has(node, &node_conditions[i]) << i;
+    if (before != NULL) {
+        after.conditions = node->status != 0 ? before->conditions
+                                             : after.seen & (before->seen | before->conditions);
+        after.started = after.conditions & ~before->conditions;
+        after.ended = before->conditions & ~after.conditions;
+    }
+    if (before == NULL) {
+        after.changed = node->status != 0;
+    } else if (same_status(before->status, node->status)) {
+        after.since_ms = before->since_ms;
+        after.lost_ms = steady ? before->lost_ms : now_ms;
+        after.given_up = steady ? before->given_up : 0;
+        after.tried_ms = steady ? before->tried_ms : 0;
+    } else {
+        after.changed = true;
+        after.before_ms = now_ms - before->since_ms;
+    }
+    return after;
+}
+
+bool health_look(struct health *health, const struct kho_node_status *nodes, size_t count,
+                 uint64_t now_ms)
+{
+    struct health_node *after = must(calloc(count + 1, sizeof *after));
+    bool different = count != health->count;
+    size_t answer = 0;
+    for (size_t i = 0; i < count; i++)
+        answer += !health_is_away(nodes[i].status);
+    health->most = 2 * answer > count;
+    bool steady = health->most && now_ms - health->looked_ms <= HEALTH_GAP_MS;
+    for (size_t i = 0; i < count; i++) {
+        const struct health_node *before = find(health, nodes[i].name);
+        after[i] = look(health, &nodes[i], steady, now_ms);
+        different |= before == NULL || after[i].changed || after[i].ended != 0 ||
+                     (nodes[i].status == 0 && after[i].episodes > before->episodes);
+    }
+    free(health->nodes);
+    health->nodes = after;
+    health->count = count;
+    health->looked_ms = now_ms;
+    return different;
+}
+
+/* Is there another node in its zone, and none that answers? One that was to be given up before is
+ * lost by itself: who was to take its place, and died, too, is another matter. */
+static bool zone_is_gone(const struct health *health, const struct health_node *node)
+{
+    size_t others = 0;
+    for (size_t i = 0; i < health->count; i++) {
+        const struct health_node *other = &health->nodes[i];
+        if (other == node || node->zone[0] == '\0' || strcmp(other->zone, node->zone) != 0 ||
+            other->given_up != 0)
+            continue;
+        if (!health_is_away(other->status))
+            return false;
+        others++;
+    }
+    return others > 0;
+}
+
+static bool goes_first(const struct health_node *node, const struct health_node *other)
+{
+    return node->tried_ms != other->tried_ms ? node->tried_ms < other->tried_ms
+                                             : node->lost_ms < other->lost_ms;
+}
+
+const struct health_node *health_lost(const struct health *health, uint64_t after_ms)
+{
+    const struct health_node *lost = NULL;
+    for (size_t i = 0; health->most && i < health->count; i++) {
+        const struct health_node *node = &health->nodes[i];
+        if (!health_is_away(node->status) || health->looked_ms - node->lost_ms < after_ms ||
+            (lost != NULL && !goes_first(node, lost)) || zone_is_gone(health, node))
+            continue;
+        lost = node;
+    }
+    return lost;
+}
+
+void health_tried(struct health *health, const char *name, int status, uint64_t now_ms)
+{
+    for (size_t i = 0; i < health->count; i++) {
+        struct health_node *node = &health->nodes[i];
+        if (strcmp(node->name, name) == 0) {
+            node->given_up = status;
+            node->tried_ms = now_ms;
+        }
+        if (status == 0) /* others may have waited for that */
+            node->tried_ms = 0;
+    }
+}
+
+void health_fini(struct health *health)
+{
+    free(health->nodes);
+    *health = (struct health){.nodes = NULL};
+}

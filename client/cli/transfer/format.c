@@ -1,0 +1,417 @@
+/* format.c: what the record formats share: the buffer of a splitter, lines, line numbers, records
+ * that are too long, messages.
+ *
+ * The happy path: splitter_room() gives room behind the bytes held, splitter_next() asks the format
+ * for the end of the record under way and for its key. The buffer holds one record at most and the
+ * piece read ahead: a record that outgrows the limit is dropped piece by piece until its end shows
+ * up, and then reported once, with the line where it began. */
+#include "client/cli/transfer/format.h"
+
+#include <errno.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include <kho/error.h>
+
+#include "client/cli/transfer/format_detect.h"
+
+/* Terminators behind a value: "\r\n", and for deb822 an empty line more. */
+enum { TERMINATORS_MAX = 8 };
+enum { FIRST_LINE_MAX = 4096 };
+
+static const struct format *const formats[] = {&format_deb822, &format_json, &format_jsonl,
+                                               &format_csv,    &format_tsv,  &format_lines,
+                                               &format_records};
+enum { FORMATS = sizeof formats / sizeof formats[0] };
+
+const struct format *format_find(const char *name)
+{
+    for (size_t i = 0; i < FORMATS; i++)
+        if (strcmp(formats[i]->name, name) == 0)
+            return formats[i];
+    return NULL;
+}
+
+const char *format_names(void)
+{
+    return "deb822, json, jsonl, csv, tsv, lines, records";
+}
+
+static bool has_suffix(const char *suffixes, const char *suffix)
+{
+    size_t len = strlen(suffix);
+    for (const char *at = suffixes; *at != '\0';) {
+        size_t one = strcspn(at, " ");
+        if (one == len && strncasecmp(at, suffix, len) == 0)
+            return true;
+        at += one;
+        at += *at == ' ';
+    }
+    return false;
+}
+
+const struct format *format_guess(const char *file)
+{
+    const char *slash = strrchr(file, '/');
+    const char *name = slash != NULL ? slash + 1 : file;
+    /* Debian's package indexes have no suffix; apt keeps them as HOST_…_Packages. */
+    size_t len = strlen(name);
+    if (len >= 8 && strcmp(name + len - 8, "Packages") == 0)
+        return &format_deb822;
+    if (len >= 7 && strcmp(name + len - 7, "Sources") == 0)
+        return &format_deb822;
+    const char *dot = strrchr(name, '.');
+    for (size_t i = 0; dot != NULL && i < FORMATS; i++)
+        if (has_suffix(formats[i]->suffixes, dot))
+            return formats[i];
+    return NULL;
+}
+
+void splitter_init(struct splitter *s, const struct splitter_options *options)
+{
+    memset(s, 0, sizeof *s);
+    s->options = *options;
+    if (s->options.value_max == 0)
+        s->options.value_max = FORMAT_VALUE_MAX;
+    if (s->options.key_field == NULL)
+        s->options.key_field = options->format->default_key;
+    if (s->options.source == NULL)
+        s->options.source = "-";
+    s->line = 1;
+    s->csv = options->csv;
+}
+
+void splitter_fini(struct splitter *s)
+{
+    free(s->bytes);
+    free(s->header);
+    s->bytes = NULL;
+    s->header = NULL;
+}
+
+void splitter_reset(struct splitter *s)
+{
+    uint8_t *bytes = s->bytes;
+    size_t capacity = s->capacity;
+    struct splitter_options options = s->options;
+    free(s->header);
+    splitter_init(s, &options);
+    s->bytes = bytes;
+    s->capacity = capacity;
+}
+
+/* The most bytes that a record may have, without terminators. */
+static size_t record_max(const struct splitter *s)
+{
+    return s->options.value_max + (s->options.format->lead != NULL ? FORMAT_LEAD_MAX : 0);
+}
+
+uint8_t *splitter_room(struct splitter *s, size_t *ret_room)
+{
+    if (s->begin > 0) {
+        size_t gone = s->begin;
+        memmove(s->bytes, s->bytes + gone, s->end - gone);
+        s->begin = 0;
+        s->scan -= gone;
+        s->seen -= gone;
+        s->value_end = s->value_end > gone ? s->value_end - gone : 0;
+        s->end -= gone;
+    }
+    if (s->capacity - s->end < FORMAT_PIECE) {
+        size_t capacity = s->capacity == 0 ? 2 * (size_t)FORMAT_PIECE : s->capacity * 2;
+        size_t bound = record_max(s) + TERMINATORS_MAX + FORMAT_PIECE;
+        if (capacity > bound && bound >= s->end + FORMAT_PIECE)
+            capacity = bound;
+        uint8_t *bytes = realloc(s->bytes, capacity);
+        if (bytes == NULL)
+            return NULL;
+        s->bytes = bytes;
+        s->capacity = capacity;
+    }
+    *ret_room = s->capacity - s->end;
+    return s->bytes + s->end;
+}
+
+void splitter_filled(struct splitter *s, size_t len)
+{
+    s->end += len;
+}
+
+void splitter_end(struct splitter *s)
+{
+    s->ended = true;
+}
+
+bool splitter_saw_end_marker(const struct splitter *s)
+{
+    return s->json_position == JSON_ARRAY_CLOSED ||
+           (s->options.format->last != NULL && s->header_done);
+}
+
+/* Adds the line ends in [from, to) to s->line. In text, LF, CRLF and CR each end a line. */
+static void count_lines(struct splitter *s, const uint8_t *from, const uint8_t *to)
+{
+    if (from == to)
+        return;
+    if (s->options.format->lead == NULL) {
+        s->line -= s->counted_cr && *from == '\n';
+        s->counted_cr = to[-1] == '\r';
+        for (const uint8_t *at = from; (at = memchr(at, '\r', (size_t)(to - at))) != NULL;)
+            s->line += ++at == to || *at != '\n';
+    }
+    for (; (from = memchr(from, '\n', (size_t)(to - from))) != NULL; from++)
+        s->line++;
+}
+
+const uint8_t *format_find_line_end(const uint8_t *from, const uint8_t *to)
+{
+    /* The steps are short so that a file without any LF is not searched to its end per line. */
+    while (from < to) {
+        size_t step = to - from < 512 ? (size_t)(to - from) : 512;
+        const uint8_t *lf = memchr(from, '\n', step);
+        const uint8_t *cr = memchr(from, '\r', lf != NULL ? (size_t)(lf - from) : step);
+        if (cr != NULL || lf != NULL)
+            return cr != NULL ? cr : lf;
+        from += step;
+    }
+    return to;
+}
+
+bool splitter_first_line(const struct splitter *s, const uint8_t **ret_line, size_t *ret_len)
+{
+    size_t held = s->end - s->begin;
+    const uint8_t *line = s->bytes + s->begin;
+    const uint8_t *limit = line + (held < FIRST_LINE_MAX ? held : FIRST_LINE_MAX);
+    while (line < limit && (*line == ' ' || format_is_line_end(*line)))
+        line++;
+    const uint8_t *end = format_find_line_end(line, limit);
+    *ret_line = line;
+    *ret_len = (size_t)(end - line);
+    return end < limit || held >= FIRST_LINE_MAX || s->ended;
+}
+
+void splitter_skip(struct splitter *s, size_t to)
+{
+    count_lines(s, s->bytes + s->begin, s->bytes + to);
+    s->begin = to;
+    if (s->scan < to)
+        s->scan = to;
+    if (s->seen < s->scan)
+        s->seen = s->scan;
+    if (s->value_end < to)
+        s->value_end = to;
+}
+
+bool splitter_line(struct splitter *s, size_t *ret_end, size_t *ret_next)
+{
+    if (s->scanned_cr && s->scan < s->end) {
+        s->scanned_cr = false;
+        if (s->bytes[s->scan] == '\n' && s->scan == s->begin)
+            splitter_skip(s, s->scan + 1);
+        else if (s->bytes[s->scan] == '\n')
+            s->scan++;
+    }
+    if (s->scan == s->end) {
+        /* A record whose bytes were all dropped still has to end. */
+        *ret_end = *ret_next = s->end;
+        return s->ended && s->overlong;
+    }
+    if (s->seen < s->scan)
+        s->seen = s->scan;
+    s->seen = (size_t)(format_find_line_end(s->bytes + s->seen, s->bytes + s->end) - s->bytes);
+    *ret_end = *ret_next = s->seen;
+    if (s->seen == s->end)
+        return s->ended;
+    s->scanned_cr = s->bytes[s->seen] == '\r';
+    ++*ret_next;
+    return true;
+}
+
+int splitter_fail(struct splitter *s, uint64_t line, int code, const char *sentence, ...)
+{
+    int len = snprintf(s->message, sizeof s->message, "%.120s:%llu: ", s->options.source,
+                       (unsigned long long)line);
+    va_list list;
+    va_start(list, sentence);
+    vsnprintf(s->message + len, sizeof s->message - (size_t)len, sentence, list);
+    va_end(list);
+    return code;
+}
+
+int splitter_set_key(struct splitter *s, struct format_record *record, const uint8_t *key,
+                     size_t len)
+{
+    if (len == 0)
+        return splitter_fail(s, record->line, KHO_EKEYSIZE,
+                             "the record's key is empty; choose another field with --key");
+    if (len > FORMAT_KEY_MAX)
+        return splitter_fail(s, record->line, KHO_EKEYSIZE,
+                             "the record's key has %zu bytes, a key has at most %d; choose another "
+                             "field with --key",
+                             len, FORMAT_KEY_MAX);
+    record->key = key;
+    record->key_len = len;
+    return 1;
+}
+
+/* Skips a byte order mark, refuses text of another format, and lets the format inspect the start
+ * of the file. Returns 1 when that is done, 0 if more bytes are needed, or -EINVAL. */
+static int start(struct splitter *s)
+{
+    const struct format *format = s->options.format;
+    if (s->stage == SPLITTER_BYTE_ORDER_MARK) {
+        size_t held = s->end < 3 ? s->end : 3;
+        bool matches = memcmp(s->bytes, "\xEF\xBB\xBF", held) == 0;
+        if (matches && held < 3 && !s->ended)
+            return 0;
+        if (matches && held == 3)
+            splitter_skip(s, held);
+        s->stage = SPLITTER_CONTENT;
+    }
+    /* Options that state what the first row is overrule its appearance. */
+    bool stated = s->options.force_header || (s->options.no_header && s->csv.delimiter != 0);
+    if (s->stage == SPLITTER_CONTENT && format->no_fields == NULL && !stated) {
+        const uint8_t *line;
+        size_t len;
+        if (!splitter_first_line(s, &line, &len))
+            return 0;
+        const char *other = detect_other_text(format, line, len);
+        if (other != NULL)
+            return splitter_fail(s, 1, -EINVAL, "the file is not %s: it appears to be %s",
+                                 format->name, other);
+    }
+    s->stage = SPLITTER_START;
+    int rc = format->start != NULL ? format->start(s) : 1;
+    if (rc == 1)
+        s->stage = SPLITTER_RECORDS;
+    return rc;
+}
+
+bool format_is_blank(const uint8_t *from, const uint8_t *to)
+{
+    while (from < to && (*from == ' ' || *from == '\t' || *from == '\r'))
+        from++;
+    return from == to;
+}
+
+/* The record under way has outgrown the limit: what is held of it is of no more use. Blanks may yet
+ * turn out to be no record at all. */
+static void drop_part(struct splitter *s)
+{
+    if (!s->overlong) {
+        s->overlong = true;
+        s->record_line = s->line;
+    }
+    size_t to = s->end;
+    if (!format_is_blank(s->bytes + s->scan, s->bytes + to)) {
+        s->in_record = true;
+        s->midline = true;
+    }
+    s->scan = to;
+    s->seen = to;
+    splitter_skip(s, to);
+}
+
+/* Too long is what the value is, or the bytes to its known end: so that it doesn't depend on the
+ * pieces in which they came. */
+static bool is_overlong(const struct splitter *s, size_t value_len, size_t to)
+{
+    return s->overlong || value_len > record_max(s) ||
+           to - s->begin > record_max(s) + TERMINATORS_MAX;
+}
+
+int splitter_next(struct splitter *s, struct format_record *ret_record)
+{
+    if (s->refused || s->bytes == NULL)
+        return 0;
+    if (s->stage != SPLITTER_RECORDS) {
+        int rc = start(s);
+        s->refused = rc < 0;
+        if (rc != 1)
+            return rc;
+    }
+    for (;;) {
+        if (!s->options.format->scan(s)) {
+            if (s->end - s->begin > record_max(s) + TERMINATORS_MAX)
+                drop_part(s);
+            return 0;
+        }
+        struct format_record record = {
+            .value = s->bytes + s->begin,
+            .value_len = s->value_end > s->begin ? s->value_end - s->begin : 0,
+            .line = s->overlong ? s->record_line : s->line,
+        };
+        bool overlong = is_overlong(s, record.value_len, s->scan);
+        int rc = overlong
+                     ? splitter_fail(s, record.line, KHO_EVALUESIZE,
+                                     "the record that begins here has more than %zu bytes, the "
+                                     "most that a value may have; split it, or store it by "
+                                     "reference",
+                                     s->options.value_max)
+                     : s->options.format->key(s, &record);
+        splitter_skip(s, s->scan);
+        s->overlong = false;
+        s->in_record = false;
+        s->midline = false;
+        s->mode = 0;
+        s->json = (struct json_scan){0};
+        if (rc == 1)
+            *ret_record = record;
+        s->refused |= rc == -EINVAL;
+        if (rc != 0)
+            return rc;
+    }
+}
+
+static bool feed(struct splitter *s, const void *bytes, size_t len)
+{
+    const uint8_t *from = bytes;
+    while (len > 0) {
+        size_t room;
+        uint8_t *to = splitter_room(s, &room);
+        if (to == NULL)
+            return false;
+        size_t part = len < room ? len : room;
+        memcpy(to, from, part);
+        splitter_filled(s, part);
+        from += part;
+        len -= part;
+        if (len > 0 && s->options.format->scan(s))
+            return false; /* its end came before its last byte */
+    }
+    return true;
+}
+
+static bool same_bytes(const uint8_t *a, size_t a_len, const uint8_t *b, size_t b_len)
+{
+    return a_len == b_len && (a_len == 0 || memcmp(a, b, a_len) == 0);
+}
+
+enum format_fit format_fit(struct splitter *s, const struct format_record *record)
+{
+    splitter_reset(s);
+    s->stage = SPLITTER_RECORDS; /* a mark would belong to the value */
+    snprintf(s->message, sizeof s->message,
+             "its bytes would be read back as something else than one record");
+    const char *separator = s->options.format->separator;
+    uint8_t lead[FORMAT_LEAD_MAX];
+    if (s->options.format->lead != NULL && !feed(s, lead, s->options.format->lead(record, lead)))
+        return FORMAT_UNFIT;
+    if (record->value_len > 0 && !feed(s, record->value, record->value_len))
+        return FORMAT_UNFIT;
+    if (!feed(s, separator, strlen(separator)))
+        return FORMAT_UNFIT;
+    splitter_end(s);
+    struct format_record got;
+    if (splitter_next(s, &got) != 1)
+        return FORMAT_UNFIT;
+    if (!same_bytes(got.value, got.value_len, record->value, record->value_len))
+        return FORMAT_UNFIT;
+    if (s->options.format == &format_lines)
+        return FORMAT_FITS; /* its keys are places in a file, not a part of it */
+    return same_bytes(got.key, got.key_len, record->key, record->key_len) ? FORMAT_FITS
+                                                                          : FORMAT_OTHER_KEY;
+}

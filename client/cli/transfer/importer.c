@@ -1,0 +1,631 @@
+/* import.c: see import.h.
+ *
+ * The happy path: advance() takes records from the splitter into the current batch, sends it when
+ * it is full (or when nothing is under way), and reads on when the splitter runs dry; each end of a
+ * read, a batch or a wait calls it again. A regular file is read where it is wanted; a pipe or a
+ * terminal is polled, so that a slow one doesn't hold up the replies.
+ *
+ * Equal keys: of a regular file it is known which record of a key is the last (look-ahead). In a
+ * stream a record whose key is in the current batch takes the earlier one's place; one whose key
+ * may be in a batch under way waits until all those have ended. Unless duplicates are allowed, each
+ * replaced record is reported and the import fails.
+ *
+ * Failures: a bad record is told (the first few) and skipped. A record that the cluster refuses for
+ * a cause that will hit the next as well (unavailable, full) stops the reading; what is under way
+ * ends, and a second run goes on where this one stopped. */
+#include "client/cli/transfer/importer.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "client/cli/transfer/format_detect.h"
+#include "client/cli/transfer/format_json_text.h"
+#include "client/cli/transfer/format_reader.h"
+#include "client/cli/transfer/import_batch.h"
+#include "client/cli/transfer/key_set.h"
+#include "client/cli/util/command.h"
+#include "client/cli/util/print.h"
+
+enum { BATCHES_MAX = 8, TOLD_MAX = 10, PACE_MS = 10 };
+
+struct import {
+    struct connection *connection;
+    const struct import_options *options;
+    struct import_counts counts;
+    struct format_reader reader;
+    struct progress progress;
+    struct seen seen;
+    bool looked_ahead;
+    uint64_t expected;           /* records, by the look-ahead */
+    struct format_record record; /* taken from the splitter, not yet in a batch */
+    bool have_record;
+    bool first_wraps_array; /* the first record is a JSON object around an array of objects */
+    bool barrier;           /* the record waits until no batch is under way */
+    uint64_t number;        /* of the next record */
+    uint64_t read_bytes;
+    struct batch *current;
+    struct batch *waiting; /* for room */
+    unsigned under_way;
+    uint64_t told;
+    int exit;
+    bool stopping;
+    bool read_end;
+    bool finished;
+    double begun;
+    double pace_begun; /* moved ahead after a stall, so that no burst makes up for it */
+    uint64_t taken;    /* records since then */
+    bool polls;        /* the source is a pipe, a terminal, a socket */
+    bool polling;
+    bool readable;  /* the poll has fired since the last read */
+    int file_flags; /* of it, before libuv changed them */
+    uv_poll_t poll;
+    uv_timer_t pace;
+};
+
+static void advance(struct import *im);
+static void batch_go_on(struct batch *batch);
+
+static bool may_tell(struct import *im)
+{
+    im->told++;
+    if (im->told == TOLD_MAX + 1) {
+        progress_clear(&im->progress);
+        say("further records that fail are counted only");
+    }
+    if (im->told <= TOLD_MAX)
+        progress_clear(&im->progress);
+    return im->told <= TOLD_MAX;
+}
+
+static void stop(struct import *im, int code)
+{
+    im->exit = exit_worse(im->exit, code);
+    im->stopping = true;
+}
+
+/* What is under way ends, and is counted. */
+static void interrupted_cb(void *arg)
+{
+    struct import *im = arg;
+    progress_clear(&im->progress);
+    say("interrupted: run it again to go on");
+    stop(im, EXIT_OTHER);
+    advance(im);
+}
+
+/* --- Batches ---------------------------------------------------------------------------------- */
+
+static void tell_slot(struct import *im, const struct batch *batch, const struct slot *slot)
+{
+    struct key_text key;
+    bool first_stop = batch_failure_is_general(slot->status) && !im->stopping;
+    if (!may_tell(im) && !first_stop)
+        return;
+    say("%s:%llu: %s: %s%s", im->options->splitter.source, (unsigned long long)slot->line,
+        key_escape(batch->bytes + slot->key, slot->key_len, &key), kho_strerror(slot->status),
+        first_stop ? "; the import stops here, run it again to go on" : "");
+}
+
+static void batch_finish(struct batch *batch)
+{
+    struct import *im = batch->owner;
+    for (size_t i = 0; i < batch->count; i++) {
+        const struct slot *slot = &batch->slots[i];
+        switch (slot->state) {
+        case SLOT_STORED:
+            im->counts.stored++;
+            im->counts.bytes += slot->value_len;
+            break;
+        case SLOT_SKIPPED:
+            im->counts.skipped++;
+            break;
+        case SLOT_REPEATED:
+            break;
+        case SLOT_WAITING:
+        case SLOT_FAILED:
+            im->counts.failed++;
+            tell_slot(im, batch, slot);
+            im->exit = exit_worse(im->exit, exit_of(slot->status));
+            if (batch_failure_is_general(slot->status))
+                im->stopping = true;
+            break;
+        }
+    }
+    im->under_way--;
+    batch_destroy(batch);
+}
+
+static void results_cb(struct kho *client, const struct kho_result *results, size_t count,
+                       void *arg)
+{
+    struct batch *batch = arg;
+    struct import *im = batch->owner;
+    (void)client;
+    if (!batch->asked)
+        batch_take_stat(batch, results, count);
+    else
+        batch_take_put(batch, results, count);
+    batch_go_on(batch);
+    advance(im);
+}
+
+static void room_cb(struct kho *client, int status, void *arg)
+{
+    struct import *im = arg;
+    struct batch *batch = im->waiting;
+    (void)client;
+    (void)status;
+    im->waiting = NULL;
+    while (batch != NULL) {
+        struct batch *next = batch->next;
+        batch->next = NULL;
+        batch_go_on(batch);
+        batch = next;
+    }
+    advance(im);
+}
+
+/* The batch's next call, or its end. */
+static void batch_go_on(struct batch *batch)
+{
+    struct import *im = batch->owner;
+    if (batch_gather(batch) == 0) {
+        batch_finish(batch);
+        return;
+    }
+    struct kho *client = im->connection->client;
+    int rc = (batch->asked ? kho_put : kho_stat)(client, im->options->collection, batch->items,
+                                                 batch->item_count, im->connection->deadline_ms,
+                                                 results_cb, batch, NULL);
+    if (rc == KHO_EBUSY) {
+        batch->next = im->waiting;
+        im->waiting = batch;
+        kho_on_room(client, room_cb, im);
+        return;
+    }
+    if (rc == 0)
+        return;
+    for (size_t i = 0; i < batch->item_count; i++) {
+        struct slot *slot = &batch->slots[batch->slot_of[i]];
+        slot->state = SLOT_FAILED;
+        slot->status = rc;
+    }
+    batch_finish(batch);
+}
+
+static void send_current(struct import *im)
+{
+    struct batch *batch = im->current;
+    im->current = NULL;
+    if (batch == NULL)
+        return;
+    im->under_way++;
+    batch->asked = im->options->store_all;
+    batch_go_on(batch);
+}
+
+/* --- Records ---------------------------------------------------------------------------------- */
+
+/* Counts a record that another one with the same key replaces. `other` says where that one is,
+ * relative to the current record. */
+static void count_duplicate(struct import *im, const char *other)
+{
+    struct key_text key;
+    im->counts.repeated++;
+    if (!im->options->allow_duplicates && may_tell(im))
+        say("%s:%llu: duplicate key '%s': %s record has the same key", im->options->splitter.source,
+            (unsigned long long)im->record.line,
+            key_escape(im->record.key, im->record.key_len, &key), other);
+}
+
+/* Seeks the slot of the same key in the current batch and takes it out. */
+static void replace_in_current(struct import *im)
+{
+    for (size_t i = im->current->count; i > 0; i--) {
+        struct slot *slot = &im->current->slots[i - 1];
+        bool same = slot->state == SLOT_WAITING && slot->key_len == im->record.key_len &&
+                    memcmp(im->current->bytes + slot->key, im->record.key, slot->key_len) == 0;
+        if (same) {
+            slot->state = SLOT_REPEATED;
+            return;
+        }
+    }
+}
+
+/* What to do with the record, given what was seen: 1 take it, 0 leave it out, -1 not yet. */
+static int judge(struct import *im)
+{
+    struct seen_entry *entry = seen_key(&im->seen, im->record.key, im->record.key_len);
+    if (im->looked_ahead) {
+        if (entry->number == im->number || entry->number == UINT64_MAX)
+            return 1;
+        count_duplicate(im, "a later");
+        return 0;
+    }
+    if (entry->number != UINT64_MAX) {
+        if (im->current != NULL && entry->number >= im->current->first)
+            replace_in_current(im);
+        else if (im->under_way > 0)
+            return -1;
+        count_duplicate(im, "an earlier");
+    }
+    entry->number = im->number;
+    return 1;
+}
+
+/* Whether the rate allows one record more. */
+static bool may_take(struct import *im)
+{
+    double rate = (double)im->options->rate, now = seconds_now();
+    if (im->options->rate == 0)
+        return true;
+    double behind = (now - im->pace_begun) * rate - (double)im->taken;
+    if (behind > rate / 4 + 1) {
+        im->pace_begun = now;
+        im->taken = 0;
+        behind = 0;
+    }
+    return behind >= 0;
+}
+
+static size_t batch_capacity(const struct import *im)
+{
+    uint64_t capacity = im->options->batch;
+    uint64_t share = im->options->rate / 50; /* twenty milliseconds' worth at a time */
+    if (im->options->rate > 0 && capacity > share)
+        capacity = share > 0 ? share : 1;
+    return (size_t)capacity;
+}
+
+/* Puts the record at hand into a batch. False: it has to wait. */
+static bool place(struct import *im)
+{
+    int take = judge(im);
+    if (take < 0) {
+        im->barrier = true;
+        send_current(im);
+        return false;
+    }
+    im->have_record = false;
+    im->barrier = false;
+    im->counts.records++;
+    uint64_t number = im->number++;
+    if (take == 0)
+        return true;
+    if (im->current == NULL)
+        im->current = batch_create(im, batch_capacity(im), number);
+    batch_add(im->current, &im->record, number);
+    im->taken++;
+    if (batch_full(im->current))
+        send_current(im);
+    return true;
+}
+
+/* --- Reading ---------------------------------------------------------------------------------- */
+
+/* The reader's callback. A polled source is read once per event, so that the loop keeps running. */
+static ssize_t read_cb(void *arg, uint8_t *to, size_t room)
+{
+    struct import *im = arg;
+    if (im->polls && !im->readable)
+        return -EAGAIN;
+    im->readable = false;
+    for (;;) {
+        ssize_t got = read(im->options->fd, to, room);
+        if (got >= 0) {
+            im->read_bytes += (uint64_t)got;
+            return got;
+        }
+        if (errno == EAGAIN && !im->polls)
+            poll(&(struct pollfd){.fd = im->options->fd, .events = POLLIN}, 1, -1);
+        else if (errno != EINTR)
+            return -errno;
+    }
+}
+
+static void start_reader(struct import *im)
+{
+    im->read_bytes = 0;
+    format_reader_init(&im->reader, &im->options->splitter, im->options->encoding, read_cb, im);
+}
+
+static void readable_cb(uv_poll_t *poll, int status, int events)
+{
+    struct import *im = poll->data;
+    (void)status; /* read() tells the cause */
+    (void)events;
+    uv_poll_stop(poll);
+    im->polling = false;
+    im->readable = true;
+    advance(im);
+}
+
+/* libuv refuses to poll what is always readable: that is read like a file. */
+static void open_source(struct import *im)
+{
+    if (im->options->regular)
+        return;
+    im->file_flags = fcntl(im->options->fd, F_GETFL);
+    im->polls = uv_poll_init(&im->connection->loop, &im->poll, im->options->fd) == 0;
+    im->poll.data = im;
+}
+
+static void close_source(struct import *im)
+{
+    if (!im->polls)
+        return;
+    uv_close((uv_handle_t *)&im->poll, NULL);
+    /* The terminal or pipe is others', too. */
+    if (im->file_flags >= 0)
+        fcntl(im->options->fd, F_SETFL, im->file_flags);
+}
+
+/* Reports an error of format_reader_next. */
+static void count_bad_input(struct import *im, int rc)
+{
+    bool final = rc == -EINVAL || rc == -EIO;
+    im->counts.failed++;
+    if (may_tell(im) || final) {
+        progress_clear(&im->progress);
+        say("%s", im->reader.splitter.message);
+    }
+    if (rc == -EIO && im->number > 0 && im->connection != NULL &&
+        im->reader.compression == READER_GZIP)
+        say("records were already imported from this stream; corrupt gzip data may have altered "
+            "them, so import an intact copy");
+    /* Whatever makes a CSV file unreadable as a whole is resolved by an option. */
+    bool usage = rc == -EINVAL && format_is_csv(im->options->splitter.format);
+    im->exit = exit_worse(im->exit, usage ? EXIT_USAGE : EXIT_OTHER);
+}
+
+/* One record more at hand: true. False: there is none for now, or no more. */
+static bool take_record(struct import *im)
+{
+    while (!im->stopping) {
+        int rc = format_reader_next(&im->reader, &im->record);
+        if (rc == -EAGAIN) {
+            im->polling = true;
+            uv_poll_start(&im->poll, UV_READABLE, readable_cb);
+            return false;
+        }
+        if (rc >= 0) {
+            im->have_record = rc == 1;
+            im->read_end = rc == 0;
+            if (rc == 1 && im->counts.records == 0 &&
+                im->reader.splitter.json_position == JSON_IN_SEQUENCE)
+                im->first_wraps_array = json_text_wraps_array(
+                    (struct json_text){im->record.value, im->record.value + im->record.value_len});
+            return im->have_record;
+        }
+        count_bad_input(im, rc);
+    }
+    return false;
+}
+
+static void pace_cb(uv_timer_t *timer)
+{
+    advance(timer->data);
+}
+
+static void finish(struct import *im)
+{
+    im->counts.seconds = seconds_now() - im->begun;
+    im->finished = true;
+    uv_close((uv_handle_t *)&im->pace, NULL);
+    close_source(im);
+    if (im->looked_ahead && !im->stopping && im->number != im->expected) {
+        say("%s changed while it was read: %llu records, %llu before; run the import again",
+            im->options->splitter.source, (unsigned long long)im->number,
+            (unsigned long long)im->expected);
+        im->exit = exit_worse(im->exit, EXIT_OTHER);
+    }
+}
+
+static void advance(struct import *im)
+{
+    progress_draw(&im->progress, im->counts.stored + im->counts.skipped, im->read_bytes,
+                  im->read_bytes);
+    while (!im->stopping && !im->polling && !im->finished && im->under_way < BATCHES_MAX) {
+        if (!may_take(im)) {
+            uv_timer_start(&im->pace, pace_cb, PACE_MS, 0);
+            break;
+        }
+        if (!im->have_record && !take_record(im))
+            break;
+        if (im->barrier && im->under_way > 0)
+            break;
+        if (!place(im))
+            break;
+    }
+    bool read_out = im->read_end && !im->have_record;
+    /* Nothing under way: no reason to wait for a fuller batch. */
+    if (im->current != NULL && !im->stopping && (im->under_way == 0 || read_out))
+        send_current(im);
+    if (im->stopping) {
+        batch_destroy(im->current);
+        im->current = NULL;
+    }
+    if ((im->stopping || read_out) && im->under_way == 0 && im->current == NULL && !im->finished)
+        finish(im);
+}
+
+/* --- The whole -------------------------------------------------------------------------------- */
+
+/* Reads a regular file once before the import. This finds the last record of each key, so that
+ * repeated runs store the same records. It also finds a file that cannot be read at all. */
+static void look_ahead(struct import *im)
+{
+    const char *source = im->options->splitter.source;
+    int rc;
+    while ((rc = format_reader_next(&im->reader, &im->record)) != 0) {
+        if (rc == 1) {
+            seen_key(&im->seen, im->record.key, im->record.key_len)->number = im->expected++;
+        } else if (rc == -EIO || (rc == -EINVAL && im->expected == 0)) {
+            count_bad_input(im, rc);
+            say("nothing was imported");
+            return;
+        }
+    }
+    im->looked_ahead = true;
+    format_reader_fini(&im->reader);
+    start_reader(im);
+    if (lseek(im->options->fd, 0, SEEK_SET) != 0) {
+        say("can't go back to the start of %s: %s", source, strerror(errno));
+        im->exit = EXIT_OTHER;
+    }
+}
+
+static void store_records(struct import *im)
+{
+    struct connection *connection = im->connection;
+    progress_init(&im->progress, "import", im->options->size);
+    im->begun = im->pace_begun = im->progress.begun;
+    uv_timer_init(&connection->loop, &im->pace);
+    im->pace.data = im;
+    open_source(im);
+    connection_on_interrupt(connection, interrupted_cb, im);
+    advance(im);
+    connection_wait(connection, &im->finished);
+    connection_off_interrupt(connection);
+    progress_clear(&im->progress);
+    /* The handles' memory is theirs until they are closed. */
+    uv_run(&connection->loop, UV_RUN_NOWAIT);
+}
+
+static struct import *import_create(const struct import_options *options)
+{
+    struct import *im = must(calloc(1, sizeof *im));
+    im->options = options;
+    start_reader(im);
+    return im;
+}
+
+static void import_destroy(struct import *im)
+{
+    format_reader_fini(&im->reader);
+    seen_fini(&im->seen);
+    free(im);
+}
+
+/* Points out what is valid, but may not be what the file's author meant. */
+static void print_notes(const struct import *im)
+{
+    const struct splitter *s = &im->reader.splitter;
+    const char *source = s->options.source;
+    struct small_text count;
+    if (s->short_rows > 0 && !s->csv.allow_ragged)
+        say("%s: note: %s %s fewer columns than the first; each row is a record of its own", source,
+            human_count(s->short_rows, &count), s->short_rows == 1 ? "row has" : "rows have");
+    if (s->joined_rows > 0)
+        say("%s:%llu: note: in %s row%s, starting here, a quoted field spans lines that look like "
+            "complete rows; if its quotes are ordinary characters, give --no-quotes",
+            source, (unsigned long long)s->first_joined_line, human_count(s->joined_rows, &count),
+            plural(s->joined_rows));
+    if (s->repeated_headers > 0)
+        say("%s: note: skipped %s repeated header row%s", source,
+            human_count(s->repeated_headers, &count), plural(s->repeated_headers));
+    if (im->first_wraps_array && im->counts.records == 1)
+        say("%s: note: the whole file is one record; if the array in it holds the records, extract "
+            "the array first, for example with jq",
+            source);
+}
+
+/* Reports records that were merged or never found, fills in the result, and frees the import.
+ * Returns the exit code. */
+static int conclude(struct import *im, struct import_result *ret_result)
+{
+    struct splitter *s = &im->reader.splitter;
+    print_notes(im);
+    struct small_text count;
+    int code = im->exit;
+    if (im->counts.repeated > 0 && !im->options->allow_duplicates) {
+        say("%s: only the last record of each key is kept, which drops %s of them; choose a unique "
+            "key with --key, or accept this with --allow-duplicates",
+            s->options.source, human_count(im->counts.repeated, &count));
+        code = exit_worse(code, EXIT_OTHER);
+    }
+    if (code == 0 && im->counts.records == 0 && im->reader.offset > 0 &&
+        !splitter_saw_end_marker(s)) {
+        say("%s: the file is not empty, but it contains no records; %s", s->options.source,
+            s->header != NULL ? "if its only row is not a header, give --no-header"
+                              : "check the file and --format");
+        code = EXIT_OTHER;
+    }
+    ret_result->counts = im->counts;
+    ret_result->layout = (struct csv_layout){.dialect = s->csv,
+                                             .key_column = s->column,
+                                             .header = s->header,
+                                             .header_len = s->header_len};
+    s->header = NULL;
+    import_destroy(im);
+    return code;
+}
+
+int import_run(struct connection *connection, const struct import_options *options,
+               struct import_result *ret_result)
+{
+    struct import *im = import_create(options);
+    im->connection = connection;
+    if (options->regular)
+        look_ahead(im);
+    if (im->exit == 0 && options->create) {
+        int rc = connection_create(connection, options->collection);
+        if (rc != 0)
+            say("collection %s: %s", options->collection, kho_strerror(rc));
+        im->exit = exit_of(rc);
+    }
+    if (im->exit == 0)
+        store_records(im);
+    int code = conclude(im, ret_result);
+    /* After an outage the import has to be run again anyway. */
+    bool outage = code == EXIT_UNAVAILABLE || code == EXIT_IN_DOUBT;
+    if (format_is_csv(options->splitter.format) && !outage &&
+        ret_result->counts.stored + ret_result->counts.skipped > 0)
+        csv_layout_save(connection, options->collection, &ret_result->layout);
+    return code;
+}
+
+int import_dry_run(const struct import_options *options, struct import_result *ret_result)
+{
+    struct import *im = import_create(options);
+    double begun = seconds_now();
+    ret_result->key_count = 0;
+    while (take_record(im)) {
+        struct seen_entry *entry = seen_key(&im->seen, im->record.key, im->record.key_len);
+        if (entry->number != UINT64_MAX)
+            count_duplicate(im, "an earlier");
+        entry->number = im->counts.records++;
+        if (ret_result->key_count < IMPORT_PREVIEW_KEYS) {
+            size_t i = ret_result->key_count++;
+            memcpy(ret_result->keys[i].bytes, im->record.key, im->record.key_len);
+            ret_result->keys[i].len = im->record.key_len;
+            ret_result->keys[i].line = im->record.line;
+        }
+    }
+    im->counts.seconds = seconds_now() - begun;
+    return conclude(im, ret_result);
+}
+
+bool import_describe(const struct import_options *options)
+{
+    struct import_options as_lines = *options;
+    as_lines.splitter.format = &format_lines;
+    struct import *im = import_create(&as_lines);
+    const char *description = NULL;
+    int rc;
+    do
+        rc = format_reader_next(&im->reader, &im->record);
+    while (rc == 1 && im->record.value_len == 0);
+    if (rc == 1)
+        description = detect_other_text(NULL, im->record.value, im->record.value_len);
+    if (rc == -EIO)
+        say("%s", im->reader.splitter.message);
+    else if (description != NULL)
+        say("%s: the file appears to be %s", options->splitter.source, description);
+    import_destroy(im);
+    return rc == -EIO || description != NULL;
+}

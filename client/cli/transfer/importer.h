@@ -1,0 +1,64 @@
+/* import.h: the pipeline of `kho import`: a file read piece by piece, split into records, sent in
+ * batches, several under way at once. */
+#ifndef KHO_CLI_IMPORT_H
+#define KHO_CLI_IMPORT_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "client/cli/cluster/connect.h"
+#include "client/cli/transfer/csv_layout.h"
+#include "client/cli/transfer/format.h"
+#include "client/cli/util/progress.h"
+
+struct import_options {
+    const char *collection;
+    struct splitter_options splitter;
+    const char *encoding; /* as for format_reader_init */
+    int fd;
+    bool regular;          /* a file that can be read twice */
+    uint64_t size;         /* of a regular one */
+    uint64_t rate;         /* records a second; 0: as fast as it goes */
+    uint64_t batch;        /* records in a call */
+    bool store_all;        /* don't ask what is there already */
+    bool allow_duplicates; /* a repeated key is not an error */
+    bool create;           /* create the collection if it is missing */
+};
+
+struct import_counts {
+    uint64_t records; /* in the source, bad ones left out */
+    uint64_t stored;
+    uint64_t skipped;
+    uint64_t repeated; /* keys that come again later: the last record wins */
+    uint64_t failed;   /* bad records, and those that the cluster didn't take */
+    uint64_t bytes;    /* of values stored */
+    double seconds;
+};
+
+enum { IMPORT_PREVIEW_KEYS = 10 };
+
+struct import_result {
+    struct import_counts counts;
+    struct csv_layout layout; /* of a CSV or TSV file; the caller frees its header */
+    /* The first keys of a dry run. */
+    struct {
+        uint8_t bytes[FORMAT_KEY_MAX];
+        size_t len;
+        uint64_t line;
+    } keys[IMPORT_PREVIEW_KEYS];
+    size_t key_count;
+};
+
+/* Runs the import to its end. A regular file is read twice, and nothing is written if the first
+ * pass cannot decode it. Returns an exit code, after printing any errors. */
+int import_run(struct connection *connection, const struct import_options *options,
+               struct import_result *ret_result);
+
+/* Reads the whole file and reports what import_run would report about it, without a cluster.
+ * Returns an exit code. */
+int import_dry_run(const struct import_options *options, struct import_result *ret_result);
+
+/* Prints what a file of unknown format appears to be. Returns false if that is not known. */
+bool import_describe(const struct import_options *options);
+
+#endif

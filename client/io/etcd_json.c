@@ -1,0 +1,237 @@
+/* uv_etcd_json.c: see uv_etcd_json.h.
+ *
+ * It fails softly: what isn't JSON, or lacks what it must have, is KHO_EMALFORMED; an error that
+ * etcd names is told apart by its gRPC code: who isn't let in, or whose certificate isn't taken
+ * (KHO_EDENIED), all else is as if nobody had answered (KHO_EETCDAWAY), since it passes: no leader,
+ * a timeout, a token that expired.
+ */
+#include "client/io/etcd_json.h"
+
+#include <errno.h>
+#include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include <kho/error.h>
+
+enum { GRPC_INVALID = 3, GRPC_DENIED = 7, GRPC_UNAUTHENTICATED = 16 };
+
+/* --- Base64 (RFC 4648, section 4) ------------------------------------------------------------- */
+
+static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+
+static char *base64_encode(const uint8_t *from, size_t len)
+{
+    char *text = malloc((len + 2) / 3 * 4 + 1), *to = text;
+    if (text == NULL)
+        return NULL;
+    for (size_t i = 0; i < len; i += 3) {
+        uint32_t left = (uint32_t)kho_min(len - i, (size_t)3), bits = (uint32_t)from[i] << 16;
+        if (left > 1)
+            bits |= (uint32_t)from[i + 1] << 8;
+        if (left > 2)
+            bits |= from[i + 2];
+        *to++ = digits[bits >> 18];
+        *to++ = digits[bits >> 12 & 63];
+        *to++ = left > 1 ? digits[bits >> 6 & 63] : '=';
+        *to++ = left > 2 ? digits[bits & 63] : '=';
+    }
+    *to = '\0';
+    return text;
+}
+
+/* NULL: it isn't base64, or memory is out. */
+static uint8_t *base64_decode(const char *text, size_t *ret_len)
+{
+    size_t len = strlen(text), at = 0;
+    uint8_t *bytes = malloc(len / 4 * 3 + 1);
+    if (bytes == NULL || len % 4 != 0)
+        goto fail;
+    for (size_t i = 0; i < len; i += 4) {
+        uint32_t bits = 0, pad = 0;
+        for (size_t k = 0; k < 4; k++) {
+            char c = text[i + k];
+            const char *digit = strchr(digits, c);
+            bool padding = c == '=' && k >= 2 && i + 4 == len;
+            if (!padding && (digit == NULL || pad > 0))
+                goto fail;
+            pad += padding;
+            bits = bits << 6 | (padding ? 0 : (uint32_t)(digit - digits));
+        }
+        bytes[at++] = (uint8_t)(bits >> 16);
+        if (pad < 2)
+            bytes[at++] = (uint8_t)(bits >> 8);
+        if (pad < 1)
+            bytes[at++] = (uint8_t)bits;
+    }
+    *ret_len = at;
+    return bytes;
+fail:
+    free(bytes);
+    return NULL;
+}
+
+/* --- Requests --------------------------------------------------------------------------------- */
+
+/* Takes a NULL, as json_pack leaves it. */
+static char *dump(json_t *json)
+{
+    char *text = json != NULL ? json_dumps(json, JSON_COMPACT) : NULL;
+    json_decref(json);
+    return text;
+}
+
+char *etcd_json_request(const struct provider_op *op)
+{
+    char number[24];
+    char *key = base64_encode((const uint8_t *)op->key, strlen(op->key));
+    char *value = op->kind == PROVIDER_SWAP ? base64_encode(op->data, op->len) : NULL;
+    json_t *json = NULL;
+    snprintf(number, sizeof number, "%llu", (unsigned long long)op->revision);
+    if (key == NULL || (op->kind == PROVIDER_SWAP && value == NULL))
+        goto out;
+    if (op->kind == PROVIDER_GET)
+        json = json_pack("{s:s}", "key", key);
+    else if (op->kind == PROVIDER_WATCH)
+        json = json_pack("{s:{s:s, s:s}}", "create_request", "key", key, "start_revision", number);
+    else
+        json = json_pack("{s:[{s:s, s:s, s:s, s:s}], s:[{s:{s:s, s:s}}]}", "compare", "key", key,
+                         "target", "MOD", "result", "EQUAL", "mod_revision", number, "success",
+                         "request_put", "key", key, "value", value);
+out:
+    free(key);
+    free(value);
+    return dump(json);
+}
+
+const char *etcd_json_path(enum provider_kind kind)
+{
+    switch (kind) {
+    case PROVIDER_GET:
+        return "/v3/kv/range";
+    case PROVIDER_SWAP:
+        return "/v3/kv/txn";
+    default:
+        return "/v3/watch";
+    }
+}
+
+char *etcd_json_authenticate(const char *user, const char *password)
+{
+    return dump(json_pack("{s:s, s:s}", "name", user, "password", password));
+}
+
+/* --- Answers ---------------------------------------------------------------------------------- */
+
+/* A 64-bit number, in a text; 0 where it is left out or no number. */
+static uint64_t number_of(const json_t *object, const char *name)
+{
+    const char *text = json_string_value(json_object_get(object, name));
+    return text != NULL ? strtoull(text, NULL, 10) : 0;
+}
+
+static int code_of(const json_t *answer)
+{
+    const json_t *error = json_object_get(answer, "error");
+    const json_t *code = json_object_get(answer, "code");
+    if (json_is_object(error)) /* in a stream: {"error": {"grpc_code": 7, …}} */
+        code = json_object_get(error, "grpc_code");
+    return (int)json_integer_value(code);
+}
+
+static int error_of(long http, const json_t *answer)
+{
+    int code = code_of(answer);
+    if (http == 200 && json_object_get(answer, "error") == NULL)
+        return json_is_object(answer) ? 0 : KHO_EMALFORMED;
+    /* What it refuses for the certificate that came with it, it says in plain text. */
+    bool refused = code == GRPC_DENIED || code == GRPC_INVALID ||
+                   (answer == NULL && (http == 400 || http == 403));
+    return refused ? KHO_EDENIED : KHO_EETCDAWAY;
+}
+
+static json_t *parse(long http, const char *text, size_t len, int *ret_status)
+{
+    json_t *answer = json_loadb(text, len, 0, NULL);
+    *ret_status = error_of(http, answer);
+    return answer;
+}
+
+/* The header is in every good answer; the id of a cluster is never 0. */
+static int take_header(const json_t *answer, struct provider_report *report)
+{
+    const json_t *header = json_object_get(answer, "header");
+    report->etcd_id = number_of(header, "cluster_id");
+    report->now = number_of(header, "revision");
+    return report->etcd_id != 0 ? 0 : KHO_EMALFORMED;
+}
+
+static int take_value(const json_t *kv, struct provider_report *report, uint8_t **ret_value)
+{
+    const char *text = json_string_value(json_object_get(kv, "value"));
+    report->revision = number_of(kv, "mod_revision");
+    if (report->revision == 0)
+        return KHO_EMALFORMED;
+    *ret_value = base64_decode(text != NULL ? text : "", &report->len);
+    report->value = *ret_value;
+    return *ret_value != NULL ? 0 : KHO_EMALFORMED;
+}
+
+static int take_watched(const json_t *answer, struct provider_report *report, uint8_t **ret_value,
+                        bool *ret_ended)
+{
+    const json_t *result = json_object_get(answer, "result");
+    const json_t *events = json_object_get(result, "events");
+    size_t count = json_array_size(events);
+    int status = take_header(result, report);
+    *ret_ended = json_is_true(json_object_get(result, "canceled"));
+    if (*ret_ended)
+        return number_of(result, "compact_revision") > 0 ? KHO_ESTALE : KHO_EETCDAWAY;
+    if (status != 0 || count == 0)
+        return status;
+    return take_value(json_object_get(json_array_get(events, count - 1), "kv"), report, ret_value);
+}
+
+void etcd_json_answer(enum provider_kind kind, long http, const char *text, size_t len,
+                      struct provider_report *ret_report, uint8_t **ret_value, bool *ret_ended)
+{
+    int status;
+    json_t *answer = parse(http, text, len, &status);
+    *ret_report = (struct provider_report){0};
+    *ret_value = NULL;
+    *ret_ended = false;
+    if (status == 0 && kind == PROVIDER_WATCH) {
+        status = take_watched(answer, ret_report, ret_value, ret_ended);
+    } else if (status == 0) {
+        const json_t *kvs = json_object_get(answer, "kvs");
+        status = take_header(answer, ret_report);
+        ret_report->swapped = json_is_true(json_object_get(answer, "succeeded"));
+        if (status == 0 && kind == PROVIDER_GET && json_array_size(kvs) > 0)
+            status = take_value(json_array_get(kvs, 0), ret_report, ret_value);
+    }
+    ret_report->status = status;
+    json_decref(answer);
+}
+
+char *etcd_json_token(long http, const char *text, size_t len, int *ret_status)
+{
+    json_t *answer = parse(http, text, len, ret_status);
+    const char *token = json_string_value(json_object_get(answer, "token"));
+    char *copy = token != NULL ? strdup(token) : NULL;
+    if (*ret_status == 0 && copy == NULL)
+        *ret_status = token != NULL ? -ENOMEM : KHO_EMALFORMED;
+    json_decref(answer);
+    return copy;
+}
+
+/* After each change of a user or a role etcd refuses signed tokens from before it, as invalid. */
+bool etcd_json_token_gone(long http, const char *text, size_t len)
+{
+    static const char old[] = "revision of auth store is old";
+    int status;
+    json_t *answer = parse(http, text, len, &status);
+    bool gone = status != 0 && (code_of(answer) == GRPC_UNAUTHENTICATED ||
+                                (len > 0 && memmem(text, len, old, sizeof old - 1) != NULL));
+    json_decref(answer);
+    return gone;
+}

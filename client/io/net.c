@@ -1,0 +1,846 @@
+/* uv_net.c: the connections of a core, and its turns, on a libuv loop.
+ *
+ * It owns sockets, look-ups and hooks. The happy path: a CONNECT op resolves its host (numeric ones
+ * at once, others in libuv's pool), connects to the first address that accepts and ends; SEND ops
+ * of one connection are gathered and leave in one sendmsg; what the socket doesn't take waits until
+ * it is writable; received bytes go to the core from one buffer; CLOSE ends what is in flight, then
+ * itself.
+ *
+ * If a host has several addresses, the next one is tried as soon as an attempt fails or has been
+ * pending for 250 ms, while the earlier attempts continue (RFC 8305). The address that won is tried
+ * first next time, unless its connection was closed before the peer had sent anything.
+ *
+ * Sockets are polled (uv_poll_t) rather than wrapped in uv_tcp_t, since libuv's writes raise
+ * SIGPIPE when a node dies, and a library must not depend on the program's signal dispositions.
+ *
+ * How it fails: a look-up ends its op with KHO_ERESOLVE or KHO_ERESOLVER, a connect with -errno; a
+ * send that fails ends with -errno those queued behind it; a connection that breaks is reported
+ * once and stays, silent, until the core closes it. */
+#include "client/io/net.h"
+
+#include <errno.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <proto/address.h>
+
+enum {
+    RECEIVE_BYTES = 256 << 10,
+    RECEIVES_PER_EVENT = 4, /* then others have their turn; the poll is level-triggered */
+    SEND_VECTORS = 64,
+    ADDRESSES_MAX = 8,
+    CONNS_MAX = 1 << 20,
+    ATTEMPT_DELAY_NS = 250000000, /* the Connection Attempt Delay of RFC 8305 */
+    SLOW_POLL_NS = 50000000,
+    TICKS_PUT_OFF_MAX = 3,
+    ROUNDS_PER_TURN = 8 /* then the loop polls without waiting and the next turn goes on */
+};
+
+/* How long the answer of a look-up stands: longer than the core waits between two tries. */
+#define ANSWER_NS UINT64_C(5000000000)
+
+/* One attempt to reach a peer, then the connection to it. Outlives its conn until libuv has let go.
+ */
+struct sock {
+    uv_poll_t poll;
+    struct net *net;
+    struct conn *conn; /* NULL once closed */
+    int fd;
+    unsigned address; /* its index in conn->addresses */
+};
+
+/* The look-up of a host. It may take longer than the core waits for a connection (5 s a name server
+ * that is dead), so it doesn't end with one: whoever tries again waits for the same look-up, or
+ * finds its answer. An expired answer is kept, and is used if no name server responds. */
+struct lookup {
+    uv_getaddrinfo_t request;
+    struct net *net;
+    struct queue link;                                /* in net->lookups */
+    struct queue waiting;                             /* of conn, by looking */
+    uint64_t ended_ns;                                /* 0: it runs */
+    struct sockaddr_storage addresses[ADDRESSES_MAX]; /* without a port */
+    unsigned address_count;
+    unsigned first; /* the address to try first, modulo address_count */
+    char host[];
+};
+
+struct conn {
+    struct net *net;
+    int32_t handle;
+    struct client_op *connect; /* until it is connected */
+    struct queue looking;      /* in its look-up's waiting, or alone */
+    struct sock *sock;         /* once it is connected */
+    struct lookup *lookup;     /* NULL for a numeric host */
+    struct sockaddr_storage addresses[ADDRESSES_MAX];
+    struct sock *attempts[ADDRESSES_MAX]; /* pending, by address */
+    unsigned address_count, address_next;
+    unsigned rotation;   /* the index of addresses[0] in the look-up */
+    struct queue racing; /* in net->racing while another address waits for its turn, or alone */
+    int error;           /* the most telling failure of an attempt */
+    bool heard;          /* the peer has sent something */
+    struct queue sends;  /* of client_op */
+    struct queue unsent; /* in net->unsent */
+    uint32_t sent;       /* of the first send */
+    int events;
+    bool broken;
+};
+
+/* --- Ops that ended -------------------------------------------------------------------------- */
+
+static void op_end(struct net *net, struct client_op *op, int result)
+{
+    op->result = result;
+    queue_push(&net->ended, &op->link);
+    net->due = true;
+}
+
+static void sends_end(struct conn *conn, int result)
+{
+    struct queue *link;
+    while ((link = queue_pop(&conn->sends)) != NULL)
+        op_end(conn->net, KHO_CONTAINER_OF(link, struct client_op, link), result);
+    conn->sent = 0;
+}
+
+/* --- Sockets --------------------------------------------------------------------------------- */
+
+static void sock_closed(uv_handle_t *handle)
+{
+    struct sock *sock = handle->data;
+    struct net *net = sock->net;
+    net->live--;
+    api_release(&net->heap, sock);
+}
+
+static void sock_close(struct sock *sock)
+{
+    sock->conn->attempts[sock->address] = NULL;
+    sock->conn = NULL;
+    uv_poll_stop(&sock->poll);
+    uv_close((uv_handle_t *)&sock->poll, sock_closed);
+    close(sock->fd);
+}
+
+static void conn_stop_attempts(struct conn *conn)
+{
+    for (unsigned i = 0; i < conn->address_next; i++)
+        if (conn->attempts[i] != NULL)
+            sock_close(conn->attempts[i]);
+    queue_remove(&conn->racing);
+}
+
+static void conn_free(struct conn *conn)
+{
+    struct net *net = conn->net;
+    net->conns[conn->handle] = NULL;
+    if (conn->sock != NULL)
+        sock_close(conn->sock);
+    conn_stop_attempts(conn);
+    queue_remove(&conn->looking);
+    queue_remove(&conn->unsent);
+    api_release(&net->heap, conn);
+}
+
+/* Ends a connect that failed; the handle is free again, closing it is no error. */
+static void conn_fail(struct conn *conn, int error)
+{
+    op_end(conn->net, conn->connect, error);
+    sends_end(conn, error);
+    conn_free(conn);
+}
+
+static void on_poll(uv_poll_t *poll, int status, int events);
+
+static void conn_watch(struct conn *conn, int events)
+{
+    if (events == conn->events)
+        return;
+    conn->events = events;
+    if (events == 0)
+        uv_poll_stop(&conn->sock->poll);
+    else
+        uv_poll_start(&conn->sock->poll, events, on_poll);
+}
+
+/* The peer is gone: tells the core, once. */
+static void conn_broke(struct conn *conn, int error)
+{
+    struct net *net = conn->net;
+    conn->broken = true;
+    conn_watch(conn, 0);
+    sends_end(conn, error);
+    net->core->disconnected(net->owner, conn->handle, error, api_now());
+    net->due = true;
+}
+
+static int sock_open(struct conn *conn, unsigned index)
+{
+    const struct sockaddr *address = (const void *)&conn->addresses[index];
+    struct net *net = conn->net;
+    int one = 1, error;
+    struct sock *sock = api_allocate_zeroed(&net->heap, sizeof *sock);
+    if (sock == NULL)
+        return -ENOMEM;
+    sock->fd = socket(address->sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (sock->fd < 0) {
+        error = -errno;
+        goto out_free;
+    }
+    setsockopt(sock->fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
+    setsockopt(sock->fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof one);
+    socklen_t len =
+        address->sa_family == AF_INET6 ? sizeof(struct sockaddr_in6) : sizeof(struct sockaddr_in);
+    if (connect(sock->fd, address, len) != 0 && errno != EINPROGRESS && errno != EINTR) {
+        error = -errno;
+        goto out_close;
+    }
+    error = uv_poll_init(net->loop, &sock->poll, sock->fd);
+    if (error != 0)
+        goto out_close;
+    sock->poll.data = sock;
+    sock->net = net;
+    sock->conn = conn;
+    sock->address = index;
+    conn->attempts[index] = sock;
+    net->live++;
+    uv_unref((uv_handle_t *)&sock->poll);
+    uv_poll_start(&sock->poll, UV_WRITABLE, on_poll);
+    return 0;
+out_close:
+    close(sock->fd);
+out_free:
+    api_release(&net->heap, sock);
+    return error;
+}
+
+/* Records why an attempt failed. That this machine lacks one IP version says less than any other
+ * failure, so such an error never replaces another one. */
+static void conn_note(struct conn *conn, int error)
+{
+    bool unusable = error == -ENETUNREACH || error == -EADDRNOTAVAIL || error == -EAFNOSUPPORT;
+    if (conn->error == 0 || !unusable)
+        conn->error = error;
+}
+
+/* Starts an attempt at the next address. Fails the connection if none is left and none is pending.
+ */
+static void conn_try(struct conn *conn)
+{
+    queue_remove(&conn->racing);
+    while (conn->address_next < conn->address_count) {
+        int error = sock_open(conn, conn->address_next++);
+        if (error != 0) {
+            conn_note(conn, error);
+            continue;
+        }
+        conn->connect->attempt_ns = api_now().mono_ns;
+        if (conn->address_next < conn->address_count)
+            queue_push(&conn->net->racing, &conn->racing);
+        conn->net->due = true; /* The next turn sets the timer. */
+        return;
+    }
+    for (unsigned i = 0; i < conn->address_count; i++)
+        if (conn->attempts[i] != NULL)
+            return;
+    conn_fail(conn, conn->error);
+}
+
+/* Starts to connect, once the addresses are known. */
+static void conn_begin(struct conn *conn)
+{
+    conn->connect->loopback = true;
+    for (unsigned i = 0; i < conn->address_count; i++)
+        if (address_scope_socket((const void *)&conn->addresses[i]) != ADDRESS_LOOPBACK)
+            conn->connect->loopback = false;
+    conn_try(conn);
+}
+
+/* --- Sending and receiving ------------------------------------------------------------------- */
+
+static size_t conn_gather(struct conn *conn, struct iovec *vectors)
+{
+    size_t count = 0, skip = conn->sent;
+    QUEUE_FOREACH (link, &conn->sends) {
+        const struct client_op *op = KHO_CONTAINER_OF(link, struct client_op, link);
+        if (count == SEND_VECTORS)
+            break;
+        /* sendmsg only reads it; its struct serves receiving, too, and so lacks the const. */
+        const uint8_t *from = op->data + skip;
+        memcpy(&vectors[count].iov_base, &from, sizeof from);
+        vectors[count++].iov_len = op->len - skip;
+        skip = 0;
+    }
+    return count;
+}
+
+static void conn_sent(struct conn *conn, size_t bytes)
+{
+    while (!queue_empty(&conn->sends)) {
+        struct client_op *op = KHO_CONTAINER_OF(conn->sends.next, struct client_op, link);
+        size_t left = op->len - conn->sent;
+        if (bytes < left) {
+            conn->sent += (uint32_t)bytes;
+            return;
+        }
+        bytes -= left;
+        conn->sent = 0;
+        queue_remove(&op->link);
+        op_end(conn->net, op, 0);
+    }
+}
+
+static void conn_flush(struct conn *conn)
+{
+    struct iovec vectors[SEND_VECTORS];
+    while (!queue_empty(&conn->sends)) {
+        struct msghdr message = {.msg_iov = vectors};
+        message.msg_iovlen = conn_gather(conn, vectors);
+        ssize_t n = sendmsg(conn->sock->fd, &message, MSG_NOSIGNAL | MSG_DONTWAIT);
+        if (n >= 0) {
+            conn_sent(conn, (size_t)n);
+        } else if (errno == EAGAIN || errno == EWOULDBLOCK) {
+            conn_watch(conn, UV_READABLE | UV_WRITABLE);
+            return;
+        } else if (errno != EINTR) {
+            /* The reading side has the cause, and reports it. */
+            sends_end(conn, -errno);
+        }
+    }
+    conn_watch(conn, UV_READABLE);
+}
+
+static void conn_receive(struct conn *conn, unsigned times)
+{
+    struct net *net = conn->net;
+    while (times-- > 0) {
+        ssize_t n = recv(conn->sock->fd, net->buffer, RECEIVE_BYTES, MSG_DONTWAIT);
+        if (n > 0) {
+            conn->heard = true;
+            net->core->received(net->owner, conn->handle, net->buffer, (size_t)n, api_now());
+            net->due = true;
+            if (n < RECEIVE_BYTES)
+                return;
+        } else if (n == 0) {
+            conn_broke(conn, -ECONNRESET);
+            return;
+        } else if (errno == EAGAIN || errno == EWOULDBLOCK) {
+            return;
+        } else if (errno != EINTR) {
+            conn_broke(conn, -errno);
+            return;
+        }
+    }
+}
+
+static int sock_error(const struct sock *sock)
+{
+    int error = 0;
+    socklen_t len = sizeof error;
+    if (getsockopt(sock->fd, SOL_SOCKET, SO_ERROR, &error, &len) != 0)
+        return -errno;
+    return -error;
+}
+
+static void conn_connected(struct conn *conn, struct sock *sock)
+{
+    int error = sock_error(sock);
+    if (error != 0) {
+        sock_close(sock);
+        conn_note(conn, error);
+        conn_try(conn);
+        return;
+    }
+    conn->attempts[sock->address] = NULL;
+    conn_stop_attempts(conn);
+    conn->sock = sock;
+    conn->events = UV_WRITABLE;
+    if (conn->lookup != NULL)
+        conn->lookup->first = conn->rotation + sock->address;
+    op_end(conn->net, conn->connect, 0);
+    conn->connect = NULL;
+    conn_flush(conn);
+}
+
+/* libuv reports POLLERR as a bad descriptor and stops to poll; the socket knows the cause, and may
+ * hold a node's last words. */
+static void conn_poll_failed(struct conn *conn, int status)
+{
+    conn->events = 0;
+    conn_receive(conn, RECEIVES_PER_EVENT);
+    if (conn->broken)
+        return;
+    int error = sock_error(conn->sock);
+    conn_broke(conn, error != 0 ? error : status);
+}
+
+static void on_poll(uv_poll_t *poll, int status, int events)
+{
+    struct sock *sock = poll->data;
+    struct conn *conn = sock->conn;
+    if (conn == NULL)
+        return;
+    if (conn->connect != NULL) {
+        conn_connected(conn, sock);
+        return;
+    }
+    if (status < 0) {
+        conn_poll_failed(conn, status);
+        return;
+    }
+    if ((events & UV_READABLE) != 0)
+        conn_receive(conn, RECEIVES_PER_EVENT);
+    if ((events & UV_WRITABLE) != 0 && !conn->broken)
+        conn_flush(conn);
+}
+
+/* --- Look-ups -------------------------------------------------------------------------------- */
+
+static bool address_numeric(const char *host, uint16_t port, struct sockaddr_storage *ret)
+{
+    struct sockaddr_in v4;
+    struct sockaddr_in6 v6;
+    if (uv_ip4_addr(host, port, &v4) == 0)
+        memcpy(ret, &v4, sizeof v4);
+    else if (strchr(host, '%') == NULL && uv_ip6_addr(host, port, &v6) == 0)
+        memcpy(ret, &v6, sizeof v6);
+    else
+        return false;
+    return true;
+}
+
+static void lookup_free(struct lookup *lookup)
+{
+    queue_remove(&lookup->link);
+    api_release(&lookup->net->heap, lookup);
+}
+
+static const struct addrinfo *lookup_next(const struct addrinfo *info, int family)
+{
+    while (info != NULL && info->ai_family != family)
+        info = info->ai_next;
+    return info;
+}
+
+/* Stores the addresses, alternating between the IP versions and beginning with the version that the
+ * resolver prefers (RFC 8305, section 4). */
+static void lookup_keep(struct lookup *lookup, const struct addrinfo *info)
+{
+    const struct addrinfo *next[2] = {lookup_next(info, AF_INET), lookup_next(info, AF_INET6)};
+    unsigned turn = info != NULL && info == next[1];
+    lookup->address_count = 0;
+    for (; (next[0] != NULL || next[1] != NULL) && lookup->address_count < ADDRESSES_MAX;
+         turn ^= 1) {
+        info = next[turn];
+        if (info == NULL)
+            continue;
+        memcpy(&lookup->addresses[lookup->address_count++], info->ai_addr, info->ai_addrlen);
+        next[turn] = lookup_next(info->ai_next, info->ai_family);
+    }
+}
+
+/* Connects to the addresses of conn->lookup, or fails with `error` if it has none. */
+static void conn_resolved(struct conn *conn, int error)
+{
+    const struct lookup *lookup = conn->lookup;
+    uint16_t port = htons(conn->connect->port);
+    conn->connect->attempt_ns = api_now().mono_ns;
+    if (lookup->address_count == 0) {
+        conn_fail(conn, error);
+        return;
+    }
+    conn->address_count = lookup->address_count;
+    conn->rotation = lookup->first % lookup->address_count;
+    for (unsigned i = 0; i < lookup->address_count; i++) {
+        struct sockaddr_storage *address = &conn->addresses[i];
+        *address = lookup->addresses[(conn->rotation + i) % lookup->address_count];
+        if (address->ss_family == AF_INET)
+            memcpy((char *)address + offsetof(struct sockaddr_in, sin_port), &port, sizeof port);
+        else
+            memcpy((char *)address + offsetof(struct sockaddr_in6, sin6_port), &port, sizeof port);
+    }
+    conn_begin(conn);
+}
+
+/* Translates the status of a look-up that returned no address. */
+static int lookup_error(int status)
+{
+    switch (status) {
+    case UV_EAI_MEMORY:
+    case UV_ENOMEM:
+        return -ENOMEM;
+    case UV_EMFILE:
+    case UV_ENFILE:
+        return status;
+    case 0:
+    case UV_EAI_NONAME:
+    case UV_EAI_NODATA:
+    case UV_EAI_ADDRFAMILY:
+    case UV_EINVAL:
+        return KHO_ERESOLVE;
+    default:
+        return KHO_ERESOLVER;
+    }
+}
+
+static void on_lookup(uv_getaddrinfo_t *request, int status, struct addrinfo *info)
+{
+    struct lookup *lookup = request->data;
+    struct queue *link;
+    int error = lookup_error(status);
+    lookup->net->live--;
+    lookup->ended_ns = api_now().mono_ns;
+    /* The previous addresses stay valid unless the resolver has a definite answer. */
+    if (status == 0 || error == KHO_ERESOLVE)
+        lookup_keep(lookup, status == 0 ? info : NULL);
+    uv_freeaddrinfo(info);
+    while ((link = queue_pop(&lookup->waiting)) != NULL)
+        conn_resolved(KHO_CONTAINER_OF(link, struct conn, looking), error);
+    if (lookup->net->closing)
+        lookup_free(lookup);
+}
+
+/* Returns the look-up of the host, which is created if there is none, or NULL without memory. */
+static struct lookup *lookup_get(struct net *net, const char *host)
+{
+    QUEUE_FOREACH (link, &net->lookups) {
+        struct lookup *lookup = KHO_CONTAINER_OF(link, struct lookup, link);
+        if (strcmp(lookup->host, host) == 0)
+            return lookup;
+    }
+    size_t len = strlen(host) + 1;
+    struct lookup *lookup = api_allocate_zeroed(&net->heap, sizeof *lookup + len);
+    if (lookup == NULL)
+        return NULL;
+    memcpy(lookup->host, host, len);
+    lookup->request.data = lookup;
+    lookup->net = net;
+    lookup->ended_ns = 1; /* It is not running, and it has no addresses. */
+    queue_init(&lookup->waiting);
+    queue_push(&net->lookups, &lookup->link);
+    return lookup;
+}
+
+static void conn_look_up(struct conn *conn, const char *host)
+{
+    struct net *net = conn->net;
+    struct lookup *lookup = lookup_get(net, host);
+    if (lookup == NULL) {
+        conn_fail(conn, -ENOMEM);
+        return;
+    }
+    conn->lookup = lookup;
+    if (lookup->ended_ns != 0) {
+        const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
+        bool fresh = lookup->address_count > 0 && api_now().mono_ns - lookup->ended_ns < ANSWER_NS;
+        int status =
+            fresh ? 0 : uv_getaddrinfo(net->loop, &lookup->request, on_lookup, host, NULL, &hints);
+        if (fresh || status != 0) {
+            conn_resolved(conn, lookup_error(status));
+            return;
+        }
+        lookup->ended_ns = 0;
+        net->live++;
+    }
+    conn->connect->attempt_ns = UINT64_MAX;
+    queue_push(&lookup->waiting, &conn->looking);
+}
+
+/* --- Ops ------------------------------------------------------------------------------------- */
+
+static struct conn *conn_find(const struct net *net, int32_t handle)
+{
+    return handle >= 0 && (uint32_t)handle < net->conn_max ? net->conns[handle] : NULL;
+}
+
+static int conns_grow(struct net *net, int32_t handle)
+{
+    if ((uint32_t)handle < net->conn_max)
+        return 0;
+    uint32_t max = net->conn_max == 0 ? 16 : net->conn_max;
+    while (max <= (uint32_t)handle)
+        max *= 2;
+    struct conn **conns = api_allocate_zeroed(&net->heap, max * sizeof(void *));
+    if (conns == NULL)
+        return -ENOMEM;
+    if (net->conn_max > 0)
+        memcpy(conns, net->conns, net->conn_max * sizeof(void *));
+    api_release(&net->heap, net->conns);
+    net->conns = conns;
+    net->conn_max = max;
+    return 0;
+}
+
+static void op_connect(struct net *net, struct client_op *op)
+{
+    KHO_ASSERT(op->conn >= 0 && op->conn < CONNS_MAX);
+    struct conn *conn = NULL;
+    int error = conns_grow(net, op->conn);
+    if (error == 0) {
+        KHO_ASSERT(net->conns[op->conn] == NULL);
+        conn = api_allocate_zeroed(&net->heap, sizeof *conn);
+    }
+    if (conn == NULL) {
+        op_end(net, op, -ENOMEM);
+        return;
+    }
+    conn->net = net;
+    conn->handle = op->conn;
+    conn->connect = op;
+    queue_init(&conn->sends);
+    queue_init(&conn->looking);
+    queue_init(&conn->racing);
+    op->loopback = false;
+    queue_init(&conn->unsent);
+    net->conns[op->conn] = conn;
+    if (address_numeric(op->host, op->port, &conn->addresses[0])) {
+        conn->address_count = 1;
+        conn_begin(conn);
+        return;
+    }
+    conn_look_up(conn, op->host);
+}
+
+static void op_send(struct net *net, struct client_op *op)
+{
+    struct conn *conn = conn_find(net, op->conn);
+    if (conn == NULL || conn->broken) {
+        op_end(net, op, -ENOTCONN);
+        return;
+    }
+    queue_push(&conn->sends, &op->link);
+    if (queue_empty(&conn->unsent))
+        queue_push(&net->unsent, &conn->unsent);
+}
+
+static void op_close(struct net *net, struct client_op *op)
+{
+    struct conn *conn = conn_find(net, op->conn);
+    if (conn != NULL) {
+        if (conn->connect != NULL)
+            op_end(net, conn->connect, -ECANCELED);
+        else if (conn->lookup != NULL && !conn->heard)
+            conn->lookup->first = conn->rotation + conn->sock->address + 1;
+        sends_end(conn, -ECANCELED);
+        conn_free(conn);
+    }
+    op_end(net, op, 0);
+}
+
+static void net_carry_out(struct net *net)
+{
+    struct client_op *op;
+    while ((op = net->core->next_op(net->owner)) != NULL) {
+        queue_init(&op->link);
+        if (op->kind == CLIENT_OP_CONNECT)
+            op_connect(net, op);
+        else if (op->kind == CLIENT_OP_SEND)
+            op_send(net, op);
+        else
+            op_close(net, op);
+    }
+    struct queue *link;
+    while ((link = queue_pop(&net->unsent)) != NULL) {
+        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, unsent);
+        bool ready = conn->connect == NULL && (conn->events & UV_WRITABLE) == 0;
+        if (ready && !conn->broken)
+            conn_flush(conn);
+    }
+}
+
+/* --- Turns ----------------------------------------------------------------------------------- */
+
+static void on_timer(uv_timer_t *timer)
+{
+    struct net *net = timer->data;
+    net->timer_ms = 0;
+    net->due = true;
+}
+
+/* Returns when the first connection in net->racing tries its next address, or UINT64_MAX. */
+static uint64_t net_next_attempt_ns(const struct net *net)
+{
+    if (queue_empty(&net->racing))
+        return UINT64_MAX;
+    const struct conn *conn = KHO_CONTAINER_OF(net->racing.next, struct conn, racing);
+    return conn->connect->attempt_ns + ATTEMPT_DELAY_NS;
+}
+
+static void net_set_timer(struct net *net)
+{
+    uint64_t deadline = net->core->deadline(net->owner);
+    deadline = kho_min(deadline, net_next_attempt_ns(net));
+    if (deadline == UINT64_MAX) {
+        uv_timer_stop(&net->timer);
+        net->timer_ms = 0;
+        return;
+    }
+    /* libuv's clock is the same monotonic one, in milliseconds, as of the iteration's start. */
+    uint64_t at = deadline / 1000000u + 1, now = uv_now(net->loop);
+    at = kho_max(at, now + 1);
+    if (at == net->timer_ms)
+        return;
+    net->timer_ms = at;
+    uv_timer_start(&net->timer, on_timer, at - now, 0);
+}
+
+static void on_idle(uv_idle_t *idle)
+{
+    (void)idle;
+}
+
+/* Whether deadlines may be judged: what has arrived in time must not be late because the loop was
+ * busy. So only after a poll, and if taking what it brought was slow, after another one, since more
+ * may have come meanwhile; but not for ever. */
+static bool net_may_tick(struct net *net, bool after_poll, struct kho_now now)
+{
+    if (!after_poll || now.mono_ns < net->core->deadline(net->owner))
+        return false;
+    if (now.mono_ns - net->polled_ns > SLOW_POLL_NS && net->ticks_put_off < TICKS_PUT_OFF_MAX) {
+        net->ticks_put_off++;
+        net->due = true;
+        return false;
+    }
+    net->ticks_put_off = 0;
+    return true;
+}
+
+static void net_round(struct net *net, bool after_poll)
+{
+    struct queue ended, *link;
+    struct kho_now now = api_now();
+    while (net_next_attempt_ns(net) <= now.mono_ns)
+        conn_try(KHO_CONTAINER_OF(net->racing.next, struct conn, racing));
+    queue_init(&ended);
+    queue_append_all(&ended, &net->ended);
+    while ((link = queue_pop(&ended)) != NULL)
+        net->core->completed(net->owner, KHO_CONTAINER_OF(link, struct client_op, link), now);
+    if (net_may_tick(net, after_poll, now))
+        net->core->tick(net->owner, now);
+    net->core->step_end(net->owner, now);
+    net_carry_out(net);
+    net->core->deliver(net->owner);
+}
+
+/* True when there was one. */
+static bool net_turn(struct net *net, bool after_poll)
+{
+    if (net->in_turn || net->closing || !net->due)
+        return false;
+    net->in_turn = true;
+    for (unsigned i = 0; i < ROUNDS_PER_TURN && net->due && !net->closing; i++) {
+        net->due = false;
+        net_round(net, after_poll && i == 0);
+    }
+    net->in_turn = false;
+    if (!net->closing)
+        net_set_timer(net);
+    return true;
+}
+
+/* --- Beginning and end ----------------------------------------------------------------------- */
+
+static void on_hook_closed(uv_handle_t *handle)
+{
+    struct net *net = handle->data;
+    if (--net->hooks == 0)
+        net->closed(net->owner);
+}
+
+static void net_hooks_close(struct net *net)
+{
+    if (net->hooks != 4 || uv_is_closing((uv_handle_t *)&net->prepare))
+        return;
+    uv_close((uv_handle_t *)&net->timer, on_hook_closed);
+    uv_close((uv_handle_t *)&net->prepare, on_hook_closed);
+    uv_close((uv_handle_t *)&net->check, on_hook_closed);
+    uv_close((uv_handle_t *)&net->idle, on_hook_closed);
+}
+
+/* An active idle hook keeps the poll from waiting: where something is left to do, and after a turn
+ * before the poll, since whoever runs the loop once for a callback must not wait after he got it.
+ */
+static void net_hook(struct net *net, bool after_poll)
+{
+    bool turned = net_turn(net, after_poll);
+    if (net->closing) {
+        if (net->live == 0)
+            net_hooks_close(net);
+        return;
+    }
+    /* A deadline that has passed waits for the turn after the poll. */
+    net->polled_ns = api_now().mono_ns;
+    if (!after_poll && net->polled_ns >= net->core->deadline(net->owner))
+        net->due = true;
+    if (net->due || (turned && !after_poll))
+        uv_idle_start(&net->idle, on_idle);
+    else
+        uv_idle_stop(&net->idle);
+}
+
+static void on_prepare(uv_prepare_t *prepare)
+{
+    net_hook(prepare->data, false);
+}
+
+static void on_check(uv_check_t *check)
+{
+    net_hook(check->data, true);
+}
+
+int net_init(struct net *net, uv_loop_t *loop, const struct kho_heap *heap,
+             const struct net_core *core, void *owner)
+{
+    *net = (struct net){.loop = loop, .heap = *heap, .core = core, .owner = owner};
+    queue_init(&net->unsent);
+    queue_init(&net->ended);
+    queue_init(&net->lookups);
+    queue_init(&net->racing);
+    net->buffer = api_allocate(heap, RECEIVE_BYTES);
+    return net->buffer == NULL ? -ENOMEM : 0;
+}
+
+void net_fini(struct net *net)
+{
+    if (net->buffer == NULL)
+        return;
+    api_release(&net->heap, net->conns);
+    api_release(&net->heap, net->buffer);
+    net->buffer = NULL;
+}
+
+void net_start(struct net *net)
+{
+    uv_timer_init(net->loop, &net->timer);
+    uv_prepare_init(net->loop, &net->prepare);
+    uv_check_init(net->loop, &net->check);
+    uv_idle_init(net->loop, &net->idle);
+    net->timer.data = net->prepare.data = net->check.data = net->idle.data = net;
+    uv_prepare_start(&net->prepare, on_prepare);
+    uv_check_start(&net->check, on_check);
+    uv_unref((uv_handle_t *)&net->timer);
+    uv_unref((uv_handle_t *)&net->check);
+    uv_unref((uv_handle_t *)&net->idle);
+    net->hooks = 4;
+    net->due = true;
+}
+
+void net_close(struct net *net, void (*closed)(void *owner))
+{
+    net->closing = true;
+    net->closed = closed;
+    for (uint32_t i = 0; i < net->conn_max; i++)
+        if (net->conns[i] != NULL)
+            conn_free(net->conns[i]);
+    QUEUE_FOREACH_SAFE (link, &net->lookups) {
+        struct lookup *lookup = KHO_CONTAINER_OF(link, struct lookup, link);
+        if (lookup->ended_ns != 0)
+            lookup_free(lookup);
+        else /* one that is being answered can't be stopped: it ends alone */
+            uv_cancel((uv_req_t *)&lookup->request);
+    }
+    queue_init(&net->ended);
+    uv_idle_stop(&net->idle);
+    uv_timer_stop(&net->timer);
+}

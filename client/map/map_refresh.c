@@ -1,0 +1,143 @@
+/* refresh.c: owns CLIENT_MAP_REFRESH, which fetches the latest committed map from its authority.
+ *
+ * Every node gets an empty PROBE, and etcd is read if it commits the changes. A node with a newer
+ * map refuses the PROBE and sends that map. The call then starts again, because the newer map may
+ * name another authority. It ends as soon as the authority shows that it has nothing newer. The
+ * other nodes matter if the authority does not respond: it may have left the cluster long ago.
+ *
+ * If the authority does not respond, the call ends with that error once all nodes have responded or
+ * failed. */
+#include "client/admin/admin_call.h"
+
+#define REFRESH_RETRY_NS (10 * CLIENT_MS_NS)
+
+struct refresh {
+    struct admin_call base;
+    struct request *probes; /* one per node of the map; NULL: no round is in flight */
+    uint32_t probe_count;
+    uint32_t waiting; /* probes, and the read of etcd */
+    int authority;    /* the status of the call if no newer map turns up */
+    struct keeper keeper;
+};
+
+static struct refresh *refresh_of(struct admin_call *base)
+{
+    return KHO_CONTAINER_OF(base, struct refresh, base);
+}
+
+static void refresh_stop(struct client *client, struct admin_call *base)
+{
+    struct refresh *refresh = refresh_of(base);
+    for (uint32_t i = 0; i < refresh->probe_count; i++)
+        request_drop(client, &refresh->probes[i]);
+    client_release(client, refresh->probes);
+    refresh->probes = NULL;
+    refresh->probe_count = refresh->waiting = 0;
+    keeper_stop(&refresh->keeper);
+}
+
+static void refresh_restart(struct client *client, struct refresh *refresh, uint64_t at_ns)
+{
+    refresh_stop(client, &refresh->base);
+    admin_call_retry(client, &refresh->base, at_ns);
+}
+
+/* Handles the response of a node or of etcd. */
+static void refresh_heard(struct client *client, struct refresh *refresh, bool confirmed,
+                          int status, struct kho_now now)
+{
+    if (status == KHO_EEPOCHOLD)
+        refresh_restart(client, refresh, now.mono_ns + REFRESH_RETRY_NS);
+    else if (confirmed)
+        admin_call_end(client, &refresh->base, 0, now);
+    else if (--refresh->waiting == 0)
+        admin_call_end(client, &refresh->base, refresh->authority, now);
+}
+
+static void refresh_probed(struct client *client, struct request *request, int status,
+                           struct kho_now now)
+{
+    struct refresh *refresh = request->owner;
+    bool home = !map_in_etcd(&client->map) && request->tag == client->map.home;
+    /* A home node that is behind, lost or forked cannot commit a successor of the client's map. */
+    if (home && (status == KHO_EBEHIND || status == KHO_ENOMAP || status == KHO_EINCARNATION ||
+                 status == KHO_EMAP))
+        refresh->authority = 0;
+    refresh_heard(client, refresh, home && status == 0, status, now);
+}
+
+static void refresh_etcd_read(struct client *client, struct keeper *keeper, int status,
+                              struct kho_now now)
+{
+    struct refresh *refresh = keeper->owner;
+    refresh->authority = status;
+    refresh_heard(client, refresh, status == 0, status, now);
+}
+
+static int refresh_send(struct client *client, struct refresh *refresh, struct kho_now now)
+{
+    uint32_t count = client->map.node_count;
+    refresh->probes = client_allocate_zeroed(client, count * sizeof *refresh->probes);
+    if (refresh->probes == NULL)
+        return -ENOMEM;
+    refresh->probe_count = refresh->waiting = count;
+    refresh->authority = KHO_EHOMEAWAY;
+    for (uint32_t i = 0; i < count; i++) {
+        refresh->probes[i] = (struct request){.type = WIRE_PROBE,
+                                              .deadline_ns = CLIENT_NEVER,
+                                              .end = refresh_probed,
+                                              .owner = refresh,
+                                              .tag = i};
+        if (request_send(client, &refresh->probes[i], i, 0, now) != 0)
+            return -ENOMEM;
+    }
+    if (map_in_etcd(&client->map)) {
+        refresh->keeper =
+            (struct keeper){.want = KEEPER_SETTLE, .end = refresh_etcd_read, .owner = refresh};
+        int rc = keeper_start(client, &refresh->keeper);
+        refresh->authority = rc != 0 ? rc : KHO_EETCDAWAY;
+        refresh->waiting += rc == 0;
+    }
+    return 0;
+}
+
+static void refresh_start(struct client *client, struct admin_call *base, struct kho_now now)
+{
+    struct refresh *refresh = refresh_of(base);
+    int rc = refresh_send(client, refresh, now);
+    if (rc != 0)
+        admin_call_end(client, base, rc, now);
+}
+
+static int refresh_timeout_status(struct admin_call *base, int status)
+{
+    struct refresh *refresh = refresh_of(base);
+    (void)status;
+    return refresh->authority != 0 ? refresh->authority : KHO_EDEADLINE;
+}
+
+static void refresh_map_changed(struct client *client, struct admin_call *base, struct kho_now now)
+{
+    struct refresh *refresh = refresh_of(base);
+    refresh_restart(client, refresh, now.mono_ns);
+}
+
+static const struct admin_kind refresh_kind = {
+    .start = refresh_start,
+    .stop = refresh_stop,
+    .timeout_status = refresh_timeout_status,
+    .map_changed = refresh_map_changed,
+};
+
+int client_map_refresh(struct client *client, uint32_t deadline_ms, void *context,
+                       struct kho_now now, kho_call_id *ret_call)
+{
+    struct refresh *refresh = client_allocate_zeroed(client, sizeof *refresh);
+    if (refresh == NULL)
+        return -ENOMEM;
+    int rc = admin_call_submit(client, &refresh->base, &refresh_kind, CLIENT_MAP_REFRESH,
+                               deadline_ms, context, now, ret_call);
+    if (rc == 0)
+        call_timer_set(client, &refresh->base.call, now.mono_ns);
+    return rc;
+}

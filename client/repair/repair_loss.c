@@ -1,0 +1,53 @@
+/* repair_loss.c: owns what a repair tells of losses: partitions in which so many replicas are
+ * damaged that those without an episode are fewer than R - W + 1, so that an acknowledged record
+ * may have been on the others alone; and records whose newest value nobody has.
+ *
+ * A repair stops there (KHO_EOVERLAP, KHO_EDAMAGED): only an admin can say that what is left is all
+ * there will be (accept_loss). Then repair_forget.c gives the versions up, and repair_unit.c takes
+ * a replica for whole that has all that any replica has. */
+#include "client/repair/repair.h"
+
+bool repair_note_loss(struct client *client, struct repair_unit *unit, bool overlap)
+{
+    struct repair *repair = unit->repair;
+    uint32_t lost = unit->lost - unit->lost_before;
+    if (!overlap && lost == 0)
+        return true;
+    if (repair->loss_count == repair->loss_capacity) {
+        uint32_t capacity = repair->loss_capacity == 0 ? 16 : repair->loss_capacity * 2;
+        struct kho_loss *losses = client_allocate(client, (size_t)capacity * sizeof *losses);
+        if (losses == NULL) {
+            repair_end(client, repair, -ENOMEM);
+            return false;
+        }
+        if (repair->loss_count > 0)
+            memcpy(losses, repair->losses, (size_t)repair->loss_count * sizeof *losses);
+        client_release(client, repair->losses);
+        repair->losses = losses;
+        repair->loss_capacity = capacity;
+    }
+    struct kho_loss *loss = &repair->losses[repair->loss_count++];
+    struct map_collection collection;
+    map_collection(&client->map, unit->collection, &collection);
+    *loss = (struct kho_loss){.partition = unit->partition,
+                              .replicas = unit->merge.replicas,
+                              .replicas_damaged = columns_count(unit->candidates),
+                              .records = unit->records - lost,
+                              .records_lost = lost,
+                              .lost_first = {unit->lost_first.counter, unit->lost_first.writer},
+                              .lost_last = {unit->lost_last.counter, unit->lost_last.writer}};
+    memcpy(loss->collection, collection.name, sizeof loss->collection);
+    return true;
+}
+
+bool repair_may_accept(struct client *client, const struct repair *repair, struct kho_now now)
+{
+    for (uint32_t i = 0; i < repair->node_count; i++) {
+        const struct session *session =
+            repair->unreached[i] == 0 ? route_session(client, i, 0, now) : NULL;
+        if (session != NULL && session->hello_known &&
+            (session->hello.features & KHO_FEATURE_ACCEPT) == 0)
+            return false;
+    }
+    return true;
+}

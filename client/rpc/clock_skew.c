@@ -1,0 +1,117 @@
+/* skew.c: compares the nodes' clocks and sends health reports (skew.h).
+ *
+ * A report is advice for the node's log and statistics. If it is lost, the next kho_status() call
+ * sends another. */
+#include "client/rpc/clock_skew.h"
+
+/* The number of nodes whose clocks determine the cluster's time. */
+enum { SKEW_SAMPLES_MAX = 15 };
+
+/* A clock may have been set since an older response. */
+static const uint64_t SKEW_SAMPLE_AGE_MAX_NS = 60000 * CLIENT_MS_NS;
+
+static bool has_sample(const struct session *session, struct kho_now now)
+{
+    return session != NULL && session->state == SESSION_UP && !session->foreign &&
+           session->wall_ms != 0 && now.mono_ns - session->wall_heard_ns <= SKEW_SAMPLE_AGE_MAX_NS;
+}
+
+/* Returns the node's time minus the client's, modulo 2^64. */
+static uint64_t offset_ms(const struct session *session, struct kho_now now)
+{
+    return session->wall_ms + (now.mono_ns - session->wall_heard_ns) / CLIENT_MS_NS - now.wall_ms;
+}
+
+static uint64_t distance_ms(uint64_t a, uint64_t b)
+{
+    return kho_min(a - b, b - a);
+}
+
+/* Returns the node's session with the latest sample, or NULL. */
+static const struct session *latest_sample(const struct remote *remote, struct kho_now now)
+{
+    const struct session *latest = NULL;
+    for (uint32_t shard = 0; shard < remote->shards; shard++) {
+        const struct session *session = remote->sessions[shard];
+        if (has_sample(session, now) &&
+            (latest == NULL || session->wall_heard_ns > latest->wall_heard_ns))
+            latest = session;
+    }
+    return latest;
+}
+
+struct skew_reference skew_reference(const struct client *client, struct kho_now now)
+{
+    struct skew_reference best = {0};
+    uint64_t offsets[SKEW_SAMPLES_MAX];
+    uint32_t best_votes = 0;
+    for (uint32_t i = 0; i < client->remote_count && best.nodes < SKEW_SAMPLES_MAX; i++) {
+        const struct session *session = latest_sample(client->remotes[i], now);
+        if (session != NULL)
+            offsets[best.nodes++] = offset_ms(session, now);
+    }
+    for (uint32_t i = 0; i < best.nodes; i++) {
+        uint64_t from_client = distance_ms(offsets[i], 0);
+        uint32_t agreeing = 0;
+        for (uint32_t k = 0; k < best.nodes; k++)
+            agreeing += distance_ms(offsets[i], offsets[k]) <= KHO_CLOCK_SKEW_MAX_MS;
+        uint32_t votes = agreeing + (from_client <= KHO_CLOCK_SKEW_MAX_MS);
+        if (votes < best_votes ||
+            (votes == best_votes && from_client >= distance_ms(best.offset_ms, 0)))
+            continue;
+        best_votes = votes;
+        best.agreeing = agreeing;
+        best.offset_ms = offsets[i];
+    }
+    best.known = best.nodes > 1 || best_votes > 1;
+    return best;
+}
+
+int64_t skew_of(const struct session *session, const struct skew_reference *reference,
+                struct kho_now now)
+{
+    if (!reference->known || !has_sample(session, now))
+        return KHO_CLOCK_SKEW_UNKNOWN;
+    return (int64_t)(offset_ms(session, now) - reference->offset_ms);
+}
+
+static void report_ended(struct client *client, struct request *request, int status,
+                         struct kho_now now)
+{
+    (void)client, (void)request, (void)status, (void)now;
+}
+
+void skew_report(struct client *client, struct session *session,
+                 const struct wire_health_report *report, struct kho_now now)
+{
+    if (session == NULL || session->state != SESSION_UP || session->foreign ||
+        (session->hello.features & KHO_FEATURE_HEALTH) == 0 ||
+        session->report_request.session != NULL)
+        return;
+    wire_health_report_encode(report, session->report_body);
+    session->report_request = (struct request){.type = WIRE_STATUS,
+                                               .body = session->report_body,
+                                               .body_len = sizeof session->report_body,
+                                               .deadline_ns = CLIENT_NEVER,
+                                               .end = report_ended};
+    session->skew_reported = true;
+    request_send_on(client, &session->report_request, session, now);
+}
+
+void skew_session_up(struct client *client, struct session *session, struct kho_now now)
+{
+    session->skew_reported = false;
+    struct skew_reference reference = skew_reference(client, now);
+    if (reference.agreeing == reference.nodes || 2 * reference.agreeing <= reference.nodes)
+        return;
+    for (uint32_t i = 0; i < client->remote_count; i++) {
+        const struct remote *remote = client->remotes[i];
+        for (uint32_t shard = 0; shard < remote->shards; shard++) {
+            struct session *other = remote->sessions[shard];
+            struct wire_health_report report = {.clock_skew_ms = skew_of(other, &reference, now)};
+            if (report.clock_skew_ms != KHO_CLOCK_SKEW_UNKNOWN && !other->skew_reported &&
+                distance_ms((uint64_t)report.clock_skew_ms, 0) > KHO_CLOCK_SKEW_MAX_MS)
+                skew_report(client, other, &report, now);
+        }
+    }
+}

@@ -1,0 +1,155 @@
+/* reach.c: the timers of a session, and the verdict that its node is unreachable (reach.h).
+ *
+ * `down_since_ns` starts when the node stops responding, and is moved forward by the time that does
+ * not count. A timeout or a break of an established connection only leads to a new attempt. The
+ * verdict needs an attempt that fails after `down_since_ns + unavailable_after`. */
+#include "client/rpc/session.h"
+
+/* A timer that is handled this much too late shows that the process was paused. */
+#define REACH_PAUSE_NS (250 * CLIENT_MS_NS)
+/* A node that has been down for this long is failing. That is before any verdict, so the seeds can
+ * bring a newer map in time for the calls that wait. */
+#define REACH_FAILING_NS (500 * CLIENT_MS_NS)
+
+/* --- Verdicts --------------------------------------------------------------------------------- */
+
+static bool serving(const struct session *session)
+{
+    return session->state == SESSION_UP && !session->foreign;
+}
+
+static bool attempting(const struct session *session)
+{
+    return session->state == SESSION_CONNECTING || session->state == SESSION_HELLO;
+}
+
+uint64_t session_out_since(const struct session *session)
+{
+    if (!serving(session))
+        return session->down_since_ns;
+    uint64_t since = session->way_count > 0 ? session->asked_ns : CLIENT_NEVER;
+    return session->behind_since_ns != 0 ? kho_min(since, session->behind_since_ns) : since;
+}
+
+/* Returns true if the node is not the map's node. Waiting does not help until somebody acts.
+ * While another incarnation sends its newer map, that is still open, because the map may name it.
+ */
+static bool wrong_node(const struct session *session)
+{
+    int error = session->state == SESSION_UP ? 0 : session->error;
+    return error == KHO_EINCARNATION || error == KHO_EROLLEDBACK || error == KHO_ECLUSTER ||
+           error == KHO_EVERSION || error == KHO_ESHARD;
+}
+
+int session_cause(const struct session *session)
+{
+    return wrong_node(session) ? session->error : KHO_EUNAVAILABLE;
+}
+
+bool session_mute(const struct session *session)
+{
+    return session->unreachable || wrong_node(session);
+}
+
+bool session_unavailable(const struct client *client, const struct session *session,
+                         struct kho_now now)
+{
+    return session_mute(session) ||
+           (session->behind_since_ns != 0 &&
+            now.mono_ns >= session->behind_since_ns + client->unavailable_after_ns);
+}
+
+bool session_turned_away(const struct session *session)
+{
+    return !serving(session) &&
+           (session->error == KHO_ECONNLIMIT || session->error == KHO_ENODEBUSY);
+}
+
+/* --- Timers ----------------------------------------------------------------------------------- */
+
+static uint64_t silence_ns(const struct client *client)
+{
+    return kho_min(kho_max(client->unavailable_after_ns, SESSION_SILENCE_MIN), SESSION_SILENCE_MAX);
+}
+
+/* Returns when the current state times out, or CLIENT_NEVER. */
+static uint64_t timeout_at(const struct client *client, const struct session *session)
+{
+    if (session->state == SESSION_UP && session->way_count > 0)
+        return kho_max(session->asked_ns, session->heard_ns) + silence_ns(client);
+    if (session->state == SESSION_BACKOFF && !session->parked)
+        return session->retry_ns;
+    return attempting(session) ? session->since_ns + SESSION_HELLO_NS : CLIENT_NEVER;
+}
+
+/* Returns when the current attempt makes the node unreachable if it stays unanswered. */
+static uint64_t verdict_at(const struct client *client, const struct session *session)
+{
+    if (!attempting(session) || session->unreachable)
+        return CLIENT_NEVER;
+    return kho_max(session->since_ns + REACH_ATTEMPT_NS,
+                   session->down_since_ns + client->unavailable_after_ns);
+}
+
+static uint64_t failing_at(const struct session *session)
+{
+    if (serving(session) || session->failing || session->parked || session_turned_away(session))
+        return CLIENT_NEVER;
+    return session->down_since_ns + REACH_FAILING_NS;
+}
+
+uint64_t reach_deadline(const struct client *client, const struct session *session)
+{
+    return kho_min(kho_min(timeout_at(client, session), verdict_at(client, session)),
+                   failing_at(session));
+}
+
+void reach_reset(struct session *session, struct kho_now now)
+{
+    session->down_since_ns = now.mono_ns;
+    session->failing = session->unreachable = session->given_up = false;
+}
+
+void reach_broke(const struct client *client, struct session *session, struct kho_now now)
+{
+    if (session->error == KHO_ECONNLIMIT || session->error == KHO_ENODEBUSY) {
+        reach_reset(session, now);
+    } else if (serving(session)) {
+        bool silent = now.mono_ns >= timeout_at(client, session) && session->error == -ETIMEDOUT;
+        session->down_since_ns = now.mono_ns - (silent ? silence_ns(client) : 0);
+    } else if (session->since_ns >= session->down_since_ns + client->unavailable_after_ns) {
+        session->unreachable = true;
+    }
+}
+
+static void skip(struct session *session, uint64_t ns, struct kho_now now)
+{
+    session->down_since_ns = kho_min(session->down_since_ns + ns, now.mono_ns);
+}
+
+void reach_discount(const struct client *client, struct session *session, struct kho_now now)
+{
+    uint64_t attempt_ns = kho_min(session->connect_op.attempt_ns, now.mono_ns);
+    if (session->state == SESSION_CONNECTING && attempt_ns > session->since_ns) {
+        skip(session, attempt_ns - session->since_ns, now);
+        session->since_ns = attempt_ns;
+    }
+    /* Each wait is extended only once, or a loop that is always late would never time out. */
+    uint64_t due = kho_min(timeout_at(client, session), verdict_at(client, session));
+    if (session->extended || due == CLIENT_NEVER || now.mono_ns < due + REACH_PAUSE_NS)
+        return;
+    session->extended = true;
+    skip(session, now.mono_ns - session->since_ns, now);
+    if (session->state == SESSION_UP)
+        session->heard_ns = now.mono_ns;
+    else
+        session->since_ns = now.mono_ns;
+}
+
+bool reach_tick(const struct client *client, struct session *session, struct kho_now now)
+{
+    reach_discount(client, session, now);
+    session->failing |= now.mono_ns >= failing_at(session);
+    session->unreachable |= now.mono_ns >= verdict_at(client, session);
+    return now.mono_ns >= timeout_at(client, session);
+}

@@ -1,0 +1,653 @@
+/* map.h: the cluster map as bytes: the same on the wire, in a node's folder and in a file.
+ *
+ * Head (128)
+ *   off len field
+ *     0   4 magic "khoM"
+ *     4   2 format       4, or least_reader if that is higher
+ *     6   2 least_reader the oldest format whose readers may use this map: 1; 2 while a layout
+ *                        changes, since a reader that knows one layout only would break R5; 3 where
+ *                        etcd decides, since a home that doesn't know that would go on deciding;
+ *                        4 where there is a floor, since who doesn't know it brings deletes back;
+ *                        5 if a host name has more than 64 characters
+ *     8  16 cluster      id, drawn at creation, never zero
+ *    24   8 epoch        1 at creation, one more with each change; below 2^32
+ *    32  16 hash         XXH3-128, canonical order (big-endian, high half first), of all that
+ *                        follows this field, seeded with the XXH3-64 of the 32 bytes before it.
+ *                        Frames and HELLO carry its first 8 bytes, in the same order, as map_hash
+ *    48   8 seed         of the key hash
+ *    56   4 partitions   P: a power of two, 1 to 8,192
+ *    60   1 R            replicas, 1 to 7
+ *    61   1 W            durable acknowledgements that a write needs
+ *    62   1 Q            votes that a read needs; W + Q > R, W and Q at most R
+ *    63   1 width        columns of the table, at least R
+ *    64   2 node_count   1 to 1,024
+ *    66   2 collection_count  0 to 1,024
+ *    68   2 home         index of the node that decides changes, unless etcd does
+ *    70   2 flags        bit 0: a layout changes, and the rows of the previous one follow
+ *                        bit 1: etcd decides changes: no node does, home or not
+ *                        bit 2: there is a floor
+ *                        bit 3: a host name has more than 64 characters
+ *    72   4 feature_level  1
+ *    76   4 length       of the whole map
+ *    80   8 changed_ms   wall time of this change, for people
+ *    88   4 previous_count  rows of the previous layout, 0 unless flags bit 0, then at least 1
+ *    92   8 etcd_id      of the etcd cluster that decides; 0 unless flags bit 1
+ *   100   8 etcd_since   the epoch in which it began to, of the last map that a home decided; 0
+ *                        unless flags bit 1, then 1 to epoch
+ *   108   8 change_id    the random id of whoever proposed this map, and a number of his: two who
+ *                        make the same change make different maps, so that one is told that he lost
+ *   116   8 floor        tombstones at or below this counter may have been dropped (R7); never
+ *                        falls; at most KHO_COUNTER_MAX; 0 unless flags bit 2
+ *   124   4 term         the epoch of the latest forced map in this map's history, or 1 if there
+ *                        was none; at most `epoch`. A forced map is distributed before it is
+ *                        committed, because no authority is left to commit it (R5). 0: unknown, as
+ *                        in a first map and in the maps of older programs
+ * then node_count nodes (192 each)
+ *     0  32 name         [a-z0-9-], NUL-padded, unique
+ *    32  16 incarnation
+ *    48  64 address      host name or IP, NUL-padded; the first 64 characters of a longer name
+ *   112   2 port
+ *   114   2 shards       1 to 256
+ *   116   4 weight
+ *   120  32 zone         NUL-padded, may be empty
+ *   152   1 state        enum map_node_state
+ *   153   1 host_tail    with flags bit 3, the name's characters beyond 64: 0 to 189; else reserved
+ *   154   6 reserved
+ *   160   8 since        epoch in which the node came in
+ *   168   8 readmitted   epoch in which its incarnation was replaced last, 0: never
+ *   176  16 reserved
+ * then collection_count collections (128 each), by rising id
+ *     0  64 name         NUL-padded, unique
+ *    64   4 id           from 1, never given again: the epoch of creation. A first map with several
+ *                        has an epoch that isn't below their ids
+ *    68   1 R            0: the cluster's; else 1 to width
+ *    69   1 mode         0 register (1 reserved: cas)
+ *    70   2 separator    of the placement key: a byte, or 0xFFFF for none
+ *    72   8 since        epoch of creation
+ *    80  24 reserved     (retention 8, quota 8, history 4, encryption 4)
+ *   104  24 agency       owner, NUL-padded, may be empty
+ * then the table: for each partition `width` x { node 2 }, distinct nodes, the first R the
+ * replicas; then for each partition `width` x { since 4 }: the epoch since which that node is a
+ * replica of it. No epoch that a map names is above its own: a node drops what is older than
+ * `since`.
+ * Then, while a layout changes, the rows that were others before, by rising partition:
+ *     0   4 partition
+ *     4   width x { node 2 }, width x { since 4 }, both as in the table
+ * Every phase of an operation in such a partition needs its majority among the first R of its row
+ * in the table and among the first R of this row (R5).
+ * Last, with flags bit 3, come the host_tail remaining characters of each node's host name, in the
+ * order of the nodes and without terminators.
+ *
+ * A map is small and read-mostly: `struct map` is a checked view over the caller's bytes. */
+#ifndef KHO_MAP_H
+#define KHO_MAP_H
+
+#include <base/base.h>
+#include <base/hash.h>
+#include <kho/error.h>
+#include <kho/kho.h>
+#include <proto/key.h>
+#include <proto/version.h>
+
+#define KHO_MAP_MAGIC           0x4D6F686Bu /* "khoM" */
+#define KHO_MAP_FORMAT          5u
+#define KHO_MAP_FLAG_MOVING     1u
+#define KHO_MAP_FLAG_ETCD       2u
+#define KHO_MAP_FLAG_FLOOR      4u
+#define KHO_MAP_FLAG_LONG_HOSTS 8u
+#define KHO_MAP_HOST_INLINE     64u /* characters of a host name that fit in a node's entry */
+#define KHO_MAP_HEAD            128u
+#define KHO_MAP_NODE            192u
+#define KHO_MAP_COLLECTION      128u
+#define KHO_MAP_NODES_MAX       1024u
+#define KHO_MAP_COLLECTIONS_MAX 1024u
+#define KHO_MAP_REPLICAS_MAX    7u
+/* It travels in one frame, behind the head of MAP_PUSH. */
+#define KHO_MAP_SIZE_MAX       ((256u << 10) - 64u - 24u)
+#define KHO_PARTITIONS_DEFAULT 4096u
+/* Limits on a pushed map (node/map_limits.h). */
+#define KHO_MAP_EPOCH_SKIP_MAX (1u << 20)
+#define KHO_MAP_FLOOR_AHEAD_MS (50 * KHO_YEAR_MS)
+
+enum map_node_state {
+    MAP_NODE_JOINING = 1,
+    MAP_NODE_UP = 2,
+    MAP_NODE_DRAINING = 3,
+    MAP_NODE_OUT = 4
+};
+
+struct map_node {
+    char name[33];
+    struct kho_id incarnation;
+    char address[KHO_HOST_MAX + 1];
+    uint16_t port;
+    uint16_t shards;
+    uint32_t weight;
+    char zone[33];
+    uint8_t state;
+    uint64_t since;
+    uint64_t readmitted;
+};
+
+struct map_collection {
+    char name[65];
+    uint32_t id;
+    uint8_t replicas; /* never 0 here: the cluster's R is filled in */
+    uint8_t mode;
+    uint16_t separator;
+    uint64_t since;
+    char agency[25];
+};
+
+/* A checked view. `bytes` belong to whoever decoded it and must outlive the view. */
+struct map {
+    const uint8_t *bytes;
+    uint32_t length;
+    struct kho_id cluster;
+    uint64_t epoch;
+    uint64_t hash; /* first 8 bytes of the hash: what frames and HELLO carry */
+    uint64_t seed;
+    uint32_t partitions;
+    uint8_t replicas, write_quorum, read_quorum, width;
+    uint16_t node_count, collection_count, home;
+    uint64_t changed_ms;
+    uint64_t etcd_id, etcd_since; /* etcd_since 0: the home decides */
+    uint64_t change_id;
+    uint64_t floor;
+    uint32_t term;
+    const uint8_t *nodes, *collections, *table, *since;
+    const uint8_t *previous; /* previous_count rows of map_row_size() bytes */
+    uint32_t previous_count;
+    const uint8_t *host_tails; /* NULL without KHO_MAP_FLAG_LONG_HOSTS */
+};
+
+static inline struct kho_id map_hash(const uint8_t *bytes, size_t length)
+{
+    struct kho_id id;
+    XXH128_canonical_t canonical;
+    uint64_t seed = XXH3_64bits(bytes, 32);
+    XXH128_canonicalFromHash(&canonical, XXH3_128bits_withSeed(bytes + 48, length - 48, seed));
+    memcpy(id.bytes, canonical.digest, 16);
+    return id;
+}
+
+/* Who decides the next map: etcd, or the home? */
+static inline bool map_in_etcd(const struct map *m)
+{
+    return m->etcd_since > 0;
+}
+/* Returns true if the map is forced: that a node holds it does not show that it is committed. */
+static inline bool map_is_forced(const struct map *m)
+{
+    return m->term == m->epoch;
+}
+/* Returns true if the map is marked as committed: no node gets it before its authority has
+ * committed it, so every copy of it is evidence of that. */
+static inline bool map_is_marked_committed(const struct map *m)
+{
+    return m->term != 0 && m->term < m->epoch;
+}
+/* The index of a node in a replica set: column k (0: first) of a partition. */
+static inline uint16_t map_replica(const struct map *m, uint32_t partition, uint32_t k)
+{
+    return kho_load16(m->table + ((size_t)partition * m->width + k) * 2);
+}
+/* Fetches a partition's replicas towards the cache, if there is one of that number. */
+static inline void map_prefetch(const struct map *m, uint32_t partition)
+{
+    if (partition < m->partitions)
+        kho_prefetch(m->table + (size_t)partition * m->width * 2);
+}
+static inline uint32_t map_replica_since(const struct map *m, uint32_t partition, uint32_t k)
+{
+    return kho_load32(m->since + ((size_t)partition * m->width + k) * 4);
+}
+/* Bytes of a row of the previous layout. */
+static inline size_t map_row_size(uint32_t width)
+{
+    return 4 + (size_t)width * 6;
+}
+/* The previous layout's row of a partition, or NULL: it doesn't change. For map_row_replica() and
+ * map_row_since(). */
+static inline const uint8_t *map_previous(const struct map *m, uint32_t partition)
+{
+    size_t size = map_row_size(m->width);
+    uint32_t low = 0, high = m->previous_count;
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        const uint8_t *row = m->previous + middle * size;
+        uint32_t at = kho_load32(row);
+        if (at == partition)
+            return row;
+        if (at < partition)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return NULL;
+}
+static inline uint16_t map_row_replica(const uint8_t *row, uint32_t k)
+{
+    return kho_load16(row + 4 + (size_t)k * 2);
+}
+static inline uint32_t map_row_since(const struct map *m, const uint8_t *row, uint32_t k)
+{
+    return kho_load32(row + 4 + (size_t)m->width * 2 + (size_t)k * 4);
+}
+static inline void map_text(char *to, const uint8_t *from, size_t len)
+{
+    memcpy(to, from, len);
+    to[len] = '\0';
+}
+/* Returns the total length of the host name tails of the first `count` nodes. */
+static inline size_t map_host_tails_size(const struct map *m, uint32_t count)
+{
+    size_t size = 0;
+    for (uint32_t i = 0; i < count; i++)
+        size += m->nodes[(size_t)i * KHO_MAP_NODE + 153];
+    return size;
+}
+static inline void map_node(const struct map *m, uint32_t index, struct map_node *ret)
+{
+    KHO_ASSERT(index < m->node_count);
+    const uint8_t *p = m->nodes + (size_t)index * KHO_MAP_NODE;
+    map_text(ret->name, p, 32);
+    memcpy(ret->incarnation.bytes, p + 32, 16);
+    map_text(ret->address, p + 48, KHO_MAP_HOST_INLINE);
+    if (m->host_tails != NULL && p[153] > 0)
+        map_text(ret->address + KHO_MAP_HOST_INLINE, m->host_tails + map_host_tails_size(m, index),
+                 p[153]);
+    ret->port = kho_load16(p + 112);
+    ret->shards = kho_load16(p + 114);
+    ret->weight = kho_load32(p + 116);
+    map_text(ret->zone, p + 120, 32);
+    ret->state = p[152];
+    ret->since = kho_load64(p + 160);
+    ret->readmitted = kho_load64(p + 168);
+}
+/* Index of the node of that incarnation (or name), or -1. */
+static inline int map_node_by_incarnation(const struct map *m, const struct kho_id *incarnation)
+{
+    for (uint32_t i = 0; i < m->node_count; i++)
+        if (memcmp(m->nodes + (size_t)i * KHO_MAP_NODE + 32, incarnation->bytes, 16) == 0)
+            return (int)i;
+    return -1;
+}
+static inline int map_node_by_name(const struct map *m, const char *name)
+{
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        char text[33];
+        map_text(text, m->nodes + (size_t)i * KHO_MAP_NODE, 32);
+        if (strcmp(text, name) == 0)
+            return (int)i;
+    }
+    return -1;
+}
+static inline void map_collection(const struct map *m, uint32_t index, struct map_collection *ret)
+{
+    KHO_ASSERT(index < m->collection_count);
+    const uint8_t *p = m->collections + (size_t)index * KHO_MAP_COLLECTION;
+    map_text(ret->name, p, 64);
+    ret->id = kho_load32(p + 64);
+    ret->replicas = p[68] != 0 ? p[68] : m->replicas;
+    ret->mode = p[69];
+    ret->separator = kho_load16(p + 70);
+    ret->since = kho_load64(p + 72);
+    map_text(ret->agency, p + 104, 24);
+}
+/* Index of the collection of that id (or name), or -1. */
+static inline int map_collection_by_id(const struct map *m, uint32_t id)
+{
+    uint32_t low = 0, high = m->collection_count;
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        uint32_t at = kho_load32(m->collections + (size_t)middle * KHO_MAP_COLLECTION + 64);
+        if (at == id)
+            return (int)middle;
+        if (at < id)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return -1;
+}
+static inline int map_collection_by_name(const struct map *m, const char *name)
+{
+    size_t len = strlen(name);
+    if (len > KHO_NAME_MAX)
+        return -1;
+    for (uint32_t i = 0; i < m->collection_count; i++) {
+        const uint8_t *p = m->collections + (size_t)i * KHO_MAP_COLLECTION;
+        if (memcmp(p, name, len) == 0 && (len == 64 || p[len] == 0))
+            return (int)i;
+    }
+    return -1;
+}
+/* True if the node is among the first `replicas` of the partition. */
+static inline bool map_is_replica(const struct map *m, uint32_t partition, uint32_t replicas,
+                                  uint32_t node)
+{
+    bool found = false;
+    /* Where the node stands is as good as random: to look at all costs less than to guess. */
+    for (uint32_t k = 0; k < replicas; k++)
+        found |= map_replica(m, partition, k) == node;
+    return found;
+}
+/* The same in either layout: what a node serves, and keeps. */
+static inline bool map_is_listed(const struct map *m, uint32_t partition, uint32_t replicas,
+                                 uint32_t node)
+{
+    if (map_is_replica(m, partition, replicas, node))
+        return true;
+    const uint8_t *row = m->previous_count > 0 ? map_previous(m, partition) : NULL;
+    bool found = false;
+    for (uint32_t k = 0; row != NULL && k < replicas; k++)
+        found |= map_row_replica(row, k) == node;
+    return found;
+}
+/* The epoch since which the node is a replica of the partition, in either layout; 0: it is none. */
+static inline uint64_t map_listed_since(const struct map *m, uint32_t partition, uint32_t node)
+{
+    for (uint32_t k = 0; k < m->width; k++)
+        if (map_replica(m, partition, k) == node)
+            return map_replica_since(m, partition, k);
+    const uint8_t *row = m->previous_count > 0 ? map_previous(m, partition) : NULL;
+    for (uint32_t k = 0; row != NULL && k < m->width; k++)
+        if (map_row_replica(row, k) == node)
+            return map_row_since(m, row, k);
+    return 0;
+}
+static inline bool map_padded_text_valid(const uint8_t *p, size_t len)
+{
+    size_t n = 0;
+    while (n < len && p[n] != 0)
+        if (p[n] < 0x21 || p[n++] > 0x7E)
+            return false;
+    for (; n < len; n++)
+        if (p[n] != 0)
+            return false;
+    return true;
+}
+/* Checks the host name tails, which occupy the map from m->host_tails to its end. */
+static inline int map_check_host_tails(const struct map *m)
+{
+    size_t size = (size_t)(m->bytes + m->length - m->host_tails);
+    if (size != map_host_tails_size(m, m->node_count))
+        return KHO_EMALFORMED;
+    if (size == 0 || !map_padded_text_valid(m->host_tails, size) || m->host_tails[size - 1] == 0)
+        return KHO_EMAP;
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        const uint8_t *p = m->nodes + (size_t)i * KHO_MAP_NODE;
+        if (p[153] > KHO_HOST_MAX - KHO_MAP_HOST_INLINE ||
+            (p[153] > 0 && p[48 + KHO_MAP_HOST_INLINE - 1] == 0))
+            return KHO_EMAP;
+    }
+    return 0;
+}
+static inline int map_check_nodes(const struct map *m)
+{
+    for (uint32_t i = 0; i < m->node_count; i++) {
+        const uint8_t *p = m->nodes + (size_t)i * KHO_MAP_NODE;
+        struct map_node node;
+        if (!map_padded_text_valid(p, 32) || !map_padded_text_valid(p + 48, 64) ||
+            !map_padded_text_valid(p + 120, 32))
+            return KHO_EMAP;
+        map_node(m, i, &node);
+        if (node.name[0] == 0 || node.address[0] == 0 || node.port == 0 || node.shards < 1 ||
+            node.shards > 256 || node.state < MAP_NODE_JOINING || node.state > MAP_NODE_OUT ||
+            kho_id_is_zero(&node.incarnation) || node.since > m->epoch ||
+            node.readmitted > m->epoch)
+            return KHO_EMAP;
+        if (map_node_by_name(m, node.name) != (int)i ||
+            map_node_by_incarnation(m, &node.incarnation) != (int)i)
+            return KHO_EMAP;
+    }
+    return 0;
+}
+static inline int map_check_collections(const struct map *m)
+{
+    uint32_t id_before = 0;
+    for (uint32_t i = 0; i < m->collection_count; i++) {
+        struct map_collection c;
+        map_collection(m, i, &c);
+        if (!key_name_valid(c.name, strlen(c.name)) || c.id <= id_before || c.mode != 0 ||
+            c.replicas > m->width || (c.separator > 255 && c.separator != KHO_NO_SEPARATOR) ||
+            map_collection_by_name(m, c.name) != (int)i)
+            return KHO_EMAP;
+        id_before = c.id;
+    }
+    return 0;
+}
+static inline int map_check_previous(const struct map *m)
+{
+    size_t size = map_row_size(m->width);
+    for (uint32_t i = 0; i < m->previous_count; i++) {
+        const uint8_t *row = m->previous + i * size;
+        uint32_t partition = kho_load32(row);
+        if (partition >= m->partitions || (i > 0 && partition <= kho_load32(row - size)))
+            return KHO_EMAP;
+        for (uint32_t k = 0; k < m->width; k++) {
+            if (map_row_replica(row, k) >= m->node_count || map_row_since(m, row, k) > m->epoch)
+                return KHO_EMAP;
+            for (uint32_t j = 0; j < k; j++)
+                if (map_row_replica(row, j) == map_row_replica(row, k))
+                    return KHO_EMAP;
+        }
+    }
+    return 0;
+}
+static inline uint16_t map_flags(uint32_t previous_count, uint64_t etcd_since, uint64_t floor,
+                                 bool long_hosts)
+{
+    return (uint16_t)((previous_count > 0 ? KHO_MAP_FLAG_MOVING : 0) |
+                      (etcd_since > 0 ? KHO_MAP_FLAG_ETCD : 0) |
+                      (floor > 0 ? KHO_MAP_FLAG_FLOOR : 0) |
+                      (long_hosts ? KHO_MAP_FLAG_LONG_HOSTS : 0));
+}
+static inline uint16_t map_least_reader(uint16_t flags)
+{
+    if ((flags & KHO_MAP_FLAG_LONG_HOSTS) != 0)
+        return 5;
+    if ((flags & KHO_MAP_FLAG_FLOOR) != 0)
+        return 4;
+    return (flags & KHO_MAP_FLAG_ETCD) != 0 ? 3 : (flags & KHO_MAP_FLAG_MOVING) != 0 ? 2 : 1;
+}
+/* Checks `length` bytes and makes the view. 0; KHO_EMALFORMED (no map, or cut short);
+ * KHO_ECHECKSUM; KHO_EVERSION (a newer format); KHO_EMAP (a field breaks its rule above). */
+static inline int map_decode(const uint8_t *bytes, size_t length, struct map *ret)
+{
+    if (length < KHO_MAP_HEAD || kho_load32(bytes) != KHO_MAP_MAGIC ||
+        kho_load32(bytes + 76) != length || length > KHO_MAP_SIZE_MAX)
+        return KHO_EMALFORMED;
+    struct kho_id hash = map_hash(bytes, length);
+    if (memcmp(hash.bytes, bytes + 32, 16) != 0)
+        return KHO_ECHECKSUM;
+    /* All formats keep length and hash as they are: so a flipped bit isn't taken for a newer one.
+     */
+    if (kho_load16(bytes + 6) > KHO_MAP_FORMAT)
+        return KHO_EVERSION;
+    struct map m = {
+        .bytes = bytes,
+        .length = (uint32_t)length,
+        .epoch = kho_load64(bytes + 24),
+        .hash = kho_load64(bytes + 32),
+        .seed = kho_load64(bytes + 48),
+        .partitions = kho_load32(bytes + 56),
+        .replicas = bytes[60],
+        .write_quorum = bytes[61],
+        .read_quorum = bytes[62],
+        .width = bytes[63],
+        .node_count = kho_load16(bytes + 64),
+        .collection_count = kho_load16(bytes + 66),
+        .home = kho_load16(bytes + 68),
+        .changed_ms = kho_load64(bytes + 80),
+        .previous_count = kho_load32(bytes + 88),
+        .etcd_id = kho_load64(bytes + 92),
+        .etcd_since = kho_load64(bytes + 100),
+        .change_id = kho_load64(bytes + 108),
+        .floor = kho_load64(bytes + 116),
+        .term = kho_load32(bytes + 124),
+    };
+    memcpy(m.cluster.bytes, bytes + 8, 16);
+    bool long_hosts = (kho_load16(bytes + 70) & KHO_MAP_FLAG_LONG_HOSTS) != 0;
+    if (kho_id_is_zero(&m.cluster) || m.epoch < 1 || m.epoch > UINT32_MAX || m.partitions < 1 ||
+        m.partitions > KHO_PARTITIONS_MAX || (m.partitions & (m.partitions - 1)) != 0)
+        return KHO_EMAP;
+    if (m.replicas < 1 || m.replicas > KHO_MAP_REPLICAS_MAX || m.write_quorum < 1 ||
+        m.write_quorum > m.replicas || m.read_quorum < 1 || m.read_quorum > m.replicas ||
+        m.write_quorum + m.read_quorum <= m.replicas || m.width < m.replicas ||
+        m.width > KHO_MAP_REPLICAS_MAX)
+        return KHO_EMAP;
+    if (m.node_count < m.width || m.node_count > KHO_MAP_NODES_MAX || m.home >= m.node_count ||
+        m.collection_count > KHO_MAP_COLLECTIONS_MAX ||
+        kho_load16(bytes + 70) != map_flags(m.previous_count, m.etcd_since, m.floor, long_hosts) ||
+        m.floor > KHO_COUNTER_MAX || m.previous_count > m.partitions ||
+        kho_load16(bytes + 6) != map_least_reader(kho_load16(bytes + 70)))
+        return KHO_EMAP;
+    if (m.etcd_since > m.epoch || (m.etcd_since == 0 && m.etcd_id != 0) || m.term > m.epoch)
+        return KHO_EMAP;
+    size_t cells = (size_t)m.partitions * m.width;
+    m.nodes = bytes + KHO_MAP_HEAD;
+    m.collections = m.nodes + (size_t)m.node_count * KHO_MAP_NODE;
+    m.table = m.collections + (size_t)m.collection_count * KHO_MAP_COLLECTION;
+    m.since = m.table + cells * 2;
+    m.previous = m.since + cells * 4;
+    size_t end = (size_t)(m.previous - bytes) + m.previous_count * map_row_size(m.width);
+    if (long_hosts ? end > length : end != length)
+        return KHO_EMALFORMED;
+    if (long_hosts) {
+        m.host_tails = bytes + end;
+        int status = map_check_host_tails(&m);
+        if (status != 0)
+            return status;
+    }
+    if (map_check_nodes(&m) != 0 || map_check_collections(&m) != 0)
+        return KHO_EMAP;
+    for (uint32_t p = 0; p < m.partitions; p++)
+        for (uint32_t k = 0; k < m.width; k++) {
+            if (map_replica(&m, p, k) >= m.node_count ||
+                map_is_replica(&m, p, k, map_replica(&m, p, k)) ||
+                map_replica_since(&m, p, k) > m.epoch)
+                return KHO_EMAP;
+        }
+    if (map_check_previous(&m) != 0)
+        return KHO_EMAP;
+    *ret = m;
+    return 0;
+}
+
+/* --- Building: admin tools and tests only. ---------------------------------------------------- */
+
+/* The parts of a map to be encoded. `table` and `since` hold partitions x width cells, `previous`
+ * previous_count rows in their bytes. */
+struct map_parts {
+    struct kho_id cluster;
+    uint64_t epoch, seed, changed_ms, etcd_id, etcd_since, change_id, floor;
+    uint32_t partitions;
+    uint8_t replicas, write_quorum, read_quorum, width;
+    uint16_t home, node_count, collection_count;
+    const struct map_node *nodes;
+    const struct map_collection *collections;
+    const uint16_t *table;
+    const uint32_t *since;
+    const uint8_t *previous;
+    uint32_t previous_count;
+    uint32_t term;
+};
+
+/* Returns how many characters of the node's host name do not fit in its entry. */
+static inline size_t map_host_tail(const struct map_node *node)
+{
+    size_t len = strlen(node->address);
+    return len > KHO_MAP_HOST_INLINE ? len - KHO_MAP_HOST_INLINE : 0;
+}
+static inline size_t map_parts_host_tails(const struct map_parts *parts)
+{
+    size_t size = 0;
+    for (uint32_t i = 0; i < parts->node_count; i++)
+        size += map_host_tail(&parts->nodes[i]);
+    return size;
+}
+static inline size_t map_size(const struct map_parts *parts)
+{
+    return KHO_MAP_HEAD + map_parts_host_tails(parts) + (size_t)parts->node_count * KHO_MAP_NODE +
+           (size_t)parts->collection_count * KHO_MAP_COLLECTION +
+           (size_t)parts->partitions * parts->width * 6 +
+           parts->previous_count * map_row_size(parts->width);
+}
+/* Copies at most `size` bytes of a text; the rest was zeroed by the caller. */
+static inline void map_put_text(uint8_t *to, const char *text, size_t size)
+{
+    size_t len = strlen(text);
+    memcpy(to, text, len < size ? len : size);
+}
+/* Writes map_size() bytes to `to`, hash included. The caller checks the result with map_decode. */
+static inline void map_encode(const struct map_parts *parts, uint8_t *to)
+{
+    size_t length = map_size(parts), cells = (size_t)parts->partitions * parts->width;
+    memset(to, 0, length);
+    kho_store32(to, KHO_MAP_MAGIC);
+    size_t tails = map_parts_host_tails(parts);
+    uint16_t flags = map_flags(parts->previous_count, parts->etcd_since, parts->floor, tails > 0);
+    kho_store16(to + 4, tails > 0 ? 5 : 4);
+    kho_store16(to + 6, map_least_reader(flags));
+    memcpy(to + 8, parts->cluster.bytes, 16);
+    kho_store64(to + 24, parts->epoch);
+    kho_store64(to + 48, parts->seed);
+    kho_store32(to + 56, parts->partitions);
+    to[60] = parts->replicas;
+    to[61] = parts->write_quorum;
+    to[62] = parts->read_quorum;
+    to[63] = parts->width;
+    kho_store16(to + 64, parts->node_count);
+    kho_store16(to + 66, parts->collection_count);
+    kho_store16(to + 68, parts->home);
+    kho_store16(to + 70, flags);
+    kho_store32(to + 72, 1);
+    kho_store32(to + 76, (uint32_t)length);
+    kho_store64(to + 80, parts->changed_ms);
+    kho_store32(to + 88, parts->previous_count);
+    kho_store64(to + 92, parts->etcd_id);
+    kho_store64(to + 100, parts->etcd_since);
+    kho_store64(to + 108, parts->change_id);
+    kho_store64(to + 116, parts->floor);
+    kho_store32(to + 124, parts->term);
+    uint8_t *p = to + KHO_MAP_HEAD, *tail = to + length - tails;
+    for (uint32_t i = 0; i < parts->node_count; i++, p += KHO_MAP_NODE) {
+        const struct map_node *n = &parts->nodes[i];
+        map_put_text(p, n->name, 32);
+        memcpy(p + 32, n->incarnation.bytes, 16);
+        map_put_text(p + 48, n->address, KHO_MAP_HOST_INLINE);
+        p[153] = (uint8_t)map_host_tail(n);
+        memcpy(tail, n->address + KHO_MAP_HOST_INLINE, p[153]);
+        tail += p[153];
+        kho_store16(p + 112, n->port);
+        kho_store16(p + 114, n->shards);
+        kho_store32(p + 116, n->weight);
+        map_put_text(p + 120, n->zone, 32);
+        p[152] = n->state;
+        kho_store64(p + 160, n->since);
+        kho_store64(p + 168, n->readmitted);
+    }
+    for (uint32_t i = 0; i < parts->collection_count; i++, p += KHO_MAP_COLLECTION) {
+        const struct map_collection *c = &parts->collections[i];
+        map_put_text(p, c->name, 64);
+        kho_store32(p + 64, c->id);
+        p[68] = c->replicas == parts->replicas ? 0 : c->replicas;
+        p[69] = c->mode;
+        kho_store16(p + 70, c->separator);
+        kho_store64(p + 72, c->since);
+        map_put_text(p + 104, c->agency, 24);
+    }
+    for (size_t i = 0; i < cells; i++)
+        kho_store16(p + i * 2, parts->table[i]);
+    p += cells * 2;
+    for (size_t i = 0; i < cells; i++)
+        kho_store32(p + i * 4, parts->since[i]);
+    if (parts->previous_count > 0)
+        memcpy(p + cells * 4, parts->previous, parts->previous_count * map_row_size(parts->width));
+    struct kho_id hash = map_hash(to, length);
+    memcpy(to + 32, hash.bytes, 16);
+}
+
+#endif

@@ -1,0 +1,536 @@
+/* wire_codec.h: turns the messages of wire.h into bytes and back.
+ *
+ * Decoders take bytes that nobody has checked: they say how many belong to a message, or why it is
+ * none. Those without a result read a fixed size (the enum in wire.h), which the caller has shown
+ * to be there, and leave it to the caller what the numbers in it may be. */
+#ifndef KHO_WIRE_CODEC_H
+#define KHO_WIRE_CODEC_H
+
+#include <base/hash.h>
+#include <proto/wire.h>
+
+/* Returns false if no node can have this epoch or this durable sequence. A client keeps the highest
+ * of each, and would otherwise refuse the node's correct responses afterwards. */
+static inline bool wire_node_numbers_valid(uint64_t epoch, uint64_t durable)
+{
+    return epoch <= UINT32_MAX && durable <= WIRE_DURABLE_MAX;
+}
+
+/* --- HELLO ------------------------------------------------------------------------------------ */
+
+static inline void wire_hello_client_encode(const struct wire_hello_client *h, uint8_t *to)
+{
+    memset(to, 0, KHO_HELLO_CLIENT_SIZE);
+    kho_store32(to, KHO_HELLO_MAGIC);
+    kho_store16(to + 4, h->protocol_min);
+    kho_store16(to + 6, h->protocol_max);
+    memcpy(to + 8, h->cluster.bytes, 16);
+    kho_store32(to + 24, h->shard);
+    kho_store32(to + 28, h->flags);
+    kho_store64(to + 32, h->epoch);
+    kho_store64(to + 56, XXH3_64bits(to, 56));
+}
+/* 0, KHO_EMALFORMED (not a HELLO, or a hash that differs), or KHO_EVERSION (no common protocol). */
+static inline int wire_hello_client_decode(const uint8_t *from, struct wire_hello_client *ret)
+{
+    if (kho_load32(from) != KHO_HELLO_MAGIC || kho_load64(from + 56) != XXH3_64bits(from, 56))
+        return KHO_EMALFORMED;
+    struct wire_hello_client h = {
+        .protocol_min = kho_load16(from + 4),
+        .protocol_max = kho_load16(from + 6),
+        .shard = kho_load32(from + 24),
+        .flags = kho_load32(from + 28),
+        .epoch = kho_load64(from + 32),
+    };
+    memcpy(h.cluster.bytes, from + 8, 16);
+    if (h.protocol_min > KHO_PROTOCOL || h.protocol_max < KHO_PROTOCOL)
+        return KHO_EVERSION;
+    *ret = h;
+    return 0;
+}
+static inline void wire_hello_node_encode(const struct wire_hello_node *h, uint8_t *to)
+{
+    memset(to, 0, KHO_HELLO_NODE_SIZE);
+    kho_store32(to, KHO_HELLO_MAGIC);
+    kho_store16(to + 4, h->protocol);
+    kho_store16(to + 6, h->flags);
+    kho_store32(to + 8, (uint32_t)h->status);
+    kho_store32(to + 12, h->shard_count);
+    memcpy(to + 16, h->cluster.bytes, 16);
+    memcpy(to + 32, h->incarnation.bytes, 16);
+    memcpy(to + 48, h->boot.bytes, 16);
+    kho_store64(to + 64, h->epoch);
+    kho_store64(to + 72, h->map_hash);
+    kho_store64(to + 80, h->durable);
+    kho_store64(to + 88, h->wall_ms);
+    kho_store64(to + 96, h->features);
+    kho_store64(to + 120, XXH3_64bits(to, 120));
+}
+static inline int wire_hello_node_decode(const uint8_t *from, struct wire_hello_node *ret)
+{
+    if (kho_load32(from) != KHO_HELLO_MAGIC || kho_load64(from + 120) != XXH3_64bits(from, 120))
+        return KHO_EMALFORMED;
+    struct wire_hello_node h = {
+        .protocol = kho_load16(from + 4),
+        .flags = kho_load16(from + 6),
+        .status = (int32_t)kho_load32(from + 8),
+        .shard_count = kho_load32(from + 12),
+        .epoch = kho_load64(from + 64),
+        .map_hash = kho_load64(from + 72),
+        .durable = kho_load64(from + 80),
+        .wall_ms = kho_load64(from + 88),
+        .features = kho_load64(from + 96),
+    };
+    memcpy(h.cluster.bytes, from + 16, 16);
+    memcpy(h.incarnation.bytes, from + 32, 16);
+    memcpy(h.boot.bytes, from + 48, 16);
+    if (h.status == 0 && h.protocol != KHO_PROTOCOL)
+        return KHO_EVERSION;
+    *ret = h;
+    return 0;
+}
+
+/* --- Frames ----------------------------------------------------------------------------------- */
+
+static inline uint64_t wire_checksum_apart(const uint8_t *frame, const uint8_t *body,
+                                           size_t body_len)
+{
+    /* Head without its checksum (56 bytes gathered), then the body, seeded with the head's hash. */
+    uint8_t head[KHO_FRAME_HEAD - 8];
+    memcpy(head, frame, 8);
+    memcpy(head + 8, frame + 16, KHO_FRAME_HEAD - 16);
+    uint64_t hash = XXH3_64bits(head, sizeof head);
+    return XXH3_64bits_withSeed(body, body_len, hash);
+}
+static inline uint64_t wire_checksum(const uint8_t *frame, size_t length)
+{
+    return wire_checksum_apart(frame, frame + KHO_FRAME_HEAD, length - KHO_FRAME_HEAD);
+}
+/* Writes the 64 bytes of a frame's head, and into them the checksum over it and the body
+ * (head->length - 64 bytes), which lies elsewhere. `answer` chooses which of the two meanings
+ * 40..55 have. */
+static inline void wire_frame_seal_apart(uint8_t *frame, const struct wire_head *head, bool answer,
+                                         const uint8_t *body)
+{
+    KHO_ASSERT(head->length >= KHO_FRAME_HEAD && head->length <= KHO_FRAME_MAX);
+    kho_store32(frame, head->length);
+    frame[4] = head->type;
+    frame[5] = head->flags;
+    kho_store16(frame + 6, head->count);
+    kho_store64(frame + 16, head->request);
+    kho_store64(frame + 24, head->epoch);
+    kho_store64(frame + 32, head->map_hash);
+    if (answer) {
+        kho_store64(frame + 40, head->wall_ms);
+        kho_store64(frame + 48, head->durable);
+    } else {
+        memcpy(frame + 40, head->cluster.bytes, 16);
+    }
+    kho_store32(frame + 56, (uint32_t)head->status);
+    kho_store32(frame + 60, 0);
+    kho_store64(frame + 8, wire_checksum_apart(frame, body, head->length - KHO_FRAME_HEAD));
+}
+/* The same where the body follows the head already. */
+static inline void wire_frame_seal(uint8_t *frame, const struct wire_head *head, bool answer)
+{
+    wire_frame_seal_apart(frame, head, answer, frame + KHO_FRAME_HEAD);
+}
+/* How long the frame is that begins at `bytes`: 0 while fewer than 4 bytes are there, else its
+ * length, or KHO_EMALFORMED: the connection can't be read any further. */
+static inline int wire_frame_length(const uint8_t *bytes, size_t len)
+{
+    if (len < 4)
+        return 0;
+    uint32_t length = kho_load32(bytes);
+    if (length < KHO_FRAME_HEAD || length > KHO_FRAME_MAX)
+        return KHO_EMALFORMED;
+    return (int)length;
+}
+/* Decodes and checks a whole frame of wire_frame_length() bytes. 0; KHO_ECHECKSUM; KHO_EMALFORMED:
+ * an unknown type, too many entries, or a status above 0. The body is frame + 64, head.length - 64
+ * bytes. */
+static inline int wire_frame_decode(const uint8_t *frame, struct wire_head *ret)
+{
+    struct wire_head h = {
+        .length = kho_load32(frame),
+        .type = frame[4],
+        .flags = frame[5],
+        .count = kho_load16(frame + 6),
+        .request = kho_load64(frame + 16),
+        .epoch = kho_load64(frame + 24),
+        .map_hash = kho_load64(frame + 32),
+        .wall_ms = kho_load64(frame + 40),
+        .durable = kho_load64(frame + 48),
+        .status = (int32_t)kho_load32(frame + 56),
+    };
+    memcpy(h.cluster.bytes, frame + 40, 16);
+    KHO_ASSERT(h.length >= KHO_FRAME_HEAD && h.length <= KHO_FRAME_MAX);
+    if (kho_load64(frame + 8) != wire_checksum(frame, h.length))
+        return KHO_ECHECKSUM;
+    if (h.type < WIRE_PROBE || h.type >= WIRE_TYPE_END || h.count > KHO_FRAME_ENTRIES_MAX ||
+        h.status > 0 || kho_load32(frame + 60) != 0)
+        return KHO_EMALFORMED;
+    *ret = h;
+    return 0;
+}
+
+/* --- Entries: the encoders write fixed sizes named in the enum above; the decoders read the same.
+ * Callers check first that so many bytes are there. ------------------------------------------- */
+
+static inline void wire_probe_ask_encode(const struct wire_probe_ask *e, uint8_t *to)
+{
+    kho_store32(to, e->collection);
+    kho_store32(to + 4, e->partition);
+    kho_store64(to + 8, e->hash.low);
+    kho_store64(to + 16, e->hash.high);
+}
+static inline void wire_probe_ask_decode(const uint8_t *from, struct wire_probe_ask *ret)
+{
+    ret->collection = kho_load32(from);
+    ret->partition = kho_load32(from + 4);
+    ret->hash.low = kho_load64(from + 8);
+    ret->hash.high = kho_load64(from + 16);
+}
+static inline void wire_probe_answer_encode(const struct wire_probe_answer *e, uint8_t *to)
+{
+    kho_store64(to, e->version.counter);
+    kho_store32(to + 8, e->version.writer);
+    kho_store32(to + 12, e->state);
+    kho_store64(to + 16, e->floor);
+    kho_store64(to + 24, e->drops);
+}
+static inline void wire_probe_answer_decode(const uint8_t *from, struct wire_probe_answer *ret)
+{
+    ret->version.counter = kho_load64(from);
+    ret->version.writer = kho_load32(from + 8);
+    ret->state = from[12];
+    ret->floor = kho_load64(from + 16);
+    ret->drops = kho_load64(from + 24);
+}
+static inline void wire_block_head_encode(const struct wire_block_head *e, uint8_t *to)
+{
+    kho_store32(to, e->raw_len);
+    kho_store32(to + 4, e->stored_len);
+    kho_store32(to + 8, e->records);
+    kho_store32(to + 12, 0);
+}
+/* Returns the bytes of the entry, the compressed ones included, or KHO_EMALFORMED. */
+static inline int wire_block_head_decode(const uint8_t *from, size_t len,
+                                         struct wire_block_head *ret)
+{
+    if (len < WIRE_BLOCK_HEAD)
+        return KHO_EMALFORMED;
+    struct wire_block_head e = {
+        .raw_len = kho_load32(from),
+        .stored_len = kho_load32(from + 4),
+        .records = kho_load32(from + 8),
+    };
+    if (e.raw_len > KHO_BLOCK_RAW_MAX || e.stored_len < 1 || e.stored_len >= e.raw_len ||
+        e.records < 1 || e.records > e.raw_len / (KHO_RECORD_HEAD + 1) ||
+        kho_load32(from + 12) != 0 || len - WIRE_BLOCK_HEAD < e.stored_len)
+        return KHO_EMALFORMED;
+    *ret = e;
+    return (int)(WIRE_BLOCK_HEAD + e.stored_len);
+}
+static inline void wire_read_ask_encode(const struct wire_read_ask *e, uint8_t *to)
+{
+    kho_store32(to, e->collection);
+    kho_store16(to + 4, e->key_len);
+    kho_store16(to + 6, e->ask);
+    kho_store32(to + 8, e->partition);
+    kho_store32(to + 12, 0);
+    kho_store64(to + 16, e->hash.low);
+    kho_store64(to + 24, e->hash.high);
+    if (e->key_len > 0)
+        memcpy(to + WIRE_READ_ASK, e->key, e->key_len);
+}
+/* Returns the bytes of the entry, key included, or KHO_EMALFORMED. */
+static inline int wire_read_ask_decode(const uint8_t *from, size_t len, struct wire_read_ask *ret)
+{
+    if (len < WIRE_READ_ASK)
+        return KHO_EMALFORMED;
+    struct wire_read_ask e = {
+        .collection = kho_load32(from),
+        .key_len = kho_load16(from + 4),
+        .ask = kho_load16(from + 6),
+        .partition = kho_load32(from + 8),
+        .hash = {.low = kho_load64(from + 16), .high = kho_load64(from + 24)},
+        .key = from + WIRE_READ_ASK,
+    };
+    if (e.key_len > KHO_KEY_MAX || e.ask > KHO_READ_HEAD || kho_load32(from + 12) != 0 ||
+        len - WIRE_READ_ASK < e.key_len)
+        return KHO_EMALFORMED;
+    *ret = e;
+    return WIRE_READ_ASK + e.key_len;
+}
+static inline void wire_read_answer_encode(const struct wire_read_answer *e, uint8_t *to)
+{
+    kho_store32(to, e->index);
+    kho_store32(to + 4, (uint32_t)e->status);
+    kho_store64(to + 8, e->floor);
+    kho_store64(to + 16, e->drops);
+    kho_store32(to + 24, e->state);
+    kho_store32(to + 28, e->record_len);
+}
+static inline void wire_read_answer_decode(const uint8_t *from, struct wire_read_answer *ret)
+{
+    ret->index = kho_load32(from);
+    ret->status = (int32_t)kho_load32(from + 4);
+    ret->floor = kho_load64(from + 8);
+    ret->drops = kho_load64(from + 16);
+    ret->state = from[24];
+    ret->record_len = kho_load32(from + 28);
+}
+static inline void wire_list_ask_encode(const struct wire_list_ask *e, uint8_t *to)
+{
+    memset(to, 0, WIRE_LIST_ASK);
+    kho_store32(to, e->collection);
+    kho_store32(to + 4, e->partition_from);
+    kho_store32(to + 8, e->partition_to);
+    to[12] = e->tag.low;
+    to[13] = e->ask;
+    kho_store64(to + 16, e->tag.high);
+    kho_store32(to + 24, e->limit);
+}
+static inline void wire_list_ask_decode(const uint8_t *from, struct wire_list_ask *ret)
+{
+    ret->collection = kho_load32(from);
+    ret->partition_from = kho_load32(from + 4);
+    ret->partition_to = kho_load32(from + 8);
+    ret->tag.low = from[12];
+    ret->ask = from[13];
+    ret->tag.high = kho_load64(from + 16);
+    ret->limit = kho_load32(from + 24);
+}
+static inline void wire_list_head_encode(const struct wire_list_head *e, uint8_t *to)
+{
+    memset(to, 0, WIRE_LIST_HEAD);
+    kho_store32(to, e->next_partition);
+    to[4] = e->next_tag.low;
+    to[5] = e->done;
+    kho_store64(to + 8, e->next_tag.high);
+}
+static inline void wire_list_head_decode(const uint8_t *from, struct wire_list_head *ret)
+{
+    ret->next_partition = kho_load32(from);
+    ret->next_tag.low = from[4];
+    ret->done = from[5] != 0;
+    ret->next_tag.high = kho_load64(from + 8);
+}
+static inline void wire_list_entry_encode(const struct wire_list_entry *e, uint8_t *to)
+{
+    kho_store32(to, e->partition);
+    kho_store32(to + 4, e->version.writer);
+    kho_store64(to + 8, e->version.counter);
+    kho_store64(to + 16, e->tag.high);
+    to[24] = e->tag.low;
+    to[25] = e->state;
+    kho_store16(to + 26, 0);
+    kho_store32(to + 28, e->record_len);
+}
+static inline void wire_list_entry_decode(const uint8_t *from, struct wire_list_entry *ret)
+{
+    ret->partition = kho_load32(from);
+    ret->version.writer = kho_load32(from + 4);
+    ret->version.counter = kho_load64(from + 8);
+    ret->tag.high = kho_load64(from + 16);
+    ret->tag.low = from[24];
+    ret->state = from[25];
+    ret->record_len = kho_load32(from + 28);
+}
+static inline void wire_digest_entry_encode(const struct wire_digest_entry *e, uint8_t *to)
+{
+    kho_store32(to, e->collection);
+    kho_store32(to + 4, e->partition);
+    kho_store64(to + 8, e->count);
+    kho_store64(to + 16, e->bytes);
+    kho_store64(to + 24, e->sum_low);
+    kho_store64(to + 32, e->sum_high);
+    kho_store64(to + 40, e->floor);
+    kho_store64(to + 48, e->drops);
+    kho_store64(to + 56, e->episode);
+}
+static inline void wire_digest_entry_decode(const uint8_t *from, struct wire_digest_entry *ret)
+{
+    ret->collection = kho_load32(from);
+    ret->partition = kho_load32(from + 4);
+    ret->count = kho_load64(from + 8);
+    ret->bytes = kho_load64(from + 16);
+    ret->sum_low = kho_load64(from + 24);
+    ret->sum_high = kho_load64(from + 32);
+    ret->floor = kho_load64(from + 40);
+    ret->drops = kho_load64(from + 48);
+    ret->episode = kho_load64(from + 56);
+}
+static inline void wire_episode_encode(const struct wire_episode *e, uint8_t *to)
+{
+    kho_store64(to, e->id);
+    kho_store32(to + 8, e->kind);
+    kho_store32(to + 12, e->partitions);
+    kho_store64(to + 16, e->epoch);
+    kho_store64(to + 24, e->opened_ms);
+    kho_store32(to + 32, e->first_partition);
+    kho_store32(to + 36, 0);
+}
+static inline void wire_episode_decode(const uint8_t *from, struct wire_episode *ret)
+{
+    ret->id = kho_load64(from);
+    ret->kind = kho_load32(from + 8);
+    ret->partitions = kho_load32(from + 12);
+    ret->epoch = kho_load64(from + 16);
+    ret->opened_ms = kho_load64(from + 24);
+    ret->first_partition = kho_load32(from + 32);
+}
+
+static inline void wire_forget_ask_encode(const struct wire_forget_ask *e, uint8_t *to)
+{
+    kho_store32(to, e->collection);
+    kho_store32(to + 4, e->partition);
+    kho_store64(to + 8, e->hash.low);
+    kho_store64(to + 16, e->hash.high);
+    kho_store64(to + 24, e->version.counter);
+    kho_store32(to + 32, e->version.writer);
+    kho_store32(to + 36, e->accepted);
+}
+/* False: a reserved bit is set. */
+static inline bool wire_forget_ask_decode(const uint8_t *from, struct wire_forget_ask *ret)
+{
+    ret->collection = kho_load32(from);
+    ret->partition = kho_load32(from + 4);
+    ret->hash = (struct key_hash){.low = kho_load64(from + 8), .high = kho_load64(from + 16)};
+    ret->version =
+        (struct version){.counter = kho_load64(from + 24), .writer = kho_load32(from + 32)};
+    ret->accepted = kho_load32(from + 36) == 1;
+    return kho_load32(from + 36) <= 1;
+}
+
+static inline void wire_health_report_encode(const struct wire_health_report *report, uint8_t *to)
+{
+    kho_store64(to, (uint64_t)report->clock_skew_ms);
+    kho_store64(to + 8, report->epoch);
+}
+static inline void wire_health_report_decode(const uint8_t *from, struct wire_health_report *ret)
+{
+    ret->clock_skew_ms = (int64_t)kho_load64(from);
+    ret->epoch = kho_load64(from + 8);
+}
+
+/* Sets the two clock statistics of a clock that is `skew_ms` ahead (negative: behind). */
+static inline void wire_clock_stats(int64_t skew_ms, uint64_t *stats)
+{
+    const int64_t limit = KHO_CLOCK_SKEW_MAX_MS;
+    stats[STAT_clock_ahead_ms] = skew_ms > limit ? (uint64_t)skew_ms : 0;
+    stats[STAT_clock_behind_ms] = skew_ms < -limit ? -(uint64_t)skew_ms : 0;
+}
+
+static inline void wire_lease_ask_encode(const struct wire_lease_ask *e, uint8_t *to)
+{
+    memcpy(to, e->holder.bytes, 16);
+    kho_store32(to + 16, e->ttl_ms);
+    kho_store32(to + 20, 0);
+    memcpy(to + 24, e->name, WIRE_LEASE_NAME);
+}
+/* False: a reserved bit is set. */
+static inline bool wire_lease_ask_decode(const uint8_t *from, struct wire_lease_ask *ret)
+{
+    memcpy(ret->holder.bytes, from, 16);
+    ret->ttl_ms = kho_load32(from + 16);
+    memcpy(ret->name, from + 24, WIRE_LEASE_NAME);
+    return kho_load32(from + 20) == 0;
+}
+static inline void wire_lease_answer_encode(const struct wire_lease_answer *e, uint8_t *to)
+{
+    kho_store32(to, e->held);
+    kho_store32(to + 4, e->left_ms);
+    memcpy(to + 8, e->name, WIRE_LEASE_NAME);
+}
+static inline void wire_lease_answer_decode(const uint8_t *from, struct wire_lease_answer *ret)
+{
+    ret->held = from[0] != 0;
+    ret->left_ms = kho_load32(from + 4);
+    memcpy(ret->name, from + 8, WIRE_LEASE_NAME);
+}
+static inline void wire_tombstones_ask_encode(const struct wire_tombstones_ask *e, uint8_t *to)
+{
+    kho_store32(to, e->collection);
+    kho_store32(to + 4, e->partition);
+    kho_store64(to + 8, e->counter);
+}
+static inline void wire_tombstones_ask_decode(const uint8_t *from, struct wire_tombstones_ask *ret)
+{
+    ret->collection = kho_load32(from);
+    ret->partition = kho_load32(from + 4);
+    ret->counter = kho_load64(from + 8);
+}
+static inline void wire_tombstones_answer_encode(const struct wire_tombstones_answer *e,
+                                                 uint8_t *to)
+{
+    kho_store64(to, e->count);
+    kho_store64(to + 8, e->sum_low);
+    kho_store64(to + 16, e->sum_high);
+    kho_store64(to + 24, e->floor);
+    kho_store64(to + 32, e->clean);
+}
+static inline void wire_tombstones_answer_decode(const uint8_t *from,
+                                                 struct wire_tombstones_answer *ret)
+{
+    ret->count = kho_load64(from);
+    ret->sum_low = kho_load64(from + 8);
+    ret->sum_high = kho_load64(from + 16);
+    ret->floor = kho_load64(from + 24);
+    ret->clean = kho_load64(from + 32);
+}
+static inline void wire_drop_ask_encode(const struct wire_drop_ask *e, uint8_t *to)
+{
+    kho_store32(to, e->partition);
+    kho_store32(to + 4, 0);
+    kho_store64(to + 8, e->counter);
+}
+/* False: a reserved bit is set. */
+static inline bool wire_drop_ask_decode(const uint8_t *from, struct wire_drop_ask *ret)
+{
+    ret->partition = kho_load32(from);
+    ret->counter = kho_load64(from + 8);
+    return kho_load32(from + 4) == 0;
+}
+
+static inline void wire_pull_place_encode(const struct wire_pull_place *e, uint8_t *to)
+{
+    kho_store64(to, e->segment);
+    kho_store64(to + 8, e->offset);
+    kho_store64(to + 16, e->until);
+}
+static inline void wire_pull_place_decode(const uint8_t *from, struct wire_pull_place *ret)
+{
+    ret->segment = kho_load64(from);
+    ret->offset = kho_load64(from + 8);
+    ret->until = kho_load64(from + 16);
+}
+static inline void wire_pull_ask_encode(const struct wire_pull_ask *e, uint8_t *to)
+{
+    wire_pull_place_encode(&e->from, to);
+    kho_store32(to + 24, e->limit);
+    kho_store32(to + 28, e->frame);
+}
+static inline void wire_pull_ask_decode(const uint8_t *from, struct wire_pull_ask *ret)
+{
+    wire_pull_place_decode(from, &ret->from);
+    ret->limit = kho_load32(from + 24);
+    ret->frame = kho_load32(from + 28);
+    ret->everywhere = false;
+    ret->collection = 0;
+}
+static inline void wire_pull_head_encode(const struct wire_pull_head *e, uint8_t *to)
+{
+    wire_pull_place_encode(&e->next, to);
+    kho_store32(to + 24, e->looked);
+    kho_store32(to + 28, e->done);
+}
+static inline void wire_pull_head_decode(const uint8_t *from, struct wire_pull_head *ret)
+{
+    wire_pull_place_decode(from, &ret->next);
+    ret->looked = kho_load32(from + 24);
+    ret->done = kho_load32(from + 28) == 1;
+}
+
+#endif

@@ -1,0 +1,233 @@
+/* capacity.c: reads the machine's memory and disk limits and compares them with the configuration.
+ *
+ * A limit that cannot be read is treated as absent. */
+#include "node/daemon/capacity.h"
+
+#include <libgen.h>
+#include <limits.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+#include "node/io/logger.h"
+
+static const uint64_t MIB = 1u << 20;
+
+/* A shard needs the segment that it writes to, the preallocated next one, and a full one that
+ * compaction has yet to reclaim. */
+enum { SEGMENTS_PER_SHARD = 3 };
+
+/* --- Memory ----------------------------------------------------------------------------------- */
+
+/* Lowers the limit to the number that follows `key` at the start of a line. "max" is no limit. */
+static void limit_read(const char *directory, const char *name, const char *key,
+                       struct capacity_limit *limit)
+{
+    char path[PATH_MAX + 32], line[128], *end;
+    snprintf(path, sizeof path, "%s/%s", directory, name);
+    FILE *file = fopen(path, "re");
+    if (file == NULL)
+        return;
+    while (fgets(line, sizeof line, file) != NULL) {
+        if (strncmp(line, key, strlen(key)) != 0)
+            continue;
+        const char *number = line + strlen(key);
+        uint64_t bytes = strtoull(number, &end, 10);
+        if (end != number && bytes < limit->bytes) {
+            limit->bytes = bytes;
+            snprintf(limit->source, sizeof limit->source, "%.399s", path);
+        }
+    }
+    fclose(file);
+}
+
+/* Returns true if a comma-separated list contains "memory". The list is modified. */
+static bool lists_memory(char *list)
+{
+    for (const char *item; (item = strsep(&list, ",")) != NULL;)
+        if (strcmp(item, "memory") == 0)
+            return true;
+    return false;
+}
+
+/* Reads the limits from `cgroup` up to the mount point. The mount shows the subtree at `root`. */
+static void hierarchy_read(const char *mount, const char *root, const char *cgroup,
+                           struct capacity_limit *limit)
+{
+    char directory[PATH_MAX];
+    size_t root_len = strcmp(root, "/") == 0 ? 0 : strlen(root);
+    if (strncmp(cgroup, root, root_len) != 0 ||
+        (cgroup[root_len] != '/' && cgroup[root_len] != '\0'))
+        return;
+    int len = snprintf(directory, sizeof directory, "%s%s", mount, cgroup + root_len);
+    if (len < 0 || (size_t)len >= sizeof directory)
+        return;
+    for (;;) {
+        limit_read(directory, "memory.max", "", limit);
+        limit_read(directory, "memory.high", "", limit);
+        limit_read(directory, "memory.limit_in_bytes", "", limit);
+        char *slash = strrchr(directory + strlen(mount), '/');
+        if (slash == NULL)
+            break;
+        *slash = '\0';
+    }
+    /* Version 1 also reports the limit of ancestors that a container cannot see. */
+    limit_read(directory, "memory.stat", "hierarchical_memory_limit ", limit);
+}
+
+static FILE *proc_open(const char *proc, const char *name)
+{
+    char path[PATH_MAX];
+    snprintf(path, sizeof path, "%s/%s", proc, name);
+    return fopen(path, "re");
+}
+
+/* Reads the limits of `cgroup` below each mount of the file system `type`; see proc(5). */
+static void mounts_read(const char *proc, const char *type, const char *cgroup,
+                        struct capacity_limit *limit)
+{
+    char line[4096], root[1024], mount[1024], found[32];
+    FILE *file = proc_open(proc, "mountinfo");
+    if (file == NULL)
+        return;
+    while (fgets(line, sizeof line, file) != NULL) {
+        const char *tail = strstr(line, " - ");
+        if (tail != NULL && sscanf(tail, " - %31s", found) == 1 && strcmp(found, type) == 0 &&
+            sscanf(line, "%*s %*s %*s %1023s %1023s", root, mount) == 2)
+            hierarchy_read(mount, root, cgroup, limit);
+    }
+    fclose(file);
+}
+
+struct capacity_limit capacity_cgroup_memory(const char *proc)
+{
+    struct capacity_limit limit = {.bytes = UINT64_MAX};
+    char line[PATH_MAX];
+    FILE *file = proc_open(proc, "cgroup");
+    if (file == NULL)
+        return limit;
+    /* A line is "ID:CONTROLLERS:PATH". Version 2 lists no controllers. */
+    while (fgets(line, sizeof line, file) != NULL) {
+        char *cgroup = line;
+        line[strcspn(line, "\n")] = '\0';
+        strsep(&cgroup, ":");
+        char *controllers = strsep(&cgroup, ":");
+        if (cgroup == NULL)
+            continue;
+        if (controllers[0] == '\0')
+            mounts_read(proc, "cgroup2", cgroup, &limit);
+        else if (lists_memory(controllers))
+            mounts_read(proc, "cgroup", cgroup, &limit);
+    }
+    fclose(file);
+    return limit;
+}
+
+static void limit_lower(struct capacity_limit *limit, uint64_t bytes, const char *source)
+{
+    if (bytes >= limit->bytes)
+        return;
+    limit->bytes = bytes;
+    snprintf(limit->source, sizeof limit->source, "%s", source);
+}
+
+void capacity_check_memory(uint64_t memory_bytes)
+{
+    struct capacity_limit limit = capacity_cgroup_memory("/proc/self");
+    bool cgroup = limit.bytes != UINT64_MAX;
+    uint64_t cgroup_bytes = limit.bytes;
+    struct rlimit process;
+    long pages = sysconf(_SC_PHYS_PAGES), page_bytes = sysconf(_SC_PAGESIZE);
+    if (pages > 0 && page_bytes > 0)
+        limit_lower(&limit, (uint64_t)pages * (uint64_t)page_bytes, "the machine's memory");
+    if (getrlimit(RLIMIT_AS, &process) == 0)
+        limit_lower(&limit, process.rlim_cur, "the address space limit (ulimit -v)");
+    if (getrlimit(RLIMIT_DATA, &process) == 0)
+        limit_lower(&limit, process.rlim_cur, "the data segment limit (ulimit -d)");
+    if (memory_bytes > limit.bytes)
+        journal_write(EVENT_WARNING,
+                      "--memory is %llu MiB, but %s%s allows only %llu MiB: the node may be killed "
+                      "or stall before it reports that it is full; lower --memory",
+                      (unsigned long long)(memory_bytes / MIB),
+                      cgroup && limit.bytes == cgroup_bytes ? "the cgroup limit in " : "",
+                      limit.source, (unsigned long long)(limit.bytes / MIB));
+}
+
+/* --- Disk ------------------------------------------------------------------------------------- */
+
+static uint64_t needed_bytes(uint32_t shards, uint64_t segment_bytes, uint64_t reserve_bytes)
+{
+    return (uint64_t)shards * SEGMENTS_PER_SHARD * segment_bytes + reserve_bytes;
+}
+
+uint64_t capacity_free_bytes(const char *path)
+{
+    struct statvfs volume;
+    char parent[PATH_MAX];
+    /* A data directory that does not exist yet will be on the volume of its parent. */
+    snprintf(parent, sizeof parent, "%s", path);
+    if (statvfs(path, &volume) != 0 && statvfs(dirname(parent), &volume) != 0)
+        return UINT64_MAX;
+    return (uint64_t)volume.f_bavail * volume.f_frsize;
+}
+
+uint64_t capacity_segment_bytes(uint64_t available_bytes, uint32_t shards, uint64_t reserve_bytes)
+{
+    uint64_t bytes = 256 * MIB;
+    while (bytes > 32 * MIB && needed_bytes(shards, bytes, reserve_bytes) > available_bytes)
+        bytes /= 2;
+    return bytes;
+}
+
+bool capacity_volume_fits(const char *path, uint64_t available_bytes, uint32_t shards,
+                          uint64_t segment_bytes, uint64_t reserve_bytes, char *ret_text)
+{
+    uint64_t needed = needed_bytes(shards, segment_bytes, reserve_bytes);
+    if (needed <= available_bytes)
+        return true;
+    snprintf(ret_text, CAPACITY_TEXT_MAX,
+             "the volume of %.400s is too small: %llu MiB are available, but %llu MiB are needed "
+             "(%u shard%s with %u segments of %llu MiB each, and a reserve of %llu MiB), so writes "
+             "will be refused; enlarge the volume, lower --reserve, or initialise the node with "
+             "fewer --shards or a smaller --segment-size",
+             path, (unsigned long long)(available_bytes / MIB), (unsigned long long)(needed / MIB),
+             shards, shards == 1 ? "" : "s", (unsigned)SEGMENTS_PER_SHARD,
+             (unsigned long long)(segment_bytes / MIB), (unsigned long long)(reserve_bytes / MIB));
+    return false;
+}
+
+/* A shard's directory may be a mount point, so shards are grouped by device. The space that their
+ * files already occupy counts as available. */
+void capacity_check_volumes(const char *path, const struct folder *folder, uint64_t reserve_bytes)
+{
+    uint32_t count = folder->identity.shard_count;
+    dev_t devices[FOLDER_SHARDS_MAX];
+    bool checked[FOLDER_SHARDS_MAX] = {false};
+    for (uint32_t i = 0; i < count; i++) {
+        struct stat st;
+        if (fstat(folder->shards[i].fd, &st) != 0)
+            return;
+        devices[i] = st.st_dev;
+    }
+    for (uint32_t first = 0; first < count; first++) {
+        char text[CAPACITY_TEXT_MAX], directory[PATH_MAX + 32];
+        struct statvfs volume;
+        if (checked[first] || fstatvfs(folder->shards[first].fd, &volume) != 0)
+            continue;
+        uint64_t available = (uint64_t)volume.f_bavail * volume.f_frsize;
+        uint32_t shards = 0;
+        for (uint32_t i = first; i < count; i++) {
+            if (devices[i] != devices[first])
+                continue;
+            checked[i] = true;
+            shards++;
+            for (size_t k = 0; k < folder->shards[i].file_count; k++)
+                available += folder->shards[i].files[k].size;
+        }
+        snprintf(directory, sizeof directory, "%s/%s", path, folder->shards[first].name);
+        if (!capacity_volume_fits(shards == count ? path : directory, available, shards,
+                                  folder->identity.segment_bytes, reserve_bytes, text))
+            journal_write(EVENT_WARNING, "%s", text);
+    }
+}

@@ -1,0 +1,34 @@
+/* capacity.h: checks a node's configuration against the machine's memory and disk.
+ *
+ * A failed check is a warning, not a refusal: the node works until it reaches the limit, and an
+ * admin may be about to raise that limit. */
+#ifndef KHO_NODE_CAPACITY_H
+#define KHO_NODE_CAPACITY_H
+
+#include "node/io/datadir.h"
+
+enum { CAPACITY_TEXT_MAX = 800 };
+
+struct capacity_limit {
+    uint64_t bytes;   /* UINT64_MAX if there is no limit */
+    char source[400]; /* the file that sets it */
+};
+
+/* Returns the lowest memory limit of this process's cgroup and its ancestors, for cgroup v1 and v2.
+ * `proc` is the directory with the files `cgroup` and `mountinfo`, normally "/proc/self". */
+struct capacity_limit capacity_cgroup_memory(const char *proc);
+/* Logs a warning if `memory_bytes` exceeds the machine's memory or a limit on this process. */
+void capacity_check_memory(uint64_t memory_bytes);
+
+/* Returns the free space of the volume that holds `path`, or UINT64_MAX if it is unknown. */
+uint64_t capacity_free_bytes(const char *path);
+/* Returns the largest default segment size (256, 128, 64 or 32 MiB) that fits, else 32 MiB. */
+uint64_t capacity_segment_bytes(uint64_t available_bytes, uint32_t shards, uint64_t reserve_bytes);
+/* Returns true if `available_bytes` suffice for the shards. Otherwise it writes the cause and the
+ * remedy to `ret_text`, which has CAPACITY_TEXT_MAX bytes. */
+bool capacity_volume_fits(const char *path, uint64_t available_bytes, uint32_t shards,
+                          uint64_t segment_bytes, uint64_t reserve_bytes, char *ret_text);
+/* Logs a warning for each volume of an open data directory that is too small for its shards. */
+void capacity_check_volumes(const char *path, const struct folder *folder, uint64_t reserve_bytes);
+
+#endif

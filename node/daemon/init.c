@@ -1,0 +1,71 @@
+/* init.c: `kho-node init`: draws an incarnation and makes the data folder that carries it.
+ *
+ * It prints what was made (as JSON with --json) once all of it is on stable storage; it refuses a
+ * folder with anything in it, so that no records can be lost by a mistyped path. */
+#include "node/daemon/init.h"
+
+#include <errno.h>
+#include <sys/random.h>
+#include <time.h>
+
+#include <base/units.h>
+
+#include "node/daemon/capacity.h"
+#include "node/io/datadir.h"
+#include "node/shard.h"
+
+/* Warns if the volume is too small for the default reserve and the chosen segment size, and says
+ * so if it made the default segment size smaller. */
+static void volume_report(const struct options *options, const struct identity *identity,
+                          uint64_t free_bytes, const struct shard_options *defaults)
+{
+    char text[CAPACITY_TEXT_MAX];
+    if (!capacity_volume_fits(options->data, free_bytes, identity->shard_count,
+                              identity->segment_bytes, defaults->reserve_bytes, text))
+        fprintf(stderr, "kho-node: warning: %s\n", text);
+    else if (options->segment_bytes == 0 && identity->segment_bytes < defaults->segment_bytes)
+        fprintf(stderr,
+                "kho-node: warning: the volume of %s has only %llu MiB free, too small for the "
+                "default segment size; using --segment-size %lluM\n",
+                options->data, (unsigned long long)(free_bytes >> 20),
+                (unsigned long long)(identity->segment_bytes >> 20));
+}
+
+int init_run(const struct options *options)
+{
+    char error[FOLDER_ERROR_MAX], incarnation[33], size[UNITS_TEXT_SIZE];
+    struct identity identity = {.shard_count = (uint32_t)options->shards,
+                                .segment_bytes = options->segment_bytes};
+    struct shard_options defaults;
+    shard_options_init(&defaults);
+    uint64_t free_bytes = capacity_free_bytes(options->data);
+    if (identity.segment_bytes == 0)
+        identity.segment_bytes =
+            capacity_segment_bytes(free_bytes, identity.shard_count, defaults.reserve_bytes);
+    struct timespec now;
+    clock_gettime(CLOCK_REALTIME, &now);
+    identity.created_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+    ssize_t drawn = getrandom(identity.incarnation.bytes, sizeof identity.incarnation.bytes, 0);
+    if (drawn != (ssize_t)sizeof identity.incarnation.bytes ||
+        kho_id_is_zero(&identity.incarnation)) {
+        fprintf(stderr, "kho-node: no random bytes for the incarnation: %s\n", strerror(errno));
+        return 1;
+    }
+    if (folder_init(options->data, &identity, error) != 0) {
+        fprintf(stderr, "kho-node: %s\n", error);
+        return 1;
+    }
+    volume_report(options, &identity, free_bytes, &defaults);
+    folder_id_text(&identity.incarnation, incarnation);
+    units_format_size(identity.segment_bytes, size);
+    if (options->json)
+        printf("{\"incarnation\":\"%s\",\"shards\":%u,\"segment_bytes\":%llu,"
+               "\"created_ms\":%llu}\n",
+               incarnation, identity.shard_count, (unsigned long long)identity.segment_bytes,
+               (unsigned long long)identity.created_ms);
+    else
+        printf("%s: incarnation %s, %u shard%s, segments of %s\nstart it: kho-node run %s\n",
+               options->data, incarnation, identity.shard_count,
+               identity.shard_count == 1 ? "" : "s", size, options->data);
+    return fflush(stdout) == 0 ? 0 : 1;
+}

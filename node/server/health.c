@@ -1,0 +1,214 @@
+/* health.c: measures stalls, clock skew and map lag, and logs every health condition (health.h).
+ *
+ * The store supplies the statistics on space, memory and damage. This file adds those that depend
+ * on elapsed time, then compares each condition with its state at the previous check. */
+#include "node/server/health.h"
+
+#include "node/server/server.h"
+
+static const uint64_t NS_PER_MS = 1000000;
+static const uint64_t CHECK_INTERVAL_NS = 1000000000;
+/* A series of refused clients ends after this long without a refusal. */
+static const uint64_t REFUSAL_GAP_NS = 5000000000;
+
+enum unit { UNIT_NONE, UNIT_COUNT, UNIT_MS };
+
+/* The start line is `start`, the statistic's value unless the unit is UNIT_NONE, and `remedy`. */
+static const struct condition {
+    enum wire_stat stat;
+    enum unit unit;
+    const char *start, *remedy, *end;
+} conditions[] = {
+    {STAT_disk_stalled_ms, UNIT_MS, "the disk is stalled: an operation has been waiting for ",
+     "; check the device, the file system and the kernel log", "the disk is no longer stalled"},
+    {STAT_writes_stalled_ms, UNIT_MS, "writes are stalled: none has completed for ",
+     ", although the disk responds; check the limits on open files and memory",
+     "writes are no longer stalled"},
+    {STAT_clients_refused_ms, UNIT_MS, "the connection limit has kept new clients out for ",
+     "; raise --connections", "the connection limit no longer keeps new clients out"},
+    {STAT_clock_behind_ms, UNIT_MS, "the clock is behind the cluster's time by ",
+     "; a node that is more than a day behind refuses writes; synchronise the clock",
+     "the clock is no longer behind the cluster's time"},
+    {STAT_clock_ahead_ms, UNIT_MS, "the clock is ahead of the cluster's time by ",
+     "; records may get timestamps in the future; synchronise the clock",
+     "the clock is no longer ahead of the cluster's time"},
+    {STAT_epochs_behind, UNIT_COUNT, "the cluster map is outdated (epochs behind: ",
+     "); requests are refused until the node stores the current map; any client that reads or "
+     "writes relays it, and so does 'kho repair'",
+     "the cluster map is no longer outdated"},
+    {STAT_readonly, UNIT_NONE, "the shard is read-only because a disk write failed",
+     "; check the disk, then restart or replace the node", "the shard is no longer read-only"},
+    {STAT_suspect, UNIT_NONE, "recovery found damage, so this replica is suspect and does not vote",
+     "; run 'kho repair'", "this replica is no longer suspect"},
+    {STAT_episodes, UNIT_COUNT, "this replica has unrepaired damage (damage markers: ",
+     "); run 'kho repair'", "this replica no longer has unrepaired damage"},
+    {STAT_disk_low, UNIT_NONE, "the disk is full to its reserve (--reserve)",
+     ": user writes are refused; free some space or add a node",
+     "the disk has room again: user writes are accepted"},
+    {STAT_disk_full, UNIT_NONE, "the disk is full",
+     ": deletes and repairs are refused too; free some space or add a node",
+     "the disk is no longer full: deletes and repairs are accepted"},
+    {STAT_memory_full, UNIT_NONE, "the memory is full",
+     ": new keys or large values are refused; raise --memory or add a node",
+     "the memory is no longer full: new keys are accepted"},
+};
+
+/* --- Inputs ----------------------------------------------------------------------------------- */
+
+/* Returns the wall time minus the monotonic time. It changes only if the wall clock jumps. */
+static uint64_t boot_ms(struct kho_now now)
+{
+    return now.wall_ms - now.mono_ns / NS_PER_MS;
+}
+
+void health_start(struct health *health, struct kho_now now)
+{
+    health->cluster_boot_ms = boot_ms(now);
+}
+
+static bool refusing_clients(const struct health *health, struct kho_now now)
+{
+    return health->refused_ns != 0 && now.mono_ns - health->refused_ns < REFUSAL_GAP_NS;
+}
+
+void health_client_refused(struct health *health, struct kho_now now)
+{
+    if (!refusing_clients(health, now))
+        health->refusing_since_ns = now.mono_ns;
+    health->refused_ns = now.mono_ns;
+}
+
+/* A shard that has stored a new map is making progress, so its grace period starts again. */
+static bool map_lagging(const struct serve *serve)
+{
+    const struct health *health = &serve->health;
+    return health->cluster_epoch != 0 && health->behind_epoch == serve_epoch(serve);
+}
+
+void health_epoch_seen(struct serve *serve, uint64_t epoch)
+{
+    struct health *health = &serve->health;
+    uint64_t own = serve_epoch(serve);
+    if (own == 0 || epoch <= own)
+        return;
+    if (!map_lagging(serve)) {
+        health->cluster_epoch = 0;
+        health->behind_epoch = own;
+        health->behind_since_ns = serve->host.now.mono_ns;
+    }
+    health->cluster_epoch = kho_max(health->cluster_epoch, epoch);
+}
+
+void health_reported(struct serve *serve, const struct wire_health_report *report)
+{
+    struct health *health = &serve->health;
+    if (report->clock_skew_ms != KHO_CLOCK_SKEW_UNKNOWN)
+        health->cluster_boot_ms = boot_ms(serve->host.now) - (uint64_t)report->clock_skew_ms;
+    if (report->epoch == 0)
+        return;
+    health_epoch_seen(serve, report->epoch);
+    health->cluster_epoch = report->epoch > serve_epoch(serve) ? report->epoch : 0;
+}
+
+/* --- Statistics ------------------------------------------------------------------------------- */
+
+/* Returns the start time of the oldest disk operation in flight, or UINT64_MAX. */
+static uint64_t oldest_op_ns(const struct health *health)
+{
+    if (queue_empty(&health->disk_ops))
+        return UINT64_MAX;
+    return KHO_CONTAINER_OF(health->disk_ops.next, struct op, in_flight)->started_ns;
+}
+
+static bool writes_waiting(const struct serve *serve)
+{
+    return !queue_empty(&serve->waiting) || serve->room_waiters > 0;
+}
+
+/* Returns the time since `since_ns` if that is long enough to be a stall, else 0. */
+static uint64_t stalled_ms(uint64_t since_ns, struct kho_now now)
+{
+    uint64_t waited_ms = (now.mono_ns - kho_min(since_ns, now.mono_ns)) / NS_PER_MS;
+    return waited_ms >= KHO_STALL_MS ? waited_ms : 0;
+}
+
+void health_stats(const struct serve *serve, uint64_t *stats)
+{
+    const struct health *health = &serve->health;
+    struct kho_now now = serve->host.now;
+    /* An operation counts only if the previous check saw it too. If the process was paused just
+     * before it submitted the operation, the disk is not to blame for the delay. */
+    if (oldest_op_ns(health) == health->disk_checked_op_ns)
+        stats[STAT_disk_stalled_ms] = stalled_ms(health->disk_checked_op_ns, now);
+    /* A write that waits for the disk is reported as a stalled disk, or is about to be. */
+    bool disk_slow = oldest_op_ns(health) < now.mono_ns - kho_min(CHECK_INTERVAL_NS, now.mono_ns);
+    if (!disk_slow && health->writes_since_ns != 0 && writes_waiting(serve) &&
+        health->writes_durable == store_durable(serve->store))
+        stats[STAT_writes_stalled_ms] = stalled_ms(health->writes_since_ns, now);
+    if (refusing_clients(health, now))
+        stats[STAT_clients_refused_ms] =
+            stalled_ms(health->refusing_since_ns, (struct kho_now){.mono_ns = health->refused_ns});
+    wire_clock_stats((int64_t)(boot_ms(now) - health->cluster_boot_ms), stats);
+    if (map_lagging(serve) && now.mono_ns - health->behind_since_ns >= KHO_MAP_LAG_MS * NS_PER_MS)
+        stats[STAT_epochs_behind] = health->cluster_epoch - health->behind_epoch;
+}
+
+/* --- Log lines -------------------------------------------------------------------------------- */
+
+static void value_format(enum unit unit, unsigned long long value, char *ret_text, size_t size)
+{
+    unsigned long long seconds = (value + 500) / 1000, minutes = (seconds + 30) / 60;
+    if (unit == UNIT_NONE)
+        ret_text[0] = '\0';
+    else if (unit == UNIT_COUNT)
+        snprintf(ret_text, size, "%llu", value);
+    else if (seconds < 3600)
+        snprintf(ret_text, size, "%llu s", seconds);
+    else
+        snprintf(ret_text, size, "%llu h %02llu min", minutes / 60, minutes % 60);
+}
+
+void health_check(struct serve *serve)
+{
+    struct health *health = &serve->health;
+    struct kho_now now = serve->host.now;
+    uint64_t stats[STAT_COUNT] = {0};
+    bool ready = store_phase(serve->store) == STORE_READY;
+    if (ready)
+        store_health_stats(serve->store, stats);
+    health_stats(serve, stats);
+    for (uint32_t i = 0; i < KHO_COUNT_OF(conditions); i++) {
+        const struct condition *condition = &conditions[i];
+        bool active = stats[condition->stat] != 0;
+        /* During recovery and shutdown, only a stalled disk can hold the shard up. */
+        if (active == ((health->active >> i & 1) != 0) ||
+            (!ready && condition->stat != STAT_disk_stalled_ms))
+            continue;
+        health->active ^= 1u << i;
+        char value[48];
+        value_format(condition->unit, stats[condition->stat], value, sizeof value);
+        if (active)
+            world_event(serve->world, EVENT_WARNING, "%s%s%s", condition->start, value,
+                        condition->remedy);
+        else
+            world_event(serve->world, EVENT_INFO, "%s", condition->end);
+    }
+    /* The wait starts again with each commit, and when the disk recovers from a stall. */
+    if (!writes_waiting(serve) || stats[STAT_disk_stalled_ms] != 0) {
+        health->writes_since_ns = 0;
+    } else if (health->writes_since_ns == 0 ||
+               health->writes_durable != store_durable(serve->store)) {
+        health->writes_since_ns = now.mono_ns;
+        health->writes_durable = store_durable(serve->store);
+    }
+    health->disk_checked_op_ns = oldest_op_ns(health);
+    health->check_ns = now.mono_ns + CHECK_INTERVAL_NS;
+}
+
+uint64_t health_deadline(const struct serve *serve)
+{
+    const struct health *health = &serve->health;
+    bool watching = health->active != 0 || !queue_empty(&health->disk_ops) ||
+                    writes_waiting(serve) || map_lagging(serve);
+    return watching ? health->check_ns : UINT64_MAX;
+}

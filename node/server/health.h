@@ -1,0 +1,68 @@
+/* health.h: the conditions in which a running shard does not do all of its work.
+ *
+ * Every condition is a statistic that is 0 while the shard is healthy. The shard checks these
+ * statistics once per second and whenever a client requests them. It writes one log line when a
+ * condition starts and one when it ends. `kho status` derives a node's state from the same
+ * statistics. To add a condition, add its statistic to KHO_STATS, and a row to the tables in
+ * health.c and client/cli/nodes.c.
+ *
+ * Nodes do not talk to each other, so a shard learns the cluster's time and epoch from its clients.
+ * That information affects only statistics and log lines, never the response to a request. */
+#ifndef KHO_NODE_HEALTH_H
+#define KHO_NODE_HEALTH_H
+
+#include <proto/wire.h>
+
+#include "node/base/op.h"
+
+struct serve;
+
+struct health {
+    uint64_t check_ns; /* when the next periodic check is due; 0 before the first one */
+    uint32_t active;   /* one bit per condition whose start was logged */
+
+    struct queue disk_ops;       /* in flight, oldest first; of struct op.in_flight */
+    uint64_t disk_checked_op_ns; /* start time of the oldest one at the previous check */
+
+    uint64_t writes_since_ns; /* since when writes have waited without progress; 0: none wait */
+    uint64_t writes_durable;  /* the durable sequence at that time */
+
+    uint64_t refusing_since_ns; /* the first of the latest series of refused clients */
+    uint64_t refused_ns;        /* the last of that series; 0: no client was ever refused */
+
+    uint64_t cluster_boot_ms; /* the cluster's wall time minus the monotonic time, modulo 2^64 */
+
+    uint64_t cluster_epoch;   /* the epoch that clients use, if it is above this shard's; else 0 */
+    uint64_t behind_since_ns; /* when the shard first saw an epoch above `behind_epoch` */
+    uint64_t behind_epoch;    /* this shard's epoch at that time */
+};
+
+/* The shard trusts its own clock until that clock jumps or a client reports otherwise. */
+void health_start(struct health *health, struct kho_now now);
+
+/* Times a disk operation from when the driver takes it until it completes. */
+static inline void health_op_started(struct health *health, struct op *op, struct kho_now now)
+{
+    op->started_ns = now.mono_ns;
+    queue_push(&health->disk_ops, &op->in_flight);
+}
+static inline void health_op_completed(struct op *op)
+{
+    queue_remove(&op->in_flight);
+}
+
+/* Records that a client was refused because all connections are in use. */
+void health_client_refused(struct health *health, struct kho_now now);
+/* Records that a client of this cluster uses the map of `epoch`. */
+void health_epoch_seen(struct serve *serve, uint64_t epoch);
+/* Records what a client found when it compared the nodes. It replaces what the shard believed. */
+void health_reported(struct serve *serve, const struct wire_health_report *report);
+
+/* Sets the statistics that this module measures; `stats` has STAT_COUNT entries. */
+void health_stats(const struct serve *serve, uint64_t *stats);
+/* Logs the conditions that started or ended since the previous check. */
+void health_check(struct serve *serve);
+/* Returns when health_check() must run even if nothing else wakes the shard, or UINT64_MAX. */
+uint64_t health_deadline(const struct serve *serve);
+
+#endif

@@ -1,0 +1,121 @@
+/* map_limits.c: checks the numbers of a pushed map (map_limits.h).
+ *
+ * Each check returns the reason for a refusal, or NULL. What the current map already has is never a
+ * reason, so a cluster can still change a map that an earlier release accepted. */
+#include "node/server/map_limits.h"
+
+enum {
+    EPOCH_WAIT_S = 10,     /* a sender is told to retry if the limit will rise far enough by then */
+    EPOCH_SKIP_BEYOND = 16 /* of a node whose own epoch is far above the limit */
+};
+
+static const char *epoch_refusal(uint64_t current, uint64_t next, enum map_standing standing,
+                                 uint64_t wall_ms)
+{
+    uint64_t limit = map_epoch_limit(wall_ms), skip = next - current;
+    if (KHO_PLANTED(epoch_unbounded))
+        return NULL;
+    if (current > limit + KHO_MAP_EPOCH_SKIP_MAX && skip <= EPOCH_SKIP_BEYOND)
+        return NULL;
+    if (next > limit)
+        return "its epoch is above the limit for this node's clock";
+    if (standing == MAP_COMMITTED || current == 0 || skip == 1)
+        return NULL;
+    if (skip > KHO_MAP_EPOCH_SKIP_MAX)
+        return "it skips more than 1,048,576 epochs";
+    return next > limit / 2 ? "it skips to an epoch above half of the limit" : NULL;
+}
+
+static const char *floor_refusal(uint64_t current, uint64_t next, enum map_standing standing,
+                                 uint64_t wall_ms)
+{
+    uint64_t ahead_ms = standing == MAP_PROPOSED ? KHO_COUNTER_AHEAD_MS : KHO_MAP_FLOOR_AHEAD_MS;
+    uint64_t limit = version_counter_at(wall_ms) + version_counter_at(ahead_ms);
+    if (next > current && next > limit && !KHO_PLANTED(floor_unbounded))
+        return "its purge watermark is too far ahead of this node's clock";
+    /* A map that a majority committed may replace one with a higher watermark that it never saw. */
+    return next < current && standing == MAP_PROPOSED ? "it lowers the purge watermark" : NULL;
+}
+
+/* The id of a new collection is the epoch of its map, or one more than the highest id. */
+static const char *collections_refusal(const struct map *current, const struct map *next)
+{
+    for (uint32_t i = 0; i < next->collection_count; i++) {
+        struct map_collection collection, before;
+        map_collection(next, i, &collection);
+        int at = current != NULL ? map_collection_by_id(current, collection.id) : -1;
+        if (at < 0) {
+            if (collection.id > next->epoch + KHO_MAP_COLLECTIONS_MAX)
+                return "the id of a collection is more than 1,024 above the epoch";
+            if (collection.since > next->epoch)
+                return "a collection was created in a later epoch";
+            continue;
+        }
+        map_collection(current, (uint32_t)at, &before);
+        /* After a map conflict, two different collections may have had the same id. */
+        bool same = next->epoch == current->epoch + 1 || strcmp(collection.name, before.name) == 0;
+        if (same && collection.separator != before.separator)
+            return "it changes the separator of a collection";
+    }
+    return NULL;
+}
+
+/* A node discards a partition's records if its `since` rises. That is correct only if the node has
+ * stopped being a replica in between, which takes more than one map. */
+static const char *since_refusal(const struct map *current, const struct map *next)
+{
+    if (next->epoch != current->epoch + 1 || current->previous_count > 0 ||
+        next->partitions != current->partitions)
+        return NULL;
+    for (uint32_t p = 0; p < next->partitions; p++)
+        for (uint32_t k = 0; k < next->width; k++) {
+            if (map_replica_since(next, p, k) != next->epoch)
+                continue;
+            struct map_node node;
+            map_node(next, map_replica(next, p, k), &node);
+            for (uint32_t j = 0; j < current->width; j++) {
+                struct map_node before;
+                map_node(current, map_replica(current, p, j), &before);
+                if (kho_id_equal(&before.incarnation, &node.incarnation))
+                    return "it would make a replica discard a partition that it keeps";
+            }
+        }
+    return NULL;
+}
+
+static const char *fields_refusal(const struct map *current, const struct map *next,
+                                  enum map_standing standing, uint64_t wall_ms)
+{
+    if (kho_load32(next->bytes + 72) != 1)
+        return "its feature level is not 1";
+    const char *reason =
+        floor_refusal(current != NULL ? current->floor : 0, next->floor, standing, wall_ms);
+    if (reason == NULL)
+        reason = collections_refusal(current, next);
+    if (reason != NULL || current == NULL)
+        return reason;
+    if (next->replicas != current->replicas || next->width != current->width ||
+        next->write_quorum != current->write_quorum || next->read_quorum != current->read_quorum)
+        return "it changes the number of replicas or a quorum";
+    return standing != MAP_COMMITTED ? since_refusal(current, next) : NULL;
+}
+
+int map_limits_check(const struct map *current, const struct map *next, enum map_standing standing,
+                     uint64_t wall_ms, const char **ret_reason)
+{
+    uint64_t epoch = current != NULL ? current->epoch : 0;
+    if (current != NULL &&
+        (next->epoch <= epoch || !kho_id_equal(&current->cluster, &next->cluster)))
+        return 0;
+    const char *reason = fields_refusal(current, next, standing, wall_ms);
+    if (reason == NULL) {
+        reason = epoch_refusal(epoch, next->epoch, standing, wall_ms);
+        uint64_t soon_ms = wall_ms + EPOCH_WAIT_S * UINT64_C(1000);
+        if (reason != NULL && epoch_refusal(epoch, next->epoch, standing, soon_ms) == NULL)
+            return KHO_EBUSY;
+    }
+    if (reason == NULL)
+        return 0;
+    *ret_reason = reason;
+    return KHO_EMAPLIMIT;
+}

@@ -1,0 +1,33 @@
+/* map_limits.h: the limits on a map that a peer pushes, beyond those of its format (map.h).
+ *
+ * A node keeps a map for good, and every later map builds on it. A number that leaves no room for a
+ * successor would therefore end all changes of the cluster. The limits depend on how much the
+ * sender claims: a node that lags must be able to accept what the others have accepted.
+ * client/doc/protocol-limits.md lists the limits with their reasons. */
+#ifndef KHO_NODE_MAP_LIMITS_H
+#define KHO_NODE_MAP_LIMITS_H
+
+#include <proto/map.h>
+
+/* The values of `decide` in MAP_PUSH (wire.h). */
+enum map_standing {
+    MAP_UNCONFIRMED = 0, /* an admin distributes the map, which may not be committed yet */
+    MAP_PROPOSED = 1,    /* an admin asks this node to commit it */
+    MAP_COMMITTED = 2    /* a client relays it, and has evidence that it is committed */
+};
+
+/* Returns the highest epoch that a node accepts at this wall time. It rises by one per second, and
+ * reaches the end of the format's range in the year 2105. */
+static inline uint64_t map_epoch_limit(uint64_t wall_ms)
+{
+    return kho_min((UINT64_C(1) << 24) + wall_ms / 1000, UINT32_MAX - KHO_MAP_COLLECTIONS_MAX - 1);
+}
+
+/* Checks `next` against the clock and against `current`, which is NULL if the node has no map.
+ * Returns 0; KHO_EBUSY if the epoch will be within its limit in a few seconds; or KHO_EMAPLIMIT,
+ * and then *ret_reason is a static text that names the field. A map of another cluster, or one that
+ * is not newer, passes: store_map_set() refuses it with its own error. */
+int map_limits_check(const struct map *current, const struct map *next, enum map_standing standing,
+                     uint64_t wall_ms, const char **ret_reason);
+
+#endif

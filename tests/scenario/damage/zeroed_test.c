@@ -1,0 +1,93 @@
+/* zeroed_test.c: a replica whose log is zeroed causes no stale read, and the simulator's ledger
+ * excuses only the window that node/doc/durability.md states. */
+#include "tests/scenario/lib/story.h"
+
+static void zero_log(struct story *s, unsigned node)
+{
+    const struct file_name name = {.kind = FILE_SEGMENT, .id = 1};
+    size_t len = vdisk_used(s->nodes[node].disk, name) - 4096;
+    uint8_t *zeros = calloc(1, len);
+    assert_non_null(zeros);
+    assert_true(vdisk_poke(s->nodes[node].disk, name, 4096, zeros, len));
+    free(zeros);
+}
+
+/* Node 2 misses an update. Node 0 acknowledges it, stops or loses power, and loses its log. */
+static void test_no_stale_read(void **state)
+{
+    (void)state;
+    for (int clean = 0; clean < 2; clean++) {
+        struct story *s = story_begin(NULL, 1);
+        story_put(s, "k", "old");
+        story_flush(s);
+        node_kill(&s->nodes[2]);
+        story_put(s, "k", "new");
+        client_end_crash(s->client); /* it would deliver the update to node 2 later */
+        if (clean)
+            node_stop(&s->nodes[0]);
+        story_run_ms(s, clean ? 100 : 1200);
+        assert_int_equal(s->nodes[0].up, !clean);
+        node_power_cut(&s->nodes[0]);
+        zero_log(s, 0);
+        story_start(s, 0);
+        story_start(s, 2);
+        client_end_start(s->client);
+        assert_int_equal(story_probe(s, 0, "k").state, WIRE_UNKNOWN);
+        assert_int_equal(s->cluster->window_hits, 0);
+        story_expect(s, "k", "new");
+        assert_int_equal(story_repair(s, NULL), 0);
+        node_kill(&s->nodes[1]);
+        story_expect(s, "k", "new");
+        story_end(s);
+    }
+}
+
+/* A crash directly after a write leaves the window open, and the simulator counts the loss. */
+static void test_loss_within_the_window_is_counted(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 1);
+    story_put(s, "k", "value");
+    story_flush(s);
+    node_kill(&s->nodes[0]);
+    zero_log(s, 0);
+    story_start(s, 0);
+    assert_int_equal(story_probe(s, 0, "k").state, WIRE_ABSENT);
+    assert_int_equal(s->cluster->window_hits, 1);
+    story_end(s);
+}
+
+/* A commit leaves the window after one second in which the shard could have recorded it. */
+static void test_length_of_the_window(void **state)
+{
+    (void)state;
+    uint8_t header[512] = "khoC";
+    kho_store64(header + 8, 1);
+    const struct op commit = {.kind = OP_WRITE, .data = header, .len = 512, .result = 512};
+    const struct op manifest = {.kind = OP_SYNC, .name = {.kind = FILE_MANIFEST}};
+    struct ledger ledger = {0};
+    ledger_serving(&ledger, 0);
+    ledger_completed(&ledger, &commit);
+    ledger_submitted(&ledger, &manifest);
+    ledger_advance(&ledger, 2 * SIM_S, 0);
+    ledger_completed(&ledger, &manifest);
+    ledger_advance(&ledger, 6 * SIM_S - 1, 5 * SIM_S);
+    assert_int_equal(ledger.protected_sequence, 0);
+    ledger_advance(&ledger, 6 * SIM_S, 0);
+    assert_int_equal(ledger.protected_sequence, 1);
+    kho_store64(header + 8, 2);
+    ledger_completed(&ledger, &commit);
+    ledger_ended(&ledger, true);
+    assert_int_equal(ledger.protected_sequence, 2);
+    ledger_clear(&ledger);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_no_stale_read),
+        cmocka_unit_test(test_loss_within_the_window_is_counted),
+        cmocka_unit_test(test_length_of_the_window),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,300 @@
+/* relay_test.c: nodes that missed a map change, interrupted changes, and outdated maps of admins.
+ */
+#include "tests/scenario/lib/story.h"
+
+#include <proto/map.h>
+
+static struct story *begin(unsigned nodes, bool etcd)
+{
+    struct cluster_options options;
+    cluster_options_init(&options);
+    options.nodes = nodes;
+    options.etcd = etcd;
+    struct story *s = story_begin(&options, 1);
+    story_fill(s, "a", 20);
+    story_flush(s);
+    return s;
+}
+
+static int ended(struct story *s, struct answer *a, int rc)
+{
+    assert_int_equal(rc, 0);
+    assert_true(answer_wait(a, s->client, 60 * SIM_S));
+    int status = a->status;
+    answer_fini(a);
+    return status;
+}
+
+static uint64_t epoch_of(struct story *s, unsigned node)
+{
+    return node_stat(&s->nodes[node], STAT_epoch);
+}
+
+static void client_restart(struct story *s)
+{
+    client_end_crash(s->client);
+    story_run_ms(s, 1000);
+    client_end_start(s->client);
+}
+
+/* A new client reads the old records and writes new ones. */
+static void expect_service(struct story *s)
+{
+    client_restart(s);
+    story_expect_filled(s, s->client, "a", 20);
+    story_fill(s, "b", 20);
+}
+
+static void move_to_etcd(struct story *s)
+{
+    struct answer a = {0};
+    assert_int_equal(ended(s, &a, answer_move(&a, s->client, NULL, 10000)), 0);
+}
+
+/* Only `node` receives the next change, and the admin is killed as soon as it has it. */
+static void create_reaches_only(struct story *s, unsigned node)
+{
+    struct answer a = {0};
+    uint64_t epoch = epoch_of(s, node);
+    for (unsigned i = 0; i < s->cluster->options.nodes; i++)
+        if (i != node)
+            node_kill(&s->nodes[i]);
+    assert_int_equal(answer_collection_create(&a, s->client, "more", 10000), 0);
+    while (epoch_of(s, node) == epoch)
+        assert_true(sim_step(&s->sim));
+    client_end_crash(s->client);
+    answer_fini(&a);
+    for (unsigned i = 0; i < s->cluster->options.nodes; i++)
+        if (i != node)
+            story_start(s, i);
+}
+
+/* Gives one node the next map with this term and home node, as an interrupted admin would. */
+static void plant_map(struct story *s, unsigned node, uint64_t epoch, uint32_t term, uint16_t home)
+{
+    size_t len;
+    uint8_t *map = cluster_map_make(s->cluster, epoch, &len);
+    kho_store16(map + 68, home);
+    kho_store32(map + 124, term);
+    memcpy(map + 32, map_hash(map, len).bytes, 16);
+    assert_int_equal(raw_map_push(&s->nodes[node], map, len), 0);
+    free(map);
+}
+
+/* n2 misses a change. Either other node dies before any client has seen n2 again. */
+static void test_missed_change(void **state)
+{
+    (void)state;
+    for (unsigned run = 0; run < 4; run++) {
+        bool etcd = run >= 2;
+        struct story *s = begin(3, etcd);
+        struct answer a = {0};
+        if (etcd)
+            move_to_etcd(s);
+        node_kill(&s->nodes[2]);
+        assert_int_equal(ended(s, &a, answer_collection_create(&a, s->client, "more", 10000)), 0);
+        client_end_crash(s->client);
+        story_start(s, 2);
+        assert_int_equal(epoch_of(s, 2), etcd ? 2 : 1);
+        node_kill(&s->nodes[run % 2]);
+        s->cluster->options.etcd_unknown = 1; /* services need no access to etcd */
+        expect_service(s);
+        assert_int_equal(epoch_of(s, 2), etcd ? 3 : 2);
+        story_end(s);
+    }
+}
+
+/* The admin is killed when one node has the committed map, and then any node dies. */
+static void test_interrupted_change(void **state)
+{
+    (void)state;
+    for (unsigned run = 0; run < 6; run++) {
+        bool etcd = run >= 3;
+        struct story *s = begin(3, etcd);
+        if (etcd)
+            move_to_etcd(s);
+        create_reaches_only(s, etcd ? 1 : 0);
+        node_kill(&s->nodes[run % 3]);
+        s->cluster->options.etcd_unknown = 1;
+        expect_service(s);
+        story_end(s);
+    }
+}
+
+/* With five nodes, one node that is ahead and one that is dead share partitions. */
+static void test_interrupted_change_of_five(void **state)
+{
+    (void)state;
+    struct story *s = begin(5, false);
+    create_reaches_only(s, 0);
+    node_kill(&s->nodes[1]);
+    expect_service(s);
+    for (unsigned i = 2; i < 5; i++)
+        assert_int_equal(epoch_of(s, i), 2);
+    story_end(s);
+}
+
+/* A forced map that one node holds is not committed. It stays there until a quorum depends on it.
+ */
+static void test_uncommitted_map(void **state)
+{
+    (void)state;
+    for (unsigned dead = 0; dead < 2; dead++) {
+        struct story *s = begin(3, false);
+        plant_map(s, 2, 2, 2, 1);
+        expect_service(s);
+        story_run_ms(s, 10000);
+        assert_int_equal(epoch_of(s, 0), 1);
+        assert_int_equal(epoch_of(s, 1), 1);
+        node_kill(&s->nodes[dead]);
+        story_fill(s, "c", 20);
+        assert_int_equal(epoch_of(s, 1 - dead), 2);
+        story_end(s);
+    }
+}
+
+/* An admin was interrupted while forcing n1, and most nodes are down, where another forced map may
+ * be. Neither a client nor an admin tool gives n1 the map until it completes a majority. */
+static void test_new_home_is_last(void **state)
+{
+    (void)state;
+    struct story *s = begin(5, false);
+    struct answer a = {0}, b = {0};
+    plant_map(s, 3, 2, 2, 1);
+    for (unsigned i = 0; i < 5; i += 2)
+        node_kill(&s->nodes[i]);
+    assert_int_equal(ended(s, &a, answer_map_refresh(&a, s->client, 10000)), 0);
+    assert_int_equal(client_map(s->client->client)->epoch, 2);
+    assert_int_equal(ended(s, &b, answer_map_push(&b, s->client, 10000)), KHO_EUNAVAILABLE);
+    story_run_ms(s, 5000);
+    assert_int_equal(epoch_of(s, 1), 1);
+    story_start(s, 4);
+    story_run_ms(s, 5000);
+    assert_int_equal(epoch_of(s, 4), 2);
+    assert_int_equal(epoch_of(s, 1), 2);
+    story_end(s);
+}
+
+/* The home node commits a map that nobody else gets, and is replaced by force. When it returns, it
+ * is brought the new home node's map and counts again. */
+static void test_old_home_returns(void **state)
+{
+    (void)state;
+    struct story *s = begin(3, false);
+    struct answer a = {0};
+    struct kho_node_change change = {
+        .struct_size = sizeof change, .verb = KHO_NODE_HOME, .name = "n1", .force = 1};
+    create_reaches_only(s, 0);
+    node_kill(&s->nodes[0]);
+    client_restart(s);
+    assert_int_equal(ended(s, &a, answer_member(&a, s->client, &change, 20000)), 0);
+    client_end_crash(s->client);
+    story_start(s, 0);
+    node_kill(&s->nodes[1]);
+    expect_service(s);
+    assert_int_equal(epoch_of(s, 0), 3);
+    assert_int_equal(shard_map(s->nodes[0].shards[0].shard)->home, 1);
+    story_end(s);
+}
+
+/* A replaced home node that went on committing maps is not reinstated by a relay. */
+static void test_old_home_is_not_reinstated(void **state)
+{
+    (void)state;
+    struct story *s = begin(3, false);
+    plant_map(s, 1, 3, 2, 1);
+    plant_map(s, 2, 3, 2, 1);
+    plant_map(s, 0, 4, 1, 0);
+    expect_service(s);
+    story_run_ms(s, 10000);
+    assert_int_equal(epoch_of(s, 1), 3);
+    assert_int_equal(epoch_of(s, 2), 3);
+    story_end(s);
+}
+
+/* A refresh finds a map that only the authority has, and says so if the authority is away. */
+static void test_refresh(void **state)
+{
+    (void)state;
+    struct story *s = begin(3, true);
+    struct answer a = {0}, b = {0}, c = {0}, d = {0};
+    plant_map(s, 0, 2, 1, 0);
+    assert_int_equal(ended(s, &a, answer_map_refresh(&a, s->client, 10000)), 0);
+    assert_int_equal(client_map(s->client->client)->epoch, 2);
+    node_kill(&s->nodes[0]);
+    assert_int_equal(ended(s, &b, answer_map_refresh(&b, s->client, 10000)), KHO_EHOMEAWAY);
+    story_start(s, 0);
+    story_run_ms(s, 3000);
+    move_to_etcd(s);
+
+    assert_int_equal(answer_collection_create(&c, s->client, "more", 10000), 0);
+    while (!vetcd_swapping(s->cluster->etcd))
+        assert_true(sim_step(&s->sim));
+    client_restart(s);
+    answer_fini(&c);
+    assert_int_equal(epoch_of(s, 0), 3);
+    assert_int_equal(ended(s, &d, answer_map_refresh(&d, s->client, 10000)), 0);
+    assert_int_equal(client_map(s->client->client)->epoch, 4);
+    story_end(s);
+}
+
+/* A write reaches n0 alone. A read hears of that version, and n0 is wiped at each step that
+ * follows. The read starts again with the other two replicas. */
+static void test_read_outlives_its_source(void **state)
+{
+    (void)state;
+    struct kho_item item = {.key = "k", .key_len = 1};
+    unsigned restarted = 0;
+    for (unsigned steps = 0; steps < 60; steps++) {
+        struct story *s = story_begin(NULL, 1);
+        struct answer a = {0};
+        struct raw raw;
+        struct wire_head head;
+        const uint8_t *body;
+        uint8_t bytes[512];
+        struct outcome put = story_write(s, s->client, CLIENT_PUT, "k", "old", NULL, 0);
+        story_flush(s);
+        struct record record = {.collection = 1,
+                                .key_len = 1,
+                                .version = {.counter = put.version.counter + 1, .writer = 9},
+                                .raw_len = 3,
+                                .stored_len = 3,
+                                .hash = content_hash("new", 3),
+                                .key = (const uint8_t *)"k",
+                                .value = (const uint8_t *)"new"};
+        assert_int_equal(raw_open(&raw, &s->nodes[0], &s->cluster->id, 0), 0);
+        raw_send(&raw, WIRE_WRITE, 0, 1, raw.hello.epoch, raw.hello.map_hash, bytes,
+                 record_encode(&record, bytes));
+        assert_int_equal(raw_receive(&raw, &head, &body), 0);
+        raw_close(&raw);
+        node_sleep(&s->nodes[2], 500 * SIM_MS); /* so that the read depends on n0 */
+        assert_int_equal(answer_records(&a, s->client, CLIENT_GET, "records", &item, 1, 0), 0);
+        for (unsigned i = 0; i < steps && !a.done; i++)
+            assert_true(sim_step(&s->sim));
+        node_kill(&s->nodes[0]);
+        node_wipe(&s->nodes[0]);
+        node_start(&s->nodes[0]);
+        assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+        assert_int_equal(a.results[0].status, 0);
+        restarted += a.results[0].version.counter == put.version.counter;
+        answer_fini(&a);
+        story_end(s);
+    }
+    assert_in_range(restarted, 1, 59);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_missed_change),
+        cmocka_unit_test(test_interrupted_change),
+        cmocka_unit_test(test_interrupted_change_of_five),
+        cmocka_unit_test(test_uncommitted_map),
+        cmocka_unit_test(test_new_home_is_last),
+        cmocka_unit_test(test_old_home_returns),
+        cmocka_unit_test(test_old_home_is_not_reinstated),
+        cmocka_unit_test(test_refresh),
+        cmocka_unit_test(test_read_outlives_its_source),
+    };
+    return cmocka_run_group_tests_name("relay", tests, NULL, NULL);
+}

@@ -1,0 +1,206 @@
+/* limits_test.c: a buggy client sends extreme numbers, and does no permanent damage. */
+#include "tests/scenario/lib/story.h"
+
+#include <proto/map.h>
+
+static const uint64_t DAY_MS = 86400000, CENTURY_MS = 3155760000000;
+
+static uint64_t ahead(struct story *s, uint64_t ms)
+{
+    return (node_now(&s->nodes[0]).wall_ms + ms) << 20;
+}
+
+static const struct map *map_of(struct story *s, unsigned node)
+{
+    return shard_map(s->nodes[node].shards[0].shard);
+}
+
+static int push(struct story *s, unsigned node, uint64_t epoch, uint64_t floor)
+{
+    uint8_t *bytes = raw_map_forge(map_of(s, node), epoch, floor);
+    int status = raw_map_push(&s->nodes[node], bytes, map_of(s, node)->length);
+    free(bytes);
+    return status;
+}
+
+static void put_and_delete(struct story *s, const char *key)
+{
+    story_put(s, key, "good");
+    story_expect(s, key, "good");
+    assert_int_equal(story_write(s, s->client, CLIENT_DEL, key, NULL, NULL, 0).status, 0);
+    story_expect(s, key, NULL);
+}
+
+static void create_collection(struct story *s, const char *name)
+{
+    struct answer a = {0};
+    assert_int_equal(answer_collection_create(&a, s->client, name, 10000), 0);
+    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    assert_int_equal(a.status, 0);
+    answer_fini(&a);
+}
+
+static void test_highest_counter_is_refused(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 1);
+    for (unsigned n = 0; n < 3; n++)
+        assert_int_equal(raw_write(&s->nodes[n], "k", "bad", KHO_COUNTER_MAX, true), KHO_ETOOFAR);
+    put_and_delete(s, "k");
+    story_end(s);
+}
+
+/* One replica has a version at the limit, and another is down. The key can be written and deleted,
+ * and both read repair and repair copy the result to the replica that missed everything. */
+static void test_version_at_the_limit(void **state)
+{
+    (void)state;
+    for (int by_read = 0; by_read < 2; by_read++) {
+        struct story *s = story_begin(NULL, 2);
+        node_kill(&s->nodes[2]);
+        uint64_t limit = ahead(s, CENTURY_MS);
+        assert_int_equal(raw_write(&s->nodes[0], "k", "bad", limit, true), 0);
+        put_and_delete(s, "k");
+        client_end_crash(s->client); /* it does not deliver the writes later */
+        story_start(s, 2);
+        client_end_start(s->client);
+        assert_int_equal(story_probe(s, 2, "k").state, WIRE_ABSENT);
+        if (by_read) {
+            node_kill(&s->nodes[0]);
+            story_expect(s, "k", NULL);
+        } else {
+            assert_int_equal(story_repair(s, NULL), 0);
+        }
+        assert_int_equal(story_probe(s, 2, "k").state, WIRE_TOMBSTONE);
+        assert_int_equal(story_probe(s, 2, "k").version.counter, limit + 2);
+        story_end(s);
+    }
+}
+
+/* First-hand writes that each add a day stop at the limit. Until then, they do not keep the key
+ * from being written through a replica that lacks them. */
+static void test_ratchet_stops(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 3);
+    uint64_t counter = ahead(s, CENTURY_MS - 3 * DAY_MS);
+    node_kill(&s->nodes[2]);
+    assert_int_equal(raw_write(&s->nodes[0], "k", "bad", counter, true), 0);
+    for (uint64_t days = 1; days <= 4; days++)
+        assert_int_equal(
+            raw_write(&s->nodes[0], "k", "bad", counter + (days * DAY_MS << 20), false),
+            days <= 3 ? 0 : KHO_ETOOFAR);
+    put_and_delete(s, "k");
+    story_end(s);
+}
+
+/* A value that needs frames of its own follows a far version, too. */
+static void test_large_value_follows_far_version(void **state)
+{
+    (void)state;
+    enum { BYTES = 300000 };
+    struct story *s = story_begin(NULL, 4);
+    char *value = calloc(BYTES + 1, 1);
+    uint64_t random = 1;
+    assert_non_null(value);
+    for (size_t i = 0; i < BYTES; i++)
+        value[i] = (char)(1 + kho_splitmix(&random) % 127);
+    node_kill(&s->nodes[2]);
+    assert_int_equal(raw_write(&s->nodes[0], "k", "bad", ahead(s, 9 * DAY_MS), true), 0);
+    story_put(s, "k", value);
+    assert_int_equal(story_probe(s, 1, "k").state, WIRE_PRESENT);
+    free(value);
+    story_end(s);
+}
+
+/* The longest skips are pushed until the nodes refuse them. The map can still be changed. */
+static void test_epochs_are_not_exhausted(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 5);
+    for (unsigned n = 0; n < 3; n++) {
+        assert_int_equal(push(s, n, UINT32_MAX, 0), KHO_EMAPLIMIT);
+        int status = 0;
+        while (status == 0)
+            status = push(s, n, map_of(s, n)->epoch + (1u << 20), 0);
+        assert_int_equal(status, KHO_EMAPLIMIT);
+        assert_int_equal(map_of(s, n)->epoch, 1 + 818 * (1u << 20));
+    }
+    put_and_delete(s, "k");
+    create_collection(s, "later");
+    story_end(s);
+}
+
+/* A node misses two of the longest skips. It gets the next map, and serves again.
+ */
+static void test_lagging_node_catches_up(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 8);
+    create_collection(s, "first");
+    for (unsigned i = 0; i < 4; i++)
+        assert_int_equal(push(s, i % 2, map_of(s, i % 2)->epoch + (1u << 20), 0), 0);
+    create_collection(s, "later");
+    assert_int_equal(map_of(s, 2)->epoch, 3 + 2 * (1u << 20));
+    node_kill(&s->nodes[1]);
+    put_and_delete(s, "k");
+    story_end(s);
+}
+
+/* Two replicas have a fresh tombstone and the third has the record. A raised watermark does not let
+ * a DROP purge the tombstone. */
+static void test_fresh_tombstone_stays(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 6);
+    story_put(s, "k", "old");
+    story_flush(s);
+    uint64_t deleted = ahead(s, 1), floor = ahead(s, CENTURY_MS / 2);
+    for (unsigned n = 0; n < 2; n++)
+        assert_int_equal(raw_write(&s->nodes[n], "k", NULL, deleted, false), 0);
+    for (unsigned n = 0; n < 3; n++) {
+        assert_int_equal(push(s, n, 2, KHO_COUNTER_MAX), KHO_EMAPLIMIT);
+        assert_int_equal(push(s, n, 2, floor), 0);
+        assert_int_equal(raw_drop(&s->nodes[n], "k", deleted), KHO_ENOTPURGEABLE);
+        assert_int_equal(raw_drop(&s->nodes[n], "k", floor), KHO_ENOTPURGEABLE);
+    }
+    assert_int_equal(story_repair(s, NULL), 0);
+    story_expect(s, "k", NULL);
+    put_and_delete(s, "k");
+    put_and_delete(s, "other");
+    story_end(s);
+}
+
+static void test_long_lease_is_shortened(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 7);
+    uint8_t body[WIRE_LEASE_ASK];
+    wire_lease_ask_encode(&(struct wire_lease_ask){.holder = {{1}}, .ttl_ms = UINT32_MAX}, body);
+    assert_int_equal(raw_request(&s->nodes[0], 0, WIRE_LEASE, 0, body, sizeof body), 0);
+    for (int expired = 0; expired < 2; expired++) {
+        struct answer a = {0};
+        story_run_ms(s, expired ? 1000 : 59000);
+        assert_int_equal(answer_lease(&a, s->client, "daemon", 15000, 10000), 0);
+        assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+        assert_int_equal(a.status, 0);
+        assert_int_equal(a.lease.held, expired);
+        answer_fini(&a);
+    }
+    story_end(s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_highest_counter_is_refused),
+        cmocka_unit_test(test_version_at_the_limit),
+        cmocka_unit_test(test_ratchet_stops),
+        cmocka_unit_test(test_large_value_follows_far_version),
+        cmocka_unit_test(test_epochs_are_not_exhausted),
+        cmocka_unit_test(test_lagging_node_catches_up),
+        cmocka_unit_test(test_fresh_tombstone_stays),
+        cmocka_unit_test(test_long_lease_is_shortened),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

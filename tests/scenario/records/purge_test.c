@@ -1,0 +1,194 @@
+/* drop_test.c: old deletes are forgotten by all replicas, and what they deleted stays away: from a
+ * node that slept, in late messages, with a former replica, when a tombstone rots. */
+#include "tests/scenario/lib/story.h"
+
+static struct story *begin(uint32_t nodes, uint64_t seed)
+{
+    struct cluster_options options;
+    cluster_options_init(&options);
+    options.nodes = nodes;
+    options.tombstone_ms = 1000;
+    options.scrub_ms = 2000;
+    options.segment_bytes = 1 << 20;
+    struct story *s = story_begin(&options, seed);
+    story_fill(s, "r", 40);
+    story_put(s, "a", "old");
+    story_flush(s);
+    return s;
+}
+
+static void delete (struct story *s, const char *key)
+{
+    assert_int_equal(story_write(s, s->client, CLIENT_DEL, key, NULL, NULL, 0).status, 0);
+}
+
+/* The scrub looks at all, compaction rewrites what lies below tombstones; then a repair has them
+ * dropped. Returns how many. */
+static uint64_t forget(struct story *s)
+{
+    struct kho_repair_result repaired;
+    story_run_ms(s, 20000);
+    assert_int_equal(story_repair(s, &repaired), 0);
+    story_expect_verified(s);
+    return repaired.deletes_dropped;
+}
+
+static void expect_gone(struct story *s, uint32_t nodes)
+{
+    uint32_t absent = 0;
+    for (uint32_t n = 0; n < nodes; n++)
+        absent += story_probe(s, n, "a").state == WIRE_ABSENT;
+    assert_int_equal(absent, 3); /* a fourth one is no replica */
+    story_expect(s, "a", NULL);
+    story_expect_filled(s, s->client, "r", 40);
+}
+
+/* Nothing is dropped while a replica is away that has the record still. */
+static void test_sleeper(void **state)
+{
+    (void)state;
+    struct story *s = begin(3, 21);
+    struct kho_repair_result repaired;
+    node_kill(&s->nodes[2]);
+    delete (s, "a");
+    client_end_crash(s->client); /* it won't bring the delete later */
+    client_end_start(s->client);
+    story_run_ms(s, 20000);
+    assert_int_equal(story_repair(s, &repaired), KHO_EUNAVAILABLE);
+    assert_int_equal(repaired.deletes_dropped, 0);
+    story_start(s, 2);
+    assert_int_equal(story_probe(s, 2, "a").state, WIRE_PRESENT);
+    story_run_ms(s, 3000); /* the client has found it again */
+    assert_int_equal(story_repair(s, &repaired), 0);
+    assert_int_equal(repaired.records_copied, 1);
+    assert_int_equal(forget(s), 1);
+    expect_gone(s, 3);
+    for (unsigned n = 0; n < 3; n++) {
+        node_kill(&s->nodes[n]);
+        story_start(s, n);
+    }
+    expect_gone(s, 3);
+    assert_int_equal(forget(s), 0);
+    story_put(s, "a", "new");
+    story_expect(s, "a", "new");
+    story_end(s);
+}
+
+/* A put of "a" as it was made once, sent to a node under the epoch that it says it has, or an
+ * earlier one; returns its answer. */
+static int replay(struct story *s, unsigned node, struct version version, bool copy, bool late)
+{
+    uint8_t body[256];
+    struct raw raw;
+    struct wire_head head;
+    const uint8_t *answer;
+    struct record record = {.collection = 1,
+                            .key_len = 1,
+                            .key = (const uint8_t *)"a",
+                            .version = version,
+                            .raw_len = 3,
+                            .stored_len = 3,
+                            .value = (const uint8_t *)"old",
+                            .hash = content_hash("old", 3)};
+    size_t head_len = copy ? WIRE_DROPS : 0;
+    kho_store64(body, 0);
+    size_t len = head_len + record_encode(&record, body + head_len);
+    assert_int_equal(raw_open(&raw, &s->nodes[node], &s->cluster->id, 0), 0);
+    raw_send(&raw, WIRE_WRITE, copy ? KHO_FRAME_COPY : 0, 1, raw.hello.epoch - late,
+             raw.hello.map_hash, body, len);
+    assert_int_equal(raw_receive(&raw, &head, &answer), 0);
+    int status = head.status != 0 ? head.status : (int32_t)kho_load32(answer);
+    raw_close(&raw);
+    return status;
+}
+
+/* What was on its way when the record was there is refused, whoever sends it. */
+static void test_late_messages(void **state)
+{
+    (void)state;
+    struct story *s = begin(3, 22);
+    struct version version = story_probe(s, 0, "a").version;
+    delete (s, "a");
+    story_flush(s);
+    assert_int_equal(forget(s), 1);
+    for (unsigned n = 0; n < 3; n++) {
+        assert_int_equal(replay(s, n, version, false, false), KHO_ESTALE);
+        assert_int_equal(replay(s, n, version, true, true), KHO_EEPOCHOLD);
+        assert_int_equal(replay(s, n, version, true, false), KHO_EDROPPED);
+    }
+    expect_gone(s, 3);
+    story_end(s);
+}
+
+static void change(struct story *s, enum kho_node_verb verb, const char *name)
+{
+    struct answer a = {0};
+    struct kho_node_change change = {.struct_size = sizeof change, .verb = verb, .name = name};
+    assert_int_equal(answer_member(&a, s->client, &change, 10000), 0);
+    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    assert_int_equal(a.status, 0);
+    answer_fini(&a);
+    assert_int_equal(story_repair(s, NULL), 0);
+}
+
+/* A node that held the record gives all away, sleeps through the delete and its end, and takes its
+ * share again. */
+static void test_former_replica(void **state)
+{
+    (void)state;
+    struct story *s = begin(4, 23);
+    unsigned former = 0;
+    while (story_probe(s, former, "a").state != WIRE_PRESENT)
+        former++;
+    char name[8];
+    snprintf(name, sizeof name, "n%u", former);
+    change(s, KHO_NODE_DRAIN, name);
+    node_kill(&s->nodes[former]);
+    delete (s, "a");
+    story_flush(s);
+    story_run_ms(s, 20000);
+    story_start(s, former);
+    assert_int_equal(forget(s), 1);
+    node_kill(&s->nodes[former]);
+    story_start(s, former);
+    change(s, KHO_NODE_UNDRAIN, name);
+    assert_int_equal(forget(s), 0);
+    expect_gone(s, 4);
+    story_end(s);
+}
+
+/* Tombstones rot on one replica, before they are dropped or after. */
+static void test_rotten_tombstone(void **state)
+{
+    (void)state;
+    for (int after = 0; after < 2; after++) {
+        struct story *s = begin(3, 24);
+        delete (s, "a");
+        struct version version = story_probe(s, 0, "a").version;
+        uint8_t bytes[12];
+        kho_store64(bytes, version.counter);
+        kho_store32(bytes + 8, version.writer);
+        story_flush(s);
+        story_run_ms(s, 300);
+        if (after)
+            assert_int_equal(forget(s), 1);
+        assert_true(damage_rot(&s->sim, s->nodes[0].disk, bytes, sizeof bytes) || after);
+        node_kill(&s->nodes[0]);
+        story_start(s, 0);
+        assert_int_equal(story_repair(s, NULL), 0);
+        assert_int_equal(forget(s), !after);
+        expect_gone(s, 3);
+        story_end(s);
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_sleeper),
+        cmocka_unit_test(test_late_messages),
+        cmocka_unit_test(test_former_replica),
+        cmocka_unit_test(test_rotten_tombstone),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,260 @@
+/* scan_test.c: a scan tells every record exactly once, and reads next to none by itself. */
+#include "tests/scenario/lib/story.h"
+
+#include "client/scan/scan_internal.h"
+
+enum { KEYS = 2000, BATCH = 250, SMALL = 200 };
+
+/* A key is its number; a value is one letter, many times. */
+struct scanning {
+    struct story *story;
+    struct kho_scan *scan;
+    bool done;
+    char letters[KEYS];
+    size_t page_bytes_max;
+};
+
+/* Letter 0: they are deleted. */
+static void write_keys(struct story *s, const char *collection, uint32_t from, uint32_t to,
+                       char letter, size_t len)
+{
+    uint32_t keys[BATCH];
+    struct kho_item items[BATCH];
+    char *value = malloc(len);
+    assert_non_null(value);
+    memset(value, letter, len);
+    for (; from < to; from += BATCH) {
+        struct answer a = {0};
+        uint32_t count = (uint32_t)kho_min(BATCH, to - from);
+        for (uint32_t i = 0; i < count; i++) {
+            keys[i] = from + i;
+            items[i] = (struct kho_item){&keys[i], sizeof keys[i], value, len, NULL};
+        }
+        assert_int_equal(answer_records(&a, s->client, letter != 0 ? CLIENT_PUT : CLIENT_DEL,
+                                        collection, items, count, 30000),
+                         0);
+        assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+        for (uint32_t i = 0; i < count; i++)
+            assert_int_equal(a.results[i].status, 0);
+        answer_fini(&a);
+    }
+    free(value);
+    story_flush(s);
+}
+
+static struct scanning scan_open(struct story *s, size_t memory)
+{
+    struct scanning scanning = {.story = s};
+    assert_int_equal(client_scan_open(s->client->client, "records", memory, &scanning.scan), 0);
+    return scanning;
+}
+
+static int page(struct scanning *scanning)
+{
+    struct answer a = {0};
+    size_t bytes = 0;
+    assert_int_equal(answer_scan(&a, scanning->story->client, scanning->scan, 0), 0);
+    assert_true(answer_wait(&a, scanning->story->client, 60 * SIM_S));
+    for (size_t i = 0; i < a.count; i++) {
+        const struct kho_result *r = &a.results[i];
+        uint32_t key;
+        assert_true(r->status == 0 && r->key_len == sizeof key);
+        memcpy(&key, r->key, sizeof key);
+        assert_true(key < KEYS && scanning->letters[key] == 0);
+        assert_memory_equal(content_hash(r->value, r->value_len).bytes, r->hash, sizeof r->hash);
+        scanning->letters[key] = *(const char *)r->value;
+        bytes += r->value_len;
+    }
+    scanning->page_bytes_max = kho_max(scanning->page_bytes_max, bytes);
+    scanning->done = a.list_done != 0;
+    int status = a.status;
+    answer_fini(&a);
+    return status;
+}
+
+/* Until the rosters are filled, and nothing was pulled yet. */
+static void scan_enter(struct scanning *scanning)
+{
+    while (scanning->scan->part.at.partition < scanning->story->cluster->options.partitions)
+        assert_int_equal(page(scanning), 0);
+    assert_int_equal(scanning->scan->phase, SCAN_ENTER);
+}
+
+/* Ends the scan; these keys came with that letter. */
+static void expect(struct scanning *scanning, uint32_t from, uint32_t to, char letter)
+{
+    while (!scanning->done)
+        assert_int_equal(page(scanning), 0);
+    for (uint32_t key = from; key < to; key++)
+        assert_int_equal(scanning->letters[key], letter);
+}
+
+static uint64_t reads(const struct story *s)
+{
+    uint64_t sum = 0;
+    for (uint32_t i = 0; i < s->cluster->options.nodes; i++)
+        sum += node_stat(&s->nodes[i], STAT_reads);
+    return sum;
+}
+
+/* Of three nodes or five with several shards, in one pass or in many, beside another collection:
+ * all comes from the logs. Without memory for a roster it is listed. */
+static void test_passes(void **state)
+{
+    (void)state;
+    for (uint32_t shards = 1; shards <= 3; shards += 2) {
+        struct cluster_options options;
+        cluster_options_init(&options);
+        options.nodes = 2 + shards;
+        options.shards = shards;
+        options.partitions = 32;
+        struct story *s = story_begin(&options, 1);
+        struct scanning scanning = scan_open(s, 0);
+        expect(&scanning, 0, KEYS, 0);
+        write_keys(s, "events", 0, KEYS / 4, 'e', SMALL);
+        write_keys(s, "records", 0, KEYS, 'a', SMALL);
+        scanning = scan_open(s, 0);
+        expect(&scanning, 0, KEYS, 'a');
+        write_keys(s, "records", 0, 100, 0, SMALL);
+        write_keys(s, "records", 100, 300, 'b', SMALL);
+        static const size_t memories[] = {0, 9000, 1};
+        for (size_t i = 0; i < KHO_COUNT_OF(memories); i++) {
+            assert_true(reads(s) < KEYS / 20);
+            scanning = scan_open(s, memories[i]);
+            expect(&scanning, 0, 100, 0);
+            expect(&scanning, 100, 300, 'b');
+            expect(&scanning, 300, KEYS, 'a');
+        }
+        assert_true(reads(s) >= KEYS - 100);
+        story_end(s);
+    }
+}
+
+/* What is overwritten before the sweep has come to it is read by itself. Where that has become
+ * large, no page holds it all. */
+static void test_overwritten(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 2);
+    write_keys(s, "records", 0, KEYS, 'a', SMALL);
+    struct scanning scanning = scan_open(s, 0);
+    scan_enter(&scanning);
+    write_keys(s, "records", 0, 10, 0, SMALL);
+    write_keys(s, "records", 10, 30, 'b', SMALL);
+    write_keys(s, "records", 30, 60, 'c', 1 << 20);
+    expect(&scanning, 0, 10, 0);
+    expect(&scanning, 10, 30, 'b');
+    expect(&scanning, 30, 60, 'c');
+    expect(&scanning, 60, KEYS, 'a');
+    assert_in_range(scanning.page_bytes_max, 1 << 20, 9 << 20);
+    story_end(s);
+}
+
+/* The source dies, or stops answering, once the rosters are filled, and is away for the next scan.
+ */
+static void test_source_goes(void **state)
+{
+    (void)state;
+    for (int sleeps = 0; sleeps < 2; sleeps++) {
+        struct story *s = story_begin(NULL, 3);
+        write_keys(s, "records", 0, KEYS, 'a', SMALL);
+        struct scanning scanning = scan_open(s, 0);
+        scan_enter(&scanning);
+        int source = map_node_by_incarnation(client_map(s->client->client),
+                                             &scanning.scan->source.incarnation);
+        if (sleeps)
+            node_sleep(&s->nodes[source], 600 * SIM_S);
+        else
+            node_kill(&s->nodes[source]);
+        expect(&scanning, 0, KEYS, 'a');
+        scanning = scan_open(s, 9000);
+        expect(&scanning, 0, KEYS, 'a');
+        story_end(s);
+    }
+}
+
+/* Scans of four clients at once, so that two have one source: none has to read by itself. */
+static void test_at_once(void **state)
+{
+    (void)state;
+    enum { SCANS = 4 };
+    struct cluster_options options;
+    struct kho_scan *scans[SCANS];
+    size_t records = 0;
+    cluster_options_init(&options);
+    options.clients = SCANS;
+    struct story *s = story_begin(&options, 5);
+    struct client_end *ends = s->cluster->clients;
+    write_keys(s, "records", 0, KEYS, 'a', SMALL);
+    for (int i = 0; i < SCANS; i++)
+        assert_int_equal(client_scan_open(ends[i].client, "records", 0, &scans[i]), 0);
+    uint64_t began_ns = s->sim.now_ns;
+    for (int done = 0; done < SCANS;) {
+        struct answer pages[SCANS] = {0};
+        done = 0;
+        for (int i = 0; i < SCANS; i++)
+            assert_int_equal(answer_scan(&pages[i], &ends[i], scans[i], 0), 0);
+        assert_true(answers_over(s->cluster, 60 * SIM_S));
+        for (int i = 0; i < SCANS; i++) {
+            assert_int_equal(pages[i].status, 0);
+            records += pages[i].count;
+            done += pages[i].list_done;
+            answer_fini(&pages[i]);
+        }
+    }
+    assert_int_equal(records, SCANS * KEYS);
+    assert_true(reads(s) < KEYS / 20 && s->sim.now_ns - began_ns < SCAN_ASK_NS);
+    for (int i = 0; i < 3; i++)
+        assert_int_equal(node_stat(&s->nodes[i], STAT_refused), 0);
+    story_end(s);
+}
+
+/* On a slow link a streamed page takes longer than the timeout of one request. The scan waits while
+ * frames arrive, and does not fall back to reading records one by one. */
+static void test_slow_link(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 6);
+    write_keys(s, "records", 0, KEYS, 'a', 900);
+    struct scanning scanning = scan_open(s, 0);
+    scan_enter(&scanning);
+    uint64_t began_ns = s->sim.now_ns;
+    vnet_options(s->cluster->net)->chunk_bytes_max = 16;
+    vnet_options(s->cluster->net)->delay_ns = 8 * SIM_MS;
+    expect(&scanning, 0, KEYS, 'a');
+    assert_true(s->sim.now_ns - began_ns > SCAN_ASK_NS);
+    assert_int_equal(reads(s), 0);
+    story_end(s);
+}
+
+/* A scan whose collection is dropped and made anew doesn't end as if it were whole. */
+static void test_collection_goes(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 4);
+    struct answer a = {0};
+    int status = 0;
+    write_keys(s, "records", 0, 100, 'a', SMALL);
+    struct scanning scanning = scan_open(s, 0);
+    scan_enter(&scanning);
+    assert_int_equal(answer_collection_drop(&a, s->client, "records", 0), 0);
+    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    answer_fini(&a);
+    assert_int_equal(answer_collection_create(&a, s->client, "records", 0), 0);
+    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    answer_fini(&a);
+    while (status == 0 && !scanning.done)
+        status = page(&scanning);
+    assert_int_equal(status, KHO_ECOLLECTIONGONE);
+    story_end(s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_passes),          cmocka_unit_test(test_overwritten),
+        cmocka_unit_test(test_source_goes),     cmocka_unit_test(test_at_once),
+        cmocka_unit_test(test_collection_goes), cmocka_unit_test(test_slow_link),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

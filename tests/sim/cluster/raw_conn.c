@@ -1,0 +1,196 @@
+/* raw.c: HELLO and frames over a connection of the simulator's own. */
+#include "tests/sim/cluster/raw_conn.h"
+
+#include <proto/map.h>
+
+enum { WAIT_STEP_MS = 1 };
+static const uint64_t wait_max = 30 * SIM_S;
+
+/* Waits until `len` bytes behind those consumed are there. */
+static const uint8_t *wait_for(struct raw *raw, size_t len)
+{
+    struct sim *sim = raw->cluster->sim;
+    uint64_t until = sim->now_ns + wait_max;
+    for (;;) {
+        const uint8_t *bytes;
+        bool closed;
+        size_t have = vnet_raw_received(raw->conn, &bytes, &closed);
+        if (have - raw->read >= len)
+            return bytes + raw->read;
+        if (closed || sim->now_ns >= until || sim->failed)
+            return NULL;
+        sim_run(sim, sim->now_ns + WAIT_STEP_MS * SIM_MS, NULL);
+    }
+}
+
+int raw_open_shard(struct raw *raw, struct node *node, uint32_t shard, const struct kho_id *cluster,
+                   uint64_t epoch)
+{
+    uint8_t bytes[KHO_HELLO_CLIENT_SIZE];
+    struct wire_hello_client hello = {
+        .protocol_min = KHO_PROTOCOL, .protocol_max = KHO_PROTOCOL, .shard = shard, .epoch = epoch};
+    if (cluster != NULL)
+        hello.cluster = *cluster;
+    *raw = (struct raw){.cluster = node->cluster};
+    raw->conn = vnet_raw_connect(node->cluster->net, node->index);
+    if (raw->conn == NULL)
+        return KHO_EUNAVAILABLE;
+    wire_hello_client_encode(&hello, bytes);
+    vnet_raw_send(raw->cluster->net, raw->conn, bytes, sizeof bytes);
+    const uint8_t *answer = wait_for(raw, KHO_HELLO_NODE_SIZE);
+    if (answer == NULL)
+        return KHO_EUNAVAILABLE;
+    raw->read += KHO_HELLO_NODE_SIZE;
+    return wire_hello_node_decode(answer, &raw->hello);
+}
+
+int raw_open(struct raw *raw, struct node *node, const struct kho_id *cluster, uint64_t epoch)
+{
+    return raw_open_shard(raw, node, 0, cluster, epoch);
+}
+
+void raw_close(struct raw *raw)
+{
+    if (raw->conn != NULL)
+        vnet_raw_close(raw->cluster->net, raw->conn);
+    raw->conn = NULL;
+}
+
+void raw_send(struct raw *raw, uint8_t type, uint8_t flags, uint16_t count, uint64_t epoch,
+              uint64_t map_hash, const void *body, size_t len)
+{
+    struct wire_head head = {.length = (uint32_t)(KHO_FRAME_HEAD + len),
+                             .type = type,
+                             .flags = flags,
+                             .count = count,
+                             .request = ++raw->requests,
+                             .epoch = epoch,
+                             .map_hash = map_hash,
+                             .cluster = raw->cluster->id};
+    uint8_t *frame = malloc(head.length);
+    KHO_ASSERT(frame != NULL && head.length <= KHO_FRAME_MAX);
+    if (len > 0)
+        memcpy(frame + KHO_FRAME_HEAD, body, len);
+    wire_frame_seal(frame, &head, false);
+    vnet_raw_send(raw->cluster->net, raw->conn, frame, head.length);
+    free(frame);
+}
+
+int raw_receive(struct raw *raw, struct wire_head *ret_head, const uint8_t **ret_body)
+{
+    const uint8_t *bytes = wait_for(raw, 4);
+    if (bytes == NULL)
+        return KHO_EUNAVAILABLE;
+    int length = wire_frame_length(bytes, 4);
+    if (length < 0)
+        return length;
+    bytes = wait_for(raw, (size_t)length);
+    if (bytes == NULL)
+        return KHO_EUNAVAILABLE;
+    int rc = wire_frame_decode(bytes, ret_head);
+    if (rc != 0)
+        return rc;
+    raw->read += (size_t)length;
+    *ret_body = bytes + KHO_FRAME_HEAD;
+    return 0;
+}
+
+int raw_map_push(struct node *node, const uint8_t *map, size_t len)
+{
+    struct raw raw;
+    struct wire_head head;
+    const uint8_t *body;
+    int rc = raw_open(&raw, node, NULL, 0);
+    if (rc == 0)
+        rc = raw.hello.status;
+    if (rc == 0) {
+        uint8_t *push = calloc(1, WIRE_MAP_PUSH_HEAD + len);
+        KHO_ASSERT(push != NULL);
+        memcpy(push + WIRE_MAP_PUSH_HEAD, map, len);
+        raw_send(&raw, WIRE_MAP_PUSH, 0, 1, kho_load64(map + 24), kho_load64(map + 32), push,
+                 WIRE_MAP_PUSH_HEAD + len);
+        free(push);
+        rc = raw_receive(&raw, &head, &body);
+        if (rc == 0)
+            rc = head.status;
+    }
+    raw_close(&raw);
+    return rc;
+}
+
+int raw_request(struct node *node, uint32_t partition, uint8_t type, uint8_t flags,
+                const void *body, size_t len)
+{
+    struct raw raw;
+    struct wire_head head = {0};
+    const uint8_t *response = NULL;
+    int rc = raw_open_shard(&raw, node, partition % node->shard_count, NULL, 0);
+    if (rc == 0)
+        rc = raw.hello.status;
+    if (rc == 0) {
+        raw_send(&raw, type, flags, 1, raw.hello.epoch, raw.hello.map_hash, body, len);
+        rc = raw_receive(&raw, &head, &response);
+    }
+    if (rc == 0)
+        rc = head.length == KHO_FRAME_HEAD + WIRE_STATUS_ANSWER ? (int32_t)kho_load32(response)
+                                                                : head.status;
+    raw_close(&raw);
+    return rc;
+}
+
+size_t raw_write_encode(const char *key, const char *value, uint64_t counter, bool copy,
+                        uint8_t *to)
+{
+    struct record record = {.collection = 1,
+                            .key = (const uint8_t *)key,
+                            .key_len = (uint16_t)strlen(key),
+                            .flags = value == NULL ? KHO_RECORD_TOMBSTONE : 0,
+                            .version = {.counter = counter, .writer = UINT32_MAX},
+                            .value = (const uint8_t *)value};
+    if (value != NULL) {
+        record.raw_len = record.stored_len = (uint32_t)strlen(value);
+        record.hash = content_hash(value, record.raw_len);
+    }
+    size_t before = copy ? WIRE_DROPS : 0;
+    KHO_ASSERT(before + record_size(&record) <= RAW_WRITE_MAX);
+    kho_store64(to, 0);
+    return before + record_encode(&record, to + before);
+}
+
+uint32_t raw_partition(const struct cluster *cluster, const char *key)
+{
+    return (uint32_t)(key_hash(1, key, strlen(key), cluster->map_seed).low &
+                      (cluster->options.partitions - 1));
+}
+
+int raw_write(struct node *node, const char *key, const char *value, uint64_t counter, bool copy)
+{
+    uint8_t body[RAW_WRITE_MAX];
+    size_t len = raw_write_encode(key, value, counter, copy, body);
+    return raw_request(node, raw_partition(node->cluster, key), WIRE_WRITE,
+                       copy ? KHO_FRAME_COPY : 0, body, len);
+}
+
+int raw_drop(struct node *node, const char *key, uint64_t counter)
+{
+    uint8_t body[WIRE_DROP_ASK];
+    struct wire_drop_ask ask = {.partition = raw_partition(node->cluster, key), .counter = counter};
+    wire_drop_ask_encode(&ask, body);
+    return raw_request(node, ask.partition, WIRE_DROP, 0, body, sizeof body);
+}
+
+uint8_t *raw_map_forge(const struct map *map, uint64_t epoch, uint64_t floor)
+{
+    uint8_t *bytes = malloc(map->length);
+    KHO_ASSERT(bytes != NULL);
+    memcpy(bytes, map->bytes, map->length);
+    kho_store64(bytes + 24, epoch);
+    if (floor > 0) {
+        kho_store16(bytes + 6, (uint16_t)kho_max(kho_load16(bytes + 6), 4));
+        kho_store16(bytes + 70, (uint16_t)(kho_load16(bytes + 70) | KHO_MAP_FLAG_FLOOR));
+        kho_store64(bytes + 116, floor);
+    }
+    struct kho_id hash = map_hash(bytes, map->length);
+    memcpy(bytes + 32, hash.bytes, 16);
+    return bytes;
+}

@@ -1,0 +1,356 @@
+/* damage.c: looks through the files of a folder and changes bytes in them. */
+#include "tests/sim/disk/damage.h"
+
+enum { PART = 64 << 10 };
+
+/* The live segments by rising id, whatever the folder's order; owned by the caller. */
+static struct file_found *segments(const struct vdisk *disk, size_t *ret_count)
+{
+    size_t count = vdisk_list(disk, NULL, 0), kept = 0;
+    struct file_found *files = calloc(count + 1, sizeof *files);
+    KHO_ASSERT(files != NULL);
+    vdisk_list(disk, files, count);
+    for (size_t i = 0; i < count; i++)
+        if (files[i].name.kind == FILE_SEGMENT && !files[i].name.temporary)
+            files[kept++] = files[i];
+    for (size_t i = 1; i < kept; i++)
+        for (size_t j = i; j > 0 && files[j].name.id < files[j - 1].name.id; j--) {
+            struct file_found swap = files[j];
+            files[j] = files[j - 1];
+            files[j - 1] = swap;
+        }
+    *ret_count = kept;
+    return files;
+}
+
+bool damage_end(const struct vdisk *disk, struct file_name *ret_name, uint64_t *ret_end)
+{
+    size_t count;
+    struct file_found *files = segments(disk, &count);
+    bool found = false;
+    while (count-- > 0 && !found) {
+        uint64_t end = vdisk_used(disk, files[count].name);
+        if (end == 0)
+            continue;
+        *ret_name = files[count].name;
+        *ret_end = end;
+        found = true;
+    }
+    free(files);
+    return found;
+}
+
+static void flip_bit(struct sim *sim, struct kho_random *dice, struct vdisk *disk,
+                     struct file_name name, uint64_t offset)
+{
+    uint8_t byte;
+    KHO_ASSERT(vdisk_peek(disk, name, offset, &byte, 1) == 1);
+    byte ^= (uint8_t)(1u << dice_below(dice, 8));
+    KHO_ASSERT(vdisk_poke(disk, name, offset, &byte, 1));
+    sim_trace(sim, "damage: a bit of segment %llu at %llu", (unsigned long long)name.id,
+              (unsigned long long)offset);
+    sim_fault(sim, SIM_FAULT_flip);
+}
+
+/* A place in use in a segment; `sealed`: not in the newest one, where a log may end. */
+static bool place_draw(struct kho_random *dice, const struct vdisk *disk, bool sealed,
+                       struct file_name *ret_name, uint64_t *ret_at)
+{
+    size_t count;
+    struct file_found *files = segments(disk, &count);
+    bool found = false;
+    if (count > (sealed ? 1u : 0u)) {
+        const struct file_found *file = &files[dice_below(dice, count - (sealed ? 1 : 0))];
+        uint64_t end = vdisk_used(disk, file->name);
+        *ret_name = file->name;
+        found = end > 0;
+        if (found)
+            *ret_at = dice_below(dice, end);
+    }
+    free(files);
+    return found;
+}
+
+bool damage_flip(struct sim *sim, struct kho_random *dice, struct vdisk *disk)
+{
+    struct file_name name;
+    uint64_t at;
+    if (!place_draw(dice, disk, false, &name, &at))
+        return false;
+    flip_bit(sim, dice, disk, name, at);
+    return true;
+}
+
+bool damage_flip_sealed(struct sim *sim, struct kho_random *dice, struct vdisk *disk)
+{
+    struct file_name name;
+    uint64_t at;
+    if (!place_draw(dice, disk, true, &name, &at))
+        return false;
+    flip_bit(sim, dice, disk, name, at);
+    return true;
+}
+
+bool damage_spoil(struct sim *sim, struct kho_random *dice, struct vdisk *disk, bool sealed)
+{
+    struct file_name name;
+    uint64_t at;
+    if (!place_draw(dice, disk, sealed, &name, &at))
+        return false;
+    size_t len = dice_below(dice, 2) == 0 ? 512 : 4096;
+    at &= ~(uint64_t)(len - 1);
+    if (!vdisk_spoil(disk, name, at, len))
+        return false;
+    sim_trace(sim, "damage: %zu bytes of segment %llu at %llu can't be read", len,
+              (unsigned long long)name.id, (unsigned long long)at);
+    return true;
+}
+
+bool damage_flip_end(struct sim *sim, struct kho_random *dice, struct vdisk *disk, size_t len)
+{
+    struct file_name name;
+    uint64_t end;
+    if (!damage_end(disk, &name, &end))
+        return false;
+    flip_bit(sim, dice, disk, name, end - 1 - dice_below(dice, kho_min(end, len)));
+    return true;
+}
+
+bool damage_rot(struct sim *sim, struct vdisk *disk, const void *bytes, size_t len)
+{
+    size_t count;
+    struct file_found *files = segments(disk, &count);
+    KHO_ASSERT(len > 0 && len < PART);
+    uint8_t *part = malloc(2 * PART);
+    KHO_ASSERT(part != NULL);
+    bool found = false;
+    for (size_t i = 0; i < count && !found; i++)
+        for (uint64_t at = 0; at < files[i].size && !found; at += PART) {
+            int64_t n = vdisk_peek(disk, files[i].name, at, part, 2 * PART);
+            const uint8_t *hit = n > 0 ? memmem(part, (size_t)n, bytes, len) : NULL;
+            if (hit == NULL)
+                continue;
+            flip_bit(sim, &sim->dice, disk, files[i].name,
+                     at + (uint64_t)(hit - part) + dice_below(&sim->dice, len));
+            found = true;
+        }
+    free(part);
+    free(files);
+    return found;
+}
+
+bool damage_scribble(struct sim *sim, struct vdisk *disk, uint64_t behind, size_t len)
+{
+    struct file_name name;
+    uint64_t end;
+    if (!damage_end(disk, &name, &end))
+        return false;
+    uint8_t *bytes = malloc(len > 0 ? len : 1);
+    KHO_ASSERT(bytes != NULL);
+    for (size_t i = 0; i < len; i++)
+        bytes[i] = (uint8_t)(1 + dice_below(&sim->dice, 255));
+    uint64_t at = kho_round_up(end, 4096) + behind;
+    bool done = vdisk_poke(disk, name, at, bytes, len);
+    free(bytes);
+    sim_trace(sim, "damage: %zu random bytes in segment %llu at %llu", len,
+              (unsigned long long)name.id, (unsigned long long)at);
+    sim_fault(sim, SIM_FAULT_garbage);
+    return done;
+}
+
+bool damage_tear(struct sim *sim, struct vdisk *disk, size_t len)
+{
+    struct file_name name;
+    uint64_t end;
+    if (!damage_end(disk, &name, &end) || len > end)
+        return false;
+    uint8_t *zeros = calloc(1, len > 0 ? len : 1);
+    KHO_ASSERT(zeros != NULL);
+    bool done = vdisk_poke(disk, name, end - len, zeros, len);
+    free(zeros);
+    sim_trace(sim, "damage: the last %zu bytes of segment %llu, up to %llu, are zeros", len,
+              (unsigned long long)name.id, (unsigned long long)end);
+    sim_fault(sim, SIM_FAULT_torn_512);
+    return done;
+}
+
+/* --- Zeros, and files that shrink or vanish --------------------------------------------------- */
+
+static bool zero_range(struct sim *sim, struct vdisk *disk, struct file_name name, uint64_t from,
+                       uint64_t to)
+{
+    static const char *const kinds[] = {
+        [FILE_SEGMENT] = "segment", [FILE_MANIFEST] = "manifest", [FILE_MAP] = "map"};
+    if (from >= to)
+        return false;
+    uint8_t *zeros = calloc(1, to - from);
+    KHO_ASSERT(zeros != NULL && vdisk_poke(disk, name, from, zeros, to - from));
+    free(zeros);
+    sim_trace(sim, "damage: %s %llu is zeroed from %llu to %llu", kinds[name.kind],
+              (unsigned long long)name.id, (unsigned long long)from, (unsigned long long)to);
+    sim_fault(sim, SIM_FAULT_zero);
+    return true;
+}
+
+bool damage_zero(struct sim *sim, struct kho_random *dice, struct vdisk *disk,
+                 struct file_name name)
+{
+    uint64_t used = vdisk_used(disk, name);
+    if (used == 0)
+        return false;
+    /* Short and long ranges are both common. */
+    uint64_t len = 1 + dice_below(dice, kho_min(used, UINT64_C(512) << dice_below(dice, 14)));
+    uint64_t shape = dice_below(dice, 8);
+    uint64_t from = shape < 5 ? used - len : dice_below(dice, used - len + 1), to = from + len;
+    if (shape == 0) {
+        from = 0;
+    } else if (dice_below(dice, 4) > 0) {
+        uint64_t unit = dice_below(dice, 2) == 0 ? 512 : 4096;
+        from -= from % unit;
+        to = kho_min(kho_round_up(to, unit), used);
+    }
+    return zero_range(sim, disk, name, from, to);
+}
+
+/* A segment that holds only its header is the spare one. */
+static bool segment_draw(struct kho_random *dice, const struct vdisk *disk,
+                         struct file_name *ret_name)
+{
+    size_t count;
+    struct file_found *files = segments(disk, &count);
+    if (count > 0) {
+        size_t last = count - 1;
+        while (last > 0 && vdisk_used(disk, files[last].name) <= 4096)
+            last--;
+        *ret_name = files[dice_below(dice, 2) == 0 ? last : dice_below(dice, count)].name;
+    }
+    free(files);
+    return count > 0;
+}
+
+bool damage_zero_segment(struct sim *sim, struct kho_random *dice, struct vdisk *disk)
+{
+    struct file_name name;
+    return segment_draw(dice, disk, &name) && damage_zero(sim, dice, disk, name);
+}
+
+bool damage_zero_tail(struct sim *sim, struct kho_random *dice, struct vdisk *disk)
+{
+    struct file_name name;
+    if (!segment_draw(dice, disk, &name))
+        return false;
+    uint64_t used = vdisk_used(disk, name);
+    uint64_t from = used - kho_min(used, 4096 * dice_between(dice, 1, 3));
+    return zero_range(sim, disk, name, kho_max(from - from % 4096, 4096), used);
+}
+
+bool damage_zero_checkpoint(struct sim *sim, struct vdisk *disk)
+{
+    struct file_name name = {.kind = FILE_MANIFEST};
+    uint64_t from = kho_round_up(medium_manifest_length(disk), M_CHECKPOINT_SIZE);
+    return from > 0 && zero_range(sim, disk, name, from, vdisk_used(disk, name));
+}
+
+bool damage_shorten(struct sim *sim, struct kho_random *dice, struct vdisk *disk, bool remove)
+{
+    struct file_name name;
+    if (!segment_draw(dice, disk, &name))
+        return false;
+    uint64_t size = remove ? 0 : dice_below(dice, vdisk_used(disk, name) + 1);
+    if (dice_below(dice, 2) == 0)
+        size -= size % 4096;
+    if (remove)
+        vdisk_unlink(disk, name);
+    else
+        vdisk_truncate(disk, name, size);
+    sim_trace(sim, "damage: segment %llu is %s, %llu bytes are left", (unsigned long long)name.id,
+              remove ? "removed" : "truncated", (unsigned long long)size);
+    sim_fault(sim, remove ? SIM_FAULT_unlink : SIM_FAULT_truncate);
+    return true;
+}
+
+/* --- What records don't need ------------------------------------------------------------------ */
+
+/* Other bytes than those that are there. False: they are the same. */
+static bool replace(struct sim *sim, struct vdisk *disk, struct file_name name, uint64_t at,
+                    const uint8_t *bytes, size_t len)
+{
+    static const char *const kinds[] = {
+        [FILE_SEGMENT] = "a footer of segment", [FILE_MANIFEST] = "manifest", [FILE_MAP] = "map"};
+    uint8_t before[4096];
+    KHO_ASSERT(len <= sizeof before);
+    if (vdisk_peek(disk, name, at, before, len) != (int64_t)len || memcmp(before, bytes, len) == 0)
+        return false;
+    sim_trace(sim, "damage: %s %llu has other bytes at %llu, %zu of them", kinds[name.kind],
+              (unsigned long long)name.id, (unsigned long long)at, len);
+    return vdisk_scratch(disk, name, at, bytes, len);
+}
+
+static bool replace_bit(struct sim *sim, struct kho_random *dice, struct vdisk *disk,
+                        struct file_name name, uint64_t at)
+{
+    uint8_t byte;
+    if (vdisk_peek(disk, name, at, &byte, 1) != 1)
+        return false;
+    byte ^= (uint8_t)(1u << dice_below(dice, 8));
+    return replace(sim, disk, name, at, &byte, 1);
+}
+
+/* Bytes that lie somewhere in the other files of the folder. */
+static void strange_bytes(struct kho_random *dice, const struct vdisk *disk, enum file_kind kind,
+                          uint8_t *to, size_t len)
+{
+    size_t count = vdisk_list(disk, NULL, 0), others = 0;
+    struct file_found *files = calloc(count + 1, sizeof *files);
+    KHO_ASSERT(files != NULL);
+    vdisk_list(disk, files, count);
+    for (size_t i = 0; i < count; i++)
+        if (files[i].name.kind != kind)
+            files[others++] = files[i];
+    if (others > 0) {
+        struct file_name name = files[dice_below(dice, others)].name;
+        uint64_t units = vdisk_used(disk, name) / len + 1;
+        vdisk_peek(disk, name, dice_below(dice, units) * len, to, len);
+    }
+    free(files);
+}
+
+bool damage_file(struct sim *sim, struct kho_random *dice, struct vdisk *disk, enum file_kind kind,
+                 enum damage_way way)
+{
+    struct file_name name = {.kind = (uint8_t)kind};
+    uint8_t bytes[4096] = {0};
+    uint64_t used = vdisk_used(disk, name);
+    if (kind == FILE_MANIFEST)
+        used = kho_min(used, medium_manifest_length(disk));
+    if (used == 0)
+        return false;
+    uint64_t at = dice_below(dice, used);
+    if (way == DAMAGE_BIT)
+        return replace_bit(sim, dice, disk, name, at);
+    size_t unit = dice_below(dice, 2) == 0 ? 512 : 4096;
+    at &= ~(uint64_t)(unit - 1);
+    size_t len = (size_t)kho_min(unit, used - at);
+    if (way == DAMAGE_SPOILT) {
+        sim_trace(sim, "damage: %s can't be read at %llu", kind == FILE_MAP ? "map" : "manifest",
+                  (unsigned long long)at);
+        return vdisk_spoil(disk, name, at, len);
+    }
+    if (way == DAMAGE_STRANGE)
+        strange_bytes(dice, disk, kind, bytes, unit);
+    return replace(sim, disk, name, at, bytes, len);
+}
+
+bool damage_footer(struct sim *sim, struct kho_random *dice, struct vdisk *disk,
+                   const struct medium_owner *owner)
+{
+    static const uint8_t zeros[512];
+    struct medium_footer footer;
+    if (!medium_footer_draw(disk, owner, dice, &footer))
+        return false;
+    vdisk_harm(disk);
+    uint64_t at = footer.offset + dice_below(dice, footer.used);
+    if (dice_below(dice, 2) == 0)
+        return replace_bit(sim, dice, disk, footer.name, at);
+    return replace(sim, disk, footer.name, at & ~(uint64_t)511, zeros, sizeof zeros);
+}

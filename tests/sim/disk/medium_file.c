@@ -1,0 +1,163 @@
+/* medium_file.c: manifest, map and footers, each by the offsets of its format (medium_file.h). */
+#include "tests/sim/disk/medium_file.h"
+
+#include <base/hash.h>
+
+static const char manifest_magic[4] = "khoN", map_magic[4] = "khoM", footer_magic[4] = "khoF";
+
+enum {
+    SMALL_MAX = 256 << 10, /* more zeros than such a file ends with */
+
+    MAP_CLUSTER = 8,
+    MAP_HASH = 32,
+    MAP_HASHED = 48,
+    MAP_LENGTH = 76,
+    MAP_HEAD = 128,
+
+    F_SEGMENT = 8,
+    F_LENGTH = 52,
+    F_OFFSET = 56,
+    F_FOOTERS = 104,
+    F_BODY = 108,
+    F_CHECKSUM = 176,
+    F_HEAD = 192
+};
+
+/* --- Bytes ------------------------------------------------------------------------------------ */
+
+void medium_hash(const uint8_t *bytes, size_t len, uint64_t seed, uint8_t ret[16])
+{
+    XXH128_canonical_t canonical;
+    XXH128_canonicalFromHash(&canonical, XXH3_128bits_withSeed(bytes, len, seed));
+    memcpy(ret, canonical.digest, 16);
+}
+
+bool medium_hash_is(const uint8_t *bytes, size_t len, uint64_t seed, const uint8_t *expected)
+{
+    uint8_t hash[16];
+    medium_hash(bytes, len, seed, hash);
+    return memcmp(hash, expected, 16) == 0;
+}
+
+uint8_t *medium_bytes(const struct vdisk *disk, struct file_name name, size_t slack,
+                      size_t *ret_len)
+{
+    size_t len = vdisk_used(disk, name);
+    uint8_t *bytes = calloc(1, len + slack);
+    KHO_ASSERT(bytes != NULL);
+    int64_t got = vdisk_peek(disk, name, 0, bytes, len);
+    if (got != (int64_t)len) {
+        free(bytes);
+        return NULL;
+    }
+    *ret_len = len;
+    return bytes;
+}
+
+/* --- Small files ------------------------------------------------------------------------------ */
+
+static bool manifest_holds(const uint8_t *bytes, size_t len, const struct medium_owner *owner)
+{
+    uint64_t length = kho_load64(bytes + M_LENGTH);
+    return memcmp(bytes, manifest_magic, 4) == 0 && length >= M_HEAD && length <= len &&
+           medium_hash_is(bytes + M_CLUSTER, length - M_CLUSTER, XXH3_64bits(bytes, M_CHECKSUM),
+                          bytes + M_CHECKSUM) &&
+           memcmp(bytes + M_INCARNATION, owner->incarnation.bytes, 16) == 0 &&
+           kho_load32(bytes + M_SHARD) == owner->shard;
+}
+
+static bool map_holds(const uint8_t *bytes, size_t len, const uint8_t *cluster)
+{
+    uint32_t length = kho_load32(bytes + MAP_LENGTH);
+    return memcmp(bytes, map_magic, 4) == 0 && length >= MAP_HEAD && length <= len &&
+           medium_hash_is(bytes + MAP_HASHED, length - MAP_HASHED, XXH3_64bits(bytes, MAP_HASH),
+                          bytes + MAP_HASH) &&
+           memcmp(bytes + MAP_CLUSTER, cluster, 16) == 0;
+}
+
+uint8_t *medium_manifest(const struct vdisk *disk, const struct medium_owner *owner)
+{
+    size_t len;
+    uint8_t *bytes = medium_bytes(disk, (struct file_name){.kind = FILE_MANIFEST}, SMALL_MAX, &len);
+    if (bytes != NULL && manifest_holds(bytes, len + SMALL_MAX, owner))
+        return bytes;
+    free(bytes);
+    return NULL;
+}
+
+uint64_t medium_manifest_length(const struct vdisk *disk)
+{
+    uint8_t length[8] = {0};
+    vdisk_peek(disk, (struct file_name){.kind = FILE_MANIFEST}, M_LENGTH, length, sizeof length);
+    return kho_load64(length);
+}
+
+uint8_t medium_broken(const struct vdisk *disk, const struct medium_owner *owner)
+{
+    static const struct file_name names[] = {{.kind = FILE_MANIFEST}, {.kind = FILE_MAP}};
+    uint8_t *manifest = medium_manifest(disk, owner), broken = 0;
+    for (size_t i = 0; i < KHO_COUNT_OF(names) && broken == 0; i++) {
+        size_t len;
+        uint8_t *bytes = medium_bytes(disk, names[i], SMALL_MAX, &len);
+        if (bytes == NULL)
+            continue;
+        bool holds = manifest != NULL && (names[i].kind == FILE_MANIFEST ||
+                                          map_holds(bytes, len + SMALL_MAX, manifest + M_CLUSTER));
+        if (holds && names[i].kind == FILE_MANIFEST)
+            len = kho_load64(manifest + M_LENGTH); /* a start does not need the checkpoint */
+        if (!holds || vdisk_spoilt(disk, names[i], 0, len))
+            broken = names[i].kind;
+        free(bytes);
+    }
+    free(manifest);
+    return broken;
+}
+
+/* --- Footers ---------------------------------------------------------------------------------- */
+
+static bool footer_at(const uint8_t *bytes, uint64_t segment, uint64_t offset)
+{
+    return memcmp(bytes, footer_magic, 4) == 0 && kho_load64(bytes + F_SEGMENT) == segment &&
+           kho_load64(bytes + F_OFFSET) == offset &&
+           medium_hash_is(bytes, F_CHECKSUM, 0, bytes + F_CHECKSUM);
+}
+
+/* Of one segment: the last footer tells of those before it. */
+static bool footer_of(const struct vdisk *disk, const uint8_t *segment, struct kho_random *dice,
+                      struct medium_footer *ret_footer)
+{
+    struct file_name name = {.kind = FILE_SEGMENT, .id = kho_load64(segment + S_ID)};
+    uint64_t last = 0, end = kho_load64(segment + S_END);
+    uint32_t count = 0, told = 0;
+    size_t len;
+    uint8_t *bytes = medium_bytes(disk, name, F_HEAD, &len);
+    for (uint64_t at = 0; bytes != NULL && at < len && at < end; at += 512) {
+        if (!footer_at(bytes + at, name.id, at))
+            continue;
+        last = at;
+        told = kho_load32(bytes + at + F_FOOTERS);
+        if (dice_below(dice, ++count) == 0)
+            *ret_footer = (struct medium_footer){.name = name,
+                                                 .offset = at,
+                                                 .used = F_HEAD + kho_load32(bytes + at + F_BODY),
+                                                 .length = kho_load32(bytes + at + F_LENGTH)};
+    }
+    free(bytes);
+    return count > 0 && count == told + 1 && last == kho_load32(segment + S_FOOTER);
+}
+
+bool medium_footer_draw(const struct vdisk *disk, const struct medium_owner *owner,
+                        struct kho_random *dice, struct medium_footer *ret_footer)
+{
+    uint8_t *manifest = medium_manifest(disk, owner);
+    const uint8_t *drawn = NULL;
+    uint32_t sealed = 0;
+    for (uint32_t i = 0; manifest != NULL && i < kho_load32(manifest + M_SEGMENTS); i++) {
+        const uint8_t *segment = manifest + M_HEAD + (size_t)i * M_SEGMENT_SIZE;
+        if (segment[S_SEALED] != 0 && dice_below(dice, ++sealed) == 0)
+            drawn = segment;
+    }
+    bool found = drawn != NULL && footer_of(disk, drawn, dice, ret_footer);
+    free(manifest);
+    return found;
+}

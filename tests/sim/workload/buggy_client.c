@@ -1,0 +1,255 @@
+/* buggy.c: a client that sends well-formed requests with extreme numbers (workload.h).
+ *
+ * The checks ignore what a node responds to these requests. They look at what a correct client can
+ * do afterwards, so they hold for any choice of limits that does no permanent damage. */
+#include "tests/sim/cluster/raw_conn.h"
+#include "tests/sim/workload/workload.h"
+
+#include <proto/map.h>
+
+enum { DEADLINE_MS = 20000, HOUR_MS = 3600 * 1000, CLOCK_STEP_MS = 2000 };
+
+/* --- Among other faults ----------------------------------------------------------------------- */
+
+static void connection_close(void *owner, uint64_t conn)
+{
+    struct cluster *cluster = owner;
+    vnet_raw_close(cluster->net, (struct vconn *)(uintptr_t)conn);
+}
+
+static void request_send_one(struct trouble *t, struct raw *raw, const struct map *map)
+{
+    struct workload *w = t->workload;
+    const struct slot *slot = &w->slots[dice_below(&t->dice, w->plan.keys)];
+    uint64_t huge = KHO_COUNTER_MAX - dice_below(&t->dice, 3);
+    if (dice_below(&t->dice, 2) == 0) {
+        uint8_t body[RAW_WRITE_MAX];
+        char key[sizeof slot->bytes + 1] = {0};
+        memcpy(key, slot->bytes, slot->len);
+        size_t len = raw_write_encode(key, "bad", huge, true, body);
+        raw_send(raw, WIRE_WRITE, KHO_FRAME_COPY, 1, map->epoch, map->hash, body, len);
+        return;
+    }
+    uint8_t *forged = dice_below(&t->dice, 2) == 0 ? raw_map_forge(map, UINT32_MAX, 0)
+                                                   : raw_map_forge(map, map->epoch + 1, huge);
+    uint8_t *body = calloc(1, WIRE_MAP_PUSH_HEAD + map->length);
+    KHO_ASSERT(body != NULL);
+    memcpy(body + WIRE_MAP_PUSH_HEAD, forged, map->length);
+    raw_send(raw, WIRE_MAP_PUSH, 0, 1, map->epoch, map->hash, body,
+             WIRE_MAP_PUSH_HEAD + map->length);
+    free(body);
+    free(forged);
+}
+
+/* Sends the request if the node has responded to HELLO by now. */
+static void request_due(void *owner, uint64_t conn)
+{
+    struct trouble *t = owner;
+    struct workload *w = t->workload;
+    struct raw raw = {.cluster = w->cluster, .conn = (struct vconn *)(uintptr_t)conn};
+    const struct map *map = workload_map(w);
+    const uint8_t *bytes;
+    bool closed;
+    if (vnet_raw_received(raw.conn, &bytes, &closed) >= KHO_HELLO_NODE_SIZE && !closed &&
+        map != NULL && !w->quiet) {
+        sim_trace(w->sim, "fault: a buggy client sends an extreme number");
+        sim_fault(w->sim, SIM_FAULT_bad_request);
+        request_send_one(t, &raw, map);
+    }
+    sim_after(w->sim, 50 * SIM_MS, connection_close, w->cluster, conn);
+}
+
+void buggy_trouble(struct trouble *t)
+{
+    struct cluster *cluster = t->workload->cluster;
+    uint8_t bytes[KHO_HELLO_CLIENT_SIZE];
+    struct wire_hello_client hello = {.protocol_min = KHO_PROTOCOL,
+                                      .protocol_max = KHO_PROTOCOL,
+                                      .shard =
+                                          (uint32_t)dice_below(&t->dice, cluster->options.shards)};
+    struct vconn *conn =
+        vnet_raw_connect(cluster->net, (uint32_t)dice_below(&t->dice, cluster->options.nodes));
+    if (conn == NULL)
+        return;
+    wire_hello_client_encode(&hello, bytes);
+    vnet_raw_send(cluster->net, conn, bytes, sizeof bytes);
+    sim_after(cluster->sim, 20 * SIM_MS, request_due, t, (uintptr_t)conn);
+}
+
+/* --- At the end of a run ---------------------------------------------------------------------- */
+
+struct buggy {
+    struct workload *w;
+    struct client_end *end; /* a correct client */
+    struct kho_random dice;
+};
+
+static uint64_t counter_ahead(const struct buggy *b, uint64_t ms)
+{
+    return version_counter_at(node_now(&b->w->cluster->nodes[0]).wall_ms + ms);
+}
+
+static void clocks_move(const struct buggy *b, int64_t ms)
+{
+    for (uint32_t n = 0; n < b->w->cluster->options.nodes; n++)
+        b->w->cluster->nodes[n].skew_ms += ms;
+}
+
+static struct node *replica(const struct buggy *b, const char *key, uint32_t k)
+{
+    return workload_replica(b->w, raw_partition(b->w->cluster, key), k);
+}
+
+/* Makes a call as the correct client. Fails the run unless it ends with the expected status, and a
+ * get with the expected value. */
+static void expect(const struct buggy *b, enum client_verb verb, const char *key, const char *value,
+                   int expected)
+{
+    struct answer a = {0};
+    size_t len = value != NULL ? strlen(value) : 0;
+    struct kho_item item = {.key = key, .key_len = strlen(key)};
+    if (b->w->sim->failed)
+        return;
+    if (verb == CLIENT_PUT) {
+        item.value = value;
+        item.value_len = len;
+    }
+    int rc = answer_records(&a, b->end, verb, "records", &item, 1, DEADLINE_MS);
+    if (rc == 0)
+        rc = answer_wait(&a, b->end, 60 * SIM_S) && a.count == 1 ? a.results[0].status
+                                                                 : KHO_EDEADLINE;
+    const char *name = verb == CLIENT_PUT ? "put" : verb == CLIENT_DEL ? "delete" : "get";
+    if (rc != expected)
+        sim_fail(b->w->sim, "after bad requests, a %s of %s ends with %d, not %d", name, key, rc,
+                 expected);
+    else if (verb == CLIENT_GET && rc == 0 &&
+             (a.results[0].value_len != len || memcmp(a.results[0].value, value, len) != 0))
+        sim_fail(b->w->sim, "after bad requests, a get of %s returns an old value", key);
+    answer_fini(&a);
+}
+
+static void expect_usable(const struct buggy *b, const char *key)
+{
+    expect(b, CLIENT_PUT, key, "good", 0);
+    expect(b, CLIENT_GET, key, "good", 0);
+    expect(b, CLIENT_DEL, key, NULL, 0);
+    expect(b, CLIENT_GET, key, NULL, KHO_ENOTFOUND);
+}
+
+/* Some replicas get a far version of the key, and then ever higher ones. */
+static void key_attack(struct buggy *b, const char *key)
+{
+    uint32_t replicas = b->w->cluster->options.replicas;
+    uint32_t count = 1 + (uint32_t)dice_below(&b->dice, replicas);
+    uint32_t first = (uint32_t)dice_below(&b->dice, replicas);
+    uint64_t limit = counter_ahead(b, KHO_COUNTER_COPY_AHEAD_MS);
+    uint64_t day = version_counter_at(KHO_COUNTER_AHEAD_MS);
+    const uint64_t counters[] = {KHO_COUNTER_MAX, limit, limit, counter_ahead(b, 0) + day};
+    uint64_t counter = counters[dice_below(&b->dice, KHO_COUNT_OF(counters))];
+    uint64_t step = dice_below(&b->dice, 2) == 0 ? day : KHO_COUNTER_STEP;
+    for (int i = 0; i < 3 && counter <= KHO_COUNTER_MAX; i++, counter += step) {
+        bool copy = i == 0 || dice_below(&b->dice, 2) == 0;
+        for (uint32_t k = 0; k < count; k++)
+            (void)raw_write(replica(b, key, (first + k) % replicas), key, "bad", counter, copy);
+    }
+    /* If all replicas have the version, the key stays usable even if the clocks step back. */
+    int64_t back_ms = count == replicas ? CLOCK_STEP_MS : 0;
+    clocks_move(b, -back_ms);
+    /* A version on a minority is a write in doubt: it may take effect after these two. */
+    expect(b, CLIENT_PUT, key, "good", 0);
+    expect(b, CLIENT_DEL, key, NULL, 0);
+    clocks_move(b, back_ms);
+}
+
+/* Pushes the newest map with other numbers to its nodes, except for the one at index `spared`. */
+static void map_attack(const struct buggy *b, uint64_t skip, uint64_t floor, int spared)
+{
+    const struct map *newest = workload_map(b->w);
+    struct map map;
+    uint8_t *bytes = raw_map_forge(newest, kho_min(newest->epoch + skip, UINT32_MAX), floor);
+    int rc = map_decode(bytes, newest->length, &map);
+    KHO_ASSERT(rc == 0);
+    for (uint32_t i = 0; i < map.node_count; i++)
+        if ((int)i != spared)
+            (void)raw_map_push(workload_machine(b->w, &map, i), bytes, map.length);
+    free(bytes);
+    cluster_run(b->w->cluster, 2 * SIM_S); /* all shards of a node follow */
+}
+
+/* A quorum has a fresh tombstone, and the other replicas still have the record. */
+static void purge_attack(const struct buggy *b)
+{
+    static const char key[] = "buggy-deleted";
+    uint32_t quorum = b->w->cluster->options.write_quorum, stored = 0;
+    uint64_t floor = counter_ahead(b, HOUR_MS);
+    if (workload_map(b->w)->floor >= counter_ahead(b, 0))
+        return; /* the clocks went back: the put would be above the tombstone */
+    expect(b, CLIENT_PUT, key, "deleted", 0);
+    for (uint32_t k = 0; k < quorum; k++)
+        stored += raw_write(replica(b, key, k), key, NULL, floor - 1, false) == 0;
+    map_attack(b, 1, floor, -1);
+    for (uint32_t k = 0; k < quorum; k++)
+        (void)raw_drop(replica(b, key, k), key, floor);
+    verdict_repair(b->w, b->end);
+    if (stored == quorum)
+        expect(b, CLIENT_GET, key, NULL, KHO_ENOTFOUND);
+}
+
+static void lease_attack(const struct buggy *b)
+{
+    const struct map *map = workload_map(b->w);
+    uint8_t body[WIRE_LEASE_ASK];
+    struct answer a = {0};
+    wire_lease_ask_encode(&(struct wire_lease_ask){.holder = {{1}}, .ttl_ms = UINT32_MAX}, body);
+    for (uint32_t i = 0; i < map->node_count; i++, map = workload_map(b->w))
+        (void)raw_request(workload_machine(b->w, map, i), 0, WIRE_LEASE, 0, body, sizeof body);
+    int rc = answer_lease(&a, b->end, "daemon", 1000, DEADLINE_MS);
+    if (rc != 0 || !answer_wait(&a, b->end, 60 * SIM_S) || a.status != 0 || a.lease.left_ms > 60000)
+        sim_fail(b->w->sim, "after bad requests, the repair lease is not free within a minute");
+    answer_fini(&a);
+}
+
+/* The map can be changed, and every node catches up. */
+static void expect_changeable(const struct buggy *b)
+{
+    struct answer a = {0};
+    if (b->w->sim->failed)
+        return;
+    uint64_t call = decisions_begin(&b->w->decisions);
+    decisions_want(&b->w->decisions, DECISION_COLLECTION, "after-buggy", 1);
+    int rc = answer_collection_create(&a, b->end, "after-buggy", DEADLINE_MS);
+    if (rc != 0 || !answer_wait(&a, b->end, 60 * SIM_S) || a.status != 0)
+        sim_fail(b->w->sim, "after bad requests, the map cannot be changed: %d, %d", rc, a.status);
+    decisions_done(&b->w->decisions, call);
+    answer_fini(&a);
+    verdict_repair(b->w, b->end); /* it succeeds only if all replicas serve the current map */
+}
+
+void buggy_finish(struct workload *w, struct client_end *end)
+{
+    static const char *const keys[] = {"buggy-0", "buggy-1", "buggy-2"};
+    struct buggy b = {.w = w, .end = end};
+    sim_dice(w->sim, "buggy client", 0, &b.dice);
+    sim_trace(w->sim, "fault: a buggy client sends sequences of extreme numbers");
+    sim_fault(w->sim, SIM_FAULT_bad_request);
+    clocks_move(&b, ((int64_t)dice_below(&b.dice, 3) - 1) * 10 * (int64_t)KHO_YEAR_MS);
+    for (size_t i = 0; i < KHO_COUNT_OF(keys) && !w->sim->failed; i++)
+        key_attack(&b, keys[i]);
+    verdict_repair(w, end);
+    for (size_t i = 0; i < KHO_COUNT_OF(keys); i++)
+        expect_usable(&b, keys[i]);
+    lease_attack(&b);
+    map_attack(&b, UINT32_MAX, 0, -1);
+    map_attack(&b, 1, KHO_COUNTER_MAX, -1);
+    /* A valid map that bypasses etcd is an admin's order to leave it, which is not tested here. */
+    if (!map_in_etcd(workload_map(w)) && !w->sim->failed) {
+        purge_attack(&b);
+        const struct map *map = workload_map(w);
+        int lagging = (map->home + 1) % map->node_count;
+        for (uint64_t i = dice_below(&b.dice, 3); i > 0; i--)
+            map_attack(&b, KHO_MAP_EPOCH_SKIP_MAX, counter_ahead(&b, KHO_MAP_FLOOR_AHEAD_MS),
+                       lagging);
+    }
+    expect_changeable(&b);
+    expect_usable(&b, "buggy-last");
+}

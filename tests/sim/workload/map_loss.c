@@ -1,0 +1,157 @@
+/* map_loss.c: checks the promise of R5 that losing one node fails no read or write, whichever map
+ * change was missed or interrupted, and without a repair.
+ *
+ * An admin changes the map of a healthy cluster. A node may be down meanwhile, and the admin may be
+ * killed at any point. Then all nodes run again, one of them dies, and a client must be able to
+ * write and read every key. That client is new, or it has been running since before the loss.
+ *
+ * The check also covers the opposite duty: while all nodes are up, a client must not spread a
+ * forced map that only one node holds. */
+#include "tests/sim/workload/workload.h"
+
+enum map_loss_change { LOSS_COLLECTION, LOSS_HOME, LOSS_FORCED_HOME };
+
+struct map_loss {
+    struct workload *w;
+    struct kho_random dice;
+    struct node *members[VNET_NODES_MAX];
+    uint32_t count, home;
+    uint64_t epoch; /* before the change */
+};
+
+/* Returns how many members hold a map above the one before the change. */
+static uint32_t members_ahead(const struct map_loss *loss)
+{
+    uint32_t ahead = 0;
+    for (uint32_t i = 0; i < loss->count; i++) {
+        const struct node *node = loss->members[i];
+        const struct map *map = node->up ? shard_map(node->shards[0].shard) : NULL;
+        ahead += map != NULL && map->epoch > loss->epoch;
+    }
+    return ahead;
+}
+
+static uint32_t member_other_than(struct map_loss *loss, uint32_t index)
+{
+    return (index + 1 + (uint32_t)dice_below(&loss->dice, loss->count - 1)) % loss->count;
+}
+
+/* Runs the change until it ends, or kills its admin when some nodes have the map. */
+static void change_run(struct map_loss *loss, enum map_loss_change kind, bool killed)
+{
+    struct workload *w = loss->w;
+    struct client_end *admin = &w->cluster->clients[cluster_client_add(w->cluster)];
+    struct kho_node_change change = {.struct_size = sizeof change,
+                                     .verb = KHO_NODE_HOME,
+                                     .name =
+                                         loss->members[member_other_than(loss, loss->home)]->name,
+                                     .force = kind == LOSS_FORCED_HOME};
+    struct answer a = {0};
+    uint32_t holders = (uint32_t)dice_between(&loss->dice, 0, 2);
+    uint64_t until_ns =
+        w->sim->now_ns + (holders > 0 ? 20 * SIM_S : dice_below(&loss->dice, 20 * SIM_MS));
+    sim_trace(w->sim, "map loss: change %d, the admin is %s", (int)kind,
+              killed ? "killed" : "left");
+    int rc = kind == LOSS_COLLECTION ? answer_collection_create(&a, admin, "last", 10000)
+                                     : answer_member(&a, admin, &change, 10000);
+    if (rc != 0)
+        sim_fail(w->sim, "map loss: the change does not start: %d", rc);
+    if (rc == 0 && !killed)
+        (void)answer_wait(&a, admin, 60 * SIM_S);
+    while (!a.done && !w->sim->failed && w->sim->now_ns < until_ns &&
+           (holders == 0 || members_ahead(loss) < holders) && sim_step(w->sim))
+        continue;
+    client_end_crash(admin);
+    answer_fini(&a);
+}
+
+/* A client works for a while with all nodes up. */
+static void work_before_loss(struct map_loss *loss, struct client_end *end)
+{
+    struct workload *w = loss->w;
+    const struct map *map = workload_map(w);
+    const struct map *at_home = shard_map(workload_machine(w, map, map->home)->shards[0].shard);
+    bool uncommitted =
+        map_is_forced(map) && members_ahead(loss) == 1 && at_home->epoch < map->epoch;
+    workload_put_all(w, end);
+    cluster_run(w->cluster, 2 * SIM_S);
+    w->checked.uncommitted += uncommitted;
+    if (uncommitted && members_ahead(loss) != 1 && !w->sim->failed)
+        sim_fail(w->sim, "a client relayed the uncommitted map of epoch %llu",
+                 (unsigned long long)loss->epoch + 1);
+}
+
+/* Stops all clients and lists the members. Returns false if the cluster cannot lose a node. */
+static bool map_loss_begin(struct map_loss *loss)
+{
+    struct workload *w = loss->w;
+    for (uint32_t i = 0; i < w->cluster->client_count; i++)
+        client_end_crash(&w->cluster->clients[i]);
+    cluster_run(w->cluster, SIM_S);
+    const struct map *map = workload_map(w);
+    if (map == NULL || map->replicas < 3 || w->plan.full)
+        return false;
+    loss->count = map->node_count;
+    loss->home = map->home;
+    loss->epoch = map->epoch;
+    for (uint32_t i = 0; i < loss->count; i++)
+        loss->members[i] = workload_machine(w, map, i);
+    return true;
+}
+
+/* Returns the node to lose. A node with damage that nobody has found yet must be that one. */
+static struct node *victim_draw(struct map_loss *loss)
+{
+    for (uint32_t i = 0; i < loss->count; i++)
+        for (uint32_t k = 0; k < loss->members[i]->shard_count; k++)
+            if (vdisk_hurt(loss->members[i]->shards[k].disk))
+                return loss->members[i];
+    return loss->members[dice_below(&loss->dice, loss->count)];
+}
+
+void map_loss_check(struct workload *w)
+{
+    struct map_loss loss = {.w = w};
+    sim_dice(w->sim, "map loss", 0, &loss.dice);
+    if (!map_loss_begin(&loss))
+        return;
+    enum map_loss_change kind = map_in_etcd(workload_map(w))
+                                    ? LOSS_COLLECTION
+                                    : (enum map_loss_change)dice_below(&loss.dice, 3);
+    bool killed = dice_below(&loss.dice, 3) != 0;
+    struct node *absent = NULL;
+    if (!killed || dice_below(&loss.dice, 2) == 0)
+        absent = loss.members[member_other_than(&loss, loss.home)];
+    if (absent != NULL)
+        node_kill(absent);
+    change_run(&loss, kind, killed);
+    if (absent != NULL) {
+        node_start(absent);
+        /* A start may find damage, and then the promise does not apply. */
+        if (!node_wait_serving(absent, 900 * SIM_S) || node_stat(absent, STAT_episodes) > 0)
+            return;
+    }
+    cluster_run(w->cluster, 2 * SIM_S); /* the nodes store what is still on its way */
+
+    struct client_end *end = NULL;
+    if (dice_below(&loss.dice, 2) == 0 && !w->sim->failed) {
+        end = &w->cluster->clients[cluster_client_add(w->cluster)];
+        work_before_loss(&loss, end);
+    }
+    struct node *victim = victim_draw(&loss);
+    uint32_t ahead = members_ahead(&loss);
+    w->checked.map_losses += ahead > 0 && ahead < loss.count;
+    sim_trace(w->sim, "map loss: %u of %u nodes have the change, and %s dies", ahead, loss.count,
+              victim->name);
+    if (dice_below(&loss.dice, 2) == 0)
+        node_kill(victim);
+    else
+        node_power_cut(victim);
+    if (end == NULL)
+        end = &w->cluster->clients[cluster_client_add(w->cluster)];
+    workload_put_all(w, end);
+    if (!w->sim->failed)
+        verdict_read_all(w, end, true);
+    if (!w->sim->failed)
+        check_history(&w->history);
+}

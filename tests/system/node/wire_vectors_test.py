@@ -1,0 +1,152 @@
+"""A client that is written from the descriptions in wire.h, record.h and map.h produces the golden
+byte vectors, and a real node accepts it. This file shares no code with kho but the xxHash library.
+tests/unit/include/proto/wire_vectors_test.c checks kho's own codecs against the same vectors."""
+
+import ctypes
+import os
+import re
+
+from harness import Node, check, connect, done, receive
+
+ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..")
+
+
+class Hash128(ctypes.Structure):
+    _fields_ = [("low", ctypes.c_uint64), ("high", ctypes.c_uint64)]
+
+
+xxhash = ctypes.CDLL("libxxhash.so.0")
+xxhash.XXH3_64bits_withSeed.restype = ctypes.c_uint64
+xxhash.XXH3_128bits_withSeed.restype = Hash128
+for function in (xxhash.XXH3_64bits_withSeed, xxhash.XXH3_128bits_withSeed):
+    function.argtypes = [ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64]
+
+
+def xxh64(data, seed=0):
+    return xxhash.XXH3_64bits_withSeed(data, len(data), seed)
+
+
+def xxh128_canonical(data, seed=0):
+    digest = xxhash.XXH3_128bits_withSeed(data, len(data), seed)
+    return digest.high.to_bytes(8, "big") + digest.low.to_bytes(8, "big")
+
+
+def read(*names):
+    with open(os.path.join(ROOT, *names), encoding="utf-8") as file:
+        return file.read()
+
+
+class Description:
+    """The opening comment of a header, as one line."""
+
+    def __init__(self, name):
+        self.name = name
+        self.text = " ".join(read("include", "kho", name).split("*/")[0].replace("\n *", " ").split())
+
+    def says(self, sentence):
+        check(sentence in self.text, "%s says: %s" % (self.name, sentence))
+
+    def pack(self, size, *fields):
+        """Builds `size` bytes from (offset, length, name, value). The header must list each field."""
+        data = bytearray(size)
+        for offset, length, name, value in fields:
+            self.says(" %d %d %s" % (offset, length, name))
+            if isinstance(value, int):
+                value = value.to_bytes(length, "little", signed=value < 0)
+            data[offset:offset + length] = value.ljust(length, b"\0")
+        return bytes(data)
+
+
+WIRE, RECORD, MAP = (Description(name) for name in ("wire.h", "record.h", "map.h"))
+CLUSTER, INCARNATION, BOOT = (bytes(range(first, first + 16)) for first in (0x10, 0x20, 0x30))
+WALL_MS = 1700000000000
+
+
+def hello(size, *fields):
+    data = WIRE.pack(size, (0, 4, 'magic "khoH"', b"khoH"), *fields)[:-8]
+    WIRE.says("%d 8 XXH3-64 of the %d bytes before" % (size - 8, size - 8))
+    return data + xxh64(data).to_bytes(8, "little")
+
+
+def checksum(frame_bytes):
+    WIRE.says("8 8 checksum XXH3-64 of the body, even an empty one, with a seed. The seed is the "
+              "XXH3-64 of 56 bytes: bytes 0 to 7 of this head, then bytes 16 to 63")
+    return xxh64(frame_bytes[64:], xxh64(frame_bytes[:8] + frame_bytes[16:64])).to_bytes(8, "little")
+
+
+def frame(kind, count, body, *fields):
+    data = WIRE.pack(64, (0, 4, "length", 64 + len(body)), (4, 1, "type", kind),
+                     (6, 2, "count", count), (16, 8, "request", 9), *fields) + body
+    return data[:8] + checksum(data) + data[16:]
+
+
+def record(key, value):
+    RECORD.says("unseeded, in canonical order (big-endian, high half first); zero for a tombstone")
+    stored = value or b""
+    return RECORD.pack(
+        48, (0, 4, "collection", 2), (4, 2, "key_len", len(key)), (6, 1, "flags", int(value is None)),
+        (7, 1, "codec", 0), (8, 8, "counter", WALL_MS << 20 | 5), (16, 4, "writer", 0xA1B2C3D4),
+        (20, 4, "raw_len", len(stored)), (24, 4, "stored_len", len(stored)),
+        (32, 16, "hash", b"" if value is None else xxh128_canonical(value))) + key + stored
+
+
+def cluster_map():
+    node = MAP.pack(192, (0, 32, "name", b"a"), (32, 16, "incarnation", INCARNATION),
+                    (48, 64, "address", b"127.0.0.1"), (112, 2, "port", 7700), (114, 2, "shards", 2),
+                    (116, 4, "weight", 100), (120, 32, "zone", b"west"), (152, 1, "state", 2),
+                    (160, 8, "since", 1), (168, 8, "readmitted", 3))
+    collection = MAP.pack(128, (0, 64, "name", b"records"), (64, 4, "id", 2), (68, 1, "R", 0),
+                          (70, 2, "separator", 0xFFFF), (72, 8, "since", 2), (104, 24, "agency", b"tax"))
+    MAP.says("for each partition `width` x { node 2 }")
+    MAP.says("then for each partition `width` x { since 4 }")
+    rest = node + collection + bytes(4) + (1).to_bytes(4, "little") + (4).to_bytes(4, "little")
+    data = MAP.pack(
+        128, (0, 4, 'magic "khoM"', b"khoM"), (4, 2, "format", 4), (6, 2, "least_reader", 4),
+        (8, 16, "cluster", CLUSTER), (24, 8, "epoch", 7), (48, 8, "seed", 77), (56, 4, "partitions", 2),
+        (60, 1, "R", 1), (61, 1, "W", 1), (62, 1, "Q", 1), (63, 1, "width", 1), (64, 2, "node_count", 1),
+        (66, 2, "collection_count", 1), (68, 2, "home", 0), (70, 2, "flags", 4),
+        (72, 4, "feature_level", 1), (76, 4, "length", 128 + len(rest)), (80, 8, "changed_ms", WALL_MS),
+        (108, 8, "change_id", 11), (116, 8, "floor", 12345)) + rest
+    MAP.says("32 16 hash XXH3-128, canonical order (big-endian, high half first), of all that follows "
+             "this field, seeded with the XXH3-64 of the 32 bytes before it")
+    return data[:32] + xxh128_canonical(data[48:], xxh64(data[:32])) + data[48:]
+
+
+WIRE.says("72 8 map_hash bytes 32 to 39 of the map")
+MAP_HASH = cluster_map()[32:40]
+UNDER_MAP = ((24, 8, "epoch", 7), (32, 8, "map_hash", MAP_HASH))
+PROTOCOLS = ((4, 2, "protocol_min", 1), (6, 2, "protocol_max", 1))
+built = {
+    "hello_client": hello(64, *PROTOCOLS, (8, 16, "cluster", CLUSTER), (24, 4, "shard", 1),
+                          (32, 8, "epoch", 7)),
+    "hello_node": hello(128, (4, 2, "protocol", 1), (6, 2, "flags", 4), (8, 4, "status", 0),
+                        (12, 4, "shard_count", 2), (16, 16, "cluster", CLUSTER),
+                        (32, 16, "incarnation", INCARNATION), (48, 16, "boot", BOOT), (64, 8, "epoch", 7),
+                        (72, 8, "map_hash", MAP_HASH), (80, 8, "durable", 42), (88, 8, "wall_ms", WALL_MS),
+                        (96, 8, "features", 15)),
+    "map": cluster_map(),
+    "record": record(b"key", b"value"),
+    "tombstone": record(b"key", None),
+    "map_request": frame(12, 0, b""),
+    "write_request": frame(2, 1, record(b"key", b"value"), *UNDER_MAP, (40, 16, "cluster", CLUSTER)),
+    "refusal": frame(2, 0, b"", (5, 1, "flags", 4), *UNDER_MAP, (40, 8, "wall_ms", WALL_MS),
+                     (48, 8, "durable", 42), (56, 4, "status", -1019)),
+}
+golden = {name: bytes.fromhex(digits) for name, digits in
+          re.findall(r"^(\w+):\n([0-9a-f \n]+)$", read("tests", "unit", "wire_vectors.txt"), re.M)}
+for name, data in built.items():
+    check(golden.get(name) == data, "the description gives the vector %s: %s" % (name, data.hex()))
+check(golden.keys() == built.keys(), "every vector is checked")
+
+# A node without a map responds to MAP with an empty frame, and to WRITE with ENOMAP.
+connection = connect(Node("a").start().port)
+connection.sendall(hello(64, *PROTOCOLS))
+response = receive(connection, 128)
+check(response[120:] == xxh64(response[:120]).to_bytes(8, "little"), "the hash of the node's HELLO")
+for name, status in (("map_request", 0), ("write_request", -1020)):
+    connection.sendall(golden[name])
+    response = receive(connection, 64)
+    check(response[8:16] == checksum(response), "the checksum of the response to " + name)
+    check(int.from_bytes(response[56:60], "little", signed=True) == status, "the status of " + name)
+connection.close()
+done()

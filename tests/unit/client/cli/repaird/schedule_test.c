@@ -1,0 +1,235 @@
+/* heal_test.c: what the daemon of repairs says, how long it rests, and what it knows of the nodes.
+ */
+#include "client/cli/repaird/health.h"
+#include "client/cli/repaird/schedule.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+/* Nothing to do: no line, and looking takes a twentieth of the time at most. */
+static void test_quiet(void **state)
+{
+    (void)state;
+    struct heal heal = {.every_ms = 5000};
+    struct kho_repair_result nothing = {.partitions = 0};
+    assert_false(heal_begins(&heal, &nothing));
+    assert_false(heal_ended(&heal, &nothing, 0, 10));
+    assert_int_equal(heal.rest_ms, 5000);
+    assert_false(heal_ended(&heal, &nothing, 0, 1000));
+    assert_int_equal(heal.rest_ms, 20000);
+    assert_false(heal_ended(&heal, &nothing, 0, 60000));
+    assert_int_equal(heal.rest_ms, HEAL_REST_MAX_MS);
+    /* A node that is away makes it wait as well, but is to be found again soon. */
+    nothing.nodes_unreached = 1;
+    assert_false(heal_ended(&heal, &nothing, KHO_EUNAVAILABLE, 5000));
+    assert_int_equal(heal.rest_ms, 5000);
+}
+
+/* A line when it begins, however often it is told of, and one when it ended. */
+static void test_two_lines(void **state)
+{
+    (void)state;
+    struct heal heal = {.every_ms = 5000};
+    struct kho_repair_result r = {.partitions = 7, .partitions_differing = 7};
+    for (int round = 0; round < 2; round++) {
+        assert_true(heal_begins(&heal, &r));
+        assert_false(heal_begins(&heal, &r));
+        r.records_copied = 100;
+        assert_false(heal_begins(&heal, &r));
+        assert_true(heal_ended(&heal, &r, 0, 90000));
+        assert_int_equal(heal.rest_ms, 5000);
+    }
+}
+
+/* What can't be mended is told once, tried ever more seldom, and told again when it is different.
+ */
+static void test_in_vain(void **state)
+{
+    (void)state;
+    struct heal heal = {.every_ms = 5000};
+    struct kho_repair_result r = {.partitions = 64, .episodes_found = 128};
+    assert_true(heal_begins(&heal, &r));
+    assert_true(heal_ended(&heal, &r, KHO_EOVERLAP, 100));
+    uint32_t rest = heal.rest_ms;
+    for (int round = 0; round < 12; round++) {
+        assert_false(heal_begins(&heal, &r));
+        assert_false(heal_ended(&heal, &r, KHO_EOVERLAP, 100));
+        assert_true(heal.rest_ms > rest || rest == HEAL_REST_MAX_MS);
+        rest = heal.rest_ms;
+    }
+    assert_int_equal(rest, HEAL_REST_MAX_MS);
+    r.episodes_found = 64;
+    assert_true(heal_begins(&heal, &r));
+    r.episodes_closed = 64;
+    assert_true(heal_ended(&heal, &r, 0, 100));
+    assert_int_equal(heal.rest_ms, 5000);
+}
+
+static struct kho_node_status node(const char *name, int status)
+{
+    static const char *const names[] = {"episodes"};
+    static const uint64_t none = 0;
+    return (struct kho_node_status){.name = name,
+                                    .zone = "",
+                                    .status = status,
+                                    .stat_count = status == 0,
+                                    .stat_names = names,
+                                    .stats = &none};
+}
+
+/* A node is news when it goes and when it comes back, not while it is away. */
+static void test_nodes(void **state)
+{
+    (void)state;
+    struct health health = {.count = 0};
+    struct kho_node_status nodes[] = {node("a", 0), node("b", 0)};
+    assert_true(health_look(&health, nodes, 2, 1000));
+    assert_false(health.nodes[0].changed || health.nodes[1].changed);
+    assert_false(health_look(&health, nodes, 2, 3000));
+    nodes[1] = node("b", KHO_EDEADLINE);
+    assert_true(health_look(&health, nodes, 2, 5000));
+    assert_true(health.nodes[1].changed);
+    nodes[1] = node("b", KHO_EUNAVAILABLE);
+    assert_false(health_look(&health, nodes, 2, 7000));
+    assert_false(health.nodes[1].changed);
+    assert_int_equal(health.nodes[1].since_ms, 5000);
+    nodes[1] = node("b", KHO_EINCARNATION); /* its folder was made anew */
+    assert_true(health_look(&health, nodes, 2, 8000));
+    assert_true(health.nodes[1].changed);
+    nodes[1] = node("b", 0);
+    assert_true(health_look(&health, nodes, 2, 9000));
+    assert_true(health.nodes[1].changed);
+    assert_int_equal(health.nodes[1].before_ms, 1000);
+    /* New damage is a reason to repair now, and told by the repair. */
+    nodes[0].stats = (const uint64_t[]){1};
+    assert_true(health_look(&health, nodes, 2, 11000));
+    assert_false(health.nodes[0].changed);
+    assert_false(health_look(&health, nodes, 2, 13000));
+    assert_true(health_look(&health, nodes, 1, 15000));
+    health_fini(&health);
+}
+
+/* Looks every two seconds, from `from_ms` on. */
+static void look(struct health *health, const struct kho_node_status *nodes, size_t count,
+                 uint64_t from_ms, uint64_t to_ms)
+{
+    for (uint64_t ms = from_ms; ms <= to_ms; ms += 2000)
+        health_look(health, nodes, count, ms);
+}
+
+/* A node is given up after it was away for so long without a pause, the longest one first. */
+static void test_lost(void **state)
+{
+    (void)state;
+    struct health health = {.count = 0};
+    struct kho_node_status nodes[] = {node("a", 0), node("b", 0), node("c", 0), node("d", 0),
+                                      node("e", 0)};
+    look(&health, nodes, 5, 2000, 10000);
+    nodes[3].status = KHO_EUNAVAILABLE;
+    look(&health, nodes, 5, 12000, 18000);
+    assert_null(health_lost(&health, 10000));
+    nodes[1].status = KHO_EDEADLINE;
+    look(&health, nodes, 5, 20000, 22000);
+    assert_string_equal(health_lost(&health, 10000)->name, "d");
+    look(&health, nodes, 5, 24000, 40000);
+    assert_string_equal(health_lost(&health, 10000)->name, "d");
+    /* Where that doesn't go on, another one may be what it waits for. */
+    health_tried(&health, "d", KHO_EMOVING, 40000);
+    assert_string_equal(health_lost(&health, 10000)->name, "b");
+    health_tried(&health, "b", KHO_EMOVING, 41000);
+    assert_string_equal(health_lost(&health, 10000)->name, "d");
+    assert_int_equal(health_lost(&health, 10000)->given_up, KHO_EMOVING);
+    health_tried(&health, "b-2", 0, 41500);
+    assert_int_equal(health_lost(&health, 10000)->tried_ms, 0);
+    nodes[3].status = 0; /* it was there, for one look */
+    look(&health, nodes, 5, 42000, 42000);
+    nodes[3].status = KHO_EUNAVAILABLE;
+    look(&health, nodes, 5, 44000, 44000);
+    assert_string_equal(health_lost(&health, 10000)->name, "b");
+    /* A wiped one answers: it is for an admin to let in. */
+    nodes[1].status = KHO_EINCARNATION;
+    look(&health, nodes, 5, 46000, 46000);
+    assert_null(health_lost(&health, 10000));
+    health_fini(&health);
+}
+
+/* Nobody is given up by a daemon that has just begun, was stopped, or may be the one cut off. */
+static void test_not_lost(void **state)
+{
+    (void)state;
+    struct health health = {.count = 0};
+    struct kho_node_status nodes[] = {node("a", 0), node("b", 0), node("c", KHO_EDEADLINE)};
+    look(&health, nodes, 3, 100000, 108000);
+    assert_null(health_lost(&health, 10000));
+    look(&health, nodes, 3, 110000, 110000);
+    assert_non_null(health_lost(&health, 10000));
+    look(&health, nodes, 3, 112000 + HEALTH_GAP_MS, 112000 + HEALTH_GAP_MS);
+    assert_null(health_lost(&health, 10000));
+    look(&health, nodes, 3, 150000, 180000);
+    assert_non_null(health_lost(&health, 10000));
+    nodes[1].status = KHO_EUNAVAILABLE;
+    look(&health, nodes, 3, 182000, 300000);
+    assert_null(health_lost(&health, 10000));
+    nodes[1].status = 0; /* the others first */
+    look(&health, nodes, 3, 302000, 308000);
+    assert_null(health_lost(&health, 10000));
+    look(&health, nodes, 3, 310000, 310000);
+    assert_string_equal(health_lost(&health, 10000)->name, "c");
+    health_fini(&health);
+}
+
+/* Who was to take a lost node's place stands in its zone, and is lost, too: that is no zone's. */
+static void test_lost_successor(void **state)
+{
+    (void)state;
+    struct kho_node_status nodes[4] = {node("a", 0), node("b", 0), node("c", KHO_EUNAVAILABLE),
+                                       node("c-2", KHO_EUNAVAILABLE)};
+    struct health health = {.nodes = NULL};
+    for (size_t i = 0; i < 4; i++)
+        nodes[i].zone = i < 2 ? nodes[i].name : "c";
+    nodes[3].status = 0;
+    health_look(&health, nodes, 4, 1000);
+    health_look(&health, nodes, 4, 11000);
+    assert_string_equal(health_lost(&health, 10000)->name, "c");
+    health_tried(&health, "c", KHO_EUNAVAILABLE, 11000);
+    nodes[3].status = KHO_EUNAVAILABLE;
+    nodes[1].zone = "a";
+    struct kho_node_status five[5] = {nodes[0], nodes[1], nodes[2], nodes[3], node("d", 0)};
+    five[4].zone = "d";
+    health_look(&health, five, 5, 12000);
+    health_look(&health, five, 5, 22000);
+    assert_string_equal(health_lost(&health, 10000)->name, "c-2");
+    health_fini(&health);
+}
+
+/* A whole zone that is away has no power, or no line. */
+static void test_lost_zone(void **state)
+{
+    (void)state;
+    struct health health = {.count = 0};
+    struct kho_node_status nodes[] = {node("a", 0), node("b", 0), node("c", 0), node("d", 0),
+                                      node("e", 0)};
+    for (int i = 0; i < 5; i++)
+        nodes[i].zone = i < 2 ? "north" : "south";
+    nodes[0].status = nodes[1].status = KHO_EUNAVAILABLE;
+    look(&health, nodes, 5, 2000, 60000);
+    assert_null(health_lost(&health, 10000));
+    nodes[1].status = 0;
+    look(&health, nodes, 5, 62000, 62000);
+    assert_string_equal(health_lost(&health, 10000)->name, "a");
+    health_fini(&health);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_quiet),          cmocka_unit_test(test_two_lines),
+        cmocka_unit_test(test_in_vain),        cmocka_unit_test(test_nodes),
+        cmocka_unit_test(test_lost),           cmocka_unit_test(test_not_lost),
+        cmocka_unit_test(test_lost_successor), cmocka_unit_test(test_lost_zone),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,348 @@
+/* bundle_test.c: writes that are compressed together, once for all replicas, against three nodes in
+ * memory. */
+#define FAKE_RECORDS 2560 /* three of the longest strides */
+#include "tests/lib/client/fake_cluster.h"
+
+#include "client/kv/write_block.h"
+
+enum { COUNT = 120, VALUE = 300 };
+
+/* So many puts of one call; values that compress, or noise. */
+struct bulk {
+    char keys[COUNT][8];
+    uint8_t values[COUNT][VALUE];
+    struct kho_item items[COUNT];
+    struct fake_done done;
+};
+
+static void bulk_make(struct bulk *bulk, bool noise)
+{
+    struct kho_random random;
+    kho_random_init(&random, 3);
+    memset(&bulk->done, 0, sizeof bulk->done);
+    for (int i = 0; i < COUNT; i++) {
+        snprintf(bulk->keys[i], sizeof bulk->keys[i], "k%03d", i);
+        for (int k = 0; k < VALUE; k++)
+            bulk->values[i][k] =
+                noise ? (uint8_t)kho_random_next(&random) : (uint8_t)('a' + (i + k) % 20);
+        bulk->items[i] = (struct kho_item){
+            .key = bulk->keys[i], .key_len = 4, .value = bulk->values[i], .value_len = VALUE};
+    }
+}
+
+static void bulk_put(struct fake_cluster *cluster, struct bulk *bulk)
+{
+    kho_call_id call;
+    assert_int_equal(client_records(cluster->client, CLIENT_PUT, "people", bulk->items, COUNT, 0,
+                                    &bulk->done, cluster->now, &call),
+                     0);
+}
+
+static uint32_t bulk_held(struct fake_cluster *cluster, const struct bulk *bulk, int node)
+{
+    uint32_t held = 0;
+    for (int i = 0; i < COUNT; i++) {
+        struct fake_record *r = fake_find(&cluster->nodes[node], 1, bulk->keys[i], 4);
+        held += r != NULL && r->value_len == VALUE && memcmp(r->value, bulk->values[i], VALUE) == 0;
+    }
+    return held;
+}
+
+static void applied(const struct bulk *bulk)
+{
+    assert_true(bulk->done.come);
+    assert_int_equal(bulk->done.done.status, 0);
+    assert_int_equal(bulk->done.first.outcome, KHO_APPLIED);
+}
+
+/* A batch goes out compressed, the same bytes to each node, in blocks of about one size. */
+static void test_same_bytes_to_all(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open();
+    static struct bulk bulk;
+    bulk_make(&bulk, false);
+    fake_call(cluster, CLIENT_PUT, "warm", "up");
+    bulk_put(cluster, &bulk);
+    fake_run(cluster, 5000, NULL);
+    applied(&bulk);
+    for (int n = 0; n < FAKE_NODES; n++) {
+        assert_int_equal(cluster->nodes[n].blocks, 3); /* 120 records of 352 bytes */
+        assert_memory_equal(cluster->nodes[n].packed.bytes, cluster->nodes[0].packed.bytes, 16);
+        assert_int_equal(bulk_held(cluster, &bulk, n), COUNT);
+    }
+    fake_destroy(cluster);
+}
+
+/* What doesn't compress, and what is too little for a block, goes record by record. */
+static void test_not_worth_it(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open();
+    static struct bulk bulk;
+    bulk_make(&bulk, true);
+    bulk_put(cluster, &bulk);
+    fake_run(cluster, 5000, NULL);
+    applied(&bulk);
+    struct fake_done one =
+        fake_call(cluster, CLIENT_PUT, "one", "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa");
+    assert_int_equal(one.first.outcome, KHO_APPLIED);
+    for (int n = 0; n < FAKE_NODES; n++) {
+        assert_int_equal(cluster->nodes[n].blocks, 0);
+        assert_int_equal(bulk_held(cluster, &bulk, n), COUNT);
+    }
+    fake_destroy(cluster);
+}
+
+/* A value that goes alone doesn't take those behind it along. */
+static void test_behind_a_large_one(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open();
+    static struct bulk bulk;
+    static uint8_t large[CLIENT_COMPRESS_MIN];
+    bulk_make(&bulk, false);
+    bulk.items[0].value = large;
+    bulk.items[0].value_len = sizeof large;
+    bulk_put(cluster, &bulk);
+    fake_run(cluster, 5000, NULL);
+    applied(&bulk);
+    for (int n = 0; n < FAKE_NODES; n++) {
+        assert_int_equal(cluster->nodes[n].blocks, 3);
+        assert_int_equal(bulk_held(cluster, &bulk, n), COUNT - 1);
+    }
+    fake_destroy(cluster);
+}
+
+/* A node that is away gets the same blocks when it is back, and a connection that breaks in the
+ * middle sends them again. */
+static void test_again_after_a_break(void **state)
+{
+    (void)state;
+    for (int steps = 0; steps < 12; steps++) {
+        struct fake_cluster *cluster = fake_open();
+        static struct bulk bulk;
+        bulk_make(&bulk, false);
+        fake_call(cluster, CLIENT_PUT, "warm", "up");
+        fake_node_down(cluster, 2);
+        bulk_put(cluster, &bulk);
+        for (int i = 0; i < steps; i++)
+            fake_step(cluster);
+        fake_break(cluster, steps % 2);
+        fake_run(cluster, 1500, NULL);
+        applied(&bulk);
+        cluster->nodes[2].down = false;
+        fake_run(cluster, 5000, NULL);
+        for (int n = 0; n < FAKE_NODES; n++)
+            assert_int_equal(bulk_held(cluster, &bulk, n), COUNT);
+        assert_true(cluster->nodes[2].blocks >= 3);
+        fake_destroy(cluster);
+    }
+}
+
+/* A record that is stamped anew leaves its bundle: the others go on, and it carries the new
+ * version. */
+static void test_stamped_anew(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open();
+    static struct bulk bulk;
+    bulk_make(&bulk, false);
+    for (int n = 0; n < FAKE_NODES; n++)
+        cluster->nodes[n].write_status = KHO_ESTALE;
+    bulk_put(cluster, &bulk);
+    for (int i = 0; i < 40 && cluster->nodes[2].writes < COUNT; i++)
+        fake_step(cluster);
+    for (int n = 0; n < FAKE_NODES; n++)
+        cluster->nodes[n].write_status = 0;
+    fake_run(cluster, 5000, NULL);
+    applied(&bulk);
+    for (int n = 0; n < FAKE_NODES; n++) {
+        assert_int_equal(bulk_held(cluster, &bulk, n), COUNT);
+        assert_true(cluster->nodes[n].blocks >= 6);
+    }
+    fake_destroy(cluster);
+}
+
+/* Calls under way that are thrown away at any moment leave nothing behind. */
+static void test_destroyed_in_the_middle(void **state)
+{
+    (void)state;
+    for (int steps = 0; steps < 25; steps++) {
+        struct fake_cluster *cluster = fake_open();
+        static struct bulk bulk;
+        bulk_make(&bulk, false);
+        bulk_put(cluster, &bulk);
+        for (int i = 0; i < steps; i++)
+            fake_step(cluster);
+        fake_destroy(cluster); /* sees that all memory is back */
+    }
+}
+
+/* Each allocation fails once, alone or with all after it: the call ends, and nothing leaks. */
+static void test_failing_allocations(void **state)
+{
+    (void)state;
+    for (int on = 0; on < 2; on++) {
+        bool over = false;
+        for (uint64_t n = 1; !over; n++) {
+            struct fake_cluster *cluster = fake_open();
+            static struct bulk bulk;
+            kho_call_id call;
+            bulk_make(&bulk, false);
+            fake_call(cluster, CLIENT_PUT, "warm", "up");
+            cluster->fail_at = cluster->allocations + n;
+            cluster->fail_on = on == 1;
+            int taken = client_records(cluster->client, CLIENT_PUT, "people", bulk.items, COUNT,
+                                       3000, &bulk.done, cluster->now, &call);
+            assert_true(taken == 0 || taken == -ENOMEM);
+            fake_run(cluster, 4000, taken == 0 ? &bulk.done : NULL);
+            assert_int_equal(bulk.done.come, taken == 0);
+            over = cluster->allocations < cluster->fail_at;
+            fake_destroy(cluster);
+        }
+    }
+}
+
+/* More waits at once than one frame of blocks takes, among it what goes alone: large values, and
+ * such as came compressed. Every record is there in the end, as it was put. */
+static void test_more_than_a_frame(void **state)
+{
+    enum { MUCH = 900, LARGE = 3000 };
+    (void)state;
+    static char keys[MUCH][8];
+    static uint8_t values[MUCH][LARGE];
+    static struct kho_item items[MUCH];
+    struct fake_cluster *cluster = fake_open();
+    struct fake_done done = {0};
+    kho_call_id call;
+    for (int i = 0; i < MUCH; i++) {
+        size_t len = i % 7 == 0 ? LARGE : 500;
+        snprintf(keys[i], sizeof keys[i], "m%04d", i);
+        for (size_t k = 0; k < len; k++)
+            values[i][k] = (uint8_t)('a' + (size_t)i % 9 + k % 20);
+        if (i % 14 == 0)
+            fake_noise(values[i], len, (uint64_t)i);
+        items[i] =
+            (struct kho_item){.key = keys[i], .key_len = 5, .value = values[i], .value_len = len};
+    }
+    assert_int_equal(client_records(cluster->client, CLIENT_PUT, "people", items, MUCH, 0, &done,
+                                    cluster->now, &call),
+                     0);
+    fake_run(cluster, 20000, NULL);
+    assert_true(done.come);
+    assert_int_equal(done.done.status, 0);
+    for (int n = 0; n < FAKE_NODES; n++) {
+        uint32_t held = 0;
+        for (int i = 0; i < MUCH; i++) {
+            struct fake_record *r = fake_find(&cluster->nodes[n], 1, keys[i], 5);
+            held += r != NULL && r->value_len == items[i].value_len &&
+                    memcmp(r->value, values[i], r->value_len) == 0;
+        }
+        assert_int_equal(held, MUCH);
+        assert_true(cluster->nodes[n].blocks > 10);
+    }
+    fake_destroy(cluster);
+}
+
+static void strides_expect(int calls, uint32_t stride)
+{
+    enum { CALLS_MAX = 20 };
+    static struct bulk bulks[CALLS_MAX];
+    uint32_t records = stride / (KHO_RECORD_HEAD + 4 + VALUE);
+    struct fake_cluster *cluster = fake_open();
+    uint64_t most = 0;
+    fake_call(cluster, CLIENT_PUT, "warm", "up");
+    for (int c = 0; c < calls; c++) {
+        bulk_make(&bulks[c], false);
+        for (int i = 0; i < COUNT; i++)
+            bulks[c].keys[i][0] = (char)('a' + c);
+        bulk_put(cluster, &bulks[c]);
+    }
+    for (int step = 0; step < 40; step++) {
+        uint64_t before = cluster->nodes[0].writes;
+        fake_step(cluster);
+        most = kho_max(most, cluster->nodes[0].writes - before);
+    }
+    assert_in_range(most, records * 3 / 4, records);
+    for (int c = 0; c < calls; c++) {
+        applied(&bulks[c]);
+        for (int n = 0; n < FAKE_NODES; n++)
+            assert_int_equal(bulk_held(cluster, &bulks[c], n), COUNT);
+    }
+    fake_destroy(cluster);
+}
+
+/* Calls that came together leave stride by stride, one step after the other, and wait for no timer.
+ * A stride is a third of what is in flight, within its bounds. */
+static void test_stride_by_stride(void **state)
+{
+    (void)state;
+    strides_expect(4, BUNDLE_STRIDE_MIN);
+    strides_expect(12, 12 * COUNT * (4 + VALUE) / 3);
+    strides_expect(20, BUNDLE_STRIDE_MAX);
+}
+
+/* Records of two collections, one of which has two replicas of the map's three, wait at the same
+ * nodes: what goes to other nodes isn't bundled with it, and each has what is its own and no more.
+ */
+static void test_other_replicas(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_create();
+    struct kho_options options = fake_options(cluster);
+    static struct bulk people, events;
+    kho_call_id call;
+    cluster->two_replicas = true;
+    for (int n = 0; n < FAKE_NODES; n++)
+        fake_node_map(cluster, n, 2);
+    assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
+    bulk_make(&people, false);
+    bulk_make(&events, false);
+    fake_call(cluster, CLIENT_PUT, "warm", "up");
+    bulk_put(cluster, &people);
+    assert_int_equal(client_records(cluster->client, CLIENT_PUT, "events", events.items, COUNT, 0,
+                                    &events.done, cluster->now, &call),
+                     0);
+    fake_run(cluster, 5000, NULL);
+    applied(&people);
+    applied(&events);
+    uint32_t held = 0, blocks = 0;
+    for (int n = 0; n < FAKE_NODES; n++) {
+        assert_int_equal(bulk_held(cluster, &people, n), COUNT);
+        for (int i = 0; i < COUNT; i++)
+            held += fake_find(&cluster->nodes[n], 2, events.keys[i], 4) != NULL;
+        blocks += cluster->nodes[n].blocks;
+    }
+    assert_int_equal(held, 2 * COUNT);
+    assert_true(blocks > 0);
+    /* Both of the two are needed: for a write, and for a read to know that it is on both. */
+    fake_node_down(cluster, 1);
+    struct fake_done done;
+    uint32_t refused = 0;
+    for (int i = 0; i < 12; i++) {
+        fake_submit(cluster, CLIENT_GET, "events", events.keys[i], NULL, NULL, 1000, &done);
+        fake_run(cluster, 3000, &done);
+        assert_true(done.come);
+        bool read = done.first.status == 0;
+        fake_submit(cluster, CLIENT_PUT, "events", events.keys[i], "new", NULL, 1000, &done);
+        fake_run(cluster, 3000, &done);
+        assert_true(done.come);
+        assert_int_equal(done.first.outcome == KHO_APPLIED, read);
+        refused += !read;
+    }
+    assert_in_range(refused, 1, 11);
+    fake_destroy(cluster);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_same_bytes_to_all),       cmocka_unit_test(test_not_worth_it),
+        cmocka_unit_test(test_again_after_a_break),     cmocka_unit_test(test_stamped_anew),
+        cmocka_unit_test(test_destroyed_in_the_middle), cmocka_unit_test(test_failing_allocations),
+        cmocka_unit_test(test_more_than_a_frame),       cmocka_unit_test(test_other_replicas),
+        cmocka_unit_test(test_stride_by_stride),        cmocka_unit_test(test_behind_a_large_one),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,199 @@
+/* client_change_test.c: what an admin is told of a change when the next map, another admin's, is on
+ * the nodes before his own has reached them; and who decides when the home has moved. */
+#include "tests/lib/client/fake_cluster.h"
+
+static uint64_t node_epoch(const struct fake_cluster *cluster, int node)
+{
+    return kho_load64(cluster->nodes[node].map + 24);
+}
+
+static bool named(const struct fake_cluster *cluster, const char *collection)
+{
+    return map_collection_by_name(client_map(cluster->client), collection) >= 0;
+}
+
+/* Runs until the first `count` nodes hold the map of epoch 2, and no further. */
+static void run_to_next(struct fake_cluster *cluster, int count)
+{
+    int have = 0;
+    while (have < count) {
+        if (!fake_step(cluster))
+            cluster->now.mono_ns += CLIENT_MS_NS;
+        for (have = 0; have < count && node_epoch(cluster, have) == 2;)
+            have++;
+    }
+}
+
+/* The home has just decided the map of epoch 2; the next one is on all nodes then. */
+static void overtake(struct fake_cluster *cluster)
+{
+    run_to_next(cluster, 1);
+    for (int i = 0; i < FAKE_NODES; i++)
+        fake_node_map(cluster, i, 3);
+}
+
+static void create_begin(struct fake_cluster *cluster, struct fake_done *done)
+{
+    fake_call(cluster, CLIENT_GET, "k", NULL);
+    assert_int_equal(
+        client_collection_create(cluster->client, "young", -1, 0, 0, done, cluster->now, NULL), 0);
+}
+
+/* Where one node decided both maps, the second stands on the first: the change is done, and isn't
+ * made again when the other admin took it back. */
+static void test_overtaken(void **state)
+{
+    (void)state;
+    for (int taken_back = 0; taken_back < 2; taken_back++) {
+        struct fake_cluster *cluster = fake_open();
+        struct fake_done done = {0};
+        create_begin(cluster, &done);
+        cluster->third_collection = taken_back == 0;
+        overtake(cluster);
+        fake_run(cluster, 60000, &done);
+        fake_reached(&done);
+        assert_int_equal(client_map(cluster->client)->epoch, 3);
+        assert_int_equal(named(cluster, "young"), taken_back == 0);
+        fake_destroy(cluster);
+    }
+}
+
+/* Where another node decided the second one, perhaps for a home that was taken for lost, or where
+ * nodes hold two maps of an epoch, the second may be without the change: then it is made again,
+ * else found. */
+static void test_passed_over(void **state)
+{
+    (void)state;
+    static const struct {
+        bool there, forked;
+        uint64_t epoch;
+    } cases[] = {{true, false, 3}, {false, false, 4}, {true, true, 3}, {false, true, 4}};
+    for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
+        struct fake_cluster *cluster = fake_open();
+        struct fake_done done = {0};
+        create_begin(cluster, &done);
+        cluster->home = cases[i].forked ? 0 : 1;
+        cluster->third_collection = cases[i].there;
+        overtake(cluster);
+        if (cases[i].forked)
+            fake_node_map(cluster, 2, 2);
+        fake_run(cluster, 60000, &done);
+        fake_reached(&done);
+        assert_int_equal(client_map(cluster->client)->epoch, cases[i].epoch);
+        assert_true(named(cluster, "young"));
+        fake_destroy(cluster);
+    }
+}
+
+/* A node is let in again, and the map is to reach it once more. Another admin's reaches a node just
+ * before, or nodes store his at that moment: it is in all the same. */
+static void test_readmitted(void **state)
+{
+    (void)state;
+    for (int busy = 0; busy < 2; busy++) {
+        struct fake_cluster *cluster = fake_open();
+        struct fake_done done = {0};
+        fake_call(cluster, CLIENT_GET, "k", NULL);
+        memset(cluster->nodes[1].incarnation.bytes, 99, 16);
+        cluster->nodes[1].durable = 0;
+        fake_break(cluster, 1);
+        assert_int_equal(client_readmit(cluster->client, "b", 0, &done, cluster->now, NULL), 0);
+        run_to_next(cluster, FAKE_NODES);
+        assert_false(done.come);
+        if (busy != 0)
+            cluster->busy_pushes = FAKE_NODES;
+        else
+            fake_node_map(cluster, 2, 3);
+        fake_run(cluster, 60000, &done);
+        fake_reached(&done);
+        assert_int_equal(cluster->busy_pushes, 0);
+        fake_destroy(cluster);
+    }
+}
+
+/* The map that an old folder has brought along names it: others are asked before that is believed.
+ */
+static void test_old_map(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open();
+    struct fake_done done = {0};
+    fake_call(cluster, CLIENT_GET, "k", NULL);
+    for (int i = 0; i < FAKE_NODES; i += 2) {
+        fake_node_map(cluster, i, 2);
+        fake_break(cluster, i);
+    }
+    assert_int_equal(client_readmit(cluster->client, "b", 0, &done, cluster->now, NULL), 0);
+    fake_run(cluster, 60000, &done);
+    assert_true(done.come);
+    assert_int_equal(done.done.status, -EALREADY);
+    assert_int_equal(client_map(cluster->client)->epoch, 2);
+    fake_destroy(cluster);
+}
+
+/* An old folder isn't let in as a new one: records that it has may be deleted and forgotten. */
+static void test_old_folder(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open();
+    struct fake_done done = {0};
+    fake_call(cluster, CLIENT_GET, "k", NULL);
+    memset(cluster->nodes[1].incarnation.bytes, 99, 16);
+    fake_break(cluster, 1);
+    assert_int_equal(client_readmit(cluster->client, "b", 0, &done, cluster->now, NULL), 0);
+    fake_run(cluster, 60000, &done);
+    assert_true(done.come);
+    assert_int_equal(done.done.status, KHO_EINCARNATION);
+    fake_destroy(cluster);
+}
+
+/* So it is where the map is brought to the nodes by itself. */
+static void test_pushed_to_busy_nodes(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open();
+    struct fake_done done = {0};
+    fake_call(cluster, CLIENT_GET, "k", NULL);
+    cluster->busy_pushes = FAKE_NODES + 1;
+    assert_int_equal(client_map_push(cluster->client, 0, &done, cluster->now, NULL), 0);
+    fake_run(cluster, 60000, &done);
+    fake_reached(&done);
+    assert_int_equal(cluster->busy_pushes, 0);
+    fake_destroy(cluster);
+}
+
+/* The home has its folder, at another address: it is told so there, and decides it. */
+static void test_home_moves(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open();
+    struct fake_done done = {0};
+    struct kho_node_change change = {
+        .struct_size = sizeof change, .verb = KHO_NODE_MOVE, .name = "a", .address = "node-a:7100"};
+    struct map_node home;
+    fake_call(cluster, CLIENT_GET, "k", NULL);
+    cluster->nodes[0].port = 7100;
+    fake_break(cluster, 0);
+    fake_run(cluster, 5000, NULL);
+    assert_int_equal(client_member(cluster->client, &change, 0, &done, cluster->now, NULL), 0);
+    fake_run(cluster, 60000, &done);
+    fake_reached(&done);
+    map_node(client_map(cluster->client), 0, &home);
+    assert_int_equal(home.port, 7100);
+    assert_int_equal(client_map(cluster->client)->home, 0);
+    fake_call(cluster, CLIENT_PUT, "k", "v");
+    fake_run(cluster, 1000, NULL);
+    assert_int_equal(fake_holders(cluster, "k", "v"), FAKE_NODES);
+    fake_destroy(cluster);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_overtaken),  cmocka_unit_test(test_passed_over),
+        cmocka_unit_test(test_readmitted), cmocka_unit_test(test_old_folder),
+        cmocka_unit_test(test_old_map),    cmocka_unit_test(test_pushed_to_busy_nodes),
+        cmocka_unit_test(test_home_moves),
+    };
+    return cmocka_run_group_tests_name("client_change", tests, NULL, NULL);
+}

@@ -1,0 +1,52 @@
+/* repair_order_test.c: which partitions does a repair work on first? */
+#include "client/repair/repair.h"
+#include "tests/lib/unit.h"
+
+/* Each partition that needs work comes once: those with one copy before those with two, and so on;
+ * one without any, of which nobody in reach is whole, first of all. */
+static void test_fewest_copies_first(void **state)
+{
+    (void)state;
+    uint8_t work[2] = {0xff, 0x7f}; /* all but the last of 16 */
+    uint8_t fills[2] = {0};
+    uint8_t copies[16] = {3, 2, 1, 2, 0, 3, 1, COLUMNS_MAX, 2, 1, 3, 3, 2, 1, 0, 1};
+    static const uint32_t order[15] = {4, 14, 2, 6, 9, 13, 1, 3, 8, 12, 0, 5, 10, 11, 7};
+    struct repair repair = {.work = work, .fills = fills, .copies = copies, .partitions = 16};
+    uint32_t partition = 0;
+    for (size_t i = 0; i < KHO_COUNT_OF(order); i++) {
+        assert_true(repair_next(&repair, &partition));
+        assert_int_equal(partition, order[i]);
+    }
+    assert_false(repair_next(&repair, &partition));
+    assert_false(repair_next(&repair, &partition));
+}
+
+/* Where partitions with one copy are to be filled, those with more wait for that. */
+static void test_filled_before_others(void **state)
+{
+    (void)state;
+    uint8_t work[1] = {0xff};
+    uint8_t fills[1] = {0x06}; /* two with one copy */
+    uint8_t copies[8] = {2, 1, 1, 1, 0, 3, 2, 1};
+    static const uint32_t order[] = {4, 3, 7};
+    uint8_t planned = 0;
+    struct repair repair = {.work = work,
+                            .fills = fills,
+                            .copies = copies,
+                            .partitions = 8,
+                            .fill = (struct repair_fill *)(void *)&planned,
+                            .fill_copies = 1};
+    uint32_t partition = 0;
+    for (size_t i = 0; i < KHO_COUNT_OF(order); i++) {
+        assert_true(repair_next(&repair, &partition));
+        assert_int_equal(partition, order[i]);
+    }
+    assert_false(repair_next(&repair, &partition));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_fewest_copies_first),
+                                       cmocka_unit_test(test_filled_before_others)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

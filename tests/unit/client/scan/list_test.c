@@ -1,0 +1,661 @@
+/* client_list_test.c: a listing counts votes as a read does: what it tells of replicas that lag,
+ * lie, are damaged, silent or away, where its pages end, and what it ends with. */
+#include "tests/lib/client/fake_cluster.h"
+
+#include <errno.h>
+
+enum { KEYS_MAX = 300, BIG = 150000 };
+
+/* A listing page by page, or one page of it. Keys are "r<number>". */
+struct page {
+    struct fake_done done;
+    unsigned seen[KEYS_MAX];
+    unsigned count, damaged;
+    uint64_t bytes;
+    const char *value; /* all have it, unless NULL */
+    struct kho_cursor next;
+    int end;
+};
+
+static void page_listed(struct fake_done *done)
+{
+    struct page *page = KHO_CONTAINER_OF(done, struct page, done);
+    for (size_t i = 0; i < done->done.records.count; i++) {
+        const struct kho_result *r = &done->done.records.results[i];
+        page->count++;
+        if (r->status != 0) {
+            assert_int_equal(r->status, KHO_EDAMAGED);
+            assert_true(r->key_len == 0 && r->version.counter > 0);
+            page->damaged++;
+            continue;
+        }
+        char key[16] = {0};
+        memcpy(key, r->key, kho_min(r->key_len, sizeof key - 1));
+        unsigned number = (unsigned)strtoul(key + 1, NULL, 10);
+        assert_true(key[0] == 'r' && number < KEYS_MAX);
+        page->seen[number]++;
+        page->bytes += r->value_len;
+        if (page->value != NULL) {
+            assert_int_equal(r->value_len, strlen(page->value));
+            assert_memory_equal(r->value, page->value, r->value_len);
+        }
+    }
+    page->next = done->done.records.next;
+    page->end = done->done.records.done;
+}
+
+static void list_begin(struct fake_cluster *cluster, struct page *page, const char *collection,
+                       size_t limit, uint32_t deadline_ms)
+{
+    page->done = (struct fake_done){.listed = page_listed};
+    assert_int_equal(client_list(cluster->client, collection, &page->next, limit,
+                                 KHO_LIST_WITH_VALUES, deadline_ms, &page->done, cluster->now,
+                                 NULL),
+                     0);
+}
+
+/* One page of `people`, behind the one before. Returns its status. */
+static int list_page(struct fake_cluster *cluster, struct page *page, size_t limit,
+                     uint32_t deadline_ms)
+{
+    list_begin(cluster, page, "people", limit, deadline_ms);
+    fake_run(cluster, 60000, &page->done);
+    assert_true(page->done.come);
+    return page->done.done.status;
+}
+
+/* To the end; every record from `from` on once, no other. */
+static void expect_all(struct fake_cluster *cluster, const char *value, size_t limit, unsigned from,
+                       unsigned to)
+{
+    struct page page = {.value = value};
+    while (page.end == 0)
+        assert_int_equal(list_page(cluster, &page, limit, 0), 0);
+    assert_int_equal(page.count, to - from);
+    for (unsigned i = 0; i < KEYS_MAX; i++)
+        assert_int_equal(page.seen[i], i >= from && i < to);
+}
+
+/* Records on the nodes of the mask. */
+static void place(struct fake_cluster *cluster, unsigned nodes, unsigned from, unsigned to,
+                  const char *value, uint64_t counter)
+{
+    for (unsigned i = from; i < to; i++) {
+        char key[16];
+        snprintf(key, sizeof key, "r%u", i);
+        for (int node = 0; node < FAKE_NODES; node++)
+            if ((nodes & 1u << node) != 0)
+                fake_place(cluster, node, key, value, counter);
+    }
+}
+
+static struct fake_cluster *begin(unsigned count)
+{
+    struct fake_cluster *cluster = fake_open();
+    place(cluster, 7, 0, count, "v", 1000);
+    fake_run(cluster, 200, NULL);
+    return cluster;
+}
+
+/* A cursor that no listing gave, no collection, a client that is being closed: refused at once. */
+static void test_refused(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = begin(3);
+    struct kho_cursor cursor = {0};
+    cursor.bytes[13] = 1;
+    kho_store32(cursor.bytes, KHO_PARTITIONS_MAX + 1);
+    assert_int_equal(
+        client_list(cluster->client, "people", &cursor, 9, 0, 0, NULL, cluster->now, NULL),
+        -EINVAL);
+    assert_int_equal(client_list(cluster->client, NULL, NULL, 9, 0, 0, NULL, cluster->now, NULL),
+                     KHO_ECOLLECTIONNAME);
+    client_close(cluster->client, NULL, cluster->now);
+    assert_int_equal(
+        client_list(cluster->client, "people", NULL, 9, 0, 0, NULL, cluster->now, NULL),
+        KHO_ECLOSED);
+    fake_run(cluster, 1000, NULL);
+    fake_destroy(cluster);
+}
+
+/* Before there is a map it waits for it: until the deadline, or until somebody cancels. */
+static void test_without_a_map(void **state)
+{
+    (void)state;
+    static const struct {
+        bool down;
+        int status;
+    } cases[] = {{false, KHO_EDEADLINE}, {true, -ECONNREFUSED}};
+    for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
+        struct fake_cluster *cluster = fake_create();
+        struct kho_options options = fake_options(cluster);
+        struct page page = {0}, cancelled = {0}, late = {.value = "v"};
+        kho_call_id call;
+        for (int node = 0; node < FAKE_NODES; node++) {
+            cluster->nodes[node].mute = !cases[i].down;
+            cluster->nodes[node].down = cases[i].down;
+        }
+        assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
+        assert_int_equal(list_page(cluster, &page, 10, 500), cases[i].status);
+        cancelled.done.listed = page_listed;
+        assert_int_equal(client_list(cluster->client, "people", NULL, 9, 0, 0, &cancelled.done,
+                                     cluster->now, &call),
+                         0);
+        client_cancel(cluster->client, call, cluster->now);
+        fake_run(cluster, 100, &cancelled.done);
+        assert_int_equal(cancelled.done.done.status, KHO_ECANCELED);
+        assert_true(page.end == 0 && cancelled.end == 0 && page.count + cancelled.count == 0);
+        place(cluster, 7, 0, 5, "v", 1000);
+        list_begin(cluster, &late, "people", 10, 30000);
+        fake_run(cluster, 500, NULL);
+        assert_false(late.done.come);
+        for (int node = 0; node < FAKE_NODES; node++)
+            cluster->nodes[node].mute = cluster->nodes[node].down = false;
+        fake_run(cluster, 30000, &late.done);
+        fake_reached(&late.done);
+        assert_int_equal(late.count, 5);
+        fake_destroy(cluster);
+    }
+}
+
+/* Whenever a page is cancelled, it tells nothing, and what its cursor names is where it began. */
+static void test_cancelled(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = begin(KEYS_MAX);
+    unsigned cancelled = 0;
+    for (int steps = 0;; steps++) {
+        struct page page = {.value = "v"};
+        assert_int_equal(list_page(cluster, &page, 20, 0), 0);
+        assert_int_equal(page.end, 0);
+        unsigned before = page.count;
+        page.done = (struct fake_done){.listed = page_listed};
+        kho_call_id call;
+        assert_int_equal(client_list(cluster->client, "people", &page.next, KEYS_MAX,
+                                     KHO_LIST_WITH_VALUES, 0, &page.done, cluster->now, &call),
+                         0);
+        for (int i = 0; i < steps && !page.done.come; i++)
+            fake_step(cluster);
+        if (page.done.come)
+            break;
+        client_cancel(cluster->client, call, cluster->now);
+        fake_run(cluster, 100, &page.done);
+        assert_int_equal(page.done.done.status, KHO_ECANCELED);
+        assert_int_equal(page.count, before);
+        while (page.end == 0)
+            assert_int_equal(list_page(cluster, &page, 100, 0), 0);
+        for (unsigned i = 0; i < KEYS_MAX; i++)
+            assert_int_equal(page.seen[i], 1);
+        cancelled++;
+    }
+    assert_true(cancelled > 1);
+    fake_destroy(cluster);
+}
+
+/* --- Records that one node forges ------------------------------------------------------------- */
+
+static void other_key(uint8_t *record)
+{
+    record[KHO_RECORD_HEAD] ^= 1;
+}
+static void other_collection(uint8_t *record)
+{
+    kho_store32(record, 2);
+}
+static void other_version(uint8_t *record)
+{
+    kho_store64(record + 8, 2000);
+}
+static void other_value(uint8_t *record)
+{
+    record[KHO_RECORD_HEAD + kho_load16(record + 4)] ^= 1;
+}
+static void shorter(uint8_t *record)
+{
+    kho_store32(record + 20, 0);
+    kho_store32(record + 24, 0);
+}
+static void garbage(uint8_t *record)
+{
+    memset(record, 0xFF, KHO_RECORD_HEAD);
+}
+
+/* What comes along and isn't the record of its place, whole, is asked of its replicas. */
+static void test_forged_records(void **state)
+{
+    static void (*const forgeries[])(uint8_t *) = {other_key,   other_collection, other_version,
+                                                   other_value, shorter,          garbage};
+    (void)state;
+    for (size_t i = 0; i < KHO_COUNT_OF(forgeries); i++) {
+        uint32_t reads = 0;
+        for (int node = 0; node < FAKE_NODES; node++) {
+            struct fake_cluster *cluster = begin(20);
+            cluster->nodes[node].forge = forgeries[i];
+            expect_all(cluster, "v", 100, 0, 20);
+            for (int k = 0; k < FAKE_NODES; k++)
+                reads += cluster->nodes[k].reads;
+            fake_destroy(cluster);
+        }
+        assert_int_equal(reads, 20); /* of the three nodes one sends the records */
+    }
+}
+
+/* --- Damage ----------------------------------------------------------------------------------- */
+
+/* A value that nobody has any more is told as damaged; one that a replica still has, as it is, and
+ * while that one is away nothing is told that could be wrong. */
+static void test_lost_values(void **state)
+{
+    (void)state;
+    struct page page = {0}, waits = {0};
+    struct fake_cluster *cluster = begin(12);
+    for (int node = 0; node < FAKE_NODES; node++)
+        cluster->nodes[node].rotten = true;
+    assert_int_equal(list_page(cluster, &page, 100, 0), 0);
+    assert_true(page.end != 0);
+    assert_int_equal(page.damaged, 12);
+    cluster->nodes[2].rotten = false;
+    expect_all(cluster, "v", 100, 0, 12);
+    fake_node_down(cluster, 2);
+    assert_int_equal(list_page(cluster, &waits, 100, 3000), KHO_EDEADLINE);
+    assert_int_equal(waits.count, 0);
+    list_begin(cluster, &waits, "people", 100, 30000);
+    fake_run(cluster, 1000, NULL);
+    assert_false(waits.done.come);
+    cluster->nodes[2].down = false;
+    fake_run(cluster, 30000, &waits.done);
+    fake_reached(&waits.done);
+    assert_true(waits.count == 12 && waits.damaged == 0);
+    fake_destroy(cluster);
+}
+
+/* Episodes of two nodes leave the last partitions without a majority: those before are a page, and
+ * only where the next one would begin there is nothing to tell. */
+static void test_hidden_partitions(void **state)
+{
+    (void)state;
+    struct page page = {.value = "v"};
+    struct fake_cluster *cluster = begin(60);
+    for (int node = 0; node < 2; node++) {
+        cluster->nodes[node].unknown = true;
+        cluster->nodes[node].unknown_from = 5;
+    }
+    assert_int_equal(list_page(cluster, &page, 100, 0), 0);
+    assert_true(page.end == 0 && page.count > 0 && page.count < 60);
+    assert_int_equal(kho_load32(page.next.bytes), 5);
+    unsigned told = page.count;
+    assert_int_equal(list_page(cluster, &page, 100, 0), KHO_EUNKNOWN);
+    assert_int_equal(page.count, told);
+    cluster->nodes[0].unknown = false;
+    assert_int_equal(list_page(cluster, &page, 100, 0), 0);
+    assert_true(page.end != 0 && page.count == 60);
+    fake_destroy(cluster);
+}
+
+/* So it is where one node is damaged and another one away for long. One whose connection has just
+ * broken is waited for. */
+static void test_hidden_and_away(void **state)
+{
+    (void)state;
+    struct page page = {.value = "v"};
+    struct fake_cluster *cluster = begin(60);
+    cluster->nodes[0].unknown = true;
+    cluster->nodes[0].unknown_from = 5;
+    fake_node_down(cluster, 1);
+    fake_run(cluster, 5000, NULL);
+    uint64_t since = cluster->now.mono_ns;
+    assert_int_equal(list_page(cluster, &page, 100, 0), 0);
+    assert_true(page.end == 0 && page.count > 0 && page.count < 60);
+    assert_int_equal(kho_load32(page.next.bytes), 5);
+    assert_int_equal(list_page(cluster, &page, 100, 0), KHO_EUNKNOWN);
+    assert_true(fake_elapsed_ms(cluster, since) < 5000);
+    cluster->nodes[1].down = false;
+    fake_run(cluster, 5000, NULL);
+    cluster->nodes[1].delay_ns = 20 * CLIENT_MS_NS;
+    list_begin(cluster, &page, "people", 100, 0);
+    fake_run(cluster, 10, NULL);
+    assert_false(page.done.come);
+    fake_break(cluster, 1);
+    fake_run(cluster, 60000, &page.done);
+    fake_reached(&page.done);
+    assert_true(page.end != 0 && page.count == 60);
+    fake_destroy(cluster);
+}
+
+/* --- Pages and ranges ------------------------------------------------------------------------- */
+
+/* No two nodes have the same records: a page ends at its limit, in the midst of what was merged.
+ * What a majority has is told, once; what only one node has may be, and a majority has it by then.
+ */
+static void test_nodes_differ(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = begin(0);
+    for (unsigned i = 0; i < 90; i++) {
+        unsigned node = 1u << i % FAKE_NODES;
+        place(cluster, i < 30 ? node : 7 & ~node, i, i + 1, "v", 1000 + i);
+    }
+    struct page page = {.value = "v"};
+    while (page.end == 0) {
+        unsigned before = page.count;
+        assert_int_equal(list_page(cluster, &page, 7, 0), 0);
+        assert_true(page.count - before <= 7);
+    }
+    unsigned alone = 0;
+    for (unsigned i = 0; i < 90; i++) {
+        char key[16];
+        snprintf(key, sizeof key, "r%u", i);
+        assert_true(page.seen[i] == 1 || (i < 30 && page.seen[i] == 0));
+        assert_true(page.seen[i] == 0 || fake_holders(cluster, key, "v") >= 2);
+        alone += i < 30 && page.seen[i] != 0;
+    }
+    assert_true(alone > 0);
+    fake_destroy(cluster);
+}
+
+/* Large values don't come along: each is read by itself, and a page ends behind the record with
+ * which it passes 4 MiB. A node that sends them all the same does no harm. */
+static void test_large_values(void **state)
+{
+    (void)state;
+    char *big = (char *)malloc(BIG + 1);
+    memset(big, 'x', BIG);
+    big[BIG] = '\0';
+    for (int generous = 0; generous < 2; generous++) {
+        struct fake_cluster *cluster = begin(0);
+        place(cluster, 7, 0, 40, big, 1000);
+        place(cluster, 7, 40, 60, "v", 1000);
+        place(cluster, 1, 40, 60, "w", 2000); /* to be written back between the large ones */
+        for (int node = 0; node < FAKE_NODES; node++)
+            cluster->nodes[node].generous = generous != 0;
+        struct page page = {0};
+        assert_int_equal(list_page(cluster, &page, 1000, 0), 0);
+        assert_true(page.end == 0 && page.bytes >= 4u << 20 && page.bytes - BIG < 4u << 20);
+        while (page.end == 0)
+            assert_int_equal(list_page(cluster, &page, 1000, 0), 0);
+        assert_int_equal(page.count, 60);
+        assert_int_equal(page.bytes, 40 * BIG + 20);
+        fake_destroy(cluster);
+    }
+    free(big);
+}
+
+/* Neighbouring partitions that belong to other shards, or other replicas, are ranges of their own.
+ */
+static void test_ranges(void **state)
+{
+    (void)state;
+    for (int two_replicas = 0; two_replicas < 2; two_replicas++) {
+        struct fake_cluster *cluster = fake_create();
+        struct kho_options options = fake_options(cluster);
+        struct page page = {.value = "v"};
+        cluster->shards = two_replicas ? 1 : 2;
+        cluster->two_replicas = two_replicas != 0;
+        for (int node = 0; node < FAKE_NODES; node++)
+            fake_node_map(cluster, node, 1);
+        assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
+        for (unsigned i = 0; i < 40; i++) {
+            struct fake_done put;
+            char key[16];
+            snprintf(key, sizeof key, "r%u", i);
+            fake_submit(cluster, CLIENT_PUT, "events", key, "v", NULL, 0, &put);
+            fake_run(cluster, 1000, &put);
+            fake_reached(&put);
+        }
+        list_begin(cluster, &page, "events", 100, 0);
+        fake_run(cluster, 5000, &page.done);
+        fake_reached(&page.done);
+        assert_true(page.end != 0 && page.count == 40);
+        uint32_t lists = 0;
+        for (int node = 0; node < FAKE_NODES; node++)
+            lists += cluster->nodes[node].lists;
+        assert_true(lists >= FAKE_PARTITIONS * (two_replicas ? 1 : 2));
+        fake_destroy(cluster);
+    }
+}
+
+/* --- What changes meanwhile ------------------------------------------------------------------- */
+
+/* All nodes go away at one moment after another: what was complete by then is a page, the rest is
+ * told when they are back, everything once. */
+static void test_nodes_go_away(void **state)
+{
+    (void)state;
+    unsigned parts = 0, nothing = 0;
+    for (unsigned steps = 1; steps < 40; steps++) {
+        struct fake_cluster *cluster = begin(290);
+        struct page page = {.value = "v"};
+        list_begin(cluster, &page, "people", 1000, 5000);
+        for (unsigned i = 0; i < steps && !page.done.come; i++)
+            fake_step(cluster);
+        for (int node = 0; node < FAKE_NODES; node++)
+            fake_node_down(cluster, node);
+        fake_run(cluster, 10000, &page.done);
+        assert_true(page.done.come);
+        nothing += page.count == 0;
+        parts += page.count > 0 && page.end == 0;
+        assert_int_equal(page.done.done.status, page.count > 0 ? 0 : KHO_EUNAVAILABLE);
+        for (int node = 0; node < FAKE_NODES; node++)
+            cluster->nodes[node].down = false;
+        fake_run(cluster, 10000, NULL);
+        while (page.end == 0)
+            assert_int_equal(list_page(cluster, &page, 1000, 0), 0);
+        for (unsigned i = 0; i < 290; i++)
+            assert_int_equal(page.seen[i], 1);
+        fake_destroy(cluster);
+    }
+    assert_true(parts > 0 && nothing > 0);
+}
+
+/* A newer map comes at one moment after another: the range under way begins again, at once. */
+static void test_map_changes(void **state)
+{
+    (void)state;
+    for (unsigned steps = 1; steps < 40; steps++) {
+        struct fake_cluster *cluster = begin(300);
+        struct page page = {.value = "v"};
+        list_begin(cluster, &page, "people", 1000, 5000);
+        uint64_t since = cluster->now.mono_ns;
+        for (unsigned i = 0; i < steps; i++)
+            fake_step(cluster);
+        for (int node = 0; node < FAKE_NODES; node++)
+            fake_node_map(cluster, node, 2);
+        fake_run(cluster, 10000, &page.done);
+        fake_reached(&page.done);
+        assert_true(page.end != 0 && page.count == 300);
+        assert_true(fake_elapsed_ms(cluster, since) < 100);
+        fake_destroy(cluster);
+    }
+}
+
+/* Each allocation fails in turn, alone and with all that follow: it ends without memory or tells
+ * everything that it says it tells, and nothing leaks. */
+static void test_no_memory(void **state)
+{
+    (void)state;
+    unsigned failed = 0, whole = 0;
+    for (int fail_on = 0; fail_on < 2; fail_on++) {
+        bool reached = true;
+        for (uint64_t n = 1; reached; n++) {
+            struct fake_cluster *cluster = begin(80);
+            struct page page = {0};
+            place(cluster, 1, 0, fail_on ? 80 : 20, "w", 2000); /* to be written back */
+            cluster->nodes[1].rotten = true;
+            cluster->fail_at = cluster->allocations + n;
+            cluster->fail_on = fail_on != 0;
+            page.done.listed = page_listed;
+            uint64_t before = cluster->allocations;
+            int status = client_list(cluster->client, "people", NULL, 1000, KHO_LIST_WITH_VALUES,
+                                     3000, &page.done, cluster->now, NULL);
+            if (status == 0) {
+                fake_run(cluster, 10000, &page.done);
+                assert_true(page.done.come);
+                status = page.done.done.status;
+            }
+            reached = cluster->allocations - before >= n;
+            failed += status != 0;
+            whole += page.end != 0;
+            assert_true(status == 0 || status == -ENOMEM || status == KHO_EUNAVAILABLE ||
+                        status == KHO_EDEADLINE);
+            assert_true(page.end == 0 || page.count == 80);
+            cluster->fail_at = 0;
+            fake_destroy(cluster);
+        }
+    }
+    assert_true(failed > 0 && whole > 0);
+}
+
+/* A large record is on one replica, and the others are full. However often it is read anew, the
+ * page says why it can't go on: an empty one with the same cursor would be asked for again, for
+ * ever. */
+static void test_write_back_refused(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = begin(0);
+    struct page page = {0};
+    char *value = calloc(1, BIG + 1);
+    assert_non_null(value);
+    memset(value, 'v', BIG);
+    place(cluster, 1, 0, 1, value, 1000);
+    cluster->nodes[1].write_status = cluster->nodes[2].write_status = KHO_EFULL;
+    assert_int_equal(list_page(cluster, &page, 10, 10000), KHO_EFULL);
+    cluster->nodes[1].write_status = 0;
+    expect_all(cluster, value, 10, 0, 1);
+    free(value);
+    fake_destroy(cluster);
+}
+
+/* The replica that reads the records answers last: nobody is asked in its place, and nothing is
+ * read again. One that says nothing holds up the page no longer than a get. */
+static void test_records_come_last(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = begin(50);
+    cluster->nodes[0].delay_ns = 20 * CLIENT_MS_NS;
+    expect_all(cluster, "v", 100, 0, 50);
+    assert_int_equal(cluster->nodes[2].lists, 0);
+    for (int i = 0; i < FAKE_NODES; i++)
+        assert_int_equal(cluster->nodes[i].reads, 0);
+    cluster->nodes[1].mute = true;
+    uint64_t since_ns = cluster->now.mono_ns;
+    expect_all(cluster, "v", 100, 0, 50);
+    assert_true(fake_elapsed_ms(cluster, since_ns) < 100);
+    fake_destroy(cluster);
+}
+
+/* A replica that has begun to send has half a second. Then the others do without its records, and a
+ * page holds no more of large values than it would with them. */
+static void test_records_stall(void **state)
+{
+    (void)state;
+    enum { KEYS = 24, BYTES = 512 << 10 };
+    struct fake_cluster *cluster = begin(0);
+    char *value = calloc(1, BYTES + 1);
+    memset(value, 'v', BYTES);
+    struct page page = {0};
+    place(cluster, 7, 0, KEYS, value, 1000);
+    cluster->nodes[0].stalls = true;
+    list_begin(cluster, &page, "people", 100, 0);
+    fake_run(cluster, 400, NULL);
+    assert_int_equal(cluster->nodes[2].lists, 0);
+    fake_run(cluster, 2000, &page.done);
+    assert_true(page.done.come);
+    assert_in_range(page.bytes, BYTES, (4 << 20) + BYTES);
+    free(value);
+    fake_destroy(cluster);
+}
+
+/* More deletes in a row than can be passed over within a deadline are pages without records. */
+static void test_many_deletes(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = begin(1);
+    struct page page = {.value = "v"};
+    place(cluster, 7, 1, KEYS_MAX, NULL, 1000);
+    for (int i = 0; i < FAKE_NODES; i++)
+        cluster->nodes[i].delay_ns = 10 * CLIENT_MS_NS;
+    while (page.end == 0)
+        assert_int_equal(list_page(cluster, &page, 5, 95), 0);
+    assert_int_equal(page.count, 1);
+    fake_destroy(cluster);
+}
+
+/* A first page lists the collection that has the name now, even if the first map is outdated. */
+static void test_outdated_first_map(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = fake_open();
+    struct page page = {0};
+    fake_outdated_first_map(cluster);
+    fake_place(cluster, 1, "r0", "v", 1000);
+    fake_place(cluster, 2, "r0", "v", 1000);
+    assert_int_equal(list_page(cluster, &page, 10, 0), 0);
+    assert_int_equal(page.count, 1);
+    fake_destroy(cluster);
+}
+
+/* A large value that keeps arriving is requested once, although it takes eight seconds. */
+static void test_slow_large_value(void **state)
+{
+    (void)state;
+    enum { SIZE = 800000, STEP_MS = 50, STEP_BYTES = 5000 };
+    char *value = (char *)calloc(SIZE + 1, 1);
+    memset(value, 'x', SIZE);
+    struct fake_cluster *cluster = begin(0);
+    struct page page = {.value = value};
+    place(cluster, 7, 0, 1, value, 1000);
+    list_begin(cluster, &page, "people", 1, 10000);
+    while (!page.done.come) {
+        struct client_op *op;
+        for (int i = 0; i < FAKE_CONNS; i++) {
+            struct fake_conn *conn = &cluster->conns[i];
+            if (!conn->open)
+                continue;
+            fake_work(cluster, conn);
+            size_t len = (size_t)kho_min(conn->out_len, STEP_BYTES);
+            if (len == 0)
+                continue;
+            client_received(cluster->client, i, conn->out, len, cluster->now);
+            conn->out_len -= len;
+            memmove(conn->out, conn->out + len, conn->out_len);
+        }
+        client_tick(cluster->client, cluster->now);
+        client_step_end(cluster->client, cluster->now);
+        while ((op = client_next_op(cluster->client)) != NULL)
+            fake_op(cluster, op);
+        fake_dones(cluster);
+        cluster->now.mono_ns += STEP_MS * CLIENT_MS_NS;
+    }
+    assert_int_equal(page.done.done.status, 0);
+    assert_int_equal(page.bytes, SIZE);
+    assert_int_equal(cluster->nodes[0].reads + cluster->nodes[1].reads + cluster->nodes[2].reads,
+                     1);
+    fake_destroy(cluster);
+    free(value);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_refused),
+        cmocka_unit_test(test_write_back_refused),
+        cmocka_unit_test(test_without_a_map),
+        cmocka_unit_test(test_cancelled),
+        cmocka_unit_test(test_forged_records),
+        cmocka_unit_test(test_lost_values),
+        cmocka_unit_test(test_hidden_partitions),
+        cmocka_unit_test(test_hidden_and_away),
+        cmocka_unit_test(test_nodes_differ),
+        cmocka_unit_test(test_large_values),
+        cmocka_unit_test(test_ranges),
+        cmocka_unit_test(test_nodes_go_away),
+        cmocka_unit_test(test_map_changes),
+        cmocka_unit_test(test_no_memory),
+        cmocka_unit_test(test_records_come_last),
+        cmocka_unit_test(test_records_stall),
+        cmocka_unit_test(test_many_deletes),
+        cmocka_unit_test(test_slow_large_value),
+        cmocka_unit_test(test_outdated_first_map),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,441 @@
+/* client_scan_test.c: what a scan tells doesn't rest on its source: whatever that sends or refuses,
+ * each record comes once, in the version that a majority has. */
+#include "tests/lib/client/fake_cluster.h"
+
+#include "client/scan/pending_set.h"
+
+enum { KEYS = 100, COUNTER = 1000 };
+
+/* What a source does in place of sending what it has. */
+static enum lie {
+    LIE_NONE,
+    LIE_TWICE,
+    LIE_BUSY_FOR_A_WHILE,
+    LIE_ENDLESS,
+    LIE_LEAVES_OUT, /* from here on, records are left to be listed */
+    LIE_OLDER,
+    LIE_OTHER_WRITER,
+    LIE_OTHER_COLLECTION,
+    LIE_VALUE,
+    LIE_RECORD,
+    LIE_BLOCK,
+    LIE_BLOCK_HEAD,
+    LIE_SHORT,
+    LIE_LONG_FRAME,
+    LIE_LONG_PAGE,
+    LIE_EMPTY_FOR_EVER,
+    LIE_BUSY,
+    LIE_SILENT,
+    LIE_FEW, /* its digest says that it has one record a partition */
+    LIE_NO_DIGEST,
+    LIE_TOO_OLD, /* from here on, nothing is pulled */
+    LIE_LARGE,
+    LIES
+} lie;
+static unsigned pulls;
+static int pulled; /* the node */
+
+static void source_digest(struct fake_cluster *cluster, struct fake_conn *conn,
+                          const struct wire_head *head)
+{
+    uint8_t body[(FAKE_PARTITIONS + 1) * WIRE_DIGEST_ENTRY]; /* one that there isn't, too */
+    for (uint32_t p = 0; p <= FAKE_PARTITIONS; p++) {
+        struct wire_digest_entry entry = {.collection = 1,
+                                          .partition = p,
+                                          .count = lie == LIE_FEW ? 1 : KEYS,
+                                          .bytes = lie == LIE_LARGE ? KEYS << 20 : 0};
+        wire_digest_entry_encode(&entry, body + (size_t)p * WIRE_DIGEST_ENTRY);
+    }
+    if (lie == LIE_NO_DIGEST)
+        fake_answer(cluster, conn, head, head->type, 0, 0, KHO_EDENIED, NULL, 0);
+    else
+        fake_answer(cluster, conn, head, head->type, 0, FAKE_PARTITIONS + 1, 0, body, sizeof body);
+}
+
+static struct wire_block_head source_block(const struct fake_node *node, uint8_t *to)
+{
+    uint8_t raw[KHO_BLOCK_RAW_MAX] = {0};
+    struct wire_block_head block = {0};
+    for (int i = 0; i < FAKE_RECORDS; i++) {
+        if (!node->records[i].used || (lie == LIE_LEAVES_OUT && i % 5 == 0))
+            continue;
+        struct record record = fake_record_of(&node->records[i]);
+        record.version.counter -= lie == LIE_OLDER;
+        record.version.writer += lie == LIE_OTHER_WRITER;
+        record.collection += lie == LIE_OTHER_COLLECTION;
+        record.value = lie == LIE_VALUE ? (const uint8_t *)"wrong" : record.value;
+        for (int k = 0; k <= (lie == LIE_TWICE); k++, block.records++)
+            block.raw_len += (uint32_t)record_encode(&record, raw + block.raw_len);
+    }
+    raw[28] ^= lie == LIE_RECORD;
+    block.stored_len = (uint32_t)LZ4_compress_default((char *)raw, (char *)to + WIRE_BLOCK_HEAD,
+                                                      (int)block.raw_len, sizeof raw);
+    block.raw_len += lie == LIE_BLOCK ? 1 : lie == LIE_BLOCK_HEAD ? KHO_BLOCK_RAW_MAX : 0;
+    wire_block_head_encode(&block, to);
+    return block;
+}
+
+/* Frames of so many blocks that unpack to nothing, and more is to follow. */
+static void source_flood(struct fake_cluster *cluster, struct fake_conn *conn,
+                         const struct wire_head *head, size_t frames, size_t blocks)
+{
+    enum { STORED = 15000, SPAN = WIRE_BLOCK_HEAD + STORED };
+    static uint8_t body[KHO_FRAME_MAX];
+    const struct wire_block_head block = {
+        .raw_len = KHO_BLOCK_RAW_MAX, .stored_len = STORED, .records = 1};
+    for (size_t i = 0; i < blocks; i++)
+        wire_block_head_encode(&block, body + WIRE_PULL_HEAD + i * SPAN);
+    for (size_t i = 0; i < frames; i++)
+        fake_answer(cluster, conn, head, head->type, KHO_FRAME_MORE, (uint16_t)blocks, 0, body,
+                    WIRE_PULL_HEAD + blocks * SPAN);
+}
+
+static void source_answer(struct fake_cluster *cluster, struct fake_conn *conn,
+                          const struct wire_head *head)
+{
+    uint8_t body[WIRE_PULL_HEAD + WIRE_BLOCK_HEAD + KHO_BLOCK_RAW_MAX];
+    if (head->type == WIRE_DIGEST) {
+        source_digest(cluster, conn, head);
+        return;
+    }
+    assert_in_range(++pulls, 1, lie >= LIE_TOO_OLD ? 0 : 100);
+    pulled = conn->node;
+    if (lie == LIE_LONG_FRAME)
+        source_flood(cluster, conn, head, 1, 17);
+    if (lie == LIE_LONG_PAGE)
+        source_flood(cluster, conn, head, 72, 16);
+    struct wire_pull_head page = {.done = lie != LIE_ENDLESS && lie != LIE_EMPTY_FOR_EVER};
+    wire_pull_head_encode(&page, body);
+    struct wire_block_head block = source_block(&cluster->nodes[conn->node], body + WIRE_PULL_HEAD);
+    size_t len = WIRE_PULL_HEAD + WIRE_BLOCK_HEAD + block.stored_len;
+    if (lie == LIE_SHORT || lie == LIE_EMPTY_FOR_EVER)
+        len = WIRE_PULL_HEAD - (lie == LIE_SHORT);
+    if (lie == LIE_BUSY || (lie == LIE_BUSY_FOR_A_WHILE && pulls < 5))
+        fake_answer(cluster, conn, head, head->type, 0, 0, KHO_EBUSY, NULL, 0);
+    else if (lie != LIE_SILENT)
+        fake_answer(cluster, conn, head, head->type, 0, (uint16_t)block.records, 0, body, len);
+}
+
+/* Keys are "r<number>". */
+struct scanning {
+    struct fake_done done;
+    struct fake_cluster *cluster;
+    struct kho_scan *scan;
+    unsigned seen[KEYS];
+};
+
+static void page_listed(struct fake_done *done)
+{
+    struct scanning *s = KHO_CONTAINER_OF(done, struct scanning, done);
+    assert_true(done->done.status == 0 || done->done.records.count == 0);
+    for (size_t i = 0; i < done->done.records.count; i++) {
+        const struct kho_result *r = &done->done.records.results[i];
+        char key[16] = {0};
+        assert_int_equal(r->status, 0);
+        memcpy(key, r->key, kho_min(r->key_len, sizeof key - 1));
+        unsigned long number = strtoul(key + 1, NULL, 10);
+        assert_true(number < KEYS && r->version.counter == COUNTER && r->version.writer == 5);
+        assert_int_equal(r->value_len, 5);
+        assert_memory_equal(r->value, "right", 5);
+        s->seen[number]++;
+    }
+}
+
+/* `lagging`: each node has an older version of some keys, and one that the others have deleted. */
+static void begin(struct scanning *s, enum lie told, bool lagging)
+{
+    *s = (struct scanning){.cluster = fake_open()};
+    s->cluster->source = source_answer;
+    s->cluster->features = told == LIE_TOO_OLD ? KHO_FEATURE_PULL : KHO_FEATURES;
+    lie = told;
+    pulls = 0;
+    for (int node = 0; node < FAKE_NODES; node++)
+        for (int i = 0; i < KEYS + 10; i++) {
+            char key[16];
+            snprintf(key, sizeof key, "r%d", i);
+            if (lagging && i % 10 == node)
+                fake_place(s->cluster, node, key, "older", COUNTER - 1);
+            else
+                fake_place(s->cluster, node, key, i < KEYS ? "right" : NULL, COUNTER);
+        }
+    assert_int_equal(client_scan_open(s->cluster->client, "people", 0, &s->scan), 0);
+}
+
+static int page_ask(struct scanning *s, kho_call_id *ret_call)
+{
+    s->done = (struct fake_done){.listed = page_listed};
+    return client_scan_next(s->cluster->client, s->scan, 1000, &s->done, s->cluster->now, ret_call);
+}
+
+static int page(struct scanning *s)
+{
+    kho_call_id call;
+    int rc = page_ask(s, &call);
+    if (rc != 0)
+        return rc;
+    fake_run(s->cluster, 1001, &s->done);
+    assert_true(s->done.come);
+    return s->done.done.status;
+}
+
+/* To the end, whatever pages end with. Returns how many failed. */
+static unsigned expect_each_once(struct scanning *s)
+{
+    unsigned failed = 0;
+    for (unsigned pages = 0; s->done.done.records.done == 0; pages++) {
+        assert_true(pages < 200);
+        failed += page(s) != 0;
+    }
+    for (int i = 0; i < KEYS; i++)
+        assert_int_equal(s->seen[i], 1);
+    return failed;
+}
+
+/* An honest source spares the second listing and all reads; any other costs just these. */
+static void test_lies(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < 2 * LIES; i++) {
+        struct scanning s;
+        uint32_t asked = 0;
+        begin(&s, i % LIES, i >= LIES);
+        assert_int_equal(expect_each_once(&s), 0);
+        for (int node = 0; node < FAKE_NODES; node++)
+            asked += s.cluster->nodes[node].lists + s.cluster->nodes[node].reads;
+        if (i < LIE_TOO_OLD)
+            assert_int_equal(asked == 2, lie < LIE_LEAVES_OUT);
+        assert_int_equal(page(&s), 0);
+        assert_true(s.done.done.records.done);
+        fake_destroy(s.cluster);
+    }
+}
+
+/* What only one of the voters has is written back before it is told, deletes as well. */
+static void test_writes_back(void **state)
+{
+    (void)state;
+    for (int away = 0; away < FAKE_NODES; away++) {
+        struct scanning s;
+        begin(&s, LIE_NONE, true);
+        fake_node_down(s.cluster, away);
+        assert_int_equal(expect_each_once(&s), 0);
+        for (int node = 0; node < FAKE_NODES; node++)
+            assert_int_equal(s.cluster->nodes[node].copies, node == away ? 0 : KEYS / 10 + 1);
+        fake_destroy(s.cluster);
+    }
+}
+
+/* The source is the replica in the client's zone. */
+static void test_zone(void **state)
+{
+    (void)state;
+    for (int node = 0; node < FAKE_NODES; node++) {
+        struct scanning s;
+        begin(&s, LIE_NONE, false);
+        snprintf(s.cluster->client->zone, sizeof s.cluster->client->zone, "zone-%c", 'a' + node);
+        assert_int_equal(expect_each_once(&s), 0);
+        assert_int_equal(pulled, node);
+        fake_destroy(s.cluster);
+    }
+}
+
+/* Whichever allocation fails, the scan goes on and loses nothing. */
+static void test_no_memory(void **state)
+{
+    (void)state;
+    unsigned failed = 0;
+    for (uint64_t n = 1, all = 1; n <= all; n++) {
+        struct scanning s;
+        begin(&s, LIE_LEAVES_OUT, true);
+        fake_run(s.cluster, 200, NULL);
+        uint64_t before = s.cluster->allocations;
+        s.cluster->fail_at = before + n;
+        failed += expect_each_once(&s);
+        all = s.cluster->allocations - before;
+        fake_destroy(s.cluster);
+    }
+    assert_true(failed > 10);
+}
+
+enum blow { BLOW_CANCEL, BLOW_MAP, BLOW_NODE, BLOW_CLOSE, BLOW_CLOSE_CLIENT, BLOW_DESTROY, BLOWS };
+
+static void strike(struct scanning *s, enum blow blow, kho_call_id call, unsigned steps)
+{
+    struct fake_cluster *cluster = s->cluster;
+    if (blow == BLOW_CANCEL)
+        client_cancel(cluster->client, call, cluster->now);
+    for (int node = 0; blow == BLOW_MAP && node < FAKE_NODES; node++)
+        fake_node_map(cluster, node, 2);
+    if (blow == BLOW_NODE)
+        fake_node_down(cluster, (int)(steps % FAKE_NODES));
+    if (blow == BLOW_CLOSE)
+        client_scan_close(cluster->client, s->scan, cluster->now);
+    if (blow == BLOW_CLOSE_CLIENT)
+        client_close(cluster->client, NULL, cluster->now);
+    if (blow == BLOW_DESTROY)
+        return;
+    fake_run(cluster, 1001, NULL);
+    assert_true(s->done.come);
+    assert_int_equal(client_closed(cluster->client), blow == BLOW_CLOSE_CLIENT);
+    if (blow < BLOW_CLOSE)
+        assert_int_equal(expect_each_once(s), 0);
+}
+
+/* At each step of a scan: its page is cancelled, the map changes or a node goes, and it loses
+ * nothing; it or its client is closed, and no memory stays behind. */
+static void test_blows(void **state)
+{
+    (void)state;
+    for (enum blow blow = 0; blow < BLOWS; blow++)
+        for (unsigned steps = 0, done = 0; done == 0; steps++) {
+            struct scanning s;
+            kho_call_id call;
+            begin(&s, LIE_LEAVES_OUT, true);
+            assert_int_equal(page_ask(&s, &call), 0);
+            for (unsigned i = 0; i < steps; i++) {
+                if (s.done.come)
+                    assert_int_equal(page_ask(&s, &call), 0);
+                fake_step(s.cluster);
+            }
+            done = (unsigned)s.done.done.records.done;
+            assert_true(steps < 200);
+            strike(&s, blow, call, steps);
+            fake_destroy(s.cluster);
+        }
+}
+
+/* A page that has ended well and isn't told yet when its scan is closed is told as cancelled. */
+static void test_closed_before_told(void **state)
+{
+    (void)state;
+    struct scanning s;
+    kho_call_id call;
+    begin(&s, LIE_NONE, false);
+    expect_each_once(&s);
+    assert_int_equal(page_ask(&s, &call), 0);
+    client_tick(s.cluster->client, s.cluster->now);
+    assert_int_equal(page_ask(&s, &call), -EALREADY);
+    client_scan_close(s.cluster->client, s.scan, s.cluster->now);
+    fake_run(s.cluster, 1, &s.done);
+    assert_int_equal(s.done.done.status, KHO_ECANCELED);
+    fake_destroy(s.cluster);
+}
+
+/* No cluster, no majority, no such collection, two pages at once. */
+static void test_errors(void **state)
+{
+    (void)state;
+    struct scanning s;
+    kho_call_id call;
+    int status = 0;
+    begin(&s, LIE_NONE, false);
+    struct client *client = s.cluster->client;
+    for (int node = 0; node < FAKE_NODES; node++)
+        fake_node_down(s.cluster, node);
+    assert_true(page(&s) < 0);
+    s.cluster->nodes[0].down = false;
+    for (int i = 0; i < 20 && status != KHO_EUNAVAILABLE; i++)
+        status = page(&s);
+    assert_int_equal(status, KHO_EUNAVAILABLE);
+    s.cluster->nodes[1].down = false;
+    fake_run(s.cluster, 10000, NULL);
+    assert_int_equal(expect_each_once(&s), 0);
+
+    assert_int_equal(client_scan_open(client, "People", 0, &s.scan), KHO_ECOLLECTIONNAME);
+    s.cluster->fail_at = s.cluster->allocations + 1;
+    assert_int_equal(client_scan_open(client, "people", 0, &s.scan), -ENOMEM);
+    assert_int_equal(client_scan_open(client, "nobody", 0, &s.scan), 0);
+    assert_int_equal(page(&s), KHO_ENOCOLLECTION);
+    assert_int_equal(page_ask(&s, &call), 0);
+    assert_int_equal(page_ask(&s, &call), -EALREADY);
+    client_close(client, NULL, s.cluster->now);
+    fake_run(s.cluster, 1000, NULL);
+    assert_int_equal(page_ask(&s, &call), KHO_ECLOSED);
+    assert_int_equal(client_scan_open(client, "people", 0, &s.scan), KHO_ECLOSED);
+    fake_destroy(s.cluster);
+}
+
+/* A newer map with more partitions than the scan has rosters for isn't taken. */
+static void test_other_partitions(void **state)
+{
+    (void)state;
+    enum { PARTITIONS = 2 * FAKE_PARTITIONS };
+    struct scanning s;
+    struct map_node node;
+    struct map map;
+    uint16_t table[PARTITIONS] = {0};
+    uint32_t since[PARTITIONS];
+    uint8_t bytes[2048];
+    begin(&s, LIE_NONE, false);
+    assert_int_equal(page(&s), 0);
+    struct client *client = s.cluster->client;
+    map_node(&client->map, 0, &node);
+    for (int p = 0; p < PARTITIONS; p++)
+        since[p] = 1;
+    struct map_parts parts = {.cluster = client->map.cluster,
+                              .epoch = 2,
+                              .partitions = PARTITIONS,
+                              .replicas = 1,
+                              .write_quorum = 1,
+                              .read_quorum = 1,
+                              .width = 1,
+                              .node_count = 1,
+                              .nodes = &node,
+                              .table = table,
+                              .since = since};
+    map_encode(&parts, bytes);
+    assert_int_equal(map_decode(bytes, map_size(&parts), &map), 0);
+    assert_int_equal(route_map_install(client, bytes, map_size(&parts), s.cluster->now), KHO_EMAP);
+    assert_int_equal(expect_each_once(&s), 0);
+    fake_destroy(s.cluster);
+}
+
+/* Of tags that fall together at a roster's last seat some are entered and found; the others are
+ * turned away and not owed. */
+static void test_tags_fall_together(void **state)
+{
+    (void)state;
+    struct client client = {0};
+    struct roster roster;
+    const struct version version = {COUNTER, 5};
+    assert_int_equal(roster_init(&client, &roster, 1000), 0);
+    for (unsigned i = 0; i < 200; i++) {
+        struct key_tag tag = {UINT64_MAX, (uint8_t)i};
+        bool entered = roster_enter(&roster, tag, version);
+        assert_int_equal(roster_enter(&roster, tag, (struct version){COUNTER + 1, 5}), entered);
+        assert_int_equal(roster_owes(&roster, tag), entered);
+        assert_int_equal(roster_tick(&roster, tag, version), entered);
+        assert_false(roster_owes(&roster, tag) || roster_tick(&roster, tag, version));
+    }
+    assert_in_range(roster.entered, 2, 199);
+    assert_int_equal(roster.owed, 0);
+    roster_fini(&client, &roster);
+}
+
+/* A scan returns the collection that has the name now, even if the first map is outdated. */
+static void test_outdated_first_map(void **state)
+{
+    (void)state;
+    struct scanning s;
+    begin(&s, LIE_NONE, false);
+    fake_outdated_first_map(s.cluster);
+    assert_int_equal(expect_each_once(&s), 0);
+    fake_destroy(s.cluster);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_lies),
+        cmocka_unit_test(test_no_memory),
+        cmocka_unit_test(test_blows),
+        cmocka_unit_test(test_errors),
+        cmocka_unit_test(test_zone),
+        cmocka_unit_test(test_writes_back),
+        cmocka_unit_test(test_closed_before_told),
+        cmocka_unit_test(test_other_partitions),
+        cmocka_unit_test(test_tags_fall_together),
+        cmocka_unit_test(test_outdated_first_map),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

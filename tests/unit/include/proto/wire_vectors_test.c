@@ -1,0 +1,159 @@
+/* wire_vectors_test.c: the codecs agree with the golden bytes in wire_vectors.txt, which
+ * tests/system/wire_vectors_test.py checks against the descriptions of the formats. */
+#include "tests/lib/unit.h"
+
+#include <ctype.h>
+#include <proto/map.h>
+#include <proto/wire_codec.h>
+#include <stdio.h>
+
+static const uint64_t WALL_MS = 1700000000000;
+
+struct vector {
+    uint8_t bytes[512];
+    size_t len;
+};
+
+static struct vector vector_read(const char *name)
+{
+    struct vector v = {0};
+    char line[256];
+    bool inside = false;
+    FILE *file = fopen(KHO_WIRE_VECTORS, "r");
+    assert_non_null(file);
+    while (fgets(line, sizeof line, file) != NULL) {
+        const char *colon = strchr(line, ':');
+        if (colon != NULL)
+            inside = strlen(name) == (size_t)(colon - line) && strstr(line, name) == line;
+        for (const char *at = line; inside && colon == NULL && isxdigit((unsigned char)*at);) {
+            assert_true(v.len < sizeof v.bytes);
+            v.bytes[v.len++] = (uint8_t)strtoul((char[]){at[0], at[1], 0}, NULL, 16);
+            at += at[2] == ' ' ? 3 : 2;
+        }
+    }
+    fclose(file);
+    assert_true(v.len > 0);
+    return v;
+}
+
+static void expect_vector(const char *name, const uint8_t *bytes, size_t len)
+{
+    struct vector v = vector_read(name);
+    assert_int_equal(len, v.len);
+    assert_memory_equal(bytes, v.bytes, len);
+}
+
+static struct kho_id id_from(uint8_t first)
+{
+    struct kho_id id;
+    for (uint8_t i = 0; i < 16; i++)
+        id.bytes[i] = (uint8_t)(first + i);
+    return id;
+}
+
+static uint64_t golden_map_hash(void)
+{
+    struct vector v = vector_read("map");
+    struct map map;
+    assert_int_equal(map_decode(v.bytes, v.len, &map), 0);
+    return map.hash;
+}
+
+static void hellos(void **state)
+{
+    (void)state;
+    uint8_t bytes[KHO_HELLO_NODE_SIZE];
+    struct wire_hello_client client = {
+        .protocol_min = 1, .protocol_max = 1, .cluster = id_from(0x10), .shard = 1, .epoch = 7};
+    struct wire_hello_node node = {.protocol = 1,
+                                   .flags = KHO_HELLO_EPISODE,
+                                   .shard_count = 2,
+                                   .cluster = id_from(0x10),
+                                   .incarnation = id_from(0x20),
+                                   .boot = id_from(0x30),
+                                   .epoch = 7,
+                                   .map_hash = golden_map_hash(),
+                                   .durable = 42,
+                                   .wall_ms = WALL_MS,
+                                   .features = 15};
+    wire_hello_client_encode(&client, bytes);
+    expect_vector("hello_client", bytes, KHO_HELLO_CLIENT_SIZE);
+    wire_hello_node_encode(&node, bytes);
+    expect_vector("hello_node", bytes, KHO_HELLO_NODE_SIZE);
+}
+
+static void records_and_frames(void **state)
+{
+    (void)state;
+    uint8_t bytes[256];
+    uint8_t *body = bytes + KHO_FRAME_HEAD;
+    struct record record = {.collection = 2,
+                            .key = (const uint8_t *)"key",
+                            .key_len = 3,
+                            .flags = KHO_RECORD_TOMBSTONE,
+                            .version = {.counter = WALL_MS << 20 | 5, .writer = 0xA1B2C3D4}};
+    expect_vector("tombstone", body, record_encode(&record, body));
+    record.flags = 0;
+    record.value = (const uint8_t *)"value";
+    record.raw_len = record.stored_len = 5;
+    record.hash = content_hash("value", 5);
+    expect_vector("record", body, record_encode(&record, body));
+
+    struct wire_head head = {.length = KHO_FRAME_HEAD, .type = WIRE_MAP, .request = 9};
+    wire_frame_seal(bytes, &head, false);
+    expect_vector("map_request", bytes, head.length);
+    head = (struct wire_head){.length = (uint32_t)(KHO_FRAME_HEAD + record_size(&record)),
+                              .type = WIRE_WRITE,
+                              .count = 1,
+                              .request = 9,
+                              .epoch = 7,
+                              .map_hash = golden_map_hash(),
+                              .cluster = id_from(0x10),
+                              .wall_ms = WALL_MS,
+                              .durable = 42};
+    wire_frame_seal(bytes, &head, false);
+    expect_vector("write_request", bytes, head.length);
+    head.length = KHO_FRAME_HEAD;
+    head.count = 0;
+    head.flags = KHO_FRAME_SUSPECT;
+    head.status = KHO_EBEHIND;
+    wire_frame_seal(bytes, &head, true);
+    expect_vector("refusal", bytes, head.length);
+}
+
+/* The map is only decoded: a later release may write a newer format, but must read this one. */
+static void map_of_format_4(void **state)
+{
+    (void)state;
+    struct vector v = vector_read("map");
+    struct map map;
+    struct map_node node;
+    struct map_collection collection;
+    assert_int_equal(map_decode(v.bytes, v.len, &map), 0);
+    assert_memory_equal(map.cluster.bytes, id_from(0x10).bytes, 16);
+    assert_true(map.epoch == 7 && map.seed == 77 && map.partitions == 2 && map.floor == 12345);
+    assert_true(map.changed_ms == WALL_MS && map.change_id == 11);
+    assert_true(map_replica_since(&map, 0, 0) == 1 && map_replica_since(&map, 1, 0) == 4);
+    map_node(&map, 0, &node);
+    assert_string_equal(node.name, "a");
+    assert_string_equal(node.address, "127.0.0.1");
+    assert_string_equal(node.zone, "west");
+    assert_memory_equal(node.incarnation.bytes, id_from(0x20).bytes, 16);
+    assert_true(node.port == 7700 && node.shards == 2 && node.weight == 100);
+    assert_true(node.state == MAP_NODE_UP && node.since == 1 && node.readmitted == 3);
+    map_collection(&map, 0, &collection);
+    assert_string_equal(collection.name, "records");
+    assert_string_equal(collection.agency, "tax");
+    assert_true(collection.id == 2 && collection.since == 2 && collection.replicas == 1);
+    assert_int_equal(collection.separator, KHO_NO_SEPARATOR);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(hellos),
+        cmocka_unit_test(records_and_frames),
+        cmocka_unit_test(map_of_format_4),
+    };
+    return cmocka_run_group_tests_name("wire_vectors", tests, NULL, NULL);
+}

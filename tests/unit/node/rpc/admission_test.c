@@ -1,0 +1,119 @@
+/* serve_admit_test.c: the connection limit, the admins' reserve, and heartbeats. */
+#include "tests/lib/node/large_value.h"
+
+enum { CLIENTS_MAX = SERVING_CONNS - SERVING_CONNS / 8 };
+
+/* Returns a shard with CLIENTS_MAX connections, of which number 0 is the least recently used. */
+static struct serving *full_shard(void)
+{
+    struct serving *s = serving_ready();
+    s->client_flags = KHO_CLIENT_NOTICES;
+    for (int32_t c = 1; c < CLIENTS_MAX; c++)
+        serving_connect(s, c);
+    return s;
+}
+
+static int hello_status(struct serving *s, int32_t conn)
+{
+    struct wire_hello_node hello;
+    serving_hello(s, conn, NULL, 0, &hello);
+    return hello.status;
+}
+
+static uint32_t open_count(const struct serving *s)
+{
+    uint32_t count = 0;
+    for (int32_t c = 0; c < SERVING_CONNS; c++)
+        count += s->conns[c].open;
+    return count;
+}
+
+static void expect_notice(struct serving *s, int32_t conn, int status)
+{
+    struct wire_head head;
+    serving_expect(s, conn, 0, status, &head);
+    assert_int_equal(head.type, WIRE_NOTICE);
+    assert_int_equal(head.length, KHO_FRAME_HEAD);
+}
+
+/* A new client is refused during the others' first second. Then it replaces the least recently used
+ * connection that has nothing in flight. Nobody is evicted without need. */
+static void test_eviction(void **state)
+{
+    (void)state;
+    struct serving *s = full_shard();
+    assert_int_equal(hello_status(s, CLIENTS_MAX), KHO_ECONNLIMIT);
+    assert_non_null(strstr(s->event, "all 56 connections are in use"));
+    large_begin(s, 1, "key-1", 1 << 20);
+    for (int32_t c = 0; c < CLIENTS_MAX; c++) {
+        frame_begin(&frame);
+        if (c != 1 && c != 7)
+            serving_send(s, c, &frame, WIRE_STATUS, 0);
+    }
+    serving_sleep(s, 30000);
+    assert_int_equal(open_count(s), CLIENTS_MAX);
+
+    assert_int_equal(hello_status(s, CLIENTS_MAX), 0);
+    expect_notice(s, 7, KHO_ECONNLIMIT);
+    assert_true(s->conns[7].closed);
+    assert_int_equal(hello_status(s, 7), 0);
+    assert_true(s->conns[1].open);
+    assert_true(s->conns[0].closed);
+    assert_int_equal(open_count(s), CLIENTS_MAX);
+    serving_destroy(s);
+}
+
+/* Admins get in while clients are refused, and the reserve is free again a little later. */
+static void test_reserve(void **state)
+{
+    (void)state;
+    struct serving *s = full_shard();
+    assert_int_equal(hello_status(s, CLIENTS_MAX), KHO_ECONNLIMIT);
+    s->client_flags |= KHO_CLIENT_ADMIN;
+    for (int32_t c = CLIENTS_MAX; c < SERVING_CONNS; c++)
+        assert_int_equal(hello_status(s, c), 0);
+    assert_int_equal(open_count(s), SERVING_CONNS);
+    serving_sleep(s, 1000);
+    assert_int_equal(open_count(s), CLIENTS_MAX);
+    for (int32_t c = CLIENTS_MAX; c < SERVING_CONNS; c++)
+        assert_true(s->conns[c].open);
+    serving_destroy(s);
+}
+
+/* A client that waits for memory gets two heartbeats per second if it accepts notices. An idle
+ * client gets none. Heartbeats do not save a stalled client from being closed. */
+static void test_heartbeats(void **state)
+{
+    (void)state;
+    struct serving *s = serving_ready();
+    serving_connect(s, 4);
+    s->client_flags = KHO_CLIENT_NOTICES;
+    for (int32_t c = 1; c <= 3; c++)
+        serving_connect(s, c);
+    serving_sleep(s, 1000);
+    assert_int_equal(shard_receive_max(s->shard, 2), KHO_FRAME_MAX);
+    large_begin(s, 1, "key-1", KHO_VALUE_MAX);
+    assert_int_equal(shard_receive_max(s->shard, 2), 4096);
+    large_begin(s, 2, "key-2", KHO_VALUE_MAX);
+    large_begin(s, 4, "key-2", KHO_VALUE_MAX);
+    serving_sleep(s, 3000);
+    assert_false(s->conns[2].receiving);
+    for (int i = 0; i < 6; i++)
+        expect_notice(s, 2, 0);
+    for (int32_t c = 2; c <= 4; c++)
+        serving_expect_nothing(s, c);
+    serving_sleep(s, 1500);
+    assert_true(s->conns[1].closed);
+    assert_true(s->conns[2].receiving);
+    serving_destroy(s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_eviction),
+        cmocka_unit_test(test_reserve),
+        cmocka_unit_test(test_heartbeats),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,86 @@
+/* serve_memory_test.c: the heap has no memory for the N-th buffer of a request's answers: its
+ * connection is closed, and what it sent, which went with it, isn't looked at any more. Over the
+ * fake store. (The linker puts __wrap_share_buffer before the shard.) */
+#include "tests/lib/node/server_rig.h"
+
+#include "node/rpc/buffers.h"
+
+#include <malloc.h>
+
+enum { KEYS = 400, LENGTH = 500 };
+
+static uint32_t buffers, fail_at = UINT32_MAX;
+
+struct reply_buffer *__real_share_buffer(struct share *share, uint32_t bytes, bool stream);
+struct reply_buffer *__wrap_share_buffer(struct share *share, uint32_t bytes, bool stream);
+struct reply_buffer *__wrap_share_buffer(struct share *share, uint32_t bytes, bool stream)
+{
+    return buffers++ == fail_at ? NULL : __real_share_buffer(share, bytes, stream);
+}
+
+static struct serving_frame frame;
+
+static const char *key_of(uint32_t i)
+{
+    static char key[16];
+    snprintf(key, sizeof key, "key-%u", i);
+    return key;
+}
+
+static void put_all(struct serving *s)
+{
+    static const uint8_t value[LENGTH];
+    struct wire_head head;
+    frame_begin(&frame);
+    for (uint32_t i = 0; i < KEYS; i++)
+        frame_add_record(&frame, 1, key_of(i), 1000 + i, value, LENGTH);
+    uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE, 0);
+    serving_turn(s);
+    serving_expect(s, 0, request, 0, &head);
+}
+
+/* Asks for all keys. The frame comes in two parts, so that the shard has to keep the first one. */
+static void ask_all(struct serving *s, int32_t conn, uint32_t collection)
+{
+    frame_begin(&frame);
+    for (uint32_t i = 0; i < KEYS; i++)
+        frame_add_read(&frame, s, collection, key_of(i), KHO_READ_RECORD, false);
+    frame_seal(s, &frame, WIRE_READ, 0);
+    serving_deliver(s, conn, frame.bytes, frame.len / 2);
+    serving_deliver(s, conn, frame.bytes + frame.len / 2, frame.len - frame.len / 2);
+    serving_turn(s);
+}
+
+/* Of the first collection most keys have records, and some belong to another node; the other one
+ * doesn't exist. */
+static void test_no_buffer(void **state)
+{
+    static const uint32_t collections[] = {1, 9};
+    (void)state;
+    for (size_t c = 0; c < KHO_COUNT_OF(collections); c++) {
+        struct serving *s = serving_ready();
+        uint32_t failed = 0;
+        put_all(s);
+        serving_connect(s, 1);
+        for (;; failed++) {
+            buffers = 0;
+            fail_at = failed;
+            ask_all(s, 1, collections[c]);
+            fail_at = UINT32_MAX;
+            if (s->conns[1].open)
+                break;
+            assert_true(s->conns[0].open);
+            serving_connect(s, 1);
+        }
+        assert_true(failed >= 2);
+        serving_destroy(s);
+    }
+}
+
+int main(void)
+{
+    /* What is freed is overwritten, where no sanitizer looks at that. */
+    mallopt(M_PERTURB, 0xA5);
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_no_buffer)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

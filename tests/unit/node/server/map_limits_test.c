@@ -1,0 +1,154 @@
+/* map_limits_test.c: which pushed maps a node refuses, at the exact limits. */
+#include "node/server/map_limits.h"
+#include "tests/lib/unit.h"
+
+static const uint64_t NOW_MS = 1700000000000, LIMIT = 1716777216, SKIP = 1048576;
+
+/* A map of two nodes, one partition and one collection. */
+struct draft {
+    struct map_node nodes[2];
+    struct map_collection collection;
+    uint16_t table[2];
+    uint32_t since[2];
+    struct map_parts parts;
+    uint8_t bytes[1024];
+    struct map map;
+};
+
+static void draft_init(struct draft *d, uint64_t epoch)
+{
+    *d = (struct draft){.collection = {.name = "c", .id = 1, .replicas = 2, .since = 1},
+                        .table = {0, 1},
+                        .since = {1, 1}};
+    for (uint8_t i = 0; i < 2; i++)
+        d->nodes[i] = (struct map_node){.name = {(char)('a' + i)},
+                                        .incarnation = {{(uint8_t)(i + 1)}},
+                                        .address = "127.0.0.1",
+                                        .port = (uint16_t)(7000 + i),
+                                        .shards = 1,
+                                        .state = MAP_NODE_UP};
+    d->parts = (struct map_parts){.cluster = {{1}},
+                                  .epoch = epoch,
+                                  .partitions = 1,
+                                  .replicas = 2,
+                                  .write_quorum = 2,
+                                  .read_quorum = 1,
+                                  .width = 2,
+                                  .node_count = 2,
+                                  .collection_count = 1,
+                                  .nodes = d->nodes,
+                                  .collections = &d->collection,
+                                  .table = d->table,
+                                  .since = d->since};
+}
+
+static const struct map *draft_map(struct draft *d)
+{
+    map_encode(&d->parts, d->bytes);
+    assert_int_equal(map_decode(d->bytes, map_size(&d->parts), &d->map), 0);
+    return &d->map;
+}
+
+static int push(struct draft *current, struct draft *next, enum map_standing standing)
+{
+    const char *reason = NULL;
+    int status = map_limits_check(current != NULL ? draft_map(current) : NULL, draft_map(next),
+                                  standing, NOW_MS, &reason);
+    assert_int_equal(reason != NULL, status == KHO_EMAPLIMIT);
+    return status;
+}
+
+static int skip_to(uint64_t from, uint64_t to, enum map_standing standing)
+{
+    struct draft current, next;
+    draft_init(&current, from);
+    draft_init(&next, to);
+    return push(from > 0 ? &current : NULL, &next, standing);
+}
+
+/* Skips end at half of the limit, which leaves the other half to ordinary changes. */
+static void epochs_cannot_be_exhausted(void **state)
+{
+    (void)state;
+    assert_int_equal(skip_to(5, 5 + SKIP, MAP_UNCONFIRMED), 0);
+    assert_int_equal(skip_to(5, 6 + SKIP, MAP_UNCONFIRMED), KHO_EMAPLIMIT);
+    assert_int_equal(skip_to(LIMIT / 2 - SKIP, LIMIT / 2, MAP_UNCONFIRMED), 0);
+    assert_int_equal(skip_to(LIMIT / 2, LIMIT / 2 + 6, MAP_UNCONFIRMED), KHO_EMAPLIMIT);
+    assert_int_equal(skip_to(LIMIT - 1, LIMIT, MAP_PROPOSED), 0);
+    assert_int_equal(skip_to(LIMIT, LIMIT + 1, MAP_PROPOSED), KHO_EBUSY);
+    for (int standing = 0; standing < 3; standing++) {
+        assert_int_equal(skip_to(0, UINT32_MAX, (enum map_standing)standing), KHO_EMAPLIMIT);
+        assert_int_equal(skip_to(5, UINT32_MAX, (enum map_standing)standing), KHO_EMAPLIMIT);
+    }
+}
+
+/* A lagging node and a new one accept whatever the others can have accepted. */
+static void every_node_can_catch_up(void **state)
+{
+    (void)state;
+    assert_int_equal(skip_to(5, LIMIT, MAP_COMMITTED), 0);
+    assert_int_equal(skip_to(0, LIMIT, MAP_UNCONFIRMED), 0);
+    assert_int_equal(skip_to(5, LIMIT + 11, MAP_COMMITTED), KHO_EMAPLIMIT);
+    /* An earlier release has accepted an epoch above the limit. */
+    assert_int_equal(skip_to(1u << 31, (1u << 31) + 16, MAP_UNCONFIRMED), 0);
+    assert_int_equal(skip_to(1u << 31, (1u << 31) + 17, MAP_UNCONFIRMED), KHO_EMAPLIMIT);
+}
+
+static int floor_to(uint64_t from, uint64_t to, enum map_standing standing)
+{
+    struct draft current, next;
+    draft_init(&current, 5);
+    draft_init(&next, 6);
+    current.parts.floor = from;
+    next.parts.floor = to;
+    return push(&current, &next, standing);
+}
+
+static void purge_watermark_is_bounded(void **state)
+{
+    (void)state;
+    uint64_t day = (NOW_MS + 86400000) << 20, decades = (NOW_MS + 1577880000000) << 20;
+    assert_int_equal(floor_to(0, day, MAP_PROPOSED), 0);
+    assert_int_equal(floor_to(0, day + 1, MAP_PROPOSED), KHO_EMAPLIMIT);
+    assert_int_equal(floor_to(0, decades, MAP_UNCONFIRMED), 0);
+    assert_int_equal(floor_to(decades, decades + 1, MAP_COMMITTED), KHO_EMAPLIMIT);
+    assert_int_equal(floor_to(decades + 1, decades + 1, MAP_PROPOSED), 0);
+    assert_int_equal(floor_to(day, day - 1, MAP_PROPOSED), KHO_EMAPLIMIT);
+    assert_int_equal(floor_to(day, day - 1, MAP_UNCONFIRMED), 0);
+}
+
+static void other_fields_are_bounded(void **state)
+{
+    (void)state;
+    struct draft current, next;
+    draft_init(&current, 5);
+    for (int field = 0; field < 6; field++) {
+        draft_init(&next, 6);
+        next.collection.id = field == 0 ? 1030 : field == 1 ? 1031 : field == 2 ? 6 : 1;
+        next.collection.since = field == 2 ? 7 : 1;
+        next.collection.separator = field == 3 ? '/' : 0;
+        next.parts.read_quorum = field == 4 ? 2 : 1;
+        next.since[1] = field == 5 ? 6 : 1;
+        assert_int_equal(push(&current, &next, MAP_UNCONFIRMED), field == 0 ? 0 : KHO_EMAPLIMIT);
+    }
+    draft_init(&next, 9); /* Skipping epochs does not allow another separator. */
+    next.collection.separator = '/';
+    assert_int_equal(push(&current, &next, MAP_COMMITTED), KHO_EMAPLIMIT);
+    const char *reason = NULL;
+    draft_init(&next, 6);
+    const struct map *map = draft_map(&next);
+    kho_store32(next.bytes + 72, 2);
+    assert_int_equal(map_limits_check(NULL, map, MAP_COMMITTED, NOW_MS, &reason), KHO_EMAPLIMIT);
+    assert_string_equal(reason, "its feature level is not 1");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(epochs_cannot_be_exhausted),
+        cmocka_unit_test(every_node_can_catch_up),
+        cmocka_unit_test(purge_watermark_is_bounded),
+        cmocka_unit_test(other_fields_are_bounded),
+    };
+    return cmocka_run_group_tests_name("map_limits", tests, NULL, NULL);
+}

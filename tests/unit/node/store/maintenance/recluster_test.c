@@ -1,0 +1,104 @@
+/* regroup_test.c: records that were gathered come back whole, partition by partition, and there is
+ * room for as many again. */
+#include "node/store/maintenance/recluster.h"
+#include "node/store/store.h"
+#include "tests/lib/unit.h"
+
+enum { PARTITIONS = 64, SIZE_MAX_DRAWN = 900 };
+
+static uint8_t byte_of(uint32_t number)
+{
+    return (uint8_t)(number * 31 + 7);
+}
+
+/* Fills it with records numbered from `first` on; returns how many were taken. */
+static uint32_t fill(struct regroup *regroup, struct kho_random *random, uint32_t first)
+{
+    uint8_t bytes[SIZE_MAX_DRAWN];
+    uint32_t number = first;
+    for (;; number++) {
+        uint32_t size = 1 + (uint32_t)kho_random_below(random, SIZE_MAX_DRAWN);
+        struct log_copy copy = {.partition = (uint32_t)kho_random_below(random, PARTITIONS),
+                                .value_bytes = size,
+                                .from = number};
+        memset(bytes, byte_of(number), size);
+        if (!regroup_add(regroup, 1 + number % 3, bytes, size, &copy))
+            return number - first;
+    }
+}
+
+static void check_all(struct regroup *regroup, uint32_t first, uint32_t count)
+{
+    const struct regroup_item *item;
+    const uint8_t *bytes;
+    uint32_t partition = 0, found = 0;
+    uint64_t numbers = 0;
+    while ((item = regroup_first(regroup, &bytes)) != NULL) {
+        uint32_t number = (uint32_t)item->copy.from;
+        assert_true(item->copy.partition >= partition);
+        assert_true(number >= first && number < first + count);
+        assert_int_equal(item->collection, 1 + number % 3);
+        assert_int_equal(item->size, item->copy.value_bytes);
+        for (uint32_t i = 0; i < item->size; i++)
+            assert_int_equal(bytes[i], byte_of(number));
+        partition = item->copy.partition;
+        numbers += number - first;
+        found++;
+        regroup_pass(regroup);
+    }
+    assert_int_equal(found, count);
+    assert_int_equal(numbers, (uint64_t)count * (count - 1) / 2);
+}
+
+static void by_partition(void **state)
+{
+    struct shard_world world;
+    struct kho_random random;
+    struct regroup regroup;
+    (void)state;
+    kho_random_init(&random, 1);
+    world_init(&world, 64u << 20, 1);
+    regroup_init(&regroup, &world, PARTITIONS);
+    assert_non_null(regroup.memory);
+    uint32_t count = fill(&regroup, &random, 0);
+    assert_true(count > 1000);
+    check_all(&regroup, 0, count);
+    uint32_t again = fill(&regroup, &random, count);
+    assert_true(again > 1000);
+    check_all(&regroup, count, again);
+    regroup_fini(&regroup);
+    assert_int_equal(world.memory_bytes, 0);
+}
+
+/* What a shard needs for its index and its writes isn't taken away. */
+static void little_memory(void **state)
+{
+    struct shard_world world;
+    struct regroup regroup;
+    (void)state;
+    world_init(&world, 64u << 20, 1);
+    regroup_init(&regroup, &world, PARTITIONS);
+    uint32_t most = regroup.raw_max;
+    regroup_fini(&regroup);
+    void *others = world_allocate(&world, 54u << 20, 0);
+    regroup_init(&regroup, &world, PARTITIONS);
+    assert_non_null(regroup.memory);
+    assert_true(regroup.raw_max < most);
+    regroup_fini(&regroup);
+    void *more = world_allocate(&world, 2u << 20, 0);
+    regroup_init(&regroup, &world, PARTITIONS);
+    assert_null(regroup.memory);
+    regroup_fini(&regroup);
+    world_release(&world, more, 2u << 20);
+    world_release(&world, others, 54u << 20);
+    assert_int_equal(world.memory_bytes, 0);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(by_partition),
+        cmocka_unit_test(little_memory),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

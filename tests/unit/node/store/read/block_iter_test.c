@@ -1,0 +1,233 @@
+/* walk_test.c: the walk through a sealed segment: it finds every block by its head, whole or not,
+ * takes none for one that is another's, reads no further than it may, and tells damage from a read
+ * that only failed for now. */
+#include "node/store/read/block_iter.h"
+#include "tests/lib/unit.h"
+
+#include <errno.h>
+
+enum { ALIGNMENT = 4096, SIZE = 4 << 20, END = 3 << 20, BLOCKS = 40 };
+
+static const struct identity OURS = {.cluster = {{9, 9}}, .incarnation = {{1, 2, 3}}};
+
+struct bench {
+    struct shard_world world;
+    struct depot depot;
+    struct walk walk;
+    uint8_t *file;
+    uint64_t offsets[BLOCKS];
+    uint32_t lengths[BLOCKS];
+    int error; /* of the next read */
+    uint32_t reads;
+};
+
+static void block_put(struct bench *b, uint64_t at, uint64_t segment, uint64_t offset,
+                      uint32_t length)
+{
+    struct block_head head = {.sequence = 5,
+                              .segment = segment,
+                              .offset = offset,
+                              .collection = 1,
+                              .raw_len = length,
+                              .stored_len = length,
+                              .records = 1};
+    memset(b->file + at + BLOCK_HEAD, (int)(at / BLOCK_ALIGN), length);
+    head.body_hash = hash128(b->file + at + BLOCK_HEAD, length);
+    block_head_encode(&head, &OURS, b->file + at);
+}
+
+static int setup(void **state)
+{
+    struct bench *b = calloc(1, sizeof *b);
+    struct segment segment = {
+        .id = 7, .size = SIZE, .alignment = ALIGNMENT, .sealed = true, .end = END, .last = 9};
+    assert_non_null(b);
+    world_init(&b->world, 64u << 20, 1);
+    b->file = calloc(1, SIZE);
+    assert_non_null(b->file);
+    b->depot.world = &b->world;
+    b->depot.options.alignment = ALIGNMENT;
+    manifest_init(&b->depot.manifest, &b->world);
+    b->depot.manifest.identity = OURS;
+    assert_int_equal(manifest_add_segment(&b->depot.manifest, &segment), 0);
+    uint64_t at = ALIGNMENT + 192;
+    for (uint32_t i = 0; i < BLOCKS; i++) {
+        /* One that is larger than a read among them; padding between some. */
+        b->lengths[i] = i == 17 ? 2u << 20 : 100 + i * 331;
+        b->offsets[i] = at;
+        block_put(b, at, 7, at, b->lengths[i]);
+        at += block_span(b->lengths[i]) + (i % 3 == 0 ? 4096 : 0);
+    }
+    assert_true(at < END);
+    walk_init(&b->walk, &b->depot);
+    *state = b;
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    struct bench *b = *state;
+    struct walk never = {0};
+    walk_fini(&b->walk);
+    walk_fini(&never);
+    manifest_fini(&b->depot.manifest);
+    assert_int_equal(b->world.memory_bytes, 0);
+    free(b->file);
+    free(b);
+    return 0;
+}
+
+/* Carries out the read that the walk waits for. */
+static void read_end(struct bench *b)
+{
+    struct queue *link = queue_pop(&b->world.outbox);
+    assert_non_null(link);
+    struct op *op = KHO_CONTAINER_OF(link, struct op, link);
+    b->depot.ops--;
+    memcpy(op->data, b->file + op->offset, op->len);
+    op->result = b->error != 0 ? b->error : (int32_t)op->len;
+    b->error = 0;
+    b->reads++;
+    walk_completed(&b->walk, op);
+}
+
+/* Walks on to the next block, or to what else ends it. */
+static enum walk_found next(struct bench *b, struct walk_block *ret_block)
+{
+    uint64_t budget = UINT64_MAX;
+    enum walk_found found;
+    while ((found = walk_look(&b->walk, &budget, ret_block)) == WALK_WAITS)
+        read_end(b);
+    if (found == WALK_BLOCK)
+        walk_pass(&b->walk, ret_block, &budget);
+    return found;
+}
+
+/* All are found, in order, each once; a body that was changed is told. */
+static void all_blocks(void **state)
+{
+    struct bench *b = *state;
+    struct walk_block block;
+    b->file[b->offsets[5] + BLOCK_HEAD + 3] ^= 1;
+    b->file[b->offsets[9] + 60] ^= 1; /* its head: it can't be found */
+    walk_open(&b->walk, 0);
+    for (uint32_t i = 0; i < BLOCKS; i++) {
+        if (i == 9)
+            continue;
+        assert_int_equal(next(b, &block), WALK_BLOCK);
+        assert_int_equal(block.head.offset, b->offsets[i]);
+        assert_int_equal(block.head.stored_len, b->lengths[i]);
+        assert_int_equal(block.whole, i != 5);
+    }
+    assert_int_equal(next(b, &block), WALK_END);
+    assert_true(b->walk.passed <= END - ALIGNMENT);
+    walk_close(&b->walk);
+    assert_int_equal(walk_look(&b->walk, &(uint64_t){1}, &block), WALK_END);
+}
+
+/* Heads that hold and that aren't this segment's at this offset, or whose block would reach beyond
+ * its end: no blocks of ours. */
+static void others(void **state)
+{
+    struct bench *b = *state;
+    struct walk_block block;
+    memset(b->file + ALIGNMENT, 0, SIZE - ALIGNMENT);
+    block_put(b, 8192, 7, 8192, 100);
+    block_put(b, 12288, 8, 12288, 100);           /* another segment's */
+    block_put(b, 16384, 7, 8192, 100);            /* of another place */
+    block_put(b, END - 4096, 7, END - 4096, 100); /* the last one that may be */
+    block_put(b, END - 2048, 7, END - 2048, 2048 - BLOCK_HEAD + 1);
+    walk_open(&b->walk, 0);
+    assert_int_equal(next(b, &block), WALK_BLOCK);
+    assert_int_equal(block.head.offset, 8192);
+    assert_int_equal(next(b, &block), WALK_BLOCK);
+    assert_int_equal(block.head.offset, END - 4096);
+    assert_int_equal(next(b, &block), WALK_END);
+}
+
+/* No more is passed in a turn than the budget says, but for what was begun. */
+static void paced(void **state)
+{
+    struct bench *b = *state;
+    struct walk_block block;
+    uint32_t blocks = 0, pauses = 0;
+    walk_open(&b->walk, 0);
+    for (;;) {
+        uint64_t budget = 10000, before = b->walk.passed;
+        enum walk_found found;
+        while ((found = walk_look(&b->walk, &budget, &block)) == WALK_BLOCK) {
+            assert_true(budget > 0);
+            blocks++;
+            walk_pass(&b->walk, &block, &budget);
+        }
+        assert_true(b->walk.passed - before < 10000 + block_span(2u << 20));
+        if (found == WALK_END)
+            break;
+        if (found == WALK_WAITS) {
+            assert_int_equal(walk_look(&b->walk, &budget, &block), WALK_WAITS);
+            read_end(b);
+        } else {
+            assert_int_equal(found, WALK_PAUSES);
+            pauses++;
+        }
+    }
+    assert_int_equal(blocks, BLOCKS);
+    assert_true(pauses > 20);
+}
+
+/* EIO is the disk's word: a hole, and the walk goes on; anything else says nothing about the bytes,
+ * and the walk has to begin anew. */
+static void failures(void **state)
+{
+    struct bench *b = *state;
+    struct walk_block block;
+    walk_open(&b->walk, 0);
+    b->error = -EIO;
+    for (uint32_t i = 0; i < BLOCKS; i++) /* read again in small: all there */
+        assert_int_equal(next(b, &block), WALK_BLOCK);
+    assert_true(b->reads > WINDOW_READ / ALIGNMENT);
+    for (uint32_t after = 0; after < 2; after++) {
+        walk_open(&b->walk, 0);
+        for (uint32_t i = 0; i < after * 17; i++)
+            assert_int_equal(next(b, &block), WALK_BLOCK);
+        b->error = -ENOMEM;
+        assert_int_equal(next(b, &block), WALK_FAILED);
+        assert_int_equal(next(b, &block), WALK_FAILED);
+        assert_true(queue_empty(&b->world.outbox));
+    }
+    walk_open(&b->walk, 0);
+    for (uint32_t i = 0; i < BLOCKS; i++)
+        assert_int_equal(next(b, &block), WALK_BLOCK);
+    assert_int_equal(next(b, &block), WALK_END);
+}
+
+/* No memory for a block that is larger than a read: told, nothing is skipped, and with memory it
+ * goes on from there. */
+static void no_room(void **state)
+{
+    struct bench *b = *state;
+    struct walk_block block;
+    walk_open(&b->walk, 0);
+    for (uint32_t i = 0; i < 17; i++)
+        assert_int_equal(next(b, &block), WALK_BLOCK);
+    b->world.memory_max = b->world.memory_bytes;
+    assert_int_equal(next(b, &block), WALK_NO_ROOM);
+    assert_int_equal(next(b, &block), WALK_NO_ROOM);
+    b->world.memory_max = 64u << 20;
+    for (uint32_t i = 17; i < BLOCKS; i++) {
+        assert_int_equal(next(b, &block), WALK_BLOCK);
+        assert_int_equal(block.head.offset, b->offsets[i]);
+        assert_true(block.whole);
+    }
+    assert_int_equal(next(b, &block), WALK_END);
+}
+
+int main(void)
+{
+#define WALK_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+    const struct CMUnitTest tests[] = {
+        WALK_TEST(all_blocks), WALK_TEST(others),  WALK_TEST(paced),
+        WALK_TEST(failures),   WALK_TEST(no_room),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

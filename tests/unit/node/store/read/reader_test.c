@@ -1,0 +1,397 @@
+/* read_test.c: many reads at once, through the store's door, over a disk in memory: neighbours come
+ * with one read of the disk, and one damaged block among them costs its own records only. (The
+ * linker puts __wrap_index_scan before the index.) */
+#include "tests/lib/node/store_rig.h"
+#include "tests/lib/unit.h"
+
+#include "node/store/format/block.h"
+#include "node/store/index/index.h"
+
+#include <errno.h>
+
+enum { READS = 240, LENGTH = 300, BLOCKS_MAX = 64 };
+
+static const uint64_t T0 = 1700000000000ull << KHO_COUNTER_TIME_BITS;
+
+static uint32_t scans; /* of the index */
+
+typedef bool (*scan_each)(void *arg, uint32_t collection, uint32_t partition,
+                          struct index_entry *entry);
+void __real_index_scan(struct index *index, uint32_t collection, uint32_t partition, scan_each each,
+                       void *arg);
+void __wrap_index_scan(struct index *index, uint32_t collection, uint32_t partition, scan_each each,
+                       void *arg);
+void __wrap_index_scan(struct index *index, uint32_t collection, uint32_t partition, scan_each each,
+                       void *arg)
+{
+    scans++;
+    __real_index_scan(index, collection, partition, each, arg);
+}
+
+struct scene {
+    struct rig rig;
+    struct rig_key keys[READS];
+    struct store_read reads[READS];
+    uint64_t blocks[BLOCKS_MAX]; /* offsets in segment 1 */
+    uint32_t block_count;
+};
+
+/* Where blocks lie in the segment. */
+static void blocks_find(struct scene *s)
+{
+    const struct memory_file *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
+    s->block_count = 0;
+    for (uint64_t at = 0; at + BLOCK_HEAD <= file->used; at += BLOCK_ALIGN)
+        if (kho_load32(file->data + at) == BLOCK_MAGIC) {
+            assert_true(s->block_count < BLOCKS_MAX);
+            s->blocks[s->block_count++] = at;
+        }
+}
+
+/* A store with READS small records in one commit, which nothing of is cached. */
+static int setup(void **state)
+{
+    struct scene *s = calloc(1, sizeof *s);
+    assert_non_null(s);
+    rig_init(&s->rig);
+    rig_ready(&s->rig);
+    for (uint32_t i = 0; i < READS; i++) {
+        s->keys[i] = rig_key(1, i);
+        assert_int_equal(rig_put(&s->rig, &s->keys[i], T0 + i, i, LENGTH, false, NULL), 0);
+    }
+    rig_run(&s->rig);
+    rig_crash(&s->rig);
+    blocks_find(s);
+    assert_true(s->block_count >= 4);
+    *state = s;
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    struct scene *s = *state;
+    rig_fini(&s->rig);
+    free(s);
+    return 0;
+}
+
+static struct store_read *read_prepare(struct scene *s, uint32_t i)
+{
+    s->reads[i] = (struct store_read){.collection = 1,
+                                      .partition = s->keys[i].partition,
+                                      .hash = s->keys[i].hash,
+                                      .key = s->keys[i].key,
+                                      .key_len = s->keys[i].key_len};
+    return &s->reads[i];
+}
+
+static uint64_t stat_of(struct scene *s, enum wire_stat stat)
+{
+    uint64_t stats[STAT_COUNT] = {0};
+    store_stats(s->rig.store, stats);
+    return stats[stat];
+}
+
+/* Begins all reads in an order that isn't that of the disk, and runs until all have ended. */
+static void read_all(struct scene *s)
+{
+    struct store_done done;
+    uint32_t ended = 0;
+    for (uint32_t i = 0; i < READS; i++)
+        ended += store_read(s->rig.store, read_prepare(s, i * 77 % READS), s->rig.now);
+    rig_run(&s->rig);
+    while (store_next_done(s->rig.store, &done))
+        ended++;
+    assert_int_equal(ended, READS);
+    assert_int_equal(store_reads_pending(s->rig.store), 0);
+}
+
+static void end_all(struct scene *s)
+{
+    for (uint32_t i = 0; i < READS; i++)
+        store_read_end(s->rig.store, &s->reads[i]);
+}
+
+/* The records that were read right; the others have that status and their version. */
+static uint32_t count_right(struct scene *s, int status)
+{
+    uint32_t right = 0;
+    for (uint32_t i = 0; i < READS; i++) {
+        const struct store_read *read = &s->reads[i];
+        if (read->status != 0) {
+            assert_int_equal(read->status, status);
+            assert_int_equal(read->state, WIRE_VALUE_UNKNOWN);
+            assert_int_equal(read->record.version.counter, T0 + i);
+            continue;
+        }
+        assert_int_equal(read->state, WIRE_PRESENT);
+        assert_int_equal(read->record.version.counter, T0 + i);
+        assert_memory_equal(read->record.key, s->keys[i].key, s->keys[i].key_len);
+        assert_true(record_value_matches(&read->record));
+        right++;
+    }
+    return right;
+}
+
+/* Neighbouring blocks come with one read, and are in the cache then. */
+static void neighbours(void **state)
+{
+    struct scene *s = *state;
+    uint64_t before = stat_of(s, STAT_disk_reads);
+    read_all(s);
+    assert_int_equal(count_right(s, 0), READS);
+    end_all(s);
+    assert_int_equal(stat_of(s, STAT_disk_reads) - before, 1);
+    for (uint32_t i = 0; i < READS; i += STORE_GROUP) {
+        uint32_t count = (uint32_t)kho_min(STORE_GROUP, READS - i);
+        for (uint32_t k = 0; k < count; k++)
+            read_prepare(s, i + k);
+        uint32_t done = store_read_cached(s->rig.store, &s->reads[i], count);
+        assert_int_equal(done, UINT32_MAX >> (32 - count));
+    }
+    assert_int_equal(count_right(s, 0), READS);
+    end_all(s);
+    assert_int_equal(stat_of(s, STAT_disk_reads) - before, 1);
+}
+
+/* A flipped byte in the middle of what one read brought: the records of that block are damaged, all
+ * others are there. */
+static void damaged_among_neighbours(void **state)
+{
+    struct scene *s = *state;
+    struct memory_file *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
+    memory_disk_flip(file, s->blocks[2] + BLOCK_HEAD + 100, 1);
+    uint32_t lost = kho_load32(file->data + s->blocks[2] + 80);
+    read_all(s);
+    assert_int_equal(count_right(s, KHO_EDAMAGED), READS - lost);
+    end_all(s);
+    assert_int_equal(stat_of(s, STAT_damaged_blocks), 1);
+    assert_int_equal(stat_of(s, STAT_values_unknown), lost);
+}
+
+/* The index, which is large, is swept once for all damaged blocks that are found together. */
+static void damaged_together(void **state)
+{
+    struct scene *s = *state;
+    struct memory_file *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
+    uint32_t lost = 0;
+    for (uint32_t i = 1; i < s->block_count; i++) {
+        memory_disk_flip(file, s->blocks[i] + BLOCK_HEAD + 100, 1);
+        lost += kho_load32(file->data + s->blocks[i] + 80);
+    }
+    scans = 0;
+    read_all(s);
+    assert_int_equal(scans, 1);
+    assert_int_equal(count_right(s, KHO_EDAMAGED), READS - lost);
+    end_all(s);
+    assert_int_equal(stat_of(s, STAT_damaged_blocks), s->block_count - 1);
+    assert_int_equal(stat_of(s, STAT_values_unknown), lost);
+}
+
+/* Records of the blocks that have bytes in the sector. */
+static uint32_t records_in(struct scene *s, uint64_t sector)
+{
+    const struct memory_file *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
+    uint64_t alignment = s->rig.options.alignment;
+    uint32_t records = 0;
+    for (uint32_t i = 0; i < s->block_count; i++) {
+        const uint8_t *head = file->data + s->blocks[i];
+        if (s->blocks[i] < sector + alignment &&
+            s->blocks[i] + BLOCK_HEAD + kho_load32(head + 76) > sector)
+            records += kho_load32(head + 80);
+    }
+    return records;
+}
+
+/* A sector that can't be read costs the blocks that lie in it, whichever it is, and no others: what
+ * was to be read with it is read again, block by block, and at last by its exact length. */
+static void unreadable_among_neighbours(void **state)
+{
+    struct scene *s = *state;
+    uint32_t sectors = 0;
+    uint64_t alignment = s->rig.options.alignment;
+    uint64_t at = s->blocks[0] & ~(alignment - 1);
+    for (uint32_t lost; (lost = records_in(s, at)) > 0; at += alignment, sectors++) {
+        s->rig.disk.bad_segment = 1;
+        s->rig.disk.bad_from = at + 100;
+        s->rig.disk.bad_to = at + 101;
+        read_all(s);
+        assert_int_equal(count_right(s, -EIO), READS - lost);
+        end_all(s);
+        s->rig.disk.bad_segment = 0;
+        assert_int_equal(teardown(state), 0);
+        assert_int_equal(setup(state), 0);
+        s = *state;
+    }
+    assert_true(sectors > 10);
+}
+
+/* Only what is at hand is done by store_read_cached(): what is absent, or cached. The rest hasn't
+ * begun. */
+static void cached_only(void **state)
+{
+    struct scene *s = *state;
+    struct store_done done;
+    assert_false(store_read(s->rig.store, read_prepare(s, 0), s->rig.now));
+    rig_run(&s->rig);
+    assert_true(store_next_done(s->rig.store, &done));
+    store_read_end(s->rig.store, &s->reads[0]);
+    read_prepare(s, 0);
+    read_prepare(s, 1);
+    s->reads[1].hash.high ^= 1;
+    s->reads[2] = *read_prepare(s, READS - 1);
+    assert_int_equal(store_read_cached(s->rig.store, s->reads, 3), 3);
+    assert_int_equal(s->reads[0].state, WIRE_PRESENT);
+    assert_int_equal(s->reads[1].state, WIRE_ABSENT);
+    assert_int_equal(s->reads[1].status, 0);
+    assert_int_equal(store_reads_pending(s->rig.store), 0);
+    store_read_end(s->rig.store, &s->reads[0]);
+    store_read_end(s->rig.store, &s->reads[1]);
+}
+
+/* Records that are written while the disk is read for their neighbours are read right. */
+static void written_meanwhile(void **state)
+{
+    struct scene *s = *state;
+    struct store_done done;
+    for (uint32_t round = 0; round < 20; round++) {
+        uint32_t ended = 0;
+        for (uint32_t i = round % 3; i < READS; i += 3) {
+            assert_int_equal(rig_put(&s->rig, &s->keys[i], T0 + (round + 1) * 1000 + i, i + round,
+                                     LENGTH / 2 + round, false, NULL),
+                             0);
+            if (i % 30 == 0)
+                store_turn_end(s->rig.store, s->rig.now);
+        }
+        for (uint32_t i = 0; i < READS; i++)
+            ended += store_read(s->rig.store, read_prepare(s, i), s->rig.now);
+        rig_run(&s->rig);
+        while (store_next_done(s->rig.store, &done))
+            ended++;
+        assert_int_equal(ended, READS);
+        for (uint32_t i = 0; i < READS; i++) {
+            assert_int_equal(s->reads[i].status, 0);
+            assert_true(record_value_matches(&s->reads[i].record));
+        }
+        end_all(s);
+    }
+}
+
+static void sweeps_end(struct scene *s, bool others)
+{
+    struct shard_world *world = &s->rig.world;
+    struct store_done done;
+    uint32_t right = 0;
+    uint64_t max = world->memory_max;
+    world->memory_max = world->memory_bytes;
+    for (uint32_t i = 0; i < READS; i++) {
+        struct store_read *read = read_prepare(s, i);
+        read->sweep = !others || i % 2 == 0;
+        read->status = 1;
+        assert_false(store_read(s->rig.store, read, s->rig.now));
+    }
+    rig_run(&s->rig);
+    while (store_next_done(s->rig.store, &done))
+        right += done.read->status == 0;
+    assert_in_range(right, 1, READS - 1);
+    for (uint32_t i = 0; i < READS; i += 2)
+        assert_true(s->reads[i].status == 0 || s->reads[i].status == -ENOMEM);
+    for (uint32_t i = 0; i < READS; i++)
+        if (s->reads[i].status != 1)
+            store_read_end(s->rig.store, &s->reads[i]);
+    world->memory_max = max;
+    rig_pass(&s->rig, 2000);
+    while (store_next_done(s->rig.store, &done))
+        store_read_end(s->rig.store, done.read);
+    assert_int_equal(store_reads_pending(s->rig.store), 0);
+}
+
+/* Without memory some reads hold what is reserved until they are given back. Those of a listing may
+ * hold it for each other: they end without their records; also beside others, which wait. */
+static void sweeps_never_wait(void **state)
+{
+    struct scene *s = *state;
+    for (uint32_t others = 0; others < 2; others++) {
+        sweeps_end(s, others == 1);
+        rig_kill(&s->rig); /* out of the cache */
+    }
+}
+
+/* Others wait, as long as no memory comes back: what is reserved may be held for much longer. */
+static void memory_comes_back(void **state)
+{
+    struct scene *s = *state;
+    struct shard_world *world = &s->rig.world;
+    struct store_done done;
+    uint64_t max = world->memory_max;
+    const size_t much = 4u << 20;
+    void *taken = world_allocate(world, much, 0);
+    assert_non_null(taken);
+    world->memory_max = world->memory_bytes;
+    for (uint32_t i = 0; i < READS; i++)
+        assert_false(store_read(s->rig.store, read_prepare(s, i), s->rig.now));
+    rig_run(&s->rig);
+    uint32_t ended = 0;
+    while (store_next_done(s->rig.store, &done))
+        ended++;
+    assert_in_range(ended, 1, READS - 1);
+    world_release(world, taken, much);
+    rig_pass(&s->rig, 2000);
+    while (store_next_done(s->rig.store, &done))
+        ended++;
+    assert_int_equal(ended, READS);
+    assert_int_equal(count_right(s, 0), READS);
+    end_all(s);
+    world->memory_max = max;
+}
+
+/* Where the heap has no memory for large values, they are read one by one into what is reserved for
+ * that. Who takes one slowly holds up the other large ones, but no small read behind them. */
+static void behind_a_large_one(void **state)
+{
+    enum { LARGE_LENGTH = 2 << 20, LEFT = 3 << 19 };
+    struct scene *s = *state;
+    struct shard_world *world = &s->rig.world;
+    struct store_read large[2];
+    struct store_done done;
+    for (uint32_t i = 0; i < 2; i++) {
+        struct rig_key *key = &s->keys[i];
+        *key = rig_key(1, READS + i);
+        assert_int_equal(rig_put(&s->rig, key, T0 + i, i, LARGE_LENGTH, false, NULL), 0);
+        rig_run(&s->rig);
+    }
+    world->memory_max = world->memory_bytes + LEFT;
+    for (uint32_t i = 0; i < 2; i++) {
+        large[i] = *read_prepare(s, i);
+        assert_false(store_read(s->rig.store, &large[i], s->rig.now));
+        rig_run(&s->rig);
+        assert_int_equal(store_next_done(s->rig.store, &done), i == 0);
+    }
+    assert_false(store_read(s->rig.store, read_prepare(s, READS - 1), s->rig.now));
+    rig_run(&s->rig);
+    assert_true(store_next_done(s->rig.store, &done));
+    assert_ptr_equal(done.read, &s->reads[READS - 1]);
+    assert_int_equal(done.read->status, 0);
+    store_read_end(s->rig.store, done.read);
+    assert_false(store_next_done(s->rig.store, &done));
+    store_read_end(s->rig.store, &large[0]);
+    rig_run(&s->rig);
+    assert_true(store_next_done(s->rig.store, &done));
+    assert_ptr_equal(done.read, &large[1]);
+    assert_int_equal(done.read->status, 0);
+    assert_int_equal(done.read->record.raw_len, LARGE_LENGTH);
+    store_read_end(s->rig.store, &large[1]);
+}
+
+int main(void)
+{
+#define READ_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+    const struct CMUnitTest tests[] = {
+        READ_TEST(neighbours),         READ_TEST(damaged_among_neighbours),
+        READ_TEST(damaged_together),   READ_TEST(unreadable_among_neighbours),
+        READ_TEST(cached_only),        READ_TEST(written_meanwhile),
+        READ_TEST(behind_a_large_one), READ_TEST(sweeps_never_wait),
+        READ_TEST(memory_comes_back),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,254 @@
+/* ahead_test.c: reads ahead of recovery: whatever order they end in, fail, or end behind another
+ * file's begin, the bytes given are the file's, and what can't be read is a hole, no larger than
+ * the alignment. */
+#include "node/store/recovery/readahead.h"
+#include "tests/lib/unit.h"
+
+enum { ALIGNMENT = 4096, RING = AHEAD_PIECES * AHEAD_READ, SIZE = RING + 3 * AHEAD_READ };
+enum { FILES = 2, HELD_MAX = 32 };
+
+struct bench {
+    struct shard_world world;
+    struct depot depot;
+    struct ahead ahead;
+    struct kho_random random;
+    uint8_t *files[FILES];
+    uint64_t bad[8]; /* offsets of file 0 that can't be read */
+    uint32_t bad_count;
+    struct op *held[HELD_MAX]; /* reads under way, as they were pushed */
+    uint32_t held_count;
+    uint32_t reads, failed;
+};
+
+static int setup(void **state)
+{
+    struct bench *b = calloc(1, sizeof *b);
+    assert_non_null(b);
+    world_init(&b->world, 64u << 20, 1);
+    kho_random_init(&b->random, 5);
+    for (int f = 0; f < FILES; f++) {
+        b->files[f] = malloc(SIZE);
+        assert_non_null(b->files[f]);
+        for (size_t i = 0; i < SIZE; i += 8) {
+            uint64_t draw = kho_random_next(&b->random);
+            memcpy(b->files[f] + i, &draw, 8);
+        }
+    }
+    b->depot.world = &b->world;
+    b->depot.options.alignment = ALIGNMENT;
+    ahead_init(&b->ahead, &b->depot);
+    *state = b;
+    return 0;
+}
+
+static void collect(struct bench *b)
+{
+    struct queue *link;
+    while ((link = queue_pop(&b->world.outbox)) != NULL) {
+        assert_true(b->held_count < HELD_MAX);
+        b->held[b->held_count++] = KHO_CONTAINER_OF(link, struct op, link);
+    }
+}
+
+/* Ends one of the reads under way. */
+static void end(struct bench *b, uint32_t which)
+{
+    struct op *op = b->held[which];
+    memmove(b->held + which, b->held + which + 1, (--b->held_count - which) * sizeof(struct op *));
+    assert_int_equal(op->kind, OP_READ);
+    assert_int_equal(op->offset % ALIGNMENT, 0);
+    assert_true(op->len > 0 && op->offset + op->len <= SIZE);
+    memcpy(op->data, b->files[op->file] + op->offset, op->len);
+    op->result = (int32_t)op->len;
+    for (uint32_t i = 0; op->file == 0 && i < b->bad_count; i++)
+        if (b->bad[i] >= op->offset && b->bad[i] < op->offset + op->len)
+            op->result = -EIO;
+    b->reads++;
+    b->failed += op->result < 0;
+    b->depot.ops--;
+    ahead_completed(&b->ahead, op);
+    collect(b);
+}
+
+static void end_all(struct bench *b)
+{
+    collect(b);
+    while (b->held_count > 0)
+        end(b, 0);
+    assert_true(ahead_idle(&b->ahead));
+}
+
+static int teardown(void **state)
+{
+    struct bench *b = *state;
+    end_all(b);
+    assert_int_equal(b->depot.ops, 0);
+    ahead_fini(&b->ahead);
+    assert_int_equal(b->world.memory_bytes, 0);
+    for (int f = 0; f < FILES; f++)
+        free(b->files[f]);
+    free(b);
+    return 0;
+}
+
+/* The bytes, with the reads under way ended in an order drawn until they are there. */
+static const uint8_t *need(struct bench *b, uint64_t offset, size_t length)
+{
+    const uint8_t *bytes = NULL;
+    for (;;) {
+        int there = ahead_need(&b->ahead, offset, length, &bytes);
+        collect(b);
+        assert_true(there >= 0);
+        if (there == 1)
+            return bytes;
+        assert_true(b->held_count > 0);
+        end(b, (uint32_t)(kho_random_next(&b->random) % b->held_count));
+    }
+}
+
+/* Lengths of all kinds from the file's begin to its end, reads that end in any order: the bytes are
+ * the file's, and every byte is read once. */
+static void any_order(void **state)
+{
+    static const size_t lengths[] = {64, 4096, 70000, 1 << 20, 3 << 20, RING - ALIGNMENT};
+    struct bench *b = *state;
+    uint32_t asked = 0;
+    for (uint32_t round = 0; round < 12; round++) {
+        ahead_open(&b->ahead, (int32_t)(round % FILES), 0, SIZE);
+        uint64_t before = b->ahead.bytes_read;
+        for (uint64_t at = 0; at < SIZE; asked++) {
+            size_t length = lengths[kho_random_next(&b->random) % KHO_COUNT_OF(lengths)];
+            length = (size_t)kho_min(length, SIZE - at);
+            assert_memory_equal(need(b, at, length), b->files[round % FILES] + at, length);
+            at += kho_round_up(length, ALIGNMENT);
+        }
+        end_all(b);
+        assert_int_equal(b->ahead.bytes_read - before, SIZE);
+    }
+    print_message("%u asked, %u reads\n", asked, b->reads);
+    assert_true(asked > 50);
+}
+
+/* A unit across the end of the ring is put together, and asked for again, in part or whole, it is
+ * the same; what comes behind it, too. */
+static void across_the_end(void **state)
+{
+    struct bench *b = *state;
+    uint64_t at = RING - 2 * ALIGNMENT;
+    ahead_open(&b->ahead, 0, 0, SIZE);
+    need(b, 0, 64);
+    for (int pass = 0; pass < 2; pass++) {
+        assert_memory_equal(need(b, at, 4 * ALIGNMENT), b->files[0] + at, 4 * ALIGNMENT);
+        assert_memory_equal(need(b, at, ALIGNMENT), b->files[0] + at, ALIGNMENT);
+    }
+    at = RING + 2 * ALIGNMENT;
+    assert_memory_equal(need(b, at, 64), b->files[0] + at, 64);
+}
+
+/* Without memory for what is put together, or for the ring, it says so; later it goes on. */
+static void no_memory(void **state)
+{
+    struct bench *b = *state;
+    const uint8_t *bytes;
+    uint64_t at = RING - ALIGNMENT;
+    ahead_open(&b->ahead, 0, 0, SIZE);
+    b->world.memory_max = ALIGNMENT;
+    assert_int_equal(ahead_need(&b->ahead, 0, 64, &bytes), -ENOMEM);
+    assert_true(queue_empty(&b->world.outbox));
+    b->world.memory_max = 64u << 20;
+    need(b, at, 64);
+    b->world.memory_max = b->world.memory_bytes;
+    assert_int_equal(ahead_need(&b->ahead, at, 3 * ALIGNMENT, &bytes), -ENOMEM);
+    b->world.memory_max = 64u << 20;
+    assert_memory_equal(need(b, at, 3 * ALIGNMENT), b->files[0] + at, 3 * ALIGNMENT);
+}
+
+/* What is read of a file when another one begins isn't taken for that one's, whether it ends well,
+ * fails or is one of several, before or after the new file's own. */
+static void another_file(void **state)
+{
+    struct bench *b = *state;
+    const uint8_t *bytes;
+    for (uint32_t round = 0; round < 40; round++) {
+        uint64_t at = round % 3 * AHEAD_READ;
+        b->bad_count = round % 2;
+        b->bad[0] = round % 5 * AHEAD_READ + 17;
+        ahead_open(&b->ahead, 0, 0, SIZE);
+        assert_true(ahead_need(&b->ahead, 0, 64, &bytes) >= 0);
+        collect(b);
+        for (uint32_t i = 0; i < round % 7; i++)
+            end(b, (uint32_t)(kho_random_next(&b->random) % b->held_count));
+        ahead_open(&b->ahead, 1, 0, SIZE);
+        assert_memory_equal(need(b, at, 64), b->files[1] + at, 64);
+        assert_memory_equal(need(b, at + 5 * AHEAD_READ, AHEAD_READ),
+                            b->files[1] + at + 5 * AHEAD_READ, AHEAD_READ);
+        end_all(b);
+    }
+    assert_true(b->failed > 0);
+}
+
+/* A reader that passes over much: the reads under way of what it left behind end unused. */
+static void left_behind(void **state)
+{
+    struct bench *b = *state;
+    const uint8_t *bytes;
+    ahead_open(&b->ahead, 0, 0, SIZE);
+    assert_int_equal(ahead_need(&b->ahead, 0, 64, &bytes), 0);
+    assert_int_equal(ahead_need(&b->ahead, RING + AHEAD_READ, 64, &bytes), 0);
+    collect(b);
+    assert_memory_equal(need(b, RING + AHEAD_READ, 64), b->files[0] + RING + AHEAD_READ, 64);
+}
+
+/* Bad sectors: each hides its alignment's worth of bytes and no more, in whichever piece, at its
+ * begin, its end, or one beside the other. */
+static void holes(void **state)
+{
+    struct bench *b = *state;
+    const uint64_t bad[] = {0,          5 * ALIGNMENT + 100, 6 * ALIGNMENT, AHEAD_READ - 1,
+                            AHEAD_READ, 3 * AHEAD_READ + 77, RING + 9,      SIZE - 1};
+    memcpy(b->bad, bad, sizeof bad);
+    b->bad_count = KHO_COUNT_OF(bad);
+    ahead_open(&b->ahead, 0, 0, SIZE);
+    uint32_t found = 0;
+    for (uint64_t at = 0; at < SIZE; at += ALIGNMENT) {
+        const uint8_t *bytes = need(b, at, ALIGNMENT);
+        bool hole = false;
+        for (uint32_t i = 0; i < b->bad_count; i++)
+            hole |= b->bad[i] / ALIGNMENT == at / ALIGNMENT;
+        found += hole;
+        for (uint32_t i = 0; hole && i < ALIGNMENT; i++)
+            assert_int_equal(bytes[i], AHEAD_HOLE);
+        if (!hole)
+            assert_memory_equal(bytes, b->files[0] + at, ALIGNMENT);
+    }
+    assert_int_equal(found, KHO_COUNT_OF(bad));
+    end_all(b);
+    print_message("%u reads for %u bad sectors, %u of them failed\n", b->reads, found, b->failed);
+}
+
+/* Stretches of one piece, as a start reads them where footers are damaged: a bad sector before them
+ * isn't tried for each (seed 3008150). */
+static void stretches(void **state)
+{
+    struct bench *b = *state;
+    b->bad[0] = AHEAD_READ + 5;
+    b->bad_count = 1;
+    for (uint64_t i = 1; i <= 20; i++) {
+        uint64_t at = AHEAD_READ + 3 * i * ALIGNMENT + i;
+        ahead_open(&b->ahead, 0, at, at + ALIGNMENT);
+        assert_memory_equal(need(b, at, ALIGNMENT), b->files[0] + at, ALIGNMENT);
+    }
+    assert_int_equal(b->failed, 0);
+    assert_int_equal(b->ahead.bytes_read, 20 * 2 * ALIGNMENT);
+}
+
+int main(void)
+{
+#define AHEAD_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+    const struct CMUnitTest tests[] = {
+        AHEAD_TEST(any_order),    AHEAD_TEST(across_the_end), AHEAD_TEST(no_memory),
+        AHEAD_TEST(another_file), AHEAD_TEST(left_behind),    AHEAD_TEST(holes),
+        AHEAD_TEST(stretches),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,421 @@
+/* start_memory_test.c: a store whose N-th allocation fails: while it is made, while it reads its
+ * folder, while it takes records. It ends or refuses with a code that says so, gives all memory
+ * back, and loses nothing that it acknowledged. (The linker puts __wrap_world_allocate before the
+ * store.) */
+#include "node/store/store_internal.h"
+#include "tests/lib/node/store_fixture.h"
+
+#include <errno.h>
+
+enum { RECORDS = 16, LEN = 3000 };
+
+static uint64_t allocations, fail_at;
+static bool none; /* all fail */
+
+void *__real_world_allocate(struct shard_world *world, size_t size, size_t alignment);
+void *__wrap_world_allocate(struct shard_world *world, size_t size, size_t alignment);
+void *__wrap_world_allocate(struct shard_world *world, size_t size, size_t alignment)
+{
+    return none || ++allocations == fail_at ? NULL : __real_world_allocate(world, size, alignment);
+}
+
+static int put(struct rig *rig, uint32_t number, uint32_t len)
+{
+    struct rig_key key = rig_key(1, number);
+    return rig_put(rig, &key, T0 + 1, number + 1, len, false, NULL);
+}
+
+static int check(struct rig *rig, uint32_t number, uint32_t len)
+{
+    struct rig_key key = rig_key(1, number);
+    return rig_check(rig, &key, T0 + 1, number + 1, len);
+}
+
+/* What a start has to read: footers, and a block known to be damaged; or many keys and no footer,
+ * beside a file that isn't listed, with damage that nobody knows yet, of a commit's head, of a
+ * block's, of a body; or the same and garbage at the end. */
+enum folder { FOOTERS, BLOCKS, GARBAGE };
+enum { MANY = 400 };
+
+/* A file that no manifest names, with some bytes in it. */
+static void stray_make(struct rig *rig, const struct memory_file *like)
+{
+    struct memory_file *stray = NULL;
+    for (int i = 0; i < MEMORY_FILES && stray == NULL; i++)
+        if (!rig->disk.files[i].named && !rig->disk.files[i].stable_named)
+            stray = &rig->disk.files[i];
+    assert_non_null(stray);
+    memory_disk_remove(stray);
+    *stray = *like;
+    stray->name.id = stray->stable_name.id = 70;
+    stray->data = calloc(1, like->room);
+    stray->stable = calloc(1, like->room);
+    assert_true(stray->data != NULL && stray->stable != NULL);
+    memory_disk_fill(stray, 8192, 10, 7);
+}
+
+static void blocks_make(struct rig *rig, enum folder folder)
+{
+    uint64_t at[3] = {0};
+    rig_fini(rig);
+    rig_init(rig);
+    rig_ready(rig);
+    for (uint32_t i = 0; i < MANY; i++) {
+        if (i == 200 || i == 300)
+            at[i / 100 - 2] = rig->store->log.position;
+        assert_int_equal(put(rig, i, i == 100 ? 150000 : 300), 0);
+        if (i % 20 == 19)
+            rig_run(rig);
+    }
+    /* Three blocks in one commit. */
+    at[2] = rig->store->log.position;
+    for (uint32_t i = MANY; i < MANY + 3; i++)
+        assert_int_equal(put(rig, i, 20000), 0);
+    rig_run(rig);
+    put(rig, MANY + 3, 300);
+    rig_run(rig);
+    if (folder == BLOCKS)
+        rig_pass(rig, 60);
+    store_destroy(rig->store);
+    rig->store = NULL;
+    memory_disk_crash(&rig->disk);
+    struct memory_file *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+    memory_disk_flip(segment, at[0] + 20, 1);
+    memory_disk_flip(segment, at[1] + COMMIT_HEAD + BLOCK_HEAD + 20, 1);
+    memory_disk_flip(segment, at[2] + COMMIT_HEAD + 20, 1);
+    if (folder == GARBAGE)
+        memory_disk_flip(segment, 3u << 20, 1);
+    stray_make(rig, segment);
+}
+
+static void footers_make(struct rig *rig)
+{
+    rig_fini(rig);
+    rig_init(rig);
+    rig->options.segment_bytes = 1u << 20;
+    rig->options.footer_entries = 4;
+    rig_ready(rig);
+    for (uint32_t i = 0; i < RECORDS; i++) {
+        assert_int_equal(put(rig, i, i % 8 == 0 ? 150000 : LEN), 0);
+        rig_run(rig);
+    }
+    rig_pass(rig, 60);
+    /* A block that is known to be damaged, so that a start has a list of these. */
+    struct memory_file *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+    memory_disk_flip(segment, 4096 + 100000, 1);
+    rig_crash(rig);
+    assert_int_equal(check(rig, 0, 150000), KHO_EDAMAGED);
+    rig_run(rig);
+    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+    store_destroy(rig->store);
+    rig->store = NULL;
+    memory_disk_crash(&rig->disk);
+}
+
+/* Makes and starts the store. The phase, or the error of its making. */
+static int start(struct rig *rig, uint64_t n)
+{
+    struct file_found files[MEMORY_FILES];
+    size_t count = memory_disk_list(&rig->disk, files, MEMORY_FILES);
+    world_init(&rig->world, rig->options.memory_max, rig->options.seed);
+    allocations = 0;
+    fail_at = n;
+    int error = store_create(&rig->options, &rig->world, &rig->store);
+    if (error != 0) {
+        assert_int_equal(rig->world.memory_bytes, 0);
+        rig->store = NULL;
+        return error;
+    }
+    store_start(rig->store, files, count, rig->now);
+    rig_run(rig);
+    return (int)store_phase(rig->store);
+}
+
+static void end(struct rig *rig)
+{
+    fail_at = 0;
+    store_destroy(rig->store);
+    rig->store = NULL;
+    assert_int_equal(rig->world.memory_bytes, 0);
+    memory_disk_crash(&rig->disk);
+}
+
+/* How many of the records that were written are there once a repair has closed the episodes. */
+static uint32_t repaired(struct rig *rig, enum folder folder)
+{
+    uint32_t there = 0;
+    rig_map_build(rig, 2, 0, 1);
+    assert_int_equal(rig_map_set(rig), 0);
+    assert_int_equal(rig_close_episodes(rig), 0);
+    for (uint32_t i = 0; folder == FOOTERS && i < RECORDS; i++)
+        there += check(rig, i, i % 8 == 0 ? 150000 : LEN) == 0;
+    for (uint32_t i = 0; folder != FOOTERS && i < MANY + 3; i++)
+        there += check(rig, i, i >= MANY ? 20000 : i == 100 ? 150000 : 300) == 0;
+    return there;
+}
+
+static void starts(struct rig *rig, enum folder folder)
+{
+    uint32_t tried = 0, not_made = 0, ended = 0;
+    if (folder == FOOTERS)
+        footers_make(rig);
+    else
+        blocks_make(rig, folder);
+    for (uint64_t n = 1;; n++) {
+        rig->last_event[0] = 0;
+        int phase = start(rig, n);
+        if (phase < 0) {
+            assert_int_equal(phase, -ENOMEM);
+            not_made++;
+        } else if (phase == STORE_FAILED) {
+            ended++;
+            if (strstr(rig->last_event, "memory") == NULL)
+                fail_msg("allocation %u: '%s'", (uint32_t)n, rig->last_event);
+        } else {
+            /* Where only the manifest's bytes found none, it is written a little later. */
+            if (phase == STORE_STARTING)
+                rig_pass(rig, 2000);
+            assert_int_equal(store_phase(rig->store), STORE_READY);
+        }
+        bool fired = allocations >= n;
+        end(rig);
+        tried++;
+        if (!fired)
+            break;
+    }
+    /* None of them did any harm: the damage is what it was. */
+    assert_int_equal(start(rig, 0), STORE_READY);
+    assert_in_range(store_episodes(rig->store, NULL, 0), 1, 2);
+    assert_int_equal(store_suspect(rig->store), folder == GARBAGE);
+    uint32_t all = folder == FOOTERS ? RECORDS : MANY + 3, there = repaired(rig, folder);
+    assert_in_range(there, folder == FOOTERS ? all - 2 : all - 42, all - 1);
+    print_message("%u starts tried: %u stores not made, %u starts ended\n", tried, not_made, ended);
+    assert_true(not_made > 10 && ended > 5);
+}
+
+static void starts_from_footers(void **state)
+{
+    starts(*state, FOOTERS);
+}
+
+static void starts_from_blocks(void **state)
+{
+    starts(*state, BLOCKS);
+}
+
+static void starts_from_garbage(void **state)
+{
+    starts(*state, GARBAGE);
+}
+
+/* Starts with less and less memory, from what the shard ran with down to next to nothing, end with
+ * a sentence or serve all there is. */
+static void ever_less_memory(void **state)
+{
+    struct rig *rig = *state;
+    uint32_t tried = 0, ended = 0, served = 0;
+    size_t most = rig->options.memory_max;
+    footers_make(rig);
+    for (size_t memory = most; memory > 1u << 20; memory -= memory / 8) {
+        rig->options.memory_max = memory;
+        rig->last_event[0] = 0;
+        int phase = start(rig, 0);
+        tried++;
+        if (phase == STORE_READY) {
+            served++;
+            assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+        } else {
+            ended++;
+            assert_true(phase == -ENOMEM || strstr(rig->last_event, "memory") != NULL);
+        }
+        if (phase >= 0)
+            end(rig);
+    }
+    rig->options.memory_max = most;
+    assert_int_equal(start(rig, 0), STORE_READY);
+    assert_in_range(repaired(rig, FOOTERS), RECORDS - 2, RECORDS - 1);
+    print_message("%u sizes of memory tried: %u served\n", tried, served);
+    assert_true(ended > 3 && served > 3);
+}
+
+/* Writes an older key anew, however long it takes to make room for that. */
+static int rewrite(struct rig *rig, uint32_t number, uint64_t version, uint32_t len)
+{
+    struct rig_key key = rig_key(1, number);
+    int status = -EAGAIN;
+    for (uint32_t i = 0; i < 20 && status == -EAGAIN; i++) {
+        status = rig_put(rig, &key, T0 + version, number + version, len, false, NULL);
+        rig_pass(rig, 10);
+    }
+    return status;
+}
+
+/* A shard is full of keys, and started anew: with the same memory it goes on, and with less it ends
+ * with a sentence or takes updates, more than a segment of them, and a map. */
+static void full_of_keys(void **state)
+{
+    enum { STEP = 256 << 10, UPDATES = 30, UPDATE_LEN = 100000 };
+    struct rig *rig = *state;
+    uint32_t keys = 0, served = 0, ended = 0;
+    uint64_t epoch = 1;
+    int status = 0;
+    rig->options.commits_max = 1;
+    rig->options.segment_bytes = 2u << 20;
+    rig->options.memory_max = 40u << 20;
+    rig_ready(rig);
+    while (status == 0 || status == -EAGAIN) {
+        struct rig_key key = rig_key(1, keys);
+        status = rig_put(rig, &key, T0, keys, 10, false, NULL);
+        keys += status == 0;
+        if (status == -EAGAIN || keys % 1000 == 0)
+            rig_run(rig);
+    }
+    assert_int_equal(status, KHO_EFULL);
+    rig_run(rig);
+    rig_stop(rig);
+    end(rig);
+    for (uint64_t memory = rig->options.memory_max; ended < 4; memory -= STEP) {
+        rig->options.memory_max = memory;
+        rig->last_event[0] = 0;
+        if (start(rig, 0) != STORE_READY) {
+            assert_non_null(strstr(rig->last_event, "raise --memory"));
+            end(rig);
+            ended++;
+            continue;
+        }
+        assert_int_equal(ended, 0);
+        served++;
+        rig_map_build(rig, ++epoch, 0, 1);
+        assert_int_equal(rig_map_set(rig), 0);
+        for (uint32_t i = 0; i < UPDATES; i++)
+            assert_int_equal(rewrite(rig, i, epoch, UPDATE_LEN), 0);
+        rig_stop(rig);
+        end(rig);
+    }
+    print_message("%u keys, %u sizes of memory served\n", keys, served);
+    assert_true(served > 0);
+}
+
+/* The system has no memory for the index when commits land: what is in them waits, unacknowledged
+ * and unread, which is told once; with memory again it goes on by itself. */
+static void landing(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    assert_int_equal(put(rig, 1, LEN), 0);
+    rig_run(rig);
+    uint64_t durable = store_durable(rig->store);
+    rig->hold_commits = true;
+    for (uint32_t i = 100; i < 600; i++)
+        assert_int_equal(put(rig, i, 100), 0);
+    rig_run(rig);
+    rig->last_event[0] = 0;
+    none = true;
+    rig->hold_commits = false;
+    rig_release(rig);
+    rig_run(rig);
+    assert_int_equal(store_durable(rig->store), durable);
+    assert_non_null(strstr(rig->last_event, "no memory for the index"));
+    rig->last_event[0] = 0;
+    rig_pass(rig, 50);
+    rig_pass(rig, 500);
+    assert_int_equal(store_durable(rig->store), durable);
+    assert_int_equal(rig->last_event[0], 0);
+    none = false;
+    rig_pass(rig, 500);
+    assert_true(store_durable(rig->store) > durable);
+    for (uint32_t i = 100; i < 600; i++)
+        assert_int_equal(check(rig, i, 100), 0);
+}
+
+/* The same, and the shard is stopped meanwhile, with other commits behind: none is acknowledged,
+ * all are on the disk, and the next start finds them. With memory at the last moment they land. */
+static void landing_at_the_stop(void **state)
+{
+    struct rig *rig = *state;
+    for (uint32_t which = 0; which < 2; which++) {
+        rig_fini(rig);
+        rig_init(rig);
+        rig_ready(rig);
+        rig->hold_commits = true;
+        for (uint32_t i = 100; i < 1300; i++) {
+            assert_int_equal(put(rig, i, 100), 0);
+            if (i % 400 == 0)
+                rig_run(rig);
+        }
+        rig_run(rig);
+        assert_true(rig->held_count > 1);
+        none = true;
+        rig->hold_commits = false;
+        rig_release(rig);
+        uint64_t durable = store_durable(rig->store);
+        assert_true(durable < store_sequence_taken(rig->store));
+        none = which == 0;
+        rig_stop(rig);
+        assert_int_equal(store_phase(rig->store), STORE_STOPPED);
+        assert_int_equal(store_durable(rig->store) > durable, which == 1);
+        if (which == 0)
+            assert_non_null(strstr(rig->last_event, "the next start finds them"));
+        none = false;
+        rig_crash(rig);
+        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        for (uint32_t i = 100; i < 1300; i++)
+            assert_int_equal(check(rig, i, 100), 0);
+    }
+}
+
+/* While records of all sizes come in: one is refused as having no room now or none at all, or
+ * taken; what was taken is there after a crash. */
+static void writes(void **state)
+{
+    struct rig *rig = *state;
+    uint32_t tried = 0, refused = 0;
+    for (uint64_t n = 1; n < 40; n++) {
+        uint32_t taken[24] = {0};
+        rig_fini(rig);
+        rig_init(rig);
+        rig->options.segment_bytes = 16u << 20;
+        rig_ready(rig);
+        allocations = 0;
+        fail_at = n;
+        for (uint32_t i = 0; i < 24; i++) {
+            uint32_t len = i % 12 == 0 ? 2200000 : i * 100;
+            int status = put(rig, i, len);
+            if (status == 0)
+                taken[i] = 1;
+            else
+                refused++;
+            assert_true(status == 0 || status == -EAGAIN || status == KHO_EFULL ||
+                        status == KHO_ENOSPACE);
+            if (i % 3 == 0)
+                rig_run(rig);
+        }
+        rig_run(rig);
+        bool fired = allocations >= n;
+        fail_at = 0;
+        rig_crash(rig);
+        for (uint32_t i = 0; i < 24; i++)
+            if (taken[i] != 0)
+                assert_int_equal(check(rig, i, i % 12 == 0 ? 2200000 : i * 100), 0);
+        tried++;
+        if (!fired)
+            break;
+    }
+    print_message("%u runs tried, %u records refused\n", tried, refused);
+    assert_true(tried > 5 && refused > 0);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(starts_from_footers, setup, teardown),
+        cmocka_unit_test_setup_teardown(starts_from_blocks, setup, teardown),
+        cmocka_unit_test_setup_teardown(starts_from_garbage, setup, teardown),
+        cmocka_unit_test_setup_teardown(ever_less_memory, setup, teardown),
+        cmocka_unit_test_setup_teardown(full_of_keys, setup, teardown),
+        cmocka_unit_test_setup_teardown(landing, setup, teardown),
+        cmocka_unit_test_setup_teardown(landing_at_the_stop, setup, teardown),
+        cmocka_unit_test_setup_teardown(writes, setup, teardown),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

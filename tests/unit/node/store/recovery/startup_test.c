@@ -1,0 +1,556 @@
+/* start_test.c: starts that meet an error: each op of a start fails once, files are another
+ * folder's, blocks say what isn't in them. A start either ends with the cause named, and the next
+ * one finds all there, or serves, and nothing acknowledged is answered as if it had never been. */
+#include "node/store/store_internal.h"
+#include "tests/lib/node/store_fixture.h"
+
+#include <errno.h>
+#include <proto/map.h>
+
+enum { RECORDS = 24, LEN = 60000 };
+
+static void put(struct rig *rig, uint32_t number, uint32_t len)
+{
+    struct rig_key key = rig_key(1, number);
+    assert_int_equal(rig_put(rig, &key, T0 + 1, number + 1, len, false, NULL), 0);
+}
+
+static int check(struct rig *rig, uint32_t number, uint32_t len)
+{
+    struct rig_key key = rig_key(1, number);
+    return rig_check(rig, &key, T0 + 1, number + 1, len);
+}
+
+/* A repair closes what a start has opened, under a higher epoch. */
+static void episodes_close(struct rig *rig)
+{
+    rig_map_build(rig, 2, 0, 1);
+    assert_int_equal(rig_map_set(rig), 0);
+    assert_int_equal(rig_close_episodes(rig), 0);
+}
+
+static void there(struct rig *rig)
+{
+    for (uint32_t i = 0; i < RECORDS; i++)
+        assert_int_equal(check(rig, i, LEN), 0);
+}
+
+/* A segment file that no manifest lists, with a copy of the first `bytes` of another. */
+static void stray_make(struct rig *rig, uint64_t id, uint64_t bytes)
+{
+    struct memory_file *from = memory_disk_file(&rig->disk, FILE_SEGMENT, 1), *to = NULL;
+    for (int i = 0; i < MEMORY_FILES && to == NULL; i++)
+        if (!rig->disk.files[i].named && !rig->disk.files[i].stable_named)
+            to = &rig->disk.files[i];
+    assert_non_null(to);
+    memory_disk_remove(to);
+    *to = *from;
+    to->name.id = to->stable_name.id = id;
+    to->data = calloc(1, from->room);
+    to->stable = calloc(1, from->room);
+    assert_true(to->data != NULL && to->stable != NULL);
+    memcpy(to->data, from->data, bytes);
+    memcpy(to->stable, from->data, bytes);
+    to->used = to->stable_used = bytes;
+}
+
+/* Three segments, the last one used in part; an empty stray, one that holds something, and a file
+ * that was never renamed. */
+static void folder_make(struct rig *rig, bool with_strays)
+{
+    rig_fini(rig);
+    rig_init(rig);
+    rig->options.segment_bytes = 1u << 20;
+    rig->options.footer_entries = 4;
+    rig_ready(rig);
+    for (uint32_t i = 0; i < RECORDS; i++) {
+        put(rig, i, LEN);
+        rig_run(rig);
+    }
+    rig_pass(rig, 60);
+    if (with_strays) { /* the one that holds something counts as damage once, and is repaired */
+        stray_make(rig, 71, 8192);
+        rig_crash(rig);
+        episodes_close(rig);
+    }
+    store_destroy(rig->store);
+    rig->store = NULL;
+    memory_disk_crash(&rig->disk);
+    if (!with_strays)
+        return;
+    stray_make(rig, 70, 0);
+    stray_make(rig, 72, 0);
+    struct memory_file *temporary = memory_disk_file(&rig->disk, FILE_SEGMENT, 72);
+    temporary->name.temporary = temporary->stable_name.temporary = true;
+}
+
+/* Every op of a start fails once, in every way. */
+static void ops_fail(void **state)
+{
+    static const struct {
+        enum op_kind kind;
+        int errors[3];
+    } cases[] = {{OP_OPEN, {-EIO, -EMFILE, -ENOENT}},
+                 {OP_READ, {-EIO, -ENOMEM}},
+                 {OP_CLOSE_FILE, {-EIO}},
+                 {OP_SYNC, {-EIO, -ENOSPC}},
+                 {OP_SYNC_FOLDER, {-EIO}},
+                 {OP_UNLINK, {-EIO, -ENOENT}}};
+    struct rig *rig = *state;
+    uint32_t tried = 0, failed = 0, served = 0;
+    for (size_t c = 0; c < KHO_COUNT_OF(cases); c++)
+        for (size_t e = 0; e < 3 && cases[c].errors[e] != 0; e++)
+            for (uint32_t n = 0;; n += 1 + n / 4) {
+                folder_make(rig, true);
+                rig->disk.fail_kind = (uint8_t)cases[c].kind;
+                rig->disk.fail_after = n;
+                rig->disk.fail_count = 1;
+                rig->disk.fail_error = cases[c].errors[e];
+                rig->last_event[0] = 0;
+                rig_start(rig);
+                bool fired = rig->disk.fail_count == 0;
+                rig->disk.fail_count = 0;
+                if (store_phase(rig->store) == STORE_FAILED) {
+                    failed++;
+                    assert_true(fired);
+                    assert_true(strstr(rig->last_event, "can't start") != NULL ||
+                                strstr(rig->last_event, "replacing the file 'manifest'") != NULL);
+                } else {
+                    served++;
+                    bool told = store_episodes(rig->store, NULL, 0) > 0;
+                    for (uint32_t i = 0; i < RECORDS; i++) {
+                        int status = check(rig, i, LEN);
+                        if (status != 0 && !(told && (status == KHO_EUNKNOWN || status == -EIO)))
+                            fail_msg("op %d, its number %u, error %d: record %u: %d", cases[c].kind,
+                                     n, cases[c].errors[e], i, status);
+                    }
+                }
+                /* Whatever it was, it was only this once: what is there is found again. */
+                rig_crash(rig);
+                assert_int_equal(store_phase(rig->store), STORE_READY);
+                if (store_episodes(rig->store, NULL, 0) == 0)
+                    there(rig);
+                tried++;
+                if (!fired)
+                    break;
+            }
+    print_message("%u starts tried: %u ended, %u served\n", tried, failed, served);
+    assert_true(failed > 10 && served > 10);
+}
+
+/* Strays: the empty one goes, the one that holds something stays and is named, and one that can't
+ * be read, or is shorter than a head, isn't taken for empty. */
+static void strays(void **state)
+{
+    struct rig *rig = *state;
+    folder_make(rig, true);
+    memory_disk_file(&rig->disk, FILE_SEGMENT, 70)->size = 100;
+    stray_make(rig, 73, 0);
+    rig->disk.bad_segment = 73;
+    rig->disk.bad_to = UINT64_MAX;
+    rig_start(rig);
+    assert_int_equal(store_phase(rig->store), STORE_READY);
+    assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 70));
+    assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 71));
+    assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 73));
+    assert_int_equal(check(rig, 0, LEN), KHO_EUNKNOWN); /* the unreadable one may hold records */
+    rig_map_build(rig, 3, 0, 1);
+    assert_int_equal(rig_map_set(rig), 0);
+    assert_int_equal(rig_close_episodes(rig), 0);
+    rig->disk.bad_segment = 0;
+    rig_crash(rig);
+    assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 73));
+    assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 71));
+    there(rig);
+}
+
+static void fails_with(struct rig *rig, const char *what)
+{
+    rig->last_event[0] = 0;
+    rig_start(rig);
+    assert_int_equal(store_phase(rig->store), STORE_FAILED);
+    if (strstr(rig->last_event, what) == NULL)
+        fail_msg("'%s' doesn't say '%s'", rig->last_event, what);
+    store_destroy(rig->store);
+    rig->store = NULL;
+    memset(rig->disk.handles, 0, sizeof rig->disk.handles);
+}
+
+/* Files of another shard, folder or cluster, and files of impossible size, end the start. */
+static void others_files(void **state)
+{
+    struct rig *rig = *state;
+    folder_make(rig, false);
+    rig->options.shard_count = 2;
+    fails_with(rig, "of another shard");
+    rig->options.shard = 1;
+    fails_with(rig, "of another shard");
+    rig->options.shard = 0;
+    rig->options.shard_count = 1;
+    rig->options.incarnation.bytes[1] ^= 1;
+    fails_with(rig, "of another data folder");
+    rig->options.incarnation.bytes[1] ^= 1;
+
+    struct memory_file *manifest = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
+    uint64_t size = manifest->size;
+    manifest->size = MANIFEST_LENGTH_MAX + (1u << 20);
+    fails_with(rig, "'manifest' is damaged");
+    manifest->size = 0;
+    fails_with(rig, "'manifest' is damaged");
+    manifest->size = size;
+
+    struct memory_file *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
+    size = map->size;
+    map->size = 40;
+    fails_with(rig, "'map' is damaged");
+    map->size = size;
+    uint8_t other[2][24];
+    memcpy(other[0], map->data + 8, 24);
+    map->data[8] ^= 1; /* the cluster */
+    struct kho_id hash = map_hash(map->data, kho_load32(map->data + 76));
+    memcpy(map->data + 32, hash.bytes, 16);
+    fails_with(rig, "'map' is of another cluster");
+    memcpy(map->data + 8, other[0], 24);
+    hash = map_hash(map->data, kho_load32(map->data + 76));
+    memcpy(map->data + 32, hash.bytes, 16);
+
+    rig_start(rig);
+    assert_int_equal(store_phase(rig->store), STORE_READY);
+    there(rig);
+}
+
+/* The map's bytes for twice as many partitions, of the same cluster. */
+static size_t larger_map(const struct rig *rig, uint8_t *to, size_t room)
+{
+    struct map_node node = {.name = "a",
+                            .incarnation = rig->options.incarnation,
+                            .address = "localhost",
+                            .port = 4100,
+                            .shards = 1,
+                            .weight = 1,
+                            .state = MAP_NODE_UP,
+                            .since = 1};
+    struct map_collection collection = {
+        .name = "one", .id = 1, .replicas = 1, .separator = KHO_NO_SEPARATOR, .since = 1};
+    uint16_t table[2 * RIG_PARTITIONS] = {0};
+    uint32_t since[2 * RIG_PARTITIONS];
+    for (int i = 0; i < 2 * RIG_PARTITIONS; i++)
+        since[i] = 1;
+    struct map_parts parts = {.cluster = {{9, 9, 9, 9}},
+                              .epoch = 1,
+                              .seed = RIG_SEED,
+                              .partitions = 2 * RIG_PARTITIONS,
+                              .replicas = 1,
+                              .write_quorum = 1,
+                              .read_quorum = 1,
+                              .width = 1,
+                              .node_count = 1,
+                              .collection_count = 1,
+                              .nodes = &node,
+                              .collections = &collection,
+                              .table = table,
+                              .since = since};
+    assert_true(map_size(&parts) <= room);
+    map_encode(&parts, to);
+    return map_size(&parts);
+}
+
+/* A map of the cluster that is of another making than the manifest (P is fixed) ends the start. */
+static void another_maps_partitions(void **state)
+{
+    struct rig *rig = *state;
+    uint8_t bytes[4096] = {0}, before[4096];
+    folder_make(rig, false);
+    struct memory_file *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
+    assert_true(map->size <= sizeof before && map->used <= sizeof before);
+    larger_map(rig, bytes, map->room);
+    memcpy(before, map->data, map->used);
+    memcpy(map->data, bytes, kho_min(map->room, sizeof bytes));
+    fails_with(rig, "'map' is of another cluster");
+    memcpy(map->data, before, map->used);
+    rig_start(rig);
+    assert_int_equal(store_phase(rig->store), STORE_READY);
+    there(rig);
+}
+
+/* Who took records under an epoch never serves under a lower one (R5): an older map in the place of
+ * its own ends the start, whether the records are read in a commit or in a footer. */
+static void an_older_map(void **state)
+{
+    struct rig *rig = *state;
+    uint8_t older[4096];
+    for (int footers = 0; footers < 2; footers++) {
+        folder_make(rig, false);
+        struct memory_file *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
+        size_t older_used = map->used;
+        assert_true(older_used <= sizeof older);
+        memcpy(older, map->data, older_used);
+        rig_start(rig);
+        rig_map_build(rig, 2, 0, 1);
+        assert_int_equal(rig_map_set(rig), 0);
+        for (uint32_t i = 0; i < (footers ? RECORDS : 1); i++) {
+            put(rig, RECORDS + i, LEN);
+            rig_run(rig);
+        }
+        if (footers)
+            rig_pass(rig, 60);
+        store_destroy(rig->store);
+        rig->store = NULL;
+        memory_disk_crash(&rig->disk);
+
+        uint8_t newest[4096];
+        map = memory_disk_file(&rig->disk, FILE_MAP, 0);
+        size_t newest_used = map->used;
+        assert_true(newest_used <= sizeof newest && older_used <= map->room);
+        memcpy(newest, map->data, newest_used);
+        memcpy(map->data, older, older_used);
+        fails_with(rig, "'map' is older than records of this folder");
+        memcpy(map->data, newest, newest_used);
+        rig_start(rig);
+        assert_int_equal(store_phase(rig->store), STORE_READY);
+        there(rig);
+        assert_int_equal(check(rig, RECORDS, LEN), 0);
+    }
+}
+
+/* A folder in which nothing was ever renamed is as good as empty: what was begun goes, and a first
+ * map is taken. */
+static void nothing_renamed(void **state)
+{
+    struct rig *rig = *state;
+    struct file_found found[MEMORY_FILES];
+    folder_make(rig, true);
+    struct memory_file *temporary = NULL;
+    for (int i = 0; i < MEMORY_FILES; i++)
+        if (rig->disk.files[i].named && rig->disk.files[i].name.temporary)
+            temporary = &rig->disk.files[i];
+        else
+            memory_disk_remove(&rig->disk.files[i]);
+    assert_non_null(temporary);
+    temporary->name.id = 99;
+    rig_start(rig);
+    assert_int_equal(store_phase(rig->store), STORE_READY);
+    assert_null(store_map(rig->store));
+    assert_int_equal(memory_disk_list(&rig->disk, found, MEMORY_FILES), 1);
+    assert_int_equal(found[0].name.kind, FILE_SEGMENT); /* the next one, made ahead */
+    assert_int_equal(found[0].name.id, 1);
+    assert_true(found[0].name.temporary);
+    rig_map_build(rig, 1, 0, 1);
+    assert_int_equal(rig_map_set(rig), 0);
+    put(rig, 1, LEN);
+    rig_run(rig);
+    assert_int_equal(check(rig, 1, LEN), 0);
+}
+
+/* A map that doesn't name the folder (its incarnation is another one's there) lets it start, and no
+ * record is served. */
+static void not_named(void **state)
+{
+    struct rig *rig = *state;
+    folder_make(rig, false);
+    struct memory_file *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
+    map->data[KHO_MAP_HEAD + 32 + 5] ^= 1;
+    struct kho_id hash = map_hash(map->data, kho_load32(map->data + 76));
+    memcpy(map->data + 32, hash.bytes, 16);
+    rig->last_event[0] = 0;
+    rig_start(rig);
+    assert_int_equal(store_phase(rig->store), STORE_READY);
+    assert_non_null(strstr(rig->last_event, "doesn't name this folder"));
+    struct rig_key key = rig_key(1, 3);
+    assert_true(rig_probe(rig, &key, NULL) != WIRE_ABSENT);
+}
+
+/* The file of another folder, shard, or segment in place of one of ours is a segment that is gone:
+ * an episode opens, and what was in it is unknown, never absent. */
+static void others_segments(void **state)
+{
+    struct rig *rig = *state;
+    for (int which = 0; which < 4; which++) {
+        folder_make(rig, false);
+        struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+        struct identity identity = {.cluster = {{9, 9, 9, 9}},
+                                    .incarnation = rig->options.incarnation};
+        struct segment_head head = {.segment = 1, .size = 1u << 20, .alignment = 4096};
+        if (which == 0)
+            identity.cluster.bytes[0] ^= 1;
+        else if (which == 1)
+            identity.incarnation.bytes[0] ^= 1;
+        else if (which == 2)
+            identity.shard = 1;
+        else
+            head.segment = 2;
+        segment_head_encode(&head, &identity, file->data);
+        rig_start(rig);
+        assert_int_equal(store_phase(rig->store), STORE_READY);
+        assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+        for (uint32_t i = 0; i < RECORDS; i++)
+            assert_int_equal(check(rig, i, LEN), KHO_EUNKNOWN);
+        episodes_close(rig);
+        assert_int_equal(check(rig, 0, LEN), KHO_ENOTFOUND);
+        assert_int_equal(check(rig, RECORDS - 1, LEN), 0);
+        /* The file goes, and what is written later stays. */
+        rig->options.compact_rate = rig->store->depot.options.compact_rate = 1ull << 30;
+        for (uint32_t i = 0; i < 2 * RECORDS; i++) {
+            put(rig, RECORDS + i, LEN);
+            rig_pass(rig, 100);
+        }
+        assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 1));
+        rig_crash(rig);
+        for (uint32_t i = RECORDS - 1; i < 3 * RECORDS; i++)
+            assert_int_equal(check(rig, i, LEN), 0);
+    }
+}
+
+/* The N-th write of the log fails, and all behind it: wherever that is, on the way from one segment
+ * to the next, too, the starts after it find what was acknowledged and go on. */
+static void writes_failed(void **state)
+{
+    struct rig *rig = *state;
+    bool fired = true;
+    uint32_t tried = 0;
+    for (; fired; tried++) {
+        folder_make(rig, false);
+        rig_start(rig);
+        rig->disk.fail_kind = OP_WRITE;
+        rig->disk.fail_after = tried;
+        rig->disk.fail_count = UINT32_MAX;
+        rig->disk.fail_error = -EIO;
+        for (uint32_t i = 0; i < RECORDS; i++) {
+            struct rig_key key = rig_key(1, RECORDS + i);
+            (void)rig_put(rig, &key, T0 + 1, i, LEN, false, NULL);
+            rig_pass(rig, 20);
+        }
+        fired = rig->disk.fail_count != UINT32_MAX;
+        rig->disk.fail_count = 0;
+        for (int pass = 0; pass < 3; pass++) {
+            rig_crash(rig);
+            assert_int_equal(store_phase(rig->store), STORE_READY);
+            there(rig);
+            for (uint32_t i = 0; i < RECORDS; i++) {
+                struct rig_key key = rig_key(1, 2 * RECORDS + i);
+                assert_int_equal(rig_put(rig, &key, T0 + 1 + (uint64_t)pass, i, LEN, false, NULL),
+                                 0);
+                rig_run(rig);
+            }
+        }
+    }
+    assert_true(tried > RECORDS);
+}
+
+/* A damaged header of a segment hides no record, but makes the shard suspect. */
+static void damaged_head(void **state)
+{
+    struct rig *rig = *state;
+    folder_make(rig, false);
+    memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), 60, 1);
+    rig_start(rig);
+    assert_true(store_suspect(rig->store));
+    assert_non_null(strstr(rig->last_event, "the segment header is damaged"));
+    there(rig);
+}
+
+/* Commits and footers that were written to the wrong place count for nothing there: copies of a
+ * segment's units lie behind its end, or in another segment. */
+static void misplaced(void **state)
+{
+    struct rig *rig = *state;
+    for (int which = 0; which < 2; which++) {
+        folder_make(rig, false);
+        struct memory_file *first = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+        struct memory_file *last = memory_disk_file(&rig->disk, FILE_SEGMENT, 2);
+        uint64_t to = last->size - 75ull * 4096, from = which == 0 ? 4096 : to;
+        assert_true(all_zero(last->data + to, last->size - to));
+        /* Of the last segment itself, from its begin; of the first one, from the same place. */
+        const struct memory_file *source = which == 0 ? last : first;
+        assert_false(all_zero(source->data + from, 200000));
+        memcpy(last->data + to, source->data + from, 200000);
+        last->used = kho_max(last->used, to + 200000);
+        rig_start(rig);
+        assert_int_equal(store_phase(rig->store), STORE_READY);
+        /* Bytes that nobody wrote there: said so, and no record is lost or made up. */
+        assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+        for (uint32_t i = 0; i < RECORDS; i++)
+            assert_int_equal(check(rig, i, LEN), 0);
+        assert_true(check(rig, RECORDS, LEN) != 0);
+    }
+}
+
+/* Seals the last commit of one record anew after its block's body or head was changed. */
+static void reseal(struct memory_file *file, uint64_t at, const struct identity *identity,
+                   uint32_t records, bool garble)
+{
+    struct commit_head head;
+    struct block_head block;
+    struct kho_id checksum;
+    uint8_t *bytes = file->data + at;
+    assert_int_equal(commit_head_decode(bytes, identity, &head, &checksum), 0);
+    assert_int_equal(block_head_decode(bytes + COMMIT_HEAD, identity, &block), 0);
+    if (garble)
+        memset(bytes + COMMIT_HEAD + BLOCK_HEAD, 0xFF, 8);
+    block.records = records;
+    block.body_hash = hash128(bytes + COMMIT_HEAD + BLOCK_HEAD, block.stored_len);
+    block_head_encode(&block, identity, bytes + COMMIT_HEAD);
+    memset(&head.heads_hash, 0, sizeof head.heads_hash);
+    commit_hash_head(&head.heads_hash, bytes + COMMIT_HEAD);
+    commit_head_encode(&head, identity, bytes, &checksum);
+}
+
+/* A block whose hashes are right and whose content isn't: it doesn't unpack, its records break the
+ * layout, or are more or fewer than it says. It is rot, found at the start, and never served. */
+static void liars(void **state)
+{
+    struct rig *rig = *state;
+    for (int which = 0; which < 4; which++) {
+        rig_fini(rig);
+        rig_init(rig);
+        rig_ready(rig);
+        bool packed = which != 1;
+        uint32_t len = packed ? 3000 : 20000;
+        for (uint32_t i = 0; i < 3; i++) {
+            put(rig, i, len);
+            rig_run(rig);
+        }
+        store_destroy(rig->store);
+        rig->store = NULL;
+        memory_disk_crash(&rig->disk);
+        struct identity identity = {.cluster = {{9, 9, 9, 9}},
+                                    .incarnation = rig->options.incarnation};
+        struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
+        struct block_head block;
+        struct commit_head commit;
+        struct kho_id checksum;
+        uint64_t at = 4096;
+        for (int i = 0; i < 2; i++) {
+            assert_int_equal(commit_head_decode(file->data + at, &identity, &commit, &checksum), 0);
+            at += commit.length;
+        }
+        assert_int_equal(block_head_decode(file->data + at + COMMIT_HEAD, &identity, &block), 0);
+        assert_int_equal(block.codec, packed ? KHO_CODEC_LZ4 : KHO_CODEC_NONE);
+        /* 0: no LZ4; 1: no records; 2: one fewer than it says; 3 as it is, for the comparison. */
+        reseal(file, at, &identity, which == 2 ? 2 : 1, which < 2);
+        rig_start(rig);
+        assert_int_equal(store_phase(rig->store), STORE_READY);
+        assert_int_equal(store_episodes(rig->store, NULL, 0), which == 3 ? 0 : 1);
+        if (which < 3)
+            assert_int_equal(check(rig, 2, len), KHO_EUNKNOWN);
+        else
+            assert_int_equal(check(rig, 2, len), 0);
+        if (which < 3)
+            episodes_close(rig);
+        assert_int_equal(check(rig, 0, len), 0);
+        assert_int_equal(check(rig, 1, len), 0);
+        assert_int_equal(check(rig, 2, len), which < 2 ? KHO_ENOTFOUND : 0);
+    }
+}
+
+int main(void)
+{
+#define START_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+    const struct CMUnitTest tests[] = {
+        START_TEST(ops_fail),     START_TEST(strays),          START_TEST(others_files),
+        START_TEST(not_named),    START_TEST(others_segments), START_TEST(damaged_head),
+        START_TEST(misplaced),    START_TEST(liars),           START_TEST(another_maps_partitions),
+        START_TEST(an_older_map), START_TEST(nothing_renamed), START_TEST(writes_failed),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

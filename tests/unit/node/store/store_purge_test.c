@@ -1,0 +1,195 @@
+/* store_drop_test.c: tombstones end once nothing older lies below them, and stay away (R7). */
+#include "tests/lib/node/store_records.h"
+
+enum { PASS_MS = 10000, OLD = 5, DELETED = 10 };
+
+static int begin(void **state)
+{
+    struct rig *rig = malloc(sizeof *rig);
+    assert_non_null(rig);
+    rig_init(rig);
+    rig->options.segment_bytes = 1u << 20;
+    rig->options.scrub_ms = PASS_MS;
+    rig->options.compact_rate = 64u << 20;
+    rig->options.compact_dead_percent = 90;
+    rig->options.tombstone_ms = 1000;
+    rig_ready(rig);
+    *state = rig;
+    return 0;
+}
+
+static int end(void **state)
+{
+    rig_fini(*state);
+    free(*state);
+    return 0;
+}
+
+static void passes(struct rig *rig, uint32_t count)
+{
+    for (uint32_t i = 0; i < count * 100; i++)
+        rig_pass(rig, PASS_MS / 100);
+}
+
+static struct wire_tombstones_answer told(struct rig *rig, const struct rig_key *key)
+{
+    struct wire_tombstones_answer answer;
+    store_tombstones(rig->store, key->collection, key->partition, T0 + DELETED, rig->now, &answer);
+    return answer;
+}
+
+/* A record, then its tombstone. */
+static struct rig_key deleted(struct rig *rig)
+{
+    struct rig_key key = rig_key(1, 1);
+    assert_int_equal(rig_put(rig, &key, T0 + OLD, 1, 100, false, NULL), 0);
+    rig_run(rig);
+    assert_int_equal(rig_put(rig, &key, T0 + DELETED, 1, RIG_TOMBSTONE, false, NULL), 0);
+    rig_run(rig);
+    return key;
+}
+
+static void floor_raise(struct rig *rig, uint64_t epoch)
+{
+    rig->floor = T0 + DELETED;
+    rig_map_build(rig, epoch, 0, 1);
+    assert_int_equal(rig_map_set(rig), 0);
+}
+
+/* The scrub finds the record below the tombstone; the log leaves the segment that holds it,
+ * compaction rewrites that one without it, and then the tombstone is clean. */
+static void older_versions_go(void **state)
+{
+    struct rig *rig = *state;
+    struct rig_key key = deleted(rig);
+    assert_int_equal(told(rig, &key).count, 1);
+    assert_int_equal(told(rig, &key).clean, 0);
+    passes(rig, 4);
+    assert_true(told(rig, &key).clean >= T0 + DELETED);
+    assert_true(rig_stat(rig, STAT_compacted_segments) > 0);
+    /* An older record that comes late is answered by the tombstone, and changes nothing. */
+    assert_int_equal(rig_put(rig, &key, T0 + OLD + 1, 1, 100, false, NULL), 0);
+    rig_run(rig);
+    assert_true(told(rig, &key).clean >= T0 + DELETED);
+    /* Another delete of that time wasn't looked at yet. */
+    struct rig_key other = key;
+    other.hash.high ^= 1;
+    assert_int_equal(rig_put(rig, &other, T0 + DELETED - 1, 1, RIG_TOMBSTONE, false, NULL), 0);
+    rig_run(rig);
+    assert_int_equal(told(rig, &key).clean, T0 + DELETED - 2);
+}
+
+/* A tombstone is clean only when it is old enough, however long it was looked at. */
+static void young_ones_stay(void **state)
+{
+    struct rig *rig = *state;
+    rig->options.tombstone_ms = UINT64_MAX;
+    rig_stop(rig);
+    rig_kill(rig);
+    struct rig_key key = deleted(rig);
+    passes(rig, 4);
+    assert_int_equal(told(rig, &key).clean, 0);
+}
+
+/* It goes from the index and the digest, the next start doesn't bring it back, though it lies in
+ * the log; nor does a copy. */
+static void dropped_for_good(void **state)
+{
+    struct rig *rig = *state;
+    struct version version;
+    struct wire_digest_entry digest;
+    struct rig_key key = deleted(rig);
+    passes(rig, 4);
+    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now), KHO_EMALFORMED);
+    floor_raise(rig, 2);
+    assert_int_equal(rig_probe(rig, &key, &version), WIRE_TOMBSTONE);
+    for (int start = 0; start < 3; start++) {
+        if (start == 0)
+            assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now), 0);
+        rig_run(rig);
+        assert_int_equal(rig_probe(rig, &key, &version), WIRE_ABSENT);
+        assert_int_equal(rig_stat(rig, STAT_tombstones), 0);
+        assert_false(store_digest(rig->store, 1, key.partition, &digest));
+        assert_int_equal(told(rig, &key).floor, T0 + DELETED);
+        assert_int_equal(rig_put(rig, &key, T0 + DELETED, 1, RIG_TOMBSTONE, true, NULL), 0);
+        rig_run(rig);
+        assert_int_equal(rig_probe(rig, &key, &version), WIRE_ABSENT);
+        assert_int_equal(rig_put(rig, &key, T0 + OLD, 1, 100, false, NULL), KHO_ESTALE);
+        rig_crash(rig);
+    }
+    assert_int_equal(rig_put(rig, &key, T0 + DELETED + 1, 1, 100, false, NULL), 0);
+    rig_run(rig);
+    assert_int_equal(rig_check(rig, &key, T0 + DELETED + 1, 1, 100), 0);
+}
+
+/* A newer record that is on its way to the disk isn't left without its place in the index. */
+static void written_meanwhile(void **state)
+{
+    struct rig *rig = *state;
+    struct rig_key key = deleted(rig);
+    passes(rig, 4);
+    floor_raise(rig, 2);
+    rig->hold_commits = true;
+    assert_int_equal(rig_put(rig, &key, T0 + DELETED + 1, 1, 100, false, NULL), 0);
+    rig_run(rig);
+    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now), 0);
+    rig->hold_commits = false;
+    rig_release(rig);
+    rig_run(rig);
+    assert_int_equal(rig_check(rig, &key, T0 + DELETED + 1, 1, 100), 0);
+    assert_int_equal(rig_stat(rig, STAT_records), 1);
+}
+
+/* A purge is refused while the tombstone is fresh, and while the log holds an older version, even
+ * though the map's watermark allows it. A partition without tombstones waits for the age alone. */
+static void early_purge_is_refused(void **state)
+{
+    struct rig *rig = *state;
+    struct version version;
+    struct rig_key key = deleted(rig);
+    uint32_t empty = (key.partition + 1) % RIG_PARTITIONS;
+    floor_raise(rig, 2);
+    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now),
+                     KHO_ENOTPURGEABLE);
+    assert_int_equal(store_drop(rig->store, empty, T0 + DELETED, rig->now), KHO_ENOTPURGEABLE);
+    rig_pass(rig, 1001);
+    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now),
+                     KHO_ENOTPURGEABLE);
+    assert_int_equal(store_drop(rig->store, empty, T0 + DELETED, rig->now), 0);
+    assert_int_equal(rig_probe(rig, &key, &version), WIRE_TOMBSTONE);
+    assert_int_equal(told(rig, &key).floor, 0);
+    passes(rig, 4);
+    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now), 0);
+    assert_int_equal(rig_probe(rig, &key, &version), WIRE_ABSENT);
+}
+
+/* A map with a lower watermark does not let a late write bring a purged key back. */
+static void lowered_watermark_is_harmless(void **state)
+{
+    struct rig *rig = *state;
+    struct rig_key key = deleted(rig);
+    passes(rig, 4);
+    floor_raise(rig, 2);
+    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now), 0);
+    rig->floor = 0;
+    rig_map_build(rig, 3, 0, 1);
+    assert_int_equal(rig_map_set(rig), 0);
+    assert_int_equal(rig_put(rig, &key, T0 + OLD, 1, 100, false, NULL), KHO_ESTALE);
+    rig_crash(rig);
+    assert_int_equal(rig_put(rig, &key, T0 + OLD, 1, 100, false, NULL), KHO_ESTALE);
+    assert_int_equal(rig_put(rig, &key, T0 + DELETED + 1, 1, 100, false, NULL), 0);
+    rig_run(rig);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(older_versions_go, begin, end),
+        cmocka_unit_test_setup_teardown(young_ones_stay, begin, end),
+        cmocka_unit_test_setup_teardown(dropped_for_good, begin, end),
+        cmocka_unit_test_setup_teardown(written_meanwhile, begin, end),
+        cmocka_unit_test_setup_teardown(early_purge_is_refused, begin, end),
+        cmocka_unit_test_setup_teardown(lowered_watermark_is_harmless, begin, end),
+    };
+    return cmocka_run_group_tests_name("store_drop", tests, NULL, NULL);
+}
