@@ -75,8 +75,8 @@ endforeach()
 
 # Installing: headers, both libraries, pkg-config file, CMake package (kho::kho, kho::kho_static).
 set(KHO_CMAKE_DIR ${CMAKE_INSTALL_LIBDIR}/cmake/kho)
-install(FILES ${PROJECT_SOURCE_DIR}/include/kho/kho.h ${PROJECT_SOURCE_DIR}/include/kho/error.h
-  DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}/kho)
+install(DIRECTORY ${PROJECT_SOURCE_DIR}/include/kho DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}
+  FILES_MATCHING PATTERN *.h)
 install(TARGETS kho EXPORT kho-targets LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDIR})
 install(TARGETS kho_static EXPORT kho-static-targets ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR})
 install(EXPORT kho-targets NAMESPACE kho:: DESTINATION ${KHO_CMAKE_DIR})

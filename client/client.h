@@ -12,7 +12,7 @@
 #define KHO_CLIENT_CLIENT_H
 
 #include <base/base.h>
-#include <kho/kho.h>
+#include <kho/admin.h>
 #include <proto/map.h>
 
 #include "client/base/etcd_op.h"

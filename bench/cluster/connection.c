@@ -3,7 +3,7 @@
 
 #include <errno.h>
 
-#include <proto/address.h>
+#include <base/address.h>
 
 #include <string.h>
 

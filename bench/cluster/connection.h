@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <uv.h>
 
-#include <kho/kho.h>
+#include <kho/admin.h>
 
 enum { SESSION_DEADLINE_MS = 120000 };
 

@@ -16,7 +16,7 @@
 #include <uv.h>
 
 #include <base/hash.h>
-#include <kho/kho.h>
+#include <kho/admin.h>
 
 #include "bench/cluster/collections.h"
 #include "bench/cluster/connection.h"

@@ -7,7 +7,7 @@
 
 #include <errno.h>
 
-#include <proto/address.h>
+#include <base/address.h>
 
 struct plan_list {
     const char *at; /* the next item, or NULL after the last */

@@ -3,7 +3,7 @@
 #ifndef KHO_CLIENT_PLAN_H
 #define KHO_CLIENT_PLAN_H
 
-#include <kho/kho.h>
+#include <kho/admin.h>
 #include <proto/map.h>
 
 struct plan {

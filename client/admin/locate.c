@@ -10,7 +10,7 @@
  * cancelled or memory runs out. */
 #include "client/admin/locate.h"
 
-#include <proto/address.h>
+#include <base/address.h>
 
 #define LOCATE_POLL_NS (10 * CLIENT_MS_NS)
 /* A connection attempt that has been pending for this long is reported as timed out. */

@@ -8,7 +8,7 @@
  * What becomes of the map stands in member_edit.c. */
 #include "client/admin/membership.h"
 
-#include <proto/address.h>
+#include <base/address.h>
 
 #include "client/admin/locate.h"
 

@@ -9,7 +9,7 @@
  *     that a cluster can leave loopback one node at a time. A host name that resolves to loopback
  * on this machine fits either kind of map, because other machines may resolve it differently.
  *   - A host name of more than 64 characters needs map format 5 on every node that responds. */
-#include <proto/address.h>
+#include <base/address.h>
 
 #include "client/admin/locate.h"
 #include "client/admin/membership.h"

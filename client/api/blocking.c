@@ -16,6 +16,8 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include <kho/blocking.h>
+
 #include "client/io/os.h"
 
 typedef int (*records_call)(struct kho *client, const char *collection,

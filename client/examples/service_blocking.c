@@ -9,7 +9,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include <kho/kho.h>
+#include <kho/blocking.h>
 
 enum { THREADS = 2, DOSSIERS = 50, TRIES = 30 };
 

@@ -15,7 +15,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include <proto/address.h>
+#include <base/address.h>
 
 #include "client/io/etcd_json.h"
 

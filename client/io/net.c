@@ -24,7 +24,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include <proto/address.h>
+#include <base/address.h>
 
 enum {
     RECEIVE_BYTES = 256 << 10,

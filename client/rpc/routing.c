@@ -9,7 +9,7 @@
  * How it fails: a map that doesn't decode, is another cluster's, or has our epoch with another
  * hash, is refused, and the session that brought it remembers why. Memory is taken before anything
  * is changed. */
-#include <proto/address.h>
+#include <base/address.h>
 
 #include "client/admin/locate.h"
 #include "client/kv/item.h"

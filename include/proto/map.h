@@ -84,8 +84,8 @@
 
 #include <base/base.h>
 #include <base/hash.h>
+#include <kho/admin.h>
 #include <kho/error.h>
-#include <kho/kho.h>
 #include <proto/key.h>
 #include <proto/version.h>
 
@@ -102,9 +102,7 @@
 #define KHO_MAP_NODES_MAX       1024u
 #define KHO_MAP_COLLECTIONS_MAX 1024u
 #define KHO_MAP_REPLICAS_MAX    7u
-/* It travels in one frame, behind the head of MAP_PUSH. */
-#define KHO_MAP_SIZE_MAX       ((256u << 10) - 64u - 24u)
-#define KHO_PARTITIONS_DEFAULT 4096u
+#define KHO_PARTITIONS_DEFAULT  4096u
 /* Limits on a pushed map (node/map_limits.h). */
 #define KHO_MAP_EPOCH_SKIP_MAX (1u << 20)
 #define KHO_MAP_FLOOR_AHEAD_MS (50 * KHO_YEAR_MS)

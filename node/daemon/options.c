@@ -14,8 +14,8 @@
 #include <getopt.h>
 #include <ini.h>
 
+#include <base/address.h>
 #include <base/units.h>
-#include <proto/address.h>
 
 #include "node/base/op.h"
 #include "node/io/datadir.h"

@@ -13,7 +13,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <proto/address.h>
+#include <base/address.h>
 
 static int socket_bind(const struct addrinfo *info)
 {

@@ -5,7 +5,7 @@
 
 #include <errno.h>
 
-#include <proto/address.h>
+#include <base/address.h>
 
 #include "client/admin/bootstrap_spec.h"
 #include "client/client.h"

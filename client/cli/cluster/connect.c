@@ -11,7 +11,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include <proto/address.h>
+#include <base/address.h>
 
 #include "client/cli/cluster/etcd.h"
 #include "client/cli/cluster/local_dir.h"

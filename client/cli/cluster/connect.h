@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <kho/kho.h>
+#include <kho/admin.h>
 #include <uv.h>
 
 struct args;

@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <kho/kho.h>
+#include <kho/admin.h>
 
 /* Runs kho_cluster_init and writes the map to `map_file`. 0 or the error, said to stderr. A map
  * that can't be written (*ret_kept) is said, too, and is no error: every node has it. */

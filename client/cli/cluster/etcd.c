@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <proto/address.h>
+#include <base/address.h>
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/local_dir.h"

@@ -6,7 +6,7 @@
 
 #include <stdbool.h>
 
-#include <kho/kho.h>
+#include <kho/admin.h>
 
 struct args;
 struct connection;

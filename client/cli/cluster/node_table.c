@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include <proto/address.h>
+#include <base/address.h>
 
 #include "client/cli/util/command.h"
 

@@ -4,7 +4,7 @@
 
 #include <errno.h>
 
-#include <proto/address.h>
+#include <base/address.h>
 
 #include "client/cli/cluster/topology.h"
 #include "client/cli/util/command.h"

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <proto/address.h>
+#include <base/address.h>
 #include <proto/map.h>
 
 #include "client/cli/util/print.h"

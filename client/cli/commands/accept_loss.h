@@ -2,7 +2,7 @@
 #ifndef KHO_CLI_ACCEPT_H
 #define KHO_CLI_ACCEPT_H
 
-#include <kho/kho.h>
+#include <kho/admin.h>
 
 #include "client/cli/util/args.h"
 

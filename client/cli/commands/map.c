@@ -6,7 +6,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include <proto/address.h>
+#include <base/address.h>
 #include <proto/map.h>
 
 #include "client/cli/cluster/connect.h"

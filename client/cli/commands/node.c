@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include <proto/address.h>
+#include <base/address.h>
 #include <proto/map.h>
 
 #include "client/cli/cluster/connect.h"

@@ -20,8 +20,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include <base/address.h>
 #include <base/signals.h>
-#include <proto/address.h>
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/node_table.h"

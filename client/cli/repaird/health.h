@@ -7,7 +7,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include <kho/kho.h>
+#include <kho/admin.h>
 
 struct health_node {
     char name[33];

@@ -11,7 +11,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <kho/kho.h>
+#include <kho/admin.h>
 
 #define HEAL_REST_MAX_MS 300000u
 

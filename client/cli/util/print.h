@@ -9,7 +9,7 @@
 #include <stdio.h>
 
 #include <jansson.h>
-#include <kho/kho.h>
+#include <kho/admin.h>
 
 /* "kho: …" on stderr, with a newline. */
 void say(const char *sentence, ...) __attribute__((format(printf, 1, 2)));

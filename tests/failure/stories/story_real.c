@@ -8,7 +8,8 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
-#include <kho/kho.h>
+#include <kho/admin.h>
+#include <kho/blocking.h>
 #include <netinet/in.h>
 #include <signal.h>
 #include <sys/prctl.h>

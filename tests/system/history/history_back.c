@@ -8,6 +8,8 @@
  * is no snapshot, but of a collection at rest it must tell each record once, as get does, and no
  * other: so each key that it doesn't tell counts as read as absent. Prints one JSON object. Exit
  * code 0: each key had an answer, and none was listed twice. */
+#include <kho/blocking.h>
+
 #include "tests/system/history/history_call.h"
 
 enum { TRIES = 30, AGAIN_MS = 250, PAGE = 500, DEADLINE_MS = 10000 };

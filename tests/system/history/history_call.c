@@ -4,6 +4,8 @@
 
 #include <time.h>
 
+#include <kho/blocking.h>
+
 enum { AGAIN_MAX = 6, AGAIN_MS = 300, COMPLAINTS = 20 };
 
 uint64_t call_clock_ns(void)

@@ -8,7 +8,7 @@
 #include <stdatomic.h>
 
 #include <base/base.h>
-#include <kho/kho.h>
+#include <kho/blocking.h>
 
 enum { CALL_ITEMS_MAX = 64, STATUSES_MAX = 24 };
 

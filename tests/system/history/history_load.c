@@ -20,6 +20,8 @@
 #include <signal.h>
 #include <sys/prctl.h>
 
+#include <kho/blocking.h>
+
 enum {
     CLIENTS_MAX = 8,
     THREADS_MAX = 64,

@@ -17,7 +17,7 @@
 #include <string.h>
 #include <time.h>
 
-#include <kho/kho.h>
+#include <kho/blocking.h>
 
 enum {
     THREADS_MAX = 16,

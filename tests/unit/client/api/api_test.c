@@ -18,7 +18,8 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include <kho/kho.h>
+#include <kho/admin.h>
+#include <kho/blocking.h>
 
 /* An address where nobody answers: a bound port that doesn't listen. */
 static int deaf;

@@ -1,9 +1,9 @@
-/* Addresses are parsed, printed and classified as include/kho/address.h describes. */
+/* Addresses are parsed, printed and classified as include/base/address.h describes. */
 #include "tests/lib/unit.h"
 
 #include <errno.h>
 
-#include <proto/address.h>
+#include <base/address.h>
 
 #include "client/admin/bootstrap_spec.h"
 
