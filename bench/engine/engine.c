@@ -4,7 +4,6 @@
 
 #include <errno.h>
 #include <ftw.h>
-#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,20 +14,8 @@
 
 #include <base/base.h>
 
-#include "bench/util/signals.h"
+#include "bench/util/interrupt.h"
 #include "node/io/logger.h"
-
-static volatile sig_atomic_t interrupted;
-
-static void on_signal(int number)
-{
-    interrupted = number;
-}
-
-bool engine_interrupted(void)
-{
-    return interrupted != 0;
-}
 
 /* --- Folders ---------------------------------------------------------------------------------- */
 
@@ -131,7 +118,7 @@ static int engine_run(struct engine *engine)
     int error = folder_make(engine);
     if (error != 0)
         return error;
-    signals_catch(on_signal);
+    interrupt_catch();
     error = room_check(engine);
     if (error == 0)
         rows_print_head();
@@ -139,8 +126,8 @@ static int engine_run(struct engine *engine)
         error = groups[i](engine);
     engine_progress(engine, "%s", "");
     engine_remove(engine->folder);
-    if (engine_interrupted()) {
-        fprintf(stderr, "kho-bench: stopped by signal %d\n", (int)interrupted);
+    if (interrupt_requested()) {
+        fprintf(stderr, "kho-bench: stopped by signal %d\n", interrupt_signal());
         error = -1;
     }
     return error;

@@ -18,8 +18,6 @@ struct engine {
 /* 0: done. 1: something failed, said on stderr. 2: wrong use. argv[0] is the command. */
 int engine_main(int argc, char **argv);
 
-/* A signal asked to stop: measurements end early, groups fail. */
-bool engine_interrupted(void);
 /* The path of `name` in the bench's folder. */
 void engine_path(const struct engine *engine, const char *name, char *to);
 /* A file or a folder with all in it is removed, where it is there. */

@@ -11,6 +11,7 @@
 #include "bench/rig/baseline_cpu.h"
 #include "bench/rig/writer.h"
 #include "bench/util/clock.h"
+#include "bench/util/interrupt.h"
 #include "bench/util/proc_stats.h"
 
 enum { BATCH = 65536, PACKED_MAX = 1000000 };
@@ -88,7 +89,7 @@ static int writer_await(pid_t writer)
     while (waitpid(writer, &status, 0) < 0) {
         if (errno != EINTR)
             return -1;
-        if (engine_interrupted())
+        if (interrupt_requested())
             kill(writer, SIGKILL);
     }
     return WIFEXITED(status) && WEXITSTATUS(status) == 0 ? 0 : -1;

@@ -6,6 +6,7 @@
  * copied into an answer. */
 #include "bench/engine/stored.h"
 #include "bench/util/clock.h"
+#include "bench/util/interrupt.h"
 
 #include <kho/kho.h>
 
@@ -92,7 +93,7 @@ static int cold_turns(struct reads *reads, double seconds)
         if (node_turn_end(node, true) != 0)
             return -1;
         node_turn_begin(node);
-        bool open = node->now.mono_ns < end_ns && !engine_interrupted();
+        bool open = node->now.mono_ns < end_ns && !interrupt_requested();
         while (store_next_done(node->store, &done)) {
             if (done.kind != STORE_DONE_READ)
                 continue;
@@ -101,7 +102,7 @@ static int cold_turns(struct reads *reads, double seconds)
             cold_refill(reads, done.read, open && reads->begun < reads->stored->ask_count);
         }
     }
-    return engine_interrupted() ? -1 : 0;
+    return interrupt_requested() ? -1 : 0;
 }
 
 static int cold_round(struct reads *reads, struct engine_row *row)
@@ -197,8 +198,8 @@ static int hot_turns(struct reads *reads, uint64_t hot, double seconds)
         if (node_turn_end(node, false) != 0)
             return -1;
         node_turn_begin(node);
-    } while (node->now.mono_ns < end_ns && !engine_interrupted());
-    return engine_interrupted() ? -1 : 0;
+    } while (node->now.mono_ns < end_ns && !interrupt_requested());
+    return interrupt_requested() ? -1 : 0;
 }
 
 static int hot_round(struct reads *reads, struct engine_row *row)

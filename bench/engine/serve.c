@@ -8,6 +8,7 @@
 #include "bench/engine/stored.h"
 #include "bench/rig/memory_conn.h"
 #include "bench/util/clock.h"
+#include "bench/util/interrupt.h"
 
 #include <lz4.h>
 
@@ -40,7 +41,7 @@ struct requests {
 
 static bool open_still(const struct requests *requests)
 {
-    return requests->now_ns < requests->end_ns && !engine_interrupted();
+    return requests->now_ns < requests->end_ns && !interrupt_requested();
 }
 
 /* --- Multi-get -------------------------------------------------------------------------------- */
@@ -192,7 +193,7 @@ static int requests_run(struct requests *requests, const struct kind *kind)
             return -1;
     }
     if (requests->missing == 0)
-        return engine_interrupted() ? -1 : 0;
+        return interrupt_requested() ? -1 : 0;
     fprintf(stderr, "kho-bench: %s: %llu of %llu records didn't come\n", kind->row.name,
             (unsigned long long)requests->missing, (unsigned long long)requests->records);
     return -1;
@@ -279,7 +280,7 @@ static int regroup(struct stored *stored)
         return -1;
     uint64_t began_ns = clock_ns(), bytes = node_stat(node, STAT_as_written), left = bytes;
     int error = 0;
-    while (error == 0 && left > 0 && !engine_interrupted()) {
+    while (error == 0 && left > 0 && !interrupt_requested()) {
         engine_progress(stored->engine, "scan.regrouped: %llu MB to be regrouped",
                         (unsigned long long)left / 1000000);
         for (int i = 0; error == 0 && i < 1000; i++) {
@@ -291,7 +292,7 @@ static int regroup(struct stored *stored)
     double seconds = (double)(clock_ns() - began_ns) / 1e9;
     if (error == 0)
         fprintf(stderr, "regrouped: %.0f MB in %.1f s\n", (double)bytes / 1e6, seconds);
-    if (error == 0 && !engine_interrupted())
+    if (error == 0 && !interrupt_requested())
         return node_close(node);
     node_drop(node);
     return -1;

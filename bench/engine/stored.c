@@ -1,6 +1,7 @@
 /* engine_stored.c: rows on what is stored: what it takes on the disk and in memory, how soon it
  * serves after a crash; and it hands the data set to the rows that read it. */
 #include "bench/engine/stored.h"
+#include "bench/util/interrupt.h"
 
 #include <errno.h>
 
@@ -43,7 +44,7 @@ static int restart_rounds(struct stored *stored)
         return 0;
     if (stored->records < RESTART_NAMED)
         fprintf(stderr, "kho-bench: restart.10m is left out: it takes --records 10000000\n");
-    for (uint64_t i = 0; i < engine->options->rounds && !engine_interrupted(); i++) {
+    for (uint64_t i = 0; i < engine->options->rounds && !interrupt_requested(); i++) {
         double seconds;
         engine_progress(engine, "%s: round %llu", row.name, (unsigned long long)i + 1);
         if (node_open(&stored->node, stored->path, stored->memory, &seconds) != 0)
@@ -57,7 +58,7 @@ static int restart_rounds(struct stored *stored)
                 (unsigned long long)found, (unsigned long long)stored->records);
         return -1;
     }
-    if (engine_interrupted())
+    if (interrupt_requested())
         return -1;
     engine_row_done(engine, &row);
     return 0;

@@ -7,8 +7,8 @@
 
 #include <kho/kho.h>
 
-#include "bench/engine/engine.h"
 #include "bench/util/clock.h"
+#include "bench/util/interrupt.h"
 
 enum { GROUP = STORE_GROUP, GROUP_BYTES = 16 << 10, TURN_BYTES = 256 << 10 };
 
@@ -104,7 +104,7 @@ static int turns_run(struct intake *intake, uint64_t end_ns)
         node_turn_begin(intake->node);
         landed_take(intake);
         open = open && intake->next < intake->herd->count && intake->node->now.mono_ns < end_ns &&
-               !engine_interrupted();
+               !interrupt_requested();
         if (open)
             more = turn_write(intake);
         if (intake->error != 0) {
@@ -114,7 +114,7 @@ static int turns_run(struct intake *intake, uint64_t end_ns)
         if (node_turn_end(intake->node, !more) != 0)
             return -1;
     }
-    return engine_interrupted() ? -1 : 0;
+    return interrupt_requested() ? -1 : 0;
 }
 
 int intake_run(struct node *node, const struct herd *herd, size_t *next, uint32_t depth,

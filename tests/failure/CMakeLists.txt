@@ -1,9 +1,9 @@
 # kho-failures: the N-th allocation, op or completion of a story fails, once or for ever.
 #
-# The cores are linked as copies in which each call of the heap has another name (heap.c), so that
+# The cores are linked as copies in which each call of the heap has another name (inject/heap.c), so that
 # what a story and its harness allocate never fails. Of the simulator and the rig only the objects are
 # linked, since their libraries bring the cores as they are. The linker puts our hands between the
-# harness and the cores where ops and calls pass (sim_world.c, rig_world.c).
+# harness and the cores where ops and calls pass (inject/*_hooks.c).
 function(kho_failing_archive target room)
   set(renames "")
   foreach(call malloc calloc realloc free posix_memalign strdup)

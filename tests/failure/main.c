@@ -13,7 +13,7 @@
  *   kho-failures --json FILE        the table as rows
  *
  * Exit 0: no run broke a promise, each class fired. */
-#include "tests/failure/classes.h"
+#include "tests/failure/inject/classes.h"
 #include "tests/failure/report.h"
 #include "tests/failure/sites.h"
 #include "tests/failure/stories/stories.h"

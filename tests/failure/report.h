@@ -2,7 +2,7 @@
 #ifndef KHO_FAILURE_REPORT_H
 #define KHO_FAILURE_REPORT_H
 
-#include "tests/failure/failure.h"
+#include "tests/failure/inject/failure.h"
 
 /* A run has ended. */
 void report_run(const char *story, const char *class, uint64_t n, bool for_ever,

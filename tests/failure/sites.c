@@ -38,7 +38,8 @@ static void calls_find(void)
 {
     char command[1024], line[512];
     snprintf(command, sizeof command,
-             "cd '%s' && grep -nE '%s' node/*.[ch] client/*.[ch] client/cli/*.[ch] 2>/dev/null",
+             "cd '%s' && grep -rnE --include='*.[ch]' --exclude-dir=examples '%s' node client"
+             " | LC_ALL=C sort -s -t: -k1,1",
              KHO_SOURCE, pattern);
     FILE *grep = popen(command, "r");
     KHO_ASSERT(grep != NULL);
@@ -86,16 +87,16 @@ static void addresses_write(FILE *to, void *const *stack, uint32_t depth, uintpt
         fprintf(to, "0x%llx\n", (unsigned long long)((uintptr_t)stack[i] - base - 1));
 }
 
-/* From the root of the tree on: a compiler may have been given a path with ".." in it. */
+/* Returns the path relative to the root of the source tree. */
 static char *short_path(char *place)
 {
-    static const char *const tops[] = {"/node/", "/client/", "/include/kho/", "/tests/"};
+    static const char root[] = KHO_SOURCE "/";
+    /* The compiler may have been given a path relative to the build directory. */
+    for (char *up; (up = strstr(place, "../")) != NULL;)
+        place = up + 3;
+    if (strncmp(place, root, sizeof root - 1) == 0)
+        place += sizeof root - 1;
     place[strcspn(place, " \n")] = '\0';
-    for (size_t i = 0; i < KHO_COUNT_OF(tops); i++) {
-        char *at = strstr(place, tops[i]);
-        if (at != NULL)
-            return at + 1;
-    }
     return place;
 }
 

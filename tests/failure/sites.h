@@ -2,7 +2,7 @@
 #ifndef KHO_FAILURE_SITES_H
 #define KHO_FAILURE_SITES_H
 
-#include "tests/failure/failure.h"
+#include "tests/failure/inject/failure.h"
 
 struct sites_summary {
     uint32_t calls;   /* that allocate, in node/ and client/ */

@@ -1,7 +1,7 @@
 /* hunt.c: one child a hunt; it leaves in shared memory how far it came. */
 #include "tests/mutation/hunt.h"
 
-#include "bench/load/workload.h"
+#include "tests/sim/workload/workload.h"
 
 #include <signal.h>
 #include <sys/mman.h>

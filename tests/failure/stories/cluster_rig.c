@@ -1,7 +1,7 @@
 /* tale.c: what the stories of a cluster are told with (tale.h). */
 #include "tests/failure/stories/cluster_rig.h"
 
-#include "tests/failure/failure.h"
+#include "tests/failure/inject/failure.h"
 
 #include "tests/sim/cluster/raw_conn.h"
 

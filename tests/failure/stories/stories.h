@@ -2,7 +2,7 @@
 #ifndef KHO_FAILURE_STORIES_H
 #define KHO_FAILURE_STORIES_H
 
-#include "tests/failure/failure.h"
+#include "tests/failure/inject/failure.h"
 
 struct told {
     const char *name;

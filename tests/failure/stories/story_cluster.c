@@ -1,5 +1,5 @@
 /* story_cluster.c: what is told of a cluster whose client, or whose first node, fails (tale.h). */
-#include "tests/failure/failure.h"
+#include "tests/failure/inject/failure.h"
 #include "tests/failure/stories/cluster_rig.h"
 #include "tests/failure/stories/stories.h"
 

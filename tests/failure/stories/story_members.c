@@ -1,6 +1,6 @@
 /* story_members.c: machines join and leave while the client, or the first node, fails (tale.h). A
  * change that was broken off is gone on with by the same call. */
-#include "tests/failure/failure.h"
+#include "tests/failure/inject/failure.h"
 #include "tests/failure/stories/cluster_rig.h"
 #include "tests/failure/stories/stories.h"
 

@@ -3,7 +3,7 @@
 #include "tests/sim/check/medium_check.h"
 #include "tests/sim/cluster/call_result.h"
 #include "tests/sim/cluster/raw_conn.h"
-#include "tests/sim/workload/listing.h"
+#include "tests/sim/workload/actions/listing.h"
 #include "tests/sim/workload/workload.h"
 
 #include <base/hash.h>

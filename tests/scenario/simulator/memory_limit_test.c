@@ -1,5 +1,6 @@
 /* bound_test.c: does the simulator bring nodes to the bound of their memory, and tell when one
  * passes it, or refuses there what it must take? */
+#include "tests/sim/workload/actions/calls.h"
 #include "tests/sim/workload/workload.h"
 
 #include <setjmp.h>

@@ -3,7 +3,7 @@
 #ifndef KHO_SIM_KNOWN_H
 #define KHO_SIM_KNOWN_H
 
-#include "tests/sim/workload/workload.h"
+#include "tests/sim/check/run_state.h"
 
 struct known_version {
     uint32_t key;

@@ -3,8 +3,8 @@
 #ifndef KHO_SIM_MEDIUM_CHECK_H
 #define KHO_SIM_MEDIUM_CHECK_H
 
+#include "tests/sim/check/run_state.h"
 #include "tests/sim/disk/medium_scan.h"
-#include "tests/sim/workload/workload.h"
 
 /* All disks of a cluster at one moment. */
 struct medium_view {

@@ -4,12 +4,14 @@
  *
  * From then on all must be as after any other repair: replicas equal, every shard a vote, every
  * call answered; and what is left of a record is something that was written. */
-#include "tests/sim/workload/workload.h"
-
-#include "tests/sim/check/medium_check.h"
+#include "tests/sim/workload/accept_loss.h"
 
 #include <errno.h>
 #include <proto/map.h>
+
+#include "tests/sim/check/medium_check.h"
+#include "tests/sim/workload/actions/calls.h"
+#include "tests/sim/workload/verdict.h"
 
 enum { TRIES = 10, CALL_MS = 20000 };
 

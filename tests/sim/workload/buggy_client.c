@@ -2,10 +2,12 @@
  *
  * The checks ignore what a node responds to these requests. They look at what a correct client can
  * do afterwards, so they hold for any choice of limits that does no permanent damage. */
-#include "tests/sim/cluster/raw_conn.h"
-#include "tests/sim/workload/workload.h"
+#include "tests/sim/workload/buggy_client.h"
 
 #include <proto/map.h>
+
+#include "tests/sim/cluster/raw_conn.h"
+#include "tests/sim/workload/verdict.h"
 
 enum { DEADLINE_MS = 20000, HOUR_MS = 3600 * 1000, CLOCK_STEP_MS = 2000 };
 

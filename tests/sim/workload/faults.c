@@ -1,5 +1,12 @@
 /* trouble.c: which faults come when, each by dice of its own, and the end of all of them. */
-#include "tests/sim/workload/authority.h"
+#include "tests/sim/workload/faults.h"
+
+#include "tests/sim/workload/actions/admin.h"
+#include "tests/sim/workload/actions/authority.h"
+#include "tests/sim/workload/actions/faults_disk.h"
+#include "tests/sim/workload/actions/faults_node.h"
+#include "tests/sim/workload/actions/membership.h"
+#include "tests/sim/workload/buggy_client.h"
 
 /* Of one fault in a round: some do harm, the rest takes time. */
 enum { TIMES_MAX = 24, LONG_MAX = 3 };

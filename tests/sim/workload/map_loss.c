@@ -7,7 +7,10 @@
  *
  * The check also covers the opposite duty: while all nodes are up, a client must not spread a
  * forced map that only one node holds. */
-#include "tests/sim/workload/workload.h"
+#include "tests/sim/workload/map_loss.h"
+
+#include "tests/sim/workload/actions/calls.h"
+#include "tests/sim/workload/verdict.h"
 
 enum map_loss_change { LOSS_COLLECTION, LOSS_HOME, LOSS_FORCED_HOME };
 

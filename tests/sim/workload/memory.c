@@ -5,7 +5,10 @@
  * each collection that has records takes tables for dozens of partitions: further collections are
  * the ballast. When the first round's faults are over and the updates were tried, the admin gives
  * the nodes more memory, since a repair may have new keys to bring. */
-#include "tests/sim/workload/workload.h"
+#include "tests/sim/workload/memory.h"
+
+#include "tests/sim/workload/actions/calls.h"
+#include "tests/sim/workload/verdict.h"
 
 enum { FILL_KEYS = 4, FILL_KEYS_MAX = FILL_KEYS * VNET_NODES_MAX * NODE_SHARDS_MAX };
 static const uint64_t memory_ample = 128ull << 20;

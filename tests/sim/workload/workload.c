@@ -1,7 +1,14 @@
 /* workload.c: draws a plan, runs its phases. */
 #include "tests/sim/workload/workload.h"
 
-#include "tests/sim/workload/authority.h"
+#include "tests/sim/workload/actions/authority.h"
+#include "tests/sim/workload/actions/calls.h"
+#include "tests/sim/workload/actions/membership.h"
+#include "tests/sim/workload/buggy_client.h"
+#include "tests/sim/workload/faults.h"
+#include "tests/sim/workload/map_loss.h"
+#include "tests/sim/workload/memory.h"
+#include "tests/sim/workload/verdict.h"
 
 /* Each thing is drawn by dice of its own name. */
 static uint64_t draw(const struct sim *sim, const char *name, uint64_t low, uint64_t high)

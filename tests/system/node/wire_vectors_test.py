@@ -41,7 +41,8 @@ class Description:
 
     def __init__(self, name):
         self.name = name
-        self.text = " ".join(read("include", "kho", name).split("*/")[0].replace("\n *", " ").split())
+        self.text = " ".join(
+            read("include", "proto", name).split("*/")[0].replace("\n *", " ").split())
 
     def says(self, sentence):
         check(sentence in self.text, "%s says: %s" % (self.name, sentence))
@@ -133,7 +134,8 @@ built = {
                      (48, 8, "durable", 42), (56, 4, "status", -1019)),
 }
 golden = {name: bytes.fromhex(digits) for name, digits in
-          re.findall(r"^(\w+):\n([0-9a-f \n]+)$", read("tests", "unit", "wire_vectors.txt"), re.M)}
+          re.findall(r"^(\w+):\n([0-9a-f \n]+)$",
+                     read("tests/unit/include/proto/wire_vectors.txt"), re.M)}
 for name, data in built.items():
     check(golden.get(name) == data, "the description gives the vector %s: %s" % (name, data.hex()))
 check(golden.keys() == built.keys(), "every vector is checked")

@@ -3,9 +3,11 @@
  *
  * Nothing is demanded of such a call while faults go on but that it ends, and that no promise of
  * the records breaks. */
-#include "tests/sim/workload/workload.h"
+#include "tests/sim/workload/actions/admin.h"
 
 #include <errno.h>
+
+#include "tests/sim/workload/actions/membership.h"
 
 struct errand {
     struct answer answer;

@@ -3,7 +3,7 @@
  * The linker sends the simulator's calls of these names here (--wrap). A node is known by its
  * incarnation, in the order in which they are first seen: the first is owner 0, whose failures
  * count. Of a failing op nothing is carried out, or all of it (FAILURE_DONE). */
-#include "tests/failure/failure.h"
+#include "tests/failure/inject/failure.h"
 
 #include "node/shard.h"
 #include <errno.h>

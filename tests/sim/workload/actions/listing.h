@@ -6,7 +6,7 @@
 #ifndef KHO_SIM_LISTING_H
 #define KHO_SIM_LISTING_H
 
-#include "tests/sim/workload/workload.h"
+#include "tests/sim/check/run_state.h"
 
 /* What was told of a key, by its number in the history. */
 struct listed {

@@ -4,7 +4,9 @@
  * middle of the faults; then back, and there again. Admins are more and busier than elsewhere. One
  * client may not know etcd: it works, and changes nothing. Each value that etcd takes is judged at
  * once: it is a map, of a higher epoch than the one before, and lacks nothing that was done. */
-#include "tests/sim/workload/authority.h"
+#include "tests/sim/workload/actions/authority.h"
+
+#include "tests/sim/workload/actions/admin.h"
 
 enum { SETTLE_S = 120, FIRST = SIM_FAULT_etcd_move, LAST = SIM_FAULT_etcd_stale };
 

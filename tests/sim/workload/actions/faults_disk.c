@@ -1,13 +1,10 @@
 /* trouble_disk.c: damage, and disks that lie; those of weak nodes only. */
-#include "tests/sim/workload/workload.h"
+#include "tests/sim/workload/actions/faults_disk.h"
 
 #include "tests/sim/check/medium_check.h"
 #include "tests/sim/disk/damage.h"
-
-bool node_weak(const struct workload *w, const struct node *node)
-{
-    return (int32_t)node->index == w->weak || (int32_t)node->index == w->weaker;
-}
+#include "tests/sim/workload/actions/admin.h"
+#include "tests/sim/workload/actions/faults_node.h"
 
 void disk_heal(struct node *node)
 {

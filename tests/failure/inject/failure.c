@@ -1,6 +1,6 @@
 /* failure.c: counts chances, says which fails, notes where, and what went wrong. */
-#include "tests/failure/failure.h"
-#include "tests/failure/heap.h"
+#include "tests/failure/inject/failure.h"
+#include "tests/failure/inject/heap.h"
 
 #include <errno.h>
 #include <execinfo.h>

@@ -1,5 +1,5 @@
 /* classes.c: each kind of op with each way in which it can end badly; and the heaps. */
-#include "tests/failure/classes.h"
+#include "tests/failure/inject/classes.h"
 
 #include "client/base/op.h"
 #include "node/base/op.h"

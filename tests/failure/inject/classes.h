@@ -2,7 +2,7 @@
 #ifndef KHO_FAILURE_CLASSES_H
 #define KHO_FAILURE_CLASSES_H
 
-#include "tests/failure/failure.h"
+#include "tests/failure/inject/failure.h"
 
 enum { CLASSES_MAX = 96 };
 

@@ -1,7 +1,9 @@
 /* trouble_node.c: nodes that are down, stopped, cut off or fail, one at a time. */
-#include "tests/sim/workload/workload.h"
+#include "tests/sim/workload/actions/faults_node.h"
 
 #include "tests/sim/disk/damage.h"
+#include "tests/sim/workload/actions/admin.h"
+#include "tests/sim/workload/actions/faults_disk.h"
 
 static bool one_in(struct kho_random *dice, uint64_t n)
 {

@@ -3,7 +3,7 @@
  * A file that doesn't close is gone all the same, as close(2) has it. A short read or write was
  * done as far as it says. What is done although it fails: a created file is there, but isn't open.
  * Late ops are held back by the story (rig's hook). */
-#include "tests/failure/failure.h"
+#include "tests/failure/inject/failure.h"
 
 #include "tests/lib/node/memory_disk.h"
 

@@ -3,7 +3,7 @@
 #ifndef KHO_SIM_DECIDER_H
 #define KHO_SIM_DECIDER_H
 
-#include "tests/sim/workload/workload.h"
+#include "tests/sim/check/run_state.h"
 
 /* Some seeds have an etcd. */
 void decider_plan(const struct sim *sim, struct plan *plan, struct cluster_options *options);

@@ -1,5 +1,7 @@
 /* listing.c: a listing's pages one after the other, and its judgement. */
-#include "tests/sim/workload/listing.h"
+#include "tests/sim/workload/actions/listing.h"
+
+#include "tests/sim/workload/actions/calls.h"
 
 enum { PAGE_MAX = 24, SCAN_FAILURES_MAX = 3, SCAN_MEMORY_LITTLE = 1000 };
 

@@ -1,12 +1,20 @@
 /* verdict.c: what must hold when everything is healed: all calls end, every record can be read, a
  * repair makes all replicas equal, every acknowledged record is on all of them; and the history is
  * that of a register for each key. */
-#include "tests/sim/workload/workload.h"
+#include "tests/sim/workload/verdict.h"
+
+#include <proto/map.h>
 
 #include "tests/sim/check/medium_check.h"
 #include "tests/sim/cluster/raw_conn.h"
-#include "tests/sim/workload/authority.h"
-#include <proto/map.h>
+#include "tests/sim/workload/accept_loss.h"
+#include "tests/sim/workload/actions/admin.h"
+#include "tests/sim/workload/actions/authority.h"
+#include "tests/sim/workload/actions/calls.h"
+#include "tests/sim/workload/actions/faults_disk.h"
+#include "tests/sim/workload/actions/faults_node.h"
+#include "tests/sim/workload/actions/membership.h"
+#include "tests/sim/workload/memory.h"
 
 /* A disk may take most of a second for one op, which is no reason to call a record out of reach. */
 enum { REPAIR_TRIES = 8, SPACE_TRIES = 20, PAGE = 16, READ_MS = 10000 };

@@ -1,9 +1,10 @@
 /* calls.c: clients that put, delete, append, get and stat, batch by batch, and write down what they
  * were told. */
-#include "tests/sim/workload/listing.h"
-#include "tests/sim/workload/workload.h"
+#include "tests/sim/workload/actions/calls.h"
 
 #include <proto/key.h>
+
+#include "tests/sim/workload/actions/listing.h"
 
 struct job_item {
     size_t slot; /* SIZE_MAX: an append whose key isn't known yet */

@@ -2,8 +2,8 @@
  *
  * Each allocation asks failure_chance() first. What is live stands in a table by address, so that a
  * leak is seen at once, reachable or not; memory that came from elsewhere is released as usual. */
-#include "tests/failure/heap.h"
-#include "tests/failure/failure.h"
+#include "tests/failure/inject/heap.h"
+#include "tests/failure/inject/failure.h"
 
 #include <errno.h>
 #include <execinfo.h>

@@ -1,0 +1,63 @@
+/* run_state.c: queries about the state of a run. Nodes are matched to map entries by name. */
+#include "tests/sim/check/run_state.h"
+
+#include <proto/map.h>
+
+const struct map *workload_map(const struct workload *w)
+{
+    const struct map *newest = NULL;
+    for (uint32_t n = 0; n < w->cluster->options.nodes; n++) {
+        const struct node *node = &w->cluster->nodes[n];
+        for (uint32_t s = 0; node->up && s < node->shard_count; s++) {
+            const struct map *map = shard_map(node->shards[s].shard);
+            if (map != NULL && (newest == NULL || map->epoch > newest->epoch))
+                newest = map;
+        }
+    }
+    return newest;
+}
+
+bool workload_forgotten(const struct workload *w, uint32_t key, struct version newest)
+{
+    const struct map *map = workload_map(w);
+    return map != NULL && history_deleted(&w->history, key, newest, map->floor);
+}
+
+int workload_member(const struct workload *w, const struct map *map, const struct node *machine)
+{
+    if (map == NULL)
+        return machine->index < w->cluster->options.nodes - w->cluster->options.spares
+                   ? (int)machine->index
+                   : -1;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        struct map_node node;
+        map_node(map, i, &node);
+        if (strcmp(node.name, machine->name) == 0)
+            return (int)i;
+    }
+    return -1;
+}
+
+struct node *workload_machine(const struct workload *w, const struct map *map, uint32_t index)
+{
+    struct map_node node;
+    map_node(map, index, &node);
+    for (uint32_t n = 0; n < w->cluster->options.nodes; n++)
+        if (strcmp(w->cluster->nodes[n].name, node.name) == 0)
+            return &w->cluster->nodes[n];
+    sim_fail(w->sim, "the map names a node %s that never was", node.name);
+    return &w->cluster->nodes[0];
+}
+
+struct node *workload_replica(const struct workload *w, uint32_t partition, uint32_t k)
+{
+    const struct cluster_options *o = &w->cluster->options;
+    const struct map *map = workload_map(w);
+    return map != NULL ? workload_machine(w, map, map_replica(map, partition, k))
+                       : &w->cluster->nodes[cluster_map_replica(o, partition, k)];
+}
+
+bool node_weak(const struct workload *w, const struct node *node)
+{
+    return (int32_t)node->index == w->weak || (int32_t)node->index == w->weaker;
+}
