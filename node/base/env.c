@@ -2,7 +2,7 @@
  *
  * The bound counts what was asked for, not what the heap adds to it. An allocation fails when it
  * would pass the bound or when the heap has none; the callers decide what that means to them. */
-#include "node/store/store.h"
+#include "node/base/env.h"
 
 #include <stdarg.h>
 

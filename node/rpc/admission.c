@@ -8,7 +8,7 @@
  *
  * If no connection can be evicted, the new client is refused with KHO_ECONNLIMIT and tries again
  * until its deadline. */
-#include "node/server/server.h"
+#include "node/rpc/admission.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 
@@ -69,7 +69,6 @@ int serve_admit(struct serve *serve, bool admin)
     if (host->admitted < clients_max(serve) || admin || evict_one(serve))
         return 0;
     serve->refusals++;
-    health_client_refused(&serve->health, host->now);
     log_limit(serve);
     return KHO_ECONNLIMIT;
 }

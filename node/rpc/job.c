@@ -7,7 +7,7 @@
  * answers wait to be taken, where those of all connections fill the share, or where all read slots
  * are in use. A job whose map is no longer in
  * force, or whose connection is gone, stops issuing and ends when its reads have. */
-#include "node/server/server.h"
+#include "node/rpc/job.h"
 
 #include <errno.h>
 
@@ -163,70 +163,4 @@ void job_stop(struct request *request, int32_t status)
         link = next;
     }
     job_settle(request);
-}
-
-static enum job_result job_step(struct request *request)
-{
-    if (serve_epoch(serve_of(request->conn)) != request->epoch) {
-        job_stop(request, KHO_EEPOCHOLD);
-        return JOB_DONE;
-    }
-    if (request->type == WIRE_READ)
-        return serve_read_step(request);
-    if (request->type == WIRE_LIST)
-        return serve_list_step(request);
-    if (request->type == WIRE_PULL)
-        return serve_pull_step(request);
-    return serve_digest_step(request);
-}
-
-/* One round over the connection's jobs: each goes as far as it can. */
-static enum job_result conn_work(struct conn *conn)
-{
-    struct queue round, *link;
-    enum job_result result = serve_read_pump(conn) ? JOB_DONE : JOB_STARVED;
-    queue_init(&round);
-    queue_append_all(&round, &conn->jobs);
-    while (result != JOB_UNITS && (link = queue_pop(&round)) != NULL) {
-        struct request *request = KHO_CONTAINER_OF(link, struct request, link);
-        queue_push(&conn->jobs, link);
-        enum job_result one = job_step(request);
-        if (one == JOB_STARVED || one == JOB_UNITS)
-            result = one;
-    }
-    /* Those that had no turn come first in the next round. */
-    queue_append_all(&round, &conn->jobs);
-    queue_append_all(&conn->jobs, &round);
-    return result;
-}
-
-void serve_work(struct serve *serve)
-{
-    struct queue *link;
-    serve->slot_ended = false;
-    /* Who waited comes first: whoever holds slots is at hand whenever one is free. */
-    if (serve->slots_free > 0 || serve_may_write(serve, SHARE_BUFFER_LARGE)) {
-        queue_append_all(&serve->starved, &serve->work);
-        queue_append_all(&serve->work, &serve->starved);
-    }
-    /* A connection that is starved or made ready meanwhile comes again in the next turn. */
-    struct queue round;
-    queue_init(&round);
-    queue_append_all(&round, &serve->work);
-    while (serve->units > 0 && (link = queue_pop(&round)) != NULL) {
-        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, work);
-        conn->starved = false;
-        enum job_result result = conn_work(conn);
-        if (result == JOB_STARVED) {
-            queue_remove(&conn->work);
-            queue_push(&serve->starved, &conn->work);
-            conn->starved = true;
-        } else if (result == JOB_UNITS) {
-            serve_ready(conn);
-        }
-    }
-    if (!queue_empty(&round)) {
-        queue_append_all(&round, &serve->work);
-        queue_append_all(&serve->work, &round);
-    }
 }

@@ -6,85 +6,25 @@
  * can be named, a log line, and the connection ends); cluster or epoch differ (a status, with our
  * map where the client is behind); there is no room (the frame is kept, and the socket isn't read).
  */
-#include "node/server/server.h"
+#include "node/server/dispatch.h"
 
-/* What user writes leave to copies and to deletes when room is scarce. */
-enum { SERVE_ROOM_RESERVE_BYTES = 256 << 10, SERVE_ROOM_RESERVE_RECORDS = 256 };
+#include "node/rpc/backpressure.h"
+#include "node/rpc/job.h"
+#include "node/rpc/request.h"
+#include "node/server/admin/handle_admin.h"
+#include "node/server/admin/handle_digest.h"
+#include "node/server/admin/handle_lease.h"
+#include "node/server/admin/handle_purge.h"
+#include "node/server/admin/health.h"
+#include "node/server/data/handle_blocks.h"
+#include "node/server/data/handle_large.h"
+#include "node/server/data/handle_list.h"
+#include "node/server/data/handle_probe.h"
+#include "node/server/data/handle_read.h"
+#include "node/server/data/handle_stream.h"
+#include "node/server/data/handle_write.h"
 
 /* --- Waiting ---------------------------------------------------------------------------------- */
-
-enum serve_verdict serve_wait(struct conn *conn, enum conn_wait why)
-{
-    conn->waiting = (uint8_t)why;
-    if (why == CONN_WAIT_ROOM)
-        serve_of(conn)->room_waiters++;
-    return SERVE_WAIT;
-}
-
-/* User writes leave the reserve free, unless the store has nothing under way: then waiting would
- * not give them more. */
-static bool serve_room_now(const struct serve *serve, uint64_t bytes, uint32_t records, bool copy)
-{
-    const struct store *store = serve->store;
-    if (store_failed(store) != 0)
-        return true;
-    bool idle = store_durable(store) == store_sequence_taken(store);
-    if (!copy && !idle) {
-        bytes += SERVE_ROOM_RESERVE_BYTES;
-        records += SERVE_ROOM_RESERVE_RECORDS;
-    }
-    return store_room(store, bytes, records);
-}
-
-bool serve_room(struct conn *conn, uint64_t bytes, uint32_t records, bool copy)
-{
-    struct serve *serve = serve_of(conn);
-    bool behind_others = !copy && !serve->resuming && serve->room_waiters > 0;
-    if (!behind_others && serve_room_now(serve, bytes, records, copy))
-        return true;
-    conn->wait_bytes = bytes;
-    conn->wait_records = records;
-    conn->copy_waits = copy;
-    store_room_awaited(serve->store, serve->host.now);
-    serve_wait(conn, CONN_WAIT_ROOM);
-    return false;
-}
-
-static bool conn_over(const struct conn *conn, uint32_t part)
-{
-    return conn->frames >= CONN_FRAMES_MAX / part || conn->frame_bytes >= CONN_BYTES_MAX / part ||
-           conn->unsent >= CONN_UNSENT_MAX / part;
-}
-
-/* True if what the connection waited for may be there. */
-static bool serve_may_resume(struct serve *serve, const struct conn *conn, bool *room_denied)
-{
-    const struct share *share = &serve->host.share;
-    bool may = true;
-    switch ((enum conn_wait)conn->waiting) {
-    case CONN_WAIT_NOTHING:
-        break;
-    case CONN_WAIT_ITSELF:
-        may = !conn_over(conn, 2);
-        break;
-    case CONN_WAIT_ROOM:
-        may = (conn->copy_waits || !*room_denied) &&
-              serve_room_now(serve, conn->wait_bytes, conn->wait_records, conn->copy_waits);
-        *room_denied = *room_denied || !may;
-        break;
-    case CONN_WAIT_SHARE:
-        may = share_has(share, conn->wait_bytes, conn->copy_waits);
-        break;
-    case CONN_WAIT_LARGE:
-        may = share->large_used + conn->wait_bytes <= share->large_max &&
-              share_has(share, conn->wait_bytes, true);
-        break;
-    case CONN_WAIT_POOL:
-        may = !queue_empty(&serve->free_requests) || serve->requests_made < SERVE_REQUESTS_MAX;
-        break;
-    }
-    return may;
-}
 
 void serve_resume(struct serve *serve)
 {
@@ -182,28 +122,6 @@ static bool serve_is_service(const struct wire_head *head, const uint8_t *body, 
         return len >= 6 && kho_load16(body + 4) != 0;
     return head->type >= WIRE_WRITE && head->type <= WIRE_WRITE_BLOCKS &&
            (head->flags & KHO_FRAME_COPY) == 0;
-}
-
-/* Copies and an admin's requests use the reserve; what they need for the answer is there then. */
-static bool serve_admits(struct serve *serve, struct conn *conn, const struct wire_head *head)
-{
-    if (conn_over(conn, 1)) {
-        serve_wait(conn, CONN_WAIT_ITSELF);
-        return false;
-    }
-    uint64_t bytes = SHARE_BUFFER_SMALL;
-    if (head->type == WIRE_PROBE)
-        bytes += (uint64_t)head->count * WIRE_PROBE_ANSWER;
-    else if (head->type == WIRE_READ)
-        bytes += head->length;
-    bool reserved = head->type > WIRE_READ || (head->flags & KHO_FRAME_COPY) != 0;
-    if (!share_has(&serve->host.share, bytes, reserved)) {
-        conn->wait_bytes = bytes;
-        conn->copy_waits = reserved;
-        serve_wait(conn, CONN_WAIT_SHARE);
-        return false;
-    }
-    return true;
 }
 
 static enum serve_verdict serve_dispatch(struct conn *conn, const struct wire_head *head,
@@ -350,4 +268,72 @@ void serve_consume(struct serve *serve, struct conn *conn, const uint8_t *bytes,
         used = serve_frames(serve, conn, bytes, len);
     if (len > used)
         serve_hold(conn, bytes + used, len - used);
+}
+
+/* --- Jobs ------------------------------------------------------------------------------------- */
+
+static enum job_result job_step(struct request *request)
+{
+    if (serve_epoch(serve_of(request->conn)) != request->epoch) {
+        job_stop(request, KHO_EEPOCHOLD);
+        return JOB_DONE;
+    }
+    if (request->type == WIRE_READ)
+        return serve_read_step(request);
+    if (request->type == WIRE_LIST)
+        return serve_list_step(request);
+    if (request->type == WIRE_PULL)
+        return serve_pull_step(request);
+    return serve_digest_step(request);
+}
+
+/* One round over the connection's jobs: each goes as far as it can. */
+static enum job_result conn_work(struct conn *conn)
+{
+    struct queue round, *link;
+    enum job_result result = serve_read_pump(conn) ? JOB_DONE : JOB_STARVED;
+    queue_init(&round);
+    queue_append_all(&round, &conn->jobs);
+    while (result != JOB_UNITS && (link = queue_pop(&round)) != NULL) {
+        struct request *request = KHO_CONTAINER_OF(link, struct request, link);
+        queue_push(&conn->jobs, link);
+        enum job_result one = job_step(request);
+        if (one == JOB_STARVED || one == JOB_UNITS)
+            result = one;
+    }
+    /* Those that had no turn come first in the next round. */
+    queue_append_all(&round, &conn->jobs);
+    queue_append_all(&conn->jobs, &round);
+    return result;
+}
+
+void serve_work(struct serve *serve)
+{
+    struct queue *link;
+    serve->slot_ended = false;
+    /* Who waited comes first: whoever holds slots is at hand whenever one is free. */
+    if (serve->slots_free > 0 || serve_may_write(serve, SHARE_BUFFER_LARGE)) {
+        queue_append_all(&serve->starved, &serve->work);
+        queue_append_all(&serve->work, &serve->starved);
+    }
+    /* A connection that is starved or made ready meanwhile comes again in the next turn. */
+    struct queue round;
+    queue_init(&round);
+    queue_append_all(&round, &serve->work);
+    while (serve->units > 0 && (link = queue_pop(&round)) != NULL) {
+        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, work);
+        conn->starved = false;
+        enum job_result result = conn_work(conn);
+        if (result == JOB_STARVED) {
+            queue_remove(&conn->work);
+            queue_push(&serve->starved, &conn->work);
+            conn->starved = true;
+        } else if (result == JOB_UNITS) {
+            serve_ready(conn);
+        }
+    }
+    if (!queue_empty(&round)) {
+        queue_append_all(&round, &serve->work);
+        queue_append_all(&serve->work, &round);
+    }
 }

@@ -1,11 +1,20 @@
-/* serve.c: the life of the serving side: connections by handle, requests in flight, the order of a
- * turn, the end.
+/* serve.c: the life of the serving side: connections by handle, the order of a turn, the end.
  *
  * Happy path: a connection is accepted, its frames are carried out as they come (serve_frame.c), a
  * turn hands on what the store has finished, runs jobs, offers waiting connections their turn, and
  * sends. What may fail: a connection is not admitted (serve_admit.c), or there is no memory for a
  * request (its frame waits). */
 #include "node/server/server.h"
+
+#include "node/rpc/admission.h"
+#include "node/rpc/job.h"
+#include "node/rpc/request.h"
+#include "node/server/admin/handle_admin.h"
+#include "node/server/admin/health.h"
+#include "node/server/data/handle_list.h"
+#include "node/server/data/handle_read.h"
+#include "node/server/data/handle_write.h"
+#include "node/server/dispatch.h"
 
 #include <proto/value_codec.h>
 
@@ -17,11 +26,7 @@ static const uint64_t SERVE_ROOM_POLL_NS = 5ull * 1000 * 1000;
 /* How far a connection is read beyond its current frame while memory for large values is short. */
 enum { SERVE_READ_AHEAD_BYTES = 4 << 10 };
 
-enum { SERVE_CHUNK = 64, SERVE_ENTRIES_BYTES = KHO_FRAME_ENTRIES_MAX * sizeof(struct store_entry) };
-struct request_chunk {
-    struct queue link;
-    struct request requests[SERVE_CHUNK];
-};
+enum { SERVE_ENTRIES_BYTES = KHO_FRAME_ENTRIES_MAX * sizeof(struct store_entry) };
 
 /* --- Life ------------------------------------------------------------------------------------- */
 
@@ -62,7 +67,6 @@ void serve_attach(struct serve *serve, struct store *store)
 
 void serve_fini(struct serve *serve)
 {
-    struct queue *link;
     if (serve->world == NULL)
         return;
     /* It is gone already, and with it what it kept for answers on their way. */
@@ -74,193 +78,9 @@ void serve_fini(struct serve *serve)
     world_release(serve->world, serve->entries, SERVE_ENTRIES_BYTES);
     world_release(serve->world, serve->raw, KHO_FRAME_RAW_MAX);
     world_release(serve->world, serve->piece, KHO_PIECE_MAX);
-    while ((link = queue_pop(&serve->chunks)) != NULL) {
-        struct request_chunk *chunk = KHO_CONTAINER_OF(link, struct request_chunk, link);
-        for (int i = 0; i < SERVE_CHUNK; i++) {
-            free(chunk->requests[i].statuses);
-            free(chunk->requests[i].body);
-        }
-        free(chunk);
-    }
+    request_pool_fini(serve);
     share_fini(&serve->host.share);
     serve->world = NULL;
-}
-
-/* --- Requests in flight ----------------------------------------------------------------------- */
-
-static bool request_chunk_add(struct serve *serve)
-{
-    if (serve->requests_made + SERVE_CHUNK > SERVE_REQUESTS_MAX)
-        return false;
-    struct request_chunk *chunk = share_allocate_admitted(&serve->host.share, sizeof *chunk);
-    if (chunk == NULL)
-        return false;
-    memset(chunk, 0, sizeof *chunk);
-    queue_push(&serve->chunks, &chunk->link);
-    for (int i = 0; i < SERVE_CHUNK; i++)
-        queue_push(&serve->free_requests, &chunk->requests[i].link);
-    serve->requests_made += SERVE_CHUNK;
-    return true;
-}
-
-struct request *request_begin(struct conn *conn, const struct wire_head *head)
-{
-    struct serve *serve = serve_of(conn);
-    if (queue_empty(&serve->free_requests) && !request_chunk_add(serve))
-        return NULL;
-    struct queue *link = queue_pop(&serve->free_requests);
-    KHO_ASSERT(link != NULL);
-    struct request *request = KHO_CONTAINER_OF(link, struct request, link);
-    memset(request, 0, sizeof *request);
-    queue_init(&request->link);
-    queue_init(&request->window);
-    request->conn = conn;
-    request->id = head->request;
-    request->epoch = head->epoch;
-    request->charged = head->length;
-    request->count = head->count;
-    request->type = head->type;
-    request->flags = head->flags;
-    serve->requests++;
-    conn_request_began(conn, request->charged);
-    return request;
-}
-
-void request_end(struct request *request)
-{
-    struct conn *conn = request->conn;
-    struct serve *serve = serve_of(conn);
-    KHO_ASSERT(request->reads == 0 && queue_empty(&request->window));
-    if (request->type == WIRE_PULL)
-        serve_pull_end(request);
-    if (conn->frame.owner == request)
-        conn_frame_close(conn);
-    request_body_release(request);
-    share_release(&serve->host.share, request->statuses,
-                  sizeof *request->statuses * request->count);
-    request->statuses = NULL;
-    queue_remove(&request->link);
-    queue_push_front(&serve->free_requests, &request->link);
-    KHO_ASSERT(serve->requests > 0);
-    serve->requests--;
-    conn_request_ended(conn, request->charged);
-}
-
-bool request_body_admitted(struct request *request, uint32_t size)
-{
-    request->body = share_allocate_admitted(&request->conn->host->share, size);
-    request->body_size = size;
-    return request->body != NULL;
-}
-
-bool request_body(struct request *request, uint32_t size, bool large)
-{
-    struct share *share = &request->conn->host->share;
-    request->body = share_allocate(share, size);
-    if (request->body == NULL)
-        return false;
-    request->body_size = size;
-    request->body_large = large;
-    if (large)
-        share->large_used += size;
-    return true;
-}
-
-void request_body_release(struct request *request)
-{
-    struct share *share = &request->conn->host->share;
-    if (request->body != NULL && request->body_large)
-        share->large_used -= request->body_size;
-    share_release(share, request->body, request->body_size);
-    request->body = NULL;
-}
-
-/* --- Answers ---------------------------------------------------------------------------------- */
-
-void serve_answer(struct conn *conn, uint8_t type, uint64_t id, int32_t status)
-{
-    struct serve *serve = serve_of(conn);
-    const struct map *map = store_map(serve->store);
-    if (status < 0)
-        serve->refused++;
-    /* A client that doesn't take its answers isn't sent one more map for each of its requests. */
-    bool with_map =
-        status == KHO_EEPOCHOLD && map != NULL && conn->unsent + map->length <= CONN_UNSENT_MAX;
-    uint32_t bytes = with_map ? map->length : 0;
-    uint8_t *to = conn_frame(conn, NULL, type, id, 0, bytes);
-    if (to == NULL)
-        return;
-    if (with_map)
-        memcpy(to, map->bytes, bytes);
-    conn_frame_added(conn, bytes, 0);
-    conn_frame_end(conn, 0, status);
-}
-
-void serve_answer_statuses(struct conn *conn, uint8_t type, uint64_t id, uint32_t count,
-                           const int32_t *statuses)
-{
-    uint32_t bytes = count * WIRE_STATUS_ANSWER;
-    uint8_t *to = conn_frame(conn, NULL, type, id, 0, bytes);
-    if (to == NULL)
-        return;
-    if (statuses == NULL) {
-        memset(to, 0, bytes);
-    } else {
-        for (uint32_t i = 0; i < count; i++) {
-            kho_store32(to + (size_t)i * WIRE_STATUS_ANSWER, (uint32_t)statuses[i]);
-            kho_store32(to + (size_t)i * WIRE_STATUS_ANSWER + 4, 0);
-        }
-    }
-    conn_frame_added(conn, bytes, count);
-    conn_frame_end(conn, 0, 0);
-}
-
-/* --- Rights and places ------------------------------------------------------------------------ */
-
-bool serve_allowed(const struct conn *conn, uint32_t collection, enum serve_verb verb)
-{
-    (void)conn;
-    (void)collection;
-    (void)verb;
-    return true;
-}
-
-int serve_policy(const struct conn *conn, struct serve_policy *policy, uint32_t collection,
-                 enum serve_verb verb)
-{
-    if (policy->collection == collection && collection != 0)
-        return 0;
-    const struct map *map = store_map(conn->host->store);
-    int index = map_collection_by_id(map, collection);
-    if (index < 0)
-        return KHO_ENOCOLLECTION;
-    if (!serve_allowed(conn, collection, verb))
-        return KHO_EDENIED;
-    const uint8_t *at = map->collections + (size_t)index * KHO_MAP_COLLECTION;
-    policy->collection = collection;
-    policy->replicas = at[68] != 0 ? at[68] : map->replicas;
-    policy->separator = kho_load16(at + 70);
-    return 0;
-}
-
-bool serve_is_replica(const struct serve *serve, uint32_t partition, uint32_t replicas)
-{
-    int self = store_map_self(serve->store);
-    const struct map *map = store_map(serve->store);
-    const struct shard_options *options = serve->options;
-    /* Another shard's partition would be answered as absent here. */
-    return self >= 0 && partition < map->partitions &&
-           (partition % options->shard_count == options->shard || KHO_PLANTED(wrong_shard)) &&
-           map_is_listed(map, partition, replicas, (uint32_t)self);
-}
-
-uint32_t serve_locate(const struct serve *serve, const struct serve_policy *policy,
-                      const uint8_t *key, size_t key_len, struct key_hash *ret_hash)
-{
-    const struct map *map = store_map(serve->store);
-    *ret_hash = key_hash(policy->collection, key, key_len, map->seed);
-    return key_partition(policy->collection, key, key_len, map->seed, policy->separator,
-                         map->partitions, *ret_hash);
 }
 
 /* --- Inputs ----------------------------------------------------------------------------------- */
@@ -313,6 +133,8 @@ void serve_accepted(struct serve *serve, int32_t handle, const struct wire_hello
         answer.status = KHO_ECLUSTER;
     if (answer.status == 0)
         answer.status = serve_admit(serve, (hello->flags & KHO_CLIENT_ADMIN) != 0);
+    if (answer.status == KHO_ECONNLIMIT)
+        health_client_refused(&serve->health, serve->host.now);
     if (answer.status != 0)
         serve->refused++;
     else
@@ -497,19 +319,4 @@ void serve_abort(struct serve *serve)
 {
     for (uint32_t i = 0; i < serve->options->connections_max; i++)
         conn_abort(&serve->conns[i]);
-}
-
-void serve_stats(const struct serve *serve, uint64_t *stats)
-{
-    const struct map *map = store_map(serve->store);
-    const struct share *share = &serve->host.share;
-    store_stats(serve->store, stats);
-    /* Of the share, what is in use. */
-    stats[STAT_memory_bytes] = serve->world->memory_bytes - share->max + share->used;
-    stats[STAT_memory_max] = serve->world->memory_max;
-    stats[STAT_connections] = serve->host.open;
-    stats[STAT_durable] = store_durable(serve->store);
-    stats[STAT_epoch] = map != NULL ? map->epoch : 0;
-    stats[STAT_refused] = serve->refused;
-    health_stats(serve, stats);
 }

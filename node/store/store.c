@@ -18,6 +18,9 @@
  *
  * Failure: a start that can't tell what was lost ends as STORE_FAILED; a failed write or sync later
  * makes the shard read-only. */
+#include "node/store/log/log_apply.h"
+#include "node/store/log/log_space.h"
+#include "node/store/read/block_fetch.h"
 #include "node/store/state/damage.h"
 #include "node/store/state/usage.h"
 #include "node/store/store_internal.h"

@@ -16,33 +16,11 @@
 #include <proto/map.h>
 #include <proto/wire.h>
 
-#include "node/base/op.h"
-#include "node/shard.h"
+#include "node/base/config.h"
+#include "node/base/env.h"
+#include "node/store/state/types.h"
 
 struct store;
-
-/* So many keys are looked up together, so that they wait for memory together (index.h). */
-enum { STORE_GROUP = 32 };
-
-/* What all rooms of a shard share: outbox, events, memory in use. */
-struct shard_world {
-    struct queue outbox;     /* of struct op.link */
-    struct event events[64]; /* ring; when full the oldest are lost and counted */
-    uint32_t event_head, event_count;
-    uint64_t events_lost;
-    uint64_t memory_bytes; /* in use; world_allocate and world_release keep it */
-    uint64_t memory_max;
-    uint64_t transient_bytes; /* of memory_bytes: large values that are being read or written */
-    struct kho_random random;
-};
-
-void world_init(struct shard_world *world, uint64_t memory_max, uint64_t seed);
-/* NULL when memory_max would be passed or the heap has none. `alignment` 0: the heap's own. */
-void *world_allocate(struct shard_world *world, size_t size, size_t alignment);
-void world_release(struct shard_world *world, void *memory, size_t size);
-void world_event(struct shard_world *world, enum event_level level, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
-void world_push(struct shard_world *world, struct op *op);
 
 /* --- Life ------------------------------------------------------------------------------------- */
 
@@ -90,16 +68,6 @@ void store_room_awaited(struct store *store, struct kho_now now);
 int store_write(struct store *store, uint32_t partition, struct key_hash hash,
                 const struct record *record, bool copy, uint64_t drops, struct kho_now now,
                 uint64_t *ret_sequence);
-/* A record of a block, with the place of its key. */
-struct store_entry {
-    struct record record;
-    struct key_hash hash;
-    uint32_t partition;
-    int status;       /* not 0: the caller has refused it, and it is in no block */
-    uint64_t drops;   /* the caller's own */
-    uint8_t replicas; /* the caller's own */
-    bool new_key;     /* the store's own */
-};
 /* Fetches towards the cache the partition's replicas in the map, and the head of its table. */
 void store_prefetch_partition(const struct store *store, uint32_t collection, uint32_t partition);
 /* Fetches towards the cache what store_write() of those with status 0 will touch, of STORE_GROUP
@@ -130,37 +98,6 @@ void store_floor(const struct store *store, uint32_t partition, uint64_t *ret_fl
  */
 void store_probe(const struct store *store, const struct wire_probe_ask *asks, uint32_t count,
                  struct wire_probe_answer *ret_answers);
-
-/* One read. The caller zeroes it and fills the first part, which it keeps in place until the read
- * is done, and `key` (lent: kept in place, too) unless the read is by tag (key_len 0). */
-struct store_read {
-    uint32_t collection;
-    uint32_t partition;
-    struct key_hash hash;
-    const uint8_t *key;
-    uint16_t key_len;
-    bool sweep;  /* one of many that go through everything: no sign that it will be read again */
-    void *owner; /* the caller's own */
-
-    /* Result. status 0: `state` (ABSENT, PRESENT, TOMBSTONE); for the latter two `record`, whose
-     * key and value point into memory pinned until store_read_end(). KHO_EUNKNOWN (an episode; or
-     * the version is known, the value damaged: state VALUE_UNKNOWN and record.version),
-     * KHO_EDAMAGED (found damaged by this read), KHO_ECOLLISION, -EIO. */
-    int status;
-    uint8_t state;
-    struct record record;
-
-    uint32_t record_len; /* by store_look(): of the record without its key; 0: none is read */
-
-    /* The store's own. */
-    bool looked; /* by store_look() */
-    struct queue link;
-    void *pin;
-    uint64_t place;
-    uint32_t bytes; /* upper bound of the stored block */
-    bool paged;     /* `pin` is a page, else a cached block */
-    uint8_t part;   /* what is read of its block, and with it: enum fetch_part */
-};
 
 /* Starts a read. True: done at once (index miss, cache hit, episode); false: it comes out of
  * store_next_done() later. Call store_read_end() in either case when its bytes are no longer
@@ -196,20 +133,8 @@ uint32_t store_collections(const struct store *store, uint32_t partition, uint32
 
 /* --- Pulling ---------------------------------------------------------------------------------- */
 
-/* Small records of many partitions in the order of the disk (pull.h). One pull at a time. */
-enum store_pulled {
-    STORE_PULLED_BLOCK,
-    STORE_PULLED_WAITS,  /* STORE_DONE_PULL says when to go on */
-    STORE_PULLED_PAUSES, /* no units are left */
-    STORE_PULLED_END,    /* of the page */
-    STORE_PULLED_FAILED  /* no memory, or the disk doesn't answer: begin again later */
-};
-struct store_pulled_block {
-    const uint8_t *stored; /* LZ4, lent until the next call */
-    uint32_t stored_len, raw_len;
-    uint32_t records;
-};
-/* `wanted`: a byte a partition as in PULL (wire.h), lent until store_pull_end(). 0; KHO_EBUSY:
+/* Small records of many partitions in the order of the disk (pull.h). One pull at a time.
+ * `wanted`: a byte a partition as in PULL (wire.h), lent until store_pull_end(). 0; KHO_EBUSY:
  * another one is under way; -ENOMEM. */
 int store_pull(struct store *store, void *owner, const struct wire_pull_ask *ask,
                const uint8_t *wanted);

@@ -9,6 +9,7 @@
  * partition hides, in an episode as old as the ones that are open, until repair has copied what the
  * others have and closes it. In the log the version lives on until its segment is rewritten: a
  * start before that finds it again, and opens an episode again (damage_cover()). */
+#include "node/store/log/log_inflight.h"
 #include "node/store/store_internal.h"
 
 #include <errno.h>

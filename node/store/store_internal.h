@@ -11,6 +11,7 @@
 #include "node/store/read/stream.h"
 #include "node/store/recovery/recovery.h"
 #include "node/store/state/map_install.h"
+#include "node/store/store.h"
 
 /* Somebody who waits for the manifest, then an answer on its way. */
 struct waiter {

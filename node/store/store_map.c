@@ -3,6 +3,7 @@
  *
  * A failure leaves things as they were, but for an episode whose end couldn't be written: it is
  * closed in this run and open again after a restart, which is the safe side. */
+#include "node/store/log/log_inflight.h"
 #include "node/store/state/usage.h"
 #include "node/store/store_internal.h"
 

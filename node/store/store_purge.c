@@ -9,6 +9,7 @@
  *
  * The shard checks for itself what it can know: that the tombstones are old enough, and that they
  * shadow nothing in its own log. */
+#include "node/store/log/log_inflight.h"
 #include "node/store/maintenance/purge_check.h"
 #include "node/store/state/usage.h"
 #include "node/store/store_internal.h"

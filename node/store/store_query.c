@@ -2,6 +2,7 @@
  *
  * A partition with an episode that hides what it may have lost answers unknown (R2); one whose
  * versions are known, or of a suspect shard, answers from the index. */
+#include "node/store/read/block_fetch.h"
 #include "node/store/store_internal.h"
 
 #include <assert.h>

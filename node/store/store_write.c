@@ -9,6 +9,8 @@
  * which needs no look-up: every rule asks more of an absent key than of one with a lower version,
  * so what is taken that way would be taken anyhow. Only where it isn't, the index is asked. (An
  * update that is taken so has room reserved as a new key has, until it lands.) */
+#include "node/store/log/log_inflight.h"
+#include "node/store/log/log_space.h"
 #include "node/store/state/damage.h"
 #include "node/store/store_internal.h"
 

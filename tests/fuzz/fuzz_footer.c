@@ -2,8 +2,8 @@
  * what is behind the hashes is reached. */
 #include "tests/fuzz/lib/fuzz.h"
 
+#include "node/base/env.h"
 #include "node/store/format/footer.h"
-#include "node/store/store.h"
 
 enum { ALIGNMENT = 512, FROM = 4096, AT = 1 << 20, SEED_ENTRIES = 40 };
 

@@ -3,8 +3,8 @@
  * is mended, so that what lies behind it is reached. */
 #include "tests/fuzz/lib/fuzz.h"
 
+#include "node/base/env.h"
 #include "node/store/format/manifest.h"
-#include "node/store/store.h"
 
 enum { MEMORY = 64 << 20, WORK_MAX = 64 };
 

@@ -10,7 +10,7 @@
  * content, and all entries before the first is handed out: so that walking them can't fail. */
 #include "node/store/format/footer.h"
 
-#include "node/store/store.h"
+#include "node/base/env.h"
 
 #include <assert.h>
 #include <errno.h>

@@ -74,6 +74,7 @@
 #include <proto/key.h>
 #include <proto/version.h>
 
+#include "node/base/config.h"
 #include "node/store/format/segment.h"
 
 struct shard_world;
@@ -86,8 +87,7 @@ enum {
     FOOTER_ENTRY = 37, /* at most, with a run of its own */
     FOOTER_SLACK = 8,
     FOOTER_COLUMNS = 6,
-    FOOTERS_MAX = 1024, /* in a segment; the log writes none beyond */
-    FOOTER_ENTRIES = 16384,
+    FOOTERS_MAX = 1024,         /* in a segment; the log writes none beyond */
     FOOTER_ENTRIES_MAX = 24576, /* where one is due but the one before is still being written */
     FOOTER_STRETCH = 16 << 20
 };

@@ -4,9 +4,9 @@
  * is durable. Decoding trusts nothing: all counts are checked against the length first. */
 #include "node/store/format/manifest.h"
 
+#include "node/base/env.h"
 #include "node/store/format/footer.h"
 #include "node/store/format/location.h"
-#include "node/store/store.h"
 
 #include <errno.h>
 

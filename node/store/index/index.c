@@ -9,8 +9,8 @@
  * by what it charged. */
 #include "node/store/index/index.h"
 
+#include "node/base/env.h"
 #include "node/store/index/extendible_hash.h"
-#include "node/store/store.h"
 
 #include <assert.h>
 #include <errno.h>

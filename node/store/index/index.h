@@ -18,6 +18,7 @@
 #include <proto/key.h>
 #include <proto/record.h>
 #include <proto/version.h>
+#include <proto/wire.h>
 
 struct shard_world;
 struct index;

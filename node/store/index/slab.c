@@ -11,7 +11,7 @@
  * Failure: where the world has no memory a cell isn't given, and the caller says so. */
 #include "node/store/index/slab.h"
 
-#include "node/store/store.h"
+#include "node/base/env.h"
 
 #include <assert.h>
 

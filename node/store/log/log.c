@@ -8,8 +8,11 @@
  *
  * It can fail in three ways: no room now (backpressure, -EAGAIN), no room on the disk (refused
  * before anything is taken), and a failed write (R4: nothing lands from there on). */
-#include "node/store/log/log_internal.h"
+#include "node/store/log/log.h"
 
+#include "node/store/log/log_apply.h"
+#include "node/store/log/log_inflight.h"
+#include "node/store/log/log_space.h"
 #include "node/store/state/usage.h"
 
 #include <assert.h>

@@ -122,23 +122,6 @@ void log_fini(struct log *log);
 enum { LOG_AREAS_MAX = LOG_SLOTS_MAX + 1 };
 uint32_t log_areas(const struct log *log, struct io_area *ret_areas);
 
-/* What is known of a key from records in flight; the highest version of them. */
-struct log_look {
-    bool found;
-    bool same;          /* one of exactly the version asked for is in flight… */
-    bool same_conflict; /* …with another content hash */
-    struct version version;
-    uint64_t sequence;      /* of the commit with the highest version */
-    uint64_t same_sequence; /* of the one with the same version */
-};
-void log_look(const struct log *log, uint32_t collection, uint32_t partition, struct key_tag tag,
-              const struct record *record, struct log_look *ret_look);
-/* Fetches towards the cache what that look begins with. */
-void log_prefetch(const struct log *log, uint32_t collection, uint32_t partition,
-                  struct key_tag tag);
-
-/* 0 if `records` records of `bytes` bytes could be taken now; -EAGAIN: later; KHO_ENOSPACE. */
-int log_room(const struct log *log, uint64_t bytes, uint32_t records);
 /* Takes a record. `reserved`: an index entry is reserved for it. Returns as log_room(), or
  * KHO_EFULL (no memory for a large one, and nothing in flight would give some back). */
 int log_take(struct log *log, uint32_t partition, struct key_tag tag, const struct record *record,
@@ -178,26 +161,9 @@ bool log_idle(const struct log *log);
 bool log_wants_mark(const struct log *log);
 /* Writes an empty commit, if there is room for one. */
 void log_mark(struct log *log, struct kho_now now);
-/* A commit's write ended: lands what can land. */
-void log_completed(struct log *log, struct op *op, struct kho_now now);
-/* Goes on landing where memory was wanting, if it is time. `last`: there won't be another time:
- * what can't land now is left to the next start, which finds it on the disk. */
-void log_land_again(struct log *log, bool last, struct kho_now now);
-/* A footer's write ended. */
-void log_footer_completed(struct log *log, struct op *op, struct kho_now now);
 /* A made segment, its slot. */
 void log_give_segment(struct log *log, uint32_t slot);
-/* Another segment should be made now. */
-bool log_wants_segment(const struct log *log);
-/* How many of the next segment's `size` bytes should be zeros by now, or LOG_SEGMENT_AT_ONCE: it
- * is needed as it is. */
-uint64_t log_zeros_wanted(const struct log *log, uint64_t size, struct kho_now now);
-/* From then on, monotonic ns, the disk is free for more than the log if no commit comes. Between
- * two commits of a few hundred a second the log is idle, too, for a moment. */
-uint64_t log_calm_from(const struct log *log);
-#define LOG_SEGMENT_AT_ONCE UINT64_MAX
-/* Records in flight of a partition, or of a collection, must not land. */
-void log_discard_partition(struct log *log, uint32_t partition);
-void log_discard_collection(struct log *log, uint32_t collection);
+/* Gives back a commit's buffer where it is larger than its own. */
+void log_buffer_release(struct log *log, struct commit *commit);
 
 #endif

@@ -4,9 +4,9 @@
  * index, `durable` moves up. A failed write is final (R4): neither that commit nor a later one
  * lands. Where the index finds no memory for a new key, landing stops there, is told once, and goes
  * on later: until then nothing from that key on is acknowledged or read. */
-#include "node/store/log/log_internal.h"
+#include "node/store/log/log_apply.h"
 
-#include "node/store/maintenance/purge_check.h"
+#include "node/store/log/log_inflight.h"
 #include "node/store/state/usage.h"
 
 /* A copy: the index names it in place of where it came from, or of a value that was lost since. */

@@ -1,7 +1,7 @@
 /* log_look.c: the keys of the records in flight, by a hash table over all commits (log.h).
  *
  * Copies aren't in it: no write is compared with them. Nothing here fails. */
-#include "node/store/log/log_internal.h"
+#include "node/store/log/log_inflight.h"
 
 static uint32_t *bucket_of(const struct log *log, uint32_t collection, uint32_t partition,
                            struct key_tag tag)

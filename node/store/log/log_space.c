@@ -3,7 +3,7 @@
  * What is taken has its place in made segments before it is taken, with the footers that it will
  * need, so that nothing taken can ever lack it. No room now is -EAGAIN; none on the disk is
  * KHO_ENOSPACE. */
-#include "node/store/log/log_internal.h"
+#include "node/store/log/log_space.h"
 
 static const uint64_t FIRST_WAIT_NS = 1000000000ull;
 

@@ -1,6 +1,8 @@
 /* sift.c: passes over all segments, and what a record says of a tombstone (sift.h). */
 #include "node/store/maintenance/purge_check.h"
 
+#include "node/store/state/usage.h"
+
 uint64_t sift_old(const struct depot *depot, struct kho_now now)
 {
     return version_counter_at(now.wall_ms - kho_min(now.wall_ms, depot->options.tombstone_ms));

@@ -32,13 +32,4 @@ void sift_commit(struct depot *depot, uint32_t slot, const uint8_t *bytes,
  * before them is on its way any more. */
 uint64_t sift_old(const struct depot *depot, struct kho_now now);
 
-/* A tombstone of that counter has come, or an older record below it. */
-static inline void sift_came(struct manifest *manifest, uint32_t partition, uint64_t counter)
-{
-    struct floor *floor = &manifest->floors[partition];
-    KHO_ASSERT(counter > 0);
-    floor->clean = kho_min(floor->clean, counter - 1);
-    floor->fresh = kho_min(floor->fresh, counter);
-}
-
 #endif

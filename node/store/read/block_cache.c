@@ -15,8 +15,8 @@
  * finds no memory even after all unpinned blocks went. */
 #include "node/store/read/block_cache.h"
 
+#include "node/base/env.h"
 #include "node/store/format/location.h"
-#include "node/store/store.h"
 
 #include <errno.h>
 

@@ -10,7 +10,10 @@
  * that can't be read is read again block by block, and a block that can't, by its exact length:
  * that tells the bad one from its neighbours. Errors of the moment (no memory, cancelled) fail the
  * reads and nothing else. */
-#include "node/store/read/reader_internal.h"
+#include "node/store/read/block_fetch.h"
+
+#include "node/store/format/location.h"
+#include "node/store/read/block_lookup.h"
 #include "node/store/state/damage.h"
 
 /* Neighbours so far apart are still read at once: a read of its own costs as much as some 16 KiB.

@@ -7,7 +7,11 @@
  *
  * Failure: a whole block that lacks the record, or has it under another key of the same hash, is
  * told, and the answer is unknown; damaged blocks are fetch.c's. */
-#include "node/store/read/reader_internal.h"
+#include "node/store/read/reader.h"
+
+#include "node/store/format/location.h"
+#include "node/store/read/block_fetch.h"
+#include "node/store/read/block_lookup.h"
 
 /* --- Life ------------------------------------------------------------------------------------- */
 

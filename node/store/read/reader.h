@@ -74,9 +74,6 @@ struct reader {
 
 int reader_init(struct reader *reader, struct depot *depot, struct queue *done);
 void reader_fini(struct reader *reader);
-/* What blocks are read into: READER_AREAS_MAX. Returns how many. */
-enum { READER_AREAS_MAX = READER_FETCHES + READER_WIDE };
-uint32_t reader_areas(const struct reader *reader, struct io_area *ret_areas);
 /* See store_look(). */
 void reader_look(struct reader *reader, struct store_read *reads, uint32_t count);
 /* True: done at once. */
@@ -86,14 +83,25 @@ uint32_t reader_read_cached(struct reader *reader, struct store_read *reads, uin
 void reader_end(struct reader *reader, struct store_read *read);
 /* See store_read_keep(): another reference to the read's page. */
 void *reader_keep(struct reader *reader, const struct store_read *read);
-void page_release(struct reader *reader, struct page *page);
-void reader_completed(struct reader *reader, struct op *op, struct kho_now now);
 /* True if a read that hasn't ended names a block of that segment slot. */
 bool reader_names(const struct reader *reader, uint32_t slot);
-/* Starts fetches for the reads that wait, as many as are free. */
-void reader_turn_end(struct reader *reader);
 /* The content hash of a record that the cache holds, for R6. False: not at hand. */
 bool reader_cached_hash(struct reader *reader, uint64_t place, struct key_tag tag,
                         const struct record *record, struct kho_id *ret_hash);
+
+/* --- For block_fetch.c ------------------------------------------------------------------------ */
+
+struct directory;
+
+/* Answers a read from the cache, which pins the block: false where it isn't there. */
+bool read_cached(struct reader *reader, struct store_read *read);
+/* Fill the read's result from an unpacked block, or from a large record as it was stored; the
+ * caller sees to the pin. */
+void read_answer_packed(struct reader *reader, struct store_read *read,
+                        const struct directory *directory);
+void read_answer_large(struct reader *reader, struct store_read *read, const uint8_t *raw,
+                       uint32_t raw_len);
+/* A read that was pending is done. */
+void read_finish(struct reader *reader, struct store_read *read);
 
 #endif

@@ -24,7 +24,7 @@
 #define KHO_NODE_PULL_H
 
 #include "node/store/read/block_iter.h"
-#include "node/store/store.h"
+#include "node/store/state/types.h"
 
 struct pull {
     struct depot *depot;

@@ -2,7 +2,7 @@
  * what shares these bits is sorted by insertion, or by the library where it is much (gather.h). */
 #include "node/store/recovery/footer_merge.h"
 
-#include "node/store/store.h"
+#include "node/base/env.h"
 
 #include <assert.h>
 #include <errno.h>

@@ -8,12 +8,12 @@
 
 #include <proto/map.h>
 
-#include "node/base/op.h"
-#include "node/shard.h"
+#include "node/base/config.h"
+#include "node/base/env.h"
 #include "node/store/format/footer.h"
 #include "node/store/format/manifest.h"
 #include "node/store/index/index.h"
-#include "node/store/store.h"
+#include "node/store/state/types.h"
 
 #include <errno.h>
 

@@ -64,4 +64,13 @@ static inline uint64_t live_dead_bytes(const struct segment *segment)
     return live < all ? all - live : 0;
 }
 
+/* A tombstone of that counter has come, or an older record below it. */
+static inline void sift_came(struct manifest *manifest, uint32_t partition, uint64_t counter)
+{
+    struct floor *floor = &manifest->floors[partition];
+    KHO_ASSERT(counter > 0);
+    floor->clean = kho_min(floor->clean, counter - 1);
+    floor->fresh = kho_min(floor->fresh, counter);
+}
+
 #endif

@@ -2,8 +2,8 @@
  * earn an error, and a record costs few bytes. */
 #include "node/store/format/footer.h"
 
+#include "node/base/env.h"
 #include "node/store/format/location.h"
-#include "node/store/store.h"
 #include "tests/lib/unit.h"
 
 #include <errno.h>

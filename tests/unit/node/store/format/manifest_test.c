@@ -2,8 +2,8 @@
  * start? What compaction asserts of the list of segments has to be checked when it is read. */
 #include "tests/lib/unit.h"
 
+#include "node/base/env.h"
 #include "node/store/format/manifest.h"
-#include "node/store/store.h"
 
 enum { SEGMENTS = 4 };
 

@@ -1,6 +1,6 @@
 /* index_test.c: the index against a plain model that keeps its entries in an unordered array. */
+#include "node/base/env.h"
 #include "node/store/index/index.h"
-#include "node/store/store.h"
 
 #include <proto/record.h>
 #include <setjmp.h>

@@ -1,7 +1,7 @@
 /* cells_test.c: cells are taken, given back and moved, while a plain array knows what is in them.
  */
+#include "node/base/env.h"
 #include "node/store/index/slab.h"
-#include "node/store/store.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

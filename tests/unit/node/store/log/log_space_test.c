@@ -1,7 +1,7 @@
 /* room_test.c: a log that is full: of commits under way, of blocks or records in one, of memory, of
  * segments; and a footer that lasts. What isn't taken is refused in time and with the right code,
  * what was taken is there in the end. */
-#include "node/store/log/log_internal.h"
+#include "node/store/log/log_space.h"
 #include "node/store/store_internal.h"
 #include "tests/lib/node/store_fixture.h"
 

@@ -2,7 +2,7 @@
  * is promised before it is taken. */
 #include "node/store/format/footer.h"
 #include "node/store/format/location.h"
-#include "node/store/log/log_internal.h"
+#include "node/store/log/log_space.h"
 #include "node/store/store_internal.h"
 #include "tests/lib/node/store_fixture.h"
 

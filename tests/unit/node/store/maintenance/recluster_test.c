@@ -1,7 +1,7 @@
 /* regroup_test.c: records that were gathered come back whole, partition by partition, and there is
  * room for as many again. */
+#include "node/base/env.h"
 #include "node/store/maintenance/recluster.h"
-#include "node/store/store.h"
 #include "tests/lib/unit.h"
 
 enum { PARTITIONS = 64, SIZE_MAX_DRAWN = 900 };

@@ -1,6 +1,6 @@
 /* cache_test.c: the block cache: bounds, pins, what stays and what goes. */
+#include "node/base/env.h"
 #include "node/store/read/block_cache.h"
-#include "node/store/store.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,6 +1,6 @@
 /* gather_test.c: entries that were gathered come out in the order of their tags, each key once. */
+#include "node/base/env.h"
 #include "node/store/recovery/footer_merge.h"
-#include "node/store/store.h"
 #include "tests/lib/unit.h"
 
 /* What one key's entries come to, by a look at all of them. */

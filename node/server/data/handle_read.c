@@ -9,7 +9,10 @@
  * answers of the same request wait behind it, those of others don't. What can't be read is a status
  * of its entry (R2: no vote), never "absent".
  */
-#include "node/server/server.h"
+#include "node/server/data/handle_read.h"
+
+#include "node/rpc/access.h"
+#include "node/rpc/request.h"
 
 /* Bytes of a large value that are written ahead of the peer. */
 enum { READ_AHEAD_MAX = 512 << 10 };

@@ -4,7 +4,10 @@
  * is over; the others are told who it is. When it is over, or given back, the next who asks has it.
  * It is in memory alone and forgotten at a restart: two at once do no harm, they only do some work
  * twice. */
-#include "node/server/server.h"
+#include "node/server/admin/handle_lease.h"
+
+#include "node/rpc/access.h"
+#include "node/rpc/request.h"
 
 static uint32_t lease_left_ms(const struct lease *lease, uint64_t now_ns)
 {

@@ -3,7 +3,10 @@
  * Happy path: a job walks the partitions of which this node is a replica and writes an entry for
  * each table that has records. An open episode is told in the entries of its partition, or, where
  * the partition has none, in one of no collection (KHO_ALL). */
-#include "node/server/server.h"
+#include "node/server/admin/handle_digest.h"
+
+#include "node/rpc/access.h"
+#include "node/rpc/request.h"
 
 enum serve_verdict serve_digest(struct conn *conn, const struct wire_head *head,
                                 const uint8_t *body, uint32_t len)

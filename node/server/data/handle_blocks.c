@@ -8,7 +8,11 @@
  *
  * Copies of a PULL come without drop numbers: 0 says that no tombstone was ever dropped here, which
  * is as true when the source was read as it is now, or the record is refused (R7). */
-#include "node/server/server.h"
+#include "node/server/data/handle_blocks.h"
+
+#include "node/rpc/access.h"
+#include "node/rpc/request.h"
+#include "node/server/data/handle_write.h"
 
 #include <lz4.h>
 

@@ -1,21 +1,21 @@
-/* log_inside.h: what the files of the log share (log.c, log_look.c, log_room.c, log_land.c). */
-#ifndef KHO_NODE_LOG_INSIDE_H
-#define KHO_NODE_LOG_INSIDE_H
+/* log_space.h: decides whether records fit into the current commit and the preallocated segments,
+ * and when the next segment is needed. */
+#ifndef KHO_NODE_LOG_SPACE_H
+#define KHO_NODE_LOG_SPACE_H
 
 #include "node/store/log/log.h"
 
-/* --- log.c ------------------------------------------------------------------------------------ */
-
-/* Gives back a commit's buffer where it is larger than its own. */
-void log_buffer_release(struct log *log, struct commit *commit);
-
-/* --- log_look.c ------------------------------------------------------------------------------- */
-
-/* Entry `entry` of the commit can be looked for from now on, or no more. */
-void log_pending_insert(struct log *log, struct commit *commit, uint32_t entry);
-void log_pending_remove(struct log *log, const struct pending *pending);
-
-/* --- log_room.c ------------------------------------------------------------------------------- */
+/* 0 if `records` records of `bytes` bytes could be taken now; -EAGAIN: later; KHO_ENOSPACE. */
+int log_room(const struct log *log, uint64_t bytes, uint32_t records);
+/* Another segment should be made now. */
+bool log_wants_segment(const struct log *log);
+/* How many of the next segment's `size` bytes should be zeros by now, or LOG_SEGMENT_AT_ONCE: it
+ * is needed as it is. */
+uint64_t log_zeros_wanted(const struct log *log, uint64_t size, struct kho_now now);
+#define LOG_SEGMENT_AT_ONCE UINT64_MAX
+/* From then on, monotonic ns, the disk is free for more than the log if no commit comes. Between
+ * two commits of a few hundred a second the log is idle, too, for a moment. */
+uint64_t log_calm_from(const struct log *log);
 
 /* What is about to be placed in a segment. */
 struct load {
@@ -39,8 +39,5 @@ int log_place_check(const struct log *log, uint64_t bytes, uint32_t records, boo
 bool log_gather_full(const struct log *log, uint32_t records, uint32_t blocks);
 /* Counts a commit that has got its place, for the pace of compaction and of zeros. */
 void log_weigh(struct log *log, const struct commit *commit);
-
-/* Only where faults are planted (kho/planted.h). */
-void log_show(struct log *log, struct commit *commit);
 
 #endif

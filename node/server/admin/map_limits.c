@@ -2,7 +2,7 @@
  *
  * Each check returns the reason for a refusal, or NULL. What the current map already has is never a
  * reason, so a cluster can still change a map that an earlier release accepted. */
-#include "node/server/map_limits.h"
+#include "node/server/admin/map_limits.h"
 
 enum {
     EPOCH_WAIT_S = 10,     /* a sender is told to retry if the limit will rise far enough by then */

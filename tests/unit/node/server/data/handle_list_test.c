@@ -1,7 +1,9 @@
 /* serve_list_test.c: listings and digests. Over the fake store. */
 #include "tests/lib/node/large_value.h"
 
-#include "node/server/server.h"
+#include "node/rpc/context.h"
+#include "node/rpc/job.h"
+#include "node/server/dispatch.h"
 
 /* Lists everything in pages; counts entries, checks order and records. */
 static uint32_t list_all(struct serving *s, uint8_t ask, uint32_t limit, uint32_t *ret_pages)

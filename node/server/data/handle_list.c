@@ -7,7 +7,10 @@
  * go on. Partitions of which this node is no replica are passed over. A record that can't be read
  * is listed without its value (WIRE_VALUE_UNKNOWN): its version is known and its reader asks
  * elsewhere. */
-#include "node/server/server.h"
+#include "node/server/data/handle_list.h"
+
+#include "node/rpc/access.h"
+#include "node/rpc/request.h"
 
 #include <errno.h>
 

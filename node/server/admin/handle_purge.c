@@ -3,7 +3,10 @@
  *
  * Happy path: both are answered at once, from the index. A drop needs no durable manifest before
  * its answer: what a crash brings back is a tombstone, and harmless. */
-#include "node/server/server.h"
+#include "node/server/admin/handle_purge.h"
+
+#include "node/rpc/access.h"
+#include "node/rpc/request.h"
 
 enum serve_verdict serve_tombstones(struct conn *conn, const struct wire_head *head,
                                     const uint8_t *body, uint32_t len)

@@ -1,5 +1,5 @@
 /* map_limits_test.c: which pushed maps a node refuses, at the exact limits. */
-#include "node/server/map_limits.h"
+#include "node/server/admin/map_limits.h"
 #include "tests/lib/unit.h"
 
 static const uint64_t NOW_MS = 1700000000000, LIMIT = 1716777216, SKIP = 1048576;

@@ -6,10 +6,29 @@
  * the map is decided at its home node only, by compare-and-swap (R5); a map that isn't newer, isn't
  * valid or doesn't name this folder is refused; an episode is closed only under an epoch above the
  * one in which it opened (R2). */
-#include "node/server/map_limits.h"
-#include "node/server/server.h"
+#include "node/server/admin/handle_admin.h"
+
+#include "node/rpc/access.h"
+#include "node/rpc/request.h"
+#include "node/server/admin/health.h"
+#include "node/server/admin/map_limits.h"
 
 #include <errno.h>
+
+void serve_stats(const struct serve *serve, uint64_t *stats)
+{
+    const struct map *map = store_map(serve->store);
+    const struct share *share = &serve->host.share;
+    store_stats(serve->store, stats);
+    /* Of the share, what is in use. */
+    stats[STAT_memory_bytes] = serve->world->memory_bytes - share->max + share->used;
+    stats[STAT_memory_max] = serve->world->memory_max;
+    stats[STAT_connections] = serve->host.open;
+    stats[STAT_durable] = store_durable(serve->store);
+    stats[STAT_epoch] = map != NULL ? map->epoch : 0;
+    stats[STAT_refused] = serve->refused;
+    health_stats(serve, stats);
+}
 
 enum serve_verdict serve_status(struct conn *conn, const struct wire_head *head,
                                 const uint8_t *body, uint32_t len)

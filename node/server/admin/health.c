@@ -2,9 +2,7 @@
  *
  * The store supplies the statistics on space, memory and damage. This file adds those that depend
  * on elapsed time, then compares each condition with its state at the previous check. */
-#include "node/server/health.h"
-
-#include "node/server/server.h"
+#include "node/server/admin/health.h"
 
 static const uint64_t NS_PER_MS = 1000000;
 static const uint64_t CHECK_INTERVAL_NS = 1000000000;

@@ -7,7 +7,11 @@
  * DATA is then dropped as it comes); no buffer is free: a connection without a value under way
  * waits for one, another is told KHO_EBUSY, since holding one and waiting for a second could block
  * everybody; the value is longer or shorter than it said (malformed). */
-#include "node/server/server.h"
+#include "node/server/data/handle_large.h"
+
+#include "node/rpc/access.h"
+#include "node/rpc/request.h"
+#include "node/server/data/handle_write.h"
 
 #include <proto/value_codec.h>
 

@@ -3,7 +3,9 @@
  * Happy path: the entries are looked up and answered group by group. A key of an unknown
  * collection is absent. A partition of which this node is no replica, or which the map doesn't
  * have, is answered as unknown: "absent" would be a vote (R2). */
-#include "node/server/server.h"
+#include "node/server/data/handle_probe.h"
+
+#include "node/rpc/access.h"
 
 /* Takes back the store's answer where it isn't this node's to give. */
 static void probe_check(struct conn *conn, struct serve_policy *policy,

@@ -7,7 +7,10 @@
  * turns. What may fail: too many wait already, or there is no memory for one (KHO_EBUSY), also in
  * the middle of a page: what was sent until then counts, and the client goes on where the page
  * began. */
-#include "node/server/server.h"
+#include "node/server/data/handle_stream.h"
+
+#include "node/rpc/access.h"
+#include "node/rpc/request.h"
 
 /* Each frame becomes one of WRITE_BLOCKS, which takes no more. */
 enum { PULL_FRAME_BLOCKS = 64 };
@@ -48,6 +51,23 @@ static int pull_allowed(const struct conn *conn, uint32_t collection)
     return serve_allowed(conn, KHO_ALL, SERVE_VERB_LIST) ? 0 : KHO_EDENIED;
 }
 
+/* The request ends, in its turn or before. */
+static void serve_pull_end(struct request *request)
+{
+    struct serve *serve = serve_of(request->conn);
+    struct pull_line *line = &serve->pulls;
+    uint32_t kept = 0;
+    store_pull_end(serve->store, request, serve->host.now);
+    for (uint32_t i = 0; i < line->count; i++)
+        if (line->pages[i].request != request)
+            line->pages[kept++] = line->pages[i];
+    line->count = kept;
+    if (kept == 0)
+        return;
+    serve_ready(line->pages[0].request->conn);
+    serve->more_work = true; /* a connection may go when the turn's jobs are over */
+}
+
 enum serve_verdict serve_pull(struct conn *conn, const struct wire_head *head, const uint8_t *body,
                               uint32_t len)
 {
@@ -71,6 +91,7 @@ enum serve_verdict serve_pull(struct conn *conn, const struct wire_head *head, c
     struct request *request = request_begin(conn, head);
     if (request == NULL)
         return serve_wait(conn, CONN_WAIT_POOL);
+    request->release = serve_pull_end;
     if (!request_body(request, map->partitions, false)) {
         request_end(request);
         conn->wait_bytes = map->partitions;
@@ -84,22 +105,6 @@ enum serve_verdict serve_pull(struct conn *conn, const struct wire_head *head, c
     serve->pulls.pages[serve->pulls.count++] = (struct pull_page){.request = request, .ask = ask};
     job_begin(request);
     return SERVE_DONE;
-}
-
-void serve_pull_end(struct request *request)
-{
-    struct serve *serve = serve_of(request->conn);
-    struct pull_line *line = &serve->pulls;
-    uint32_t kept = 0;
-    store_pull_end(serve->store, request, serve->host.now);
-    for (uint32_t i = 0; i < line->count; i++)
-        if (line->pages[i].request != request)
-            line->pages[kept++] = line->pages[i];
-    line->count = kept;
-    if (kept == 0)
-        return;
-    serve_ready(line->pages[0].request->conn);
-    serve->more_work = true; /* a connection may go when the turn's jobs are over */
 }
 
 /* page_bytes and page_entries are of the open frame: bytes that it unpacks to, and blocks. */

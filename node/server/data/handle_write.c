@@ -7,7 +7,7 @@
  * is no room (the frame waits); an entry is refused (its status); the disk fails before the commit
  * (KHO_EREADONLY, R4); a higher map comes into force meanwhile (KHO_EEPOCHOLD, R5: nothing is
  * acknowledged that was accepted under a lower one). */
-#include "node/server/server.h"
+#include "node/server/data/handle_write.h"
 
 #include <proto/value_codec.h>
 
@@ -154,16 +154,6 @@ enum serve_verdict serve_write(struct conn *conn, const struct wire_head *head, 
 }
 
 /* --- Acknowledging ---------------------------------------------------------------------------- */
-
-/* Sequences rise from frame to frame, but for one whose records are covered by older commits. */
-void serve_await(struct serve *serve, struct request *request)
-{
-    struct queue *before = serve->waiting.prev;
-    while (before != &serve->waiting &&
-           KHO_CONTAINER_OF(before, struct request, link)->sequence > request->sequence)
-        before = before->prev;
-    queue_push_front(before, &request->link);
-}
 
 /* The disk failed: what isn't durable never will be. */
 static int32_t write_fail(struct request *request)

@@ -2,7 +2,7 @@
  * node takes whole, one pull at a time. Over the fake store. */
 #include "tests/lib/node/server_rig.h"
 
-#include "node/server/server.h"
+#include "node/rpc/context.h"
 
 #include <lz4.h>
 

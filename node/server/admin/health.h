@@ -13,29 +13,7 @@
 
 #include <proto/wire.h>
 
-#include "node/base/op.h"
-
-struct serve;
-
-struct health {
-    uint64_t check_ns; /* when the next periodic check is due; 0 before the first one */
-    uint32_t active;   /* one bit per condition whose start was logged */
-
-    struct queue disk_ops;       /* in flight, oldest first; of struct op.in_flight */
-    uint64_t disk_checked_op_ns; /* start time of the oldest one at the previous check */
-
-    uint64_t writes_since_ns; /* since when writes have waited without progress; 0: none wait */
-    uint64_t writes_durable;  /* the durable sequence at that time */
-
-    uint64_t refusing_since_ns; /* the first of the latest series of refused clients */
-    uint64_t refused_ns;        /* the last of that series; 0: no client was ever refused */
-
-    uint64_t cluster_boot_ms; /* the cluster's wall time minus the monotonic time, modulo 2^64 */
-
-    uint64_t cluster_epoch;   /* the epoch that clients use, if it is above this shard's; else 0 */
-    uint64_t behind_since_ns; /* when the shard first saw an epoch above `behind_epoch` */
-    uint64_t behind_epoch;    /* this shard's epoch at that time */
-};
+#include "node/rpc/context.h"
 
 /* The shard trusts its own clock until that clock jumps or a client reports otherwise. */
 void health_start(struct health *health, struct kho_now now);

@@ -1,0 +1,10 @@
+/* handle_blocks.h: handles WRITE_BLOCKS, which carries records that the client has compressed. */
+#ifndef KHO_NODE_HANDLE_BLOCKS_H
+#define KHO_NODE_HANDLE_BLOCKS_H
+
+#include "node/rpc/backpressure.h"
+
+enum serve_verdict serve_blocks(struct conn *conn, const struct wire_head *head,
+                                const uint8_t *body, uint32_t len);
+
+#endif
