@@ -1,4 +1,4 @@
-/* uv.c: kho.h over libuv: a client's core (client.h), driven by uv_net.c on the caller's loop.
+/* async.c: kho.h over libuv: a client's core (client.h), driven by uv_net.c on the caller's loop.
  *
  * The happy path of a call: a request remembers its callback, the core takes the call, the loop's
  * next turn carries it on; when it has ended, the turn delivers it and forgets the request. A call
@@ -6,47 +6,14 @@
  * closing. A process that was forked must open a client of its own: calls on an inherited one end
  * with KHO_ECLOSED, since two processes on one connection, and with one writer id, would damage
  * each other's writes. */
-#include <errno.h>
-#include <proto/wire.h>
+#include "client/api/async.h"
 
-#include "client/client.h"
+#include <errno.h>
+
+#include "client/api/options.h"
 #include "client/io/etcd_http.h"
-#include "client/io/net.h"
 
 enum { ITEMS_MAX = 65536, CALLBACKS_KEPT = 1024 };
-
-struct callback {
-    union {
-        kho_done_cb done;
-        kho_records_cb records;
-        kho_list_cb list;
-        kho_scan_cb scan;
-        kho_status_cb status;
-        kho_digests_cb digests;
-        kho_verify_cb verify;
-        kho_repair_cb repair;
-        kho_node_change_cb member;
-        kho_moving_cb moving;
-        kho_lease_cb lease;
-        void (*init)(const struct client_done *done, void *arg);
-    };
-    void *arg;
-    struct callback *next; /* among the free ones */
-};
-
-struct kho {
-    struct net net;
-    struct kho_heap heap;
-    struct client *core; /* NULL once it has closed */
-    unsigned forks;      /* api_forks() of the process that opened it */
-    struct etcd *etcd;   /* where the options name one */
-    unsigned closing;    /* of net and etcd, how many haven't closed yet */
-    struct callback room;
-    struct callback closed;
-    struct callback *free_callbacks;
-    unsigned free_callback_count;
-    struct api_cluster cluster;
-};
 
 /* --- Callbacks, kept for reuse --------------------------------------------------------------- */
 
@@ -137,7 +104,7 @@ static void etcd_carry_out(struct kho *client)
 
 /* --- Delivery -------------------------------------------------------------------------------- */
 
-static void kho_free(struct kho *client)
+void async_destroy(struct kho *client)
 {
     struct kho_heap heap = client->heap;
     client_destroy(client->core);
@@ -154,7 +121,7 @@ static void on_part_closed(void *owner)
         return;
     if (client->closed.done != NULL)
         client->closed.done(client, 0, client->closed.arg);
-    kho_free(client);
+    async_destroy(client);
 }
 
 static void deliver_records(struct kho *client, const struct client_done *d, struct callback cb)
@@ -255,24 +222,14 @@ static const struct net_core kho_core = {.completed = core_completed,
 
 /* --- Opening and closing --------------------------------------------------------------------- */
 
-/* In the process that opened it, and before its core has gone. */
-static bool usable(const struct kho *client)
+bool async_usable(const struct kho *client)
 {
     return client->core != NULL && client->forks == api_forks();
 }
 
-/* A call on its way into the core. */
-struct submission {
-    int error;
-    struct callback *callback; /* the core's context for the call */
-    kho_call_id call;
-};
-
-/* Checks the client and stores the callback. `valid` says whether the arguments are valid. If the
- * result has no error, the caller passes the call to the core. submission_end() follows always. */
-static struct submission submission_begin(struct kho *client, bool valid, struct callback cb)
+struct submission submission_begin(struct kho *client, bool valid, struct callback cb)
 {
-    if (!usable(client))
+    if (!async_usable(client))
         return (struct submission){.error = KHO_ECLOSED};
     if (!valid)
         return (struct submission){.error = -EINVAL};
@@ -283,8 +240,7 @@ static struct submission submission_begin(struct kho *client, bool valid, struct
     return (struct submission){.callback = stored};
 }
 
-/* Returns the result of the public function. Frees the callback if the core did not take it. */
-static int submission_end(struct kho *client, const struct submission *s, kho_call_id *ret_call)
+int submission_end(struct kho *client, const struct submission *s, kho_call_id *ret_call)
 {
     if (s->error < 0) {
         if (s->callback != NULL)
@@ -303,9 +259,7 @@ static void on_unopened_closed(void *owner)
     (void)owner;
 }
 
-/* Creates a client that has no core yet. Returns 0, or an error after which nothing is left. */
-static int kho_create(struct uv_loop_s *loop, const struct kho_options *options,
-                      struct kho **ret_client)
+int async_create(struct uv_loop_s *loop, const struct kho_options *options, struct kho **ret_client)
 {
     struct kho *client = api_allocate_zeroed(&options->heap, sizeof *client);
     if (client == NULL)
@@ -318,7 +272,7 @@ static int kho_create(struct uv_loop_s *loop, const struct kho_options *options,
     if (error == 0 && options->etcd != NULL)
         error = etcd_create(loop, options, on_etcd_report, client, &client->etcd);
     if (error != 0) {
-        kho_free(client);
+        async_destroy(client);
         return error;
     }
     *ret_client = client;
@@ -334,7 +288,7 @@ int kho_open(struct uv_loop_s *loop, const struct kho_options *options, kho_done
     int error = api_options_take(options, &taken);
     if (loop == NULL || ret_client == NULL || error != 0)
         return -EINVAL;
-    error = kho_create(loop, &taken, &client);
+    error = async_create(loop, &taken, &client);
     if (error != 0)
         return error;
     error = client_create(&taken, api_seed(), now, &client->core);
@@ -348,7 +302,7 @@ int kho_open(struct uv_loop_s *loop, const struct kho_options *options, kho_done
     if (error != 0) {
         if (client->etcd != NULL)
             etcd_close(client->etcd, on_unopened_closed);
-        kho_free(client);
+        async_destroy(client);
         return error;
     }
     net_start(&client->net);
@@ -358,7 +312,7 @@ int kho_open(struct uv_loop_s *loop, const struct kho_options *options, kho_done
 
 void kho_close(struct kho *client, kho_done_cb closed, void *arg)
 {
-    if (client == NULL || !usable(client))
+    if (client == NULL || !async_usable(client))
         return;
     client->closed = (struct callback){.done = closed, .arg = arg};
     client_close(client->core, NULL, api_now());
@@ -367,7 +321,7 @@ void kho_close(struct kho *client, kho_done_cb closed, void *arg)
 
 void kho_cancel(struct kho *client, kho_call_id call)
 {
-    if (!usable(client))
+    if (!async_usable(client))
         return;
     client_cancel(client->core, call, api_now());
     net_touch(&client->net);
@@ -426,12 +380,12 @@ int kho_stat(struct kho *client, const char *collection, const struct kho_item *
 
 uint64_t kho_inflight_bytes(const struct kho *client)
 {
-    return usable(client) ? client_inflight_bytes(client->core) : 0;
+    return async_usable(client) ? client_inflight_bytes(client->core) : 0;
 }
 
 void kho_on_room(struct kho *client, kho_done_cb cb, void *arg)
 {
-    if (!usable(client))
+    if (!async_usable(client))
         return;
     client->room = (struct callback){.done = cb, .arg = arg};
     client_on_room(client->core, NULL);
@@ -464,7 +418,7 @@ int kho_list(struct kho *client, const char *collection, const struct kho_cursor
 int kho_scan_open(struct kho *client, const char *collection, size_t memory_max,
                   struct kho_scan **ret_scan)
 {
-    if (!usable(client))
+    if (!async_usable(client))
         return KHO_ECLOSED;
     if (collection == NULL || ret_scan == NULL)
         return -EINVAL;
@@ -484,7 +438,7 @@ int kho_scan_next(struct kho *client, struct kho_scan *scan, uint32_t deadline_m
 
 void kho_scan_close(struct kho *client, struct kho_scan *scan)
 {
-    if (scan == NULL || !usable(client))
+    if (scan == NULL || !async_usable(client))
         return;
     client_scan_close(client->core, scan, api_now());
     net_touch(&client->net);
@@ -494,7 +448,7 @@ void kho_scan_close(struct kho *client, struct kho_scan *scan)
 
 int kho_cluster(struct kho *client, struct kho_cluster_info *ret_info)
 {
-    if (!usable(client))
+    if (!async_usable(client))
         return KHO_ECLOSED;
     const struct map *map = client_map(client->core);
     if (map == NULL)
@@ -517,91 +471,13 @@ int kho_cluster(struct kho *client, struct kho_cluster_info *ret_info)
     return 0;
 }
 
-int kho_map_export(struct kho *client, const void **ret_map, size_t *ret_len)
-{
-    if (!usable(client))
-        return KHO_ECLOSED;
-    const struct map *map = client_map(client->core);
-    if (map == NULL)
-        return KHO_ENOMAP;
-    *ret_map = map->bytes;
-    *ret_len = map->length;
-    return 0;
-}
-
 size_t kho_peer_errors(struct kho *client, struct kho_peer_error *ret_errors, size_t capacity)
 {
-    if (!usable(client))
+    if (!async_usable(client))
         return 0;
     size_t count = client_peer_errors(client->core, ret_errors, capacity, api_now());
     return client->etcd != NULL ? etcd_peer_errors(client->etcd, ret_errors, capacity, count)
                                 : count;
-}
-
-int kho_locate(struct kho *client, const char *addresses, uint32_t deadline_ms, kho_done_cb cb,
-               void *arg)
-{
-    struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
-    if (s.error == 0)
-        s.error =
-            client_locate(client->core, addresses, deadline_ms, s.callback, api_now(), &s.call);
-    return submission_end(client, &s, NULL);
-}
-
-int kho_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void *arg)
-{
-    struct submission s =
-        submission_begin(client, true, (struct callback){.status = cb, .arg = arg});
-    if (s.error == 0)
-        s.error = client_status(client->core, deadline_ms, s.callback, api_now(), &s.call);
-    return submission_end(client, &s, NULL);
-}
-
-int kho_digests(struct kho *client, const char *collection, uint32_t deadline_ms, kho_digests_cb cb,
-                void *arg)
-{
-    struct submission s =
-        submission_begin(client, true, (struct callback){.digests = cb, .arg = arg});
-    if (s.error == 0)
-        s.error = client_compare(client->core, CLIENT_DIGESTS, collection, deadline_ms, s.callback,
-                                 api_now(), &s.call);
-    return submission_end(client, &s, NULL);
-}
-
-int kho_verify(struct kho *client, const char *collection, uint32_t deadline_ms, kho_verify_cb cb,
-               void *arg)
-{
-    struct submission s =
-        submission_begin(client, true, (struct callback){.verify = cb, .arg = arg});
-    if (s.error == 0)
-        s.error = client_compare(client->core, CLIENT_VERIFY, collection, deadline_ms, s.callback,
-                                 api_now(), &s.call);
-    return submission_end(client, &s, NULL);
-}
-
-int kho_repair(struct kho *client, const struct kho_repair_options *options, kho_repair_cb cb,
-               void *arg, kho_call_id *ret_call)
-{
-    struct kho_repair_options taken;
-    if (options != NULL && !api_struct_take(options, &taken, sizeof taken))
-        return -EINVAL;
-    struct submission s =
-        submission_begin(client, true, (struct callback){.repair = cb, .arg = arg});
-    if (s.error == 0)
-        s.error = client_repair(client->core, options != NULL ? &taken : NULL, s.callback,
-                                api_now(), &s.call);
-    return submission_end(client, &s, ret_call);
-}
-
-int kho_lease(struct kho *client, const char *name, uint32_t ttl_ms, uint32_t deadline_ms,
-              kho_lease_cb cb, void *arg)
-{
-    struct submission s =
-        submission_begin(client, true, (struct callback){.lease = cb, .arg = arg});
-    if (s.error == 0)
-        s.error =
-            client_lease(client->core, name, ttl_ms, deadline_ms, s.callback, api_now(), &s.call);
-    return submission_end(client, &s, NULL);
 }
 
 int kho_collection_create(struct kho *client, const char *name, int separator, unsigned replicas,
@@ -614,155 +490,4 @@ int kho_collection_create(struct kho *client, const char *name, int separator, u
         s.error = client_collection_create(client->core, name, separator, replicas, deadline_ms,
                                            s.callback, api_now(), &s.call);
     return submission_end(client, &s, NULL);
-}
-
-int kho_collection_drop(struct kho *client, const char *name, uint32_t deadline_ms, kho_done_cb cb,
-                        void *arg)
-{
-    struct submission s =
-        submission_begin(client, name != NULL, (struct callback){.done = cb, .arg = arg});
-    if (s.error == 0)
-        s.error =
-            client_collection_drop(client->core, name, deadline_ms, s.callback, api_now(), &s.call);
-    return submission_end(client, &s, NULL);
-}
-
-int kho_collection_rename(struct kho *client, const char *name, const char *to, int take_over,
-                          uint32_t deadline_ms, kho_done_cb cb, void *arg)
-{
-    struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
-    if (s.error == 0)
-        s.error = client_collection_rename(client->core, name, to, take_over, deadline_ms,
-                                           s.callback, api_now(), &s.call);
-    return submission_end(client, &s, NULL);
-}
-
-int kho_map_push(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg)
-{
-    struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
-    if (s.error == 0)
-        s.error = client_map_push(client->core, deadline_ms, s.callback, api_now(), &s.call);
-    return submission_end(client, &s, NULL);
-}
-
-int kho_map_refresh(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg)
-{
-    struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
-    if (s.error == 0)
-        s.error = client_map_refresh(client->core, deadline_ms, s.callback, api_now(), &s.call);
-    return submission_end(client, &s, NULL);
-}
-
-int kho_node_readmit(struct kho *client, const char *name, uint32_t deadline_ms, kho_done_cb cb,
-                     void *arg)
-{
-    struct submission s =
-        submission_begin(client, name != NULL, (struct callback){.done = cb, .arg = arg});
-    if (s.error == 0)
-        s.error = client_readmit(client->core, name, deadline_ms, s.callback, api_now(), &s.call);
-    return submission_end(client, &s, NULL);
-}
-
-int kho_moving(struct kho *client, uint32_t deadline_ms, kho_moving_cb cb, void *arg)
-{
-    struct submission s =
-        submission_begin(client, true, (struct callback){.moving = cb, .arg = arg});
-    if (s.error == 0)
-        s.error = client_moving(client->core, deadline_ms, s.callback, api_now(), &s.call);
-    return submission_end(client, &s, NULL);
-}
-
-int kho_node_change(struct kho *client, const struct kho_node_change *change, uint32_t deadline_ms,
-                    kho_node_change_cb cb, void *arg)
-{
-    struct kho_node_change taken;
-    bool valid = api_struct_take(change, &taken, sizeof taken);
-    struct submission s =
-        submission_begin(client, valid, (struct callback){.member = cb, .arg = arg});
-    if (s.error == 0)
-        s.error = client_member(client->core, &taken, deadline_ms, s.callback, api_now(), &s.call);
-    return submission_end(client, &s, NULL);
-}
-
-int kho_cluster_move(struct kho *client, const struct kho_cluster_move *move, uint32_t deadline_ms,
-                     kho_done_cb cb, void *arg)
-{
-    struct kho_cluster_move taken;
-    bool valid = api_struct_take(move, &taken, sizeof taken);
-    struct submission s =
-        submission_begin(client, valid, (struct callback){.done = cb, .arg = arg});
-    if (s.error == 0)
-        s.error = client_move(client->core, &taken, deadline_ms, s.callback, api_now(), &s.call);
-    return submission_end(client, &s, NULL);
-}
-
-/* --- Creating a cluster ---------------------------------------------------------------------- */
-
-/* kho_cluster_init uses a temporary client. The result is kept here until that client has closed,
- * so that the caller may close the loop as soon as the callback has run. */
-struct init_result {
-    kho_init_cb cb;
-    void *arg;
-    int status;
-    char message[CLIENT_INIT_MESSAGE_SIZE];
-    size_t map_len;
-    uint8_t map[KHO_FRAME_MAX];
-};
-
-static void on_init_done(const struct client_done *done, void *arg)
-{
-    struct init_result *result = arg;
-    KHO_ASSERT(done->init.map_len <= sizeof result->map);
-    result->status = done->status;
-    snprintf(result->message, sizeof result->message, "%s", done->init.message);
-    result->map_len = done->init.map_len;
-    if (done->init.map != NULL)
-        memcpy(result->map, done->init.map, done->init.map_len);
-}
-
-static void on_init_closed(struct kho *client, int status, void *arg)
-{
-    struct init_result *result = arg;
-    (void)status;
-    if (result->cb != NULL)
-        result->cb(result->status, result->message, result->map_len > 0 ? result->map : NULL,
-                   result->map_len, result->arg);
-    api_release(&client->heap, result);
-}
-
-int kho_cluster_init(struct uv_loop_s *loop, const struct kho_cluster_plan *plan,
-                     uint32_t deadline_ms, kho_init_cb cb, void *arg)
-{
-    struct kho_options options, defaults = {.struct_size = sizeof defaults, .cluster = ""};
-    struct kho_cluster_plan taken;
-    struct kho *client;
-    if (loop == NULL || !api_struct_take(plan, &taken, sizeof taken) || taken.addresses == NULL ||
-        taken.struct_size < offsetof(struct kho_cluster_plan, names))
-        return -EINVAL;
-    int error = api_options_take(&defaults, &options);
-    KHO_ASSERT(error == 0);
-    error = kho_create(loop, &options, &client);
-    if (error != 0)
-        return error;
-    struct init_result *result = api_allocate_zeroed(&client->heap, sizeof *result);
-    error = result == NULL ? -ENOMEM
-                           : client_create_unseeded(&options, api_seed(), api_now(), &client->core);
-    if (error == 0) {
-        struct submission s =
-            submission_begin(client, true, (struct callback){.init = on_init_done, .arg = result});
-        if (s.error == 0)
-            s.error = client_cluster_init(client->core, &taken, deadline_ms, s.callback, api_now(),
-                                          &s.call);
-        error = submission_end(client, &s, NULL);
-    }
-    if (error != 0) {
-        api_release(&client->heap, result);
-        kho_free(client);
-        return error;
-    }
-    result->cb = cb;
-    result->arg = arg;
-    net_start(&client->net);
-    kho_close(client, on_init_closed, result); /* closing waits for the call */
-    return 0;
 }

@@ -18,6 +18,7 @@
 
 #include <kho/blocking.h>
 
+#include "client/api/options.h"
 #include "client/io/os.h"
 
 typedef int (*records_call)(struct kho *client, const char *collection,

@@ -8,7 +8,7 @@
 #include <base/std_fds.h>
 
 #include "client/cli/cluster/peer_errors.h"
-#include "client/cli/util/command.h"
+#include "client/cli/commands/commands.h"
 #include "client/cli/util/print.h"
 
 static const struct command *const commands[] = {

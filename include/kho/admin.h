@@ -22,6 +22,81 @@ extern "C" {
  * was decided after it. KHO_ENOMAP before `opened`. */
 KHO_API int kho_map_export(struct kho *client, const void **ret_map, size_t *ret_len);
 
+/* The largest number of nodes that hold one partition in one placement. */
+#define KHO_REPLICAS_MAX 7
+
+/* A read-only view of an encoded map. The view borrows the encoded bytes, so it is valid only as
+ * long as they are. It owns no memory and may be copied. */
+struct kho_map {
+    uint8_t cluster[16]; /* the cluster's id */
+    uint64_t epoch;
+    uint64_t changed_ms; /* when this map was made, in milliseconds since 1970 */
+    uint32_t partitions;
+    uint32_t partitions_rebalancing; /* partitions that also have a previous placement */
+    unsigned replicas, write_quorum, read_quorum;
+    uint32_t node_count;
+    uint32_t collection_count;
+    uint32_t authority;  /* index of the node that commits map changes, unless in_etcd is set */
+    int in_etcd;         /* 1 if etcd commits map changes */
+    uint64_t opaque[32]; /* private to the library */
+};
+
+enum kho_node_state {
+    KHO_STATE_JOINING = 1, /* the node is receiving its first partitions */
+    KHO_STATE_UP,          /* the node is a full member, whether or not it is reachable */
+    KHO_STATE_DRAINING,    /* the node is handing its partitions to other nodes */
+    KHO_STATE_OUT          /* the node is assigned no partitions */
+};
+
+struct kho_map_node {
+    char name[33];
+    char zone[33];                  /* empty if the node is in a zone of its own */
+    char address[KHO_HOST_MAX + 1]; /* host name or IP address, without brackets */
+    uint16_t port;
+    uint16_t shards;
+    uint32_t weight;
+    enum kho_node_state state;
+    uint8_t incarnation[16]; /* the id of the node's data directory */
+    uint64_t since;          /* the epoch in which the node was added */
+    uint64_t readmitted;     /* the epoch in which its incarnation last changed, or 0 */
+};
+
+struct kho_map_collection {
+    char name[65];
+    uint32_t id;
+    unsigned replicas;
+    int separator;  /* the byte that ends the placement key, or -1 for none */
+    uint64_t since; /* the epoch in which the collection was created */
+};
+
+/* The nodes that hold one partition, as indexes for kho_map_node. A collection with R replicas uses
+ * the first R entries of each array. */
+struct kho_map_partition {
+    unsigned count;          /* entries in `nodes` */
+    unsigned previous_count; /* entries in `previous`; 0 unless the partition is rebalancing */
+    uint32_t nodes[KHO_REPLICAS_MAX];    /* the placement that remains after rebalancing */
+    uint32_t previous[KHO_REPLICAS_MAX]; /* the placement before rebalancing began */
+};
+
+/* Validates an encoded map, such as one from kho_map_export or kho_cluster_init, and creates a view
+ * of it. Returns 0, KHO_EMALFORMED (not a map, or truncated), KHO_ECHECKSUM, KHO_EVERSION (the
+ * format is newer than this library) or KHO_EMAP (a field is invalid). */
+KHO_API int kho_map_decode(const void *bytes, size_t len, struct kho_map *ret_map);
+
+/* Each of these copies one entry of the map. The index must be less than map->node_count,
+ * map->collection_count or map->partitions respectively; otherwise the process aborts. */
+KHO_API void kho_map_node(const struct kho_map *map, uint32_t index, struct kho_map_node *ret_node);
+KHO_API void kho_map_collection(const struct kho_map *map, uint32_t index,
+                                struct kho_map_collection *ret_collection);
+KHO_API void kho_map_partition(const struct kho_map *map, uint32_t index,
+                               struct kho_map_partition *ret_partition);
+
+/* Reads the cluster's id from the start of an encoded map of any format, without validating the
+ * rest. Returns 0, or KHO_EMALFORMED if the bytes do not start a map or are fewer than
+ * KHO_MAP_PREFIX_SIZE. */
+#define KHO_MAP_PREFIX_SIZE 24
+KHO_API int kho_map_cluster_id(const void *bytes, size_t len, uint8_t ret_id[16]);
+
 /* Fetches the latest committed map from the map authority: the home node, or etcd. Other calls
  * check names and states against the client's map, which may be outdated, so an admin tool calls
  * this first. Ends with 0 when the client's map is current, or when the home node has lost its data

@@ -13,7 +13,7 @@ endforeach()
 
 # The client's driver runs on a real loop.
 target_sources(unit_net_test PRIVATE ${PROJECT_SOURCE_DIR}/client/io/net.c
-  ${PROJECT_SOURCE_DIR}/client/io/os.c)
+  ${PROJECT_SOURCE_DIR}/client/io/os.c ${PROJECT_SOURCE_DIR}/client/api/options.c)
 target_link_libraries(unit_net_test PRIVATE PkgConfig::UV Threads::Threads)
 
 # The node's ring does what it is asked on a real kernel.
@@ -34,14 +34,17 @@ target_link_libraries(unit_hunt_test PRIVATE kho_sim_hunt)
 target_link_libraries(unit_api_test PRIVATE kho_static PkgConfig::UV Threads::Threads)
 set_tests_properties(unit.api_test PROPERTIES LABELS "unit;threads")
 
+# The accessors of the map need nothing else of the library.
+target_sources(unit_map_view_test PRIVATE ${PROJECT_SOURCE_DIR}/client/api/map_view.c)
+
 # What a person is shown of nodes: two files of the command line.
 target_sources(unit_status_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/io/os.c)
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
 
 # What the daemon of repairs makes of what it sees.
 target_sources(unit_schedule_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/schedule.c
   ${PROJECT_SOURCE_DIR}/client/cli/repaird/health.c ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
-  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/io/os.c)
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
 
 # The N-th allocation of a store fails.
 target_link_options(unit_startup_memory_test PRIVATE LINKER:--wrap=world_allocate)

@@ -16,6 +16,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <kho/admin.h>
+
 #include "client/cli/util/print.h"
 
 const char *local_path(const struct local *local, const struct local_node *node, const char *file,
@@ -164,17 +166,15 @@ const char *local_etcd(const char *dir)
 bool local_cluster_id(const char *dir, uint8_t *ret_id)
 {
     char file[PATH_MAX];
-    uint8_t head[8 + LOCAL_CLUSTER_ID]; /* of a map: magic, formats, id (kho/map.h) */
+    uint8_t prefix[KHO_MAP_PREFIX_SIZE];
     if ((size_t)snprintf(file, sizeof file, "%s/map", dir) >= sizeof file)
         return false;
     FILE *map = fopen(file, "rb");
     if (map == NULL)
         return false;
-    bool whole = fread(head, sizeof head, 1, map) == 1 && memcmp(head, "khoM", 4) == 0;
+    size_t len = fread(prefix, 1, sizeof prefix, map);
     fclose(map);
-    if (whole)
-        memcpy(ret_id, head + 8, LOCAL_CLUSTER_ID);
-    return whole;
+    return kho_map_cluster_id(prefix, len, ret_id) == 0;
 }
 
 /* Takes the folder, so that two commands don't start or stop its nodes at once. */

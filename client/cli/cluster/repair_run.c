@@ -144,3 +144,13 @@ void repairing_show(const struct args *args, const struct repairing *repairing)
         repairing_print(repairing);
     repairing_tell(repairing);
 }
+
+bool take_pace(const struct args *args, uint64_t *ret_bytes_per_second)
+{
+    const char *text = args_text(args, "pace");
+    if (text != NULL && strcmp(text, "none") == 0) {
+        *ret_bytes_per_second = KHO_PACE_NONE;
+        return true;
+    }
+    return args_size(args, "pace", ret_bytes_per_second);
+}

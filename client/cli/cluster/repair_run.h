@@ -30,4 +30,14 @@ void repairing_tell(const struct repairing *repairing);
 /* All of that, as the arguments want it. */
 void repairing_show(const struct args *args, const struct repairing *repairing);
 
+/* "--pace 20M" or "--pace none", of a repair: bytes a second as kho_repair_options has them. False:
+ * neither, said to stderr. */
+bool take_pace(const struct args *args, uint64_t *ret_bytes_per_second);
+#define PACE_OPTION                                                                                \
+    {                                                                                              \
+        "pace", "SIZE",                                                                            \
+            "what may be copied a second, like 20M; none: as fast as it goes "                     \
+            "(default 64M, and less while nodes answer late)"                                      \
+    }
+
 #endif

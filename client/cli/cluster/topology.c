@@ -8,26 +8,25 @@
 #include <string.h>
 
 #include <base/address.h>
-#include <proto/map.h>
 
 #include "client/cli/util/print.h"
 
-static bool take_map(struct kho *client, struct map *ret_map)
+static bool take_map(struct kho *client, struct kho_map *ret_map)
 {
     const void *bytes;
     size_t len;
-    return kho_map_export(client, &bytes, &len) == 0 && map_decode(bytes, len, ret_map) == 0;
+    return kho_map_export(client, &bytes, &len) == 0 && kho_map_decode(bytes, len, ret_map) == 0;
 }
 
 char *members_addresses(struct kho *client)
 {
-    struct map map;
-    struct map_node node;
+    struct kho_map map;
+    struct kho_map_node node;
     uint32_t count = take_map(client, &map) ? map.node_count : 0;
     size_t room = 1 + count * (sizeof node.address + sizeof "[]:65535,"), at = 0;
     char *list = must(calloc(1, room));
     for (uint32_t i = 0; i < count; i++) {
-        map_node(&map, i, &node);
+        kho_map_node(&map, i, &node);
         struct address_text text;
         at += (size_t)snprintf(list + at, room - at, "%s%s", i > 0 ? "," : "",
                                address_format(node.address, node.port, &text));
@@ -35,12 +34,12 @@ char *members_addresses(struct kho *client)
     return list;
 }
 
-bool members_find(struct kho *client, const char *name, struct map_node *ret_node)
+bool members_find(struct kho *client, const char *name, struct kho_map_node *ret_node)
 {
-    struct map map;
+    struct kho_map map;
     uint32_t count = take_map(client, &map) ? map.node_count : 0;
     for (uint32_t i = 0; i < count; i++) {
-        map_node(&map, i, ret_node);
+        kho_map_node(&map, i, ret_node);
         if (strcmp(ret_node->name, name) == 0)
             return true;
     }
@@ -49,13 +48,13 @@ bool members_find(struct kho *client, const char *name, struct map_node *ret_nod
 
 bool members_have(struct kho *client, const char *name)
 {
-    struct map_node node;
+    struct kho_map_node node;
     return members_find(client, name, &node);
 }
 
 unsigned members_count(struct kho *client)
 {
-    struct map map;
+    struct kho_map map;
     return take_map(client, &map) ? map.node_count : 0;
 }
 
@@ -71,17 +70,17 @@ bool members_lost(const char *wanted, const char *before, const char *after)
 
 void members_warn_addresses(struct kho *client)
 {
-    struct map map;
-    struct map_node node, other;
+    struct kho_map map;
+    struct kho_map_node node, other;
     struct address_text text;
     uint32_t count = take_map(client, &map) ? map.node_count : 0;
     bool routable = false;
     for (uint32_t i = 0; i < count; i++) {
-        map_node(&map, i, &node);
+        kho_map_node(&map, i, &node);
         routable |= address_scope(node.address) == ADDRESS_ROUTABLE;
     }
     for (uint32_t i = 0; i < count; i++) {
-        map_node(&map, i, &node);
+        kho_map_node(&map, i, &node);
         const char *problem = address_unusable(node.address);
         if (routable && address_scope(node.address) == ADDRESS_LOOPBACK)
             problem = "is a loopback address, which other machines cannot reach";
@@ -90,7 +89,7 @@ void members_warn_addresses(struct kho *client)
             say("warning: node %s: %s %s; change it with 'kho node move %s HOST:PORT'", node.name,
                 text.text, problem, node.name);
         for (uint32_t k = 0; k < i; k++) {
-            map_node(&map, k, &other);
+            kho_map_node(&map, k, &other);
             if (address_equal(node.address, node.port, other.address, other.port))
                 say("warning: the map lists both node %s and node %s at %s; correct one of them "
                     "with 'kho node move'",
@@ -142,16 +141,16 @@ void members_warn_loopback_names(const char *entered, const char *all)
 
 unsigned members_zones(struct kho *client)
 {
-    struct map map;
-    struct map_node node, other;
+    struct kho_map map;
+    struct kho_map_node node, other;
     uint32_t count = take_map(client, &map) ? map.node_count : 0;
     unsigned zones = 0;
     for (uint32_t i = 0; i < count; i++) {
-        map_node(&map, i, &node);
-        bool first = node.state == MAP_NODE_UP || node.state == MAP_NODE_JOINING;
+        kho_map_node(&map, i, &node);
+        bool first = node.state == KHO_STATE_UP || node.state == KHO_STATE_JOINING;
         for (uint32_t k = 0; k < i && first; k++) {
-            map_node(&map, k, &other);
-            bool takes = other.state == MAP_NODE_UP || other.state == MAP_NODE_JOINING;
+            kho_map_node(&map, k, &other);
+            bool takes = other.state == KHO_STATE_UP || other.state == KHO_STATE_JOINING;
             first = !takes || node.zone[0] == '\0' || strcmp(other.zone, node.zone) != 0;
         }
         zones += first;
@@ -159,11 +158,13 @@ unsigned members_zones(struct kho *client)
     return zones;
 }
 
-static bool shares_zone(const struct map *map, uint32_t partition)
+static bool shares_zone(const struct kho_map *map, uint32_t partition)
 {
-    struct map_node nodes[KHO_MAP_REPLICAS_MAX];
-    for (uint32_t k = 0; k < map->width; k++) {
-        map_node(map, map_replica(map, partition, k), &nodes[k]);
+    struct kho_map_node nodes[KHO_REPLICAS_MAX];
+    struct kho_map_partition replicas;
+    kho_map_partition(map, partition, &replicas);
+    for (uint32_t k = 0; k < replicas.count; k++) {
+        kho_map_node(map, replicas.nodes[k], &nodes[k]);
         for (uint32_t j = 0; j < k && nodes[k].zone[0] != '\0'; j++)
             if (strcmp(nodes[j].zone, nodes[k].zone) == 0)
                 return true;
@@ -173,7 +174,7 @@ static bool shares_zone(const struct map *map, uint32_t partition)
 
 unsigned members_sharing_zone(struct kho *client)
 {
-    struct map map;
+    struct kho_map map;
     uint32_t partitions = take_map(client, &map) ? map.partitions : 0;
     unsigned sharing = 0;
     for (uint32_t partition = 0; partition < partitions; partition++)

@@ -5,15 +5,13 @@
 
 #include <stdbool.h>
 
-#include <kho/kho.h>
-
-struct map_node;
+#include <kho/admin.h>
 
 /* "HOST:PORT,…" of all nodes of the map, for the caller to free. */
 char *members_addresses(struct kho *client);
 bool members_have(struct kho *client, const char *name);
 /* Copies the map's entry of the node with this name. Returns false if there is none. */
-bool members_find(struct kho *client, const char *name, struct map_node *ret_node);
+bool members_find(struct kho *client, const char *name, struct kho_map_node *ret_node);
 /* Returns the number of nodes in the map. */
 unsigned members_count(struct kho *client);
 /* Is one of `wanted` among `before` and not among `after`? All are lists as above. */

@@ -13,7 +13,7 @@
 #include "client/cli/cluster/create.h"
 #include "client/cli/cluster/etcd.h"
 #include "client/cli/cluster/topology.h"
-#include "client/cli/util/command.h"
+#include "client/cli/commands/commands.h"
 #include "client/cli/util/print.h"
 
 /* Joins the arguments, each of which may be a list, into one list with commas. A valid address gets

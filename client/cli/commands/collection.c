@@ -11,7 +11,7 @@
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/cluster/topology.h"
-#include "client/cli/util/command.h"
+#include "client/cli/commands/commands.h"
 #include "client/cli/util/print.h"
 
 /* Returns true if a majority of the nodes responded to the refresh of the map. One of them holds
@@ -287,7 +287,7 @@ static void print_collections(const struct kho_cluster_info *info, bool json)
     table_fini(&table);
 }
 
-int collection_ls_run(const struct args *args)
+static int collection_ls_run(const struct args *args)
 {
     struct kho_cluster_info info;
     int code;

@@ -9,11 +9,11 @@
 #include <strings.h>
 
 #include "client/cli/cluster/connect.h"
+#include "client/cli/commands/commands.h"
 #include "client/cli/transfer/csv_layout.h"
 #include "client/cli/transfer/format.h"
 #include "client/cli/transfer/format_json_text.h"
 #include "client/cli/util/atomic_file.h"
-#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 

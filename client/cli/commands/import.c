@@ -6,9 +6,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "client/cli/commands/commands.h"
+#include "client/cli/transfer/csv_layout.h"
 #include "client/cli/transfer/format_reader.h"
 #include "client/cli/transfer/importer.h"
-#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 
 /* Guesses the format from a file's name, ignoring a final ".gz". */
@@ -68,17 +69,6 @@ static bool take_format_options(const struct args *args, struct import_options *
         }
     }
     return true;
-}
-
-bool take_delimiter(const struct args *args, uint8_t *ret_delimiter)
-{
-    const char *text = args_text(args, "delimiter");
-    *ret_delimiter = text != NULL ? csv_delimiter_parse(text) : 0;
-    if (text == NULL || *ret_delimiter != 0)
-        return true;
-    say("invalid delimiter '%s': use one ASCII character other than a quote, or tab, or none",
-        text);
-    return false;
 }
 
 /* Opens the file. Returns 0, or an exit code after printing an error. */

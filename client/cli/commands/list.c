@@ -5,7 +5,7 @@
 #include <inttypes.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/util/command.h"
+#include "client/cli/commands/commands.h"
 #include "client/cli/util/print.h"
 
 enum { PAGE = 1000 };
@@ -65,7 +65,7 @@ static int ls_run(const struct args *args)
         return EXIT_USAGE;
     }
     if (args->word_count == 0)
-        return collection_ls_run(args);
+        return command_collection_ls.run(args);
     struct listing listing = {.args = args, .left = UINT64_MAX};
     int code;
     if (!args_number(args, "limit", 1, UINT64_MAX, &listing.left))

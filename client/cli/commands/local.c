@@ -15,7 +15,8 @@
 #include "client/cli/cluster/create.h"
 #include "client/cli/cluster/etcd.h"
 #include "client/cli/cluster/local_dir.h"
-#include "client/cli/util/command.h"
+#include "client/cli/cluster/local_process.h"
+#include "client/cli/commands/commands.h"
 #include "client/cli/util/print.h"
 
 enum { NODES_DEFAULT = 3, DEADLINE_MS = 10000, MEMORY_SHARD_MB = 256 };

@@ -7,45 +7,55 @@
 #include <string.h>
 
 #include <base/address.h>
-#include <proto/map.h>
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/create.h"
+#include "client/cli/commands/commands.h"
 #include "client/cli/util/atomic_file.h"
-#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 
 static const char *const states[] = {
-    [MAP_NODE_JOINING] = "joining",
-    [MAP_NODE_UP] = "up",
-    [MAP_NODE_DRAINING] = "draining",
-    [MAP_NODE_OUT] = "out",
+    [KHO_STATE_JOINING] = "joining",
+    [KHO_STATE_UP] = "up",
+    [KHO_STATE_DRAINING] = "draining",
+    [KHO_STATE_OUT] = "out",
 };
 
+static bool is_replica(const struct kho_map_partition *partition, uint32_t node)
+{
+    for (uint32_t k = 0; k < partition->count; k++)
+        if (partition->nodes[k] == node)
+            return true;
+    return false;
+}
+
 /* Partitions that a node is a replica of, once the layout stands alone. */
-static uint32_t holds(const struct map *map, uint32_t node)
+static uint32_t holds(const struct kho_map *map, uint32_t node)
 {
     uint32_t count = 0;
-    for (uint32_t p = 0; p < map->partitions; p++)
-        count += map_is_replica(map, p, map->width, node);
+    for (uint32_t p = 0; p < map->partitions; p++) {
+        struct kho_map_partition partition;
+        kho_map_partition(map, p, &partition);
+        count += is_replica(&partition, node);
+    }
     return count;
 }
 
-static const char *decider(const struct map *map, struct map_node *ret_home)
+static const char *decider(const struct kho_map *map, struct kho_map_node *ret_home)
 {
-    map_node(map, map->home, ret_home);
-    return map_in_etcd(map) ? "etcd" : ret_home->name;
+    kho_map_node(map, map->authority, ret_home);
+    return map->in_etcd ? "etcd" : ret_home->name;
 }
 
-static const char *separator_text(uint16_t separator, struct key_text *text)
+static const char *separator_text(int separator, struct key_text *text)
 {
     uint8_t byte = (uint8_t)separator;
-    return separator == KHO_NO_SEPARATOR ? "-" : key_escape(&byte, 1, text);
+    return separator < 0 ? "-" : key_escape(&byte, 1, text);
 }
 
 /* --- In words --------------------------------------------------------------------------------- */
 
-static void print_nodes(const struct map *map)
+static void print_nodes(const struct kho_map *map)
 {
     static const char *const titles[] = {"NODE",    "ADDRESS", "ZONE",   ">WEIGHT",
                                          ">SHARDS", "STATE",   ">SINCE", ">PARTITIONS"};
@@ -53,8 +63,8 @@ static void print_nodes(const struct map *map)
     struct small_text text;
     table_init(&table, titles, sizeof titles / sizeof titles[0]);
     for (uint32_t i = 0; i < map->node_count; i++) {
-        struct map_node node;
-        map_node(map, i, &node);
+        struct kho_map_node node;
+        kho_map_node(map, i, &node);
         table_add(&table, node.name);
         table_add(&table, address_format(node.address, node.port, &(struct address_text){0}));
         table_add(&table, node.zone);
@@ -68,15 +78,15 @@ static void print_nodes(const struct map *map)
     table_fini(&table);
 }
 
-static void print_collections(const struct map *map)
+static void print_collections(const struct kho_map *map)
 {
     static const char *const titles[] = {"COLLECTION", ">ID", ">REPLICAS", "SEPARATOR", ">SINCE"};
     struct table table;
     struct key_text text;
     table_init(&table, titles, sizeof titles / sizeof titles[0]);
     for (uint32_t i = 0; i < map->collection_count; i++) {
-        struct map_collection collection;
-        map_collection(map, i, &collection);
+        struct kho_map_collection collection;
+        kho_map_collection(map, i, &collection);
         table_add(&table, collection.name);
         table_addf(&table, "%u", collection.id);
         table_addf(&table, "%u", collection.replicas);
@@ -90,14 +100,14 @@ static void print_collections(const struct map *map)
     table_fini(&table);
 }
 
-static void print_map(const struct map *map)
+static void print_map(const struct kho_map *map)
 {
     const struct kho_version changed = {.counter = map->changed_ms << 20};
     char cluster[33];
-    struct map_node home;
+    struct kho_map_node home;
     struct small_text time, partitions;
-    hex_encode(map->cluster.bytes, sizeof map->cluster.bytes, cluster);
-    printf("cluster %s  changes are decided %s%s\n", cluster, map_in_etcd(map) ? "in " : "at node ",
+    hex_encode(map->cluster, sizeof map->cluster, cluster);
+    printf("cluster %s  changes are decided %s%s\n", cluster, map->in_etcd ? "in " : "at node ",
            decider(map, &home));
     printf("epoch %llu of %s  partitions %s  replicas %u (write %u, read %u)\n\n",
            (unsigned long long)map->epoch, version_time(changed, &time),
@@ -105,21 +115,21 @@ static void print_map(const struct map *map)
            map->read_quorum);
     print_nodes(map);
     print_collections(map);
-    if (map->previous_count > 0)
+    if (map->partitions_rebalancing > 0)
         printf("\n%s partitions have their old replicas, too, until the new ones have everything\n",
-               human_count(map->previous_count, &partitions));
+               human_count(map->partitions_rebalancing, &partitions));
 }
 
 /* --- As JSON ---------------------------------------------------------------------------------- */
 
-static json_t *nodes_json(const struct map *map)
+static json_t *nodes_json(const struct kho_map *map)
 {
     json_t *list = must(json_array());
     for (uint32_t i = 0; i < map->node_count; i++) {
-        struct map_node node;
+        struct kho_map_node node;
         char incarnation[33];
-        map_node(map, i, &node);
-        hex_encode(node.incarnation.bytes, sizeof node.incarnation.bytes, incarnation);
+        kho_map_node(map, i, &node);
+        hex_encode(node.incarnation, sizeof node.incarnation, incarnation);
         json_array_append_new(
             list, must(json_pack(
                       "{s:s, s:s, s:s, s:i, s:s, s:I, s:i, s:s, s:I, s:I, s:I}", "name", node.name,
@@ -131,62 +141,63 @@ static json_t *nodes_json(const struct map *map)
     return list;
 }
 
-static json_t *collections_json(const struct map *map)
+static json_t *collections_json(const struct kho_map *map)
 {
     json_t *list = must(json_array());
     for (uint32_t i = 0; i < map->collection_count; i++) {
-        struct map_collection collection;
-        map_collection(map, i, &collection);
+        struct kho_map_collection collection;
+        kho_map_collection(map, i, &collection);
         uint8_t byte = (uint8_t)collection.separator;
         json_array_append_new(
-            list, must(json_pack(
-                      "{s:s, s:I, s:i, s:o, s:I}", "name", collection.name, "id",
-                      (json_int_t)collection.id, "replicas", collection.replicas, "separator",
-                      collection.separator == KHO_NO_SEPARATOR ? json_null() : text_json(&byte, 1),
-                      "since", (json_int_t)collection.since)));
+            list,
+            must(json_pack("{s:s, s:I, s:i, s:o, s:I}", "name", collection.name, "id",
+                           (json_int_t)collection.id, "replicas", collection.replicas, "separator",
+                           collection.separator < 0 ? json_null() : text_json(&byte, 1), "since",
+                           (json_int_t)collection.since)));
     }
     return list;
 }
 
 /* For each partition the places of its replicas in the list of nodes, those of the previous layout
  * behind them while it changes. */
-static json_t *table_json(const struct map *map)
+static json_t *table_json(const struct kho_map *map)
 {
     json_t *list = must(json_array());
     for (uint32_t p = 0; p < map->partitions; p++) {
         json_t *row = must(json_array());
-        const uint8_t *previous = map_previous(map, p);
-        for (uint32_t k = 0; k < map->width; k++)
-            json_array_append_new(row, json_integer(map_replica(map, p, k)));
-        for (uint32_t k = 0; previous != NULL && k < map->width; k++)
-            if (!map_is_replica(map, p, map->width, map_row_replica(previous, k)))
-                json_array_append_new(row, json_integer(map_row_replica(previous, k)));
+        struct kho_map_partition partition;
+        kho_map_partition(map, p, &partition);
+        for (uint32_t k = 0; k < partition.count; k++)
+            json_array_append_new(row, json_integer(partition.nodes[k]));
+        for (uint32_t k = 0; k < partition.previous_count; k++)
+            if (!is_replica(&partition, partition.previous[k]))
+                json_array_append_new(row, json_integer(partition.previous[k]));
         json_array_append_new(list, row);
     }
     return list;
 }
 
-static json_t *map_json(const struct map *map)
+static json_t *map_json(const struct kho_map *map)
 {
     char cluster[33];
-    struct map_node home;
-    hex_encode(map->cluster.bytes, sizeof map->cluster.bytes, cluster);
-    map_node(map, map->home, &home);
-    return must(json_pack(
-        "{s:s, s:I, s:I, s:s, s:s, s:i, s:i, s:i, s:I, s:o, s:o, s:o}", "cluster", cluster, "epoch",
-        (json_int_t)map->epoch, "changed_ms", (json_int_t)map->changed_ms, "home", home.name,
-        "decided_in", map_in_etcd(map) ? "etcd" : "home", "replicas", map->replicas, "write_quorum",
-        map->write_quorum, "read_quorum", map->read_quorum, "partitions_moving",
-        (json_int_t)map->previous_count, "nodes", nodes_json(map), "collections",
-        collections_json(map), "partitions", table_json(map)));
+    struct kho_map_node home;
+    hex_encode(map->cluster, sizeof map->cluster, cluster);
+    kho_map_node(map, map->authority, &home);
+    return must(json_pack("{s:s, s:I, s:I, s:s, s:s, s:i, s:i, s:i, s:I, s:o, s:o, s:o}", "cluster",
+                          cluster, "epoch", (json_int_t)map->epoch, "changed_ms",
+                          (json_int_t)map->changed_ms, "home", home.name, "decided_in",
+                          map->in_etcd ? "etcd" : "home", "replicas", map->replicas, "write_quorum",
+                          map->write_quorum, "read_quorum", map->read_quorum, "partitions_moving",
+                          (json_int_t)map->partitions_rebalancing, "nodes", nodes_json(map),
+                          "collections", collections_json(map), "partitions", table_json(map)));
 }
 
 /* --- The command ------------------------------------------------------------------------------ */
 
 static int show(const struct args *args, const void *bytes, size_t len)
 {
-    struct map map;
-    int rc = map_decode(bytes, len, &map);
+    struct kho_map map;
+    int rc = kho_map_decode(bytes, len, &map);
     if (rc != 0)
         return rc;
     if (args_flag(args, "json"))

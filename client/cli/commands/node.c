@@ -9,14 +9,14 @@
 #include <string.h>
 
 #include <base/address.h>
-#include <proto/map.h>
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/node_table.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/cluster/rebalance.h"
+#include "client/cli/cluster/repair_run.h"
 #include "client/cli/cluster/topology.h"
-#include "client/cli/util/command.h"
+#include "client/cli/commands/commands.h"
 #include "client/cli/util/print.h"
 
 enum { HOME_STATUS_MS = 2000 };
@@ -354,14 +354,14 @@ static int check_repetition(const struct connection *connection,
                             const struct kho_node_change *wanted)
 {
     const char *name = wanted->by != NULL ? wanted->by : wanted->name;
-    struct map_node node;
+    struct kho_map_node node;
     struct address address;
     if ((wanted->verb != KHO_NODE_ADD && wanted->verb != KHO_NODE_REPLACE) ||
         wanted->address == NULL || !members_find(connection->client, name, &node) ||
         address_parse(wanted->address, strlen(wanted->address), &address) != NULL)
         return EXIT_DONE;
     bool old_missing = !members_have(connection->client, wanted->name);
-    bool draining = node.state == MAP_NODE_DRAINING;
+    bool draining = node.state == KHO_STATE_DRAINING;
     if (draining && !old_missing)
         return EXIT_DONE; /* It joins again, with the new settings. */
     bool other_address = !address_equal(node.address, node.port, address.host, address.port);

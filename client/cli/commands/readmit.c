@@ -2,7 +2,7 @@
 #include <errno.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/util/command.h"
+#include "client/cli/commands/commands.h"
 #include "client/cli/util/print.h"
 
 static int readmit_run(const struct args *args)

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/util/command.h"
+#include "client/cli/commands/commands.h"
 #include "client/cli/util/input.h"
 #include "client/cli/util/print.h"
 

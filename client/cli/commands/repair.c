@@ -4,19 +4,9 @@
 
 #include "client/cli/cluster/repair_run.h"
 #include "client/cli/commands/accept_loss.h"
+#include "client/cli/commands/commands.h"
 #include "client/cli/repaird/daemon.h"
-#include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
-
-bool take_pace(const struct args *args, uint64_t *ret_bytes_per_second)
-{
-    const char *text = args_text(args, "pace");
-    if (text != NULL && strcmp(text, "none") == 0) {
-        *ret_bytes_per_second = KHO_PACE_NONE;
-        return true;
-    }
-    return args_size(args, "pace", ret_bytes_per_second);
-}
 
 /* Options that need another one, or mustn't have it. */
 static bool misplaced(const struct args *args)

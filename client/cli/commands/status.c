@@ -7,7 +7,7 @@
 #include "client/cli/cluster/node_table.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/cluster/topology.h"
-#include "client/cli/util/command.h"
+#include "client/cli/commands/commands.h"
 
 enum { LOOK_AGAIN_MS = 1000 };
 

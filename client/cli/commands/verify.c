@@ -1,7 +1,7 @@
 /* cmd_verify.c: verify: compares the digests of all replicas, partition by partition, and says what
  * to do where they differ. */
 #include "client/cli/cluster/connect.h"
-#include "client/cli/util/command.h"
+#include "client/cli/commands/commands.h"
 #include "client/cli/util/print.h"
 
 struct verifying {

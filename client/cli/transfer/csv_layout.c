@@ -163,3 +163,14 @@ void csv_layout_save(struct connection *connection, const char *collection,
             collection, kho_strerror(rc));
     free(old.header);
 }
+
+bool take_delimiter(const struct args *args, uint8_t *ret_delimiter)
+{
+    const char *text = args_text(args, "delimiter");
+    *ret_delimiter = text != NULL ? csv_delimiter_parse(text) : 0;
+    if (text == NULL || *ret_delimiter != 0)
+        return true;
+    say("invalid delimiter '%s': use one ASCII character other than a quote, or tab, or none",
+        text);
+    return false;
+}

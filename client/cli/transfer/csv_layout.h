@@ -9,6 +9,7 @@
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/transfer/format.h"
+#include "client/cli/util/args.h"
 
 struct csv_layout {
     struct csv_dialect dialect; /* `delimiter` is 0 if there is no layout */
@@ -28,5 +29,9 @@ int csv_layout_load(struct connection *connection, const char *collection,
  * the records are stored regardless. */
 void csv_layout_save(struct connection *connection, const char *collection,
                      const struct csv_layout *layout);
+
+/* Parses --delimiter of import and export; 0 if it is not given. Returns false after printing an
+ * error. */
+bool take_delimiter(const struct args *args, uint8_t *ret_delimiter);
 
 #endif

@@ -415,3 +415,20 @@ enum format_fit format_fit(struct splitter *s, const struct format_record *recor
     return same_bytes(got.key, got.key_len, record->key, record->key_len) ? FORMAT_FITS
                                                                           : FORMAT_OTHER_KEY;
 }
+
+uint8_t csv_delimiter_parse(const char *text)
+{
+    if (strcmp(text, "tab") == 0 || strcmp(text, "\\t") == 0)
+        return '\t';
+    if (strcmp(text, "none") == 0)
+        return CSV_NO_DELIMITER;
+    uint8_t c = (uint8_t)text[0];
+    return strlen(text) == 1 && c < 0x80 && c != '"' && !format_is_line_end(c) ? c : 0;
+}
+
+const char *csv_delimiter_name(uint8_t delimiter, char buffer[2])
+{
+    buffer[0] = (char)delimiter;
+    buffer[1] = '\0';
+    return delimiter == '\t' ? "tab" : delimiter == CSV_NO_DELIMITER ? "none" : buffer;
+}

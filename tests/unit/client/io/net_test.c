@@ -15,6 +15,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "client/api/options.h"
 #include "client/io/net.h"
 
 enum { OPS_MAX = 4096, PIECE = 3000 };

@@ -1,0 +1,68 @@
+/* async.h: the asynchronous client, and how a public function submits a call to its core. */
+#ifndef KHO_CLIENT_API_ASYNC_H
+#define KHO_CLIENT_API_ASYNC_H
+
+#include <kho/admin.h>
+
+#include "client/api/cluster_info.h"
+#include "client/client.h"
+#include "client/io/net.h"
+
+struct callback {
+    union {
+        kho_done_cb done;
+        kho_records_cb records;
+        kho_list_cb list;
+        kho_scan_cb scan;
+        kho_status_cb status;
+        kho_digests_cb digests;
+        kho_verify_cb verify;
+        kho_repair_cb repair;
+        kho_node_change_cb member;
+        kho_moving_cb moving;
+        kho_lease_cb lease;
+        void (*init)(const struct client_done *done, void *arg);
+    };
+    void *arg;
+    struct callback *next; /* among the free ones */
+};
+
+struct kho {
+    struct net net;
+    struct kho_heap heap;
+    struct client *core; /* NULL once it has closed */
+    unsigned forks;      /* api_forks() of the process that opened it */
+    struct etcd *etcd;   /* where the options name one */
+    unsigned closing;    /* of net and etcd, how many haven't closed yet */
+    struct callback room;
+    struct callback closed;
+    struct callback *free_callbacks;
+    unsigned free_callback_count;
+    struct api_cluster cluster;
+};
+
+/* A call on its way into the core. */
+struct submission {
+    int error;
+    struct callback *callback; /* the core's context for the call */
+    kho_call_id call;
+};
+
+/* Creates a client that has no core yet. Returns 0, or an error after which nothing is left. */
+int async_create(struct uv_loop_s *loop, const struct kho_options *options,
+                 struct kho **ret_client);
+
+/* Frees a client whose network has closed or was never started. */
+void async_destroy(struct kho *client);
+
+/* Returns true if this process opened the client and its core still exists. */
+bool async_usable(const struct kho *client);
+
+/* Checks the client and stores the callback. `valid` says whether the arguments are valid. If the
+ * result has no error, the caller passes the call to the core. submission_end() follows always. */
+struct submission submission_begin(struct kho *client, bool valid, struct callback cb);
+
+/* Returns the result of the public function. Frees the callback if the core did not take it. */
+int submission_end(struct kho *client, const struct submission *s, kho_call_id *ret_call);
+
+#endif
