@@ -1,13 +1,23 @@
 /* client.c: the door of the client's core (client.h): its life, the order of work in a step, and
- * the calls that are no records: opened, flush, room, close.
+ * the calls that are no records: opened, room, close.
  *
  * A step takes inputs, each of which moves items and requests on at once, and ends with
  * client_step_end: writes whose turn came are started, what waits is packed into sends, held-back
  * values are bounded. Nothing here fails but client_create and submissions. */
+#include "client/client.h"
+
+#include "client/kv/flush.h"
+#include "client/kv/hedge.h"
 #include "client/kv/item.h"
+#include "client/kv/kv_call.h"
+#include "client/kv/read.h"
+#include "client/kv/types.h"
 #include "client/map/etcd_watch.h"
 #include "client/map/relay.h"
 #include "client/rpc/epoch.h"
+#include "client/rpc/hooks.h"
+#include "client/rpc/send_buffer.h"
+#include "client/send.h"
 
 #include <proto/value_codec.h>
 
@@ -17,6 +27,17 @@
 #define CLIENT_BYTES_MAX      (64u << 20)
 
 /* --- Life ------------------------------------------------------------------------------------- */
+
+static const struct rpc_hooks client_hooks = {
+    .session_sent = hedge_sent,
+    .session_broke = hedge_session_broke,
+    .session_given_up = items_session_given_up,
+    .session_tick = hedge_session,
+    .session_deadline = hedge_deadline,
+    .map_changing = records_detach_all,
+    .map_changed = records_map_changed,
+    .epochs_differ = relay_schedule,
+};
 
 static void client_options_take(struct client *client, const struct kho_options *options)
 {
@@ -50,6 +71,7 @@ int client_create_unseeded(const struct kho_options *options, uint64_t seed, str
     struct client *client = (struct client *)client_allocate_zeroed(&boot, sizeof *client);
     if (client == NULL)
         return -ENOMEM;
+    client->hooks = &client_hooks;
     client_options_take(client, options);
     kho_random_init(&client->random, seed);
     client->writer = (uint32_t)kho_random_next(&client->random);
@@ -137,11 +159,7 @@ void client_destroy(struct client *client)
     client_destroy_calls(client, &client->ended, true);
     provider_destroy(client);
     spares_free(client);
-    while (client->blocks.free_blocks != NULL) {
-        struct send_block *block = client->blocks.free_blocks;
-        client->blocks.free_blocks = block->next;
-        client_release(client, block);
-    }
+    send_blocks_free(client);
     client_release(client, client->piece);
     client_release(client, client->lines.buckets);
     client_release(client, client->timers.heap);
@@ -192,8 +210,6 @@ void client_tick(struct client *client, struct kho_now now)
     }
     route_tick(client, now);
 }
-
-static void flushes_end(struct client *client);
 
 static void client_room_check(struct client *client)
 {
@@ -251,6 +267,11 @@ uint64_t client_deadline(const struct client *client)
         at = kho_min(at, session_deadline(client, session));
     }
     return at;
+}
+
+void client_cancel(struct client *client, kho_call_id call, struct kho_now now)
+{
+    call_cancel(client, call, now);
 }
 
 struct client_op *client_next_op(struct client *client)
@@ -333,92 +354,6 @@ int client_opened(struct client *client, void *context, struct kho_now now, kho_
         return status;
     if (client_has_map(client))
         call_end(client, call, 0);
-    return 0;
-}
-
-/* --- flush ------------------------------------------------------------------------------------ */
-
-struct flush {
-    struct call call; /* first */
-    struct queue link;
-    uint64_t serial;    /* of the last write before it */
-    uint64_t remaining; /* writes up to it that haven't settled */
-    uint64_t told;      /* given up before it, and told */
-};
-
-static void flush_end(struct client *client, struct flush *flush, int status)
-{
-    queue_remove(&flush->link);
-    call_end(client, &flush->call, status);
-}
-
-static void flush_done(struct client *client, struct flush *flush)
-{
-    flush_end(client, flush, client->given_up > flush->told ? KHO_EUNAVAILABLE : 0);
-    client->given_up_told = client->given_up;
-}
-
-static void flush_timer(struct client *client, struct call *call, struct kho_now now)
-{
-    struct flush *flush = KHO_CONTAINER_OF(call, struct flush, call);
-    (void)now;
-    if (flush->remaining == 0)
-        flush_done(client, flush);
-    else
-        flush_end(client, flush, KHO_EDEADLINE);
-}
-
-static void flush_cancel(struct client *client, struct call *call, struct kho_now now)
-{
-    (void)now;
-    flush_end(client, KHO_CONTAINER_OF(call, struct flush, call), KHO_ECANCELED);
-}
-
-static const struct call_kind flush_kind = {
-    .timer = flush_timer,
-    .cancel = flush_cancel,
-    .release = call_free,
-};
-
-void flush_settled(struct client *client, uint64_t serial)
-{
-    QUEUE_FOREACH (link, &client->flushes) {
-        struct flush *flush = KHO_CONTAINER_OF(link, struct flush, link);
-        if (serial <= flush->serial && --flush->remaining == 0)
-            client->flush_due = true;
-    }
-}
-
-/* At the end of a step: whoever goes through the calls, and ends writes on the way, must find the
- * next one where it was. */
-static void flushes_end(struct client *client)
-{
-    if (!client->flush_due)
-        return;
-    client->flush_due = false;
-    QUEUE_FOREACH_SAFE (link, &client->flushes) {
-        struct flush *flush = KHO_CONTAINER_OF(link, struct flush, link);
-        if (flush->remaining == 0)
-            flush_done(client, flush);
-    }
-}
-
-int client_flush(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
-                 kho_call_id *ret_call)
-{
-    struct flush *flush = (struct flush *)client_allocate_zeroed(client, sizeof *flush);
-    if (flush == NULL)
-        return -ENOMEM;
-    int status = call_submit(client, &flush->call, &flush_kind, CLIENT_FLUSH, deadline_ms, context,
-                             now, ret_call);
-    if (status != 0)
-        return status;
-    flush->serial = client->write_serial;
-    flush->remaining = client->unsettled;
-    flush->told = client->given_up_told;
-    queue_push(&client->flushes, &flush->link);
-    if (flush->remaining == 0)
-        flush_done(client, flush);
     return 0;
 }
 

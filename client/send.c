@@ -1,14 +1,20 @@
 /* pack.c: fills sends with frames at the end of a step.
  *
- * It owns the blocks and what goes into them. A block of 256 KiB takes, in this order: a DATA frame
- * of the large value that is being streamed, whole-frame requests, then items, many to a frame,
- * kind by kind. Two sends are in flight at most, so what gathers meanwhile goes out in larger
- * frames: batching without a timer. Frames under way are bounded by number and bytes; the rest
- * waits. A stride of bundles (bundle.h) ends the block, and what the step sends on its session.
+ * It owns what goes into the blocks (send_buffer.h). A block of 256 KiB takes, in this order: a
+ * DATA frame of the large value that is being streamed, whole-frame requests, then items, many to a
+ * frame, kind by kind. Two sends are in flight at most, so what gathers meanwhile goes out in
+ * larger frames: batching without a timer. Frames under way are bounded by number and bytes; the
+ * rest waits. A stride of bundles (bundle.h) ends the block, and what the step sends on its
+ * session.
  *
  * How it fails: only memory can run out; then the session breaks and what waits goes on waiting. */
-#include "client/kv/item.h"
+#include "client/send.h"
+
+#include "client/kv/hedge.h"
+#include "client/kv/replica_op.h"
+#include "client/kv/types.h"
 #include "client/kv/write_block.h"
+#include "client/rpc/send_buffer.h"
 #include "client/rpc/session.h"
 
 /* Of a block, where other frames wait beside a large value. */
@@ -16,39 +22,6 @@
 /* What a large value counts for among the bytes under way, at most: small ones go on beside it. */
 #define PACK_LARGE_BYTES (SESSION_BYTES_MAX / 4)
 #define PACK_READS_MAX   1024u /* in a frame: answers are larger than asks */
-#define PACK_POOL_MAX    16u   /* blocks kept for reuse: 4 MiB */
-
-struct send_block *send_block_take(struct client *client)
-{
-    struct block_pool *pool = &client->blocks;
-    struct send_block *block = pool->free_blocks;
-    if (block != NULL) {
-        pool->free_blocks = block->next;
-        pool->free_count--;
-    } else {
-        block = (struct send_block *)client_allocate(client, sizeof *block);
-    }
-    if (block == NULL)
-        return NULL;
-    memset(&block->op, 0, sizeof block->op);
-    block->next = NULL;
-    block->len = 0;
-    block->bundled = 0;
-    block->streams = false;
-    return block;
-}
-
-void send_block_give(struct client *client, struct send_block *block)
-{
-    struct block_pool *pool = &client->blocks;
-    if (pool->free_count == PACK_POOL_MAX) {
-        client_release(client, block);
-        return;
-    }
-    block->next = pool->free_blocks;
-    pool->free_blocks = block;
-    pool->free_count++;
-}
 
 static uint32_t pack_room(const struct send_block *block)
 {
@@ -268,6 +241,7 @@ static int pack_batch(struct client *client, struct session *session, struct sen
     batch->kind = (uint8_t)kind;
     hedge_batch_packed(session, batch, now);
     batch->request.type = bundles ? WIRE_WRITE_BLOCKS : pack_types[kind];
+    batch->request.key_ops = true;
     batch->request.deadline_ns = CLIENT_NEVER;
     batch->request.frame = batch_frame;
     batch->request.end = batch_end;

@@ -9,6 +9,8 @@
  * already has a map, is listed twice, refuses the map or does not respond before the deadline. The
  * message names the node and the cause. The cluster exists once the first node has committed the
  * map. From then on the map is returned even with an error, and a repair completes the work. */
+#include "client/admin/bootstrap.h"
+
 #include <base/address.h>
 
 #include "client/admin/bootstrap_spec.h"

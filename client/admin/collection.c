@@ -7,6 +7,8 @@
  *
  * A collection is known by its id, which no other ever gets: of two admins who drop it both are
  * told that it is gone, and one that somebody makes under its name meanwhile stays. */
+#include "client/admin/collection.h"
+
 #include <stdio.h>
 
 #include "client/admin/admin_call.h"

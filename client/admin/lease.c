@@ -9,6 +9,8 @@
  *   KNOCK  an empty PROBE: is the node there, and does its HELLO say that it knows leases?
  *   ASK    LEASE.
  * A node that is away, behind, or too old is passed over. */
+#include "client/admin/lease.h"
+
 #include "client/admin/admin_call.h"
 
 #define LEASE_PAUSE_NS (100 * CLIENT_MS_NS)

@@ -11,6 +11,8 @@
  * Each step may be interrupted, and the same call again goes on from there: a map in force that
  * hands over is given to etcd by the first client that wants a change. It fails as keeper.c and
  * change.c do; where the map has changed meanwhile, it begins again. */
+#include "client/admin/set_authority.h"
+
 #include "client/admin/admin_call.h"
 
 #define MOVE_PAUSE_NS (200 * CLIENT_MS_NS)

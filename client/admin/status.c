@@ -5,6 +5,8 @@
  * has its status; its incarnation is the one that it told last, since a node that was made anew
  * answers HELLO and is what a person wants to see. The call fails only without a map, for memory,
  * or when it is cancelled: at its deadline it tells what it has. */
+#include "client/admin/status.h"
+
 #include "client/admin/admin_call.h"
 #include "client/rpc/clock_skew.h"
 

@@ -8,6 +8,8 @@
  * A node that can't be asked has its status in DIGESTS and makes its partitions `unreached` in
  * VERIFY; one that the map in force is still on its way to is waited for, as long as a node may be
  * away. The call fails only without a map, for memory, an unknown collection or its deadline. */
+#include "client/admin/verify.h"
+
 #include "client/admin/admin_call.h"
 #include "client/base/quorum.h"
 #include "client/reconcile/digests.h"

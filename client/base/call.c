@@ -3,6 +3,8 @@
  * It owns the table of calls by id and the timers. call_begin reserves a place in both, so that
  * nothing later can fail for want of memory. The happy path: begin, timers as the kind likes,
  * end, delivered by client_next_done, released. */
+#include "client/base/call.h"
+
 #include "client/base/context.h"
 
 /* --- Table ------------------------------------------------------------------------------------ */
@@ -130,7 +132,7 @@ struct client_done *call_untold(struct client *client, kho_call_id id)
     return call != NULL && call->ended && !queue_empty(&call->link) ? &call->done : NULL;
 }
 
-void client_cancel(struct client *client, kho_call_id id, struct kho_now now)
+void call_cancel(struct client *client, kho_call_id id, struct kho_now now)
 {
     struct call *call = call_find(client, id);
     if (call != NULL && !call->ended)

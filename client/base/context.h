@@ -19,8 +19,10 @@
 #include <proto/map.h>
 #include <proto/wire_codec.h>
 
+#include "client/base/call.h"
 #include "client/base/call_pool.h"
-#include "client/client.h"
+#include "client/base/etcd_op.h"
+#include "client/base/op.h"
 
 #define CLIENT_NEVER UINT64_MAX
 
@@ -36,72 +38,9 @@ enum slot_kind { SLOT_PROBE, SLOT_WRITE, SLOT_COPY, SLOT_READ, SLOT_KINDS };
 struct session;
 struct remote;
 struct item;
-struct call;
+struct rpc_hooks;
 struct watch;
 struct relay;
-
-/* --- Calls ------------------------------------------------------------------------------------ */
-
-/* What a kind of call does. Every member but `timer`, `cancel` and `release` may be NULL. */
-struct call_kind {
-    /* call_timer_set()'s moment has come (once: set it anew). Past the deadline it must end the
-     * call. */
-    void (*timer)(struct client *client, struct call *call, struct kho_now now);
-    /* The caller asked: must end the call, with KHO_ECANCELED, within this function. */
-    void (*cancel)(struct client *client, struct call *call, struct kho_now now);
-    /* A newer map is in force. Requests under way have ended with KHO_EEPOCHOLD before. */
-    void (*map_changed)(struct client *client, struct call *call, struct kho_now now);
-    bool older_will_do; /* where most nodes still serve the map in force (epoch.h) */
-    /* Frees the call. Its done was delivered (or the client is destroyed); requests of its own that
-     * are still under way must be dropped here with request_drop(). */
-    void (*release)(struct client *client, struct call *call);
-};
-
-/* The base of every call: embedded first in its kind's struct, which the kind allocates and fills
- * before call_begin(). */
-struct call {
-    struct queue link; /* client->calls while under way, then ended, then told, then nowhere */
-    const struct call_kind *kind;
-    uint32_t slot;           /* in client->call_table */
-    struct queue timer_link; /* in client->timers.run, or alone */
-    uint32_t timer_index;    /* in client->timers.heap; UINT32_MAX: it isn't there */
-    uint64_t timer_ns;       /* CLIENT_NEVER: none is set */
-    uint64_t deadline_ns;    /* CLIENT_NEVER: none (repair) */
-    bool ended;
-    bool lasting; /* release doesn't free it yet: it calls call_forget itself when it does */
-    struct client_done done; /* filled by the kind before call_end() */
-};
-
-/* Takes a call under way: gives it its id (done.call), verb, context, deadline (ms from now, a day
- * at most; 0: the option's) and sets its timer to the deadline. 0, -ENOMEM, or KHO_ECLOSED when the
- * client is closing: then nothing happened and the caller frees it. */
-int call_begin(struct client *client, struct call *call, const struct call_kind *kind,
-               enum client_verb verb, uint32_t deadline_ms, void *context, struct kho_now now);
-/* Like call_begin(), for a call that is the first member of a block from client_allocate(). Frees
- * the block on failure. On success, stores the id in `ret_call` unless that is NULL. */
-int call_submit(struct client *client, struct call *call, const struct call_kind *kind,
-                enum client_verb verb, uint32_t deadline_ms, void *context, struct kho_now now,
-                kho_call_id *ret_call);
-/* The `release` of a call that owns nothing but such a block. */
-void call_free(struct client *client, struct call *call);
-/* Sets (CLIENT_NEVER: clears) the one timer. Never fails: call_begin reserved its place. */
-void call_timer_set(struct client *client, struct call *call, uint64_t mono_ns);
-/* The call is over: its done goes out with this status after the step. Exactly once. */
-void call_end(struct client *client, struct call *call, int status);
-/* Gives back the id and the timer's place; done for all but lasting calls before release. */
-void call_forget(struct client *client, struct call *call);
-/* The done of a call that has ended and isn't told yet, or NULL. */
-struct client_done *call_untold(struct client *client, kho_call_id id);
-/* Hands out a done before the end (repair's progress): `done` is copied; last is made false. It is
- * dropped silently when memory is short. */
-void call_progress(struct client *client, struct call *call);
-
-/* For client.c. */
-void call_timers_run(struct client *client, struct kho_now now);
-uint64_t call_timers_next(const struct client *client);
-void scans_destroy(struct client *client);
-
-/* --- The client ------------------------------------------------------------------------------- */
 
 /* Calls by timer. Most are set in rising order, since most calls have the same deadline: those
  * stand in `run`, earliest first, where coming and going costs nothing. The others are in a binary
@@ -147,6 +86,7 @@ struct newer_map {
 
 struct client {
     struct kho_heap heap;
+    const struct rpc_hooks *hooks; /* how client/rpc calls the directories above it */
     struct kho_random random;
     struct kho_id cluster;      /* the one to be a client of; zero: whichever answers first */
     uint32_t writer;            /* of our versions; drawn anew after a write ended in doubt */
@@ -186,7 +126,7 @@ struct client {
     struct remote **seeds; /* NULL while they are not being asked */
     uint32_t seed_count;
     struct remote *visits;
-    struct relocation *relocations; /* nodes that were found at other addresses (locate.c) */
+    struct relocation *relocations; /* nodes that were found at other addresses (relocation.h) */
     struct queue sessions;          /* of struct session, all, in the order they were made */
     struct session **conns;         /* by connection handle */
     uint32_t conn_capacity;
@@ -262,68 +202,9 @@ static inline void client_release(struct client *client, void *memory)
         client->heap.release(memory, client->heap.arg);
 }
 
-/* --- Route ------------------------------------------------------------------------------------ */
-
-/* A node as the map names it (or a seed, or a visit): its address and its sessions. It keeps its
- * identity over maps as long as incarnation, address, port and shard count stay; else it is retired
- * and a new one made. */
-struct remote {
-    char address[KHO_HOST_MAX + 1];
-    uint16_t port;
-    bool seed;
-    bool visit; /* a seed, of which only its HELLO is wanted: who is at an address? */
-    struct remote *next_visit;
-    uint32_t node;             /* index in the map in force; of a seed: in client->seeds */
-    struct kho_id incarnation; /* zero for a seed */
-    uint32_t shards;
-    bool far;                   /* not in the client's zone, which has one */
-    struct session *sessions[]; /* by shard; NULL until needed */
-};
-
-/* Do calls of the kind want the newest map at once? */
-static inline bool call_wants_newest(const struct call_kind *kind)
-{
-    return kind->map_changed != NULL && !kind->older_will_do;
-}
 static inline bool client_has_map(const struct client *client)
 {
     return client->map.bytes != NULL;
 }
-/* Decodes a map and puts it in force if it belongs to this cluster (or is the first) and its epoch
- * is higher: remotes and sessions follow, requests under way end with KHO_EEPOCHOLD (those of MAP,
- * MAP_PUSH, STATUS go on), items start again, calls get map_changed. `bytes` are copied. Returns 1
- * when it is in force now, 0 when it is the one in force or older, or an error: KHO_ECLUSTER,
- * KHO_EMAP (same epoch, another hash; other partitions), -ENOMEM, or map_decode's. */
-int route_map_install(struct client *client, const uint8_t *bytes, size_t len, struct kho_now now);
-/* The same for a map of our epoch with another hash, which the caller has shown to be the one that
- * was decided, or that neither was (change.c). */
-int route_map_adopt(struct client *client, const uint8_t *bytes, size_t len, struct kho_now now);
-/* The session to a shard of a node of the map, made when there is none (then it connects). NULL
- * when memory is out. `node` and `shard` are in range. */
-struct session *route_session(struct client *client, uint32_t node, uint32_t shard,
-                              struct kho_now now);
-/* Reads the seeds of options.cluster and begins to look for the map. 0, -EINVAL, -ENOMEM. */
-int route_open(struct client *client, const char *seeds, struct kho_now now);
-/* Returns true if every seed that is being asked is unreachable or belongs to another cluster. */
-bool route_seeds_mute(const struct client *client);
-/* Asks the seeds again while most nodes of the map are failing, and stops when they respond. */
-void route_tick(struct client *client, struct kho_now now);
-/* Asks the home of the map in force, and two others in case it is away, for a newer one; at most
- * once in ROUTE_REFRESH_NS. False: the last round is too young. */
-#define ROUTE_REFRESH_NS    (1000 * CLIENT_MS_NS)
-#define ROUTE_REFRESH_NODES 3u
-bool route_refresh(struct client *client, struct kho_now now);
-/* Connects to an address that the map doesn't name, to hear from its HELLO who is there: requests
- * of MAP may be sent on its session of shard 0. NULL when memory is out. */
-struct remote *route_visit(struct client *client, const char *address, uint16_t port,
-                           struct kho_now now);
-/* Lets it go; requests on its session end with KHO_EUNAVAILABLE unless they were dropped. */
-void route_leave(struct client *client, struct remote *visit, struct kho_now now);
-/* Retires every session (close). */
-void route_close(struct client *client, struct kho_now now);
-/* Frees all (client_destroy). */
-void route_destroy(struct client *client);
-/* The shard that owns a partition on a node of the map. */
-uint32_t route_shard(const struct client *client, uint32_t node, uint32_t partition);
 
 #endif

@@ -64,4 +64,9 @@ void provider_drop(struct provider_op *op);
 /* Frees all (client_destroy: the driver is done with them). */
 void provider_destroy(struct client *client);
 
+/* What the provider is asked, where options.etcd names one; and what it said. */
+struct provider_op *client_next_provider_op(struct client *client);
+void client_provided(struct client *client, struct provider_op *op,
+                     const struct provider_report *report, struct kho_now now);
+
 #endif

@@ -12,7 +12,10 @@
  * down: that is worth any price. One that is much slower than the others is asked last for a while.
  *
  * How it can fail: not at all; where nobody else is in reach a hedge asks nobody. */
-#include "client/kv/item.h"
+#include "client/kv/hedge.h"
+
+#include "client/kv/read.h"
+#include "client/kv/replica_op.h"
 
 #define HEDGE_AFTER_MIN  CLIENT_MS_NS
 #define HEDGE_PRICE      20u

@@ -21,6 +21,11 @@
  * for a majority, too. A replica that can't say (R2) is neither. */
 #include "client/kv/item.h"
 
+#include "client/kv/key_queue.h"
+#include "client/kv/kv_call.h"
+#include "client/kv/read.h"
+#include "client/kv/replica_op.h"
+#include "client/kv/token.h"
 #include "client/kv/write_block.h"
 
 /* --- Beginning -------------------------------------------------------------------------------- */

@@ -5,7 +5,7 @@
  * bound, since its own stamp may see nothing of a write that ended in doubt. The table holds the
  * heads of lines by key hash, chained; it grows when it can, and only gets slower where memory is
  * short. */
-#include "client/kv/item.h"
+#include "client/kv/key_queue.h"
 
 static uint32_t line_bucket(const struct client *client, const struct item *item)
 {

@@ -10,8 +10,15 @@
  * call before the first map waits for it until all seeds are unreachable. The deadline ends
  * every item that is left. Values held back for laggards are bounded: the oldest call's are dropped
  * and counted, for flush to tell and repair to find. */
+#include "client/kv/kv_call.h"
+
 #include "client/base/quorum.h"
+#include "client/kv/flush.h"
 #include "client/kv/item.h"
+#include "client/kv/key_queue.h"
+#include "client/kv/replica_op.h"
+#include "client/kv/token.h"
+#include "client/kv/types.h"
 #include "client/kv/write_block.h"
 
 #include <proto/value_codec.h>

@@ -19,7 +19,11 @@
  * as a source and another one is asked; no source left is KHO_EDAMAGED. A slow one is hedged
  * (hedge.c). A majority out of reach is KHO_EUNAVAILABLE. KHO_EDROPPED starts the read again, and
  * so does the loss of a replica whose response the read depends on. */
+#include "client/kv/read.h"
+
+#include "client/kv/hedge.h"
 #include "client/kv/item.h"
+#include "client/kv/replica_op.h"
 
 struct reader_view {
     struct version highest;

@@ -7,7 +7,12 @@
  * How it fails: a broken connection, or a node that refuses the whole frame for the time being,
  * sends the slots to wait again; other refusals are every entry's. An answer that doesn't fit what
  * was asked breaks the session. An item that ends first takes its slots out of the batch. */
+#include "client/kv/replica_op.h"
+
+#include "client/kv/hedge.h"
 #include "client/kv/item.h"
+#include "client/kv/kv_call.h"
+#include "client/kv/read.h"
 
 #include <proto/value_codec.h>
 
@@ -62,6 +67,9 @@ void slot_sent(struct slot *slot, struct batch *batch, uint32_t index)
 
 /* --- Large values ----------------------------------------------------------------------------- */
 
+static void item_large_end(struct client *client, struct request *request, int status,
+                           struct kho_now now);
+
 void item_large_sent(struct request *request)
 {
     if (request->end != item_large_end)
@@ -110,6 +118,7 @@ static bool slot_large_wait(struct client *client, struct slot *slot, struct kho
     large->request.body_len = (uint32_t)(to - large->body);
     large->request.data = item->value;
     large->request.data_len = item->stored_len;
+    large->request.key_ops = true;
     large->request.deadline_ns = CLIENT_NEVER;
     large->request.frame = large_frame;
     large->request.end = item_large_end;
@@ -198,7 +207,8 @@ static void slot_failed(struct client *client, struct slot *slot, int status, st
     }
 }
 
-void item_large_end(struct client *client, struct request *request, int status, struct kho_now now)
+static void item_large_end(struct client *client, struct request *request, int status,
+                           struct kho_now now)
 {
     struct large *large = KHO_CONTAINER_OF(request, struct large, request);
     struct slot *slot = large->slot;

@@ -14,7 +14,7 @@
  *
  * It names the collection by name and needs no map, so that a token handed in again is checked at
  * submission. */
-#include "client/kv/item.h"
+#include "client/kv/token.h"
 
 #define TOKEN_MAGIC     0x546F686Bu
 #define TOKEN_TOMBSTONE 1u

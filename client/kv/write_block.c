@@ -8,6 +8,8 @@
 
 #include <proto/block_codec.h>
 
+#include "client/kv/replica_op.h"
+
 enum {
     BUNDLE_VALUE_MAX = CLIENT_COMPRESS_MIN - 1, /* a larger one would be alone in a block */
     BUNDLE_RAW_MIN = KHO_BLOCK_RAW_MAX / 2,

@@ -11,7 +11,7 @@
 #ifndef KHO_CLIENT_BUNDLE_H
 #define KHO_CLIENT_BUNDLE_H
 
-#include "client/kv/item.h"
+#include "client/kv/types.h"
 
 /* Bytes of records that are compressed at a time, in 150 to 300 µs. They are sent before the next
  * ones are begun, so that client, nodes and disks work at once. Else calls that ended together

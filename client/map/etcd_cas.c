@@ -7,6 +7,7 @@
 #include "client/map/etcd_cas.h"
 
 #include "client/base/context.h"
+#include "client/rpc/routing.h"
 
 enum keeper_verdict keeper_judge(enum keeper_want want, bool seize, const struct map *force,
                                  const struct map *there, uint64_t etcd_id)

@@ -4,7 +4,7 @@
 #ifndef KHO_CLIENT_WATCH_H
 #define KHO_CLIENT_WATCH_H
 
-#include "client/client.h"
+#include "client/base/context.h"
 
 /* NULL: memory is out. */
 struct watch *watch_create(struct client *client, struct kho_now now);

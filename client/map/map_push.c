@@ -4,7 +4,7 @@
  * and stores nothing, so nobody has to know who is behind. A node that can't be reached, or that
  * holds a newer map (KHO_EEPOCHOLD: it is in force here by then), has failed; whether that matters
  * is the owner's to say. */
-#include "client/map/map_update.h"
+#include "client/map/map_push.h"
 
 void push_stop(struct client *client, struct push *push)
 {

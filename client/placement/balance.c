@@ -1,9 +1,9 @@
 /* placement_even.c: owns the evening: cells move from nodes that hold too much to nodes that lack
  * some (placement.c says how it goes and fails). */
+#include "client/placement/balance.h"
+
 #include <errno.h>
 #include <stdlib.h>
-
-#include "client/placement/placement_table.h"
 
 static bool lacks(const struct placement *p, uint32_t node)
 {

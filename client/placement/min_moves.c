@@ -15,10 +15,10 @@
  * How it fails: what is larger than a map can be stays as it is, and the search ends after WORK_MAX
  * steps, since it would take too long: a second or so. With so many nodes, what moves is nearly to
  * the cell what the shares require. */
+#include "client/placement/min_moves.h"
+
 #include <errno.h>
 #include <stdlib.h>
-
-#include "client/placement/placement_table.h"
 
 enum { NO_WAY = 2 };
 #define WORK_MAX 2000000000ull /* ways looked at */

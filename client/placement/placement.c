@@ -19,6 +19,8 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "client/placement/balance.h"
+#include "client/placement/min_moves.h"
 #include "client/placement/placement_table.h"
 
 /* --- Emptying and filling --------------------------------------------------------------------- */

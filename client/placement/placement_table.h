@@ -37,8 +37,6 @@ static inline uint64_t placement_mix(uint64_t a, uint64_t b)
     return kho_splitmix(&state);
 }
 
-/* --- placement_table.c ------------------------------------------------------------------------ */
-
 static inline uint16_t *row_of(const struct placement *p, uint32_t row)
 {
     return p->table + (size_t)row * p->width;
@@ -53,16 +51,5 @@ void heaps_make(struct placement *p, uint32_t *items);
  * there is none. */
 uint32_t zone_best(const struct placement *p, const uint16_t *cells, uint32_t k);
 uint32_t node_best(const struct placement *p, uint32_t zone, const uint16_t *cells, uint32_t k);
-
-/* --- placement_even.c ------------------------------------------------------------------------- */
-
-/* Moves cells from those that hold too much to those that lack some. -ENOMEM. */
-int placement_even(struct placement *p);
-
-/* --- placement_least.c ------------------------------------------------------------------------ */
-
-/* Makes the change of the table in force as small as it can be; each node keeps its share, rounded
- * up or down. -ENOMEM. */
-int placement_least(struct placement *p);
 
 #endif

@@ -18,6 +18,7 @@
  *
  * A replica whose request fails is left out for the rest (`gone`); a newer map ends everything
  * (KHO_EEPOCHOLD), since what was told under an older one doesn't count (R5). */
+#include "client/reconcile/reconcile_copy.h"
 #include "client/reconcile/reconcile_internal.h"
 
 /* Allowed moves, as bits of the phases that may follow. */

@@ -95,8 +95,6 @@ struct mend {
 
 /* 0, or -ENOMEM: nothing happened. */
 int mend_start(struct client *client, struct mend *mend, struct kho_now now);
-/* The pace allows more, and requests have until then. Only while it waits. */
-void mend_go_on(struct client *client, struct mend *mend, uint64_t deadline_ns, struct kho_now now);
 /* Forgets what is under way, frees everything of its own. Takes a zeroed one. */
 void mend_stop(struct client *client, struct mend *mend);
 

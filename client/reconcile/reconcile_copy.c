@@ -8,6 +8,8 @@
  * order, one frame at a time, a large value in a request of its own. Then mend.c looks what is
  * left.
  */
+#include "client/reconcile/reconcile_copy.h"
+
 #include "client/reconcile/reconcile_internal.h"
 
 /* --- Read ------------------------------------------------------------------------------------- */

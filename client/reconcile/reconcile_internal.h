@@ -39,8 +39,6 @@ static inline struct mend_entry *mend_entry_of(const struct mend *mend,
     return &mend->entries[mend->first + (uint32_t)(slot - mend->slots)];
 }
 
-/* --- mend.c ----------------------------------------------------------------------------------- */
-
 void mend_move(struct mend *mend, enum mend_phase to);
 void mend_end(struct client *client, struct mend *mend, int status, struct kho_now now);
 /* A column's request failed. True: that ended the whole mend. */
@@ -56,10 +54,5 @@ void mend_spare_floors(const struct mend *mend, struct mend_slot *slot);
 void mend_round(struct mend *mend, struct kho_now now);
 /* A phase is over: what comes next? */
 void mend_next(struct client *client, struct mend *mend, struct kho_now now);
-
-/* --- mend_copy.c ------------------------------------------------------------------------------ */
-
-/* Reads what is unsettled, as much as memory may hold, and copies it: mend_next(). */
-void mend_read(struct client *client, struct mend *mend, struct kho_now now);
 
 #endif

@@ -16,7 +16,10 @@
  *
  * A partition whose replicas don't answer, or differ by writes in flight, is left to another
  * repair: that is no failure of this one. */
-#include "client/repair/repair.h"
+#include "client/repair/purge.h"
+
+#include "client/repair/purge_find.h"
+#include "client/repair/repair_diff.h"
 
 #define DROP_UNITS 8u
 

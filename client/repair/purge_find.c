@@ -6,7 +6,9 @@
  * have old deletes: repair_drop.c looks only at those that are found here.
  *
  * A shard that doesn't answer leaves its partitions out: that is no failure of the repair. */
-#include "client/repair/repair.h"
+#include "client/repair/purge_find.h"
+
+#include "client/repair/purge.h"
 
 /* What the replicas of a partition told. */
 struct clean_told {

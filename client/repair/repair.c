@@ -25,6 +25,16 @@
  * says; damage that remains is told before a refusal, that before who was away. */
 #include "client/repair/repair.h"
 
+#include "client/repair/purge.h"
+#include "client/repair/purge_find.h"
+#include "client/repair/repair_backfill.h"
+#include "client/repair/repair_clear.h"
+#include "client/repair/repair_diff.h"
+#include "client/repair/repair_internal.h"
+#include "client/repair/repair_loss.h"
+#include "client/repair/repair_partition.h"
+#include "client/repair/repair_throttle.h"
+
 #define REPAIR_PASSES      3u
 #define REPAIR_PACE        (64ull << 20)
 #define REPAIR_BUSY        8 /* so often a node may be busy with a map before it is left out */

@@ -15,7 +15,9 @@
  * It pays where a shard has to send a good part of what it reads (FILL_SHARE). Partitions with the
  * fewest copies come first: they are filled alone, if that pays; of as many copies or fewer, those
  * that differ in little come before, the others after (repair_next). */
-#include "client/repair/repair.h"
+#include "client/repair/repair_backfill.h"
+
+#include "client/repair/repair_clear.h"
 
 #define FILL_STREAMS    128u  /* from shard to shard, */
 #define FILL_ACTIVE     16u   /* of which so many at once */

@@ -6,7 +6,7 @@
  * failure.
  * KHO_EEPISODE (it opened under this epoch, so this repair can't close it) leaves it to the next
  * pass, which raises the epoch again. */
-#include "client/repair/repair.h"
+#include "client/repair/repair_clear.h"
 
 #define CLOSE_MAX 1024u
 

@@ -11,7 +11,7 @@
  * is taken to be open in every partition of its shard: closing one that isn't open does no harm. In
  * a partition of which the node is no replica nothing can be missing, so there it is proved from
  * the start. */
-#include "client/repair/repair.h"
+#include "client/repair/repair_diff.h"
 
 #define LOOK_EPISODES_MAX 4096u /* of a node */
 

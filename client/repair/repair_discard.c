@@ -14,7 +14,9 @@
  *
  * Afterwards the replica has no version of the key, and its partition hides: the mend that follows
  * copies what the others have, if anything. */
-#include "client/repair/repair.h"
+#include "client/repair/repair_discard.h"
+
+#include "client/repair/repair_partition.h"
 
 #define FORGET_MAX KHO_FRAME_ENTRIES_MAX /* more than a page has */
 

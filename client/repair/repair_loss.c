@@ -5,7 +5,7 @@
  * A repair stops there (KHO_EOVERLAP, KHO_EDAMAGED): only an admin can say that what is left is all
  * there will be (accept_loss). Then repair_forget.c gives the versions up, and repair_unit.c takes
  * a replica for whole that has all that any replica has. */
-#include "client/repair/repair.h"
+#include "client/repair/repair_loss.h"
 
 bool repair_note_loss(struct client *client, struct repair_unit *unit, bool overlap)
 {

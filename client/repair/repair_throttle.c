@@ -3,7 +3,10 @@
  *
  * A question is an empty PROBE: it waits where requests of services wait, and costs nothing else.
  * The shards of all nodes in reach are asked in turn, one at a time. */
-#include "client/repair/repair.h"
+#include "client/repair/repair_throttle.h"
+
+#include "client/reconcile/reconcile_copy.h"
+#include "client/repair/repair_backfill.h"
 
 void repair_pace_stop(struct client *client, struct repair *repair)
 {

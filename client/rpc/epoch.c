@@ -5,7 +5,7 @@
  * and then: a refusal says that the node is ahead, too, and the next ones are asked at once. */
 #include "client/rpc/epoch.h"
 
-#include "client/map/relay.h"
+#include "client/rpc/hooks.h"
 
 /* So many are asked at a time: each of them may answer with the whole map. */
 #define EPOCH_ASKED    5u
@@ -154,7 +154,7 @@ static int epoch_keep(struct client *client, const struct map *map, struct kho_n
     client->newer = (struct newer_map){
         .bytes = copy, .len = map->length, .epoch = map->epoch, .hash = map->hash};
     epoch_ask_soon(client, now);
-    relay_schedule(client, now);
+    client->hooks->epochs_differ(client, now);
     return 0;
 }
 
@@ -201,7 +201,7 @@ void epoch_behind_heard(struct client *client, struct kho_now now)
 {
     struct session *from;
     bool sure;
-    relay_schedule(client, now);
+    client->hooks->epochs_differ(client, now);
     if (epoch_older(client, &from, &sure, now) == 0)
         return;
     if (sure)

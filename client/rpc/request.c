@@ -7,7 +7,8 @@
  * How it fails: an answer that nobody asked for, or whose hash differs, breaks the session. A
  * request that is dropped leaves its way in use until the answer has come, so that an id is never
  * mistaken. An id is serial * SESSION_WAYS + way. */
-#include "client/kv/item.h"
+#include "client/rpc/request.h"
+
 #include "client/rpc/epoch.h"
 
 static void request_finish(struct client *client, struct request *request, int status,
@@ -158,7 +159,7 @@ void request_end_pending(struct client *client, struct session *session, int sta
     queue_append_all(&rest, &session->larges);
     while ((link = queue_pop(&rest)) != NULL) {
         struct request *request = KHO_CONTAINER_OF(link, struct request, link);
-        if (request->end == item_large_end)
+        if (request->key_ops)
             queue_push(&session->larges, link);
         else
             request_finish(client, request, status, now);

@@ -9,11 +9,13 @@
  * How it fails: a map that doesn't decode, is another cluster's, or has our epoch with another
  * hash, is refused, and the session that brought it remembers why. Memory is taken before anything
  * is changed. */
+#include "client/rpc/routing.h"
+
 #include <base/address.h>
 
-#include "client/admin/locate.h"
-#include "client/kv/item.h"
 #include "client/rpc/epoch.h"
+#include "client/rpc/hooks.h"
+#include "client/rpc/relocation.h"
 
 /* --- Remotes ---------------------------------------------------------------------------------- */
 
@@ -227,7 +229,7 @@ static struct remote **route_remotes(struct client *client, const struct map *ma
         return NULL;
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct map_node node;
-        locate_node(client, map, i, &node);
+        relocation_read_node(client, map, i, &node);
         if (remote_index(client, &node) >= 0)
             continue;
         remotes[i] = remote_create(client, node.address, node.port, node.shards);
@@ -242,7 +244,7 @@ static struct remote **route_remotes(struct client *client, const struct map *ma
     /* From here on nothing fails: the old ones that stay move over. */
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct map_node node;
-        locate_node(client, map, i, &node);
+        relocation_read_node(client, map, i, &node);
         int old = remotes[i] == NULL ? remote_index(client, &node) : -1;
         if (old >= 0) {
             remotes[i] = client->remotes[old];
@@ -262,7 +264,7 @@ static void route_map_swap(struct client *client, const struct map *map, uint8_t
     struct remote **old = client->remotes;
     uint32_t old_count = client->remote_count;
     uint8_t *old_bytes = client->map_bytes;
-    records_detach_all(client);
+    client->hooks->map_changing(client);
     client->map = *map;
     client->map_bytes = bytes;
     client->remotes = remotes;
@@ -300,7 +302,7 @@ static int route_map_force(struct client *client, const uint8_t *bytes, size_t l
         return -ENOMEM;
     }
     route_map_swap(client, &map, copy, remotes, now);
-    records_map_changed(client, now);
+    client->hooks->map_changed(client, now);
     QUEUE_FOREACH_SAFE (link, &client->calls) {
         struct call *call = KHO_CONTAINER_OF(link, struct call, link);
         if (call->kind->map_changed != NULL)
@@ -381,6 +383,6 @@ void route_destroy(struct client *client)
     client_release(client, client->seeds);
     client_release(client, client->seed_list);
     client_release(client, client->map_bytes);
-    locate_destroy(client);
+    relocation_forget_all(client);
     client_release(client, client->conns);
 }

@@ -11,9 +11,10 @@
  * again after the backoff, since an operator may put it right. */
 #include "client/rpc/session.h"
 
-#include "client/kv/item.h"
 #include "client/rpc/clock_skew.h"
 #include "client/rpc/epoch.h"
+#include "client/rpc/hooks.h"
+#include "client/rpc/send_buffer.h"
 
 static void session_state_set(struct session *session, enum session_state state, struct kho_now now)
 {
@@ -99,22 +100,20 @@ static void session_free(struct client *client, struct session *session)
 }
 
 /* What belongs to slots goes with the session; other requests are their owners'. */
-static void session_request_free(struct client *client, struct request *request, bool batch)
+static void session_request_free(struct client *client, struct request *request)
 {
-    if (batch)
-        client_release(client, KHO_CONTAINER_OF(request, struct batch, request));
-    else if (request->end == item_large_end)
-        client_release(client, KHO_CONTAINER_OF(request, struct large, request));
+    if (request->key_ops)
+        client_release(client, request);
 }
 
 void session_destroy(struct client *client, struct session *session)
 {
     for (uint32_t i = 0; i < SESSION_WAYS; i++)
         if (session->ways[i].request != NULL)
-            session_request_free(client, session->ways[i].request, session->ways[i].batch);
+            session_request_free(client, session->ways[i].request);
     struct queue *link;
     while ((link = queue_pop(&session->larges)) != NULL)
-        session_request_free(client, KHO_CONTAINER_OF(link, struct request, link), false);
+        session_request_free(client, KHO_CONTAINER_OF(link, struct request, link));
     for (uint32_t i = 0; i < SESSION_SENDS_MAX; i++)
         if (session->flying[i] != NULL)
             send_block_give(client, session->flying[i]);
@@ -250,7 +249,7 @@ void session_break(struct client *client, struct session *session, int error, st
     session_op(client, session, &session->close_op, CLIENT_OP_CLOSE);
     session_state_set(session, SESSION_CLOSING, now);
     request_end_sent(client, session, KHO_EUNAVAILABLE, now);
-    hedge_session_broke(client, session, now);
+    client->hooks->session_broke(client, session, now);
 }
 
 static void session_closed(struct client *client, struct session *session, struct kho_now now)
@@ -293,7 +292,7 @@ static void session_sent(struct client *client, struct session *session, struct 
      * answers when it has all of it: while they get through it is there. */
     if (block->serial == session->asking_send || (block->streams && result >= 0))
         session->asked_ns = kho_max(session->asked_ns, now.mono_ns);
-    hedge_sent(session, block->serial, now);
+    client->hooks->session_sent(session, block->serial, now);
     send_block_give(client, block);
     KHO_ASSERT(session->sends > 0);
     session->sends--;
@@ -593,14 +592,14 @@ void session_tick(struct client *client, struct session *session, struct kho_now
     bool unavailable = session_unavailable(client, session, now);
     if (unavailable && !session->given_up) {
         session->given_up = true;
-        items_session_given_up(client, session, now);
+        client->hooks->session_given_up(client, session, now);
     }
     session->given_up = unavailable;
     if (session_mute(session) && !session->foreign)
         request_end_pending(client, session, session_cause(session), now);
     if (unavailable)
         session_ask_behind(client, session, now);
-    hedge_session(client, session, now);
+    client->hooks->session_tick(client, session, now);
 }
 
 uint64_t session_deadline(const struct client *client, const struct session *session)
@@ -617,5 +616,5 @@ uint64_t session_deadline(const struct client *client, const struct session *ses
         at = kho_min(at, session->since_ns);
     if (!session->given_up && session->behind_since_ns != 0)
         at = kho_min(at, session->behind_since_ns + client->unavailable_after_ns);
-    return kho_min(at, hedge_deadline(client, session));
+    return kho_min(at, client->hooks->session_deadline(client, session));
 }

@@ -19,6 +19,8 @@
  * never skips it silently. */
 #include "client/scan/list.h"
 
+#include "client/scan/list_internal.h"
+
 #include "client/base/quorum.h"
 #include "client/reconcile/reconcile.h"
 

@@ -15,7 +15,11 @@
  *
  * How it fails: pages of ENTER and REST as those of a listing, the others for want of memory or of
  * a map. A page that fails has given nothing and leaves the scan where it was. */
+#include "client/scan/scan.h"
+
 #include "client/scan/scan_internal.h"
+#include "client/scan/scan_plan.h"
+#include "client/scan/scan_stream.h"
 
 #define SCAN_MEMORY_DEFAULT ((size_t)512 << 20)
 
@@ -284,7 +288,7 @@ static void scan_free(struct client *client, struct kho_scan *scan)
 
 void client_scan_close(struct client *client, struct kho_scan *scan, struct kho_now now)
 {
-    client_cancel(client, scan->last, now);
+    call_cancel(client, scan->last, now);
     /* The callback of a page that has just ended well would ask for the next one. */
     struct client_done *done = call_untold(client, scan->last);
     if (done != NULL) {

@@ -3,7 +3,7 @@
 #ifndef KHO_CLIENT_SCAN_INSIDE_H
 #define KHO_CLIENT_SCAN_INSIDE_H
 
-#include "client/scan/list.h"
+#include "client/scan/list_internal.h"
 #include "client/scan/pending_set.h"
 
 #define SCAN_ASK_NS (3000 * CLIENT_MS_NS) /* of one request to the source */
@@ -69,23 +69,8 @@ static inline bool scan_asks(const struct kho_scan *scan)
     return scan->request.session != NULL;
 }
 
-/* scan.c */
 void scan_move(struct kho_scan *scan, enum scan_phase to);
 /* The source has said something: a page that waits for it looks again. */
 void scan_wake(struct client *client, struct kho_scan *scan, struct kho_now now);
-
-/* scan_plan.c: moves the scan on to SCAN_ENTER or SCAN_DONE, or asks a source, after whose answer
- * it has moved on or is to be planned again. 0, or -ENOMEM. */
-int scan_plan(struct client *client, struct kho_scan *scan, struct kho_now now);
-
-/* scan_pull.c */
-void scan_pull_begin(struct kho_scan *scan);
-/* The owed records of the next frame, ticked off; there may be none. 1: *ret_records is the
- * caller's; 0: no frame is there, and none will come unless scan_asks(); -ENOMEM: nothing is
- * lost. */
-int scan_pull_next(struct client *client, struct kho_scan *scan, struct kho_now now,
-                   struct scan_records *ret_records);
-/* Forgets what is under way and what came. */
-void scan_pull_stop(struct client *client, struct kho_scan *scan);
 
 #endif

@@ -7,7 +7,7 @@
  * Where a sweep over the log wouldn't pay (large records, a small part of the shard), where the
  * node is too old for it, or where no replica answers, the pass has no rosters: it is a plain
  * listing, which also finds out what is wrong. */
-#include "client/scan/scan_internal.h"
+#include "client/scan/scan_plan.h"
 
 #define SCAN_RECORD_MAX 4096u /* on average: larger ones are read by themselves as fast */
 #define SCAN_SHARE      32u   /* of a shard's records, a pass wants one in so many at least */

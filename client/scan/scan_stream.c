@@ -8,7 +8,7 @@
  * as reading each record by itself would have cost: the log may be mostly of other collections.
  * How it fails: a source that is away, refuses again and again or sends what breaks the layout is
  * given up, and what is still owed is listed. */
-#include "client/scan/scan_internal.h"
+#include "client/scan/scan_stream.h"
 
 #include <lz4.h>
 

@@ -4,6 +4,7 @@
 #ifndef KHO_FAKE_CLUSTER_H
 #define KHO_FAKE_CLUSTER_H
 
+#include "client/client.h"
 #include "tests/lib/client/fake_node.h"
 
 /* --- Heap ------------------------------------------------------------------------------------- */

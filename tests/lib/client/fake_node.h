@@ -9,6 +9,7 @@
 #include <lz4.h>
 
 #include "client/base/context.h"
+#include "client/client.h"
 #include "client/rpc/session.h"
 #include "tests/lib/unit.h"
 

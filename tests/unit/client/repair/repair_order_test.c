@@ -1,5 +1,6 @@
 /* repair_order_test.c: which partitions does a repair work on first? */
-#include "client/repair/repair.h"
+#include "client/repair/repair_internal.h"
+#include "client/repair/repair_partition.h"
 #include "tests/lib/unit.h"
 
 /* Each partition that needs work comes once: those with one copy before those with two, and so on;

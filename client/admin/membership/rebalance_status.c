@@ -11,6 +11,8 @@
  * stands whose value nobody in reach can give. Only damage does that, and damage opens an episode,
  * so that only partitions with one are listed for it, one after the other, up to the first such
  * record. */
+#include "client/admin/membership/rebalance_status.h"
+
 #include "client/admin/admin_call.h"
 #include "client/reconcile/digests.h"
 #include "client/reconcile/list_merge.h"

@@ -18,9 +18,11 @@
  * A node that drains or is replaced stays until it holds nothing, and is removed by a change of its
  * own: until then it is one of those that are copied from. The home goes to another node with the
  * change that drains or replaces it. */
+#include "client/admin/membership/membership_edit.h"
+
 #include <stdio.h>
 
-#include "client/admin/membership.h"
+#include "client/admin/membership/membership_address.h"
 #include "client/base/quorum.h"
 #include "client/placement/placement.h"
 

@@ -1,4 +1,4 @@
-/* locate.c: owns CLIENT_LOCATE and the client's list of relocated nodes.
+/* locate.c: owns CLIENT_LOCATE, which fills the client's list of relocated nodes (relocation.h).
  *
  * The call connects once to each address in the map and to each address that the caller gives. A
  * HELLO tells which incarnation of which cluster is there. A node is relocated if it is missing at
@@ -8,66 +8,23 @@
  *
  * An address that fails or stays silent is a result, not an error. The call fails only if it is
  * cancelled or memory runs out. */
-#include "client/admin/locate.h"
+
+#include "client/admin/membership/locate.h"
 
 #include <base/address.h>
+
+#include "client/rpc/relocation.h"
+#include "client/rpc/session.h"
 
 #define LOCATE_POLL_NS (10 * CLIENT_MS_NS)
 /* A connection attempt that has been pending for this long is reported as timed out. */
 #define LOCATE_OVERDUE_NS (500 * CLIENT_MS_NS)
-
-struct relocation {
-    struct relocation *next;
-    struct kho_id incarnation;
-    struct address listed, found;
-    int cause; /* why the node was missing at `listed` */
-};
 
 struct locate {
     struct call call;
     size_t count;
     struct remote *visits[];
 };
-
-/* --- Relocated nodes -------------------------------------------------------------------------- */
-
-/* Returns the latest relocation that applies to a node as a map lists it, or NULL. */
-static const struct relocation *relocation_of(const struct client *client,
-                                              const struct map_node *node)
-{
-    for (const struct relocation *r = client->relocations; r != NULL; r = r->next)
-        if (kho_id_equal(&r->incarnation, &node->incarnation) &&
-            address_equal(r->listed.host, r->listed.port, node->address, node->port))
-            return r;
-    return NULL;
-}
-
-static void relocation_forget(struct client *client, const struct kho_id *incarnation)
-{
-    for (struct relocation **at = &client->relocations, *r; (r = *at) != NULL; at = &r->next)
-        if (kho_id_equal(&r->incarnation, incarnation)) {
-            *at = r->next;
-            client_release(client, r);
-            return;
-        }
-}
-
-void locate_node(const struct client *client, const struct map *map, uint32_t index,
-                 struct map_node *ret_node)
-{
-    map_node(map, index, ret_node);
-    const struct relocation *relocation = relocation_of(client, ret_node);
-    if (relocation == NULL)
-        return;
-    memcpy(ret_node->address, relocation->found.host, sizeof ret_node->address);
-    ret_node->port = relocation->found.port;
-}
-
-void locate_destroy(struct client *client)
-{
-    while (client->relocations != NULL)
-        relocation_forget(client, &client->relocations->incarnation);
-}
 
 /* --- Causes ----------------------------------------------------------------------------------- */
 
@@ -226,7 +183,7 @@ static void locate_timer(struct client *client, struct call *call, struct kho_no
         struct map_node node;
         map_node(&client->map, i, &node);
         status = locate_record(client, locate, &node);
-        locate_node(client, &client->map, i, &node);
+        relocation_read_node(client, &client->map, i, &node);
         changed |= !address_equal(node.address, node.port, client->remotes[i]->address,
                                   client->remotes[i]->port);
     }

@@ -7,6 +7,8 @@
  *
  * If the authority does not respond, the call ends with that error once all nodes have responded or
  * failed. */
+#include "client/admin/map_refresh.h"
+
 #include "client/admin/admin_call.h"
 
 #define REFRESH_RETRY_NS (10 * CLIENT_MS_NS)

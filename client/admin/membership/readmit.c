@@ -14,6 +14,8 @@
  * They fail as change.c and push.c do; readmit with -ENOENT (no such node), -EALREADY (its
  * incarnation is the map's, and it has a map), KHO_ECLUSTER (another cluster's node), -EEXIST
  * (another node of the map answers there), KHO_EINCARNATION (an old folder). */
+#include "client/admin/membership/readmit.h"
+
 #include "client/admin/admin_call.h"
 
 #include "client/rpc/epoch.h"

@@ -9,10 +9,11 @@
  *     that a cluster can leave loopback one node at a time. A host name that resolves to loopback
  * on this machine fits either kind of map, because other machines may resolve it differently.
  *   - A host name of more than 64 characters needs map format 5 on every node that responds. */
+#include "client/admin/membership/membership_address.h"
+
 #include <base/address.h>
 
-#include "client/admin/locate.h"
-#include "client/admin/membership.h"
+#include "client/rpc/relocation.h"
 
 /* Sets *ret_session to the session of a node once its first connection attempt has ended. Returns
  * 0, -ENOMEM, or KHO_EUNAVAILABLE until then. */
@@ -32,7 +33,7 @@ static int check_loopback(struct client *client, const struct member *member, ui
 {
     struct map_node other;
     const struct session *session = NULL;
-    locate_node(client, &client->map, index, &other);
+    relocation_read_node(client, &client->map, index, &other);
     enum address_scope ours = address_scope(member->address), theirs = address_scope(other.address);
     if (ours != ADDRESS_LOOPBACK) {
         bool leaves = member->verb == KHO_NODE_MOVE;

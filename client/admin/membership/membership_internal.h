@@ -1,7 +1,6 @@
-/* member.h: a change of the nodes: what its call (member.c) and its edit of the map (member_edit.c)
- * share. */
-#ifndef KHO_CLIENT_MEMBER_H
-#define KHO_CLIENT_MEMBER_H
+/* membership_internal.h: the state of a call that changes the membership. */
+#ifndef KHO_CLIENT_MEMBERSHIP_INTERNAL_H
+#define KHO_CLIENT_MEMBERSHIP_INTERNAL_H
 
 #include "client/admin/admin_call.h"
 #include "client/reconcile/digests.h"
@@ -28,15 +27,5 @@ struct member {
     struct change change;
     struct kho_node_change_result result;
 };
-
-/* The edit of a change whose owner is a member (change.h); it fills the member's result. -EALREADY:
- * the map says it already; KHO_EUNAVAILABLE: it isn't known yet who answers; else 0, or why the
- * change is refused. */
-int member_edit(struct client *client, struct change *change, struct change_parts *parts);
-
-/* Checks the address that an add, replace or move is about to record (member_address.c). Returns 0,
- * KHO_EADDRESS, -EADDRINUSE, -EOPNOTSUPP, -ENOMEM, or KHO_EUNAVAILABLE if the result depends on a
- * connection that is still being opened. */
-int member_address_check(struct client *client, const struct member *member, struct kho_now now);
 
 #endif

@@ -6,11 +6,14 @@
  *   CHANGE  all: the map is decided at the home and brought to all.
  *
  * What becomes of the map stands in member_edit.c. */
-#include "client/admin/membership.h"
+#include "client/admin/membership/membership.h"
+
+#include "client/admin/membership/membership_internal.h"
 
 #include <base/address.h>
 
-#include "client/admin/locate.h"
+#include "client/admin/membership/locate.h"
+#include "client/admin/membership/membership_edit.h"
 
 #define MEMBER_PAUSE_NS (100 * CLIENT_MS_NS)
 

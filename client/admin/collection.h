@@ -1,0 +1,16 @@
+/* collection.h: the calls that create, drop and rename a collection. */
+#ifndef KHO_CLIENT_ADMIN_COLLECTION_H
+#define KHO_CLIENT_ADMIN_COLLECTION_H
+
+#include "client/base/result.h"
+
+int client_collection_create(struct client *client, const char *name, int separator,
+                             unsigned replicas, uint32_t deadline_ms, void *context,
+                             struct kho_now now, kho_call_id *ret_call);
+int client_collection_drop(struct client *client, const char *name, uint32_t deadline_ms,
+                           void *context, struct kho_now now, kho_call_id *ret_call);
+int client_collection_rename(struct client *client, const char *name, const char *to, int take_over,
+                             uint32_t deadline_ms, void *context, struct kho_now now,
+                             kho_call_id *ret_call);
+
+#endif

@@ -1,0 +1,12 @@
+/* membership_address.h: decides whether a change of membership may record an address. */
+#ifndef KHO_CLIENT_ADMIN_MEMBERSHIP_MEMBERSHIP_ADDRESS_H
+#define KHO_CLIENT_ADMIN_MEMBERSHIP_MEMBERSHIP_ADDRESS_H
+
+#include "client/admin/membership/membership_internal.h"
+
+/* Checks the address that an add, replace or move is about to record. Returns 0,
+ * KHO_EADDRESS, -EADDRINUSE, -EOPNOTSUPP, -ENOMEM, or KHO_EUNAVAILABLE if the result depends on a
+ * connection that is still being opened. */
+int member_address_check(struct client *client, const struct member *member, struct kho_now now);
+
+#endif

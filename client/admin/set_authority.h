@@ -1,0 +1,10 @@
+/* set_authority.h: the call that hands the map authority to etcd or to a node. */
+#ifndef KHO_CLIENT_ADMIN_SET_AUTHORITY_H
+#define KHO_CLIENT_ADMIN_SET_AUTHORITY_H
+
+#include "client/base/result.h"
+
+int client_move(struct client *client, const struct kho_cluster_move *move, uint32_t deadline_ms,
+                void *context, struct kho_now now, kho_call_id *ret_call);
+
+#endif

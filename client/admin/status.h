@@ -1,0 +1,10 @@
+/* status.h: the call that collects the status of every node. */
+#ifndef KHO_CLIENT_ADMIN_STATUS_H
+#define KHO_CLIENT_ADMIN_STATUS_H
+
+#include "client/base/result.h"
+
+int client_status(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
+                  kho_call_id *ret_call);
+
+#endif

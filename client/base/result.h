@@ -1,0 +1,84 @@
+/* result.h: the kinds of call that the client core accepts, and the result that each one reports.
+ *
+ * A function that submits a call returns 0 and stores the call's id, which is never 0. If it
+ * returns an error, nothing has happened. `context` is returned unchanged in the result. If
+ * `deadline_ms` is 0, the deadline from the client's options applies. */
+#ifndef KHO_CLIENT_BASE_RESULT_H
+#define KHO_CLIENT_BASE_RESULT_H
+
+#include <base/base.h>
+#include <kho/admin.h>
+#include <proto/map.h>
+
+struct client;
+
+enum client_verb {
+    CLIENT_PUT = 1,
+    CLIENT_DEL,
+    CLIENT_APPEND,
+    CLIENT_GET,
+    CLIENT_STAT, /* records */
+    CLIENT_LIST,
+    CLIENT_SCAN,
+    CLIENT_FLUSH,
+    CLIENT_OPENED,
+    CLIENT_STATUS,
+    CLIENT_DIGESTS,
+    CLIENT_VERIFY,
+    CLIENT_REPAIR,
+    CLIENT_COLLECTION_CREATE,
+    CLIENT_COLLECTION_DROP,
+    CLIENT_COLLECTION_RENAME,
+    CLIENT_MAP_PUSH,
+    CLIENT_READMIT,
+    CLIENT_MEMBER,
+    CLIENT_MOVE,
+    CLIENT_LOCATE,
+    CLIENT_MOVING,
+    CLIENT_LEASE,
+    CLIENT_MAP_REFRESH,
+    CLIENT_CLUSTER_INIT,
+    CLIENT_CLOSED,
+    CLIENT_ROOM
+};
+
+#define CLIENT_INIT_MESSAGE_SIZE 1024u
+
+struct client_done {
+    enum client_verb verb;
+    kho_call_id call;
+    void *context;
+    int status;
+    bool last; /* repair reports progress with false; every other done has true */
+    union {
+        struct {
+            const struct kho_result *results;
+            size_t count;
+            struct kho_cursor next;
+            int done;
+        } records;
+        struct {
+            const struct kho_node_status *nodes;
+            size_t count;
+        } node_status;
+        struct {
+            const struct kho_digest *digests;
+            size_t count;
+        } digests;
+        struct {
+            const struct kho_verify_result *results;
+            size_t count;
+        } verify;
+        struct kho_repair_result repair;
+        struct kho_node_change_result member;
+        struct kho_moving moving;
+        struct kho_lease lease;
+        struct {
+            const char *message; /* empty on success */
+            const uint8_t *map;  /* NULL unless the cluster exists */
+            size_t map_len;
+        } init;
+    };
+};
+
+#endif

@@ -1,0 +1,14 @@
+/* flush.h: the call that waits until earlier writes have reached all of their replicas. */
+#ifndef KHO_CLIENT_KV_FLUSH_H
+#define KHO_CLIENT_KV_FLUSH_H
+
+#include "client/base/result.h"
+
+int client_flush(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
+                 kho_call_id *ret_call);
+/* All that a writing call had to write is written, or given up. */
+void flush_settled(struct client *client, uint64_t serial);
+/* Ends the flushes that have nothing left to wait for. The client calls it at the end of a step. */
+void flushes_end(struct client *client);
+
+#endif

@@ -1,0 +1,45 @@
+/* send_buffer.c: owns the pool of buffers for sends and for partly received frames. */
+#include "client/rpc/send_buffer.h"
+
+#define SEND_POOL_MAX 16u /* buffers kept for reuse: 4 MiB */
+
+struct send_block *send_block_take(struct client *client)
+{
+    struct block_pool *pool = &client->blocks;
+    struct send_block *block = pool->free_blocks;
+    if (block != NULL) {
+        pool->free_blocks = block->next;
+        pool->free_count--;
+    } else {
+        block = (struct send_block *)client_allocate(client, sizeof *block);
+    }
+    if (block == NULL)
+        return NULL;
+    memset(&block->op, 0, sizeof block->op);
+    block->next = NULL;
+    block->len = 0;
+    block->bundled = 0;
+    block->streams = false;
+    return block;
+}
+
+void send_block_give(struct client *client, struct send_block *block)
+{
+    struct block_pool *pool = &client->blocks;
+    if (pool->free_count == SEND_POOL_MAX) {
+        client_release(client, block);
+        return;
+    }
+    block->next = pool->free_blocks;
+    pool->free_blocks = block;
+    pool->free_count++;
+}
+
+void send_blocks_free(struct client *client)
+{
+    while (client->blocks.free_blocks != NULL) {
+        struct send_block *block = client->blocks.free_blocks;
+        client->blocks.free_blocks = block->next;
+        client_release(client, block);
+    }
+}
