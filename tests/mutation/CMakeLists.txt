@@ -23,4 +23,10 @@ add_test(NAME planted.found COMMAND kho-planted --known --jobs 2)
 add_test(NAME planted.absent COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/absent
   $<TARGET_FILE:kho_node_core> $<TARGET_FILE:kho_client_core>
   --there $<TARGET_FILE:kho_planted_node> $<TARGET_FILE:kho_planted_client>)
-set_tests_properties(planted.found planted.absent PROPERTIES LABELS planted TIMEOUT 900)
+# The default test run tries one mutation in each core.
+foreach(name commit_not_synced read_quorum_one)
+  add_test(NAME planted.${name} COMMAND kho-planted --known --bug ${name} --control 2)
+  set_tests_properties(planted.${name} PROPERTIES LABELS mutation TIMEOUT 900)
+endforeach()
+set_tests_properties(planted.absent PROPERTIES LABELS mutation)
+set_tests_properties(planted.found PROPERTIES LABELS "mutation;long" TIMEOUT 900)

@@ -44,6 +44,11 @@ foreach(name network_partition engine large membership pause replace repair_daem
   set_tests_properties(system.${name}_test PROPERTIES LABELS "system;long")
 endforeach()
 set_tests_properties(system.memory_test PROPERTIES LABELS "system;long")
+# The default test run includes these short tests. tests/run --full runs all of them.
+foreach(name address cli crash damage import lifecycle load local options relay wiped wire_vectors
+    zeroed)
+  set_tests_properties(system.${name}_test PROPERTIES LABELS "system;basic")
+endforeach()
 # What tests/run repeats under TSan.
 set_tests_properties(system.threads_test system.shards_test PROPERTIES LABELS "system;threads")
 # The longest begin first, so that none runs alone at the end: a fresh build knows no times.
