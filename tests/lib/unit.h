@@ -1,12 +1,12 @@
-/* unit.h: cmocka with the headers that it wants before it. */
-#ifndef KHO_TESTS_UNIT_H
-#define KHO_TESTS_UNIT_H
+/* unit.h: includes cmocka and the headers that must precede it. */
+#ifndef KHO_TESTS_LIB_UNIT_H
+#define KHO_TESTS_LIB_UNIT_H
 
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
-/* cmocka.h comes last of these. */
+/* cmocka.h depends on the headers above. */
 #include <cmocka.h>
 
 #endif

@@ -1,8 +1,7 @@
-/* fake_cluster.h: the world around a client's core and the nodes of fake_node.h: connections,
- * calls, and time, which is virtual and jumps to the next deadline.
- */
-#ifndef KHO_FAKE_CLUSTER_H
-#define KHO_FAKE_CLUSTER_H
+/* fake_cluster.h: connects a client core to the nodes of fake_node.h. It provides the connections,
+ * the heap, helpers that submit calls, and a virtual clock that jumps to the next deadline. */
+#ifndef KHO_TESTS_LIB_CLIENT_FAKE_CLUSTER_H
+#define KHO_TESTS_LIB_CLIENT_FAKE_CLUSTER_H
 
 #include "client/client.h"
 #include "tests/lib/client/fake_node.h"
@@ -29,7 +28,7 @@ static void fake_release(void *memory, void *arg)
     free(memory);
 }
 
-/* --- World ------------------------------------------------------------------------------------ */
+/* --- Network and clock ------------------------------------------------------------------------ */
 
 static void fake_conn_reset(struct fake_conn *conn)
 {
@@ -40,7 +39,7 @@ static void fake_conn_reset(struct fake_conn *conn)
     conn->node = -1;
 }
 
-/* Who listens on the port; -1: nobody. */
+/* Returns the node that listens on the port, or -1 if there is none. */
 static int fake_listener(const struct fake_cluster *cluster, uint16_t port)
 {
     for (int i = 0; i < FAKE_NODES; i++) {
@@ -77,27 +76,28 @@ static void fake_op(struct fake_cluster *cluster, struct client_op *op)
     client_completed(cluster->client, op, cluster->now);
 }
 
-/* Gives a node's bytes to the client in pieces of odd sizes. */
+/* Delivers a node's pending bytes to the client in chunks of irregular sizes. Returns true if there
+ * were any. */
 static bool fake_deliver(struct fake_cluster *cluster, int at)
 {
     struct fake_conn *conn = &cluster->conns[at];
     if (!conn->open || conn->out_len == 0)
         return false;
     uint8_t *bytes = conn->out;
-    size_t len = conn->out_len, used = 0, piece = 61;
+    size_t len = conn->out_len, used = 0, chunk = 61;
     conn->out = NULL;
     conn->out_len = 0;
     while (used < len && conn->open) {
-        size_t take = (size_t)kho_min(piece, len - used);
+        size_t take = (size_t)kho_min(chunk, len - used);
         client_received(cluster->client, at, bytes + used, take, cluster->now);
         used += take;
-        piece = piece * 3 + 1;
+        chunk = chunk * 3 + 1;
     }
     free(bytes);
     return true;
 }
 
-static void fake_break(struct fake_cluster *cluster, int node)
+static void fake_disconnect(struct fake_cluster *cluster, int node)
 {
     for (int i = 0; i < FAKE_CONNS; i++) {
         struct fake_conn *conn = &cluster->conns[i];
@@ -111,10 +111,10 @@ static void fake_break(struct fake_cluster *cluster, int node)
 static inline void fake_node_down(struct fake_cluster *cluster, int node)
 {
     cluster->nodes[node].down = true;
-    fake_break(cluster, node);
+    fake_disconnect(cluster, node);
 }
 
-/* Names and addresses were lent: they stay behind. */
+/* Copies the result of a status call. Names and addresses are borrowed, so the copy omits them. */
 static void fake_keep_nodes(struct fake_done *to)
 {
     to->node_count = to->done.node_status.count;
@@ -127,7 +127,7 @@ static void fake_keep_nodes(struct fake_done *to)
     }
 }
 
-static void fake_dones(struct fake_cluster *cluster)
+static void fake_collect_completions(struct fake_cluster *cluster)
 {
     struct client_done done;
     while (client_next_done(cluster->client, &done)) {
@@ -135,9 +135,9 @@ static void fake_dones(struct fake_cluster *cluster)
         cluster->dones++;
         if (to == NULL)
             continue;
-        assert_false(to->come);
+        assert_false(to->completed);
         to->done = done;
-        to->come = true;
+        to->completed = true;
         if (done.verb == CLIENT_STATUS)
             fake_keep_nodes(to);
         if (to->listed != NULL)
@@ -150,9 +150,8 @@ static void fake_dones(struct fake_cluster *cluster)
     }
 }
 
-/* One step: nodes work, their bytes arrive, the client's ops are carried out. True: something
- * moved.
- */
+/* Runs one step: the nodes handle requests, their responses arrive, and the client's ops are
+ * performed. Returns true if there was any progress. */
 static bool fake_step(struct fake_cluster *cluster)
 {
     bool moved = false;
@@ -169,33 +168,33 @@ static bool fake_step(struct fake_cluster *cluster)
         fake_op(cluster, op);
         moved = true;
     }
-    if (cluster->provide != NULL)
-        moved |= cluster->provide(cluster);
-    fake_dones(cluster);
+    if (cluster->run_etcd_ops != NULL)
+        moved |= cluster->run_etcd_ops(cluster);
+    fake_collect_completions(cluster);
     return moved;
 }
 
-/* Runs for so many milliseconds of virtual time, or until `until` came. */
+/* Runs for `ms` milliseconds of virtual time, or until the call of `until` completes. */
 static void fake_run(struct fake_cluster *cluster, uint64_t ms, const struct fake_done *until)
 {
     uint64_t end = cluster->now.mono_ns + ms * CLIENT_MS_NS;
-    uint32_t still = 0;
+    uint32_t idle_steps = 0;
     for (;;) {
-        if (until != NULL && until->come)
+        if (until != NULL && until->completed)
             return;
         if (fake_step(cluster)) {
-            still = 0;
+            idle_steps = 0;
             continue;
         }
-        if (until != NULL && until->come)
+        if (until != NULL && until->completed)
             return;
         uint64_t at = kho_min(client_deadline(cluster->client), fake_due(cluster));
         if (at <= cluster->now.mono_ns) {
-            /* A timer that changes nothing would spin for ever. */
-            assert_true(++still < 50);
+            /* Detect a timer that keeps firing without any effect. */
+            assert_true(++idle_steps < 50);
             continue;
         }
-        still = 0;
+        idle_steps = 0;
         at = kho_min(at, end);
         uint64_t passed = at - cluster->now.mono_ns;
         cluster->now.mono_ns = at;
@@ -259,8 +258,8 @@ static void fake_destroy(struct fake_cluster *cluster)
 
 /* --- Calls ------------------------------------------------------------------------------------ */
 
-/* Bytes that don't compress. */
-static inline void fake_noise(void *bytes, size_t len, uint64_t seed)
+/* Fills the buffer with incompressible bytes. */
+static inline void fake_random_bytes(void *bytes, size_t len, uint64_t seed)
 {
     struct kho_random random;
     kho_random_init(&random, seed);
@@ -287,14 +286,14 @@ static inline kho_call_id fake_submit(struct fake_cluster *cluster, enum client_
     return call;
 }
 
-/* One call on one record of `people`, to its end. */
+/* Runs one call on one record of the collection "people" until it completes. */
 static inline struct fake_done fake_call(struct fake_cluster *cluster, enum client_verb verb,
                                          const char *key, const char *value)
 {
     struct fake_done done;
     fake_submit(cluster, verb, "people", key, value, NULL, 0, &done);
     fake_run(cluster, 60000, &done);
-    assert_true(done.come);
+    assert_true(done.completed);
     return done;
 }
 
@@ -310,9 +309,9 @@ static inline uint32_t fake_holders(struct fake_cluster *cluster, const char *ke
     return holders;
 }
 
-/* Puts a record on one node by hand. */
-static inline void fake_place(struct fake_cluster *cluster, int node, const char *key,
-                              const char *value, uint64_t counter)
+/* Stores a record directly on one node. A NULL value stores a tombstone. */
+static inline void fake_put_on_node(struct fake_cluster *cluster, int node, const char *key,
+                                    const char *value, uint64_t counter)
 {
     struct record record = {
         .collection = 1,
@@ -340,16 +339,16 @@ static inline void fake_outdated_first_map(struct fake_cluster *cluster)
     fake_node_map(cluster, 2, 2);
 }
 
-/* How long it is since. */
+/* Returns the virtual milliseconds that have passed since `since_ns`. */
 static inline uint64_t fake_elapsed_ms(const struct fake_cluster *cluster, uint64_t since_ns)
 {
     return (cluster->now.mono_ns - since_ns) / CLIENT_MS_NS;
 }
 
-/* It has ended, and well. */
-static inline void fake_reached(const struct fake_done *end)
+/* Asserts that the call has completed successfully. */
+static inline void fake_assert_succeeded(const struct fake_done *end)
 {
-    assert_true(end->come);
+    assert_true(end->completed);
     assert_int_equal(end->done.status, 0);
 }
 

@@ -1,8 +1,7 @@
-/* fake_node.h: three nodes in memory for tests of the client's core: they speak the wire, keep
- * their records in an array, and misbehave as told.
- */
-#ifndef KHO_FAKE_NODE_H
-#define KHO_FAKE_NODE_H
+/* fake_node.h: three in-memory nodes for tests of the client core. They implement the wire
+ * protocol, keep their records in an array, and misbehave in the ways that a test selects. */
+#ifndef KHO_TESTS_LIB_CLIENT_FAKE_NODE_H
+#define KHO_TESTS_LIB_CLIENT_FAKE_NODE_H
 
 #include <proto/value_codec.h>
 
@@ -14,7 +13,7 @@
 #include "tests/lib/unit.h"
 
 #define FAKE_NODES      3
-#define FAKE_SHARDS     2 /* of a node, at most */
+#define FAKE_SHARDS     2 /* maximum per node */
 #define FAKE_PARTITIONS 8
 #define FAKE_CONNS      64
 #ifndef FAKE_RECORDS
@@ -29,7 +28,7 @@ struct fake_record {
     uint32_t collection;
     uint16_t key_len;
     uint8_t key[KHO_KEY_MAX];
-    uint8_t *value; /* as it came */
+    uint8_t *value; /* as received, possibly compressed */
     uint32_t value_len;
     uint32_t stored_len;
     uint8_t codec;
@@ -40,56 +39,56 @@ struct fake_node {
     struct kho_id incarnation;
     uint64_t durable;
     uint64_t wall_ms;
-    uint8_t *map; /* NULL: none */
+    uint8_t *map; /* NULL if the node has no map */
     size_t map_len;
-    uint64_t floor;
-    /* Misbehaviour. */
-    uint16_t port;                           /* where it is in place of the map's; 0: there */
+    uint64_t watermark;
+    /* Faults that a test can inject. */
+    uint16_t port;                           /* if not 0, replaces the port in the map */
     bool down;                               /* refuses connections */
-    bool mute;                               /* takes what comes and says nothing */
-    bool lose_acks;                          /* stores, but doesn't answer writes */
-    bool ignore;                             /* neither stores nor answers writes */
-    bool suspect;                            /* flags its answers (R3) */
-    bool unknown;                            /* can't say of any key (R2) */
-    uint32_t unknown_from;                   /* LIST: nor of one in this partition or behind it */
-    bool rotten;                             /* READ ends as damaged */
-    bool corrupt;                            /* READ brings values that don't match their hash */
-    bool alien;                              /* READ brings large values of another key */
-    bool stale_below;                        /* refuses first-hand writes at or below the floor */
-    int write_status;                        /* refuses writes */
-    uint64_t delay_ns;                       /* looks at what comes so much later */
-    void (*forge)(uint8_t *record);          /* changes each record that LIST brings */
-    bool stalls;                             /* LIST brings its entries, and never its end */
-    bool generous;                           /* LIST brings large ones, too */
-    uint64_t stats[FAKE_SHARDS][STAT_COUNT]; /* what its shards tell of themselves */
-    /* What happened. */
+    bool mute;                               /* accepts requests but never responds */
+    bool lose_acks;                          /* stores writes but does not acknowledge them */
+    bool ignore;                             /* neither stores nor acknowledges writes */
+    bool suspect;                            /* flags its responses as suspect (R3) */
+    bool unknown;                            /* reports every key as unknown (R2) */
+    uint32_t unknown_from;                   /* first partition that LIST reports as damaged */
+    bool values_lost;                        /* READ reports every value as damaged */
+    bool corrupt;                            /* READ returns values with a wrong hash */
+    bool wrong_key;                          /* READ returns large values under another key */
+    bool stale_below;                        /* refuses new writes at or below the watermark */
+    int write_status;                        /* if not 0, refuses writes with this status */
+    uint64_t delay_ns;                       /* delay before it handles received bytes */
+    void (*forge)(uint8_t *record);          /* modifies each record that LIST returns */
+    bool stalls;                             /* LIST sends its entries but never finishes */
+    bool lists_large_records;                /* LIST also includes large records */
+    uint64_t stats[FAKE_SHARDS][STAT_COUNT]; /* statistics that each shard reports */
+    /* Counters of what the node has received. */
     uint32_t writes, copies, reads, probes, lists, hellos;
-    uint32_t blocks;      /* that came compressed */
-    struct kho_id packed; /* their bytes, hashed one after the other */
+    uint32_t blocks;      /* compressed write blocks */
+    struct kho_id packed; /* running hash of those blocks */
     struct fake_record records[FAKE_RECORDS];
 };
 
 struct fake_conn {
     bool open;
-    int node; /* -1: at an address where nobody is */
+    int node; /* -1 if no node listens at the address */
     uint32_t shard;
-    bool greeted;
-    bool stale; /* what the client sends vanishes */
+    bool hello_done;
+    bool stale; /* bytes that the client sends are lost */
     uint8_t *in;
     size_t in_len;
-    size_t ready_len; /* of which the node may look at, */
+    size_t ready_len; /* bytes of `in` that the node may handle now */
     struct {
         size_t len;
         uint64_t due_ns;
-    } delayed[FAKE_DELAYED]; /* and at so much more then, earliest first */
+    } delayed[FAKE_DELAYED]; /* bytes that become ready later, earliest first */
     uint32_t delayed_count;
     uint8_t *out;
     size_t out_len;
-    /* A large value that comes in. */
+    /* The large value that is being received. */
     struct record large;
     uint8_t large_key[KHO_KEY_MAX];
     uint64_t large_id;
-    uint64_t refused_id; /* of a value that was refused at its begin */
+    uint64_t refused_id; /* request whose large value was refused at its first frame */
     bool large_copy;
     uint8_t *large_value;
     uint32_t large_got;
@@ -97,15 +96,15 @@ struct fake_conn {
 
 struct fake_done {
     struct client_done done;
-    struct kho_result first; /* of its results */
+    struct kho_result first; /* the first result */
     uint8_t first_value[512];
-    /* What nodes said of themselves, and the number of nodes. */
+    /* The results of a status call, and the number of nodes. */
     struct kho_node_status nodes[FAKE_NODES];
     uint64_t stats[FAKE_NODES][STAT_COUNT];
     size_t node_count;
-    /* NULL, or sees the results of a page while they are there. */
+    /* If not NULL, this is called while the results of a page are still valid. */
     void (*listed)(struct fake_done *done);
-    bool come;
+    bool completed;
 };
 
 struct fake_cluster {
@@ -113,25 +112,25 @@ struct fake_cluster {
     struct kho_now now;
     struct fake_node nodes[FAKE_NODES];
     struct fake_conn conns[FAKE_CONNS];
-    uint16_t shards; /* of each node, in the maps made from now on */
+    uint16_t shards; /* shards per node in maps created from now on */
     uint32_t dones;
-    /* The heap: fails allocation number `fail_at` (0: none). */
+    /* The heap fails allocation number `fail_at`, unless that is 0. */
     uint64_t allocations, fail_at, live;
-    bool fail_on;          /* and every one after it */
-    bool third_collection; /* in the maps made from now on */
-    bool names_swapped;    /* the same: the first two collections have exchanged their names */
-    bool two_replicas;     /* of `events`, likewise */
-    /* Of the maps, likewise; and who carries out the client's ops of the provider. */
+    bool fail_on;          /* all later allocations fail too */
+    bool third_collection; /* new maps contain the collection "young" */
+    bool names_swapped;    /* new maps swap the names of the first two collections */
+    bool two_replicas;     /* new maps give "events" two replicas */
+    /* Fields for new maps, followed by fault injection and the hook that performs etcd ops. */
     uint64_t etcd_id, etcd_since;
-    uint16_t home;
+    uint16_t authority;
     uint16_t port_offset;
-    uint32_t busy_pushes; /* so many maps are pushed while nodes store another */
-    bool (*provide)(struct fake_cluster *cluster);
-    void *provider;
-    uint64_t features; /* that the nodes tell */
-    /* NULL, or answers DIGEST and PULL. */
+    uint32_t busy_pushes; /* number of map pushes to refuse with KHO_EBUSY */
+    bool (*run_etcd_ops)(struct fake_cluster *cluster);
+    void *etcd_context;
+    uint64_t features; /* features that the nodes advertise */
+    /* If not NULL, this handles digest and stream requests. */
     void (*source)(struct fake_cluster *cluster, struct fake_conn *conn,
-                   const struct wire_head *head);
+                   const struct wire_head *header);
 };
 
 /* --- Map -------------------------------------------------------------------------------------- */
@@ -174,7 +173,7 @@ static uint8_t *fake_map(uint64_t epoch, const struct fake_cluster *cluster, siz
         .write_quorum = 2,
         .read_quorum = 2,
         .width = 3,
-        .home = cluster->home,
+        .home = cluster->authority,
         .etcd_id = cluster->etcd_id,
         .etcd_since = cluster->etcd_since,
         .node_count = FAKE_NODES,
@@ -208,32 +207,32 @@ static void fake_out(struct fake_conn *conn, const void *bytes, size_t len)
     conn->out_len += len;
 }
 
-static void fake_answer(struct fake_cluster *cluster, struct fake_conn *conn,
-                        const struct wire_head *ask, uint8_t type, uint8_t flags, uint16_t count,
-                        int status, const uint8_t *body, size_t len)
+static void fake_respond(struct fake_cluster *cluster, struct fake_conn *conn,
+                         const struct wire_head *request, uint8_t type, uint8_t flags,
+                         uint16_t count, int status, const uint8_t *body, size_t len)
 {
     struct fake_node *node = &cluster->nodes[conn->node];
     uint8_t *frame = (uint8_t *)malloc(KHO_FRAME_HEAD + len);
-    struct wire_head head = {
+    struct wire_head header = {
         .length = (uint32_t)(KHO_FRAME_HEAD + len),
         .type = type,
         .flags = (uint8_t)(flags | (node->suspect ? KHO_FRAME_SUSPECT : 0)),
         .count = count,
-        .request = ask->request,
+        .request = request->request,
         .wall_ms = node->wall_ms,
         .durable = node->durable,
         .status = status,
     };
     if (node->stalls && type == WIRE_LIST)
-        head.flags |= KHO_FRAME_MORE;
+        header.flags |= KHO_FRAME_MORE;
     if (node->map != NULL) {
-        head.epoch = kho_load64(node->map + 24);
-        head.map_hash = kho_load64(node->map + 32);
+        header.epoch = kho_load64(node->map + 24);
+        header.map_hash = kho_load64(node->map + 32);
     }
     if (len > 0)
         memcpy(frame + KHO_FRAME_HEAD, body, len);
-    wire_frame_seal(frame, &head, true);
-    fake_out(conn, frame, head.length);
+    wire_frame_seal(frame, &header, true);
+    fake_out(conn, frame, header.length);
     free(frame);
 }
 
@@ -249,17 +248,19 @@ static struct fake_record *fake_find(struct fake_node *node, uint32_t collection
     return NULL;
 }
 
-/* By the whole hash, or by a tag, which has eight bits of the lower half. */
+/* Finds a record by its full key hash, or by a fingerprint, which has only eight bits of the hash's
+ * lower half. */
 static struct fake_record *fake_find_hash(struct fake_node *node, uint32_t collection,
                                           struct key_hash hash)
 {
-    bool tag = hash.low << 8 == 0;
+    bool is_fingerprint = hash.low << 8 == 0;
     for (int i = 0; i < FAKE_RECORDS; i++) {
         struct fake_record *record = &node->records[i];
         if (!record->used || record->collection != collection)
             continue;
         struct key_hash own = key_hash(collection, record->key, record->key_len, 77);
-        if (own.high == hash.high && (tag ? own.low >> 56 == hash.low >> 56 : own.low == hash.low))
+        if (own.high == hash.high &&
+            (is_fingerprint ? own.low >> 56 == hash.low >> 56 : own.low == hash.low))
             return record;
     }
     return NULL;
@@ -270,10 +271,10 @@ static int fake_store(struct fake_node *node, const struct record *record, bool 
     struct fake_record *at = fake_find(node, record->collection, record->key, record->key_len);
     if (node->write_status != 0)
         return node->write_status;
-    if (!copy && node->stale_below && at == NULL && record->version.counter <= node->floor)
+    if (!copy && node->stale_below && at == NULL && record->version.counter <= node->watermark)
         return KHO_ESTALE;
-    static uint8_t piece[KHO_PIECE_MAX];
-    if (!value_matches(record, piece))
+    static uint8_t chunk[KHO_PIECE_MAX];
+    if (!value_matches(record, chunk))
         return KHO_ECHECKSUM;
     if (at != NULL && version_compare(record->version, at->version) == 0 &&
         (at->value_len != record->raw_len || !kho_id_equal(&at->hash, &record->hash)))
@@ -321,39 +322,39 @@ static struct record fake_record_of(const struct fake_record *from)
 }
 
 static void fake_probe(struct fake_cluster *cluster, struct fake_conn *conn,
-                       const struct wire_head *head, const uint8_t *body)
+                       const struct wire_head *header, const uint8_t *body)
 {
     struct fake_node *node = &cluster->nodes[conn->node];
-    uint8_t *answers = (uint8_t *)malloc((size_t)head->count * WIRE_PROBE_ANSWER);
-    node->probes += head->count;
-    for (uint32_t i = 0; i < head->count; i++) {
-        struct wire_probe_ask ask;
-        wire_probe_ask_decode(body + (size_t)i * WIRE_PROBE_ASK, &ask);
-        struct wire_probe_answer answer = {.state = WIRE_ABSENT, .floor = node->floor};
-        struct fake_record *record = fake_find_hash(node, ask.collection, ask.hash);
+    uint8_t *responses = (uint8_t *)malloc((size_t)header->count * WIRE_PROBE_ANSWER);
+    node->probes += header->count;
+    for (uint32_t i = 0; i < header->count; i++) {
+        struct wire_probe_ask request;
+        wire_probe_ask_decode(body + (size_t)i * WIRE_PROBE_ASK, &request);
+        struct wire_probe_answer response = {.state = WIRE_ABSENT, .floor = node->watermark};
+        struct fake_record *record = fake_find_hash(node, request.collection, request.hash);
         if (record != NULL) {
-            answer.version = record->version;
-            answer.state = record->state;
+            response.version = record->version;
+            response.state = record->state;
         }
-        if (node->rotten && answer.state == WIRE_PRESENT)
-            answer.state = WIRE_VALUE_UNKNOWN;
+        if (node->values_lost && response.state == WIRE_PRESENT)
+            response.state = WIRE_VALUE_UNKNOWN;
         if (node->unknown)
-            answer.state = WIRE_UNKNOWN;
-        wire_probe_answer_encode(&answer, answers + (size_t)i * WIRE_PROBE_ANSWER);
+            response.state = WIRE_UNKNOWN;
+        wire_probe_answer_encode(&response, responses + (size_t)i * WIRE_PROBE_ANSWER);
     }
-    fake_answer(cluster, conn, head, head->type, 0, head->count, 0, answers,
-                (size_t)head->count * WIRE_PROBE_ANSWER);
-    free(answers);
+    fake_respond(cluster, conn, header, header->type, 0, header->count, 0, responses,
+                 (size_t)header->count * WIRE_PROBE_ANSWER);
+    free(responses);
 }
 
 static void fake_write(struct fake_cluster *cluster, struct fake_conn *conn,
-                       const struct wire_head *head, const uint8_t *body, size_t len)
+                       const struct wire_head *header, const uint8_t *body, size_t len)
 {
     struct fake_node *node = &cluster->nodes[conn->node];
-    bool copy = (head->flags & KHO_FRAME_COPY) != 0;
-    uint8_t *answers = (uint8_t *)calloc(head->count, WIRE_STATUS_ANSWER);
+    bool copy = (header->flags & KHO_FRAME_COPY) != 0;
+    uint8_t *responses = (uint8_t *)calloc(header->count, WIRE_STATUS_ANSWER);
     uint64_t values = 0;
-    for (uint32_t i = 0; i < head->count; i++) {
+    for (uint32_t i = 0; i < header->count; i++) {
         struct record record;
         if (copy) {
             body += WIRE_DROPS;
@@ -368,19 +369,19 @@ static void fake_write(struct fake_cluster *cluster, struct fake_conn *conn,
         len -= (size_t)used;
         values += record.raw_len;
         int status = node->ignore ? 0 : fake_store(node, &record, copy);
-        kho_store32(answers + (size_t)i * WIRE_STATUS_ANSWER, (uint32_t)status);
+        kho_store32(responses + (size_t)i * WIRE_STATUS_ANSWER, (uint32_t)status);
     }
     assert_int_equal(len, 0);
     assert_true(values <= KHO_FRAME_VALUES_MAX);
     if (!node->lose_acks && !node->ignore)
-        fake_answer(cluster, conn, head, head->type, 0, head->count, 0, answers,
-                    (size_t)head->count * WIRE_STATUS_ANSWER);
-    free(answers);
+        fake_respond(cluster, conn, header, header->type, 0, header->count, 0, responses,
+                     (size_t)header->count * WIRE_STATUS_ANSWER);
+    free(responses);
 }
 
-/* Unpacks all blocks; what is in them is written as if it had come by itself. */
+/* Decompresses all blocks and handles their records like an ordinary write request. */
 static void fake_write_blocks(struct fake_cluster *cluster, struct fake_conn *conn,
-                              const struct wire_head *head, const uint8_t *body, size_t len)
+                              const struct wire_head *header, const uint8_t *body, size_t len)
 {
     uint8_t *raw = (uint8_t *)malloc(KHO_FRAME_RAW_MAX);
     uint32_t used = 0, records = 0;
@@ -401,83 +402,86 @@ static void fake_write_blocks(struct fake_cluster *cluster, struct fake_conn *co
         records += block.records;
         at += (size_t)n;
     }
-    assert_int_equal(records, head->count);
-    fake_write(cluster, conn, head, raw, used);
+    assert_int_equal(records, header->count);
+    fake_write(cluster, conn, header, raw, used);
     free(raw);
 }
 
 static void fake_read_large(struct fake_cluster *cluster, struct fake_conn *conn,
-                            const struct wire_head *head, const struct wire_read_answer *answer,
+                            const struct wire_head *header, const struct wire_read_answer *response,
                             const struct record *record, bool more)
 {
     uint8_t begin[WIRE_READ_ANSWER + KHO_RECORD_HEAD + KHO_KEY_MAX];
     uint32_t at = 0;
-    wire_read_answer_encode(answer, begin);
+    wire_read_answer_encode(response, begin);
     size_t len = WIRE_READ_ANSWER + record_encode_head(record, begin + WIRE_READ_ANSWER);
-    begin[WIRE_READ_ANSWER + KHO_RECORD_HEAD] ^= cluster->nodes[conn->node].alien;
-    fake_answer(cluster, conn, head, WIRE_READ, KHO_FRAME_LARGE | KHO_FRAME_MORE, 1, 0, begin, len);
+    begin[WIRE_READ_ANSWER + KHO_RECORD_HEAD] ^= cluster->nodes[conn->node].wrong_key;
+    fake_respond(cluster, conn, header, WIRE_READ, KHO_FRAME_LARGE | KHO_FRAME_MORE, 1, 0, begin,
+                 len);
     while (at < record->stored_len) {
         uint32_t take = (uint32_t)kho_min(100000, record->stored_len - at);
         bool last = at + take == record->stored_len;
         uint8_t flags = last ? KHO_FRAME_LAST_DATA : KHO_FRAME_MORE;
         if (last && more)
             flags |= KHO_FRAME_MORE;
-        fake_answer(cluster, conn, head, WIRE_DATA, flags, 0, 0, record->value + at, take);
+        fake_respond(cluster, conn, header, WIRE_DATA, flags, 0, 0, record->value + at, take);
         at += take;
     }
 }
 
-/* Each entry in a frame of its own, the last first: any order is allowed. */
+/* Sends each entry in its own frame, in reverse order, because the protocol allows any order. */
 static void fake_read(struct fake_cluster *cluster, struct fake_conn *conn,
-                      const struct wire_head *head, const uint8_t *body, size_t len)
+                      const struct wire_head *header, const uint8_t *body, size_t len)
 {
     struct fake_node *node = &cluster->nodes[conn->node];
-    struct wire_read_ask *asks =
-        (struct wire_read_ask *)calloc(head->count, sizeof(struct wire_read_ask));
-    node->reads += head->count;
-    for (uint32_t i = 0; i < head->count; i++) {
-        int used = wire_read_ask_decode(body, len, &asks[i]);
+    struct wire_read_ask *requests =
+        (struct wire_read_ask *)calloc(header->count, sizeof(struct wire_read_ask));
+    node->reads += header->count;
+    for (uint32_t i = 0; i < header->count; i++) {
+        int used = wire_read_ask_decode(body, len, &requests[i]);
         assert_true(used > 0);
         body += used;
         len -= (size_t)used;
     }
-    for (uint32_t i = head->count; i-- > 0;) {
+    for (uint32_t i = header->count; i-- > 0;) {
         uint8_t flags = i > 0 ? KHO_FRAME_MORE : 0;
-        struct wire_read_answer answer = {.index = i, .state = WIRE_ABSENT, .floor = node->floor};
+        struct wire_read_answer response = {
+            .index = i, .state = WIRE_ABSENT, .floor = node->watermark};
         struct fake_record *found =
-            asks[i].key_len > 0 ? fake_find(node, asks[i].collection, asks[i].key, asks[i].key_len)
-                                : fake_find_hash(node, asks[i].collection, asks[i].hash);
-        if (node->unknown || (node->rotten && found != NULL))
-            answer.status = node->unknown ? KHO_EUNKNOWN : KHO_EDAMAGED;
-        if (answer.status != 0)
-            answer.state = WIRE_UNKNOWN;
-        if (answer.status != 0 || found == NULL) {
+            requests[i].key_len > 0
+                ? fake_find(node, requests[i].collection, requests[i].key, requests[i].key_len)
+                : fake_find_hash(node, requests[i].collection, requests[i].hash);
+        if (node->unknown || (node->values_lost && found != NULL))
+            response.status = node->unknown ? KHO_EUNKNOWN : KHO_EDAMAGED;
+        if (response.status != 0)
+            response.state = WIRE_UNKNOWN;
+        if (response.status != 0 || found == NULL) {
             uint8_t bytes[WIRE_READ_ANSWER];
-            wire_read_answer_encode(&answer, bytes);
-            fake_answer(cluster, conn, head, WIRE_READ, flags, 1, 0, bytes, sizeof bytes);
+            wire_read_answer_encode(&response, bytes);
+            fake_respond(cluster, conn, header, WIRE_READ, flags, 1, 0, bytes, sizeof bytes);
             continue;
         }
         struct record record = fake_record_of(found);
         if (node->corrupt)
             record.hash.bytes[3] ^= 1;
-        answer.state = found->state;
-        bool value = asks[i].ask == KHO_READ_RECORD;
-        answer.record_len = (uint32_t)record_size(&record) - (value ? 0 : record.stored_len);
+        response.state = found->state;
+        bool value = requests[i].ask == KHO_READ_RECORD;
+        response.record_len = (uint32_t)record_size(&record) - (value ? 0 : record.stored_len);
         if (value && record.stored_len > 200000) {
-            fake_read_large(cluster, conn, head, &answer, &record, i > 0);
+            fake_read_large(cluster, conn, header, &response, &record, i > 0);
             continue;
         }
         uint8_t *bytes = (uint8_t *)malloc(WIRE_READ_ANSWER + record_size(&record));
-        wire_read_answer_encode(&answer, bytes);
+        wire_read_answer_encode(&response, bytes);
         if (value)
             record_encode(&record, bytes + WIRE_READ_ANSWER);
         else
             record_encode_head(&record, bytes + WIRE_READ_ANSWER);
-        fake_answer(cluster, conn, head, WIRE_READ, flags, 1, 0, bytes,
-                    WIRE_READ_ANSWER + answer.record_len);
+        fake_respond(cluster, conn, header, WIRE_READ, flags, 1, 0, bytes,
+                     WIRE_READ_ANSWER + response.record_len);
         free(bytes);
     }
-    free(asks);
+    free(requests);
 }
 
 /* --- LIST ------------------------------------------------------------------------------------- */
@@ -496,15 +500,16 @@ static int fake_listed_compare(const void *left, const void *right)
     return key_tag_compare(a->tag, b->tag);
 }
 
-/* All that is asked for, in order. Returns how many. */
-static uint32_t fake_range(const struct fake_node *node, const struct wire_list_ask *ask,
+/* Stores all records of the requested range in `ret`, sorted, and returns their number. */
+static uint32_t fake_range(const struct fake_node *node, const struct wire_list_ask *request,
                            struct fake_listed *ret)
 {
-    const struct fake_listed from = {{.partition = ask->partition_from, .tag = ask->tag}, NULL};
+    const struct fake_listed from = {{.partition = request->partition_from, .tag = request->tag},
+                                     NULL};
     uint32_t count = 0;
     for (int i = 0; i < FAKE_RECORDS; i++) {
         const struct fake_record *record = &node->records[i];
-        if (!record->used || record->collection != ask->collection)
+        if (!record->used || record->collection != request->collection)
             continue;
         struct key_hash hash = key_hash(record->collection, record->key, record->key_len, 77);
         ret[count].record = record;
@@ -512,36 +517,36 @@ static uint32_t fake_range(const struct fake_node *node, const struct wire_list_
             .partition = (uint32_t)hash.low & (FAKE_PARTITIONS - 1),
             .version = record->version,
             .tag = key_tag(hash),
-            .state =
-                node->rotten && record->state == WIRE_PRESENT ? WIRE_VALUE_UNKNOWN : record->state,
+            .state = node->values_lost && record->state == WIRE_PRESENT ? WIRE_VALUE_UNKNOWN
+                                                                        : record->state,
         };
-        count += ret[count].entry.partition < ask->partition_to &&
+        count += ret[count].entry.partition < request->partition_to &&
                  fake_listed_compare(&ret[count], &from) >= 0;
     }
     qsort(ret, count, sizeof *ret, fake_listed_compare);
     return count;
 }
 
-/* One page: what fits in a frame. */
+/* Responds with one page, which fits in one frame. */
 static void fake_list(struct fake_cluster *cluster, struct fake_conn *conn,
-                      const struct wire_head *head, const uint8_t *body)
+                      const struct wire_head *header, const uint8_t *body)
 {
     struct fake_node *node = &cluster->nodes[conn->node];
     struct fake_listed *range =
         (struct fake_listed *)malloc((FAKE_RECORDS + 1) * sizeof(struct fake_listed));
     uint8_t *page = (uint8_t *)malloc(KHO_FRAME_MAX);
-    struct wire_list_ask ask;
+    struct wire_list_ask request;
     size_t len = WIRE_LIST_HEAD;
     uint16_t count = 0;
-    wire_list_ask_decode(body, &ask);
-    uint32_t all = fake_range(node, &ask, range);
-    bool unknown = node->unknown && ask.partition_to > node->unknown_from;
+    wire_list_ask_decode(body, &request);
+    uint32_t all = fake_range(node, &request, range);
+    bool unknown = node->unknown && request.partition_to > node->unknown_from;
     node->lists++;
-    for (; count < all && count < ask.limit && len < KHO_FRAME_MAX / 4; count++) {
+    for (; count < all && count < request.limit && len < KHO_FRAME_MAX / 4; count++) {
         struct wire_list_entry *entry = &range[count].entry;
         struct record record = fake_record_of(range[count].record);
-        if (ask.ask == KHO_LIST_RECORDS && entry->state != WIRE_VALUE_UNKNOWN &&
-            (record_size(&record) <= KHO_LIST_RECORD_MAX || node->generous))
+        if (request.ask == KHO_LIST_RECORDS && entry->state != WIRE_VALUE_UNKNOWN &&
+            (record_size(&record) <= KHO_LIST_RECORD_MAX || node->lists_large_records))
             entry->record_len = (uint32_t)record_size(&record);
         wire_list_entry_encode(entry, page + len);
         len += WIRE_LIST_ENTRY;
@@ -557,68 +562,69 @@ static void fake_list(struct fake_cluster *cluster, struct fake_conn *conn,
         next.next_tag = range[count].entry.tag;
     }
     wire_list_head_encode(&next, page);
-    fake_answer(cluster, conn, head, WIRE_LIST, unknown ? KHO_FRAME_EPISODE : 0, count, 0, page,
-                len);
+    fake_respond(cluster, conn, header, WIRE_LIST, unknown ? KHO_FRAME_EPISODE : 0, count, 0, page,
+                 len);
     free(page);
     free(range);
 }
 
 static void fake_large(struct fake_cluster *cluster, struct fake_conn *conn,
-                       const struct wire_head *head, const uint8_t *body, size_t len)
+                       const struct wire_head *header, const uint8_t *body, size_t len)
 {
     struct fake_node *node = &cluster->nodes[conn->node];
-    if (head->type == WIRE_WRITE_LARGE) {
-        conn->large_copy = (head->flags & KHO_FRAME_COPY) != 0;
+    if (header->type == WIRE_WRITE_LARGE) {
+        conn->large_copy = (header->flags & KHO_FRAME_COPY) != 0;
         size_t skip = conn->large_copy ? WIRE_DROPS : 0;
         assert_true(record_decode_head(body + skip, len - skip, &conn->large) > 0);
         memcpy(conn->large_key, conn->large.key, conn->large.key_len);
         conn->large.key = conn->large_key;
-        conn->large_id = head->request;
+        conn->large_id = header->request;
         conn->large_got = 0;
         if (node->write_status != 0) {
             uint8_t refusal[WIRE_STATUS_ANSWER] = {0};
             kho_store32(refusal, (uint32_t)node->write_status);
-            fake_answer(cluster, conn, head, WIRE_WRITE_LARGE, 0, 1, 0, refusal, sizeof refusal);
-            conn->refused_id = head->request;
+            fake_respond(cluster, conn, header, WIRE_WRITE_LARGE, 0, 1, 0, refusal, sizeof refusal);
+            conn->refused_id = header->request;
             return;
         }
         conn->large_value = (uint8_t *)malloc(conn->large.stored_len);
         return;
     }
-    /* DATA of a value that was refused at its begin are skipped. */
-    if (head->request == conn->refused_id)
+    /* Skip the DATA frames of a value that was refused at its first frame. */
+    if (header->request == conn->refused_id)
         return;
-    assert_int_equal(head->request, conn->large_id);
+    assert_int_equal(header->request, conn->large_id);
     assert_true(len <= conn->large.stored_len - conn->large_got);
     memcpy(conn->large_value + conn->large_got, body, len);
     conn->large_got += (uint32_t)len;
-    bool last = (head->flags & KHO_FRAME_MORE) == 0;
+    bool last = (header->flags & KHO_FRAME_MORE) == 0;
     assert_int_equal(last, conn->large_got == conn->large.stored_len);
     if (!last)
         return;
-    uint8_t answer[WIRE_STATUS_ANSWER] = {0};
-    struct wire_head ask = *head;
+    uint8_t response[WIRE_STATUS_ANSWER] = {0};
+    struct wire_head request = *header;
     conn->large.value = conn->large_value;
     node->writes++;
-    kho_store32(answer, (uint32_t)fake_store(node, &conn->large, conn->large_copy));
+    kho_store32(response, (uint32_t)fake_store(node, &conn->large, conn->large_copy));
     free(conn->large_value);
     conn->large_value = NULL;
-    fake_answer(cluster, conn, &ask, WIRE_WRITE_LARGE, 0, 1, 0, answer, sizeof answer);
+    fake_respond(cluster, conn, &request, WIRE_WRITE_LARGE, 0, 1, 0, response, sizeof response);
 }
 
 static void fake_status(struct fake_cluster *cluster, struct fake_conn *conn,
-                        const struct wire_head *ask)
+                        const struct wire_head *request)
 {
     const uint64_t *stats = cluster->nodes[conn->node].stats[conn->shard];
-    uint8_t answer[STAT_COUNT * WIRE_STAT_VALUE];
+    uint8_t response[STAT_COUNT * WIRE_STAT_VALUE];
     for (int i = 0; i < STAT_COUNT; i++)
-        kho_store64(answer + (size_t)i * WIRE_STAT_VALUE, stats[i]);
-    fake_answer(cluster, conn, ask, WIRE_STATUS, 0, STAT_COUNT, 0, answer, sizeof answer);
+        kho_store64(response + (size_t)i * WIRE_STAT_VALUE, stats[i]);
+    fake_respond(cluster, conn, request, WIRE_STATUS, 0, STAT_COUNT, 0, response, sizeof response);
 }
 
-/* A map that is pushed: decided here, where this is the home, or already. */
+/* Handles a map push. The map is either already committed, or this node must commit it as the map
+ * authority. */
 static void fake_push(struct fake_cluster *cluster, struct fake_conn *conn,
-                      const struct wire_head *ask, const uint8_t *body, size_t len)
+                      const struct wire_head *request, const uint8_t *body, size_t len)
 {
     struct fake_node *node = &cluster->nodes[conn->node];
     struct map now, next;
@@ -628,7 +634,7 @@ static void fake_push(struct fake_cluster *cluster, struct fake_conn *conn,
     bool same = now.epoch == next.epoch && now.hash == next.hash;
     if (cluster->busy_pushes > 0) {
         cluster->busy_pushes--;
-        fake_answer(cluster, conn, ask, WIRE_MAP_PUSH, 0, 0, KHO_EBUSY, NULL, 0);
+        fake_respond(cluster, conn, request, WIRE_MAP_PUSH, 0, 0, KHO_EBUSY, NULL, 0);
         return;
     }
     if (body[16] == 1 && now.home != conn->node)
@@ -646,57 +652,58 @@ static void fake_push(struct fake_cluster *cluster, struct fake_conn *conn,
         memcpy(node->map, next.bytes, next.length);
     }
     bool old = status == KHO_EEPOCHOLD;
-    fake_answer(cluster, conn, ask, WIRE_MAP_PUSH, 0, 0, status, old ? node->map : NULL,
-                old ? node->map_len : 0);
+    fake_respond(cluster, conn, request, WIRE_MAP_PUSH, 0, 0, status, old ? node->map : NULL,
+                 old ? node->map_len : 0);
 }
 
 static void fake_frame(struct fake_cluster *cluster, struct fake_conn *conn, const uint8_t *frame)
 {
     struct fake_node *node = &cluster->nodes[conn->node];
-    struct wire_head head;
-    assert_int_equal(wire_frame_decode(frame, &head), 0);
+    struct wire_head header;
+    assert_int_equal(wire_frame_decode(frame, &header), 0);
     const uint8_t *body = frame + KHO_FRAME_HEAD;
-    size_t len = head.length - KHO_FRAME_HEAD;
-    if (head.type == WIRE_MAP) {
-        fake_answer(cluster, conn, &head, WIRE_MAP, 0, node->map != NULL, 0, node->map,
-                    node->map != NULL ? node->map_len : 0);
+    size_t len = header.length - KHO_FRAME_HEAD;
+    if (header.type == WIRE_MAP) {
+        fake_respond(cluster, conn, &header, WIRE_MAP, 0, node->map != NULL, 0, node->map,
+                     node->map != NULL ? node->map_len : 0);
         return;
     }
     uint64_t epoch = node->map == NULL ? 0 : kho_load64(node->map + 24);
-    if (head.type == WIRE_STATUS)
-        fake_status(cluster, conn, &head);
-    else if (head.type == WIRE_MAP_PUSH)
-        fake_push(cluster, conn, &head, body, len);
-    else if (head.epoch < epoch)
-        fake_answer(cluster, conn, &head, head.type, 0, 0, KHO_EEPOCHOLD, node->map, node->map_len);
-    else if (head.epoch > epoch)
-        fake_answer(cluster, conn, &head, head.type, 0, 0, KHO_EBEHIND, NULL, 0);
-    else if (head.type == WIRE_PROBE)
-        fake_probe(cluster, conn, &head, body);
-    else if (head.type == WIRE_WRITE)
-        fake_write(cluster, conn, &head, body, len);
-    else if (head.type == WIRE_WRITE_BLOCKS)
-        fake_write_blocks(cluster, conn, &head, body, len);
-    else if (head.type == WIRE_READ)
-        fake_read(cluster, conn, &head, body, len);
-    else if (head.type == WIRE_LIST)
-        fake_list(cluster, conn, &head, body);
-    else if (head.type == WIRE_WRITE_LARGE || head.type == WIRE_DATA)
-        fake_large(cluster, conn, &head, body, len);
-    else if ((head.type == WIRE_DIGEST || head.type == WIRE_PULL) && cluster->source != NULL)
-        cluster->source(cluster, conn, &head);
-    else if (head.type == WIRE_DIGEST)
-        fake_answer(cluster, conn, &head, head.type, 0, 0, 0, NULL, 0);
+    if (header.type == WIRE_STATUS)
+        fake_status(cluster, conn, &header);
+    else if (header.type == WIRE_MAP_PUSH)
+        fake_push(cluster, conn, &header, body, len);
+    else if (header.epoch < epoch)
+        fake_respond(cluster, conn, &header, header.type, 0, 0, KHO_EEPOCHOLD, node->map,
+                     node->map_len);
+    else if (header.epoch > epoch)
+        fake_respond(cluster, conn, &header, header.type, 0, 0, KHO_EBEHIND, NULL, 0);
+    else if (header.type == WIRE_PROBE)
+        fake_probe(cluster, conn, &header, body);
+    else if (header.type == WIRE_WRITE)
+        fake_write(cluster, conn, &header, body, len);
+    else if (header.type == WIRE_WRITE_BLOCKS)
+        fake_write_blocks(cluster, conn, &header, body, len);
+    else if (header.type == WIRE_READ)
+        fake_read(cluster, conn, &header, body, len);
+    else if (header.type == WIRE_LIST)
+        fake_list(cluster, conn, &header, body);
+    else if (header.type == WIRE_WRITE_LARGE || header.type == WIRE_DATA)
+        fake_large(cluster, conn, &header, body, len);
+    else if ((header.type == WIRE_DIGEST || header.type == WIRE_PULL) && cluster->source != NULL)
+        cluster->source(cluster, conn, &header);
+    else if (header.type == WIRE_DIGEST)
+        fake_respond(cluster, conn, &header, header.type, 0, 0, 0, NULL, 0);
     else
-        fail_msg("the client sent type %d", head.type);
+        fail_msg("the client sent unexpected request type %d", header.type);
 }
 
 static void fake_hello(struct fake_cluster *cluster, struct fake_conn *conn)
 {
     struct fake_node *node = &cluster->nodes[conn->node];
-    struct wire_hello_client ask = {0};
+    struct wire_hello_client request = {0};
     uint8_t bytes[KHO_HELLO_NODE_SIZE];
-    assert_int_equal(wire_hello_client_decode(conn->in, &ask), 0);
+    assert_int_equal(wire_hello_client_decode(conn->in, &request), 0);
     struct wire_hello_node hello = {
         .protocol = KHO_PROTOCOL,
         .shard_count = cluster->shards,
@@ -711,10 +718,10 @@ static void fake_hello(struct fake_cluster *cluster, struct fake_conn *conn)
         hello.map_hash = kho_load64(node->map + 32);
     }
     node->hellos++;
-    conn->shard = ask.shard;
+    conn->shard = request.shard;
     wire_hello_node_encode(&hello, bytes);
     fake_out(conn, bytes, sizeof bytes);
-    conn->greeted = true;
+    conn->hello_done = true;
 }
 
 static void fake_arrive(struct fake_cluster *cluster, struct fake_conn *conn, size_t len)
@@ -725,7 +732,7 @@ static void fake_arrive(struct fake_cluster *cluster, struct fake_conn *conn, si
     conn->delayed[conn->delayed_count++].due_ns = due_ns;
 }
 
-/* When a node looks at what it was sent. */
+/* Returns the earliest time at which a node will handle delayed bytes. */
 static uint64_t fake_due(const struct fake_cluster *cluster)
 {
     uint64_t at = CLIENT_NEVER;
@@ -737,7 +744,7 @@ static uint64_t fake_due(const struct fake_cluster *cluster)
     return at;
 }
 
-/* Works off what a node was sent. */
+/* Handles the requests that are ready on a connection. */
 static void fake_work(struct fake_cluster *cluster, struct fake_conn *conn)
 {
     size_t at = 0;
@@ -748,11 +755,11 @@ static void fake_work(struct fake_cluster *cluster, struct fake_conn *conn)
     }
     if (conn->node < 0 || conn->stale || cluster->nodes[conn->node].mute)
         return;
-    if (!conn->greeted && conn->ready_len >= KHO_HELLO_CLIENT_SIZE) {
+    if (!conn->hello_done && conn->ready_len >= KHO_HELLO_CLIENT_SIZE) {
         fake_hello(cluster, conn);
         at = KHO_HELLO_CLIENT_SIZE;
     }
-    while (conn->greeted && at < conn->ready_len) {
+    while (conn->hello_done && at < conn->ready_len) {
         int length = wire_frame_length(conn->in + at, conn->ready_len - at);
         assert_true(length >= 0);
         if (length == 0 || (size_t)length > conn->ready_len - at)

@@ -1,8 +1,7 @@
-/* asked.h: stands where sessions and routing are, for tests of what asks several replicas: keeps
- * the requests and lets the test play the nodes.
- */
-#ifndef KHO_TEST_ASKED_H
-#define KHO_TEST_ASKED_H
+/* fake_rpc.h: replaces sessions and routing in tests of code that queries several replicas. It
+ * records each request, and the test responds in place of the nodes. */
+#ifndef KHO_TESTS_LIB_CLIENT_FAKE_RPC_H
+#define KHO_TESTS_LIB_CLIENT_FAKE_RPC_H
 
 #include <errno.h>
 #include <setjmp.h>
@@ -16,13 +15,13 @@
 
 enum { REPLICAS = 3, PARTITIONS = 16 };
 
-static struct request *asked[REPLICAS]; /* under way, by node */
+static struct request *inflight_to[REPLICAS]; /* the request in flight to each node */
 static struct kho_now now = {.mono_ns = 1000000000u};
 
-/* --- In place of session.c, request.c and route.c --------------------------------------------- */
+/* --- Replacements for session.c, request.c and routing.c -------------------------------------- */
 
 static struct session near_session;
-static uint32_t no_memory; /* so many nodes, from 0 on, have no session and can't be asked */
+static uint32_t no_memory; /* requests to nodes below this index fail with -ENOMEM */
 
 uint32_t route_shard(const struct client *client, uint32_t node, uint32_t partition)
 {
@@ -56,8 +55,8 @@ int request_send(struct client *client, struct request *request, uint32_t node, 
     assert_true(node < REPLICAS);
     if (node < no_memory)
         return -ENOMEM;
-    assert_null(asked[node]);
-    asked[node] = request;
+    assert_null(inflight_to[node]);
+    inflight_to[node] = request;
     return 0;
 }
 
@@ -65,29 +64,29 @@ void request_drop(struct client *client, struct request *request)
 {
     (void)client;
     for (int i = 0; i < REPLICAS; i++)
-        if (asked[i] == request)
-            asked[i] = NULL;
+        if (inflight_to[i] == request)
+            inflight_to[i] = NULL;
 }
 
 static void end_request(struct client *client, uint32_t node, int status)
 {
-    struct request *request = asked[node];
+    struct request *request = inflight_to[node];
     assert_non_null(request);
-    asked[node] = NULL;
+    inflight_to[node] = NULL;
     request->end(client, request, status, now);
 }
 
 static void send_frame(struct client *client, uint32_t node, uint8_t type, uint8_t flags,
                        uint16_t count, const uint8_t *body, size_t len)
 {
-    struct wire_head head = {.type = type, .flags = flags, .count = count};
-    /* Exactly as long as it says, so that a read past its end is found. */
+    struct wire_head header = {.type = type, .flags = flags, .count = count};
+    /* The copy has the exact length, so that the sanitizer detects a read past its end. */
     uint8_t *copy = malloc(len > 0 ? len : 1);
     assert_non_null(copy);
     if (len > 0)
         memcpy(copy, body, len);
-    if (asked[node] != NULL)
-        asked[node]->frame(client, asked[node], &head, copy, len, now);
+    if (inflight_to[node] != NULL)
+        inflight_to[node]->frame(client, inflight_to[node], &header, copy, len, now);
     free(copy);
 }
 
@@ -95,8 +94,9 @@ static void send_frame(struct client *client, uint32_t node, uint8_t type, uint8
 
 #define SEED 77u
 
-/* A map with one collection of id 1: what the check of a record needs. */
-static uint8_t *asked_map(struct client *client)
+/* Gives the client a map with one collection (id 1), which is enough to validate a record. The
+ * caller frees the returned bytes. */
+static uint8_t *fake_rpc_map(struct client *client)
 {
     struct map_node node = {
         .name = "a", .address = "h", .port = 1, .shards = 1, .weight = 1, .state = MAP_NODE_UP};

@@ -1,8 +1,9 @@
-/* client_end_test.c: closing, destroying, no memory, bytes that are no protocol: all ends once. */
+/* client_close_test.c: tests that every call completes exactly once despite closing, failed
+ * allocations and invalid bytes, and that destroying a client leaks nothing. */
 #include "tests/lib/client/fake_cluster.h"
 
-/* Close lets what is under way end, waits for the laggard or its deadline, closes every connection,
- * and its done is the last; new calls are refused. */
+/* Close waits for calls in flight and for lagging replicas until their deadlines. It refuses new
+ * calls, closes every connection, and completes last. */
 static void test_close_drains(void **state)
 {
     (void)state;
@@ -20,9 +21,9 @@ static void test_close_drains(void **state)
     assert_int_equal(client_opened(cluster->client, NULL, cluster->now, &call), KHO_ECLOSED);
     fake_run(cluster, 2000, &closed);
     assert_int_equal(put.first.status, 0);
-    assert_false(closed.come);
+    assert_false(closed.completed);
     fake_run(cluster, 4000, &closed);
-    assert_true(closed.come);
+    assert_true(closed.completed);
     assert_int_equal(closed.done.verb, CLIENT_CLOSED);
     assert_true(client_closed(cluster->client));
     for (int i = 0; i < FAKE_CONNS; i++)
@@ -31,8 +32,8 @@ static void test_close_drains(void **state)
     fake_destroy(cluster);
 }
 
-/* The longest deadline is a day, whatever is asked for: a write that one replica lacks isn't held
- * for it any longer, and the client can be closed. */
+/* Deadlines are capped at one day, so a write retained for a lagging replica cannot block close for
+ * longer. */
 static void test_longest_deadline(void **state)
 {
     (void)state;
@@ -43,14 +44,14 @@ static void test_longest_deadline(void **state)
     fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, UINT32_MAX, &put);
     client_close(cluster->client, &closed, cluster->now);
     fake_run(cluster, KHO_DEADLINE_MAX_MS - 1000, &closed);
-    fake_reached(&put);
-    assert_false(closed.come);
+    fake_assert_succeeded(&put);
+    assert_false(closed.completed);
     fake_run(cluster, 5000, &closed);
-    assert_true(closed.come);
+    assert_true(closed.completed);
     fake_destroy(cluster);
 }
 
-/* A client that is dropped in the middle of everything leaves no memory behind. */
+/* Destroying a client at any step leaks no memory. */
 static void test_destroy_in_the_middle(void **state)
 {
     (void)state;
@@ -60,7 +61,7 @@ static void test_destroy_in_the_middle(void **state)
         kho_call_id call;
         static char big[600000];
         struct kho_item item = {.key = "big", .key_len = 3, .value = big, .value_len = sizeof big};
-        fake_noise(big, sizeof big, 8);
+        fake_random_bytes(big, sizeof big, 8);
         fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, 0, &done[0]);
         fake_submit(cluster, CLIENT_PUT, "people", "k", "w", NULL, 0, &done[1]);
         fake_submit(cluster, CLIENT_GET, "people", "k", NULL, NULL, 0, &done[2]);
@@ -74,8 +75,8 @@ static void test_destroy_in_the_middle(void **state)
     }
 }
 
-/* A write and the flush behind it end together where a majority stays out of reach: who goes
- * through the calls to end one of them isn't led astray by the other. */
+/* A write and the flush that waits for it both complete if a majority stays unreachable. Completing
+ * one must not disturb the iteration over the list of calls. */
 static void test_flush_ends_with_its_write(void **state)
 {
     (void)state;
@@ -88,15 +89,15 @@ static void test_flush_ends_with_its_write(void **state)
     fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, 30000, &put);
     assert_int_equal(client_flush(cluster->client, 30000, &flush, cluster->now, &call), 0);
     fake_run(cluster, 10000, &flush);
-    assert_true(put.come);
+    assert_true(put.completed);
     assert_int_equal(put.first.status, KHO_EUNAVAILABLE);
-    assert_true(flush.come);
-    assert_int_equal(flush.done.status, 0); /* nothing was left half done */
+    assert_true(flush.completed);
+    assert_int_equal(flush.done.status, 0); /* no write was partly applied */
     fake_destroy(cluster);
 }
 
-/* Who tries again from the callback, while calls end as they are submitted, is told of the next try
- * behind the next step only: in between the network and timers have their turn. */
+/* If a callback resubmits a call that fails immediately, the new result is delivered only after the
+ * next step. The network and the timers therefore still run. */
 static void test_again_from_the_callback(void **state)
 {
     (void)state;
@@ -111,33 +112,33 @@ static void test_again_from_the_callback(void **state)
     fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, 30000, &put);
     fake_run(cluster, 10000, &put);
     for (int step = 0; step < 3; step++) {
-        int told = 0;
+        int delivered = 0;
         assert_int_equal(client_records(cluster->client, CLIENT_PUT, "people", &item, 1, 30000,
                                         NULL, cluster->now, &call),
                          0);
         client_step_end(cluster->client, cluster->now);
         while (client_next_done(cluster->client, &done)) {
             assert_int_equal(done.records.results[0].status, KHO_EUNAVAILABLE);
-            assert_true(told++ <= step);
+            assert_true(delivered++ <= step);
             assert_int_equal(client_records(cluster->client, CLIENT_PUT, "people", &item, 1, 30000,
                                             NULL, cluster->now, &call),
                              0);
         }
-        assert_int_equal(told, step + 1);
+        assert_int_equal(delivered, step + 1);
     }
     fake_destroy(cluster);
 }
 
-/* A story in which every allocation in turn fails, alone or with all after it: submissions are
- * refused cleanly or end exactly once, and nothing leaks. */
-static void failing_story(uint64_t fail_at, bool on, bool *ret_over)
+/* Runs a series of calls while allocation `fail_at` fails, and all later ones too if `on` is set.
+ * Sets `ret_over` if the run made fewer allocations than that. */
+static void run_with_failing_allocation(uint64_t fail_at, bool on, bool *ret_over)
 {
     struct fake_cluster *cluster = fake_create();
     struct kho_options options = fake_options(cluster);
     static const enum client_verb verbs[] = {CLIENT_PUT, CLIENT_GET,    CLIENT_DEL,
                                              CLIENT_GET, CLIENT_APPEND, CLIENT_STAT};
     static char big[400000], text[400000];
-    fake_noise(big, sizeof big, 10);
+    fake_random_bytes(big, sizeof big, 10);
     cluster->fail_at = fail_at;
     cluster->fail_on = on;
     int status = client_create(&options, 42, cluster->now, &cluster->client);
@@ -159,18 +160,18 @@ static void failing_story(uint64_t fail_at, bool on, bool *ret_over)
             for (int n = 0; n < FAKE_NODES; n++)
                 fake_node_map(cluster, n, 2);
         if (i == 8)
-            fake_break(cluster, 1);
+            fake_disconnect(cluster, 1);
         if (taken != 0)
             continue;
         submitted++;
         fake_run(cluster, 4000, &done);
-        assert_true(done.come);
+        assert_true(done.completed);
     }
     if (status == 0) {
         struct fake_done closed = {0};
         client_close(cluster->client, &closed, cluster->now);
         fake_run(cluster, 20000, &closed);
-        assert_true(closed.come);
+        assert_true(closed.completed);
         assert_int_equal(cluster->dones, submitted + 1);
     } else {
         assert_int_equal(status, -ENOMEM);
@@ -180,18 +181,19 @@ static void failing_story(uint64_t fail_at, bool on, bool *ret_over)
     fake_destroy(cluster);
 }
 
+/* Whichever allocation fails, each call is refused or completes once, and nothing leaks. */
 static void test_failing_allocations(void **state)
 {
     (void)state;
     for (int on = 0; on < 2; on++) {
         bool over = false;
         for (uint64_t n = 1; !over; n++)
-            failing_story(n, on == 1, &over);
+            run_with_failing_allocation(n, on == 1, &over);
     }
 }
 
-/* Bytes that aren't the protocol's break the connection and nothing else. */
-static void test_malformed_answers(void **state)
+/* Invalid bytes close the connection on which they arrive, and have no other effect. */
+static void test_malformed_responses(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
@@ -223,7 +225,7 @@ int main(void)
         cmocka_unit_test(test_flush_ends_with_its_write),
         cmocka_unit_test(test_again_from_the_callback),
         cmocka_unit_test(test_failing_allocations),
-        cmocka_unit_test(test_malformed_answers),
+        cmocka_unit_test(test_malformed_responses),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

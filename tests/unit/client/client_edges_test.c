@@ -1,9 +1,9 @@
-/* client_edges_test.c: the client's core where several misfortunes meet: calls that end while a map
- * is put in force, steps that take long, answers that no honest node gives. */
+/* client_edges_test.c: tests the client core under combinations of faults: calls that end while a
+ * map is installed, slow steps, and responses that no correct node sends. */
 #include "tests/lib/client/fake_cluster.h"
 
-/* Keeps a node that is asked something in reach: it says at least its map. */
-static void chat(struct fake_cluster *cluster, uint32_t node, uint64_t ms)
+/* Runs for `ms` milliseconds and keeps a node reachable by requesting its map regularly. */
+static void keep_reachable(struct fake_cluster *cluster, uint32_t node, uint64_t ms)
 {
     for (uint64_t at = 0; at < ms; at += 250) {
         session_fetch_map(cluster->client, cluster->client->remotes[node]->sessions[0],
@@ -18,8 +18,8 @@ static void lose_acks(struct fake_cluster *cluster, bool lose)
         cluster->nodes[i].lose_acks = lose;
 }
 
-/* A newer map ends the last record of a batch that others have left before: nothing behind the
- * batch's records is looked at. */
+/* A newer map completes the last pending record of a request frame. The client must not read past
+ * the frame's records. */
 static void test_map_ends_the_first_of_a_batch(void **state)
 {
     (void)state;
@@ -40,22 +40,22 @@ static void test_map_ends_the_first_of_a_batch(void **state)
     lose_acks(cluster, true);
     client_cancel(cluster->client, before, cluster->now);
     fake_run(cluster, 30, NULL);
-    assert_true(first.come);
-    assert_false(batch.come);
+    assert_true(first.completed);
+    assert_false(batch.completed);
     fake_node_down(cluster, 0);
     fake_node_down(cluster, 1);
-    chat(cluster, 2, 3000);
-    assert_false(batch.come);
+    keep_reachable(cluster, 2, 3000);
+    assert_false(batch.completed);
     fake_node_map(cluster, 2, 2);
-    chat(cluster, 2, 250);
+    keep_reachable(cluster, 2, 250);
     assert_int_equal(client_map(cluster->client)->epoch, 2);
-    assert_true(batch.come);
+    assert_true(batch.completed);
     assert_int_equal(batch.first.status, KHO_EINDOUBT);
     fake_destroy(cluster);
 }
 
-/* A step that takes longer than a node may be silent: the silence begins when its requests were
- * sent, so nobody is given up. */
+/* A step that outlasts the silence timeout does not make nodes unreachable, because the timeout
+ * starts when the requests are sent. */
 static void test_long_step(void **state)
 {
     (void)state;
@@ -71,62 +71,61 @@ static void test_long_step(void **state)
         fake_op(cluster, op);
     client_tick(cluster->client, cluster->now);
     fake_run(cluster, 1000, &put);
-    assert_true(put.come);
+    assert_true(put.completed);
     assert_int_equal(put.first.status, 0);
     assert_true(fake_holders(cluster, "a", "2") >= 2);
-    /* One that stays silent is given up as ever, however much it is sent. */
+    /* A node that stays silent still times out, however many requests it is sent. */
     for (int i = 0; i < FAKE_NODES; i++)
         cluster->nodes[i].mute = true;
     uint64_t since = cluster->now.mono_ns;
     fake_submit(cluster, CLIENT_PUT, "people", "a", "3", NULL, 0, &put);
-    for (int i = 0; i < 30 && !put.come; i++) {
+    for (int i = 0; i < 30 && !put.completed; i++) {
         struct fake_done other;
         fake_run(cluster, 100, &put);
-        if (!put.come)
+        if (!put.completed)
             fake_submit(cluster, CLIENT_GET, "people", "b", NULL, NULL, 50, &other);
-        if (!put.come)
+        if (!put.completed)
             fake_run(cluster, 60, &other);
     }
-    assert_true(put.come);
+    assert_true(put.completed);
     assert_in_range((cluster->now.mono_ns - since) / CLIENT_MS_NS, 2900, 3300);
     fake_destroy(cluster);
 }
 
-/* The only node with the newest record gives it and is found damaged before it can be written back:
- * the others are a majority and have the answer, unless it was read late enough to be written back
- * at once. */
+/* A get succeeds if the only node with the newest version returns it and becomes damaged before the
+ * write-back. The other two nodes form a majority with the old version, unless the value arrived
+ * late enough to be written back immediately. */
 static void test_source_is_damaged_meanwhile(void **state)
 {
     (void)state;
-    uint32_t asked = 0, brought = 0;
+    uint32_t source_reads = 0, newer_results = 0;
     for (int source = 0; source < FAKE_NODES; source++) {
         struct fake_cluster *cluster = fake_open();
         struct fake_done get;
         fake_call(cluster, CLIENT_GET, "b", NULL);
         for (int i = 0; i < FAKE_NODES; i++)
-            fake_place(cluster, i, "a", i == source ? "2" : "1", i == source ? 2000 : 1000);
+            fake_put_on_node(cluster, i, "a", i == source ? "2" : "1", i == source ? 2000 : 1000);
         uint32_t reads = cluster->nodes[source].reads;
         fake_submit(cluster, CLIENT_GET, "people", "a", NULL, NULL, 0, &get);
-        /* It ends at once where the other two answer first. */
-        for (int i = 0; i < 100 && cluster->nodes[source].reads == reads && !get.come; i++)
+        /* The get ends immediately if the other two nodes respond first. */
+        for (int i = 0; i < 100 && cluster->nodes[source].reads == reads && !get.completed; i++)
             fake_step(cluster);
-        asked += cluster->nodes[source].reads - reads;
+        source_reads += cluster->nodes[source].reads - reads;
         cluster->nodes[source].unknown = true;
-        for (int i = 0; i < 100 && !get.come; i++)
+        for (int i = 0; i < 100 && !get.completed; i++)
             fake_step(cluster);
-        assert_true(get.come);
+        assert_true(get.completed);
         assert_int_equal(get.first.status, 0);
         bool newer = get.first_value[0] == '2';
         assert_true(fake_holders(cluster, "a", newer ? "2" : "1") >= 2);
-        brought += newer;
+        newer_results += newer;
         fake_destroy(cluster);
     }
-    assert_true(asked > 0);
-    assert_true(brought > 0 && brought < FAKE_NODES);
+    assert_true(source_reads > 0);
+    assert_true(newer_results > 0 && newer_results < FAKE_NODES);
 }
 
-/* Somebody writes the key all the time, so that no two replicas ever agree: whoever reads it gets
- * an answer. */
+/* A read succeeds even if the key is overwritten so often that no two replicas ever agree. */
 static void test_overwritten_all_the_time(void **state)
 {
     (void)state;
@@ -138,28 +137,28 @@ static void test_overwritten_all_the_time(void **state)
         char value[] = "0";
         fake_call(cluster, CLIENT_GET, "b", NULL);
         for (int i = 0; i < FAKE_NODES; i++)
-            fake_place(cluster, i, "a", value, counter++);
+            fake_put_on_node(cluster, i, "a", value, counter++);
         fake_submit(cluster, verbs[round % 2], "people", "a", NULL, NULL, 0, &done);
-        for (int i = 0; i < 200 && !done.come; i++) {
+        for (int i = 0; i < 200 && !done.completed; i++) {
             value[0] = (char)('0' + i % 10);
-            fake_place(cluster, (i + round) % FAKE_NODES, "a", value, counter++);
+            fake_put_on_node(cluster, (i + round) % FAKE_NODES, "a", value, counter++);
             fake_step(cluster);
         }
-        assert_true(done.come);
+        assert_true(done.completed);
         assert_int_equal(done.first.status, 0);
         assert_true(done.first.version.counter >= 1000);
         fake_destroy(cluster);
     }
 }
 
-/* A large value of another key is none: another replica is asked. */
-static void test_alien_large_value(void **state)
+/* If a replica returns a large value under another key, the client reads from another replica. */
+static void test_large_value_of_another_key(void **state)
 {
     (void)state;
-    for (int alien = 0; alien < FAKE_NODES; alien++) {
+    for (int wrong_key = 0; wrong_key < FAKE_NODES; wrong_key++) {
         struct fake_cluster *cluster = fake_open();
         uint8_t *large = (uint8_t *)malloc(300000);
-        fake_noise(large, 300000, 9);
+        fake_random_bytes(large, 300000, 9);
         struct kho_item item = {.key = "a", .key_len = 1, .value = large, .value_len = 300000};
         struct fake_done put = {0};
         kho_call_id call;
@@ -168,7 +167,7 @@ static void test_alien_large_value(void **state)
                          0);
         fake_run(cluster, 5000, &put);
         assert_int_equal(put.first.status, 0);
-        cluster->nodes[alien].alien = true;
+        cluster->nodes[wrong_key].wrong_key = true;
         for (int i = 0; i < FAKE_NODES; i++) {
             struct fake_done get = fake_call(cluster, CLIENT_GET, "a", NULL);
             assert_int_equal(get.first.status, 0);
@@ -179,7 +178,7 @@ static void test_alien_large_value(void **state)
     }
 }
 
-/* A repair that reaches no node says so and ends. */
+/* A repair that reaches no node still ends. */
 static void test_repair_without_nodes(void **state)
 {
     (void)state;
@@ -194,12 +193,12 @@ static void test_repair_without_nodes(void **state)
     fake_destroy(cluster);
 }
 
-/* A status above 0 is none that a node may answer: it never becomes a result. */
+/* A positive status from a node is invalid and never becomes the status of a result. */
 static void test_strange_status(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
-    fake_place(cluster, 0, "a", "1", 1000);
+    fake_put_on_node(cluster, 0, "a", "1", 1000);
     for (int i = 0; i < FAKE_NODES; i++)
         cluster->nodes[i].write_status = 77;
     struct fake_done get = fake_call(cluster, CLIENT_GET, "a", NULL);
@@ -211,8 +210,7 @@ static void test_strange_status(void **state)
     fake_destroy(cluster);
 }
 
-/* --- Answers that no honest node gives ----------------------------------------------------------
- */
+/* --- Responses that no correct node sends ----------------------------------------------------- */
 
 static uint32_t strange_number(struct kho_random *random)
 {
@@ -221,26 +219,26 @@ static uint32_t strange_number(struct kho_random *random)
     return at < KHO_COUNT_OF(numbers) ? numbers[at] : (uint32_t)kho_random_next(random);
 }
 
-/* Changes one frame, whose checksum then fits again. Its memory ends where it ends. */
+/* Modifies one frame at random and recomputes its checksum. The frame never grows. */
 static void forge(struct kho_random *random, uint8_t *frame, uint32_t *len)
 {
-    struct wire_head head;
-    if (wire_frame_decode(frame, &head) != 0)
+    struct wire_head header;
+    if (wire_frame_decode(frame, &header) != 0)
         return;
     for (uint64_t left = 1 + kho_random_below(random, 3); left > 0; left--) {
-        uint32_t body = head.length - KHO_FRAME_HEAD;
+        uint32_t body = header.length - KHO_FRAME_HEAD;
         switch (kho_random_below(random, 7)) {
         case 0:
-            head.count = (uint16_t)(head.count + kho_random_below(random, 3) - 1);
+            header.count = (uint16_t)(header.count + kho_random_below(random, 3) - 1);
             break;
         case 1:
-            head.flags ^= (uint8_t)(1u << kho_random_below(random, 8));
+            header.flags ^= (uint8_t)(1u << kho_random_below(random, 8));
             break;
         case 2:
-            head.length -= (uint32_t)kho_random_below(random, body + 1);
+            header.length -= (uint32_t)kho_random_below(random, body + 1);
             break;
         case 3:
-            head.status = -(int32_t)kho_random_below(random, 1100);
+            header.status = -(int32_t)kho_random_below(random, 1100);
             break;
         case 4:
             if (body > 0)
@@ -253,14 +251,14 @@ static void forge(struct kho_random *random, uint8_t *frame, uint32_t *len)
                             strange_number(random));
             break;
         default:
-            head.type = (uint8_t)(1 + kho_random_below(random, WIRE_TYPE_END - 1));
+            header.type = (uint8_t)(1 + kho_random_below(random, WIRE_TYPE_END - 1));
         }
     }
-    wire_frame_seal(frame, &head, true);
-    *len = head.length;
+    wire_frame_seal(frame, &header, true);
+    *len = header.length;
 }
 
-/* Forges some of what a connection brings; some frames come twice. */
+/* Modifies some of the pending frames of a connection, and duplicates some. */
 static void forge_out(struct kho_random *random, struct fake_conn *conn, uint32_t one_in)
 {
     uint8_t *to = (uint8_t *)malloc(conn->out_len * 2 + 1);
@@ -295,7 +293,7 @@ static void forged_round(struct fake_cluster *cluster, struct kho_random *random
         fake_submit(cluster, verb, "people", key, verb == CLIENT_PUT ? value : NULL, NULL, 4000,
                     &dones[i]);
     }
-    for (int turn = 0; turn < 300; turn++) {
+    for (int step = 0; step < 300; step++) {
         for (int i = 0; i < FAKE_CONNS; i++) {
             struct fake_conn *conn = &cluster->conns[i];
             if (!conn->open)
@@ -309,12 +307,12 @@ static void forged_round(struct fake_cluster *cluster, struct kho_random *random
     }
     fake_run(cluster, 8000, NULL);
     for (uint32_t i = 0; i < KHO_COUNT_OF(dones); i++)
-        assert_true(dones[i].come);
+        assert_true(dones[i].completed);
 }
 
-/* Forged counts, lengths, indexes, states and statuses end in results or errors, by the deadline,
- * and the client serves on when the nodes are honest again. */
-static void test_forged_answers(void **state)
+/* With forged counts, lengths, indexes, states and statuses, every call still ends by its deadline.
+ * The client works normally once the nodes are correct again. */
+static void test_forged_responses(void **state)
 {
     (void)state;
     for (uint64_t seed = 1; seed <= 30; seed++) {
@@ -322,7 +320,7 @@ static void test_forged_answers(void **state)
         struct kho_random random;
         kho_random_init(&random, seed);
         uint8_t *large = (uint8_t *)malloc(400000);
-        fake_noise(large, 400000, seed);
+        fake_random_bytes(large, 400000, seed);
         struct kho_item item = {.key = "k7", .key_len = 2, .value = large, .value_len = 400000};
         struct fake_done put = {0};
         kho_call_id call;
@@ -347,10 +345,10 @@ int main(void)
         cmocka_unit_test(test_long_step),
         cmocka_unit_test(test_source_is_damaged_meanwhile),
         cmocka_unit_test(test_overwritten_all_the_time),
-        cmocka_unit_test(test_alien_large_value),
+        cmocka_unit_test(test_large_value_of_another_key),
         cmocka_unit_test(test_repair_without_nodes),
         cmocka_unit_test(test_strange_status),
-        cmocka_unit_test(test_forged_answers),
+        cmocka_unit_test(test_forged_responses),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,6 @@
-/* hunt_test.c: does a hunt notice every way in which a run can break, go on with the other seeds,
- * resume where it stopped, and find the shortest story of a failure? On runs made up here. */
+/* hunt_test.c: tests the hunt, which runs the simulator over a range of seeds. It must detect every
+ * kind of failed run, continue with the other seeds, resume where it stopped, and reduce a failure
+ * to its shortest run. The test uses fake runs. */
 #include "tests/sim/hunt/hunt.h"
 #include "tests/sim/hunt/reduce.h"
 
@@ -13,13 +14,13 @@
 #include <cmocka.h>
 
 enum { SEEDS_MAX = 64 };
-/* With a sanitizer that looks for leaks, one is a failure, too. */
+/* If the build has a leak sanitizer, a leak also counts as a failure. */
 extern void __lsan_do_leak_check(void) __attribute__((weak));
 static void *volatile kept;
-static uint32_t *times_run; /* by seed, shared with the processes of the runs */
+static uint32_t *times_run; /* indexed by seed; shared with the child processes */
 
-static void whole(uint64_t seed, const struct limits *limits, struct events *events,
-                  struct run_result *r)
+static void succeeds(uint64_t seed, const struct limits *limits, struct events *events,
+                     struct run_result *r)
 {
     (void)limits;
     (void)events;
@@ -28,10 +29,10 @@ static void whole(uint64_t seed, const struct limits *limits, struct events *eve
     r->faults[SIM_FAULT_kill] = 2;
 }
 
-static void breaks_all_ways(uint64_t seed, const struct limits *limits, struct events *events,
-                            struct run_result *r)
+static void fails_by_seed(uint64_t seed, const struct limits *limits, struct events *events,
+                          struct run_result *r)
 {
-    whole(seed, limits, events, r);
+    succeeds(seed, limits, events, r);
     if (seed == 3)
         abort();
     if (seed == 5)
@@ -71,11 +72,12 @@ static const char *failure_of(const struct counts *c, uint64_t seed)
     return NULL;
 }
 
-static void every_way_to_break(void **state)
+/* A hunt reports crashes, hangs, violations, leaks and error exits, and still runs every seed. */
+static void every_kind_of_failure(void **state)
 {
     (void)state;
     struct counts c;
-    struct hunt_options o = options(breaks_all_ways, 12);
+    struct hunt_options o = options(fails_by_seed, 12);
     counts_init(&c, 1);
     assert_int_equal(hunt(&o, &c), 1);
     assert_int_equal(c.seeds, 12);
@@ -92,11 +94,12 @@ static void every_way_to_break(void **state)
     counts_fini(&c);
 }
 
+/* A hunt that requires all fault classes fails if one was never injected. */
 static void silent_classes(void **state)
 {
     (void)state;
     struct counts c;
-    struct hunt_options o = options(whole, 4);
+    struct hunt_options o = options(succeeds, 4);
     counts_init(&c, 1);
     assert_int_equal(hunt(&o, &c), 0);
     counts_fini(&c);
@@ -109,11 +112,12 @@ static void silent_classes(void **state)
 
 static char path[64];
 
+/* A resumed hunt keeps its totals and runs no seed twice. */
 static void resumes(void **state)
 {
     (void)state;
     struct counts c;
-    struct hunt_options o = options(whole, 10);
+    struct hunt_options o = options(succeeds, 10);
     snprintf(path, sizeof path, "hunt_test.%d.state", (int)getpid());
     o.state = path;
     counts_init(&c, 1);
@@ -130,7 +134,7 @@ static void resumes(void **state)
     for (uint64_t seed = 1; seed <= 20; seed++)
         assert_int_equal(times_run[seed], 1);
     counts_fini(&c);
-    /* Another range isn't mixed with it. */
+    /* The saved state is refused for a different range of seeds. */
     o.from = 2;
     counts_init(&c, 2);
     assert_int_equal(hunt(&o, &c), 2);
@@ -138,7 +142,8 @@ static void resumes(void **state)
     unlink(path);
 }
 
-/* Stopped while seeds before others hadn't ended: those alone are run again. */
+/* If a hunt stopped while earlier seeds were unfinished, resuming runs only the unfinished
+ * seeds. */
 static void resumes_with_gaps(void **state)
 {
     (void)state;
@@ -151,10 +156,10 @@ static void resumes_with_gaps(void **state)
     assert_int_equal(c.next, 3);
     assert_int_equal(counts_save(&c, path), 0);
     counts_fini(&c);
-    struct hunt_options o = options(whole, 9);
+    struct hunt_options o = options(succeeds, 9);
     o.state = path;
     counts_init(&c, 1);
-    assert_int_equal(hunt(&o, &c), 1); /* what it found before still counts */
+    assert_int_equal(hunt(&o, &c), 1); /* the earlier failure still counts */
     assert_int_equal(c.seeds, 9);
     assert_int_equal(c.next, 10);
     assert_int_equal(c.violation_count, 1);
@@ -165,11 +170,12 @@ static void resumes_with_gaps(void **state)
     unlink(path);
 }
 
-/* --- The shortest story ----------------------------------------------------------------------- */
+/* --- Reduction of a failure ------------------------------------------------------------------- */
 
 static bool crashes;
 
-/* Breaks with kill and latent, from the second round and the 17th call on. */
+/* A fake run that fails if it has the faults "kill" and "latent", at least 2 rounds and at least 17
+ * calls. */
 static void breaks_with_two_faults(uint64_t seed, const struct limits *limits,
                                    struct events *events, struct run_result *r)
 {
@@ -190,11 +196,12 @@ static void breaks_with_two_faults(uint64_t seed, const struct limits *limits,
     events_listen(events, 7, "client 1: verb 1 key 4 value 2");
     events_listen(events, 8, "client 1: verb 1 key 5 value 2");
     if (crashes) {
-        *r = (struct run_result){0}; /* a run tells at its end */
+        *r = (struct run_result){0}; /* a real run reports only at its end */
         abort();
     }
 }
 
+/* Reduction finds the fewest rounds, calls and faults that reproduce a violation or a crash. */
 static void shortest(void **state)
 {
     (void)state;
@@ -220,7 +227,7 @@ static void shortest(void **state)
             assert_true(r.limits.without[f] || f == SIM_FAULT_kill || f == SIM_FAULT_latent);
         assert_int_equal(r.limits.calls_max, 17);
         const struct events *e = apart_events(&r.apart);
-        assert_int_equal(e->count, 1); /* reads don't matter */
+        assert_int_equal(e->count, 1); /* reads are omitted */
         assert_string_equal(e->lines[0].text, "n2.0: phase 1");
         assert_int_equal(e->key_count, crashes ? 0 : 1);
         reduce_print(&r, stdout);
@@ -235,12 +242,12 @@ static void never_ends(uint64_t seed, const struct limits *limits, struct events
     breaks_with_two_faults(seed, limits, events, r);
     volatile bool hangs = r->broke;
     if (hangs)
-        *r = (struct run_result){0}; /* a run tells at its end */
+        *r = (struct run_result){0}; /* a real run reports only at its end */
     while (hangs)
         ;
 }
 
-/* A run that hangs is ended after the bound of the hunt that found it, not after minutes. */
+/* Reduction stops a hanging run at the time limit of the hunt that found it. */
 static void shortest_of_a_hang(void **state)
 {
     (void)state;
@@ -255,16 +262,18 @@ static void shortest_of_a_hang(void **state)
     reduce_fini(&r);
 }
 
-static void not_again(void **state)
+/* Reduction returns false if the failure does not reproduce. */
+static void not_reproducible(void **state)
 {
     (void)state;
     struct reduction r;
     struct limits none = {0};
     struct run_result found = {.seed = 2, .broke = true, .failure = "key 4: lost"};
-    assert_false(reduce(&r, whole, &found, &none, 10));
+    assert_false(reduce(&r, succeeds, &found, &none, 10));
     reduce_fini(&r);
 }
 
+/* The command that reproduces a run lists its limits and faults concisely. */
 static void commands(void **state)
 {
     (void)state;
@@ -285,6 +294,7 @@ static void commands(void **state)
     assert_string_equal(text, "kho-sim 5 --without all");
 }
 
+/* Failure messages are compared without their details, and the key is extracted from an event. */
 static void messages(void **state)
 {
     (void)state;
@@ -298,13 +308,13 @@ static void messages(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(every_way_to_break),
+        cmocka_unit_test(every_kind_of_failure),
         cmocka_unit_test(silent_classes),
         cmocka_unit_test(resumes),
         cmocka_unit_test(resumes_with_gaps),
         cmocka_unit_test(shortest),
         cmocka_unit_test(shortest_of_a_hang),
-        cmocka_unit_test(not_again),
+        cmocka_unit_test(not_reproducible),
         cmocka_unit_test(commands),
         cmocka_unit_test(messages),
     };

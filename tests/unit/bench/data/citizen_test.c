@@ -1,5 +1,5 @@
-/* The population of kho-bench: the same seed makes the same records, numbers are valid and unique,
- * and everything is JSON with valid dates. */
+/* citizen_test.c: tests the generated population. The same seed gives the same records, citizen
+ * numbers are valid and unique, and every record is JSON with valid dates. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -53,7 +53,7 @@ static void check_date(const char *date)
     assert_in_range(day, 1, lengths[month - 1] + (month == 2 && leap ? 1 : 0));
 }
 
-/* A seed's records don't depend on which were made before, and another seed makes others. */
+/* Records depend on the seed, but not on the order in which they are generated. */
 static void same_seed_same_bytes(void **state)
 {
     struct census a, b, c;
@@ -86,7 +86,7 @@ static int compare_numbers(const void *a, const void *b)
     return memcmp(a, b, CITIZEN_NUMBER);
 }
 
-/* No two citizens share a number. */
+/* No two citizens have the same number. */
 static void numbers_unique(void **state)
 {
     struct census census;
@@ -113,8 +113,8 @@ static bool known_province(const char *number, const char *name)
     return false;
 }
 
-/* Province, sex, century and year of the number are those of the record; dates exist; the size is
- * about what the bench promises. */
+/* A citizen's number encodes the province, sex, century and year in the record. All dates are
+ * valid, and the average size is as documented. */
 static void citizens_consistent(void **state)
 {
     struct census census;
@@ -149,8 +149,8 @@ static void citizens_consistent(void **state)
     census_fini(&census);
 }
 
-/* A move changes residence and revision, nothing else. One citizen in a hundred moves, and
- * citizen_moves() knows exactly those that citizen_moving() names. */
+/* A change of address modifies only the residence and the revision. One citizen in a hundred moves,
+ * and citizen_moves() is true for exactly those that citizen_moving() returns. */
 static void moves_consistent(void **state)
 {
     struct census census;
@@ -180,8 +180,8 @@ static void moves_consistent(void **state)
     census_fini(&census);
 }
 
-/* Identity files and events are JSON of the promised size, and an event's level follows the counts.
- */
+/* Identity files and events are JSON of the documented size, and each level has the configured
+ * number of events. */
 static void files_and_events(void **state)
 {
     struct census census;
@@ -209,7 +209,7 @@ static void files_and_events(void **state)
     census_fini(&census);
 }
 
-/* A scale that no numbers are left for is refused. */
+/* A scale is refused if it is not positive or needs more citizen numbers than exist. */
 static void scale_refused(void **state)
 {
     struct census census;

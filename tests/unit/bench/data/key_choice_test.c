@@ -1,5 +1,6 @@
-/* Which records kho-bench's loads are about, and when: the frequencies of fixed seeds against the
- * distributions' own, with bounds that chance passes once in a million seeds. */
+/* key_choice_test.c: tests how workloads choose keys and arrival times. Frequencies from fixed
+ * seeds are compared with the theoretical distributions. A correct generator would exceed the
+ * bounds for about one seed in a million. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -20,27 +21,28 @@ static uint64_t counts[RECORDS + 10];
 
 static void count_picks(struct pick *pick, uint64_t seed)
 {
-    struct dice dice = dice_of(seed);
+    struct dice rng = dice_of(seed);
     memset(counts, 0, sizeof counts);
     for (size_t i = 0; i < DRAWS; i++) {
-        uint64_t at = pick_draw(pick, &dice);
+        uint64_t at = pick_draw(pick, &rng);
         assert_in_range(at, 0, pick->count - 1);
         counts[at]++;
     }
 }
 
-/* Within five standard deviations of a binomial. */
-static void assert_share(uint64_t count, double share)
+/* Asserts that `count` is within five standard deviations of the binomial mean. */
+static void assert_frequency(uint64_t count, double probability)
 {
-    double mean = DRAWS * share;
-    assert_true(fabs((double)count - mean) < 5 * sqrt(mean * (1 - share)));
+    double mean = DRAWS * probability;
+    assert_true(fabs((double)count - mean) < 5 * sqrt(mean * (1 - probability)));
 }
 
-/* Ranks 0 and 1 are exact by the paper, the others close: decades of them within a tenth. */
+/* Zipfian ranks 0 and 1 have their exact probabilities, and each decade of the other ranks is
+ * within 10 %. */
 static void zipfian_ranks(void **state)
 {
     struct zipf zipf;
-    struct dice dice = dice_of(3);
+    struct dice rng = dice_of(3);
     double sum = 0, decades[3] = {0};
     uint64_t found[3] = {0};
     (void)state;
@@ -54,19 +56,19 @@ static void zipfian_ranks(void **state)
     assert_true(fabs(zipf.sum - sum) < 1e-9);
     memset(counts, 0, sizeof counts);
     for (size_t i = 0; i < DRAWS; i++) {
-        uint64_t rank = zipf_draw(&zipf, &dice);
+        uint64_t rank = zipf_draw(&zipf, &rng);
         assert_in_range(rank, 0, RECORDS - 1);
         counts[rank]++;
         if (rank >= 2)
             found[rank < 10 ? 0 : rank < 100 ? 1 : 2]++;
     }
-    assert_share(counts[0], 1 / sum);
-    assert_share(counts[1], pow(2, -0.99) / sum);
+    assert_frequency(counts[0], 1 / sum);
+    assert_frequency(counts[1], pow(2, -0.99) / sum);
     for (int d = 0; d < 3; d++)
         assert_true(fabs((double)found[d] / DRAWS / (decades[d] / sum) - 1) < 0.1);
 }
 
-/* Grown in steps it is as if it had been made so large. */
+/* A Zipfian generator that grows in steps equals one that was created at the final size. */
 static void zipfian_grown(void **state)
 {
     struct zipf grown, made;
@@ -80,8 +82,9 @@ static void zipfian_grown(void **state)
     assert_true(fabs(grown.sum - made.sum) < 1e-9 && fabs(grown.eta - made.eta) < 1e-12);
 }
 
-/* YCSB's: the most frequent record has rank 0's share among ten billion (1 / 26.469) and its part
- * of the rest; it lies anywhere, and every record is drawn. */
+/* The scrambled Zipfian distribution of YCSB draws every record, and the most frequent record is
+ * not the first. That record has the probability of rank 0 among ten billion (1 / 26.469), plus its
+ * part of the other ranks. */
 static void scrambled(void **state)
 {
     struct pick pick;
@@ -98,7 +101,8 @@ static void scrambled(void **state)
     assert_true(at != 0 && least > 0);
 }
 
-/* Chi-square of 1,000 cells: 999, give or take five times its deviation of 45. */
+/* The uniform distribution passes a chi-square test. With 1,000 bins, the statistic must be within
+ * five standard deviations (45 each) of 999. */
 static void uniform(void **state)
 {
     struct pick pick;
@@ -111,36 +115,37 @@ static void uniform(void **state)
     assert_true(chi > 999 - 5 * 45 && chi < 999 + 5 * 45);
 }
 
-/* The newest comes most often; what is inserted becomes the newest. */
+/* The "latest" distribution draws the newest record most often, also after inserts. */
 static void latest(void **state)
 {
     struct pick pick;
     (void)state;
     pick_init(&pick, PICK_LATEST, RECORDS);
     count_picks(&pick, 11);
-    assert_share(counts[RECORDS - 1], 1 / pick.zipf.sum);
+    assert_frequency(counts[RECORDS - 1], 1 / pick.zipf.sum);
     assert_true(counts[RECORDS - 1] > counts[RECORDS - 2]);
     assert_true(counts[RECORDS - 2] > counts[RECORDS - 20]);
     pick_grow(&pick, RECORDS + 10);
     count_picks(&pick, 12);
-    assert_share(counts[RECORDS + 9], 1 / pick.zipf.sum);
-    /* Few records: nothing outside. */
+    assert_frequency(counts[RECORDS + 9], 1 / pick.zipf.sum);
+    /* With a single record, every draw returns that record. */
     pick_init(&pick, PICK_LATEST, 1);
     count_picks(&pick, 13);
     assert_int_equal(counts[0], DRAWS);
 }
 
-static void in_turn(void **state)
+/* Sequential choice visits the records in order and wraps around. */
+static void sequential(void **state)
 {
     struct pick pick;
-    struct dice dice = dice_of(1);
+    struct dice rng = dice_of(1);
     (void)state;
     pick_init(&pick, PICK_TURN, 3);
     for (uint64_t i = 0; i < 10; i++)
-        assert_int_equal(pick_draw(&pick, &dice), i % 3);
+        assert_int_equal(pick_draw(&pick, &rng), i % 3);
 }
 
-/* Shares add up; letters in either case. */
+/* The percentages of each YCSB workload add up to 100, and its letter is case-insensitive. */
 static void mixes(void **state)
 {
     char letter[2] = "a";
@@ -156,7 +161,7 @@ static void mixes(void **state)
     assert_ptr_equal(mix_find("E"), mix_find("e"));
 }
 
-/* At equal distances from the beginning, to the nanosecond. */
+/* Fixed-rate arrivals are evenly spaced from the start, to the nanosecond. */
 static void schedule_fixed(void **state)
 {
     struct schedule schedule;
@@ -166,7 +171,8 @@ static void schedule_fixed(void **state)
         assert_int_equal(schedule_next(&schedule), 1000000000 + i * 1000000);
 }
 
-/* Distances of the given mean; as often as e says longer than that; deviation and mean equal. */
+/* Poisson arrivals have exponential gaps. The gaps have the given mean, their standard deviation
+ * equals the mean, and 1/e of them exceed it. */
 static void schedule_poisson(void **state)
 {
     struct schedule schedule;
@@ -184,7 +190,7 @@ static void schedule_poisson(void **state)
         last = at;
     }
     assert_true(fabs((double)(last - 5) / DRAWS / mean - 1) < 0.005);
-    assert_share(longer, exp(-1));
+    assert_frequency(longer, exp(-1));
     assert_true(fabs(sqrt(squares / DRAWS) / mean - 1) < 0.01);
 }
 
@@ -196,7 +202,7 @@ int main(void)
         cmocka_unit_test(scrambled),
         cmocka_unit_test(uniform),
         cmocka_unit_test(latest),
-        cmocka_unit_test(in_turn),
+        cmocka_unit_test(sequential),
         cmocka_unit_test(mixes),
         cmocka_unit_test(schedule_fixed),
         cmocka_unit_test(schedule_poisson),

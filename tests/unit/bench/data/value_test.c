@@ -1,5 +1,5 @@
-/* The values of kho-bench's loads: a number and a revision say every byte, and any other byte is
- * found. */
+/* value_test.c: tests the values that workloads write. The record number and the revision determine
+ * every byte, so any wrong byte is detected. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -17,7 +17,7 @@ enum { LARGE = 5000, SOME = 2000 };
 
 static char value[LARGE], other[LARGE];
 
-/* Made twice, by two generators of one seed, they are equal; and they check. */
+/* Two generators with the same seed produce equal values, which pass the check. */
 static void known_by_number(void **state)
 {
     struct values a, b;
@@ -39,7 +39,7 @@ static void known_by_number(void **state)
     values_fini(&b);
 }
 
-/* Any byte changed, any length but its own, another record's number: all are told. */
+/* The check detects any changed byte, a wrong length, and the value of another record. */
 static void others_refused(void **state)
 {
     struct values values;
@@ -60,7 +60,7 @@ static void others_refused(void **state)
     values_fini(&values);
 }
 
-/* Lengths are drawn over the whole range. */
+/* Value lengths cover the whole configured range. */
 static void lengths_drawn(void **state)
 {
     struct values values;
@@ -97,7 +97,8 @@ static double ratio_of(size_t len, bool compressible)
     return (double)at / packed_len;
 }
 
-/* Blocks of them compress as records of citizens do, or not at all: only the stamps repeat. */
+/* Blocks of compressible values compress about as well as citizen records. In incompressible
+ * values, only the prefix that identifies the record repeats. */
 static void compressible_or_not(void **state)
 {
     (void)state;
@@ -108,6 +109,7 @@ static void compressible_or_not(void **state)
     }
 }
 
+/* Keys are padded with zeros, so that they sort by record number. */
 static void keys_in_order(void **state)
 {
     char a[VALUE_KEY], b[VALUE_KEY];

@@ -1,4 +1,5 @@
-/* What is pure in 'kho-bench engine': medians, names, options, and the records that it writes. */
+/* engine_bench_test.c: tests the parts of 'kho-bench engine' that do no I/O: medians, names,
+ * options and the generated records. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,6 +12,7 @@
 #include "bench/engine/rows.h"
 #include "bench/rig/record_set.h"
 
+/* The median is correct for odd and even numbers of samples. */
 static void medians(void **state)
 {
     const double odd[] = {9, 1, 5}, even[] = {4, 1, 3, 100}, one[] = {7};
@@ -20,7 +22,7 @@ static void medians(void **state)
     assert_true(median(even, 4) == 3.5);
 }
 
-/* A row's ratio is that of the medians, whatever a single round did. */
+/* A row's ratio is the ratio of the medians, so one outlying round does not affect it. */
 static void rows(void **state)
 {
     struct engine_row row = {.name = "append.1m"}, bare = {.name = "memory"};
@@ -36,7 +38,7 @@ static void rows(void **state)
     assert_true(row_ratio(&bare) == 0);
 }
 
-/* The report holds floor and ratio where there are some, null where there are none. */
+/* The report contains a row's baseline and ratio, or null if the row has no baseline. */
 static void reported(void **state)
 {
     struct report report;
@@ -58,6 +60,7 @@ static void reported(void **state)
     report_fini(&report);
 }
 
+/* A count is abbreviated with "k" or "m" only if that is exact. */
 static void names(void **state)
 {
     char text[24];
@@ -77,6 +80,7 @@ static int options_of(const char *const *words, struct engine_options *ret, char
     return engine_options_read(argc, argv, ret, error);
 }
 
+/* Options have the documented defaults, and --rows selects rows by prefix. */
 static void options(void **state)
 {
     char error[ARGS_ERROR_MAX];
@@ -103,12 +107,12 @@ static void options(void **state)
     assert_false(engine_options_want(&o, "append.16k"));
 }
 
-/* Each refusal names the option, what was given and what is allowed. */
+/* Each option error names the option, the given value and the allowed values. */
 static void refusals(void **state)
 {
     static const struct {
         const char *words[3];
-        const char *said;
+        const char *message;
     } cases[] = {
         {{"--rounds", "0"}, "--rounds takes a number from 1 to 99, not '0'"},
         {{"--rounds", "100"}, "--rounds takes a number from 1 to 99, not '100'"},
@@ -129,7 +133,7 @@ static void refusals(void **state)
         char error[ARGS_ERROR_MAX] = "";
         struct engine_options o = {.rounds = 42};
         assert_int_equal(options_of(cases[i].words, &o, error), -1);
-        assert_string_equal(error, cases[i].said);
+        assert_string_equal(error, cases[i].message);
         assert_int_equal(o.rounds, 42);
     }
 }
@@ -139,46 +143,46 @@ static int key_compare(const void *a, const void *b)
     return memcmp(a, b, HERD_KEY);
 }
 
-/* Fills follow one another without a key twice, and every record is whole. */
-static void herd_holds(struct herd *herd, size_t fill, uint32_t least, uint32_t most)
+/* Checks that successive batches never repeat a key and that every record is valid. */
+static void check_batches(struct herd *set, size_t batch_size, uint32_t least, uint32_t most)
 {
-    enum { FILLS = 3 };
-    uint8_t *keys = malloc(FILLS * fill * HERD_KEY);
-    unsigned twins = 0;
+    enum { BATCHES = 3 };
+    uint8_t *keys = malloc(BATCHES * batch_size * HERD_KEY);
+    unsigned equal_versions = 0;
     assert_non_null(keys);
-    for (size_t i = 0; i < FILLS; i++) {
-        herd_fill(herd, fill, i + 1);
-        assert_int_equal(herd->count, fill);
-        for (size_t k = 0; k < fill; k++) {
-            const struct record *record = &herd->records[k];
+    for (size_t i = 0; i < BATCHES; i++) {
+        herd_fill(set, batch_size, i + 1);
+        assert_int_equal(set->count, batch_size);
+        for (size_t k = 0; k < batch_size; k++) {
+            const struct record *record = &set->records[k];
             assert_int_equal(record->version.counter >> KHO_COUNTER_TIME_BITS, i + 1);
-            twins += k > 0 && record->version.counter == record[-1].version.counter;
+            equal_versions += k > 0 && record->version.counter == record[-1].version.counter;
             assert_int_equal(record->key_len, HERD_KEY);
             assert_in_range(record->raw_len, least, most);
             assert_true(record_value_matches(record));
-            memcpy(keys + (i * fill + k) * HERD_KEY, record->key, HERD_KEY);
+            memcpy(keys + (i * batch_size + k) * HERD_KEY, record->key, HERD_KEY);
         }
     }
-    qsort(keys, FILLS * fill, HERD_KEY, key_compare);
-    for (size_t i = 1; i < FILLS * fill; i++)
+    qsort(keys, BATCHES * batch_size, HERD_KEY, key_compare);
+    for (size_t i = 1; i < BATCHES * batch_size; i++)
         assert_true(memcmp(keys + (i - 1) * HERD_KEY, keys + i * HERD_KEY, HERD_KEY) < 0);
     free(keys);
-    /* Versions differ from record to record, as those of many writers do. */
-    assert_true(twins <= 1);
+    /* Versions differ between records, as they would with many writers. */
+    assert_true(equal_versions <= 1);
 }
 
-/* What is drawn anew are the same citizens under later versions. */
-static void redraws(struct herd *herd)
+/* Checks that redrawn records are the same citizens with later versions. */
+static void redraws(struct herd *set)
 {
     enum { AMONG = 10, DRAWN = 1000 };
     uint8_t keys[AMONG][HERD_KEY];
     unsigned drawn[AMONG] = {0};
     for (uint64_t i = 0; i < AMONG; i++)
-        citizen_number(&herd->census, i, (char *)keys[i]);
-    herd_redraw(herd, DRAWN, AMONG, 9);
-    assert_int_equal(herd->count, DRAWN);
+        citizen_number(&set->census, i, (char *)keys[i]);
+    herd_redraw(set, DRAWN, AMONG, 9);
+    assert_int_equal(set->count, DRAWN);
     for (size_t k = 0; k < DRAWN; k++) {
-        const struct record *record = &herd->records[k];
+        const struct record *record = &set->records[k];
         size_t i = 0;
         while (i < AMONG && memcmp(keys[i], record->key, HERD_KEY) != 0)
             i++;
@@ -191,27 +195,28 @@ static void redraws(struct herd *herd)
         assert_in_range(drawn[i], DRAWN / AMONG / 2, DRAWN / AMONG * 2);
 }
 
-static void herds(void **state)
+/* Record sets of citizens and of random values produce valid records with unique keys. */
+static void record_sets(void **state)
 {
-    struct herd herd;
+    struct herd set;
     (void)state;
-    assert_int_equal(herd_init_citizens(&herd, 1, 1000), 0);
-    herd_holds(&herd, 1000, 200, CITIZEN_RECORD_MAX);
-    redraws(&herd);
-    herd_fini(&herd);
-    assert_int_equal(herd_init_random(&herd, 1, 1001, 7, 500), 0);
-    herd_holds(&herd, 500, 1001, 1001);
-    assert_memory_equal(herd.records[0].value, herd.records[7].value, 1001);
-    assert_memory_not_equal(herd.records[0].value, herd.records[1].value, 1001);
-    herd_fini(&herd);
+    assert_int_equal(herd_init_citizens(&set, 1, 1000), 0);
+    check_batches(&set, 1000, 200, CITIZEN_RECORD_MAX);
+    redraws(&set);
+    herd_fini(&set);
+    assert_int_equal(herd_init_random(&set, 1, 1001, 7, 500), 0);
+    check_batches(&set, 500, 1001, 1001);
+    assert_memory_equal(set.records[0].value, set.records[7].value, 1001);
+    assert_memory_not_equal(set.records[0].value, set.records[1].value, 1001);
+    herd_fini(&set);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(medians), cmocka_unit_test(rows),    cmocka_unit_test(reported),
-        cmocka_unit_test(names),   cmocka_unit_test(options), cmocka_unit_test(refusals),
-        cmocka_unit_test(herds),
+        cmocka_unit_test(medians),     cmocka_unit_test(rows),    cmocka_unit_test(reported),
+        cmocka_unit_test(names),       cmocka_unit_test(options), cmocka_unit_test(refusals),
+        cmocka_unit_test(record_sets),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
-/* The options of kho-bench put, append, get and mixed: what is taken, and what is refused with a
- * sentence that names it. */
+/* load_options_test.c: tests which options kho-bench put, append, get and mixed accept, and that
+ * each error message names the offending option. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -24,6 +24,7 @@ static int parse(enum load_command command, const char *line)
     return load_options_parse(command, count, list, &options, why, sizeof why);
 }
 
+/* An empty command line gives the documented defaults. */
 static void defaults(void **state)
 {
     (void)state;
@@ -39,6 +40,7 @@ static void defaults(void **state)
     assert_int_equal(options.records, 100000);
 }
 
+/* Options accept "--name value", "--name=value" and units, and the last occurrence wins. */
 static void both_spellings(void **state)
 {
     (void)state;
@@ -62,6 +64,7 @@ static void both_spellings(void **state)
     assert_int_equal(options.value_max, 1536);
 }
 
+/* --cluster disables the local cluster and conflicts with --local. */
 static void running_cluster(void **state)
 {
     (void)state;
@@ -71,7 +74,7 @@ static void running_cluster(void **state)
     assert_int_equal(parse(LOAD_GET, "--cluster 10.0.0.1:7700 --local 3"), -1);
 }
 
-/* What isn't said depends on the command and on the rest. */
+/* Some defaults depend on the command and on other options. */
 static void dependent(void **state)
 {
     (void)state;
@@ -96,7 +99,8 @@ static void dependent(void **state)
     assert_true(options.loaded);
 }
 
-/* Each is refused by a sentence that holds the given word, and leaves the options as they were. */
+/* Each invalid command line gives a message that contains the expected text, and leaves the options
+ * unchanged. */
 static void refused(void **state)
 {
     static const struct {

@@ -1,5 +1,5 @@
-/* What a client process of kho-bench does: who writes which records, and which answers are right.
- */
+/* workload_test.c: tests which records each client process of kho-bench writes, and how it verifies
+ * results. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -38,8 +38,8 @@ static void begin(enum load_command command, uint64_t records, uint64_t client, 
     assert_int_equal(workload_init(&w, &options, &values, client, clients), 0);
 }
 
-/* The answer that item i would get from a cluster that has it. */
-static struct kho_result answer(size_t i)
+/* Returns the result that a cluster which stores item i would give. */
+static struct kho_result result_of(size_t i)
 {
     return (struct kho_result){.key = items[i].key,
                                .key_len = items[i].key_len,
@@ -47,8 +47,8 @@ static struct kho_result answer(size_t i)
                                .value_len = items[i].value_len};
 }
 
-/* Shares of the preload are disjoint and complete. */
-static void shares_complete(void **state)
+/* The clients together preload every record exactly once. */
+static void preload_is_partitioned(void **state)
 {
     bool seen[RECORDS] = {false};
     size_t sum = 0;
@@ -68,8 +68,8 @@ static void shares_complete(void **state)
     assert_int_equal(sum, RECORDS);
 }
 
-/* Keys that are written over and over: each time with its next revision; an older one than
- * acknowledged is wrong when it is read. */
+/* Each overwrite uses the next revision, and a read of a revision older than the acknowledged one
+ * counts as wrong. */
 static void revisions_rise(void **state)
 {
     (void)state;
@@ -79,7 +79,7 @@ static void revisions_rise(void **state)
         assert_true(workload_draw(&w, BATCH, &work));
         assert_int_equal(workload_make(&w, &work, items, bytes), BATCH * (VALUE_KEY + 300));
         for (size_t i = 0; i < BATCH; i++) {
-            struct kho_result result = answer(i);
+            struct kho_result result = result_of(i);
             assert_int_equal(revisions[i], round);
             assert_int_equal(workload_take(&w, &work, i, &result), WORK_RIGHT);
         }
@@ -96,8 +96,8 @@ static void revisions_rise(void **state)
     workload_fini(&w);
 }
 
-/* Keys in turn: each is one client's, so that nobody else writes it. */
-static void turns_disjoint(void **state)
+/* With sequential keys, each key is written by only one client. */
+static void sequential_keys_disjoint(void **state)
 {
     (void)state;
     for (uint64_t client = 0; client < 3; client++) {
@@ -122,8 +122,8 @@ static void begin_mix(const char *letter, uint64_t clients)
     workload_begin(&w, PHASE_RUN);
 }
 
-/* Every operation comes as often as its letter says. */
-static void shares_of_mixes(void **state)
+/* Each operation occurs with the frequency that the YCSB workload specifies. */
+static void operation_frequencies(void **state)
 {
     enum { CALLS = 20000 };
     (void)state;
@@ -136,19 +136,19 @@ static void shares_of_mixes(void **state)
             found[work.op]++;
         }
         const struct mix *mix = options.mix;
-        const unsigned shares[OPS] = {[OP_READ] = mix->read,
-                                      [OP_UPDATE] = mix->update,
-                                      [OP_INSERT] = mix->insert,
-                                      [OP_SCAN] = mix->scan,
-                                      [OP_MODIFY] = mix->modify};
+        const unsigned percentages[OPS] = {[OP_READ] = mix->read,
+                                           [OP_UPDATE] = mix->update,
+                                           [OP_INSERT] = mix->insert,
+                                           [OP_SCAN] = mix->scan,
+                                           [OP_MODIFY] = mix->modify};
         for (size_t op = 0; op < OPS; op++)
-            assert_true(found[op] + CALLS / 50 > CALLS / 100 * shares[op] &&
-                        found[op] < CALLS / 100 * shares[op] + CALLS / 50);
+            assert_true(found[op] + CALLS / 50 > CALLS / 100 * percentages[op] &&
+                        found[op] < CALLS / 100 * percentages[op] + CALLS / 50);
         workload_fini(&w);
     }
 }
 
-/* An insert is picked once it, and all before it, are acknowledged. */
+/* An inserted record can be chosen only after it and all earlier inserts are acknowledged. */
 static void inserts_in_order(void **state)
 {
     uint64_t first;
@@ -172,8 +172,8 @@ static void inserts_in_order(void **state)
     workload_fini(&w);
 }
 
-/* A modification reads, then writes the same records, and ends. What it wrote is the oldest that a
- * later read may bring; with several clients nobody knows that. */
+/* A read-modify-write reads a record, writes it, and ends. With one client, later reads must return
+ * at least that revision. With several clients, no minimum is known. */
 static void modify_in_two(void **state)
 {
     (void)state;
@@ -187,7 +187,7 @@ static void modify_in_two(void **state)
         assert_true(workload_goes_on(&w, &work));
         assert_int_equal(numbers[0], number);
         assert_int_equal(workload_make(&w, &work, items, bytes), VALUE_KEY + 300);
-        struct kho_result result = answer(0);
+        struct kho_result result = result_of(0);
         assert_int_equal(workload_take(&w, &work, 0, &result), WORK_RIGHT);
         assert_false(workload_goes_on(&w, &work));
         uint32_t written = revisions[0];
@@ -200,7 +200,8 @@ static void modify_in_two(void **state)
     }
 }
 
-/* Walking the collection leaves places to start scans from; what a scan brings is checked. */
+/* A pass over the collection collects cursors from which scans start, and scanned records are
+ * verified. */
 static void scans(void **state)
 {
     struct kho_cursor next = {.bytes = {1}};
@@ -230,7 +231,7 @@ static void scans(void **state)
     workload_fini(&w);
 }
 
-/* What an append gave as key is what is read back, by that key. */
+/* An appended record is read back under the key that the append returned. */
 static void appended_read_back(void **state)
 {
     static const char given[] = "0123456789abcdef";
@@ -256,7 +257,8 @@ static void appended_read_back(void **state)
     workload_fini(&w);
 }
 
-/* Errors, absence and doubt are told apart. */
+/* Missing records, wrong values and failures are distinguished, and a write in doubt counts as
+ * failed. */
 static void verdicts(void **state)
 {
     (void)state;
@@ -274,7 +276,7 @@ static void verdicts(void **state)
     workload_begin(&w, PHASE_RUN);
     assert_true(workload_draw(&w, 1, &work));
     workload_make(&w, &work, items, bytes);
-    result = answer(0);
+    result = result_of(0);
     result.status = KHO_EINDOUBT;
     result.outcome = KHO_IN_DOUBT;
     assert_int_equal(workload_take(&w, &work, 0, &result), WORK_FAILED);
@@ -298,10 +300,10 @@ static int values_end(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(shares_complete),
+        cmocka_unit_test(preload_is_partitioned),
         cmocka_unit_test(revisions_rise),
-        cmocka_unit_test(turns_disjoint),
-        cmocka_unit_test(shares_of_mixes),
+        cmocka_unit_test(sequential_keys_disjoint),
+        cmocka_unit_test(operation_frequencies),
         cmocka_unit_test(inserts_in_order),
         cmocka_unit_test(modify_in_two),
         cmocka_unit_test(scans),

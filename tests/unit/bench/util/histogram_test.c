@@ -1,4 +1,4 @@
-/* The histogram of kho-bench: percentiles within 0.2 % of those of the sorted values. */
+/* histogram_test.c: tests the latency histogram of kho-bench and the formatting of numbers. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -20,7 +20,7 @@ static int compare(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
-/* Values of all magnitudes, against a sorted copy. */
+/* For values of all magnitudes, percentiles are within 0.2 % of those of a sorted copy. */
 static void percentiles_close(void **state)
 {
     enum { COUNT = 50000 };
@@ -44,7 +44,8 @@ static void percentiles_close(void **state)
     assert_int_equal(histogram_percentile(&histogram, 100), values[COUNT - 1]);
 }
 
-/* The ends: empty, small values exactly, values beyond the top counted as the top. */
+/* An empty histogram reports 0, small values are exact, and values above the maximum count as the
+ * maximum. */
 static void ends(void **state)
 {
     (void)state;
@@ -62,7 +63,7 @@ static void ends(void **state)
     assert_int_equal(histogram_percentile(&histogram, 76), ((uint64_t)1 << HISTOGRAM_TOP_BITS) - 1);
 }
 
-/* What two histograms counted is what one would have counted. */
+/* Merging two histograms gives the same result as adding all values to one. */
 static void merged(void **state)
 {
     static struct histogram parts[2], whole;
@@ -81,12 +82,12 @@ static void merged(void **state)
     assert_memory_equal(parts[0].buckets, whole.buckets, sizeof whole.buckets);
 }
 
-/* The distribution as a file: rising lines up to the largest value and the whole count. */
+/* The lines of the distribution file increase up to the largest value and the total count. */
 static void written(void **state)
 {
     static struct histogram h;
     char line[256], last[256] = "";
-    double value, share, before = 0, share_before = -1;
+    double value, fraction, before = 0, fraction_before = -1;
     unsigned long long count = 0;
     size_t lines = 0;
     (void)state;
@@ -99,22 +100,22 @@ static void written(void **state)
     while (fgets(line, sizeof line, file) != NULL) {
         if (line[0] == '#') {
             strcpy(last, line);
-        } else if (sscanf(line, "%lf %lf %llu", &value, &share, &count) == 3) {
-            assert_true(value > before && share > share_before);
+        } else if (sscanf(line, "%lf %lf %llu", &value, &fraction, &count) == 3) {
+            assert_true(value > before && fraction > fraction_before);
             assert_true(fabs(value / (double)count - 1) < 0.002);
             before = value;
-            share_before = share;
+            fraction_before = fraction;
             lines++;
         }
     }
     fclose(file);
     assert_true(lines > 20 && lines < 100);
     assert_int_equal(count, 1000);
-    assert_true(share == 1 && value == 1000);
+    assert_true(fraction == 1 && value == 1000);
     assert_non_null(strstr(last, "Buckets"));
 }
 
-/* Numbers for people have a comma every three digits. */
+/* Formatted numbers have a comma between groups of three digits. */
 static void thousands(void **state)
 {
     char text[32];

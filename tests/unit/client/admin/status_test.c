@@ -1,13 +1,14 @@
-/* What nodes say of themselves: asked of all shards, made one, and shown to a person. */
+/* status_test.c: tests how node statistics are collected from all shards, combined and
+ * displayed. */
 #include "tests/lib/client/fake_cluster.h"
 
 #include "client/cli/cluster/node_table.h"
 #include "client/cli/util/command.h"
 
-/* --- Asked ------------------------------------------------------------------------------------ */
+/* --- Collection ------------------------------------------------------------------------------- */
 
-/* A node's numbers are the sums of its shards', but for those that are the node's own. */
-static void test_shards_made_one(void **state)
+/* A node's statistics are the sums over its shards, except those that describe the whole node. */
+static void test_shards_combined(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
@@ -28,7 +29,7 @@ static void test_shards_made_one(void **state)
     assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
     assert_int_equal(client_status(cluster->client, 5000, &done, cluster->now, NULL), 0);
     fake_run(cluster, 60000, &done);
-    assert_true(done.come);
+    assert_true(done.completed);
     assert_int_equal(done.done.status, 0);
     assert_int_equal(done.node_count, FAKE_NODES);
     const struct kho_node_status *node = &done.nodes[1];
@@ -41,7 +42,7 @@ static void test_shards_made_one(void **state)
     fake_destroy(cluster);
 }
 
-/* --- Shown ------------------------------------------------------------------------------------ */
+/* --- Display ---------------------------------------------------------------------------------- */
 
 enum { SHOWN = 16 };
 
@@ -73,7 +74,7 @@ static void shown_set(struct shown *shown, const char *name, uint64_t value)
     shown->stats[at] = value;
 }
 
-/* The cell of the first row under that title. */
+/* Returns the text of the first row in the column with this title. */
 static const char *cell(const struct table *table, const char *title)
 {
     for (size_t i = 0; i < table->columns; i++)
@@ -83,6 +84,7 @@ static const char *cell(const struct table *table, const char *title)
     return NULL;
 }
 
+/* The status tables show each statistic in readable units. */
 static void test_numbers_shown(void **state)
 {
     (void)state;
@@ -124,7 +126,7 @@ static void test_numbers_shown(void **state)
     free(shown);
 }
 
-/* An empty node has no shares to tell; one that is away has no second row. */
+/* An empty node shows no percentages, and an unreachable node has no row in the second table. */
 static void test_nothing_to_show(void **state)
 {
     (void)state;
@@ -148,7 +150,7 @@ static void test_nothing_to_show(void **state)
     free(shown);
 }
 
-/* The worst of a node stands first. */
+/* A node's state shows its most severe condition. */
 static void test_states(void **state)
 {
     (void)state;
@@ -170,7 +172,7 @@ static void test_states(void **state)
     shown_set(shown, "disk_full", 1);
     assert_string_equal(node_state(&shown->node, &mark), "full: its disk has no room");
     assert_int_equal(mark, MARK_BAD);
-    assert_false(node_damaged(&shown->node)); /* more memory or disk helps, no repair */
+    assert_false(node_damaged(&shown->node)); /* it needs capacity, not repair */
     assert_int_equal(node_exit(&shown->node), EXIT_OTHER);
     for (size_t i = 0; i < KHO_COUNT_OF(worse); i++) {
         shown_set(shown, worse[i], 1);
@@ -223,6 +225,7 @@ static void test_conditions(void **state)
         assert_true(c->stat == NULL || kho_stat_sentence(c->stat) != NULL);
 }
 
+/* Durations are printed in units that suit their length. */
 static void test_seconds(void **state)
 {
     (void)state;
@@ -247,7 +250,7 @@ static void test_seconds(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_shards_made_one), cmocka_unit_test(test_numbers_shown),
+        cmocka_unit_test(test_shards_combined), cmocka_unit_test(test_numbers_shown),
         cmocka_unit_test(test_nothing_to_show), cmocka_unit_test(test_states),
         cmocka_unit_test(test_conditions),      cmocka_unit_test(test_seconds),
     };

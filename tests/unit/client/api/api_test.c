@@ -1,5 +1,6 @@
-/* libkho without a cluster: options, sentences, refusals, deadlines, cancel, close, fork, and the
- * blocking layer; every call ends once, and nothing is left on the loop or the heap. */
+/* api_test.c: tests the public API without a cluster: options, error messages, invalid calls,
+ * deadlines, cancellation, close, fork and the blocking API. Every call must complete once and
+ * leave nothing on the event loop or the heap. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -21,8 +22,8 @@
 #include <kho/admin.h>
 #include <kho/blocking.h>
 
-/* An address where nobody answers: a bound port that doesn't listen. */
-static int deaf;
+/* A socket that is bound but does not listen, so that its address refuses connections. */
+static int bound_socket;
 static char nowhere[32];
 
 static int setup_address(void **state)
@@ -30,9 +31,9 @@ static int setup_address(void **state)
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr = {htonl(INADDR_LOOPBACK)}};
     socklen_t len = sizeof address;
     (void)state;
-    deaf = socket(AF_INET, SOCK_STREAM, 0);
-    assert_int_equal(bind(deaf, (struct sockaddr *)&address, len), 0);
-    assert_int_equal(getsockname(deaf, (struct sockaddr *)&address, &len), 0);
+    bound_socket = socket(AF_INET, SOCK_STREAM, 0);
+    assert_int_equal(bind(bound_socket, (struct sockaddr *)&address, len), 0);
+    assert_int_equal(getsockname(bound_socket, (struct sockaddr *)&address, &len), 0);
     snprintf(nowhere, sizeof nowhere, "127.0.0.1:%u", ntohs(address.sin_port));
     return 0;
 }
@@ -40,11 +41,11 @@ static int setup_address(void **state)
 static int teardown_address(void **state)
 {
     (void)state;
-    close(deaf);
+    close(bound_socket);
     return 0;
 }
 
-/* A heap that counts, from any thread. */
+/* The number of live allocations, updated atomically from any thread. */
 static long heap_count;
 
 static void *heap_allocate(size_t size, void *arg)
@@ -70,8 +71,8 @@ static struct kho_options options_of(const char *cluster, uint32_t deadline_ms)
     return options;
 }
 
-/* Every code has a sentence, known or not. */
-static void sentences(void **state)
+/* Every error code has a message, even an unknown one. */
+static void error_messages(void **state)
 {
     (void)state;
     for (int code = -2000; code <= 10; code++)
@@ -84,7 +85,7 @@ static void sentences(void **state)
     assert_true(strchr(kho_version_string(), '.') != NULL);
 }
 
-/* Wrong options are refused before anything is made. */
+/* Invalid options are refused before anything is created. */
 static void options_refused(void **state)
 {
     static const char *const wrong[] = {"",
@@ -115,7 +116,8 @@ static void options_refused(void **state)
     assert_int_equal(kho_open(&loop, &options, NULL, NULL, &client), -EINVAL);
     assert_null(client);
     assert_null(blocking);
-    /* Of a program with an older kho.h the struct is shorter; without a size it is none. */
+    /* A shorter struct, from a program built with an older header, is accepted. A size of 0 is
+     * not. */
     options = options_of(nowhere, 100);
     assert_int_equal(kho_open(&loop, &options, NULL, NULL, &client), 0);
     struct kho_repair_options repair = {.struct_size = 0};
@@ -129,12 +131,12 @@ static void options_refused(void **state)
     assert_int_equal(heap_count, 0);
 }
 
-/* --- Asynchronous ---------------------------------------------------------------------------- */
+/* --- Asynchronous API ------------------------------------------------------------------------- */
 
 static struct {
     int opened, opened_status, records, status, done, closed;
     enum kho_outcome outcome;
-    bool inside; /* a call is being made: no callback may run */
+    bool inside; /* an API function is running, so no callback may run */
 } seen;
 
 static void on_opened(struct kho *client, int status, void *arg)
@@ -198,7 +200,7 @@ static void close_all(uv_loop_t *loop, struct kho *client)
     assert_int_equal(heap_count, 0);
 }
 
-/* Calls on a cluster that isn't there end by their deadlines, once each, not applied. */
+/* Calls to an unreachable cluster complete once, by their deadlines, and are not applied. */
 static void deadlines_kept(void **state)
 {
     struct kho_cluster_info info;
@@ -224,7 +226,7 @@ static void deadlines_kept(void **state)
     assert_int_equal(seen.opened, 1);
 }
 
-/* A wrong call is refused at once, and its callback stays silent. */
+/* An invalid call returns an error immediately, and its callback never runs. */
 static void calls_refused(void **state)
 {
     uv_loop_t loop;
@@ -249,7 +251,8 @@ static void calls_refused(void **state)
     assert_int_equal(seen.records, 0);
 }
 
-/* A cancelled call ends with its code; closing lets the others end, and refuses new ones. */
+/* A cancelled call ends with KHO_ECANCELED. Closing the client lets other calls finish and refuses
+ * new ones. */
 static void cancel_and_close(void **state)
 {
     uv_loop_t loop;
@@ -277,7 +280,7 @@ static void cancel_and_close(void **state)
     assert_int_equal(heap_count, 0);
 }
 
-/* A forked child can't use its parent's client. */
+/* A forked child cannot use its parent's client. */
 static void fork_refused(void **state)
 {
     uv_loop_t loop;
@@ -296,7 +299,7 @@ static void fork_refused(void **state)
     close_all(&loop, client);
 }
 
-/* --- A new cluster --------------------------------------------------------------------------- */
+/* --- Cluster creation ------------------------------------------------------------------------- */
 
 static int init_status;
 
@@ -309,7 +312,7 @@ static void on_init(int status, const char *message, const void *map, size_t map
     init_status = status;
 }
 
-/* Nodes that can't be reached make no cluster, and the message says which. */
+/* Creating a cluster from unreachable nodes fails with a message. */
 static void init_fails(void **state)
 {
     struct kho_cluster_plan plan = {.struct_size = sizeof plan, .addresses = nowhere};
@@ -325,7 +328,7 @@ static void init_fails(void **state)
     assert_int_equal(uv_loop_close(&loop), 0);
 }
 
-/* --- Blocking -------------------------------------------------------------------------------- */
+/* --- Blocking API ----------------------------------------------------------------------------- */
 
 static void *open_blocking(void *arg)
 {
@@ -336,8 +339,7 @@ static void *open_blocking(void *arg)
     return error < 0 && client == NULL ? NULL : &heap_count;
 }
 
-/* Without a cluster, opening ends by its deadline with an error, in as many threads as one likes.
- */
+/* Without a cluster, a blocking open fails by its deadline, also in several threads at once. */
 static void blocking_open_fails(void **state)
 {
     enum { THREADS = 4 };
@@ -360,7 +362,7 @@ static void blocking_open_fails(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(sentences),        cmocka_unit_test(options_refused),
+        cmocka_unit_test(error_messages),   cmocka_unit_test(options_refused),
         cmocka_unit_test(deadlines_kept),   cmocka_unit_test(calls_refused),
         cmocka_unit_test(cancel_and_close), cmocka_unit_test(fork_refused),
         cmocka_unit_test(init_fails),       cmocka_unit_test(blocking_open_fails),

@@ -1,12 +1,13 @@
-/* spare_test.c: the blocks of large calls are used again, within bounds, and cost nobody memory
- * that is needed. */
+/* call_pool_test.c: tests that the memory of large calls is reused within bounds, and is released
+ * when the heap runs out. */
 #include "tests/lib/client/fake_cluster.h"
 
 #include "client/base/call_pool.h"
 
 enum { BYTES = 200000 };
 
-/* A block serves the next call of about its size, but no larger and no far smaller one. */
+/* A pooled block is reused for a call of similar size, but not for a larger or a much smaller
+ * one. */
 static void test_used_again(void **state)
 {
     (void)state;
@@ -15,16 +16,16 @@ static void test_used_again(void **state)
     spare_give(cluster->client, first);
     const size_t sizes[] = {BYTES + 100, BYTES * 3 / 4, first.bytes + 1, BYTES / 4};
     for (size_t i = 0; i < KHO_COUNT_OF(sizes); i++) {
-        struct spare spare = spare_take(cluster->client, sizes[i]);
-        assert_int_equal(spare.block == first.block, i < 2);
-        assert_true(spare.bytes >= sizes[i]);
-        memset(spare.block, 1, spare.bytes);
-        spare_give(cluster->client, spare);
+        struct spare pooled = spare_take(cluster->client, sizes[i]);
+        assert_int_equal(pooled.block == first.block, i < 2);
+        assert_true(pooled.bytes >= sizes[i]);
+        memset(pooled.block, 1, pooled.bytes);
+        spare_give(cluster->client, pooled);
     }
     fake_destroy(cluster);
 }
 
-/* Of many that come back a few stay, and none that is very small or very large. */
+/* The pool keeps a bounded number of blocks, and none that is very small or very large. */
 static void test_bounded(void **state)
 {
     (void)state;
@@ -42,8 +43,8 @@ static void test_bounded(void **state)
     fake_destroy(cluster);
 }
 
-/* A heap that has nothing gets what is kept before a call is refused. */
-static void test_given_up_in_need(void **state)
+/* If an allocation fails, the pool frees its blocks and retries before it reports failure. */
+static void test_freed_when_out_of_memory(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
@@ -64,7 +65,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_used_again),
         cmocka_unit_test(test_bounded),
-        cmocka_unit_test(test_given_up_in_need),
+        cmocka_unit_test(test_freed_when_out_of_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
-/* quorum_test.c: what makes a majority while a layout changes: one in each of the two, and nothing
- * less (R5). */
+/* quorum_test.c: tests that during rebalancing a quorum needs a majority in both the old and the
+ * new placement (R5). */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -12,7 +12,7 @@
 
 enum { NODES = 6, R = 3 };
 
-struct made {
+struct fixture {
     struct map_node nodes[NODES];
     uint16_t table[2 * R];
     uint32_t since[2 * R];
@@ -21,8 +21,9 @@ struct made {
     struct map map;
 };
 
-/* Partition 0 is on 0, 1, 3 and was on `before`; partition 1 doesn't change. */
-static void make(struct made *m, const uint16_t before[R])
+/* Builds a map in which partition 0 moves from the nodes `before` to nodes 0, 1 and 3. Partition 1
+ * does not move. */
+static void make(struct fixture *m, const uint16_t before[R])
 {
     static const uint16_t table[2 * R] = {0, 1, 3, 0, 1, 2};
     memset(m, 0, sizeof *m);
@@ -59,46 +60,46 @@ static void make(struct made *m, const uint16_t before[R])
     assert_int_equal(map_decode(m->bytes, map_size(&parts), &m->map), 0);
 }
 
-/* The columns: those of the table, then the previous layout's own; a partition that doesn't change
- * has one layout. */
-static void columns(void **state)
+/* Replica indexes cover the new placement first, then the nodes that are only in the old one. A
+ * partition that does not move has one placement. */
+static void replica_indexes(void **state)
 {
-    struct made m;
+    struct fixture m;
     uint16_t nodes[COLUMNS_MAX];
-    struct layouts layouts;
+    struct layouts placements;
     (void)state;
     make(&m, (const uint16_t[]){2, 1, 0});
-    assert_int_equal(layouts_nodes(&m.map, 0, R, nodes, &layouts), 4);
+    assert_int_equal(layouts_nodes(&m.map, 0, R, nodes, &placements), 4);
     assert_int_equal(nodes[3], 2);
-    assert_int_equal(layouts.now, 7);
-    assert_int_equal(layouts.before, 11); /* columns 0, 1 and 3 */
-    assert_int_equal(layouts_all(layouts), 15);
-    assert_int_equal(layouts_nodes(&m.map, 1, R, nodes, &layouts), 3);
-    assert_false(layouts_joint(layouts));
-    /* A collection of fewer replicas has the first of either row. */
-    assert_int_equal(layouts_nodes(&m.map, 0, 1, nodes, &layouts), 2);
+    assert_int_equal(placements.now, 7);
+    assert_int_equal(placements.before, 11); /* replica indexes 0, 1 and 3 */
+    assert_int_equal(layouts_all(placements), 15);
+    assert_int_equal(layouts_nodes(&m.map, 1, R, nodes, &placements), 3);
+    assert_false(layouts_joint(placements));
+    /* A collection with fewer replicas uses the first nodes of each placement. */
+    assert_int_equal(layouts_nodes(&m.map, 0, 1, nodes, &placements), 2);
     assert_int_equal(nodes[1], 2);
-    assert_int_equal(layouts.now, 1);
-    assert_int_equal(layouts.before, 2);
+    assert_int_equal(placements.now, 1);
+    assert_int_equal(placements.before, 2);
     free(m.bytes);
     make(&m, (const uint16_t[]){2, 4, 5});
-    assert_int_equal(layouts_nodes(&m.map, 0, R, nodes, &layouts), 6);
-    assert_int_equal(layouts.before, 56);
+    assert_int_equal(layouts_nodes(&m.map, 0, R, nodes, &placements), 6);
+    assert_int_equal(placements.before, 56);
     free(m.bytes);
 }
 
-/* Every set of columns, against the rule counted node by node. */
+/* For every subset of the replicas, the quorum check agrees with a direct count of the nodes. */
 static void majorities(void **state)
 {
     static const uint16_t befores[][R] = {{2, 1, 0}, {2, 4, 5}, {0, 1, 3}, {3, 4, 5}};
     (void)state;
     for (size_t b = 0; b < KHO_COUNT_OF(befores); b++) {
-        struct made m;
+        struct fixture m;
         uint16_t nodes[COLUMNS_MAX];
-        struct layouts layouts;
-        uint32_t held = 0;
+        struct layouts placements;
+        uint32_t quorums = 0;
         make(&m, befores[b]);
-        uint32_t count = layouts_nodes(&m.map, 0, R, nodes, &layouts);
+        uint32_t count = layouts_nodes(&m.map, 0, R, nodes, &placements);
         for (uint32_t set = 0; set < 1u << count; set++) {
             uint32_t now = 0, before = 0;
             for (uint32_t c = 0; c < count; c++)
@@ -107,19 +108,22 @@ static void majorities(void **state)
                     before += nodes[c] == befores[b][k];
                 }
             bool both = now >= 2 && before >= 2;
-            held += both;
-            assert_int_equal(layouts_have(layouts, (columns_t)set, 2), both);
-            /* All unsuspected: the same; all suspect: only whole layouts stand for a majority. */
-            assert_int_equal(layouts_voted(layouts, (columns_t)set, (columns_t)set, 2), both);
-            assert_int_equal(layouts_voted(layouts, 0, (columns_t)set, 2), now == R && before == R);
+            quorums += both;
+            assert_int_equal(layouts_have(placements, (columns_t)set, 2), both);
+            /* Without suspects the result is the same. If all are suspect, a quorum needs every
+             * replica of both placements. */
+            assert_int_equal(layouts_voted(placements, (columns_t)set, (columns_t)set, 2), both);
+            assert_int_equal(layouts_voted(placements, 0, (columns_t)set, 2),
+                             now == R && before == R);
         }
-        assert_true(held > 0 && held < 1u << count);
+        assert_true(quorums > 0 && quorums < 1u << count);
         free(m.bytes);
     }
 }
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(columns), cmocka_unit_test(majorities)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(replica_indexes),
+                                       cmocka_unit_test(majorities)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
-/* uv_etcd_json_test.c: what is said to etcd's JSON gateway, and what is read of its answers: good
- * ones as etcd 3.4 gives them, and hostile ones. */
+/* etcd_json_test.c: tests the encoding of requests to etcd's JSON gateway, and the parsing of both
+ * valid responses (as etcd 3.4 sends them) and malformed ones. */
 #include "tests/lib/unit.h"
 
 #include <jansson.h>
@@ -13,7 +13,7 @@ static struct provider_report report;
 static uint8_t *value;
 static bool ended;
 
-static int answer(enum provider_kind kind, long http, const char *text)
+static int parse_response(enum provider_kind kind, long http, const char *text)
 {
     free(value);
     etcd_json_answer(kind, http, text, strlen(text), &report, &value, &ended);
@@ -28,7 +28,7 @@ static int done(void **state)
     return 0;
 }
 
-/* Requests are JSON with keys and values in base64, and numbers as texts. */
+/* Requests are JSON with keys and values in base64 and numbers as strings. */
 static void test_requests(void **state)
 {
     (void)state;
@@ -65,51 +65,58 @@ static void test_requests(void **state)
 
 #define HEADER "\"header\":{\"cluster_id\":\"14841639068965178418\",\"revision\":\"7\"}"
 
-static void test_answers(void **state)
+/* Responses to a get and to a compare-and-swap are parsed. */
+static void test_responses(void **state)
 {
     (void)state;
-    assert_int_equal(answer(PROVIDER_GET, 200, "{" HEADER "}"), 0);
+    assert_int_equal(parse_response(PROVIDER_GET, 200, "{" HEADER "}"), 0);
     assert_true(report.etcd_id == 14841639068965178418u && report.now == 7);
     assert_true(report.revision == 0 && report.value == NULL);
-    assert_int_equal(answer(PROVIDER_GET, 200,
-                            "{" HEADER ",\"kvs\":[{\"mod_revision\":\"5\",\"value\":\"AP8Q\"}]}"),
+    assert_int_equal(parse_response(PROVIDER_GET, 200,
+                                    "{" HEADER
+                                    ",\"kvs\":[{\"mod_revision\":\"5\",\"value\":\"AP8Q\"}]}"),
                      0);
     assert_true(report.revision == 5 && report.len == 3);
     assert_memory_equal(report.value, "\x00\xFF\x10", 3);
-    assert_int_equal(answer(PROVIDER_SWAP, 200, "{" HEADER ",\"succeeded\":true}"), 0);
+    assert_int_equal(parse_response(PROVIDER_SWAP, 200, "{" HEADER ",\"succeeded\":true}"), 0);
     assert_true(report.swapped);
-    assert_int_equal(answer(PROVIDER_SWAP, 200, "{" HEADER "}"), 0);
+    assert_int_equal(parse_response(PROVIDER_SWAP, 200, "{" HEADER "}"), 0);
     assert_false(report.swapped);
 }
 
-/* A stream: made, events of which the last counts, a deletion, and the ends. */
+/* A watch stream reports its creation, the last of several events, a deletion, and each kind of
+ * end. */
 static void test_watch(void **state)
 {
     (void)state;
-    assert_int_equal(answer(PROVIDER_WATCH, 200, "{\"result\":{" HEADER ",\"created\":true}}"), 0);
+    assert_int_equal(
+        parse_response(PROVIDER_WATCH, 200, "{\"result\":{" HEADER ",\"created\":true}}"), 0);
     assert_true(report.revision == 0 && !ended);
-    assert_int_equal(answer(PROVIDER_WATCH, 200,
-                            "{\"result\":{" HEADER ",\"events\":["
-                            "{\"kv\":{\"mod_revision\":\"8\",\"value\":\"AA==\"}},"
-                            "{\"kv\":{\"mod_revision\":\"9\",\"value\":\"/w==\"}}]}}"),
+    assert_int_equal(parse_response(PROVIDER_WATCH, 200,
+                                    "{\"result\":{" HEADER ",\"events\":["
+                                    "{\"kv\":{\"mod_revision\":\"8\",\"value\":\"AA==\"}},"
+                                    "{\"kv\":{\"mod_revision\":\"9\",\"value\":\"/w==\"}}]}}"),
                      0);
     assert_true(report.revision == 9 && report.len == 1 && report.value[0] == 0xFF);
-    assert_int_equal(answer(PROVIDER_WATCH, 200,
-                            "{\"result\":{" HEADER ",\"events\":[{\"type\":\"DELETE\",\"kv\":"
-                            "{\"mod_revision\":\"10\"}}]}}"),
+    assert_int_equal(parse_response(PROVIDER_WATCH, 200,
+                                    "{\"result\":{" HEADER
+                                    ",\"events\":[{\"type\":\"DELETE\",\"kv\":"
+                                    "{\"mod_revision\":\"10\"}}]}}"),
                      0);
     assert_true(report.revision == 10 && report.len == 0);
-    assert_int_equal(answer(PROVIDER_WATCH, 200,
-                            "{\"result\":{" HEADER
-                            ",\"canceled\":true,\"compact_revision\":\"12\"}}"),
+    assert_int_equal(parse_response(PROVIDER_WATCH, 200,
+                                    "{\"result\":{" HEADER
+                                    ",\"canceled\":true,\"compact_revision\":\"12\"}}"),
                      KHO_ESTALE);
     assert_true(ended);
-    assert_int_equal(answer(PROVIDER_WATCH, 200, "{\"result\":{" HEADER ",\"canceled\":true}}"),
-                     KHO_EETCDAWAY);
-    assert_int_equal(answer(PROVIDER_WATCH, 200, "{\"error\":{\"grpc_code\":7}}"), KHO_EDENIED);
+    assert_int_equal(
+        parse_response(PROVIDER_WATCH, 200, "{\"result\":{" HEADER ",\"canceled\":true}}"),
+        KHO_EETCDAWAY);
+    assert_int_equal(parse_response(PROVIDER_WATCH, 200, "{\"error\":{\"grpc_code\":7}}"),
+                     KHO_EDENIED);
 }
 
-/* What etcd says no with; and what isn't what it should be. */
+/* Errors from etcd and malformed responses map to the right error codes. */
 static void test_refusals(void **state)
 {
     (void)state;
@@ -137,11 +144,13 @@ static void test_refusals(void **state)
          KHO_EMALFORMED},
     };
     for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
-        assert_int_equal(answer(PROVIDER_GET, cases[i].http, cases[i].text), cases[i].status);
+        assert_int_equal(parse_response(PROVIDER_GET, cases[i].http, cases[i].text),
+                         cases[i].status);
         assert_null(value);
     }
 }
 
+/* An authentication token is extracted, and an expired token is recognised. */
 static void test_tokens(void **state)
 {
     (void)state;
@@ -165,10 +174,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_requests),
-        cmocka_unit_test_teardown(test_answers, done),
+        cmocka_unit_test_teardown(test_responses, done),
         cmocka_unit_test_teardown(test_watch, done),
         cmocka_unit_test_teardown(test_refusals, done),
         cmocka_unit_test(test_tokens),
     };
-    return cmocka_run_group_tests_name("uv_etcd_json", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("etcd_json", tests, NULL, NULL);
 }

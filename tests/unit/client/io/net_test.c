@@ -1,5 +1,6 @@
-/* The client's driver on a real loop and real sockets, with a core that follows a script: every op
- * ends exactly once, bytes arrive whole and in order, what breaks is reported once. */
+/* net_test.c: tests the client's network driver with a real event loop, real sockets and a scripted
+ * core. Every op must complete exactly once, bytes must arrive intact and in order, and a broken
+ * connection must be reported once. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -18,7 +19,7 @@
 #include "client/api/options.h"
 #include "client/io/net.h"
 
-enum { OPS_MAX = 4096, PIECE = 3000 };
+enum { OPS_MAX = 4096, CHUNK = 3000 };
 
 /* The scripted core. */
 static struct {
@@ -31,7 +32,7 @@ static struct {
     int disconnect_error;
     unsigned ticks;
     uint64_t received_at_tick;
-    unsigned slow_ms; /* taking what was received takes so long, once */
+    unsigned slow_ms; /* duration of the next receive callback */
     uint64_t deadline_ns;
     void (*deliver)(void);
     bool net_closed;
@@ -39,9 +40,9 @@ static struct {
 
 static uv_loop_t loop;
 static struct net net;
-static char piece[PIECE];
+static char chunk[CHUNK];
 
-static struct client_op *ask(enum client_op_kind kind, int32_t conn)
+static struct client_op *queue_op(enum client_op_kind kind, int32_t conn)
 {
     struct client_op *op = &core.ops[core.op_count++];
     KHO_ASSERT(core.op_count < OPS_MAX);
@@ -51,17 +52,17 @@ static struct client_op *ask(enum client_op_kind kind, int32_t conn)
     return op;
 }
 
-static struct client_op *ask_connect(int32_t conn, const char *host, uint16_t port)
+static struct client_op *queue_connect(int32_t conn, const char *host, uint16_t port)
 {
-    struct client_op *op = ask(CLIENT_OP_CONNECT, conn);
+    struct client_op *op = queue_op(CLIENT_OP_CONNECT, conn);
     op->host = host;
     op->port = port;
     return op;
 }
 
-static struct client_op *ask_send(int32_t conn, const void *data, uint32_t len)
+static struct client_op *queue_send(int32_t conn, const void *data, uint32_t len)
 {
-    struct client_op *op = ask(CLIENT_OP_SEND, conn);
+    struct client_op *op = queue_op(CLIENT_OP_SEND, conn);
     op->data = data;
     op->len = len;
     return op;
@@ -74,7 +75,7 @@ static void on_completed(void *owner, struct client_op *op, struct kho_now now)
     core.ended[op - core.ops]++;
 }
 
-/* The peer echoes: byte n of the stream is n modulo 251. */
+/* Checks the echoed bytes against the pattern that was sent. */
 static void on_received(void *owner, int32_t conn, const uint8_t *bytes, size_t len,
                         struct kho_now now)
 {
@@ -82,7 +83,7 @@ static void on_received(void *owner, int32_t conn, const uint8_t *bytes, size_t 
     (void)conn;
     (void)now;
     for (size_t i = 0; i < len; i++)
-        core.in_order &= bytes[i] == (uint8_t)((core.received + i) % PIECE % 251);
+        core.in_order &= bytes[i] == (uint8_t)((core.received + i) % CHUNK % 251);
     core.received += len;
     usleep(core.slow_ms * 1000);
     core.slow_ms = 0;
@@ -140,14 +141,14 @@ static const struct net_core script = {.completed = on_completed,
                                        .next_op = on_next_op,
                                        .deliver = on_deliver};
 
-/* --- The peer: a thread that accepts once and echoes, or closes after so many bytes ---------- */
+/* --- The peer: a thread that accepts one connection and echoes up to a byte limit ------------- */
 
 struct peer {
     pthread_t thread;
     int listener;
     uint16_t port;
     uint64_t close_after;
-    unsigned delay_ms; /* before it echoes */
+    unsigned delay_ms; /* delay before each echo */
 };
 
 static void *peer_run(void *arg)
@@ -193,10 +194,10 @@ static void peer_stop(struct peer *peer)
     close(peer->listener);
 }
 
-/* --- The resolver, in place of libc's: it takes its time where a test says so ----------------- */
+/* --- A replacement for libc's resolver, which a test can delay or fail ------------------------ */
 
 static unsigned lookup_ms;
-static int lookup_failure; /* what every look-up returns, if it is not 0 */
+static int lookup_failure; /* if not 0, the result of every lookup */
 
 __attribute__((visibility("default"))) int getaddrinfo(const char *name, const char *service,
                                                        const struct addrinfo *hints,
@@ -219,14 +220,14 @@ __attribute__((visibility("default"))) int getaddrinfo(const char *name, const c
 
 static int setup(void **state)
 {
-    struct kho_options asked = {.struct_size = sizeof asked, .cluster = ""}, options;
+    struct kho_options given = {.struct_size = sizeof given, .cluster = ""}, options;
     (void)state;
     memset(&core, 0, sizeof core);
     core.in_order = true;
     core.deadline_ns = UINT64_MAX;
-    for (size_t i = 0; i < PIECE; i++)
-        piece[i] = (char)(i % 251);
-    assert_int_equal(api_options_take(&asked, &options), 0);
+    for (size_t i = 0; i < CHUNK; i++)
+        chunk[i] = (char)(i % 251);
+    assert_int_equal(api_options_take(&given, &options), 0);
     assert_int_equal(uv_loop_init(&loop), 0);
     assert_int_equal(net_init(&net, &loop, &options.heap, &script, NULL), 0);
     net_start(&net);
@@ -247,7 +248,7 @@ static int teardown(void **state)
     uv_run(&loop, UV_RUN_DEFAULT);
     assert_true(core.net_closed);
     net_fini(&net);
-    /* Nothing of it is left on the loop. */
+    /* The driver must leave no handle on the loop. */
     assert_int_equal(uv_loop_close(&loop), 0);
     return 0;
 }
@@ -261,22 +262,22 @@ static void run_until_ended(const struct client_op *op)
 
 /* --- Tests ----------------------------------------------------------------------------------- */
 
-/* Far more than the sockets hold is sent at once, and comes back whole and in order. */
+/* Sends far more than the socket buffers hold, and checks that it returns intact and in order. */
 static void echo(const char *host)
 {
-    enum { PIECES = 4000 };
+    enum { CHUNKS = 4000 };
     struct peer peer = {.delay_ms = 0};
     peer_start(&peer, UINT64_MAX);
-    struct client_op *op = ask_connect(3, host, peer.port);
+    struct client_op *op = queue_connect(3, host, peer.port);
     run_until_ended(op);
     assert_int_equal(op->result, 0);
-    for (int i = 0; i < PIECES; i++)
-        op = ask_send(3, piece, PIECE);
+    for (int i = 0; i < CHUNKS; i++)
+        op = queue_send(3, chunk, CHUNK);
     run_until_ended(op);
-    while (core.received < (uint64_t)PIECES * PIECE)
+    while (core.received < (uint64_t)CHUNKS * CHUNK)
         uv_run(&loop, UV_RUN_ONCE);
     assert_true(core.in_order);
-    op = ask(CLIENT_OP_CLOSE, 3);
+    op = queue_op(CLIENT_OP_CLOSE, 3);
     run_until_ended(op);
     for (size_t i = 0; i < core.op_count; i++) {
         assert_int_equal(core.ended[i], 1);
@@ -286,20 +287,21 @@ static void echo(const char *host)
     peer_stop(&peer);
 }
 
+/* A connection to a numeric address transfers data intact. */
 static void echo_numeric(void **state)
 {
     (void)state;
     echo("127.0.0.1");
 }
 
-/* A name goes through the resolver. */
+/* A connection to a host name uses the resolver and transfers data intact. */
 static void echo_by_name(void **state)
 {
     (void)state;
     echo("localhost");
 }
 
-/* A look-up takes longer than the core waits for a connection: a later try has its answer. */
+/* If a lookup outlasts the connection attempt, a later attempt uses its result. */
 static void slow_lookup(void **state)
 {
     struct peer peer = {.delay_ms = 0};
@@ -309,17 +311,17 @@ static void slow_lookup(void **state)
     lookup_ms = 600;
     for (unsigned tries = 0; tries < 12 && (op == NULL || op->result != 0); tries++) {
         uint64_t until_ns = api_now().mono_ns + 200000000;
-        op = ask_connect(1, "localhost", peer.port);
+        op = queue_connect(1, "localhost", peer.port);
         while (core.ended[op - core.ops] == 0 && api_now().mono_ns < until_ns) {
             uv_run(&loop, UV_RUN_NOWAIT);
             usleep(1000);
         }
         if (core.ended[op - core.ops] == 0)
-            run_until_ended(ask(CLIENT_OP_CLOSE, 1));
+            run_until_ended(queue_op(CLIENT_OP_CLOSE, 1));
     }
     lookup_ms = 0;
     assert_int_equal(op->result, 0);
-    run_until_ended(ask(CLIENT_OP_CLOSE, 1));
+    run_until_ended(queue_op(CLIENT_OP_CLOSE, 1));
     peer_stop(&peer);
 }
 
@@ -338,16 +340,16 @@ static void silent_first_address(void **state)
     assert_int_equal(listen(silent, 0), 0);
     assert_int_equal(connect(filler, (struct sockaddr *)&address, sizeof address), 0);
     uint64_t began_ns = api_now().mono_ns;
-    struct client_op *op = ask_connect(1, "two.test", peer.port);
+    struct client_op *op = queue_connect(1, "two.test", peer.port);
     run_until_ended(op);
     assert_int_equal(op->result, 0);
     assert_true(op->loopback);
     assert_true(op->attempt_ns - began_ns >= 250000000);
-    ask_send(1, piece, PIECE);
-    while (core.received < PIECE)
+    queue_send(1, chunk, CHUNK);
+    while (core.received < CHUNK)
         uv_run(&loop, UV_RUN_ONCE);
     assert_int_equal(net.live, 1); /* The attempt that lost has been closed. */
-    run_until_ended(ask(CLIENT_OP_CLOSE, 1));
+    run_until_ended(queue_op(CLIENT_OP_CLOSE, 1));
     peer_stop(&peer);
     close(filler);
     close(silent);
@@ -360,31 +362,31 @@ static void lookup_fails(void **state)
     (void)state;
     for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
         lookup_failure = cases[i][0];
-        struct client_op *op = ask_connect(1, "two.test", 9);
+        struct client_op *op = queue_connect(1, "two.test", 9);
         run_until_ended(op);
         lookup_failure = 0;
         assert_int_equal(op->result, cases[i][1]);
     }
 }
 
-/* While no name server responds, the addresses from an expired answer remain in use. */
+/* While no name server responds, the addresses from an expired lookup remain in use. */
 static void resolver_outage(void **state)
 {
     struct peer peer = {.delay_ms = 0};
     (void)state;
     for (int round = 0; round < 2; round++) {
         peer_start(&peer, 0);
-        struct client_op *op = ask_connect(1, "two.test", peer.port);
+        struct client_op *op = queue_connect(1, "two.test", peer.port);
         run_until_ended(op);
         assert_int_equal(op->result, 0);
-        run_until_ended(ask(CLIENT_OP_CLOSE, 1));
+        run_until_ended(queue_op(CLIENT_OP_CLOSE, 1));
         peer_stop(&peer);
         lookup_failure = round == 0 ? EAI_AGAIN : 0;
         usleep(round == 0 ? 5100000 : 0);
     }
 }
 
-/* A port where nobody listens ends the connect; the handle is free again, and closing it is no
+/* A connect to a closed port fails. The handle is free afterwards, and closing it is not an
  * error. */
 static void refused(void **state)
 {
@@ -392,39 +394,40 @@ static void refused(void **state)
     (void)state;
     peer_start(&peer, 0);
     uint16_t port = peer.port;
-    struct client_op *op = ask_connect(0, "127.0.0.1", port);
+    struct client_op *op = queue_connect(0, "127.0.0.1", port);
     run_until_ended(op);
     peer_stop(&peer);
-    run_until_ended(ask(CLIENT_OP_CLOSE, 0));
-    op = ask_connect(0, "127.0.0.1", port);
+    run_until_ended(queue_op(CLIENT_OP_CLOSE, 0));
+    op = queue_connect(0, "127.0.0.1", port);
     run_until_ended(op);
     assert_int_equal(op->result, -ECONNREFUSED);
-    op = ask_send(0, piece, 1);
+    op = queue_send(0, chunk, 1);
     run_until_ended(op);
     assert_int_equal(op->result, -ENOTCONN);
-    op = ask(CLIENT_OP_CLOSE, 0);
+    op = queue_op(CLIENT_OP_CLOSE, 0);
     run_until_ended(op);
     assert_int_equal(op->result, 0);
 }
 
-/* A peer that goes away while much is being sent: reported once, every send ends, no SIGPIPE. */
+/* If the peer closes during a large transfer, that is reported once, every send completes, and no
+ * SIGPIPE is raised. */
 static void peer_dies(void **state)
 {
     struct peer peer = {.delay_ms = 0};
     (void)state;
     peer_start(&peer, 100000);
-    struct client_op *op = ask_connect(1, "127.0.0.1", peer.port);
+    struct client_op *op = queue_connect(1, "127.0.0.1", peer.port);
     run_until_ended(op);
     for (int i = 0; i < 3000; i++)
-        op = ask_send(1, piece, PIECE);
+        op = queue_send(1, chunk, CHUNK);
     run_until_ended(op);
     assert_true(op->result < 0);
     while (core.disconnects == 0)
         uv_run(&loop, UV_RUN_ONCE);
-    op = ask_send(1, piece, PIECE);
+    op = queue_send(1, chunk, CHUNK);
     run_until_ended(op);
     assert_true(op->result < 0);
-    run_until_ended(ask(CLIENT_OP_CLOSE, 1));
+    run_until_ended(queue_op(CLIENT_OP_CLOSE, 1));
     for (size_t i = 0; i < core.op_count; i++)
         assert_int_equal(core.ended[i], 1);
     assert_int_equal(core.disconnects, 1);
@@ -432,15 +435,15 @@ static void peer_dies(void **state)
     peer_stop(&peer);
 }
 
-/* A close in one turn with the connect and the sends before it cancels them, in order. */
+/* A close cancels the connect and the sends that precede it in the same step. */
 static void close_cancels(void **state)
 {
     (void)state;
-    struct client_op *connect_op = ask_connect(2, "192.0.2.1", 9);
-    struct client_op *send_op = ask_send(2, piece, PIECE);
-    struct client_op *close_op = ask(CLIENT_OP_CLOSE, 2);
-    struct client_op *lookup_op = ask_connect(4, "localhost", 9);
-    struct client_op *close_lookup_op = ask(CLIENT_OP_CLOSE, 4);
+    struct client_op *connect_op = queue_connect(2, "192.0.2.1", 9);
+    struct client_op *send_op = queue_send(2, chunk, CHUNK);
+    struct client_op *close_op = queue_op(CLIENT_OP_CLOSE, 2);
+    struct client_op *lookup_op = queue_connect(4, "localhost", 9);
+    struct client_op *close_lookup_op = queue_op(CLIENT_OP_CLOSE, 4);
     run_until_ended(close_op);
     run_until_ended(close_lookup_op);
     assert_int_equal(connect_op->result < 0 ? core.ended[connect_op - core.ops] : 0, 1);
@@ -449,14 +452,14 @@ static void close_cancels(void **state)
     assert_int_equal(close_op->result, 0);
 }
 
-/* The driver may be dropped with a look-up and a connection under way. */
-static void dropped(void **state)
+/* The driver can be closed while a lookup is in flight and a connection is open. */
+static void close_while_busy(void **state)
 {
     struct peer peer = {.delay_ms = 0};
     (void)state;
     peer_start(&peer, UINT64_MAX);
-    run_until_ended(ask_connect(0, "127.0.0.1", peer.port));
-    ask_connect(5, "localhost", 9);
+    run_until_ended(queue_connect(0, "127.0.0.1", peer.port));
+    queue_connect(5, "localhost", 9);
     uv_run(&loop, UV_RUN_NOWAIT);
     net_close(&net, on_net_closed);
     uv_run(&loop, UV_RUN_DEFAULT);
@@ -464,7 +467,7 @@ static void dropped(void **state)
     peer_stop(&peer);
 }
 
-/* The deadline brings a tick, once, not before its time and not long after. */
+/* A deadline causes one tick, neither early nor much too late. */
 static void ticks(void **state)
 {
     uint64_t before_ns = api_now().mono_ns;
@@ -478,25 +481,25 @@ static void ticks(void **state)
     assert_int_equal(core.ticks, 1);
 }
 
-/* What arrived while the loop was busy with something else is taken before the clock is judged. */
+/* Bytes that arrived while the loop was busy are delivered before timeouts are checked. */
 static void read_before_tick(void **state)
 {
     struct peer quick = {.delay_ms = 0}, slow = {.delay_ms = 60};
     (void)state;
     peer_start(&quick, UINT64_MAX);
     peer_start(&slow, UINT64_MAX);
-    run_until_ended(ask_connect(0, "127.0.0.1", quick.port));
-    run_until_ended(ask_connect(1, "127.0.0.1", slow.port));
+    run_until_ended(queue_connect(0, "127.0.0.1", quick.port));
+    run_until_ended(queue_connect(1, "127.0.0.1", slow.port));
     core.in_order = true;
     core.slow_ms = 1000;
     core.deadline_ns = api_now().mono_ns + 100000000;
-    ask_send(0, piece, 1);
-    ask_send(1, piece, 1);
+    queue_send(0, chunk, 1);
+    queue_send(1, chunk, 1);
     while (core.ticks == 0)
         uv_run(&loop, UV_RUN_ONCE);
     assert_int_equal(core.received_at_tick, 2);
-    run_until_ended(ask(CLIENT_OP_CLOSE, 0));
-    run_until_ended(ask(CLIENT_OP_CLOSE, 1));
+    run_until_ended(queue_op(CLIENT_OP_CLOSE, 0));
+    run_until_ended(queue_op(CLIENT_OP_CLOSE, 1));
     peer_stop(&quick);
     peer_stop(&slow);
 }
@@ -510,7 +513,7 @@ static void deliver_busily(void)
         net_touch(&net);
 }
 
-/* Callbacks that always ask for more don't keep the loop from its other work. */
+/* Callbacks that keep requesting more steps do not starve the event loop. */
 static void busy_callbacks(void **state)
 {
     unsigned iterations = 0;
@@ -536,7 +539,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(refused, setup, teardown),
         cmocka_unit_test_setup_teardown(peer_dies, setup, teardown),
         cmocka_unit_test_setup_teardown(close_cancels, setup, teardown),
-        cmocka_unit_test_setup_teardown(dropped, setup, teardown),
+        cmocka_unit_test_setup_teardown(close_while_busy, setup, teardown),
         cmocka_unit_test_setup_teardown(ticks, setup, teardown),
         cmocka_unit_test_setup_teardown(read_before_tick, setup, teardown),
         cmocka_unit_test_setup_teardown(busy_callbacks, setup, teardown),

@@ -1,15 +1,16 @@
-/* client_compress_test.c: a larger value is compressed once, goes to all replicas in the same
- * bytes, and comes back as it was put. */
+/* compression_test.c: tests that a large value is compressed once, reaches all replicas as the same
+ * bytes, and is read back unchanged. */
 #include "tests/lib/client/fake_cluster.h"
 
 #define BIG_MAX 3000000u
 
 static uint8_t big[BIG_MAX], text[BIG_MAX];
 
-/* Repeats, but nothing for long; more than a frame of it is left where it is `big`. */
+/* Fills `text` with moderately compressible bytes. At BIG_MAX bytes, the compressed value still
+ * exceeds one frame. */
 static void text_fill(size_t len)
 {
-    fake_noise(text, len, 3);
+    fake_random_bytes(text, len, 3);
     for (size_t i = 0; i < len; i++)
         text[i] = i / 40 % 2 == 0 ? (uint8_t)('a' + i % 26) : text[i] & 0x1F;
 }
@@ -24,7 +25,7 @@ static struct fake_done put(struct fake_cluster *cluster, const char *key, const
                                     cluster->now, &call),
                      0);
     fake_run(cluster, 5000, &done);
-    assert_true(done.come);
+    assert_true(done.completed);
     assert_int_equal(done.first.status, 0);
     assert_int_equal(done.first.value_len, len);
     struct kho_id hash = content_hash(value, len);
@@ -33,7 +34,8 @@ static struct fake_done put(struct fake_cluster *cluster, const char *key, const
     return done;
 }
 
-/* The status of a get; the value, which is lent with its done, is compared within. */
+/* Runs a get and returns its status. It compares the value here, because the value is only
+ * borrowed. */
 static int get(struct fake_cluster *cluster, const char *key, const uint8_t *value, size_t len)
 {
     struct fake_done waited = {0};
@@ -63,11 +65,12 @@ static int get(struct fake_cluster *cluster, const char *key, const uint8_t *val
         }
         cluster->now.mono_ns += 1000000;
     }
-    fail_msg("the get doesn't end");
+    fail_msg("the get did not complete");
     return 0;
 }
 
-/* All replicas have it, in the same bytes. */
+/* Asserts that all replicas store the same bytes for the key, and returns the first replica's
+ * record. */
 static const struct fake_record *same_everywhere(struct fake_cluster *cluster, const char *key)
 {
     const struct fake_record *first = fake_find(&cluster->nodes[0], 1, key, strlen(key));
@@ -83,7 +86,7 @@ static const struct fake_record *same_everywhere(struct fake_cluster *cluster, c
     return first;
 }
 
-/* Text is compressed from 8,000 bytes on, at every length; what goes over the wire is short. */
+/* Compressible values of 8,000 bytes or more are compressed, which saves at least an eighth. */
 static void test_text(void **state)
 {
     static const size_t lens[] = {0, 1, 7999, 8000, 9000, 65535, 65536, 65537, 300000, BIG_MAX};
@@ -108,7 +111,8 @@ static void test_text(void **state)
     fake_destroy(cluster);
 }
 
-/* Smaller ones go together where several wait: three of 5,000 bytes fit in a block. */
+/* Smaller values that wait together are compressed together. Three of 5,000 bytes fit in one
+ * block. */
 static void test_together(void **state)
 {
     (void)state;
@@ -138,9 +142,9 @@ static void test_together(void **state)
     fake_destroy(cluster);
 }
 
-/* However little is left of them, what goes in one frame unpacks to no more than one value may: the
- * fake nodes look. */
-static void test_shrunk(void **state)
+/* However well values compress, one frame never decompresses to more than the maximum value size.
+ * The fake nodes assert this. */
+static void test_frame_raw_limit(void **state)
 {
     (void)state;
     enum { COUNT = 16, LEN = 2900000 };
@@ -166,14 +170,14 @@ static void test_shrunk(void **state)
     fake_destroy(cluster);
 }
 
-/* Noise goes as it is, and so does everything where the option says so. */
-static void test_as_it_is(void **state)
+/* Incompressible values, and values shorter than compress_min, are sent uncompressed. */
+static void test_uncompressed(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
     struct kho_options options = fake_options(cluster);
     text_fill(300000);
-    fake_noise(big, 300000, 4);
+    fake_random_bytes(big, 300000, 4);
     options.compress_min = 100;
     assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
     put(cluster, "noise", big, 300000);
@@ -189,14 +193,14 @@ static void test_as_it_is(void **state)
     assert_int_equal(client_create(&options, 43, cluster->now, &cluster->client), 0);
     put(cluster, "never", text, 300000);
     assert_int_equal(same_everywhere(cluster, "never")->codec, KHO_CODEC_NONE);
-    /* It reads what others compressed. */
+    /* A client that never compresses can still read compressed values. */
     assert_int_equal(get(cluster, "long", text, 1000), 0);
     fake_destroy(cluster);
 }
 
-/* A piece that doesn't unpack, or unpacks to something else, is damage: another replica answers,
- * and nobody does where all are damaged. */
-static void test_damaged_piece(void **state)
+/* If a chunk fails to decompress or gives wrong bytes, another replica supplies the value. The get
+ * fails only if all replicas are damaged. */
+static void test_damaged_chunk(void **state)
 {
     static const size_t lens[] = {9000, 65537, BIG_MAX};
     (void)state;
@@ -212,7 +216,7 @@ static void test_damaged_piece(void **state)
                 else if (how == 1)
                     kho_store32(record->value, UINT32_MAX);
                 else
-                    record->value[KHO_PIECE_HEAD + 3] ^= 1; /* a literal */
+                    record->value[KHO_PIECE_HEAD + 3] ^= 1; /* an LZ4 literal */
                 for (int i = 0; i < FAKE_NODES; i++)
                     assert_int_equal(get(cluster, "k", text, lens[l]),
                                      bad < FAKE_NODES - 1 ? 0 : KHO_EDAMAGED);
@@ -221,8 +225,7 @@ static void test_damaged_piece(void **state)
         }
 }
 
-/* What is written back is what was read, byte for byte, even by a client that compresses nothing.
- */
+/* A write-back sends exactly the bytes that were read, even from a client that never compresses. */
 static void test_write_back(void **state)
 {
     static const size_t lens[] = {9000, BIG_MAX};
@@ -255,9 +258,12 @@ static void test_write_back(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_text),          cmocka_unit_test(test_together),
-        cmocka_unit_test(test_shrunk),        cmocka_unit_test(test_as_it_is),
-        cmocka_unit_test(test_damaged_piece), cmocka_unit_test(test_write_back),
+        cmocka_unit_test(test_text),
+        cmocka_unit_test(test_together),
+        cmocka_unit_test(test_frame_raw_limit),
+        cmocka_unit_test(test_uncompressed),
+        cmocka_unit_test(test_damaged_chunk),
+        cmocka_unit_test(test_write_back),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,5 @@
-/* hedge_test.c: whom a read asks, and when it asks others, too, in virtual time. */
+/* hedge_test.c: tests, in virtual time, which replicas a read queries and when it hedges by
+ * querying others. */
 #include "tests/lib/client/fake_cluster.h"
 
 #include <errno.h>
@@ -20,7 +21,7 @@ static void delay_all(struct fake_cluster *cluster, uint64_t delay_ns)
         cluster->nodes[i].delay_ns = delay_ns;
 }
 
-static uint32_t asked(const struct fake_cluster *cluster)
+static uint32_t queries_received(const struct fake_cluster *cluster)
 {
     uint32_t sum = 0;
     for (int i = 0; i < FAKE_NODES; i++)
@@ -28,7 +29,7 @@ static uint32_t asked(const struct fake_cluster *cluster)
     return sum;
 }
 
-/* One get that must find the value; returns how long it took. */
+/* Runs one get, which must find the value, and returns its duration. */
 static uint64_t get_ns(struct fake_cluster *cluster)
 {
     uint64_t since = cluster->now.mono_ns;
@@ -38,7 +39,7 @@ static uint64_t get_ns(struct fake_cluster *cluster)
     return cluster->now.mono_ns - since;
 }
 
-/* A cluster that has the record, of whose nodes the client knows how long they take: 2 ms. */
+/* Returns a cluster that holds the record, with a client that has measured 2 ms for every node. */
 static struct fake_cluster *warm(uint32_t hedge_ms)
 {
     struct fake_cluster *cluster = open_with(hedge_ms);
@@ -50,24 +51,25 @@ static struct fake_cluster *warm(uint32_t hedge_ms)
     return cluster;
 }
 
-/* Where all is well a read asks two of three, one of them for the record, and all take turns. */
-static void test_asks_a_majority(void **state)
+/* In a healthy cluster a read queries two of three replicas, one of them for the value, and the
+ * load is even. */
+static void test_queries_a_majority(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = warm(50);
-    uint32_t before = asked(cluster), reads[FAKE_NODES];
+    uint32_t before = queries_received(cluster), reads[FAKE_NODES];
     for (int i = 0; i < FAKE_NODES; i++)
         reads[i] = cluster->nodes[i].reads;
     for (int i = 0; i < 300; i++)
         get_ns(cluster);
-    assert_int_equal(asked(cluster) - before, 600);
+    assert_int_equal(queries_received(cluster) - before, 600);
     for (int i = 0; i < FAKE_NODES; i++)
         assert_int_equal(cluster->nodes[i].reads - reads[i], 100);
     fake_destroy(cluster);
 }
 
-/* The replica in the client's zone gives the record, and another one its vote; unless it is slow.
- */
+/* The replica in the client's zone supplies the value and another one votes, unless the local
+ * replica is slow. */
 static void test_near(void **state)
 {
     (void)state;
@@ -77,19 +79,19 @@ static void test_near(void **state)
     options.hedge_ms = 500;
     options.zone = zone;
     assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
-    memset(zone, 'x', sizeof zone - 1); /* it was copied */
+    memset(zone, 'x', sizeof zone - 1); /* the client has its own copy */
     assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "v").first.status, 0);
     fake_run(cluster, 100, NULL);
     delay_all(cluster, 2 * MS);
     for (int i = 0; i < 300; i++)
         get_ns(cluster);
-    uint32_t near = cluster->nodes[1].reads, before = asked(cluster);
+    uint32_t near = cluster->nodes[1].reads, before = queries_received(cluster);
     uint32_t others[2] = {cluster->nodes[0].probes, cluster->nodes[2].probes};
     for (int i = 0; i < 300; i++)
         get_ns(cluster);
     assert_int_equal(cluster->nodes[1].reads - near, 300);
-    assert_int_equal(asked(cluster) - before, 600);
-    /* The others take turns with their votes. */
+    assert_int_equal(queries_received(cluster) - before, 600);
+    /* The other two replicas alternate as voters. */
     assert_in_range(cluster->nodes[0].probes - others[0], 90, 210);
     assert_in_range(cluster->nodes[2].probes - others[1], 90, 210);
     cluster->nodes[1].delay_ns = 200 * MS;
@@ -106,7 +108,8 @@ static void test_near(void **state)
     fake_destroy(cluster);
 }
 
-/* Neighbours of a call are read from one replica, and many of them from all in turn. */
+/* Adjacent keys of a call are read from one replica, but a large call is spread over all
+ * replicas. */
 static void test_neighbours(void **state)
 {
     (void)state;
@@ -127,7 +130,7 @@ static void test_neighbours(void **state)
                                         &done, cluster->now, &call),
                          0);
         fake_run(cluster, 1000, &done);
-        assert_true(done.come);
+        assert_true(done.completed);
         for (int i = 0; i < FAKE_NODES; i++)
             readers += cluster->nodes[i].reads > reads[i];
         assert_int_equal(readers, count == 48 ? 1 : FAKE_NODES);
@@ -135,8 +138,8 @@ static void test_neighbours(void **state)
     fake_destroy(cluster);
 }
 
-/* A slow node is hedged at what the others take, long before hedge_ms; once it is known to be slow
- * it is left alone for two seconds, and then tried again. */
+/* A read from a slow node is hedged after the usual latency of the other nodes, long before
+ * hedge_ms. A node known to be slow is avoided for two seconds and then tried again. */
 static void test_slow_node(void **state)
 {
     (void)state;
@@ -150,13 +153,13 @@ static void test_slow_node(void **state)
         hedged += took > 2 * MS;
     }
     assert_true(hedged >= 16);
-    /* Its first answers come in now. */
+    /* The slow node's first responses arrive now. */
     fake_run(cluster, 300, NULL);
     uint32_t before = slow->reads + slow->probes;
     for (int i = 0; i < 100; i++)
         assert_int_equal(get_ns(cluster), 2 * MS);
     assert_int_equal(slow->reads + slow->probes, before);
-    /* However long it was slow, one or two tries show that it isn't any more. */
+    /* However long the node was slow, one or two tries show that it has recovered. */
     for (int i = 0; i < 4000; i++)
         get_ns(cluster);
     fake_run(cluster, 300, NULL);
@@ -173,7 +176,7 @@ static void test_slow_node(void **state)
     fake_destroy(cluster);
 }
 
-/* So many gets at once, over and over; all must end well. */
+/* Runs `rounds` rounds of `at_once` concurrent gets, which must all succeed. */
 static void get_many(struct fake_cluster *cluster, uint32_t rounds, uint32_t at_once)
 {
     struct fake_done done[64];
@@ -184,39 +187,38 @@ static void get_many(struct fake_cluster *cluster, uint32_t rounds, uint32_t at_
         }
         for (uint32_t i = 0; i < at_once; i++) {
             fake_run(cluster, 20000, &done[i]);
-            assert_true(done[i].come);
+            assert_true(done[i].completed);
             assert_int_equal(done[i].first.status, 0);
         }
     }
 }
 
-/* When all nodes are slow at once, hedges stay what they are allowed to be, however late the
- * answers: one read in twenty. */
+/* If all nodes are slow at once, the hedge budget limits hedges to one read in twenty. */
 static void test_overload(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = warm(500);
     delay_all(cluster, 400 * MS);
-    /* With all that was saved, every late read is hedged; */
-    uint32_t before = asked(cluster);
+    /* With a full budget, every late read is hedged. */
+    uint32_t before = queries_received(cluster);
     get_many(cluster, 1, 50);
     fake_run(cluster, 1000, NULL);
-    assert_true(asked(cluster) - before > 2 * 50 + 25);
-    /* with nothing saved, few are. What is known of the nodes is kept as it was. */
+    assert_true(queries_received(cluster) - before > 2 * 50 + 25);
+    /* With an empty budget, few are. The test keeps the hedge delays at their old values. */
     uint64_t after_ns[SLOT_KINDS];
     memcpy(after_ns, cluster->client->hedge_after_ns, sizeof after_ns);
     cluster->client->hedge_budget = 0;
-    before = asked(cluster);
+    before = queries_received(cluster);
     for (int round = 0; round < 10; round++) {
         memcpy(cluster->client->hedge_after_ns, after_ns, sizeof after_ns);
         get_many(cluster, 1, 50);
     }
     fake_run(cluster, 1000, NULL);
-    assert_in_range(asked(cluster) - before, 2 * 500 + 10, 2 * 500 + 500 / 20);
+    assert_in_range(queries_received(cluster) - before, 2 * 500 + 10, 2 * 500 + 500 / 20);
     fake_destroy(cluster);
 }
 
-/* What is late for all isn't late: the bound follows. */
+/* The hedge delay follows the latency if all nodes become slower or faster. */
 static void test_bound_follows(void **state)
 {
     (void)state;
@@ -227,7 +229,7 @@ static void test_bound_follows(void **state)
     assert_in_range(cluster->client->hedge_after_ns[SLOT_PROBE], 20 * MS, 26 * MS);
     delay_all(cluster, 100000);
     get_many(cluster, 900, 20);
-    /* Answers in a tenth of a millisecond are hedged after a whole one. */
+    /* The hedge delay is at least 1 ms, even if responses take 0.1 ms. */
     assert_true(cluster->client->hedge_after_ns[SLOT_READ] < MS);
     cluster->nodes[2].delay_ns = 300 * MS;
     for (int i = 0; i < 12; i++)
@@ -235,23 +237,23 @@ static void test_bound_follows(void **state)
     fake_destroy(cluster);
 }
 
-/* UINT32_MAX: one READ a get, whatever its node takes. */
+/* If hedge_ms is UINT32_MAX, a get sends one READ, however slow the node is. */
 static void test_never(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = warm(UINT32_MAX);
-    uint32_t before = asked(cluster), late = 0;
+    uint32_t before = queries_received(cluster), late = 0;
     cluster->nodes[0].delay_ns = 1500 * MS;
     for (int i = 0; i < 6; i++)
         late += get_ns(cluster) == 1500 * MS;
     assert_int_equal(late, 2);
     fake_run(cluster, 2000, NULL);
-    assert_int_equal(asked(cluster) - before, 3 * 6);
+    assert_int_equal(queries_received(cluster) - before, 3 * 6);
     fake_destroy(cluster);
 }
 
-/* A node that falls silent is hedged after hedge_ms even with nothing left to spend, then left out
- * at once; when it speaks again over a new connection, it is asked again. */
+/* A read from a silent node is hedged after hedge_ms even with an empty budget. The node is then
+ * avoided until it responds on a new connection. */
 static void test_silent_node(void **state)
 {
     (void)state;
@@ -275,14 +277,14 @@ static void test_silent_node(void **state)
     fake_destroy(cluster);
 }
 
-/* A step that takes long makes nobody late: the time counts from when the request was sent. */
+/* A slow step causes no hedge, because the delay counts from when the request was sent. */
 static void test_long_step(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = warm(500);
     struct client_op *op;
     struct fake_done get;
-    uint32_t before = asked(cluster);
+    uint32_t before = queries_received(cluster);
     fake_submit(cluster, CLIENT_GET, "people", "k", NULL, NULL, 0, &get);
     client_step_end(cluster->client, cluster->now);
     cluster->now.mono_ns += 300 * MS;
@@ -290,20 +292,20 @@ static void test_long_step(void **state)
         fake_op(cluster, op);
     client_tick(cluster->client, cluster->now);
     fake_run(cluster, 1000, &get);
-    assert_true(get.come);
-    assert_int_equal(asked(cluster) - before, 2);
+    assert_true(get.completed);
+    assert_int_equal(queries_received(cluster) - before, 2);
     fake_destroy(cluster);
 }
 
-/* The two that are asked differ: the third is asked, too, and the newer record is brought to a
- * majority before it is returned. */
+/* If the two queried replicas disagree, the third is queried too, and the newer record is written
+ * to a majority before it is returned. */
 static void test_votes_differ(void **state)
 {
     (void)state;
     for (int holder = 0; holder < FAKE_NODES; holder++) {
         struct fake_cluster *cluster = warm(50);
         uint32_t seen = 0;
-        fake_place(cluster, holder, "k", "w", UINT64_C(1) << 62);
+        fake_put_on_node(cluster, holder, "k", "w", UINT64_C(1) << 62);
         for (int i = 0; i < 3 && seen == 0; i++) {
             struct fake_done get = fake_call(cluster, CLIENT_GET, "k", NULL);
             assert_int_equal(get.first.status, 0);
@@ -315,7 +317,8 @@ static void test_votes_differ(void **state)
     }
 }
 
-/* One of the two is suspect, can't say, or has lost the value: the third is asked at once. */
+/* If a queried replica is suspect, reports unknown or has lost the value, the third is queried
+ * immediately. */
 static void test_no_vote(void **state)
 {
     (void)state;
@@ -324,7 +327,7 @@ static void test_no_vote(void **state)
         struct fake_node *bad = &cluster->nodes[1];
         bad->suspect = kind == 0;
         bad->unknown = kind == 1;
-        bad->rotten = kind == 2;
+        bad->values_lost = kind == 2;
         for (int i = 0; i < 12; i++)
             assert_true(get_ns(cluster) <= 4 * MS);
         fake_destroy(cluster);
@@ -334,11 +337,16 @@ static void test_no_vote(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_asks_a_majority), cmocka_unit_test(test_near),
-        cmocka_unit_test(test_neighbours),      cmocka_unit_test(test_slow_node),
-        cmocka_unit_test(test_overload),        cmocka_unit_test(test_bound_follows),
-        cmocka_unit_test(test_never),           cmocka_unit_test(test_silent_node),
-        cmocka_unit_test(test_long_step),       cmocka_unit_test(test_votes_differ),
+        cmocka_unit_test(test_queries_a_majority),
+        cmocka_unit_test(test_near),
+        cmocka_unit_test(test_neighbours),
+        cmocka_unit_test(test_slow_node),
+        cmocka_unit_test(test_overload),
+        cmocka_unit_test(test_bound_follows),
+        cmocka_unit_test(test_never),
+        cmocka_unit_test(test_silent_node),
+        cmocka_unit_test(test_long_step),
+        cmocka_unit_test(test_votes_differ),
         cmocka_unit_test(test_no_vote),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

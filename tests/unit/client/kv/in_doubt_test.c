@@ -1,8 +1,9 @@
-/* client_doubt_test.c: nodes that fall silent, break or are away: who is in doubt, and when. */
+/* in_doubt_test.c: tests which writes end in doubt, and how soon, if nodes are silent, disconnected
+ * or down. */
 #include "tests/lib/client/fake_cluster.h"
 
-/* Two nodes store a write but their acknowledgements are lost: in doubt by the deadline, with a
- * token that goes on with the same version, so that the value is written once. */
+/* A write whose acknowledgements are lost ends in doubt by its deadline. A retry with its token
+ * uses the same version, so the value is written once. */
 static void test_in_doubt_and_token(void **state)
 {
     (void)state;
@@ -12,20 +13,20 @@ static void test_in_doubt_and_token(void **state)
     cluster->nodes[0].lose_acks = cluster->nodes[1].lose_acks = true;
     fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, 3000, &put);
     fake_run(cluster, 20000, &put);
-    assert_true(put.come);
+    assert_true(put.completed);
     assert_int_equal(put.first.status, KHO_EINDOUBT);
     assert_int_equal(put.first.outcome, KHO_IN_DOUBT);
     assert_true(fake_elapsed_ms(cluster, since) <= 3000);
     cluster->nodes[0].lose_acks = cluster->nodes[1].lose_acks = false;
-    fake_break(cluster, 0);
-    fake_break(cluster, 1);
+    fake_disconnect(cluster, 0);
+    fake_disconnect(cluster, 1);
     fake_run(cluster, 1000, NULL);
     fake_submit(cluster, CLIENT_PUT, "people", "k", "v", &put.first.token, 0, &retry);
     fake_run(cluster, 20000, &retry);
     assert_int_equal(retry.first.status, 0);
     assert_int_equal(retry.first.version.counter, put.first.version.counter);
     assert_int_equal(retry.first.version.writer, put.first.version.writer);
-    /* Its version doesn't speak for another value, key, collection or verb. */
+    /* The token is invalid for another value, collection, operation or key. */
     struct kho_item item = {
         .key = "k", .key_len = 1, .value = "w", .value_len = 1, .token = &put.first.token};
     kho_call_id call;
@@ -46,16 +47,16 @@ static void test_in_doubt_and_token(void **state)
     fake_destroy(cluster);
 }
 
-/* After a write in doubt another put of the key never carries the same version, even where no
- * replica tells of the first and the stamp comes to the same counter (R6). */
+/* After a write in doubt, another put of the key never has the same version. This holds even if no
+ * replica reports the first write and the version query gives the same counter (R6). */
 static void test_versions_never_meet_after_doubt(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
     struct fake_done first, second;
-    /* A record far ahead of the nodes' clocks: the stamp is highest + 1 both times. */
+    /* The record is far ahead of the nodes' clocks, so both puts choose its counter + 1. */
     for (int i = 0; i < FAKE_NODES; i++)
-        fake_place(cluster, i, "k", "old", version_counter_at(1700009000000));
+        fake_put_on_node(cluster, i, "k", "old", version_counter_at(1700009000000));
     fake_call(cluster, CLIENT_GET, "k", NULL);
     for (int i = 0; i < FAKE_NODES; i++)
         cluster->nodes[i].ignore = true;
@@ -72,8 +73,8 @@ static void test_versions_never_meet_after_doubt(void **state)
     fake_destroy(cluster);
 }
 
-/* Two nodes down: a write ends as unavailable after two seconds, not applied; the next one at once;
- * reads too; and it goes again when they are back. */
+/* With two nodes down, a write fails as unavailable and not applied after two seconds. Later calls
+ * fail immediately until the nodes return. */
 static void test_unavailable(void **state)
 {
     (void)state;
@@ -100,8 +101,8 @@ static void test_unavailable(void **state)
     fake_destroy(cluster);
 }
 
-/* One node after the other is killed and restarted: no call fails, though a node that is back may
- * be noticed late. */
+/* No call fails during a rolling restart, although the client may notice late that a node has
+ * returned. */
 static void test_rolling_restart(void **state)
 {
     (void)state;
@@ -117,14 +118,15 @@ static void test_rolling_restart(void **state)
             assert_int_equal(put.first.status, 0);
             fake_run(cluster, 130, NULL);
         }
-        /* It is back for a moment only before the next one goes. */
+        /* The next node goes down shortly after this one returns. */
         cluster->nodes[node].down = false;
         fake_run(cluster, (uint64_t)round * 3, NULL);
     }
     fake_destroy(cluster);
 }
 
-/* A node that came back unnoticed is found at once when another one is lost. */
+/* When a connection is lost, the client immediately retries other nodes, and finds one that
+ * returned unnoticed. */
 static void test_lost_session_hurries_the_others(void **state)
 {
     (void)state;
@@ -143,7 +145,7 @@ static void test_lost_session_hurries_the_others(void **state)
     }
 }
 
-/* A write that was sent when its majority goes away ends in doubt, and before its deadline. */
+/* A write that was sent before the majority went down ends in doubt, before its deadline. */
 static void test_sent_and_cut_off_is_in_doubt(void **state)
 {
     (void)state;
@@ -164,8 +166,8 @@ static void test_sent_and_cut_off_is_in_doubt(void **state)
     fake_destroy(cluster);
 }
 
-/* A node that takes connections and says nothing: reads are hedged, the majority goes on, and where
- * two are silent calls end as unavailable. */
+/* With one silent node, reads are hedged and writes succeed. With two, calls fail as
+ * unavailable. */
 static void test_silent_nodes(void **state)
 {
     (void)state;
@@ -185,7 +187,7 @@ static void test_silent_nodes(void **state)
     put = fake_call(cluster, CLIENT_PUT, "k", "x");
     assert_int_equal(put.first.status, KHO_EUNAVAILABLE);
     assert_int_equal(fake_elapsed_ms(cluster, since), 3001); /* silence, then a new attempt */
-    /* After two silent seconds the connection is made anew. */
+    /* The client reconnects after two seconds of silence. */
     uint32_t hellos = cluster->nodes[2].hellos;
     fake_run(cluster, 6000, NULL);
     cluster->nodes[1].mute = cluster->nodes[2].mute = false;

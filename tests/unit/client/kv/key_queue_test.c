@@ -1,4 +1,5 @@
-/* client_order_test.c: puts of one key in their order; what nodes refuse; calls given up. */
+/* key_queue_test.c: tests the order of puts to one key, writes that nodes refuse, and cancelled
+ * calls. */
 #include "tests/lib/client/fake_cluster.h"
 
 struct order_watch {
@@ -6,8 +7,8 @@ struct order_watch {
     uint32_t count;
 };
 
-/* Puts of one key, in one batch and in calls of their own, apply in the order of submission with
- * rising versions; other keys don't wait for them. */
+/* Puts to one key, in one batch or in separate calls, apply in submission order with increasing
+ * versions. Other keys do not wait for them. */
 static void test_one_key_in_order(void **state)
 {
     (void)state;
@@ -30,17 +31,17 @@ static void test_one_key_in_order(void **state)
     fake_submit(cluster, CLIENT_PUT, "people", "c", "free", NULL, 0, &other);
     struct client_done done;
     struct order_watch a = {0};
-    while (!later.come) {
+    while (!later.completed) {
         fake_step(cluster);
         if (client_deadline(cluster->client) > cluster->now.mono_ns &&
-            client_deadline(cluster->client) != CLIENT_NEVER && !later.come)
+            client_deadline(cluster->client) != CLIENT_NEVER && !later.completed)
             cluster->now.mono_ns += 1000000;
         struct fake_record *record = fake_find(&cluster->nodes[0], 1, "a", 1);
         if (record != NULL && (a.count == 0 || a.counters[a.count - 1] != record->version.counter))
             a.counters[a.count++] = record->version.counter;
     }
     (void)done;
-    assert_true(batch.come && other.come);
+    assert_true(batch.completed && other.completed);
     assert_int_equal(a.count, 16);
     for (uint32_t i = 1; i < a.count; i++)
         assert_true(a.counters[i] > a.counters[i - 1]);
@@ -50,9 +51,9 @@ static void test_one_key_in_order(void **state)
     fake_destroy(cluster);
 }
 
-/* A put that is in doubt leaves the line to the next, whose version is above it though no majority
- * tells of it. */
-static void test_line_goes_on_after_doubt(void **state)
+/* After a put ends in doubt, the next put in the key queue gets a higher version, although no
+ * majority reports the first. */
+static void test_queue_continues_after_doubt(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
@@ -63,7 +64,7 @@ static void test_line_goes_on_after_doubt(void **state)
     fake_submit(cluster, CLIENT_PUT, "people", "k", "one", NULL, 500, &first);
     fake_submit(cluster, CLIENT_PUT, "people", "k", "two", NULL, 5000, &second);
     fake_run(cluster, 400, NULL);
-    /* The nodes' clocks go back meanwhile. */
+    /* The nodes' clocks jump back in the meantime. */
     for (int i = 0; i < FAKE_NODES; i++) {
         cluster->nodes[i].ignore = false;
         cluster->nodes[i].wall_ms -= 1000000;
@@ -75,8 +76,8 @@ static void test_line_goes_on_after_doubt(void **state)
     fake_destroy(cluster);
 }
 
-/* Refusals: one replica's doesn't matter; a majority's ends the write with its code, not applied
- * where every replica refused, in doubt where one took it. */
+/* A write succeeds if only one replica refuses it. It is in doubt if only one accepts it, and fails
+ * as not applied with the replicas' error if all refuse. */
 static void test_refusals(void **state)
 {
     (void)state;
@@ -92,7 +93,7 @@ static void test_refusals(void **state)
     put = fake_call(cluster, CLIENT_PUT, "m", "v");
     assert_int_equal(put.first.outcome, KHO_NOT_APPLIED);
     assert_true(put.first.status == KHO_EFULL || put.first.status == KHO_ENOSPACE);
-    /* A disk that failed may bring back what was in flight. */
+    /* A write that was in flight when a disk failed may reappear. */
     for (int i = 0; i < FAKE_NODES; i++)
         cluster->nodes[i].write_status = KHO_EREADONLY;
     put = fake_call(cluster, CLIENT_PUT, "n", "v");
@@ -104,25 +105,26 @@ static void test_refusals(void **state)
     fake_destroy(cluster);
 }
 
-/* R7: an append whose counter lies below the floor everywhere is stamped anew, above it. */
-static void test_stale_is_stamped_anew(void **state)
+/* An append whose counter is below the purge watermark of every replica gets a new version above it
+ * (R7). */
+static void test_stale_gets_new_version(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
     fake_call(cluster, CLIENT_PUT, "warm", "up");
-    uint64_t floor = version_counter_at(1700005000000);
+    uint64_t watermark = version_counter_at(1700005000000);
     for (int i = 0; i < FAKE_NODES; i++) {
         cluster->nodes[i].stale_below = true;
-        cluster->nodes[i].floor = floor;
+        cluster->nodes[i].watermark = watermark;
     }
     struct fake_done append = fake_call(cluster, CLIENT_APPEND, NULL, "event");
     assert_int_equal(append.first.status, 0);
-    assert_true(append.first.version.counter > floor);
+    assert_true(append.first.version.counter > watermark);
     fake_destroy(cluster);
 }
 
-/* A call that is cancelled ends at once: a read and an unsent write without effect, a sent write in
- * doubt; another cancel is no error. */
+/* A cancelled call ends immediately. A read or an unsent write has no effect, and a sent write is
+ * in doubt. Cancelling twice is harmless. */
 static void test_cancel(void **state)
 {
     (void)state;
@@ -156,8 +158,8 @@ static void test_cancel(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_one_key_in_order), cmocka_unit_test(test_line_goes_on_after_doubt),
-        cmocka_unit_test(test_refusals),         cmocka_unit_test(test_stale_is_stamped_anew),
+        cmocka_unit_test(test_one_key_in_order), cmocka_unit_test(test_queue_continues_after_doubt),
+        cmocka_unit_test(test_refusals),         cmocka_unit_test(test_stale_gets_new_version),
         cmocka_unit_test(test_cancel),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,7 +1,7 @@
-/* client_large_test.c: large values, whole and cut short. */
+/* large_value_test.c: tests complete and interrupted transfers of values that exceed one frame. */
 #include "tests/lib/client/fake_cluster.h"
 
-/* A value beyond a frame goes out and comes back in pieces, among small records. */
+/* A large value is written and read in several frames, interleaved with small records. */
 static void test_large_value(void **state)
 {
     (void)state;
@@ -10,7 +10,7 @@ static void test_large_value(void **state)
     char *big = (char *)malloc(len);
     struct fake_done put = {0}, small, get = {0};
     kho_call_id call;
-    fake_noise(big, len, 7);
+    fake_random_bytes(big, len, 7);
     struct kho_item item = {.key = "scan", .key_len = 4, .value = big, .value_len = len};
     assert_int_equal(client_records(cluster->client, CLIENT_PUT, "people", &item, 1, 0, &put,
                                     cluster->now, &call),
@@ -21,14 +21,14 @@ static void test_large_value(void **state)
     assert_int_equal(small.first.status, 0);
     fake_run(cluster, 100, NULL);
     assert_int_equal(fake_find(&cluster->nodes[2], 1, "scan", 4)->value_len, len);
-    /* Only one node has the next version: it is written back in pieces, too. */
+    /* Only one node has the next version, so the get writes it back, also in several frames. */
     struct fake_record *record = fake_find(&cluster->nodes[0], 1, "scan", 4);
     record->version.counter++;
     fake_node_down(cluster, 1);
     client_records(cluster->client, CLIENT_GET, "people", &item, 1, 0, &get, cluster->now, &call);
-    /* The value is lent with the done, so it is looked at before the next. */
+    /* The value is borrowed, so check it before taking the next completion. */
     struct client_done done;
-    for (int i = 0; i < 1000 && !get.come; i++) {
+    for (int i = 0; i < 1000 && !get.completed; i++) {
         struct client_op *op;
         for (int k = 0; k < FAKE_CONNS; k++) {
             if (cluster->conns[k].open)
@@ -40,22 +40,22 @@ static void test_large_value(void **state)
         while ((op = client_next_op(cluster->client)) != NULL)
             fake_op(cluster, op);
         if (client_next_done(cluster->client, &done)) {
-            get.come = true;
+            get.completed = true;
             assert_int_equal(done.records.results[0].status, 0);
             assert_int_equal(done.records.results[0].value_len, len);
             assert_memory_equal(done.records.results[0].value, big, len);
         }
         cluster->now.mono_ns += 1000000;
     }
-    assert_true(get.come);
+    assert_true(get.completed);
     assert_true(version_compare(fake_find(&cluster->nodes[2], 1, "scan", 4)->version,
                                 record->version) == 0);
     free(big);
     fake_destroy(cluster);
 }
 
-/* A large value that is refused at its begin, or cancelled half-way, in either direction, leaves
- * the connection in order; what was cancelled is not stored in part. */
+/* The connection stays usable if a large value is refused at its first frame, or if its put or get
+ * is cancelled midway. No partial value is stored. */
 static void test_large_value_cut_short(void **state)
 {
     (void)state;
@@ -64,7 +64,7 @@ static void test_large_value_cut_short(void **state)
     char *big = (char *)malloc(len);
     struct fake_done put, get;
     kho_call_id call;
-    fake_noise(big, len, 11);
+    fake_random_bytes(big, len, 11);
     struct kho_item item = {.key = "scan", .key_len = 4, .value = big, .value_len = len};
     fake_call(cluster, CLIENT_PUT, "k", "v");
     uint32_t hellos = cluster->nodes[0].hellos;
@@ -76,7 +76,7 @@ static void test_large_value_cut_short(void **state)
             fake_step(cluster);
         client_cancel(cluster->client, call, cluster->now);
         fake_run(cluster, 100, NULL);
-        assert_true(put.come);
+        assert_true(put.completed);
     }
     assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "w").first.status, 0);
     cluster->nodes[0].write_status = KHO_EFULL;
@@ -92,7 +92,7 @@ static void test_large_value_cut_short(void **state)
             fake_step(cluster);
         client_cancel(cluster->client, call, cluster->now);
         fake_run(cluster, 100, NULL);
-        assert_true(get.come);
+        assert_true(get.completed);
     }
     assert_int_equal(fake_call(cluster, CLIENT_GET, "k", NULL).first.status, 0);
     for (int i = 0; i < FAKE_NODES; i++) {
@@ -105,7 +105,7 @@ static void test_large_value_cut_short(void **state)
     fake_destroy(cluster);
 }
 
-/* The largest value is on its way: records of any size that come later are there before it. */
+/* Records that are submitted while a maximum-size value is being sent complete before it. */
 static void test_beside_a_large_value(void **state)
 {
     (void)state;
@@ -115,7 +115,7 @@ static void test_beside_a_large_value(void **state)
     struct fake_done put = {0}, beside[KHO_COUNT_OF(lengths)];
     struct kho_item item = {.key = "scan", .key_len = 4, .value = big, .value_len = KHO_VALUE_MAX};
     kho_call_id call;
-    fake_noise(big, KHO_VALUE_MAX, 7);
+    fake_random_bytes(big, KHO_VALUE_MAX, 7);
     fake_call(cluster, CLIENT_PUT, "k", "v");
     assert_int_equal(client_records(cluster->client, CLIENT_PUT, "people", &item, 1, 0, &put,
                                     cluster->now, &call),
@@ -130,15 +130,15 @@ static void test_beside_a_large_value(void **state)
                                         &beside[i], cluster->now, &call),
                          0);
     }
-    for (int steps = 0; steps < 1000 && !put.come; steps++) {
+    for (int steps = 0; steps < 1000 && !put.completed; steps++) {
         bool all = true;
         for (size_t i = 0; i < KHO_COUNT_OF(lengths) - 1; i++)
-            all &= beside[i].come;
+            all &= beside[i].completed;
         if (all)
             break;
         fake_step(cluster);
     }
-    assert_false(put.come);
+    assert_false(put.completed);
     fake_run(cluster, 5000, &put);
     assert_int_equal(put.first.status, 0);
     free(big);

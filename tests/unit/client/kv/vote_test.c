@@ -1,4 +1,5 @@
-/* client_vote_test.c: replicas that don't agree, or can't say: which answers count. */
+/* vote_test.c: tests which responses count as votes if replicas disagree, are damaged or are
+ * suspect. */
 #include "tests/lib/client/fake_cluster.h"
 
 /* A version that only one node has is written back to a majority before a read returns it,
@@ -12,16 +13,17 @@ static void test_read_writes_back(void **state)
         for (int i = 0; i < round; i++)
             fake_call(cluster, CLIENT_GET, "other", NULL);
         for (int i = 0; i < FAKE_NODES; i++)
-            fake_place(cluster, i, "k", "old", 1000);
-        fake_place(cluster, round % 3, "k", "new", 2000);
+            fake_put_on_node(cluster, i, "k", "old", 1000);
+        fake_put_on_node(cluster, round % 3, "k", "new", 2000);
         struct fake_done get = fake_call(cluster, round < 3 ? CLIENT_GET : CLIENT_STAT, "k", NULL);
         assert_int_equal(get.first.status, 0);
-        /* A majority without the new version may answer first: then the old one is right. */
+        /* If a majority without the new version responds first, the old version is a correct
+         * result. */
         if (get.first.version.counter == 2000)
             assert_true(fake_holders(cluster, "k", "new") >= 2);
         else
             assert_int_equal(fake_holders(cluster, "k", "old"), 2);
-        /* With the holder in every majority, it must be seen. */
+        /* Once every majority includes the node with the new version, the read must return it. */
         fake_node_down(cluster, (round + 1) % 3);
         get = fake_call(cluster, round < 3 ? CLIENT_GET : CLIENT_STAT, "k", NULL);
         assert_int_equal(get.first.version.counter, 2000);
@@ -30,14 +32,14 @@ static void test_read_writes_back(void **state)
     }
 }
 
-/* A tombstone that only one node has is written back, too: a delete that was seen stays. */
+/* A tombstone that only one node has is written back too, so an observed delete stays in effect. */
 static void test_tombstone_is_written_back(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
     for (int i = 0; i < FAKE_NODES; i++)
-        fake_place(cluster, i, "k", "old", 1000);
-    fake_place(cluster, 0, "k", NULL, 2000);
+        fake_put_on_node(cluster, i, "k", "old", 1000);
+    fake_put_on_node(cluster, 0, "k", NULL, 2000);
     fake_node_down(cluster, 2);
     struct fake_done get = fake_call(cluster, CLIENT_GET, "k", NULL);
     assert_int_equal(get.first.status, KHO_ENOTFOUND);
@@ -46,28 +48,28 @@ static void test_tombstone_is_written_back(void **state)
     fake_destroy(cluster);
 }
 
-/* A rotten replica and one whose bytes don't match their hash are passed over; where nobody can
- * give the value it is damaged, never not found. */
+/* A read skips replicas that report corruption or return a wrong hash. If no replica has the value,
+ * the result is "damaged", never "not found". */
 static void test_damage(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
     fake_call(cluster, CLIENT_PUT, "k", "v");
-    cluster->nodes[0].rotten = true;
+    cluster->nodes[0].values_lost = true;
     cluster->nodes[1].corrupt = true;
     for (int i = 0; i < 6; i++) {
         struct fake_done get = fake_call(cluster, CLIENT_GET, "k", NULL);
         assert_int_equal(get.first.status, 0);
         assert_memory_equal(get.first_value, "v", 1);
     }
-    cluster->nodes[2].rotten = true;
+    cluster->nodes[2].values_lost = true;
     struct fake_done get = fake_call(cluster, CLIENT_GET, "k", NULL);
     assert_int_equal(get.first.status, KHO_EDAMAGED);
     fake_destroy(cluster);
 }
 
-/* A replica that can't say is no vote: with another one down a read waits and fails, and a third
- * answer is enough. */
+/* A response of "unknown" is not a vote. The other two replicas suffice, but calls fail if one of
+ * them is down. */
 static void test_unknown_is_no_vote(void **state)
 {
     (void)state;
@@ -88,7 +90,8 @@ static void test_unknown_is_no_vote(void **state)
     fake_destroy(cluster);
 }
 
-/* R3: one suspect with one sound node is no majority; all three replies are, suspects or not. */
+/* One suspect and one healthy replica are not a quorum, but all three replicas are, even if they
+ * are suspect (R3). */
 static void test_suspects(void **state)
 {
     (void)state;

@@ -1,13 +1,13 @@
-/* bundle_test.c: writes that are compressed together, once for all replicas, against three nodes in
- * memory. */
-#define FAKE_RECORDS 2560 /* three of the longest strides */
+/* write_block_test.c: tests writes that are compressed together, once for all replicas, against
+ * three in-memory nodes. */
+#define FAKE_RECORDS 2560 /* three compression batches of the maximum size */
 #include "tests/lib/client/fake_cluster.h"
 
 #include "client/kv/write_block.h"
 
 enum { COUNT = 120, VALUE = 300 };
 
-/* So many puts of one call; values that compress, or noise. */
+/* One call of COUNT puts, with compressible or incompressible values. */
 struct bulk {
     char keys[COUNT][8];
     uint8_t values[COUNT][VALUE];
@@ -38,24 +38,25 @@ static void bulk_put(struct fake_cluster *cluster, struct bulk *bulk)
                      0);
 }
 
-static uint32_t bulk_held(struct fake_cluster *cluster, const struct bulk *bulk, int node)
+static uint32_t bulk_stored(struct fake_cluster *cluster, const struct bulk *bulk, int node)
 {
-    uint32_t held = 0;
+    uint32_t stored = 0;
     for (int i = 0; i < COUNT; i++) {
         struct fake_record *r = fake_find(&cluster->nodes[node], 1, bulk->keys[i], 4);
-        held += r != NULL && r->value_len == VALUE && memcmp(r->value, bulk->values[i], VALUE) == 0;
+        stored +=
+            r != NULL && r->value_len == VALUE && memcmp(r->value, bulk->values[i], VALUE) == 0;
     }
-    return held;
+    return stored;
 }
 
 static void applied(const struct bulk *bulk)
 {
-    assert_true(bulk->done.come);
+    assert_true(bulk->done.completed);
     assert_int_equal(bulk->done.done.status, 0);
     assert_int_equal(bulk->done.first.outcome, KHO_APPLIED);
 }
 
-/* A batch goes out compressed, the same bytes to each node, in blocks of about one size. */
+/* A batch is compressed into blocks of similar size, and every node receives the same bytes. */
 static void test_same_bytes_to_all(void **state)
 {
     (void)state;
@@ -69,12 +70,12 @@ static void test_same_bytes_to_all(void **state)
     for (int n = 0; n < FAKE_NODES; n++) {
         assert_int_equal(cluster->nodes[n].blocks, 3); /* 120 records of 352 bytes */
         assert_memory_equal(cluster->nodes[n].packed.bytes, cluster->nodes[0].packed.bytes, 16);
-        assert_int_equal(bulk_held(cluster, &bulk, n), COUNT);
+        assert_int_equal(bulk_stored(cluster, &bulk, n), COUNT);
     }
     fake_destroy(cluster);
 }
 
-/* What doesn't compress, and what is too little for a block, goes record by record. */
+/* Records that are incompressible, or too few for a block, are sent individually. */
 static void test_not_worth_it(void **state)
 {
     (void)state;
@@ -89,12 +90,12 @@ static void test_not_worth_it(void **state)
     assert_int_equal(one.first.outcome, KHO_APPLIED);
     for (int n = 0; n < FAKE_NODES; n++) {
         assert_int_equal(cluster->nodes[n].blocks, 0);
-        assert_int_equal(bulk_held(cluster, &bulk, n), COUNT);
+        assert_int_equal(bulk_stored(cluster, &bulk, n), COUNT);
     }
     fake_destroy(cluster);
 }
 
-/* A value that goes alone doesn't take those behind it along. */
+/* A large value that is sent individually does not prevent blocks for the records after it. */
 static void test_behind_a_large_one(void **state)
 {
     (void)state;
@@ -109,13 +110,12 @@ static void test_behind_a_large_one(void **state)
     applied(&bulk);
     for (int n = 0; n < FAKE_NODES; n++) {
         assert_int_equal(cluster->nodes[n].blocks, 3);
-        assert_int_equal(bulk_held(cluster, &bulk, n), COUNT - 1);
+        assert_int_equal(bulk_stored(cluster, &bulk, n), COUNT - 1);
     }
     fake_destroy(cluster);
 }
 
-/* A node that is away gets the same blocks when it is back, and a connection that breaks in the
- * middle sends them again. */
+/* Blocks are sent again after a broken connection, and to a node that returns after being down. */
 static void test_again_after_a_break(void **state)
 {
     (void)state;
@@ -128,21 +128,21 @@ static void test_again_after_a_break(void **state)
         bulk_put(cluster, &bulk);
         for (int i = 0; i < steps; i++)
             fake_step(cluster);
-        fake_break(cluster, steps % 2);
+        fake_disconnect(cluster, steps % 2);
         fake_run(cluster, 1500, NULL);
         applied(&bulk);
         cluster->nodes[2].down = false;
         fake_run(cluster, 5000, NULL);
         for (int n = 0; n < FAKE_NODES; n++)
-            assert_int_equal(bulk_held(cluster, &bulk, n), COUNT);
+            assert_int_equal(bulk_stored(cluster, &bulk, n), COUNT);
         assert_true(cluster->nodes[2].blocks >= 3);
         fake_destroy(cluster);
     }
 }
 
-/* A record that is stamped anew leaves its bundle: the others go on, and it carries the new
- * version. */
-static void test_stamped_anew(void **state)
+/* A record that gets a new version leaves its write block and is sent with the new version. The
+ * other records continue. */
+static void test_new_version(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
@@ -158,13 +158,13 @@ static void test_stamped_anew(void **state)
     fake_run(cluster, 5000, NULL);
     applied(&bulk);
     for (int n = 0; n < FAKE_NODES; n++) {
-        assert_int_equal(bulk_held(cluster, &bulk, n), COUNT);
+        assert_int_equal(bulk_stored(cluster, &bulk, n), COUNT);
         assert_true(cluster->nodes[n].blocks >= 6);
     }
     fake_destroy(cluster);
 }
 
-/* Calls under way that are thrown away at any moment leave nothing behind. */
+/* Destroying the client at any step of a call leaks nothing. */
 static void test_destroyed_in_the_middle(void **state)
 {
     (void)state;
@@ -175,11 +175,11 @@ static void test_destroyed_in_the_middle(void **state)
         bulk_put(cluster, &bulk);
         for (int i = 0; i < steps; i++)
             fake_step(cluster);
-        fake_destroy(cluster); /* sees that all memory is back */
+        fake_destroy(cluster); /* asserts that all memory was freed */
     }
 }
 
-/* Each allocation fails once, alone or with all after it: the call ends, and nothing leaks. */
+/* Whichever allocation fails, alone or with all later ones, the call ends and nothing leaks. */
 static void test_failing_allocations(void **state)
 {
     (void)state;
@@ -197,15 +197,15 @@ static void test_failing_allocations(void **state)
                                        3000, &bulk.done, cluster->now, &call);
             assert_true(taken == 0 || taken == -ENOMEM);
             fake_run(cluster, 4000, taken == 0 ? &bulk.done : NULL);
-            assert_int_equal(bulk.done.come, taken == 0);
+            assert_int_equal(bulk.done.completed, taken == 0);
             over = cluster->allocations < cluster->fail_at;
             fake_destroy(cluster);
         }
     }
 }
 
-/* More waits at once than one frame of blocks takes, among it what goes alone: large values, and
- * such as came compressed. Every record is there in the end, as it was put. */
+/* Every record is stored intact if more records wait than fit in one frame of blocks. Some of the
+ * values are large, and some are incompressible. */
 static void test_more_than_a_frame(void **state)
 {
     enum { MUCH = 900, LARGE = 3000 };
@@ -222,7 +222,7 @@ static void test_more_than_a_frame(void **state)
         for (size_t k = 0; k < len; k++)
             values[i][k] = (uint8_t)('a' + (size_t)i % 9 + k % 20);
         if (i % 14 == 0)
-            fake_noise(values[i], len, (uint64_t)i);
+            fake_random_bytes(values[i], len, (uint64_t)i);
         items[i] =
             (struct kho_item){.key = keys[i], .key_len = 5, .value = values[i], .value_len = len};
     }
@@ -230,26 +230,26 @@ static void test_more_than_a_frame(void **state)
                                     cluster->now, &call),
                      0);
     fake_run(cluster, 20000, NULL);
-    assert_true(done.come);
+    assert_true(done.completed);
     assert_int_equal(done.done.status, 0);
     for (int n = 0; n < FAKE_NODES; n++) {
-        uint32_t held = 0;
+        uint32_t stored = 0;
         for (int i = 0; i < MUCH; i++) {
             struct fake_record *r = fake_find(&cluster->nodes[n], 1, keys[i], 5);
-            held += r != NULL && r->value_len == items[i].value_len &&
-                    memcmp(r->value, values[i], r->value_len) == 0;
+            stored += r != NULL && r->value_len == items[i].value_len &&
+                      memcmp(r->value, values[i], r->value_len) == 0;
         }
-        assert_int_equal(held, MUCH);
+        assert_int_equal(stored, MUCH);
         assert_true(cluster->nodes[n].blocks > 10);
     }
     fake_destroy(cluster);
 }
 
-static void strides_expect(int calls, uint32_t stride)
+static void expect_batches(int calls, uint32_t batch_bytes)
 {
     enum { CALLS_MAX = 20 };
     static struct bulk bulks[CALLS_MAX];
-    uint32_t records = stride / (KHO_RECORD_HEAD + 4 + VALUE);
+    uint32_t records = batch_bytes / (KHO_RECORD_HEAD + 4 + VALUE);
     struct fake_cluster *cluster = fake_open();
     uint64_t most = 0;
     fake_call(cluster, CLIENT_PUT, "warm", "up");
@@ -268,24 +268,23 @@ static void strides_expect(int calls, uint32_t stride)
     for (int c = 0; c < calls; c++) {
         applied(&bulks[c]);
         for (int n = 0; n < FAKE_NODES; n++)
-            assert_int_equal(bulk_held(cluster, &bulks[c], n), COUNT);
+            assert_int_equal(bulk_stored(cluster, &bulks[c], n), COUNT);
     }
     fake_destroy(cluster);
 }
 
-/* Calls that came together leave stride by stride, one step after the other, and wait for no timer.
- * A stride is a third of what is in flight, within its bounds. */
-static void test_stride_by_stride(void **state)
+/* Calls submitted together are sent as one compression batch per step, without waiting for a timer.
+ * A batch is a third of the bytes in flight, within fixed bounds. */
+static void test_one_batch_per_step(void **state)
 {
     (void)state;
-    strides_expect(4, BUNDLE_STRIDE_MIN);
-    strides_expect(12, 12 * COUNT * (4 + VALUE) / 3);
-    strides_expect(20, BUNDLE_STRIDE_MAX);
+    expect_batches(4, BUNDLE_STRIDE_MIN);
+    expect_batches(12, 12 * COUNT * (4 + VALUE) / 3);
+    expect_batches(20, BUNDLE_STRIDE_MAX);
 }
 
-/* Records of two collections, one of which has two replicas of the map's three, wait at the same
- * nodes: what goes to other nodes isn't bundled with it, and each has what is its own and no more.
- */
+/* Records with different replica sets never share a block, so each node receives only its own
+ * records. One of the two collections has two replicas instead of three. */
 static void test_other_replicas(void **state)
 {
     (void)state;
@@ -307,27 +306,27 @@ static void test_other_replicas(void **state)
     fake_run(cluster, 5000, NULL);
     applied(&people);
     applied(&events);
-    uint32_t held = 0, blocks = 0;
+    uint32_t stored = 0, blocks = 0;
     for (int n = 0; n < FAKE_NODES; n++) {
-        assert_int_equal(bulk_held(cluster, &people, n), COUNT);
+        assert_int_equal(bulk_stored(cluster, &people, n), COUNT);
         for (int i = 0; i < COUNT; i++)
-            held += fake_find(&cluster->nodes[n], 2, events.keys[i], 4) != NULL;
+            stored += fake_find(&cluster->nodes[n], 2, events.keys[i], 4) != NULL;
         blocks += cluster->nodes[n].blocks;
     }
-    assert_int_equal(held, 2 * COUNT);
+    assert_int_equal(stored, 2 * COUNT);
     assert_true(blocks > 0);
-    /* Both of the two are needed: for a write, and for a read to know that it is on both. */
+    /* With two replicas, both a write and a read need both of them. */
     fake_node_down(cluster, 1);
     struct fake_done done;
     uint32_t refused = 0;
     for (int i = 0; i < 12; i++) {
         fake_submit(cluster, CLIENT_GET, "events", events.keys[i], NULL, NULL, 1000, &done);
         fake_run(cluster, 3000, &done);
-        assert_true(done.come);
+        assert_true(done.completed);
         bool read = done.first.status == 0;
         fake_submit(cluster, CLIENT_PUT, "events", events.keys[i], "new", NULL, 1000, &done);
         fake_run(cluster, 3000, &done);
-        assert_true(done.come);
+        assert_true(done.completed);
         assert_int_equal(done.first.outcome == KHO_APPLIED, read);
         refused += !read;
     }
@@ -339,10 +338,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_same_bytes_to_all),       cmocka_unit_test(test_not_worth_it),
-        cmocka_unit_test(test_again_after_a_break),     cmocka_unit_test(test_stamped_anew),
+        cmocka_unit_test(test_again_after_a_break),     cmocka_unit_test(test_new_version),
         cmocka_unit_test(test_destroyed_in_the_middle), cmocka_unit_test(test_failing_allocations),
         cmocka_unit_test(test_more_than_a_frame),       cmocka_unit_test(test_other_replicas),
-        cmocka_unit_test(test_stride_by_stride),        cmocka_unit_test(test_behind_a_large_one),
+        cmocka_unit_test(test_one_batch_per_step),      cmocka_unit_test(test_behind_a_large_one),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

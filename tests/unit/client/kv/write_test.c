@@ -1,18 +1,18 @@
-/* client_write_test.c: records written, described, deleted; what is applied with one replica short.
- */
+/* write_test.c: tests put, get, stat, delete and append, writes while one replica is down, and the
+ * client's memory bounds. */
 #include "tests/lib/client/fake_cluster.h"
 
-/* A record that was put is read back with its hash and version, is described by stat, and is gone
- * after del. */
+/* A record is read back with its hash and version, is described by stat, and is gone after a
+ * delete. */
 static void test_put_get_stat_del(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
     struct fake_done put = fake_call(cluster, CLIENT_PUT, "an", "Nguyen Van An");
-    fake_reached(&put);
+    fake_assert_succeeded(&put);
     assert_int_equal(put.first.status, 0);
     assert_int_equal(put.first.outcome, KHO_APPLIED);
-    /* Above the lowest node time, and not the client's own clock. */
+    /* The counter comes from the lowest node time, not from the client's clock. */
     assert_true(put.first.version.counter >= version_counter_at(1700000000000));
     struct fake_done get = fake_call(cluster, CLIENT_GET, "an", NULL);
     assert_int_equal(get.first.status, 0);
@@ -38,8 +38,8 @@ static void test_put_get_stat_del(void **state)
     fake_destroy(cluster);
 }
 
-/* An append draws its key and needs no stamp once the nodes' times were heard; the same key read
- * brings the value. */
+/* An append generates its key, and needs no version query once the client knows the nodes'
+ * times. */
 static void test_append(void **state)
 {
     (void)state;
@@ -54,7 +54,7 @@ static void test_append(void **state)
     fake_destroy(cluster);
 }
 
-/* Bad arguments are refused at submission, with the code that names them, and nothing happens. */
+/* Invalid arguments are refused at submission with a specific error code, and have no effect. */
 static void test_submission_errors(void **state)
 {
     (void)state;
@@ -104,8 +104,8 @@ static void test_submission_errors(void **state)
     fake_destroy(cluster);
 }
 
-/* One node down: writes are applied by the other two, wait for the third, and reach it when it
- * comes back; flush says so. */
+/* With one node down, the other two apply a write. The write reaches the third node when it
+ * returns, and a flush waits for that. */
 static void test_applied_at_two_of_three(void **state)
 {
     (void)state;
@@ -118,17 +118,17 @@ static void test_applied_at_two_of_three(void **state)
     assert_int_equal(fake_holders(cluster, "k", "v"), 2);
     client_flush(cluster->client, 0, &flush, cluster->now, &call);
     fake_run(cluster, 300, NULL);
-    assert_false(flush.come);
+    assert_false(flush.completed);
     cluster->nodes[2].down = false;
     fake_run(cluster, 5000, &flush);
-    fake_reached(&flush);
+    fake_assert_succeeded(&flush);
     assert_int_equal(fake_holders(cluster, "k", "v"), 3);
     fake_destroy(cluster);
 }
 
-/* A laggard that stays away until the deadline: the write stays applied, flush tells that it was
- * given up, once. */
-static void test_flush_tells_what_was_given_up(void **state)
+/* If a lagging replica stays down until the deadline, the write remains applied, and one flush
+ * reports that the replica missed it. */
+static void test_flush_reports_missed_write(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
@@ -139,17 +139,17 @@ static void test_flush_tells_what_was_given_up(void **state)
     assert_int_equal(put.first.status, 0);
     client_flush(cluster->client, 20000, &flush, cluster->now, &call);
     fake_run(cluster, 30000, &flush);
-    assert_true(flush.come);
+    assert_true(flush.completed);
     assert_int_equal(flush.done.status, KHO_EUNAVAILABLE);
     client_flush(cluster->client, 0, &again, cluster->now, &call);
     fake_run(cluster, 1000, &again);
-    fake_reached(&again);
+    fake_assert_succeeded(&again);
     fake_destroy(cluster);
 }
 
-/* Each of two flushes under way at once tells it: both callers have a write that isn't everywhere.
- */
-static void test_both_flushes_tell(void **state)
+/* Two concurrent flushes both report a missed write, because each caller has a write that some
+ * replica lacks. */
+static void test_both_flushes_report(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
@@ -163,14 +163,14 @@ static void test_both_flushes_tell(void **state)
     }
     fake_run(cluster, 30000, NULL);
     for (int i = 0; i < 2; i++) {
-        assert_true(flushes[i].come);
+        assert_true(flushes[i].completed);
         assert_int_equal(flushes[i].done.status, KHO_EUNAVAILABLE);
     }
     fake_destroy(cluster);
 }
 
-/* One call is held back for a laggard however large it is. */
-static void test_a_large_one_is_held(void **state)
+/* A single call is retained for a lagging replica even if it exceeds holdback_bytes_max. */
+static void test_large_call_is_retained(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
@@ -188,18 +188,18 @@ static void test_a_large_one_is_held(void **state)
     cluster->nodes[0].down = false;
     client_flush(cluster->client, 0, &flush, cluster->now, &call);
     fake_run(cluster, 9000, &flush);
-    fake_reached(&flush);
+    fake_assert_succeeded(&flush);
     assert_int_equal(fake_holders(cluster, "k", value), 3);
     fake_destroy(cluster);
 }
 
-/* Room is told when the call that was refused has it, not before. */
-static void test_room_for_the_refused(void **state)
+/* The capacity callback runs only when the refused call would fit. */
+static void test_capacity_for_refused_call(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
     struct kho_options options = fake_options(cluster);
-    struct fake_done small, room = {0};
+    struct fake_done small, capacity = {0};
     kho_call_id call;
     static const char large[900];
     struct kho_item item = {.key = "l", .key_len = 1, .value = large, .value_len = sizeof large};
@@ -215,19 +215,20 @@ static void test_room_for_the_refused(void **state)
     assert_int_equal(client_records(cluster->client, CLIENT_PUT, "people", &item, 1, 0, NULL,
                                     cluster->now, &call),
                      KHO_EBUSY);
-    client_on_room(cluster->client, &room);
+    client_on_room(cluster->client, &capacity);
     fake_run(cluster, 500, NULL);
-    assert_false(small.come);
-    assert_false(room.come);
+    assert_false(small.completed);
+    assert_false(capacity.completed);
     cluster->nodes[1].down = cluster->nodes[2].down = false;
-    fake_run(cluster, 5000, &room);
-    assert_true(small.come);
-    assert_true(room.come);
+    fake_run(cluster, 5000, &capacity);
+    assert_true(small.completed);
+    assert_true(capacity.completed);
     fake_destroy(cluster);
 }
 
-/* Held-back values are bounded: beyond it the oldest are dropped and counted. */
-static void test_held_values_are_bounded(void **state)
+/* Retained values are bounded. Beyond the bound the oldest are dropped, and a flush reports
+ * that. */
+static void test_retained_values_are_bounded(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
@@ -256,9 +257,9 @@ static void test_held_values_are_bounded(void **state)
     fake_destroy(cluster);
 }
 
-/* A batch of many records of many sizes is applied and read back; the bound of bytes in flight
- * refuses what is too much, and room is told once it is there. */
-static void test_batches_and_room(void **state)
+/* A batch of records of many sizes is written and read back. A call over the in-flight limit is
+ * refused, and the capacity callback runs once it would fit. */
+static void test_batches_and_capacity(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
@@ -267,7 +268,7 @@ static void test_batches_and_room(void **state)
     assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
     static struct kho_item items[300];
     static char keys[300][8], values[300][400];
-    struct fake_done put = {0}, get = {0}, room = {0};
+    struct fake_done put = {0}, get = {0}, capacity = {0};
     kho_call_id call;
     for (int i = 0; i < 300; i++) {
         snprintf(keys[i], sizeof keys[i], "k%d", i);
@@ -275,25 +276,25 @@ static void test_batches_and_room(void **state)
         items[i] = (struct kho_item){
             .key = keys[i], .key_len = strlen(keys[i]), .value = values[i], .value_len = (size_t)i};
     }
-    /* It is more than the bound, but nothing is in flight. */
+    /* The call exceeds the limit, but it is accepted because nothing else is in flight. */
     assert_int_equal(client_records(cluster->client, CLIENT_PUT, "people", items, 300, 0, &put,
                                     cluster->now, &call),
                      0);
     assert_int_equal(client_records(cluster->client, CLIENT_PUT, "people", items, 1, 0, &put,
                                     cluster->now, &call),
                      KHO_EBUSY);
-    client_on_room(cluster->client, &room);
+    client_on_room(cluster->client, &capacity);
     fake_run(cluster, 5000, &put);
-    fake_run(cluster, 5000, &room);
-    assert_true(room.come);
-    assert_int_equal(room.done.verb, CLIENT_ROOM);
+    fake_run(cluster, 5000, &capacity);
+    assert_true(capacity.completed);
+    assert_int_equal(capacity.done.verb, CLIENT_ROOM);
     assert_int_equal(put.done.records.count, 300);
     assert_int_equal(client_inflight_bytes(cluster->client), 0);
     assert_int_equal(client_records(cluster->client, CLIENT_GET, "people", items, 300, 0, &get,
                                     cluster->now, &call),
                      0);
     struct client_done done = {0};
-    for (int i = 0; i < 1000 && !get.come; i++) {
+    for (int i = 0; i < 1000 && !get.completed; i++) {
         struct client_op *op;
         for (int k = 0; k < FAKE_CONNS; k++) {
             if (cluster->conns[k].open)
@@ -303,9 +304,9 @@ static void test_batches_and_room(void **state)
         client_step_end(cluster->client, cluster->now);
         while ((op = client_next_op(cluster->client)) != NULL)
             fake_op(cluster, op);
-        get.come = client_next_done(cluster->client, &done);
+        get.completed = client_next_done(cluster->client, &done);
     }
-    assert_true(get.come);
+    assert_true(get.completed);
     for (int i = 0; i < 300; i++) {
         assert_int_equal(done.records.results[i].status, 0);
         assert_int_equal(done.records.results[i].value_len, i);
@@ -322,12 +323,12 @@ int main(void)
         cmocka_unit_test(test_append),
         cmocka_unit_test(test_submission_errors),
         cmocka_unit_test(test_applied_at_two_of_three),
-        cmocka_unit_test(test_flush_tells_what_was_given_up),
-        cmocka_unit_test(test_both_flushes_tell),
-        cmocka_unit_test(test_a_large_one_is_held),
-        cmocka_unit_test(test_room_for_the_refused),
-        cmocka_unit_test(test_held_values_are_bounded),
-        cmocka_unit_test(test_batches_and_room),
+        cmocka_unit_test(test_flush_reports_missed_write),
+        cmocka_unit_test(test_both_flushes_report),
+        cmocka_unit_test(test_large_call_is_retained),
+        cmocka_unit_test(test_capacity_for_refused_call),
+        cmocka_unit_test(test_retained_values_are_bounded),
+        cmocka_unit_test(test_batches_and_capacity),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,24 +1,24 @@
-/* client_etcd_test.c: maps that etcd decides: the rules by which what it holds is judged, the
- * exchange with it, whatever is lost on the way, the moves there and back, and the watch. */
+/* etcd_cas_test.c: tests etcd as the map authority: the rules for judging its stored map, map
+ * updates despite lost responses, the transfer of authority in both directions, and the watch. */
 #include "client/map/etcd_cas.h"
 #include "tests/lib/client/fake_cluster.h"
 
 #define ETCD_ID 4711u
 
-/* --- An etcd of one key ----------------------------------------------------------------------- */
+/* --- A fake etcd with one key ----------------------------------------------------------------- */
 
 struct fake_etcd {
     uint8_t *value;
     size_t len;
-    uint64_t revision, now, id; /* of the value, of the store, of the cluster */
-    uint64_t compacted;         /* a watch from below here ends */
-    bool away;
-    bool ends_watch;     /* the stream of the next look at it ends, though all is well */
-    uint32_t lose_swaps; /* so many are done, and their answers lost */
-    /* What another admin does just before the next swap. */
+    uint64_t revision, now, id; /* the value's revision, the store's revision, the cluster id */
+    uint64_t compacted;         /* a watch from an earlier revision fails */
+    bool unreachable;
+    bool ends_watch;     /* the watch stream ends at the next step, without an error */
+    uint32_t lose_swaps; /* number of swaps whose responses are lost */
+    /* If set, this acts as another admin just before the next swap. */
     void (*before_swap)(struct fake_cluster *cluster);
     struct provider_op *watch;
-    uint64_t told; /* the watch has all before it */
+    uint64_t watch_from; /* the first revision that the watch has not delivered */
     uint32_t gets, swaps, watches, too_old;
 };
 
@@ -62,25 +62,25 @@ static void etcd_swap(struct fake_cluster *cluster, struct provider_op *op)
     etcd_report(cluster, op, lost ? KHO_EETCDAWAY : 0, true, swapped, false);
 }
 
-static bool etcd_provide(struct fake_cluster *cluster)
+static bool etcd_run_ops(struct fake_cluster *cluster)
 {
     struct provider_op *op;
     bool moved = false;
-    if (etcd.watch != NULL && (etcd.away || etcd.ends_watch)) {
+    if (etcd.watch != NULL && (etcd.unreachable || etcd.ends_watch)) {
         op = etcd.watch;
         etcd.watch = NULL;
         etcd.ends_watch = false;
         etcd_report(cluster, op, 0, true, false, false);
         moved = true;
-    } else if (etcd.watch != NULL && etcd.revision >= etcd.told) {
-        etcd.told = etcd.now + 1;
+    } else if (etcd.watch != NULL && etcd.revision >= etcd.watch_from) {
+        etcd.watch_from = etcd.now + 1;
         etcd_report(cluster, etcd.watch, 0, false, false, true);
         moved = true;
     }
     while ((op = client_next_provider_op(cluster->client)) != NULL) {
         moved = true;
         assert_string_equal(op->key, "/kho/09090909090909090909090909090909/map");
-        if (etcd.away) {
+        if (etcd.unreachable) {
             etcd_report(cluster, op, KHO_EETCDAWAY, true, false, false);
         } else if (op->kind == PROVIDER_GET) {
             etcd.gets++;
@@ -93,14 +93,14 @@ static bool etcd_provide(struct fake_cluster *cluster)
         } else {
             etcd.watches++;
             etcd.watch = op;
-            etcd.told = op->revision;
+            etcd.watch_from = op->revision;
         }
     }
     return moved;
 }
 
-/* A client with an etcd, whose nodes hold a map of epoch 3; in etcd since epoch 2, and there, if
- * `kept`. */
+/* Opens a client with etcd, on nodes that hold a map of epoch 3. If `kept` is set, etcd has been
+ * the authority since epoch 2 and stores that map. */
 static struct fake_cluster *etcd_open(bool kept)
 {
     struct fake_cluster *cluster = fake_create();
@@ -115,7 +115,7 @@ static struct fake_cluster *etcd_open(bool kept)
     if (kept)
         etcd_put(cluster->nodes[0].map, cluster->nodes[0].map_len);
     options.etcd = "http://etcd:2379";
-    cluster->provide = etcd_provide;
+    cluster->run_etcd_ops = etcd_run_ops;
     assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
     fake_call(cluster, CLIENT_GET, "k", NULL);
     return cluster;
@@ -154,22 +154,23 @@ static int create(struct fake_cluster *cluster, const char *name)
     struct fake_done done;
     create_begin(cluster, name, 0, &done);
     fake_run(cluster, 60000, &done);
-    assert_true(done.come);
+    assert_true(done.completed);
     return done.done.status;
 }
 
-static int move(struct fake_cluster *cluster, const char *home, int force)
+static int set_authority(struct fake_cluster *cluster, const char *authority, int force)
 {
-    struct kho_cluster_move wanted = {.struct_size = sizeof wanted, .home = home, .force = force};
+    struct kho_cluster_move wanted = {
+        .struct_size = sizeof wanted, .home = authority, .force = force};
     struct fake_done done = {0};
     assert_int_equal(client_move(cluster->client, &wanted, 0, &done, cluster->now, NULL), 0);
     fake_run(cluster, 60000, &done);
-    assert_true(done.come);
+    assert_true(done.completed);
     return done.done.status;
 }
 
-/* The next map of the one in etcd, with one more collection, as another admin decides it. */
-static void another_decides(struct fake_cluster *cluster)
+/* Acts as another admin, who commits the next map to etcd with one more collection. */
+static void another_admin_commits(struct fake_cluster *cluster)
 {
     size_t len;
     struct map map = etcd_map();
@@ -179,9 +180,10 @@ static void another_decides(struct fake_cluster *cluster)
     free(next);
 }
 
-/* --- The rules -------------------------------------------------------------------------------- */
+/* --- Rules ------------------------------------------------------------------------------------ */
 
-/* What is found is judged by who decides in the map in force, and by what was found. */
+/* The verdict on etcd's stored map depends on that map and on the authority named by the current
+ * map. */
 static void test_rules(void **state)
 {
     (void)state;
@@ -192,13 +194,13 @@ static void test_rules(void **state)
         bool absent;
         enum keeper_verdict verdict;
     } cases[] = {
-        /* The home decides: a marker is put there, or is there. */
+        /* A node is the authority: etcd gets a placeholder map, or already has one. */
         {KEEPER_STAGE, false, {.epoch = 5}, {0}, true, KEEPER_SWAP_FORCE},
         {KEEPER_STAGE, false, {.epoch = 5}, {.epoch = 2}, false, KEEPER_DONE},
         {KEEPER_STAGE, false, {.epoch = 5}, {.epoch = 6, .etcd_since = 6}, false, KEEPER_INSTALL},
         {KEEPER_STAGE, false, {.epoch = 5}, {.epoch = 4, .etcd_since = 4}, false, KEEPER_REFUSE},
         {KEEPER_DECIDE, false, {.epoch = 5}, {.epoch = 5}, false, KEEPER_REFUSE},
-        /* The map that hands over takes the marker's place, and no later map does. */
+        /* Only the map that transfers the authority may replace the placeholder. */
         {KEEPER_SETTLE,
          false,
          {.epoch = 6, .etcd_since = 6},
@@ -217,7 +219,7 @@ static void test_rules(void **state)
         {KEEPER_STAGE, false, {.epoch = 9}, {.epoch = 7, .etcd_since = 6}, false, KEEPER_REFUSE},
         {KEEPER_STAGE, true, {.epoch = 9}, {.epoch = 7, .etcd_since = 6}, false, KEEPER_SWAP_FORCE},
         {KEEPER_STAGE, true, {.epoch = 6}, {.epoch = 7, .etcd_since = 6}, false, KEEPER_INSTALL},
-        /* Etcd decides. */
+        /* The authority is etcd. */
         {KEEPER_DECIDE,
          false,
          {.epoch = 7, .etcd_since = 6},
@@ -248,7 +250,7 @@ static void test_rules(void **state)
          {.epoch = 7, .etcd_since = 6},
          {.epoch = 6, .etcd_since = 6},
          false,
-         KEEPER_REFUSE}, /* restored from a copy */
+         KEEPER_REFUSE}, /* restored from a backup */
         {KEEPER_DECIDE,
          false,
          {.epoch = 7, .etcd_since = 6, .etcd_id = 9},
@@ -261,7 +263,7 @@ static void test_rules(void **state)
          {.cluster = {{1}}, .epoch = 7, .etcd_since = 6},
          false,
          KEEPER_REFUSE},
-        /* What it held is lost for good. */
+        /* The data in etcd is permanently lost, and the admin forces the update. */
         {KEEPER_DECIDE,
          true,
          {.epoch = 7, .etcd_since = 6, .etcd_id = 9},
@@ -296,7 +298,7 @@ static void test_rules(void **state)
 
 /* --- Changes ---------------------------------------------------------------------------------- */
 
-/* A change is decided by one swap, and then all nodes have it. */
+/* One swap commits a change, and then all nodes receive the map. */
 static void test_change(void **state)
 {
     (void)state;
@@ -311,8 +313,8 @@ static void test_change(void **state)
     etcd_done(cluster);
 }
 
-/* Another admin is faster: his change is found and ours goes on top; and if he made the same one,
- * we are told that it exists. */
+/* If another admin commits first, our change is applied on top of theirs. If both create the same
+ * collection, our call reports that it exists. */
 static void test_race(void **state)
 {
     (void)state;
@@ -323,7 +325,7 @@ static void test_race(void **state)
     } cases[] = {{"new", 0, 5}, {"young", KHO_ECOLLECTIONEXISTS, 4}};
     for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
         struct fake_cluster *cluster = etcd_open(true);
-        etcd.before_swap = another_decides;
+        etcd.before_swap = another_admin_commits;
         assert_int_equal(create(cluster, cases[i].name), cases[i].status);
         struct map map = etcd_map();
         assert_int_equal(map.epoch, cases[i].epoch);
@@ -333,8 +335,8 @@ static void test_race(void **state)
     }
 }
 
-/* The answers of swaps are lost: each was done once, and is known as ours. */
-static void test_lost_answers(void **state)
+/* If the response to a swap is lost, the client recognises its own map and does not swap again. */
+static void test_lost_responses(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = etcd_open(true);
@@ -345,8 +347,7 @@ static void test_lost_answers(void **state)
     etcd_done(cluster);
 }
 
-/* Nodes that store another client's map just then are asked again: the change is decided, and done.
- */
+/* The client retries the push to nodes that are busy storing another client's map. */
 static void test_busy_nodes(void **state)
 {
     (void)state;
@@ -358,25 +359,25 @@ static void test_busy_nodes(void **state)
     etcd_done(cluster);
 }
 
-/* Etcd is away for long: a change ends at its deadline and says why, or waits and goes through; and
- * records are written and read meanwhile. */
-static void test_away(void **state)
+/* While etcd is unreachable, reads and writes work. A change fails at its deadline with the cause,
+ * or succeeds if etcd returns in time. */
+static void test_etcd_unreachable(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = etcd_open(true);
     struct fake_done waits;
-    etcd.away = true;
+    etcd.unreachable = true;
     create_begin(cluster, "never", 2000, &waits);
     fake_run(cluster, 10000, &waits);
     assert_int_equal(waits.done.status, KHO_EETCDAWAY);
     create_begin(cluster, "waits", 60000, &waits);
     fake_run(cluster, 20000, NULL);
-    assert_false(waits.come);
+    assert_false(waits.completed);
     assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "v").first.status, 0);
     assert_int_equal(fake_call(cluster, CLIENT_GET, "k", NULL).first.status, 0);
-    etcd.away = false;
+    etcd.unreachable = false;
     fake_run(cluster, 10000, &waits);
-    assert_true(waits.come);
+    assert_true(waits.completed);
     assert_int_equal(waits.done.status, 0);
     struct map map = etcd_map();
     assert_int_equal(map.epoch, 4);
@@ -384,8 +385,8 @@ static void test_away(void **state)
     etcd_done(cluster);
 }
 
-/* Etcd has lost what it held, was restored from a copy, holds what is no map, or is another one:
- * nothing is decided, until an admin says that it is for good. */
+/* No change is committed if etcd has lost the map, was restored from a backup, holds an invalid
+ * map, or is a different cluster. An admin can force it, except for the invalid map. */
 static void test_refused(void **state)
 {
     (void)state;
@@ -405,10 +406,10 @@ static void test_refused(void **state)
         }
         uint64_t now = etcd.now;
         assert_int_equal(create(cluster, "new"), KHO_EETCDMAP);
-        assert_int_equal(move(cluster, NULL, 0), KHO_EETCDMAP);
+        assert_int_equal(set_authority(cluster, NULL, 0), KHO_EETCDMAP);
         assert_int_equal(etcd.now, now);
-        if (i != 2) { /* that one wants a person to look at it */
-            assert_int_equal(move(cluster, NULL, 1), 0);
+        if (i != 2) { /* an invalid map needs manual inspection */
+            assert_int_equal(set_authority(cluster, NULL, 1), 0);
             assert_int_equal(etcd_map().etcd_id, etcd.id);
             assert_int_equal(create(cluster, "new"), 0);
             assert_int_equal(etcd_map().epoch, 5);
@@ -418,85 +419,89 @@ static void test_refused(void **state)
     }
 }
 
-/* --- Moves ------------------------------------------------------------------------------------ */
+/* --- Transfer of authority -------------------------------------------------------------------- */
 
-/* There, a change, back to another node than before, a change at that home, and there again. */
-static void test_move(void **state)
+/* The authority moves to etcd, then to a different node, and to etcd again. Changes work at each
+ * stage. */
+static void test_set_authority(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = etcd_open(false);
     assert_int_equal(create(cluster, "one"), 0);
     assert_int_equal(etcd.gets, 0);
-    assert_int_equal(move(cluster, NULL, 0), 0);
+    assert_int_equal(set_authority(cluster, NULL, 0), 0);
     assert_true(map_in_etcd(client_map(cluster->client)));
     assert_int_equal(etcd_map().epoch, 5);
     assert_int_equal(etcd_map().etcd_since, 5);
-    assert_int_equal(move(cluster, NULL, 0), 0); /* again */
+    assert_int_equal(set_authority(cluster, NULL, 0), 0); /* repeating it is harmless */
     assert_int_equal(create(cluster, "two"), 0);
-    assert_int_equal(move(cluster, "nobody", 0), -ENOENT);
-    assert_int_equal(move(cluster, "b", 0), 0);
+    assert_int_equal(set_authority(cluster, "nobody", 0), -ENOENT);
+    assert_int_equal(set_authority(cluster, "b", 0), 0);
     assert_int_equal(etcd_map().epoch, 7);
     assert_int_equal(create(cluster, "three"), 0);
     assert_int_equal(etcd_map().epoch, 7);
     assert_int_equal(client_map(cluster->client)->home, 1);
-    assert_int_equal(move(cluster, "c", 0), KHO_ENOTHOME);
-    assert_int_equal(move(cluster, NULL, 0), 0);
+    assert_int_equal(set_authority(cluster, "c", 0), KHO_ENOTHOME);
+    assert_int_equal(set_authority(cluster, NULL, 0), 0);
     assert_int_equal(etcd_map().epoch, 9);
     assert_int_equal(etcd_map().collection_count, 5);
     etcd_done(cluster);
 }
 
-/* The mover dies between the home's decision and etcd's: the next change of anybody goes on. */
-static void test_move_interrupted(void **state)
+/* If a transfer stops after the authority node has committed it but before etcd has the map, the
+ * next change completes it. */
+static void test_set_authority_interrupted(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = etcd_open(false);
-    struct fake_done moving = {0};
+    struct fake_done transfer = {0};
     struct kho_cluster_move wanted = {.struct_size = sizeof wanted};
     kho_call_id call;
-    assert_int_equal(client_move(cluster->client, &wanted, 60000, &moving, cluster->now, &call), 0);
-    while (etcd.swaps == 0) /* the marker */
+    assert_int_equal(client_move(cluster->client, &wanted, 60000, &transfer, cluster->now, &call),
+                     0);
+    while (etcd.swaps == 0) /* wait for the placeholder */
         fake_step(cluster);
-    etcd.away = true;
-    fake_run(cluster, 2000, &moving);
-    assert_false(moving.come);
+    etcd.unreachable = true;
+    fake_run(cluster, 2000, &transfer);
+    assert_false(transfer.completed);
     client_cancel(cluster->client, call, cluster->now);
-    fake_run(cluster, 1000, &moving);
-    assert_int_equal(moving.done.status, KHO_ECANCELED);
+    fake_run(cluster, 1000, &transfer);
+    assert_int_equal(transfer.done.status, KHO_ECANCELED);
     assert_true(map_in_etcd(client_map(cluster->client)));
-    struct map marker = etcd_map();
-    assert_false(map_in_etcd(&marker));
-    etcd.away = false;
+    struct map placeholder = etcd_map();
+    assert_false(map_in_etcd(&placeholder));
+    etcd.unreachable = false;
     assert_int_equal(create(cluster, "new"), 0);
     assert_int_equal(etcd_map().epoch, 5);
     assert_int_equal(etcd_map().etcd_since, 4);
     etcd_done(cluster);
 }
 
-/* --- The watch -------------------------------------------------------------------------------- */
+/* --- Watch ------------------------------------------------------------------------------------ */
 
-/* What another admin decided, who died right then, comes to the nodes and into force; also after
- * etcd was away and what the watch would go on from is compacted; and nothing stops meanwhile. */
+/* The watch brings the nodes a map that another admin committed but never pushed, while writes
+ * continue. This also works after an etcd outage during which the watch's revision was
+ * compacted. */
 static void test_watch(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = etcd_open(true);
     fake_run(cluster, 3000, NULL);
     assert_int_equal(etcd.watches, 1);
-    another_decides(cluster);
+    another_admin_commits(cluster);
     assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "v").first.status, 0);
     fake_run(cluster, 1000, NULL);
     for (int i = 0; i < FAKE_NODES; i++)
         assert_int_equal(node_epoch(cluster, i), 4);
     assert_int_equal(client_map(cluster->client)->epoch, 4);
-    etcd.away = true;
+    etcd.unreachable = true;
     fake_run(cluster, 1000, NULL);
     assert_null(etcd.watch);
-    another_decides(cluster);
-    another_decides(cluster);
+    another_admin_commits(cluster);
+    another_admin_commits(cluster);
     etcd.compacted = etcd.now;
     cluster->nodes[2].down = true;
-    etcd.away = false;
+    etcd.unreachable = false;
     fake_run(cluster, 12000, NULL);
     assert_int_equal(etcd.watches, 2);
     assert_int_equal(client_map(cluster->client)->epoch, 6);
@@ -504,8 +509,8 @@ static void test_watch(void **state)
     etcd_done(cluster);
 }
 
-/* The stream of the watch ends with etcd in reach, and what it would go on from is compacted before
- * it does: what was decided meanwhile is read, and the watch goes on from there. */
+/* If the watch stream ends and its revision is compacted before it resumes, the client reads the
+ * current map and watches from there. */
 static void test_watch_compacted(void **state)
 {
     (void)state;
@@ -516,15 +521,15 @@ static void test_watch_compacted(void **state)
     etcd.ends_watch = true;
     while (etcd.watch != NULL)
         fake_step(cluster);
-    another_decides(cluster);
-    another_decides(cluster);
+    another_admin_commits(cluster);
+    another_admin_commits(cluster);
     etcd.compacted = etcd.now;
     fake_run(cluster, 5000, NULL);
     assert_int_equal(etcd.too_old, 1);
     assert_int_equal(etcd.gets, gets + 1);
     assert_int_equal(etcd.watches, 2);
     assert_int_equal(client_map(cluster->client)->epoch, 5);
-    another_decides(cluster);
+    another_admin_commits(cluster);
     fake_run(cluster, 3000, NULL);
     assert_int_equal(etcd.watches, 2);
     for (int i = 0; i < FAKE_NODES; i++)
@@ -534,8 +539,8 @@ static void test_watch_compacted(void **state)
 
 /* --- Memory ----------------------------------------------------------------------------------- */
 
-/* Whichever allocation fails, a move and a change end with an error or are done, and nothing is
- * left on the heap; what is decided stays one line of maps. */
+/* Whichever allocation fails, a transfer of authority and a change each complete or fail, and
+ * nothing leaks. */
 static void test_memory(void **state)
 {
     (void)state;
@@ -549,12 +554,12 @@ static void test_memory(void **state)
         int rc = client_move(cluster->client, &wanted, 5000, &moved, cluster->now, NULL);
         if (rc == 0)
             fake_run(cluster, 10000, &moved);
-        assert_true(rc == -ENOMEM || moved.come);
+        assert_true(rc == -ENOMEM || moved.completed);
         rc = client_collection_create(cluster->client, "new", -1, 0, 5000, &made, cluster->now,
                                       NULL);
         if (rc == 0)
             fake_run(cluster, 10000, &made);
-        assert_true(rc == -ENOMEM || made.come);
+        assert_true(rc == -ENOMEM || made.completed);
         failed = cluster->allocations >= cluster->fail_at;
         if (!failed)
             assert_true(moved.done.status == 0 && made.done.status == 0);
@@ -568,15 +573,15 @@ int main(void)
         cmocka_unit_test(test_rules),
         cmocka_unit_test(test_change),
         cmocka_unit_test(test_race),
-        cmocka_unit_test(test_lost_answers),
+        cmocka_unit_test(test_lost_responses),
         cmocka_unit_test(test_busy_nodes),
-        cmocka_unit_test(test_away),
+        cmocka_unit_test(test_etcd_unreachable),
         cmocka_unit_test(test_refused),
-        cmocka_unit_test(test_move),
-        cmocka_unit_test(test_move_interrupted),
+        cmocka_unit_test(test_set_authority),
+        cmocka_unit_test(test_set_authority_interrupted),
         cmocka_unit_test(test_watch),
         cmocka_unit_test(test_watch_compacted),
         cmocka_unit_test(test_memory),
     };
-    return cmocka_run_group_tests_name("client_etcd", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("etcd_cas", tests, NULL, NULL);
 }

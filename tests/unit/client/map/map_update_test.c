@@ -1,5 +1,5 @@
-/* client_change_test.c: what an admin is told of a change when the next map, another admin's, is on
- * the nodes before his own has reached them; and who decides when the home has moved. */
+/* map_update_test.c: tests the result of a map update if another admin's newer map reaches the
+ * nodes first. It also tests readmission, and an address change of the map authority. */
 #include "tests/lib/client/fake_cluster.h"
 
 static uint64_t node_epoch(const struct fake_cluster *cluster, int node)
@@ -24,7 +24,7 @@ static void run_to_next(struct fake_cluster *cluster, int count)
     }
 }
 
-/* The home has just decided the map of epoch 2; the next one is on all nodes then. */
+/* Runs until the authority has committed epoch 2, and then gives all nodes a map of epoch 3. */
 static void overtake(struct fake_cluster *cluster)
 {
     run_to_next(cluster, 1);
@@ -39,8 +39,8 @@ static void create_begin(struct fake_cluster *cluster, struct fake_done *done)
         client_collection_create(cluster->client, "young", -1, 0, 0, done, cluster->now, NULL), 0);
 }
 
-/* Where one node decided both maps, the second stands on the first: the change is done, and isn't
- * made again when the other admin took it back. */
+/* If the same node committed both maps, the second builds on the first. The change therefore
+ * succeeds, and is not repeated even if the other admin reverted it. */
 static void test_overtaken(void **state)
 {
     (void)state;
@@ -51,16 +51,16 @@ static void test_overtaken(void **state)
         cluster->third_collection = taken_back == 0;
         overtake(cluster);
         fake_run(cluster, 60000, &done);
-        fake_reached(&done);
+        fake_assert_succeeded(&done);
         assert_int_equal(client_map(cluster->client)->epoch, 3);
         assert_int_equal(named(cluster, "young"), taken_back == 0);
         fake_destroy(cluster);
     }
 }
 
-/* Where another node decided the second one, perhaps for a home that was taken for lost, or where
- * nodes hold two maps of an epoch, the second may be without the change: then it is made again,
- * else found. */
+/* The second map may lack the change if another node committed it (for example, because the
+ * authority was presumed lost), or if the map has diverged. The client repeats the change only if
+ * it is missing. */
 static void test_passed_over(void **state)
 {
     (void)state;
@@ -72,21 +72,21 @@ static void test_passed_over(void **state)
         struct fake_cluster *cluster = fake_open();
         struct fake_done done = {0};
         create_begin(cluster, &done);
-        cluster->home = cases[i].forked ? 0 : 1;
+        cluster->authority = cases[i].forked ? 0 : 1;
         cluster->third_collection = cases[i].there;
         overtake(cluster);
         if (cases[i].forked)
             fake_node_map(cluster, 2, 2);
         fake_run(cluster, 60000, &done);
-        fake_reached(&done);
+        fake_assert_succeeded(&done);
         assert_int_equal(client_map(cluster->client)->epoch, cases[i].epoch);
         assert_true(named(cluster, "young"));
         fake_destroy(cluster);
     }
 }
 
-/* A node is let in again, and the map is to reach it once more. Another admin's reaches a node just
- * before, or nodes store his at that moment: it is in all the same. */
+/* A readmission succeeds even if its final map push finds that a node has another admin's newer
+ * map, or is busy storing one. */
 static void test_readmitted(void **state)
 {
     (void)state;
@@ -96,23 +96,23 @@ static void test_readmitted(void **state)
         fake_call(cluster, CLIENT_GET, "k", NULL);
         memset(cluster->nodes[1].incarnation.bytes, 99, 16);
         cluster->nodes[1].durable = 0;
-        fake_break(cluster, 1);
+        fake_disconnect(cluster, 1);
         assert_int_equal(client_readmit(cluster->client, "b", 0, &done, cluster->now, NULL), 0);
         run_to_next(cluster, FAKE_NODES);
-        assert_false(done.come);
+        assert_false(done.completed);
         if (busy != 0)
             cluster->busy_pushes = FAKE_NODES;
         else
             fake_node_map(cluster, 2, 3);
         fake_run(cluster, 60000, &done);
-        fake_reached(&done);
+        fake_assert_succeeded(&done);
         assert_int_equal(cluster->busy_pushes, 0);
         fake_destroy(cluster);
     }
 }
 
-/* The map that an old folder has brought along names it: others are asked before that is believed.
- */
+/* If an outdated map lists the node that is to be readmitted, the client checks with the other
+ * nodes before it trusts that map. */
 static void test_old_map(void **state)
 {
     (void)state;
@@ -121,33 +121,34 @@ static void test_old_map(void **state)
     fake_call(cluster, CLIENT_GET, "k", NULL);
     for (int i = 0; i < FAKE_NODES; i += 2) {
         fake_node_map(cluster, i, 2);
-        fake_break(cluster, i);
+        fake_disconnect(cluster, i);
     }
     assert_int_equal(client_readmit(cluster->client, "b", 0, &done, cluster->now, NULL), 0);
     fake_run(cluster, 60000, &done);
-    assert_true(done.come);
+    assert_true(done.completed);
     assert_int_equal(done.done.status, -EALREADY);
     assert_int_equal(client_map(cluster->client)->epoch, 2);
     fake_destroy(cluster);
 }
 
-/* An old folder isn't let in as a new one: records that it has may be deleted and forgotten. */
-static void test_old_folder(void **state)
+/* A data directory with old data is not readmitted as a new one, because its records may have been
+ * deleted and their tombstones purged. */
+static void test_old_directory(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
     struct fake_done done = {0};
     fake_call(cluster, CLIENT_GET, "k", NULL);
     memset(cluster->nodes[1].incarnation.bytes, 99, 16);
-    fake_break(cluster, 1);
+    fake_disconnect(cluster, 1);
     assert_int_equal(client_readmit(cluster->client, "b", 0, &done, cluster->now, NULL), 0);
     fake_run(cluster, 60000, &done);
-    assert_true(done.come);
+    assert_true(done.completed);
     assert_int_equal(done.done.status, KHO_EINCARNATION);
     fake_destroy(cluster);
 }
 
-/* So it is where the map is brought to the nodes by itself. */
+/* A map push without a change also retries busy nodes. */
 static void test_pushed_to_busy_nodes(void **state)
 {
     (void)state;
@@ -157,29 +158,29 @@ static void test_pushed_to_busy_nodes(void **state)
     cluster->busy_pushes = FAKE_NODES + 1;
     assert_int_equal(client_map_push(cluster->client, 0, &done, cluster->now, NULL), 0);
     fake_run(cluster, 60000, &done);
-    fake_reached(&done);
+    fake_assert_succeeded(&done);
     assert_int_equal(cluster->busy_pushes, 0);
     fake_destroy(cluster);
 }
 
-/* The home has its folder, at another address: it is told so there, and decides it. */
-static void test_home_moves(void **state)
+/* The map authority commits its own address change, which the client sends to the new address. */
+static void test_authority_changes_address(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
     struct fake_done done = {0};
     struct kho_node_change change = {
         .struct_size = sizeof change, .verb = KHO_NODE_MOVE, .name = "a", .address = "node-a:7100"};
-    struct map_node home;
+    struct map_node authority;
     fake_call(cluster, CLIENT_GET, "k", NULL);
     cluster->nodes[0].port = 7100;
-    fake_break(cluster, 0);
+    fake_disconnect(cluster, 0);
     fake_run(cluster, 5000, NULL);
     assert_int_equal(client_member(cluster->client, &change, 0, &done, cluster->now, NULL), 0);
     fake_run(cluster, 60000, &done);
-    fake_reached(&done);
-    map_node(client_map(cluster->client), 0, &home);
-    assert_int_equal(home.port, 7100);
+    fake_assert_succeeded(&done);
+    map_node(client_map(cluster->client), 0, &authority);
+    assert_int_equal(authority.port, 7100);
     assert_int_equal(client_map(cluster->client)->home, 0);
     fake_call(cluster, CLIENT_PUT, "k", "v");
     fake_run(cluster, 1000, NULL);
@@ -190,10 +191,13 @@ static void test_home_moves(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_overtaken),  cmocka_unit_test(test_passed_over),
-        cmocka_unit_test(test_readmitted), cmocka_unit_test(test_old_folder),
-        cmocka_unit_test(test_old_map),    cmocka_unit_test(test_pushed_to_busy_nodes),
-        cmocka_unit_test(test_home_moves),
+        cmocka_unit_test(test_overtaken),
+        cmocka_unit_test(test_passed_over),
+        cmocka_unit_test(test_readmitted),
+        cmocka_unit_test(test_old_directory),
+        cmocka_unit_test(test_old_map),
+        cmocka_unit_test(test_pushed_to_busy_nodes),
+        cmocka_unit_test(test_authority_changes_address),
     };
-    return cmocka_run_group_tests_name("client_change", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("map_update", tests, NULL, NULL);
 }

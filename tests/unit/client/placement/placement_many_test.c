@@ -1,15 +1,18 @@
-/* placement_many_test.c: does the table stay balanced, spread over zones and nearly at rest, in
- * clusters of 3 to 10,000 nodes that grow, shrink, lose a zone and change their weights?
+/* placement_many_test.c: tests that the placement table stays balanced, spread over zones and
+ * stable. The clusters have 3 to 10,000 nodes, and they grow, shrink, lose a zone and change their
+ * weights.
  *
- * Bounds: fullest over share at most 1.03 with 100 or more cells a node; moved cells at most 1.05
- * times what the shares require; never two of a zone in a row while there are `width` zones.
+ * The test checks these bounds:
+ * - A node with a target of 100 or more replicas holds at most 1.03 times its target.
+ * - A change moves at most 1.05 times the replicas that the new targets require.
+ * - A partition never has two replicas in one zone if there are at least `width` zones.
  *
- * With few nodes or zones a single change may need more than the shares say, since the rows leave
- * no choice: a node that was in each of them and grows can only take what another has, who then has
- * to be given something. So up to 47 nodes the bound of 1.05 holds for all changes together. Each
- * of them, up to 127 nodes, has to be the least that gives these shares under the rules of rows
- * (placement_least.h), to the cell: some need 1.6 times what the shares say. From 48 nodes on that
- * is rare, and none of these lives has such a change. */
+ * With few nodes or zones, one change may have to move more than the targets suggest, up to 1.6
+ * times as much. For example, a growing node can take only certain replicas, and the nodes that
+ * lose them must then receive others. Up to 47 nodes, the bound of 1.05 therefore applies to the
+ * sum of all changes. From 48 nodes on such changes are rare, and none occurs in these scenarios.
+ * Up to 127 nodes, each change must also move exactly the minimum that min_moves_oracle.h
+ * proves. */
 #include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -23,9 +26,9 @@
 #include "client/placement/targets.h"
 #include "tests/lib/client/min_moves_oracle.h"
 
-enum { WIDTH = 3, CELLS_A_NODE = 100, FEW = 48, PROVEN = 128 };
+enum { WIDTH = 3, REPLICAS_PER_NODE = 100, FEW = 48, PROVEN = 128 };
 
-struct scene {
+struct fixture {
     struct map_node *nodes;
     uint32_t count, capacity;
     uint32_t partitions;
@@ -33,13 +36,13 @@ struct scene {
     struct kho_random random;
 };
 
-static uint64_t g_tables, g_cells, g_moved[2], g_required[2];
+static uint64_t g_tables, g_entries, g_moved[2], g_required[2];
 static uint32_t g_fullest;
 
-static void scene_init(struct scene *s, uint32_t capacity, uint64_t seed)
+static void fixture_init(struct fixture *s, uint32_t capacity, uint64_t seed)
 {
-    *s = (struct scene){.capacity = capacity, .partitions = 1};
-    while ((uint64_t)s->partitions * WIDTH < (uint64_t)capacity * CELLS_A_NODE)
+    *s = (struct fixture){.capacity = capacity, .partitions = 1};
+    while ((uint64_t)s->partitions * WIDTH < (uint64_t)capacity * REPLICAS_PER_NODE)
         s->partitions *= 2;
     s->nodes = calloc(capacity, sizeof *s->nodes);
     s->table = calloc((size_t)s->partitions * WIDTH, sizeof *s->table);
@@ -48,14 +51,15 @@ static void scene_init(struct scene *s, uint32_t capacity, uint64_t seed)
     kho_random_init(&s->random, seed);
 }
 
-static void scene_fini(struct scene *s)
+static void fixture_fini(struct fixture *s)
 {
     free(s->nodes);
     free(s->table);
 }
 
-/* A node in one of `zones` zones (0: its own), of weight 50 to 150 or all equal. */
-static void scene_add(struct scene *s, uint32_t zones, bool varied)
+/* Adds a node to one of `zones` zones, or to its own zone if `zones` is 0. Its weight is 50 to 150
+ * if `varied` is set, else 100. */
+static void fixture_add(struct fixture *s, uint32_t zones, bool varied)
 {
     struct map_node *node = &s->nodes[s->count];
     assert_true(s->count < s->capacity);
@@ -68,74 +72,74 @@ static void scene_add(struct scene *s, uint32_t zones, bool varied)
     s->count++;
 }
 
-static void assert_rows(const struct scene *s, const struct shares *shares)
+static void assert_rows(const struct fixture *s, const struct shares *targets)
 {
     for (uint32_t p = 0; p < s->partitions; p++) {
         const uint16_t *row = s->table + (size_t)p * WIDTH;
         for (uint32_t k = 0; k < WIDTH; k++) {
             uint32_t same = 0;
             assert_true(row[k] < s->count);
-            assert_int_not_equal(shares->zone[row[k]], UINT32_MAX);
+            assert_int_not_equal(targets->zone[row[k]], UINT32_MAX);
             for (uint32_t j = 0; j < WIDTH; j++) {
                 assert_true(j == k || row[j] != row[k]);
-                same += shares->zone[row[j]] == shares->zone[row[k]];
+                same += targets->zone[row[j]] == targets->zone[row[k]];
             }
-            assert_true(same <= shares->per_row);
+            assert_true(same <= targets->per_row);
         }
     }
-    assert_true(shares->per_row == 1 || shares->zone_count < WIDTH);
+    assert_true(targets->per_row == 1 || targets->zone_count < WIDTH);
 }
 
-/* Balances from the table in force (or anew) and checks all bounds. */
-static void balance(struct scene *s, bool anew)
+/* Computes a table from the current one, or from scratch, and checks all bounds. */
+static void balance(struct fixture *s, bool from_scratch)
 {
-    struct shares shares;
-    size_t cells = (size_t)s->partitions * WIDTH;
-    uint16_t *next = calloc(cells, sizeof *next);
+    struct shares targets;
+    size_t entries = (size_t)s->partitions * WIDTH;
+    uint16_t *next = calloc(entries, sizeof *next);
     uint32_t *before = calloc(s->count, sizeof *before), *after = calloc(s->count, sizeof *after);
     uint32_t *want = calloc(s->count, sizeof *want), *zones = calloc(s->count, sizeof *zones);
     assert_non_null(next);
-    assert_int_equal(
-        placement_balance(s->nodes, s->count, s->partitions, WIDTH, anew ? NULL : s->table, next),
-        0);
-    assert_int_equal(shares_init(&shares, s->nodes, s->count, s->partitions, WIDTH), 0);
+    assert_int_equal(placement_balance(s->nodes, s->count, s->partitions, WIDTH,
+                                       from_scratch ? NULL : s->table, next),
+                     0);
+    assert_int_equal(shares_init(&targets, s->nodes, s->count, s->partitions, WIDTH), 0);
     uint64_t moved = 0, required = 0, forced = 0;
-    for (size_t i = 0; i < cells; i++) {
+    for (size_t i = 0; i < entries; i++) {
         after[next[i]]++;
-        if (anew)
+        if (from_scratch)
             continue;
         moved += next[i] != s->table[i];
-        /* What stood at a node that may hold nothing any more has to move whatever the shares. */
-        if (shares.zone[s->table[i]] == UINT32_MAX)
+        /* Replicas on a node that may no longer hold any must move, whatever the targets are. */
+        if (targets.zone[s->table[i]] == UINT32_MAX)
             forced++;
         else
             before[s->table[i]]++;
     }
-    assert_int_equal(shares_round(&shares, before, want, zones), 0);
+    assert_int_equal(shares_round(&targets, before, want, zones), 0);
     for (uint32_t i = 0; i < s->count; i++)
         required += want[i] > before[i] ? want[i] - before[i] : 0;
     uint16_t *now = s->table;
     s->table = next;
-    assert_rows(s, &shares);
+    assert_rows(s, &targets);
     uint32_t fullest = placement_fullest(s->nodes, s->count, s->partitions, WIDTH, s->table);
     for (uint32_t i = 0; i < s->count; i++)
-        if (shares.node_parts[i] < CELLS_A_NODE * SHARES_ONE) /* a cell is more than 1 % there */
-            assert_true(after[i] <= shares.node_parts[i] / SHARES_ONE + 1);
+        if (targets.node_parts[i] < REPLICAS_PER_NODE * SHARES_ONE) /* one replica is over 1 % */
+            assert_true(after[i] <= targets.node_parts[i] / SHARES_ONE + 1);
         else
-            assert_true(after[i] * UINT64_C(1000) * SHARES_ONE <= 1030 * shares.node_parts[i]);
-    if (!anew) {
+            assert_true(after[i] * UINT64_C(1000) * SHARES_ONE <= 1030 * targets.node_parts[i]);
+    if (!from_scratch) {
         bool few = s->count < FEW;
         assert_true(required >= forced);
         assert_true(few || moved <= required + required / 20 + 1);
         if (s->count < PROVEN)
-            assert_true(moved <= least_moved(&shares, now, next));
+            assert_true(moved <= oracle_min_moves(&targets, now, next));
         g_moved[few] += moved;
         g_required[few] += required;
     }
     g_fullest = (uint32_t)kho_max(g_fullest, fullest);
     g_tables++;
-    g_cells += cells;
-    shares_fini(&shares);
+    g_entries += entries;
+    shares_fini(&targets);
     free(now);
     free(before);
     free(after);
@@ -143,19 +147,20 @@ static void balance(struct scene *s, bool anew)
     free(zones);
 }
 
-/* A life: a tenth more nodes, one after the other where few; weights; drains; a zone lost. */
-static void live(uint32_t nodes, uint32_t zones, bool varied, uint64_t seed)
+/* Runs one scenario: add one node, grow by a tenth, double a weight, drain a node, and lose a
+ * zone. */
+static void run_scenario(uint32_t nodes, uint32_t zones, bool varied, uint64_t seed)
 {
-    struct scene s;
-    scene_init(&s, nodes + nodes / 10 + 2, seed);
+    struct fixture s;
+    fixture_init(&s, nodes + nodes / 10 + 2, seed);
     for (uint32_t i = 0; i < nodes; i++)
-        scene_add(&s, zones, varied);
+        fixture_add(&s, zones, varied);
     balance(&s, true);
-    balance(&s, false); /* nothing changed: nothing moves */
-    scene_add(&s, zones, varied);
+    balance(&s, false); /* without a change, nothing may move */
+    fixture_add(&s, zones, varied);
     balance(&s, false);
     while (s.count < s.capacity)
-        scene_add(&s, zones, varied);
+        fixture_add(&s, zones, varied);
     balance(&s, false);
     s.nodes[kho_random_below(&s.random, s.count)].weight *= 2;
     balance(&s, false);
@@ -170,51 +175,54 @@ static void live(uint32_t nodes, uint32_t zones, bool varied, uint64_t seed)
         if (strcmp(s.nodes[i].zone, "z0") == 0)
             s.nodes[i].state = MAP_NODE_OUT;
     balance(&s, false);
-    scene_fini(&s);
+    fixture_fini(&s);
 }
 
+/* The bounds hold for clusters of 3 to 24 nodes with up to 6 zones. */
 static void test_small(void **state)
 {
     (void)state;
     for (uint32_t nodes = 3; nodes <= 24; nodes++)
         for (uint32_t zones = 0; zones <= 6; zones++)
             for (uint32_t varied = 0; varied < 2; varied++)
-                live(nodes, zones, varied != 0, nodes * 100 + zones * 2 + varied);
+                run_scenario(nodes, zones, varied != 0, nodes * 100 + zones * 2 + varied);
 }
 
-/* Those that grow to 47 nodes at most, each with two of the numbers of zones. */
+/* The bounds hold for clusters that grow to at most 47 nodes, each with two numbers of zones. */
 static void test_few(void **state)
 {
     (void)state;
     for (uint32_t nodes = 25; nodes + nodes / 10 + 2 < FEW; nodes++) {
-        live(nodes, nodes % 7, true, nodes);
-        live(nodes, (nodes + 3) % 7, false, nodes);
+        run_scenario(nodes, nodes % 7, true, nodes);
+        run_scenario(nodes, (nodes + 3) % 7, false, nodes);
     }
 }
 
+/* The bounds hold for clusters of 48 to 1,000 nodes. */
 static void test_middle(void **state)
 {
     (void)state;
     static const uint32_t nodes[] = {48, 100, 333, 1000};
     for (size_t i = 0; i < KHO_COUNT_OF(nodes); i++) {
-        live(nodes[i], 0, true, i);
-        live(nodes[i], 3, false, i);
-        live(nodes[i], 5, true, i);
-        live(nodes[i], 40, true, i);
+        run_scenario(nodes[i], 0, true, i);
+        run_scenario(nodes[i], 3, false, i);
+        run_scenario(nodes[i], 5, true, i);
+        run_scenario(nodes[i], 40, true, i);
     }
 }
 
+/* The bounds hold for a cluster of 10,000 nodes. */
 static void test_ten_thousand(void **state)
 {
     (void)state;
-    live(10000, 12, true, 1);
+    run_scenario(10000, 12, true, 1);
 }
 
-static int told(void **state)
+static int check_totals(void **state)
 {
     (void)state;
-    print_message("%llu tables of %llu cells; fullest over share %u.%03u\n",
-                  (unsigned long long)g_tables, (unsigned long long)g_cells, g_fullest / 1000,
+    print_message("%llu tables with %llu entries; highest load over target %u.%03u\n",
+                  (unsigned long long)g_tables, (unsigned long long)g_entries, g_fullest / 1000,
                   g_fullest % 1000);
     for (int few = 0; few < 2; few++) {
         print_message("%s %u nodes: moved %llu, required %llu\n", few ? "fewer than" : "from", FEW,
@@ -233,5 +241,5 @@ int main(void)
         cmocka_unit_test(test_middle),
         cmocka_unit_test(test_ten_thousand),
     };
-    return cmocka_run_group_tests(tests, NULL, told);
+    return cmocka_run_group_tests(tests, NULL, check_totals);
 }

@@ -1,5 +1,5 @@
-/* placement_memory_test.c: a table that can't be computed for want of memory leaves the one in
- * force as it is. (The linker puts the two functions below between placement and the heap.) */
+/* placement_memory_test.c: tests that a failed allocation leaves the output table unchanged. The
+ * linker redirects malloc() and calloc() to the wrappers below. */
 #include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -12,7 +12,7 @@
 
 enum { PARTITIONS = 64, NODES = 5, WIDTH = 3 };
 
-/* The fail_at-th allocation from now on fails; 0: none does. */
+/* Allocation number `fail_at` fails, unless that is 0. */
 static uint32_t allocations, fail_at;
 
 void *__real_malloc(size_t size);
@@ -39,8 +39,8 @@ static void nodes_make(struct map_node *nodes)
     }
 }
 
-/* Each allocation of a computation fails once. The rest of the memory is given back: the test
- * build's leak checker would say so. */
+/* Fails each allocation of a computation once. The leak checker of the test build verifies that all
+ * other memory is freed. */
 static void each_fails(const uint16_t *now)
 {
     static uint16_t table[PARTITIONS * WIDTH], before[PARTITIONS * WIDTH];
@@ -64,12 +64,14 @@ static void each_fails(const uint16_t *now)
     }
 }
 
+/* Computing a first table fails cleanly without memory. */
 static void test_no_memory_for_a_first_table(void **state)
 {
     (void)state;
     each_fails(NULL);
 }
 
+/* Rebalancing an existing table fails cleanly without memory. */
 static void test_no_memory_for_a_change(void **state)
 {
     (void)state;
@@ -79,6 +81,7 @@ static void test_no_memory_for_a_change(void **state)
     each_fails(now);
 }
 
+/* placement_fullest() returns 0 if an allocation fails. */
 static void test_no_memory_to_find_the_fullest(void **state)
 {
     (void)state;

@@ -1,4 +1,5 @@
-/* placement_test.c: the assignment table is balanced, spread over zones and the same everywhere. */
+/* placement_test.c: tests that the placement table is balanced, spread over zones and
+ * deterministic. */
 #include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -11,14 +12,14 @@
 
 enum { PARTITIONS = 1024, NODES_MAX = 16 };
 
-struct scene {
+struct fixture {
     struct map_node nodes[NODES_MAX];
     uint32_t count;
     uint16_t table[PARTITIONS * KHO_MAP_REPLICAS_MAX];
 };
 
-/* Nodes of weight 100, the zones dealt out in turn; no zones: zones 0. */
-static void scene_nodes(struct scene *s, uint32_t count, uint32_t zones)
+/* Creates nodes of weight 100 and assigns zones round-robin, or none if `zones` is 0. */
+static void fixture_nodes(struct fixture *s, uint32_t count, uint32_t zones)
 {
     memset(s, 0, sizeof *s);
     s->count = count;
@@ -31,16 +32,17 @@ static void scene_nodes(struct scene *s, uint32_t count, uint32_t zones)
     }
 }
 
-static uint32_t scene_load(const struct scene *s, uint32_t width, uint32_t columns, uint32_t node)
+static uint32_t fixture_load(const struct fixture *s, uint32_t width, uint32_t replicas,
+                             uint32_t node)
 {
     uint32_t load = 0;
     for (uint32_t p = 0; p < PARTITIONS; p++)
-        for (uint32_t k = 0; k < columns; k++)
+        for (uint32_t k = 0; k < replicas; k++)
             load += s->table[p * width + k] == node;
     return load;
 }
 
-static void assert_distinct(const struct scene *s, uint32_t width)
+static void assert_distinct(const struct fixture *s, uint32_t width)
 {
     for (uint32_t p = 0; p < PARTITIONS; p++)
         for (uint32_t k = 0; k < width; k++)
@@ -48,44 +50,43 @@ static void assert_distinct(const struct scene *s, uint32_t width)
                 assert_int_not_equal(s->table[p * width + k], s->table[p * width + j]);
 }
 
+/* Seven equal nodes hold nearly the same number of partitions among the first one, two and three
+ * replicas. */
 static void test_balanced_in_every_prefix(void **state)
 {
-    /* Seven equal nodes hold nearly the same number of partitions in the first one, two and three
-     * columns. */
     (void)state;
-    static struct scene s;
-    scene_nodes(&s, 7, 0);
+    static struct fixture s;
+    fixture_nodes(&s, 7, 0);
     assert_int_equal(placement_balance(s.nodes, s.count, PARTITIONS, 3, NULL, s.table), 0);
     assert_distinct(&s, 3);
-    for (uint32_t columns = 1; columns <= 3; columns++)
+    for (uint32_t replicas = 1; replicas <= 3; replicas++)
         for (uint32_t i = 0; i < s.count; i++)
-            assert_in_range(scene_load(&s, 3, columns, i), PARTITIONS * columns / 7 - 3,
-                            PARTITIONS * columns / 7 + 3);
+            assert_in_range(fixture_load(&s, 3, replicas, i), PARTITIONS * replicas / 7 - 3,
+                            PARTITIONS * replicas / 7 + 3);
 }
 
-static void test_shares_after_weights(void **state)
+/* A node of double weight holds twice as many replicas. */
+static void test_targets_follow_weights(void **state)
 {
-    /* A node of double weight holds twice as much. */
     (void)state;
-    static struct scene s;
-    scene_nodes(&s, 6, 0);
+    static struct fixture s;
+    fixture_nodes(&s, 6, 0);
     s.nodes[2].weight = 200;
     assert_int_equal(placement_balance(s.nodes, s.count, PARTITIONS, 3, NULL, s.table), 0);
-    uint32_t share = PARTITIONS * 3 / 7;
+    uint32_t target = PARTITIONS * 3 / 7;
     for (uint32_t i = 0; i < s.count; i++) {
-        uint32_t want = i == 2 ? 2 * share : share;
-        assert_in_range(scene_load(&s, 3, 3, i), want - 8, want + 8);
+        uint32_t want = i == 2 ? 2 * target : target;
+        assert_in_range(fixture_load(&s, 3, 3, i), want - 8, want + 8);
     }
 }
 
+/* Every partition uses all zones, whether there are two or three. */
 static void test_distinct_zones_while_they_last(void **state)
 {
-    /* With three zones every partition stands in all three; with two, in both before one repeats.
-     */
     (void)state;
-    static struct scene s;
+    static struct fixture s;
     for (uint32_t zones = 2; zones <= 3; zones++) {
-        scene_nodes(&s, 9, zones);
+        fixture_nodes(&s, 9, zones);
         assert_int_equal(placement_balance(s.nodes, s.count, PARTITIONS, 3, NULL, s.table), 0);
         assert_distinct(&s, 3);
         for (uint32_t p = 0; p < PARTITIONS; p++) {
@@ -97,12 +98,13 @@ static void test_distinct_zones_while_they_last(void **state)
     }
 }
 
+/* A node shares partitions with every other node, so that the repair after its loss is spread over
+ * all of them. */
 static void test_many_partners(void **state)
 {
-    /* A node shares its partitions with all others, so that its loss spreads over all. */
     (void)state;
-    static struct scene s;
-    scene_nodes(&s, 8, 0);
+    static struct fixture s;
+    fixture_nodes(&s, 8, 0);
     assert_int_equal(placement_balance(s.nodes, s.count, PARTITIONS, 2, NULL, s.table), 0);
     for (uint32_t a = 0; a < s.count; a++)
         for (uint32_t b = a + 1; b < s.count; b++) {
@@ -114,34 +116,34 @@ static void test_many_partners(void **state)
         }
 }
 
+/* The same input always gives the same table. */
 static void test_same_input_same_table(void **state)
 {
-    /* Two admins who compute it get the same bytes. */
     (void)state;
-    static struct scene a, b;
-    scene_nodes(&a, 5, 3);
-    scene_nodes(&b, 5, 3);
+    static struct fixture a, b;
+    fixture_nodes(&a, 5, 3);
+    fixture_nodes(&b, 5, 3);
     assert_int_equal(placement_balance(a.nodes, a.count, PARTITIONS, 3, NULL, a.table), 0);
     assert_int_equal(placement_balance(b.nodes, b.count, PARTITIONS, 3, NULL, b.table), 0);
     assert_memory_equal(a.table, b.table, sizeof a.table);
 }
 
-static void test_who_leaves_holds_nothing(void **state)
+/* Nodes that are draining, out or of weight 0 get no partition. Too few remaining nodes is an
+ * error. */
+static void test_leaving_nodes_hold_nothing(void **state)
 {
-    /* Draining nodes, nodes that are out and those without weight get no partition; where too few
-     * are left, it is an error. */
     (void)state;
-    static struct scene s;
-    scene_nodes(&s, 6, 0);
+    static struct fixture s;
+    fixture_nodes(&s, 6, 0);
     s.nodes[0].state = MAP_NODE_DRAINING;
     s.nodes[1].state = MAP_NODE_OUT;
     s.nodes[2].weight = 0;
     assert_int_equal(placement_balance(s.nodes, s.count, PARTITIONS, 3, NULL, s.table), 0);
     for (uint32_t i = 0; i < 3; i++)
-        assert_int_equal(scene_load(&s, 3, 3, i), 0);
+        assert_int_equal(fixture_load(&s, 3, 3, i), 0);
     s.table[0] = 77;
     assert_int_equal(placement_balance(s.nodes, s.count, PARTITIONS, 4, NULL, s.table), -EINVAL);
-    /* Neither are widths and numbers of nodes that no map has. */
+    /* A width or a node count that no map can have is an error too. */
     assert_int_equal(placement_balance(s.nodes, s.count, PARTITIONS, 0, NULL, s.table), -EINVAL);
     assert_int_equal(
         placement_balance(s.nodes, s.count, PARTITIONS, KHO_MAP_REPLICAS_MAX + 1, NULL, s.table),
@@ -150,13 +152,14 @@ static void test_who_leaves_holds_nothing(void **state)
     assert_int_equal(s.table[0], 77);
 }
 
-static void test_empty_cells_are_filled(void **state)
+/* When the table gains a replica per partition, the new entries are assigned and almost all others
+ * stay. */
+static void test_empty_entries_are_assigned(void **state)
 {
-    /* A table that gets a column more has nobody there yet: who stands in the others stays. */
     (void)state;
-    static struct scene s;
+    static struct fixture s;
     static uint16_t now[PARTITIONS * 3];
-    scene_nodes(&s, 6, 0);
+    fixture_nodes(&s, 6, 0);
     assert_int_equal(placement_balance(s.nodes, s.count, PARTITIONS, 2, NULL, s.table), 0);
     for (uint32_t p = 0; p < PARTITIONS; p++) {
         memcpy(now + (size_t)p * 3, s.table + (size_t)p * 2, 2 * sizeof *now);
@@ -171,19 +174,19 @@ static void test_empty_cells_are_filled(void **state)
     }
     assert_in_range(moved, 0, PARTITIONS / 50);
     for (uint32_t i = 0; i < s.count; i++)
-        assert_in_range(scene_load(&s, 3, 3, i), PARTITIONS / 2 - 1, PARTITIONS / 2 + 1);
+        assert_in_range(fixture_load(&s, 3, 3, i), PARTITIONS / 2 - 1, PARTITIONS / 2 + 1);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_balanced_in_every_prefix),
-        cmocka_unit_test(test_shares_after_weights),
+        cmocka_unit_test(test_targets_follow_weights),
         cmocka_unit_test(test_distinct_zones_while_they_last),
         cmocka_unit_test(test_many_partners),
         cmocka_unit_test(test_same_input_same_table),
-        cmocka_unit_test(test_who_leaves_holds_nothing),
-        cmocka_unit_test(test_empty_cells_are_filled),
+        cmocka_unit_test(test_leaving_nodes_hold_nothing),
+        cmocka_unit_test(test_empty_entries_are_assigned),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

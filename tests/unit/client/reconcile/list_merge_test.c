@@ -1,5 +1,5 @@
-/* merge_test.c: what listing and repair make of the answers of replicas, hostile ones included. The
- * test stands where sessions and routing are: it keeps the requests and plays the nodes. */
+/* list_merge_test.c: tests how listing and repair merge and fetch the responses of replicas,
+ * including malformed ones. The test responds in place of the nodes through fake_rpc.h. */
 #include "client/reconcile/fetch.h"
 #include "client/reconcile/list_merge.h"
 #include "tests/lib/client/fake_rpc.h"
@@ -20,33 +20,34 @@ static void merged(struct client *client, struct merge *merge, int status, struc
     outcome.status = status;
 }
 
-struct told {
+struct listed {
     uint32_t partition;
-    uint64_t tag;
+    uint64_t fingerprint;
     uint64_t counter;
     uint8_t state;
 };
 
-/* One answer of one frame; `next` partition and tag, or done. */
-static void tell(struct client *client, uint32_t node, uint8_t flags, const struct told *told,
-                 uint16_t count, const struct told *next)
+/* Sends a LIST response of one frame. `next` is where the next page starts, or NULL for the last
+ * page. */
+static void respond(struct client *client, uint32_t node, uint8_t flags,
+                    const struct listed *listed, uint16_t count, const struct listed *next)
 {
     uint8_t body[WIRE_LIST_HEAD + 16 * WIRE_LIST_ENTRY];
-    struct wire_list_head head = {.done = next == NULL};
+    struct wire_list_head header = {.done = next == NULL};
     if (next != NULL)
-        head = (struct wire_list_head){.next_partition = next->partition,
-                                       .next_tag = {.high = next->tag}};
-    wire_list_head_encode(&head, body);
+        header = (struct wire_list_head){.next_partition = next->partition,
+                                         .next_tag = {.high = next->fingerprint}};
+    wire_list_head_encode(&header, body);
     for (uint16_t i = 0; i < count; i++) {
-        struct wire_list_entry entry = {.partition = told[i].partition,
-                                        .tag = {.high = told[i].tag},
-                                        .version = {.counter = told[i].counter, .writer = 1},
-                                        .state = told[i].state};
+        struct wire_list_entry entry = {.partition = listed[i].partition,
+                                        .tag = {.high = listed[i].fingerprint},
+                                        .version = {.counter = listed[i].counter, .writer = 1},
+                                        .state = listed[i].state};
         wire_list_entry_encode(&entry, body + WIRE_LIST_HEAD + (size_t)i * WIRE_LIST_ENTRY);
     }
     send_frame(client, node, WIRE_LIST, flags, count, body,
                WIRE_LIST_HEAD + (size_t)count * WIRE_LIST_ENTRY);
-    if (asked[node] != NULL)
+    if (inflight_to[node] != NULL)
         end_request(client, node, 0);
 }
 
@@ -54,7 +55,7 @@ static void merge_begin(struct client *client, struct merge *merge, uint8_t vote
 {
     memset(client, 0, sizeof *client);
     memset(merge, 0, sizeof *merge);
-    memset(asked, 0, sizeof asked);
+    memset(inflight_to, 0, sizeof inflight_to);
     memset(&outcome, 0, sizeof outcome);
     merge->collection = 1;
     merge->partition_to = PARTITIONS;
@@ -69,21 +70,22 @@ static void merge_begin(struct client *client, struct merge *merge, uint8_t vote
     assert_int_equal(merge_start(client, merge, now), 0);
 }
 
+/* For each fingerprint, the merge reports the highest version, the replicas that have it, and those
+ * that have its value. */
 static void test_highest_wins(void **state)
 {
-    /* For each tag the highest version, who has it, and whether anybody has its value. */
     (void)state;
     struct client client;
     struct merge merge;
-    static const struct told a[] = {
+    static const struct listed a[] = {
         {0, 5, 10, WIRE_PRESENT}, {0, 7, 12, WIRE_VALUE_UNKNOWN}, {3, 1, 9, WIRE_TOMBSTONE}};
-    static const struct told b[] = {{0, 5, 11, WIRE_PRESENT}, {0, 7, 12, WIRE_PRESENT}};
-    static const struct told c[] = {{0, 7, 12, WIRE_VALUE_UNKNOWN}, {3, 1, 8, WIRE_PRESENT}};
+    static const struct listed b[] = {{0, 5, 11, WIRE_PRESENT}, {0, 7, 12, WIRE_PRESENT}};
+    static const struct listed c[] = {{0, 7, 12, WIRE_VALUE_UNKNOWN}, {3, 1, 8, WIRE_PRESENT}};
     merge_begin(&client, &merge, 0);
-    tell(&client, 0, 0, a, 3, NULL);
-    tell(&client, 2, KHO_FRAME_SUSPECT, c, 2, NULL);
+    respond(&client, 0, 0, a, 3, NULL);
+    respond(&client, 2, KHO_FRAME_SUSPECT, c, 2, NULL);
     assert_int_equal(outcome.ended, 0);
-    tell(&client, 1, KHO_FRAME_EPISODE, b, 2, NULL);
+    respond(&client, 1, KHO_FRAME_EPISODE, b, 2, NULL);
     assert_int_equal(outcome.ended, 1);
     assert_int_equal(outcome.status, 0);
     assert_int_equal(merge.count, 3);
@@ -101,18 +103,18 @@ static void test_highest_wins(void **state)
     merge_stop(&client, &merge);
 }
 
+/* The merge ends where the shortest page ends, because that replica's later entries are unknown. */
 static void test_ends_at_the_smallest_next(void **state)
 {
-    /* Beyond the place where one replica's page ended, its silence means nothing. */
     (void)state;
     struct client client;
     struct merge merge;
-    static const struct told a[] = {{0, 5, 10, WIRE_PRESENT}, {1, 7, 10, WIRE_PRESENT}};
-    static const struct told b[] = {{0, 5, 10, WIRE_PRESENT}};
-    static const struct told next = {0, 6, 0, 0};
+    static const struct listed a[] = {{0, 5, 10, WIRE_PRESENT}, {1, 7, 10, WIRE_PRESENT}};
+    static const struct listed b[] = {{0, 5, 10, WIRE_PRESENT}};
+    static const struct listed next = {0, 6, 0, 0};
     merge_begin(&client, &merge, 2);
-    tell(&client, 0, 0, a, 2, NULL);
-    tell(&client, 1, 0, b, 1, &next);
+    respond(&client, 0, 0, a, 2, NULL);
+    respond(&client, 1, 0, b, 1, &next);
     assert_int_equal(outcome.ended, 1);
     assert_int_equal(merge.count, 1);
     assert_int_equal(merge.next.partition, 0);
@@ -120,23 +122,23 @@ static void test_ends_at_the_smallest_next(void **state)
     merge_stop(&client, &merge);
 }
 
+/* Two responses that are not suspect form a quorum. A suspect response counts only if all replicas
+ * have responded, and a damaged one never counts (R2, R3). */
 static void test_votes(void **state)
 {
-    /* Two unsuspected answers are enough; a suspect one isn't a vote unless all have answered; a
-     * damaged one never is (R2, R3). */
     (void)state;
     struct client client;
     struct merge merge;
     merge_begin(&client, &merge, 2);
-    assert_null(asked[2]); /* a majority is asked first */
-    tell(&client, 0, 0, NULL, 0, NULL);
-    tell(&client, 1, 0, NULL, 0, NULL);
+    assert_null(inflight_to[2]); /* only a majority is queried at first */
+    respond(&client, 0, 0, NULL, 0, NULL);
+    respond(&client, 1, 0, NULL, 0, NULL);
     assert_int_equal(outcome.ended, 1);
     merge_stop(&client, &merge);
 
     merge_begin(&client, &merge, 2);
-    tell(&client, 0, KHO_FRAME_SUSPECT, NULL, 0, NULL);
-    tell(&client, 1, 0, NULL, 0, NULL);
+    respond(&client, 0, KHO_FRAME_SUSPECT, NULL, 0, NULL);
+    respond(&client, 1, 0, NULL, 0, NULL);
     assert_int_equal(outcome.ended, 0);
     end_request(&client, 2, KHO_EUNAVAILABLE);
     assert_int_equal(outcome.ended, 1);
@@ -145,14 +147,14 @@ static void test_votes(void **state)
 
     merge_begin(&client, &merge, 2);
     for (uint32_t i = 0; i < REPLICAS; i++)
-        tell(&client, i, KHO_FRAME_SUSPECT, NULL, 0, NULL);
+        respond(&client, i, KHO_FRAME_SUSPECT, NULL, 0, NULL);
     assert_int_equal(outcome.ended, 1);
     assert_int_equal(outcome.status, 0);
     merge_stop(&client, &merge);
 
     merge_begin(&client, &merge, 2);
-    tell(&client, 0, KHO_FRAME_EPISODE, NULL, 0, NULL);
-    tell(&client, 1, 0, NULL, 0, NULL);
+    respond(&client, 0, KHO_FRAME_EPISODE, NULL, 0, NULL);
+    respond(&client, 1, 0, NULL, 0, NULL);
     end_request(&client, 2, KHO_EUNAVAILABLE);
     assert_int_equal(outcome.ended, 1);
     assert_int_equal(outcome.status, KHO_EUNKNOWN);
@@ -160,31 +162,31 @@ static void test_votes(void **state)
 
     merge_begin(&client, &merge, 2);
     for (uint32_t i = 0; i < REPLICAS; i++)
-        tell(&client, i, i > 0 ? KHO_FRAME_EPISODE : 0, NULL, 0, NULL);
+        respond(&client, i, i > 0 ? KHO_FRAME_EPISODE : 0, NULL, 0, NULL);
     assert_int_equal(outcome.ended, 1);
     assert_int_equal(outcome.status, KHO_EUNKNOWN);
     merge_stop(&client, &merge);
 }
 
+/* A newer map ends the merge, because responses from the older epoch no longer count. */
 static void test_newer_map_ends_it(void **state)
 {
-    /* What was told under an older epoch doesn't count, whoever else answered. */
     (void)state;
     struct client client;
     struct merge merge;
     merge_begin(&client, &merge, 2);
-    tell(&client, 0, 0, NULL, 0, NULL);
+    respond(&client, 0, 0, NULL, 0, NULL);
     end_request(&client, 1, KHO_EEPOCHOLD);
     assert_int_equal(outcome.ended, 1);
     assert_int_equal(outcome.status, KHO_EEPOCHOLD);
-    assert_null(asked[2]); /* its answer would be one of the newer epoch */
+    assert_null(inflight_to[2]); /* its response would belong to the newer epoch */
     merge_stop(&client, &merge);
 }
 
+/* Without a quorum, the merge fails with the last error, except that -ENOMEM takes precedence. A
+ * merge that waits for all replicas continues without those that failed. */
 static void test_causes(void **state)
 {
-    /* Where votes lack, the last refusal says why, no memory before all others; what hasn't ended
-     * or ended well is no cause. A merge that waits for all goes on without those that failed. */
     static const struct {
         int statuses[REPLICAS], want;
     } cases[] = {{{0, KHO_EBUSY, KHO_EUNAVAILABLE}, KHO_EUNAVAILABLE},
@@ -201,7 +203,7 @@ static void test_causes(void **state)
             if (cases[i].statuses[node] != 0)
                 end_request(&client, node, cases[i].statuses[node]);
             else
-                tell(&client, node, 0, NULL, 0, NULL);
+                respond(&client, node, 0, NULL, 0, NULL);
         }
         assert_int_equal(outcome.ended, 1);
         assert_int_equal(outcome.status, cases[i].want);
@@ -211,48 +213,48 @@ static void test_causes(void **state)
     end_request(&client, 0, KHO_EEPOCHOLD);
     end_request(&client, 1, KHO_EUNAVAILABLE);
     assert_int_equal(outcome.ended, 0);
-    tell(&client, 2, 0, NULL, 0, NULL);
+    respond(&client, 2, 0, NULL, 0, NULL);
     assert_int_equal(outcome.ended, 1);
     assert_int_equal(outcome.status, 0);
     assert_int_equal(merge.answered, 4);
     merge_stop(&client, &merge);
-    merge_hedge(&client, &merge, now); /* over: nobody is asked */
+    merge_hedge(&client, &merge, now); /* a stopped merge sends no request */
     for (uint32_t node = 0; node < REPLICAS; node++)
-        assert_null(asked[node]);
+        assert_null(inflight_to[node]);
 }
 
-static void test_nobody_can_be_asked(void **state)
+/* If a request cannot be allocated, another replica is queried. If too few can be queried, the
+ * start fails without effect. */
+static void test_no_memory_for_requests(void **state)
 {
-    /* Without memory for a request another replica is asked; where none can be, nothing happened.
-     */
     (void)state;
     struct client client;
     struct merge merge;
     no_memory = 1;
     merge_begin(&client, &merge, 2);
-    assert_null(asked[0]);
-    tell(&client, 1, 0, NULL, 0, NULL);
-    tell(&client, 2, 0, NULL, 0, NULL);
+    assert_null(inflight_to[0]);
+    respond(&client, 1, 0, NULL, 0, NULL);
+    respond(&client, 2, 0, NULL, 0, NULL);
     assert_int_equal(outcome.ended, 1);
     assert_int_equal(outcome.status, 0);
     merge_stop(&client, &merge);
     no_memory = 2;
-    memset(asked, 0, sizeof asked);
+    memset(inflight_to, 0, sizeof inflight_to);
     assert_int_equal(merge_start(&client, &merge, now), -ENOMEM);
     assert_false(merge.active);
-    assert_null(asked[2]); /* asked, and dropped again */
+    assert_null(inflight_to[2]); /* its request was sent and then cancelled */
     assert_int_equal(outcome.ended, 1);
     no_memory = 0;
     merge_stop(&client, &merge);
 }
 
-/* One entry with a record of so many bytes, as the node's whole answer. */
-static void tell_record(struct client *client, uint32_t node, uint64_t tag, uint32_t raw_len,
-                        bool garbage)
+/* Sends a complete response of one entry, whose record has a value of `raw_len` bytes. */
+static void respond_with_record(struct client *client, uint32_t node, uint64_t fingerprint,
+                                uint32_t raw_len, bool garbage)
 {
     static uint8_t body[WIRE_LIST_HEAD + WIRE_LIST_ENTRY + KHO_RECORD_HEAD + 1 + (200u << 10)];
     static uint8_t value[200u << 10];
-    struct wire_list_head head = {.done = true};
+    struct wire_list_head header = {.done = true};
     struct record record = {.collection = 1,
                             .key_len = 1,
                             .version = {.counter = 5, .writer = 1},
@@ -261,11 +263,11 @@ static void tell_record(struct client *client, uint32_t node, uint64_t tag, uint
                             .key = (const uint8_t *)"k",
                             .value = value};
     struct wire_list_entry entry = {.partition = 0,
-                                    .tag = {.high = tag},
+                                    .tag = {.high = fingerprint},
                                     .version = {.counter = 5, .writer = 1},
                                     .state = WIRE_PRESENT,
                                     .record_len = (uint32_t)record_size(&record)};
-    wire_list_head_encode(&head, body);
+    wire_list_head_encode(&header, body);
     wire_list_entry_encode(&entry, body + WIRE_LIST_HEAD);
     uint8_t *to = body + WIRE_LIST_HEAD + WIRE_LIST_ENTRY;
     size_t size = record_encode(&record, to);
@@ -274,10 +276,10 @@ static void tell_record(struct client *client, uint32_t node, uint64_t tag, uint
     send_frame(client, node, WIRE_LIST, 0, 1, body, WIRE_LIST_HEAD + WIRE_LIST_ENTRY + size);
 }
 
+/* A listing includes small records. An oversized or invalid record counts as omitted, and a replica
+ * that sends records unrequested fails. */
 static void test_records(void **state)
 {
-    /* The replica that is asked for records sends small ones; one over the bound or that is none
-     * counts as left out, and one from a replica that wasn't asked for it fails that one. */
     static const struct {
         uint32_t len;
         bool garbage, large;
@@ -291,14 +293,14 @@ static void test_records(void **state)
     for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
         memset(&merge, 0, sizeof merge);
         merge_begin(&client, &merge, 0);
-        /* Anew, with records. */
+        /* Restart the merge, this time with records. */
         merge_stop(&client, &merge);
-        memset(asked, 0, sizeof asked);
+        memset(inflight_to, 0, sizeof inflight_to);
         merge.records = true;
         assert_int_equal(merge_start(&client, &merge, now), 0);
         for (uint32_t node = 0; node < REPLICAS; node++) {
-            tell_record(&client, node, 7, cases[i].len, cases[i].garbage);
-            if (asked[node] != NULL)
+            respond_with_record(&client, node, 7, cases[i].len, cases[i].garbage);
+            if (inflight_to[node] != NULL)
                 end_request(&client, node, 0);
         }
         assert_int_equal(outcome.ended, 1);
@@ -313,18 +315,18 @@ static void test_records(void **state)
     }
 }
 
-static void test_more_than_asked(void **state)
+/* A replica fails if it sends too many entries, or an entry before the requested position. */
+static void test_more_than_requested(void **state)
 {
-    /* A node that goes on and on fails; so does an entry before the place that was asked for. */
     (void)state;
     struct client client;
     struct merge merge;
     static uint8_t body[WIRE_LIST_HEAD + 4096 * WIRE_LIST_ENTRY];
-    struct wire_list_head head = {.done = true};
-    wire_list_head_encode(&head, body);
+    struct wire_list_head header = {.done = true};
+    wire_list_head_encode(&header, body);
     merge_begin(&client, &merge, 0);
     uint32_t frames = 0;
-    for (; asked[0] != NULL; frames++) {
+    for (; inflight_to[0] != NULL; frames++) {
         for (uint32_t i = 0; i < 2000; i++) {
             struct wire_list_entry entry = {.partition = 1,
                                             .tag = {.high = frames * 2000 + i},
@@ -335,49 +337,49 @@ static void test_more_than_asked(void **state)
         send_frame(&client, 0, WIRE_LIST, KHO_FRAME_MORE, 2000, body,
                    WIRE_LIST_HEAD + 2000 * WIRE_LIST_ENTRY);
     }
-    assert_int_equal(frames, 3); /* at most the limit of 100 and a frame's 4,096 */
+    assert_int_equal(frames, 3); /* the bound is the limit of 100 plus one frame of 4,096 */
     assert_int_equal(merge.columns[0].status, KHO_EMALFORMED);
     merge_stop(&client, &merge);
 
-    static const struct told early[] = {{2, 4, 1, WIRE_PRESENT}};
+    static const struct listed early[] = {{2, 4, 1, WIRE_PRESENT}};
     merge_begin(&client, &merge, 0);
     merge_stop(&client, &merge);
-    memset(asked, 0, sizeof asked);
+    memset(inflight_to, 0, sizeof inflight_to);
     merge.from = (struct place){2, {.high = 5}};
     assert_int_equal(merge_start(&client, &merge, now), 0);
-    tell(&client, 0, 0, early, 1, NULL);
+    respond(&client, 0, 0, early, 1, NULL);
     assert_int_equal(merge.columns[0].status, KHO_EMALFORMED);
     merge_stop(&client, &merge);
 }
 
-static void expect_malformed(const struct told *told, uint16_t count, const struct told *next)
+static void expect_malformed(const struct listed *listed, uint16_t count, const struct listed *next)
 {
     struct client client;
     struct merge merge;
     merge_begin(&client, &merge, 0);
     merge.columns[0].status = 0;
-    tell(&client, 1, 0, NULL, 0, NULL);
-    tell(&client, 2, 0, NULL, 0, NULL);
-    tell(&client, 0, 0, told, count, next);
+    respond(&client, 1, 0, NULL, 0, NULL);
+    respond(&client, 2, 0, NULL, 0, NULL);
+    respond(&client, 0, 0, listed, count, next);
     assert_int_equal(outcome.ended, 1);
     assert_int_equal(merge.columns[0].status, KHO_EMALFORMED);
-    assert_int_equal(merge.answered, 6); /* the others count */
+    assert_int_equal(merge.answered, 6); /* the other replicas still count */
     merge_stop(&client, &merge);
 }
 
-static void test_breaks_of_the_layout(void **state)
+/* A malformed page fails only its own replica. The cases are entries out of order or range, a
+ * missing version, an invalid state, and a page without progress. */
+static void test_malformed_pages(void **state)
 {
-    /* Entries out of order, out of range, of no version or an unknown state, and a page that makes
-     * no progress, fail that replica alone. */
     (void)state;
-    static const struct told unordered[] = {{1, 5, 1, WIRE_PRESENT}, {0, 9, 1, WIRE_PRESENT}};
-    static const struct told twice[] = {{1, 5, 1, WIRE_PRESENT}, {1, 5, 1, WIRE_PRESENT}};
-    static const struct told outside[] = {{PARTITIONS, 5, 1, WIRE_PRESENT}};
-    static const struct told nothing[] = {{1, 5, 0, WIRE_PRESENT}};
-    static const struct told absent[] = {{1, 5, 1, WIRE_ABSENT}};
-    static const struct told strange[] = {{1, 5, 1, 77}};
-    static const struct told fine[] = {{1, 5, 1, WIRE_PRESENT}};
-    static const struct told start = {0, 0, 0, 0}, before = {1, 5, 0, 0}, far = {17, 0, 0, 0};
+    static const struct listed unordered[] = {{1, 5, 1, WIRE_PRESENT}, {0, 9, 1, WIRE_PRESENT}};
+    static const struct listed twice[] = {{1, 5, 1, WIRE_PRESENT}, {1, 5, 1, WIRE_PRESENT}};
+    static const struct listed outside[] = {{PARTITIONS, 5, 1, WIRE_PRESENT}};
+    static const struct listed nothing[] = {{1, 5, 0, WIRE_PRESENT}};
+    static const struct listed absent[] = {{1, 5, 1, WIRE_ABSENT}};
+    static const struct listed strange[] = {{1, 5, 1, 77}};
+    static const struct listed fine[] = {{1, 5, 1, WIRE_PRESENT}};
+    static const struct listed start = {0, 0, 0, 0}, before = {1, 5, 0, 0}, far = {17, 0, 0, 0};
     expect_malformed(unordered, 2, NULL);
     expect_malformed(twice, 2, NULL);
     expect_malformed(outside, 1, NULL);
@@ -389,9 +391,9 @@ static void test_breaks_of_the_layout(void **state)
     expect_malformed(fine, 1, &far);
 }
 
-static void test_random_answers(void **state)
+/* Random bytes give a result or an error, and never a crash. */
+static void test_random_responses(void **state)
 {
-    /* Any bytes end in a result or an error, and never in a crash. */
     (void)state;
     struct kho_random random;
     kho_random_init(&random, 11);
@@ -408,7 +410,7 @@ static void test_random_answers(void **state)
             uint16_t count = (uint16_t)kho_random_below(&random, 12);
             send_frame(&client, node, WIRE_LIST, (uint8_t)kho_random_next(&random), count, body,
                        len);
-            if (asked[node] != NULL)
+            if (inflight_to[node] != NULL)
                 end_request(&client, node, 0);
         }
         assert_int_equal(outcome.ended, 1);
@@ -451,7 +453,7 @@ static void fetch_over(struct client *client, struct fetch *fetch, int status, s
     got.status = status;
 }
 
-static struct fetch_ask fetch_ask_of(const char *key)
+static struct fetch_ask fetch_request_of(const char *key)
 {
     struct key_hash hash = key_hash(1, key, strlen(key), SEED);
     return (struct fetch_ask){.partition = (uint32_t)(hash.low & (PARTITIONS - 1)),
@@ -462,28 +464,28 @@ static void fetch_begin(struct client *client, struct fetch *fetch, const char *
 {
     memset(client, 0, sizeof *client);
     memset(fetch, 0, sizeof *fetch);
-    memset(asked, 0, sizeof asked);
+    memset(inflight_to, 0, sizeof inflight_to);
     memset(&got, 0, sizeof got);
-    *map = asked_map(client);
+    *map = fake_rpc_map(client);
     fetch->collection = 1;
     fetch->deadline_ns = CLIENT_NEVER;
     fetch->record = fetched;
     fetch->end = fetch_over;
-    struct fetch_ask ask = fetch_ask_of(key);
-    assert_int_equal(fetch_start(client, fetch, &ask, 1, now), 0);
+    struct fetch_ask request = fetch_request_of(key);
+    assert_int_equal(fetch_start(client, fetch, &request, 1, now), 0);
 }
 
-static size_t answer_of(const struct record *record, uint8_t *body)
+static size_t encode_response(const struct record *record, uint8_t *body)
 {
-    struct wire_read_answer answer = {.state = WIRE_PRESENT,
-                                      .record_len = (uint32_t)record_size(record)};
-    wire_read_answer_encode(&answer, body);
+    struct wire_read_answer response = {.state = WIRE_PRESENT,
+                                        .record_len = (uint32_t)record_size(record)};
+    wire_read_answer_encode(&response, body);
     return WIRE_READ_ANSWER + record_encode(record, body + WIRE_READ_ANSWER);
 }
 
+/* A fetched record counts as damaged if its key, hash or collection is wrong. */
 static void test_fetch_checks_the_record(void **state)
 {
-    /* Another key's record, a value that doesn't match its hash, another collection's: damaged. */
     (void)state;
     uint8_t body[300], value[50] = {7}, *map;
     for (int fault = 0; fault < 4; fault++) {
@@ -493,7 +495,7 @@ static void test_fetch_checks_the_record(void **state)
         struct record record = record_of(fault == 1 ? "kez" : "key", value, sizeof value);
         record.hash.bytes[3] ^= fault == 2;
         record.collection += fault == 3;
-        size_t len = answer_of(&record, body);
+        size_t len = encode_response(&record, body);
         send_frame(&client, 0, WIRE_READ, 0, 1, body, len);
         end_request(&client, 0, 0);
         assert_int_equal(got.ended, 1);
@@ -505,9 +507,10 @@ static void test_fetch_checks_the_record(void **state)
     }
 }
 
+/* A value is reassembled from several DATA frames, and is malformed if it is one byte too long or
+ * too short. */
 static void test_fetch_large(void **state)
 {
-    /* A value over many DATA frames is put together; one byte more or less breaks the layout. */
     (void)state;
     static uint8_t value[500000];
     uint8_t body[WIRE_READ_ANSWER + KHO_RECORD_HEAD + 8], *map;
@@ -518,26 +521,26 @@ static void test_fetch_large(void **state)
         struct fetch fetch;
         fetch_begin(&client, &fetch, "key", &map);
         struct record record = record_of("key", value, sizeof value);
-        struct wire_read_answer answer = {.state = WIRE_PRESENT,
-                                          .record_len = (uint32_t)record_size(&record)};
-        wire_read_answer_encode(&answer, body);
+        struct wire_read_answer response = {.state = WIRE_PRESENT,
+                                            .record_len = (uint32_t)record_size(&record)};
+        wire_read_answer_encode(&response, body);
         size_t len = WIRE_READ_ANSWER + record_encode_head(&record, body + WIRE_READ_ANSWER);
         send_frame(&client, 0, WIRE_READ, KHO_FRAME_LARGE | KHO_FRAME_MORE, 1, body, len);
         size_t left = sizeof value;
         for (size_t at = 0; left > 0; at += 200000) {
-            size_t piece = kho_min(left, 200000);
-            left -= piece;
+            size_t chunk = kho_min(left, 200000);
+            left -= chunk;
             if (left == 0 && off != 0)
-                piece = off < 0 ? piece - 1 : piece;
+                chunk = off < 0 ? chunk - 1 : chunk;
             uint8_t flags = left == 0 ? KHO_FRAME_LAST_DATA : KHO_FRAME_MORE;
-            if (left == 0 && off > 0) { /* a whole frame too many */
-                send_frame(&client, 0, WIRE_DATA, KHO_FRAME_MORE, 0, value + at, piece);
+            if (left == 0 && off > 0) { /* an extra frame of one byte */
+                send_frame(&client, 0, WIRE_DATA, KHO_FRAME_MORE, 0, value + at, chunk);
                 send_frame(&client, 0, WIRE_DATA, flags, 0, value, 1);
             } else {
-                send_frame(&client, 0, WIRE_DATA, flags, 0, value + at, piece);
+                send_frame(&client, 0, WIRE_DATA, flags, 0, value + at, chunk);
             }
         }
-        if (asked[0] != NULL)
+        if (inflight_to[0] != NULL)
             end_request(&client, 0, 0);
         assert_int_equal(got.ended, 1);
         assert_int_equal(got.status, off == 0 ? 0 : KHO_EMALFORMED);
@@ -551,9 +554,10 @@ static void test_fetch_large(void **state)
     }
 }
 
-static void test_fetch_random_answers(void **state)
+/* A modified, truncated or repeated response gives the correct record, a failed record or an
+ * error. */
+static void test_fetch_random_responses(void **state)
 {
-    /* A good answer with bytes changed, cut or repeated ends in a record, a failure or an error. */
     (void)state;
     struct kho_random random;
     uint8_t good[300], body[300], value[40] = {1}, *map;
@@ -564,8 +568,8 @@ static void test_fetch_random_answers(void **state)
         struct fetch fetch;
         fetch_begin(&client, &fetch, "key", &map);
         struct record record = record_of("key", value, sizeof value);
-        size_t len = answer_of(&record, good);
-        for (int frame = 0; frame < 3 && asked[0] != NULL; frame++) {
+        size_t len = encode_response(&record, good);
+        for (int frame = 0; frame < 3 && inflight_to[0] != NULL; frame++) {
             memcpy(body, good, sizeof body);
             for (uint64_t flips = kho_random_below(&random, 4); flips > 0; flips--)
                 body[kho_random_below(&random, len)] = (uint8_t)kho_random_next(&random);
@@ -575,7 +579,7 @@ static void test_fetch_random_answers(void **state)
             send_frame(&client, 0, type, (uint8_t)kho_random_next(&random),
                        (uint16_t)kho_random_below(&random, 3), body, cut);
         }
-        if (asked[0] != NULL)
+        if (inflight_to[0] != NULL)
             end_request(&client, 0, 0);
         assert_int_equal(got.ended, 1);
         assert_true(got.records + got.failed <= 1);
@@ -596,14 +600,14 @@ int main(void)
         cmocka_unit_test(test_votes),
         cmocka_unit_test(test_newer_map_ends_it),
         cmocka_unit_test(test_causes),
-        cmocka_unit_test(test_nobody_can_be_asked),
+        cmocka_unit_test(test_no_memory_for_requests),
         cmocka_unit_test(test_records),
-        cmocka_unit_test(test_more_than_asked),
-        cmocka_unit_test(test_breaks_of_the_layout),
-        cmocka_unit_test(test_random_answers),
+        cmocka_unit_test(test_more_than_requested),
+        cmocka_unit_test(test_malformed_pages),
+        cmocka_unit_test(test_random_responses),
         cmocka_unit_test(test_fetch_checks_the_record),
         cmocka_unit_test(test_fetch_large),
-        cmocka_unit_test(test_fetch_random_answers),
+        cmocka_unit_test(test_fetch_random_responses),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

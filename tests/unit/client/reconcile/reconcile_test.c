@@ -1,15 +1,16 @@
-/* mend_test.c: what replicas lack is copied as it was listed, where they told their drop numbers
- * before (R7); whatever doesn't fit is asked for anew. */
+/* reconcile_test.c: tests how missing records are copied to replicas. A record from a listing is
+ * copied directly if the target reported its purge generation before the listing (R7). Otherwise
+ * the record is queried again. */
 #include "client/reconcile/reconcile.h"
 #include "tests/lib/client/fake_rpc.h"
 
-enum { DROPS = 7 };
+enum { PURGE_GENERATION = 7 };
 
 static struct {
     int ended, status;
 } outcome;
 
-static void mended(struct client *client, struct mend *mend, int status, struct kho_now at)
+static void on_reconciled(struct client *client, struct mend *mend, int status, struct kho_now at)
 {
     (void)client;
     (void)mend;
@@ -18,8 +19,8 @@ static void mended(struct client *client, struct mend *mend, int status, struct 
     outcome.status = status;
 }
 
-/* One record, "key", which nodes 0 and 1 have and node 2 lacks. */
-struct story {
+/* A fixture with one record, "key", which nodes 0 and 1 have and node 2 lacks. */
+struct fixture {
     struct client client;
     struct mend mend;
     struct mend_entry entry;
@@ -29,13 +30,13 @@ struct story {
     uint8_t *map;
 };
 
-static void begin(struct story *s)
+static void begin(struct fixture *s)
 {
     static const uint8_t value[40] = {3};
     memset(s, 0, sizeof *s);
-    memset(asked, 0, sizeof asked);
+    memset(inflight_to, 0, sizeof inflight_to);
     memset(&outcome, 0, sizeof outcome);
-    s->map = asked_map(&s->client);
+    s->map = fake_rpc_map(&s->client);
     s->record = record_of("key", value, sizeof value);
     struct key_hash hash = key_hash(1, "key", 3, SEED);
     s->entry = (struct mend_entry){
@@ -48,7 +49,7 @@ static void begin(struct story *s)
     };
     s->floors.told = 7;
     for (uint32_t k = 0; k < REPLICAS; k++)
-        s->floors.columns[k].drops = DROPS + k;
+        s->floors.columns[k].drops = PURGE_GENERATION + k;
     s->mend = (struct mend){.collection = 1,
                             .replicas = REPLICAS,
                             .nodes = {0, 1, 2},
@@ -57,84 +58,85 @@ static void begin(struct story *s)
                             .entries = &s->entry,
                             .count = 1,
                             .deadline_ns = CLIENT_NEVER,
-                            .end = mended};
+                            .end = on_reconciled};
 }
 
-static void start(struct story *s)
+static void start(struct fixture *s)
 {
     assert_int_equal(mend_start(&s->client, &s->mend, now), 0);
     assert_int_equal(outcome.ended, 0);
 }
 
-static void end(struct story *s)
+static void end(struct fixture *s)
 {
     assert_int_equal(outcome.ended, 1);
     assert_int_equal(outcome.status, 0);
     for (uint32_t node = 0; node < REPLICAS; node++)
-        assert_null(asked[node]);
+        assert_null(inflight_to[node]);
     free(s->map);
 }
 
-/* Each replica is asked of the key, tells what it has, and a new drop number. */
-static void probe(struct story *s, uint8_t state, uint64_t drops)
+/* Expects a probe at each replica, and responds with its version and a new purge generation. */
+static void probe(struct fixture *s, uint8_t state, uint64_t purge_generation)
 {
     for (uint32_t node = 0; node < REPLICAS; node++) {
         uint8_t body[WIRE_PROBE_ANSWER];
-        assert_non_null(asked[node]);
-        assert_int_equal(asked[node]->type, WIRE_PROBE);
-        struct wire_probe_answer answer = {.drops = drops};
+        assert_non_null(inflight_to[node]);
+        assert_int_equal(inflight_to[node]->type, WIRE_PROBE);
+        struct wire_probe_answer response = {.drops = purge_generation};
         if ((s->entry.have & column_bit(node)) != 0) {
-            answer.version = s->record.version;
-            answer.state = state;
+            response.version = s->record.version;
+            response.state = state;
         }
-        wire_probe_answer_encode(&answer, body);
+        wire_probe_answer_encode(&response, body);
         send_frame(&s->client, node, WIRE_PROBE, 0, 1, body, sizeof body);
     }
     for (uint32_t node = 0; node < REPLICAS; node++)
         end_request(&s->client, node, 0);
 }
 
-/* The first replica that has the record is asked for it, and sends it. */
-static void read_record(struct story *s)
+/* Expects a read at the first replica that has the record, and responds with the record. */
+static void read_record(struct fixture *s)
 {
     uint8_t body[WIRE_READ_ANSWER + sizeof s->bytes];
-    assert_non_null(asked[0]);
-    assert_int_equal(asked[0]->type, WIRE_READ);
-    assert_null(asked[1]);
-    assert_null(asked[2]);
-    struct wire_read_answer answer = {.state = record_is_tombstone(&s->record) ? WIRE_TOMBSTONE
-                                                                               : WIRE_PRESENT,
-                                      .record_len = (uint32_t)record_size(&s->record)};
-    wire_read_answer_encode(&answer, body);
+    assert_non_null(inflight_to[0]);
+    assert_int_equal(inflight_to[0]->type, WIRE_READ);
+    assert_null(inflight_to[1]);
+    assert_null(inflight_to[2]);
+    struct wire_read_answer response = {.state = record_is_tombstone(&s->record) ? WIRE_TOMBSTONE
+                                                                                 : WIRE_PRESENT,
+                                        .record_len = (uint32_t)record_size(&s->record)};
+    wire_read_answer_encode(&response, body);
     size_t len = WIRE_READ_ANSWER + record_encode(&s->record, body + WIRE_READ_ANSWER);
     send_frame(&s->client, 0, WIRE_READ, 0, 1, body, len);
     end_request(&s->client, 0, 0);
 }
 
-/* The record goes to node 2, and to nobody else, with its drop number. */
-static void copy(struct story *s, uint64_t drops, int status)
+/* Expects a write of the record to node 2 alone, with the given purge generation, and responds with
+ * `status`. */
+static void copy(struct fixture *s, uint64_t purge_generation, int status)
 {
     uint8_t body[WIRE_STATUS_ANSWER] = {0}, record[sizeof s->bytes];
-    assert_null(asked[0]);
-    assert_null(asked[1]);
-    assert_non_null(asked[2]);
-    assert_int_equal(asked[2]->type, WIRE_WRITE);
-    assert_int_equal(asked[2]->flags, KHO_FRAME_COPY);
-    assert_int_equal(asked[2]->count, 1);
+    assert_null(inflight_to[0]);
+    assert_null(inflight_to[1]);
+    assert_non_null(inflight_to[2]);
+    assert_int_equal(inflight_to[2]->type, WIRE_WRITE);
+    assert_int_equal(inflight_to[2]->flags, KHO_FRAME_COPY);
+    assert_int_equal(inflight_to[2]->count, 1);
     size_t len = record_encode(&s->record, record);
-    assert_int_equal(asked[2]->body_len, WIRE_DROPS + len);
-    assert_int_equal(kho_load64(asked[2]->body), drops);
-    assert_memory_equal(asked[2]->body + WIRE_DROPS, record, len);
+    assert_int_equal(inflight_to[2]->body_len, WIRE_DROPS + len);
+    assert_int_equal(kho_load64(inflight_to[2]->body), purge_generation);
+    assert_memory_equal(inflight_to[2]->body + WIRE_DROPS, record, len);
     kho_store32(body, (uint32_t)status);
     send_frame(&s->client, 2, WIRE_WRITE, 0, 1, body, sizeof body);
     end_request(&s->client, 2, 0);
 }
 
-/* The replica that lacked the records fails: what would have been next has nobody to go to. */
+/* If the only replica that lacks the records fails, the remaining records are skipped. */
 static void test_gone_between_windows(void **state)
 {
     (void)state;
-    struct story s;
+    struct fixture s;
     enum { COUNT = 2 * FETCH_MAX + 1 };
     begin(&s);
     struct mend_entry *entries = calloc(COUNT, sizeof *entries);
@@ -144,35 +146,36 @@ static void test_gone_between_windows(void **state)
     s.mend.entries = entries;
     s.mend.count = COUNT;
     start(&s);
-    assert_non_null(asked[2]);
+    assert_non_null(inflight_to[2]);
     end_request(&s.client, 2, KHO_EUNAVAILABLE);
     assert_int_equal(s.mend.gone, column_bit(2));
     end(&s);
     free(entries);
 }
 
+/* A valid record from a listing is copied without a probe or a read. */
 static void test_copied_as_listed(void **state)
 {
     (void)state;
-    struct story s;
+    struct fixture s;
     begin(&s);
     start(&s);
-    copy(&s, DROPS + 2, 0);
+    copy(&s, PURGE_GENERATION + 2, 0);
     end(&s);
     assert_int_equal(s.entry.status, 0);
     assert_int_equal(s.entry.have, 7);
     assert_int_equal(s.mend.copied, 1);
 }
 
-static void test_deletes_dropped_meanwhile(void **state)
+/* If the target has purged tombstones since it reported its generation, the record may have been
+ * deleted. The client therefore gets the new generation and reads the source again. */
+static void test_tombstones_purged_meanwhile(void **state)
 {
-    /* The replica dropped deletes since it told its number: what was read before may be what they
-     * deleted, so the source is read again behind a new number. */
     (void)state;
-    struct story s;
+    struct fixture s;
     begin(&s);
     start(&s);
-    copy(&s, DROPS + 2, KHO_EDROPPED);
+    copy(&s, PURGE_GENERATION + 2, KHO_EDROPPED);
     probe(&s, WIRE_PRESENT, 50);
     read_record(&s);
     copy(&s, 50, 0);
@@ -182,12 +185,13 @@ static void test_deletes_dropped_meanwhile(void **state)
     assert_int_equal(s.mend.copied, 1);
 }
 
+/* A listed record is read again by its fingerprint if it is missing, truncated, corrupt, or of
+ * another version or key. */
 static void test_record_unfit(void **state)
 {
-    /* It didn't come along, is cut, another version, another key's, or rotten: read by its tag. */
     (void)state;
     for (int fault = 0; fault < 5; fault++) {
-        struct story s;
+        struct fixture s;
         begin(&s);
         struct record other = s.record;
         other.version.counter += fault == 2;
@@ -198,25 +202,25 @@ static void test_record_unfit(void **state)
         s.entry.record_len -= fault == 1;
         start(&s);
         read_record(&s);
-        copy(&s, DROPS + 2, 0);
+        copy(&s, PURGE_GENERATION + 2, 0);
         end(&s);
         assert_int_equal(s.entry.have, 7);
     }
 }
 
+/* The replicas are probed first if the target has not reported its purge generation, if the record
+ * is a tombstone (for which the watermarks matter), or if no watermarks were collected. */
 static void test_probed_all_the_same(void **state)
 {
-    /* A replica that lacks the record hasn't told its drop number; the record is a tombstone, about
-     * which floors decide; nothing was told before: each key is asked of first. */
     (void)state;
     for (int why = 0; why < 3; why++) {
-        struct story s;
+        struct fixture s;
         begin(&s);
-        uint8_t held = WIRE_PRESENT;
+        uint8_t record_state = WIRE_PRESENT;
         if (why == 0)
             s.floors.told = 3;
         if (why == 1) {
-            held = s.entry.state = WIRE_TOMBSTONE;
+            record_state = s.entry.state = WIRE_TOMBSTONE;
             s.record.flags = KHO_RECORD_TOMBSTONE;
             s.record.raw_len = s.record.stored_len = 0;
             s.record.value = NULL;
@@ -225,7 +229,7 @@ static void test_probed_all_the_same(void **state)
         if (why == 2)
             s.mend.floors = NULL;
         start(&s);
-        probe(&s, held, 50);
+        probe(&s, record_state, 50);
         read_record(&s);
         copy(&s, 50, 0);
         end(&s);
@@ -237,7 +241,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_copied_as_listed),
-        cmocka_unit_test(test_deletes_dropped_meanwhile),
+        cmocka_unit_test(test_tombstones_purged_meanwhile),
         cmocka_unit_test(test_record_unfit),
         cmocka_unit_test(test_gone_between_windows),
         cmocka_unit_test(test_probed_all_the_same),

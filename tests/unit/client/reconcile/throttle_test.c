@@ -1,201 +1,209 @@
-/* pace_test.c: a repair copies no more a second than it may, less where nodes answer late, and
- * never stands still. */
+/* throttle_test.c: tests that a repair stays within its rate limit, slows down if nodes respond
+ * late, and never stops completely. */
 #include "client/reconcile/throttle.h"
 #include "tests/lib/unit.h"
 
 #define MS            1000000ull
-#define FULL_SPEED_MS 11000 /* until then the rate has grown to the bound */
+#define FULL_SPEED_MS 11000 /* time for the rate to reach the limit */
 
-/* Of the node that answers. */
+/* The lowest latency measured for the simulated node. */
 static uint64_t best_ns;
 
-static void begin(struct pace *pace, uint64_t bound, struct kho_now now)
+static void begin(struct pace *throttle, uint64_t bound, struct kho_now now)
 {
     best_ns = 0;
-    pace_init(pace, bound, now);
+    pace_init(throttle, bound, now);
 }
 
-/* Copies whatever it may, `chunk` bytes at a time, for so long; returns the bytes. */
-static uint64_t copy(struct pace *pace, struct kho_now *now, uint64_t ms, uint64_t chunk,
-                     uint64_t answer_ns)
+/* Copies `chunk` bytes whenever the throttle allows it, for `ms` milliseconds. Returns the bytes
+ * copied. */
+static uint64_t copy(struct pace *throttle, struct kho_now *now, uint64_t ms, uint64_t chunk,
+                     uint64_t latency_ns)
 {
     uint64_t bytes = 0;
     for (uint64_t i = 0; i < ms; i++) {
         now->mono_ns += MS;
-        pace_works(pace, *now);
-        pace_serves(pace, *now);
-        if (i % 10 == 0 && answer_ns != 0)
-            pace_heard(pace, &best_ns, answer_ns, *now);
-        if (!pace_may(pace, *now))
+        pace_works(throttle, *now);
+        pace_serves(throttle, *now);
+        if (i % 10 == 0 && latency_ns != 0)
+            pace_heard(throttle, &best_ns, latency_ns, *now);
+        if (!pace_may(throttle, *now))
             continue;
-        pace_took(pace, chunk);
+        pace_took(throttle, chunk);
         bytes += chunk;
     }
     return bytes;
 }
 
+/* The rate settles at the limit. */
 static void test_bound(void **state)
 {
     (void)state;
     struct kho_now now = {.mono_ns = 1000 * MS};
-    struct pace pace;
-    begin(&pace, 10000000, now);
-    copy(&pace, &now, FULL_SPEED_MS, 100000, MS / 4);
-    uint64_t bytes = copy(&pace, &now, 10000, 100000, MS / 4);
+    struct pace throttle;
+    begin(&throttle, 10000000, now);
+    copy(&throttle, &now, FULL_SPEED_MS, 100000, MS / 4);
+    uint64_t bytes = copy(&throttle, &now, 10000, 100000, MS / 4);
     assert_in_range(bytes, 98000000, 102000000);
-    /* A pause saves up little. */
+    /* A pause allows only a small burst afterwards. */
     now.mono_ns += 60000 * MS;
-    bytes = copy(&pace, &now, 1000, 100000, MS / 4);
+    bytes = copy(&throttle, &now, 1000, 100000, MS / 4);
     assert_in_range(bytes, 9800000, 10600000);
 }
 
-static void test_late_answers(void **state)
+/* Late responses lower the rate, but not below a minimum. */
+static void test_late_responses(void **state)
 {
     (void)state;
     struct kho_now now = {.mono_ns = 1000 * MS};
-    struct pace pace;
-    begin(&pace, 64000000, now);
-    copy(&pace, &now, FULL_SPEED_MS, 100000, MS / 4);
-    uint64_t fast = copy(&pace, &now, 5000, 100000, MS / 4);
-    copy(&pace, &now, 1000, 100000, 20 * MS);
-    uint64_t slow = copy(&pace, &now, 5000, 100000, 20 * MS);
-    assert_in_range(slow, 4000000, fast / 20); /* a 64th of the bound is five millions */
-    /* And up again. */
-    copy(&pace, &now, FULL_SPEED_MS, 100000, MS / 4);
-    assert_in_range(copy(&pace, &now, 5000, 100000, MS / 4), fast * 9 / 10, fast * 11 / 10);
+    struct pace throttle;
+    begin(&throttle, 64000000, now);
+    copy(&throttle, &now, FULL_SPEED_MS, 100000, MS / 4);
+    uint64_t fast = copy(&throttle, &now, 5000, 100000, MS / 4);
+    copy(&throttle, &now, 1000, 100000, 20 * MS);
+    uint64_t slow = copy(&throttle, &now, 5000, 100000, 20 * MS);
+    assert_in_range(slow, 4000000, fast / 20); /* 1/64 of the limit gives 5 MB */
+    /* The rate recovers when responses are fast again. */
+    copy(&throttle, &now, FULL_SPEED_MS, 100000, MS / 4);
+    assert_in_range(copy(&throttle, &now, 5000, 100000, MS / 4), fast * 9 / 10, fast * 11 / 10);
 }
 
-/* Nodes that answer late above some rate are seldom asked for more, and get nearly that much. */
+/* If nodes become slow above some rate, the throttle stays just below that rate and seldom exceeds
+ * it. */
 static void test_knee(void **state)
 {
     (void)state;
     struct kho_now now = {.mono_ns = 1000 * MS};
-    struct pace pace;
-    enum { KNEE_ANSWERS = 4000 };
+    struct pace throttle;
+    enum { KNEE_RESPONSES = 4000 };
     uint32_t falls = 0;
     double sum = 0;
-    begin(&pace, 64000000, now);
-    for (uint32_t i = 0; i < KNEE_ANSWERS; i++) {
-        double before = pace.rate;
+    begin(&throttle, 64000000, now);
+    for (uint32_t i = 0; i < KNEE_RESPONSES; i++) {
+        double before = throttle.rate;
         now.mono_ns += 10 * MS;
-        pace_works(&pace, now);
-        pace_serves(&pace, now);
-        pace_heard(&pace, &best_ns, before > 16000000 ? 20 * MS : MS / 4, now);
-        falls += pace.rate < before;
-        sum += pace.rate;
+        pace_works(&throttle, now);
+        pace_serves(&throttle, now);
+        pace_heard(&throttle, &best_ns, before > 16000000 ? 20 * MS : MS / 4, now);
+        falls += throttle.rate < before;
+        sum += throttle.rate;
     }
     assert_in_range(falls, 2, 10);
-    assert_in_range((uint64_t)(sum / KNEE_ANSWERS), 12000000, 16000000);
+    assert_in_range((uint64_t)(sum / KNEE_RESPONSES), 12000000, 16000000);
 }
 
-/* A machine that now and then stands still by itself, while nothing is copied, is no reason to copy
- * less. */
+/* Latency spikes that occur while nothing is being copied do not lower the rate. */
 static void test_late_by_itself(void **state)
 {
     (void)state;
     struct kho_now now = {.mono_ns = 1000 * MS};
-    struct pace pace;
-    begin(&pace, 64000000, now);
+    struct pace throttle;
+    begin(&throttle, 64000000, now);
     for (uint32_t i = 0; i < 2000; i++) {
         now.mono_ns += 5 * MS;
-        pace_works(&pace, now);
+        pace_works(&throttle, now);
         now.mono_ns += 45 * MS;
-        pace_serves(&pace, now);
-        pace_heard(&pace, &best_ns, i % 4 == 0 ? 40 * MS : MS / 4, now);
+        pace_serves(&throttle, now);
+        pace_heard(&throttle, &best_ns, i % 4 == 0 ? 40 * MS : MS / 4, now);
     }
-    assert_true(pace.rate >= 64000000);
-    pace_works(&pace, now);
+    assert_true(throttle.rate >= 64000000);
+    pace_works(&throttle, now);
     now.mono_ns += 45 * MS;
-    pace_heard(&pace, &best_ns, 45 * MS, now); /* asked while something was */
-    assert_true(pace.rate < 64000000);
+    pace_heard(&throttle, &best_ns, 45 * MS, now); /* this request overlapped a copy */
+    assert_true(throttle.rate < 64000000);
 }
 
-/* A node in another city isn't late because one next door is faster. */
+/* Each node's latency is compared with its own best, so a distant node does not count as late. */
 static void test_far_node(void **state)
 {
     (void)state;
     struct kho_now now = {.mono_ns = 1000 * MS};
-    struct pace pace;
+    struct pace throttle;
     uint64_t far_ns = 0;
-    begin(&pace, 64000000, now);
+    begin(&throttle, 64000000, now);
     for (uint32_t i = 0; i < 1000; i++) {
         now.mono_ns += 10 * MS;
-        pace_works(&pace, now);
-        pace_serves(&pace, now);
-        pace_heard(&pace, i % 2 == 0 ? &best_ns : &far_ns, i % 2 == 0 ? MS / 5 : 15 * MS, now);
+        pace_works(&throttle, now);
+        pace_serves(&throttle, now);
+        pace_heard(&throttle, i % 2 == 0 ? &best_ns : &far_ns, i % 2 == 0 ? MS / 5 : 15 * MS, now);
     }
-    assert_true(pace.rate >= 64000000);
-    pace_heard(&pace, &far_ns, 35 * MS, now);
-    assert_true(pace.rate < 64000000);
+    assert_true(throttle.rate >= 64000000);
+    pace_heard(&throttle, &far_ns, 35 * MS, now);
+    assert_true(throttle.rate < 64000000);
 }
 
-/* Where no service asks for anything nobody minds how late answers are, until one does. */
-static void test_nobody_asks(void **state)
+/* Late responses lower the rate only while applications are using the cluster. */
+static void test_no_application_load(void **state)
 {
     (void)state;
     struct kho_now now = {.mono_ns = 1000 * MS};
-    struct pace pace;
-    begin(&pace, 64000000, now);
+    struct pace throttle;
+    begin(&throttle, 64000000, now);
     for (uint32_t i = 0; i < 500; i++) {
         now.mono_ns += 10 * MS;
-        pace_works(&pace, now);
-        pace_heard(&pace, &best_ns, i % 4 == 0 ? 20 * MS : MS / 4, now);
+        pace_works(&throttle, now);
+        pace_heard(&throttle, &best_ns, i % 4 == 0 ? 20 * MS : MS / 4, now);
     }
-    assert_true(pace.rate >= 64000000);
-    pace_serves(&pace, now);
-    pace_heard(&pace, &best_ns, 20 * MS, now);
-    assert_true(pace.rate <= 32000000);
+    assert_true(throttle.rate >= 64000000);
+    pace_serves(&throttle, now);
+    pace_heard(&throttle, &best_ns, 20 * MS, now);
+    assert_true(throttle.rate <= 32000000);
 }
 
-/* What is put on the account at once has to be earned; the moment is told. */
+/* After a large copy, the throttle blocks for the corresponding time and reports when that ends. */
 static void test_wake(void **state)
 {
     (void)state;
     struct kho_now now = {.mono_ns = 1000 * MS};
-    struct pace pace;
-    begin(&pace, 64000000, now); /* begins at a 16th of it */
-    assert_true(pace_may(&pace, now));
-    pace_took(&pace, 4000000);
-    assert_false(pace_may(&pace, now));
-    uint64_t at = pace_wake_ns(&pace);
+    struct pace throttle;
+    begin(&throttle, 64000000, now); /* the initial rate is 1/16 of the limit */
+    assert_true(pace_may(&throttle, now));
+    pace_took(&throttle, 4000000);
+    assert_false(pace_may(&throttle, now));
+    uint64_t at = pace_wake_ns(&throttle);
     assert_in_range(at, now.mono_ns + 999 * MS, now.mono_ns + 1001 * MS);
     now.mono_ns = at - MS;
-    assert_false(pace_may(&pace, now));
+    assert_false(pace_may(&throttle, now));
     now.mono_ns = at + MS;
-    assert_true(pace_may(&pace, now));
+    assert_true(pace_may(&throttle, now));
 }
 
+/* A limit of 0 disables the throttle, and very low limits are respected. */
 static void test_none(void **state)
 {
     (void)state;
     struct kho_now now = {.mono_ns = 1000 * MS};
-    struct pace pace;
-    begin(&pace, 0, now);
-    pace_took(&pace, UINT64_MAX / 2);
-    pace_heard(&pace, &best_ns, 10000 * MS, now);
-    assert_true(pace_may(&pace, now));
-    /* A bound below the least rate is a bound all the same. */
-    begin(&pace, 1000, now);
+    struct pace throttle;
+    begin(&throttle, 0, now);
+    pace_took(&throttle, UINT64_MAX / 2);
+    pace_heard(&throttle, &best_ns, 10000 * MS, now);
+    assert_true(pace_may(&throttle, now));
+    /* A limit below the minimum rate still applies. */
+    begin(&throttle, 1000, now);
     for (int i = 0; i < 100; i++)
-        pace_heard(&pace, &best_ns, 1000 * MS + (uint64_t)i * MS, now);
-    assert_true(pace.rate <= 1000);
-    assert_true(pace.rate > 0);
-    /* A late answer never makes it faster. */
-    begin(&pace, 500000, now);
-    double first = pace.rate;
-    pace_works(&pace, now);
-    pace_heard(&pace, &best_ns, MS / 4, now);
-    pace_heard(&pace, &best_ns, 20 * MS, now);
-    assert_true(pace.rate <= first + 500000 / 64.0);
+        pace_heard(&throttle, &best_ns, 1000 * MS + (uint64_t)i * MS, now);
+    assert_true(throttle.rate <= 1000);
+    assert_true(throttle.rate > 0);
+    /* A late response never increases the rate. */
+    begin(&throttle, 500000, now);
+    double first = throttle.rate;
+    pace_works(&throttle, now);
+    pace_heard(&throttle, &best_ns, MS / 4, now);
+    pace_heard(&throttle, &best_ns, 20 * MS, now);
+    assert_true(throttle.rate <= first + 500000 / 64.0);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_bound),          cmocka_unit_test(test_late_answers),
-        cmocka_unit_test(test_knee),           cmocka_unit_test(test_wake),
-        cmocka_unit_test(test_late_by_itself), cmocka_unit_test(test_far_node),
-        cmocka_unit_test(test_nobody_asks),    cmocka_unit_test(test_none),
+        cmocka_unit_test(test_bound),
+        cmocka_unit_test(test_late_responses),
+        cmocka_unit_test(test_knee),
+        cmocka_unit_test(test_wake),
+        cmocka_unit_test(test_late_by_itself),
+        cmocka_unit_test(test_far_node),
+        cmocka_unit_test(test_no_application_load),
+        cmocka_unit_test(test_none),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,18 +1,18 @@
-/* repair_order_test.c: which partitions does a repair work on first? */
+/* repair_order_test.c: tests the order in which a repair handles partitions. */
 #include "client/repair/repair_internal.h"
 #include "client/repair/repair_partition.h"
 #include "tests/lib/unit.h"
 
-/* Each partition that needs work comes once: those with one copy before those with two, and so on;
- * one without any, of which nobody in reach is whole, first of all. */
+/* Each partition that needs repair is returned once, in order of increasing number of intact,
+ * reachable replicas. */
 static void test_fewest_copies_first(void **state)
 {
     (void)state;
     uint8_t work[2] = {0xff, 0x7f}; /* all but the last of 16 */
-    uint8_t fills[2] = {0};
+    uint8_t backfills[2] = {0};
     uint8_t copies[16] = {3, 2, 1, 2, 0, 3, 1, COLUMNS_MAX, 2, 1, 3, 3, 2, 1, 0, 1};
     static const uint32_t order[15] = {4, 14, 2, 6, 9, 13, 1, 3, 8, 12, 0, 5, 10, 11, 7};
-    struct repair repair = {.work = work, .fills = fills, .copies = copies, .partitions = 16};
+    struct repair repair = {.work = work, .fills = backfills, .copies = copies, .partitions = 16};
     uint32_t partition = 0;
     for (size_t i = 0; i < KHO_COUNT_OF(order); i++) {
         assert_true(repair_next(&repair, &partition));
@@ -22,17 +22,17 @@ static void test_fewest_copies_first(void **state)
     assert_false(repair_next(&repair, &partition));
 }
 
-/* Where partitions with one copy are to be filled, those with more wait for that. */
-static void test_filled_before_others(void **state)
+/* While partitions with one intact replica await a backfill, those with more replicas wait. */
+static void test_backfill_before_others(void **state)
 {
     (void)state;
     uint8_t work[1] = {0xff};
-    uint8_t fills[1] = {0x06}; /* two with one copy */
+    uint8_t backfills[1] = {0x06}; /* two partitions with one intact replica */
     uint8_t copies[8] = {2, 1, 1, 1, 0, 3, 2, 1};
     static const uint32_t order[] = {4, 3, 7};
     uint8_t planned = 0;
     struct repair repair = {.work = work,
-                            .fills = fills,
+                            .fills = backfills,
                             .copies = copies,
                             .partitions = 8,
                             .fill = (struct repair_fill *)(void *)&planned,
@@ -48,6 +48,6 @@ static void test_filled_before_others(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_fewest_copies_first),
-                                       cmocka_unit_test(test_filled_before_others)};
+                                       cmocka_unit_test(test_backfill_before_others)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,227 +1,227 @@
-/* client_answer_test.c: one answer of one node breaks one rule, its checksum right: the client
- * takes nothing from it, drops that connection where the bytes can't be an answer, and ends the
- * call by the other replicas' word. */
+/* bad_response_test.c: in each test, one response of one node violates one rule but has a valid
+ * checksum. The client must ignore its content, close the connection if it is malformed, and
+ * complete the call with the other replicas. */
 #include "tests/lib/client/fake_cluster.h"
 
 #include <errno.h>
 
-enum { LARGE = 300000, ROOM = 300000 };
+enum { LARGE = 300000, EXTRA_BYTES = 300000 };
 
-/* A change of one frame: of `type`, or of the begin of a large value, or of its data. */
+/* A modification of one response frame of the given type. */
 struct change {
     const char *name;
     uint8_t type;
-    uint8_t flags; /* only a frame that has these */
-    bool breaks;   /* the connection */
-    /* Changes head and body (which has room behind it); false: the frame is left out. */
-    bool (*make)(struct wire_head *head, uint8_t *body);
+    uint8_t flags; /* the frame must have these flags */
+    bool breaks;   /* the client must close the connection */
+    /* Modifies the header and the body, which may grow. Returns false to omit the frame. */
+    bool (*make)(struct wire_head *header, uint8_t *body);
 };
 
-static bool grow(struct wire_head *head, uint8_t *body, uint32_t by)
+static bool grow(struct wire_head *header, uint8_t *body, uint32_t by)
 {
-    memset(body + head->length - KHO_FRAME_HEAD, 0, by);
-    head->length += by;
+    memset(body + header->length - KHO_FRAME_HEAD, 0, by);
+    header->length += by;
     return true;
 }
 
-/* --- READ: one entry, { answer 32, record }, of the key "a" and the value "1" -------------------
- */
+/* --- READ: one entry of 32 bytes, then the record with key "a" and value "1" ------------------ */
 
-static bool read_other_key(struct wire_head *head, uint8_t *body)
+static bool read_other_key(struct wire_head *header, uint8_t *body)
 {
-    (void)head;
+    (void)header;
     body[WIRE_READ_ANSWER + KHO_RECORD_HEAD] ^= 1;
     return true;
 }
-static bool read_other_collection(struct wire_head *head, uint8_t *body)
+static bool read_other_collection(struct wire_head *header, uint8_t *body)
 {
-    (void)head;
+    (void)header;
     kho_store32(body + WIRE_READ_ANSWER, 2);
     return true;
 }
-/* The same bytes, as the key "a1" without a value. */
-static bool read_longer_key(struct wire_head *head, uint8_t *body)
+/* Relabels the same bytes as the key "a1" with an empty value. */
+static bool read_longer_key(struct wire_head *header, uint8_t *body)
 {
-    (void)head;
+    (void)header;
     kho_store16(body + WIRE_READ_ANSWER + 4, 2);
     kho_store32(body + WIRE_READ_ANSWER + 20, 0);
     kho_store32(body + WIRE_READ_ANSWER + 24, 0);
     return true;
 }
-static bool read_bad_value(struct wire_head *head, uint8_t *body)
+static bool read_bad_value(struct wire_head *header, uint8_t *body)
 {
-    body[head->length - KHO_FRAME_HEAD - 1] ^= 1;
+    body[header->length - KHO_FRAME_HEAD - 1] ^= 1;
     return true;
 }
-/* Only the record's head, where the value was asked for, too. */
-static bool read_no_value(struct wire_head *head, uint8_t *body)
+/* Omits the value, although it was requested. */
+static bool read_no_value(struct wire_head *header, uint8_t *body)
 {
     kho_store32(body + 28, kho_load32(body + 28) - 1);
-    head->length--;
+    header->length--;
     return true;
 }
-static bool read_longer_record(struct wire_head *head, uint8_t *body)
+static bool read_longer_record(struct wire_head *header, uint8_t *body)
 {
     kho_store32(body + 28, kho_load32(body + 28) + 1);
-    return grow(head, body, 1);
+    return grow(header, body, 1);
 }
-static bool read_state_differs(struct wire_head *head, uint8_t *body)
+static bool read_state_differs(struct wire_head *header, uint8_t *body)
 {
-    (void)head;
+    (void)header;
     body[24] = WIRE_TOMBSTONE;
     return true;
 }
-static bool read_no_state(struct wire_head *head, uint8_t *body)
+static bool read_no_state(struct wire_head *header, uint8_t *body)
 {
     body[24] = WIRE_VALUE_UNKNOWN;
     kho_store32(body + 28, 0);
-    head->length = KHO_FRAME_HEAD + WIRE_READ_ANSWER;
+    header->length = KHO_FRAME_HEAD + WIRE_READ_ANSWER;
     return true;
 }
-static bool read_absent_with_record(struct wire_head *head, uint8_t *body)
+static bool read_absent_with_record(struct wire_head *header, uint8_t *body)
 {
-    (void)head;
+    (void)header;
     body[24] = WIRE_ABSENT;
     return true;
 }
-static bool read_present_without_record(struct wire_head *head, uint8_t *body)
+static bool read_present_without_record(struct wire_head *header, uint8_t *body)
 {
     kho_store32(body + 28, 0);
-    head->length = KHO_FRAME_HEAD + WIRE_READ_ANSWER;
+    header->length = KHO_FRAME_HEAD + WIRE_READ_ANSWER;
     return true;
 }
-static bool read_other_index(struct wire_head *head, uint8_t *body)
+static bool read_other_index(struct wire_head *header, uint8_t *body)
 {
-    (void)head;
+    (void)header;
     kho_store32(body, 1);
     return true;
 }
-static bool read_short(struct wire_head *head, uint8_t *body)
+static bool read_short(struct wire_head *header, uint8_t *body)
 {
     (void)body;
-    head->length = KHO_FRAME_HEAD + WIRE_READ_ANSWER - 1;
+    header->length = KHO_FRAME_HEAD + WIRE_READ_ANSWER - 1;
     return true;
 }
-static bool read_trailing(struct wire_head *head, uint8_t *body)
+static bool read_trailing(struct wire_head *header, uint8_t *body)
 {
-    return grow(head, body, 3);
+    return grow(header, body, 3);
 }
-static bool read_record_beyond(struct wire_head *head, uint8_t *body)
+static bool read_record_beyond(struct wire_head *header, uint8_t *body)
 {
-    (void)head;
+    (void)header;
     kho_store32(body + 28, kho_load32(body + 28) + 1);
     return true;
 }
-/* An answer that ends without a word about what was asked. */
-static bool says_nothing(struct wire_head *head, uint8_t *body)
+/* Removes all entries from the response. */
+static bool says_nothing(struct wire_head *header, uint8_t *body)
 {
     (void)body;
-    head->count = 0;
-    head->length = KHO_FRAME_HEAD;
+    header->count = 0;
+    header->length = KHO_FRAME_HEAD;
     return true;
 }
 
 /* --- Large values ------------------------------------------------------------------------------
  */
 
-static bool large_status(struct wire_head *head, uint8_t *body)
+static bool large_status(struct wire_head *header, uint8_t *body)
 {
-    (void)head;
+    (void)header;
     kho_store32(body + 4, (uint32_t)-EIO);
     return true;
 }
-static bool large_head_cut(struct wire_head *head, uint8_t *body)
+static bool large_header_cut(struct wire_head *header, uint8_t *body)
 {
     (void)body;
-    head->length--;
+    header->length--;
     return true;
 }
-static bool large_count(struct wire_head *head, uint8_t *body)
+static bool large_count(struct wire_head *header, uint8_t *body)
 {
     (void)body;
-    head->count = 2;
+    header->count = 2;
     return true;
 }
-static bool left_out(struct wire_head *head, uint8_t *body)
+static bool left_out(struct wire_head *header, uint8_t *body)
 {
-    (void)head, (void)body;
+    (void)header, (void)body;
     return false;
 }
-static bool data_ends_early(struct wire_head *head, uint8_t *body)
+static bool data_ends_early(struct wire_head *header, uint8_t *body)
 {
     (void)body;
-    head->flags = KHO_FRAME_LAST_DATA;
+    header->flags = KHO_FRAME_LAST_DATA;
     return true;
 }
-static bool data_is_a_read(struct wire_head *head, uint8_t *body)
+static bool data_is_a_read(struct wire_head *header, uint8_t *body)
 {
     (void)body;
-    head->type = WIRE_READ;
-    head->count = 1;
+    header->type = WIRE_READ;
+    header->count = 1;
     return true;
 }
-static bool data_longer(struct wire_head *head, uint8_t *body)
+static bool data_longer(struct wire_head *header, uint8_t *body)
 {
-    return grow(head, body, 1);
+    return grow(header, body, 1);
 }
 
 /* --- PROBE and WRITE ----------------------------------------------------------------------------
  */
 
-static bool probe_one_more(struct wire_head *head, uint8_t *body)
+static bool probe_one_more(struct wire_head *header, uint8_t *body)
 {
-    head->count++;
-    return grow(head, body, WIRE_PROBE_ANSWER);
+    header->count++;
+    return grow(header, body, WIRE_PROBE_ANSWER);
 }
-static bool probe_state(struct wire_head *head, uint8_t *body)
+static bool probe_state(struct wire_head *header, uint8_t *body)
 {
-    (void)head;
+    (void)header;
     body[12] = WIRE_UNKNOWN + 1;
     return true;
 }
-static bool probe_counter(struct wire_head *head, uint8_t *body)
+static bool probe_counter(struct wire_head *header, uint8_t *body)
 {
-    (void)head;
+    (void)header;
     kho_store64(body, KHO_COUNTER_MAX + 1);
     return true;
 }
-static bool head_epoch(struct wire_head *head, uint8_t *body)
+static bool header_epoch(struct wire_head *header, uint8_t *body)
 {
     (void)body;
-    head->epoch = UINT64_C(1) << 32;
+    header->epoch = UINT64_C(1) << 32;
     return true;
 }
-static bool head_durable(struct wire_head *head, uint8_t *body)
+static bool header_durable(struct wire_head *header, uint8_t *body)
 {
     (void)body;
-    head->durable = (UINT64_C(1) << 56) + 1;
+    header->durable = (UINT64_C(1) << 56) + 1;
     return true;
 }
-static bool probe_short(struct wire_head *head, uint8_t *body)
+static bool probe_short(struct wire_head *header, uint8_t *body)
 {
     (void)body;
-    head->length--;
+    header->length--;
     return true;
 }
-static bool write_one_more(struct wire_head *head, uint8_t *body)
+static bool write_one_more(struct wire_head *header, uint8_t *body)
 {
-    head->count++;
-    return grow(head, body, WIRE_STATUS_ANSWER);
+    header->count++;
+    return grow(header, body, WIRE_STATUS_ANSWER);
 }
-static bool write_positive(struct wire_head *head, uint8_t *body)
+static bool write_positive(struct wire_head *header, uint8_t *body)
 {
-    (void)head;
+    (void)header;
     kho_store32(body, 1);
     return true;
 }
-static bool write_short(struct wire_head *head, uint8_t *body)
+static bool write_short(struct wire_head *header, uint8_t *body)
 {
     (void)body;
-    head->length -= 4;
+    header->length -= 4;
     return true;
 }
 
-/* Changes the first frame that fits, of what a connection brings. */
+/* Modifies the first matching frame that is pending on a connection. Returns true if there was
+ * one. */
 static bool change_out(struct fake_conn *conn, const struct change *change)
 {
     for (size_t at = 0; at < conn->out_len;) {
@@ -229,20 +229,20 @@ static bool change_out(struct fake_conn *conn, const struct change *change)
             at += KHO_HELLO_NODE_SIZE;
             continue;
         }
-        struct wire_head head;
+        struct wire_head header;
         uint32_t length = kho_load32(conn->out + at);
-        assert_int_equal(wire_frame_decode(conn->out + at, &head), 0);
-        if (head.type != change->type || head.status != 0 ||
-            (head.flags & change->flags) != change->flags) {
+        assert_int_equal(wire_frame_decode(conn->out + at, &header), 0);
+        if (header.type != change->type || header.status != 0 ||
+            (header.flags & change->flags) != change->flags) {
             at += length;
             continue;
         }
-        uint8_t *bytes = (uint8_t *)malloc(conn->out_len + ROOM);
+        uint8_t *bytes = (uint8_t *)malloc(conn->out_len + EXTRA_BYTES);
         memcpy(bytes, conn->out, at + length);
-        bool stays = change->make(&head, bytes + at + KHO_FRAME_HEAD);
+        bool stays = change->make(&header, bytes + at + KHO_FRAME_HEAD);
         if (stays)
-            wire_frame_seal(bytes + at, &head, true);
-        size_t to = at + (stays ? head.length : 0), rest = conn->out_len - at - length;
+            wire_frame_seal(bytes + at, &header, true);
+        size_t to = at + (stays ? header.length : 0), rest = conn->out_len - at - length;
         memcpy(bytes + to, conn->out + at + length, rest);
         free(conn->out);
         conn->out = bytes;
@@ -252,12 +252,13 @@ static bool change_out(struct fake_conn *conn, const struct change *change)
     return false;
 }
 
-/* Runs until the call ends; node 1's first fitting answer is changed. True: one was. */
+/* Runs until the call ends, and modifies the first matching response of node 1. Returns true if
+ * there was one. */
 static bool run_changed(struct fake_cluster *cluster, const struct change *change,
                         const struct fake_done *done)
 {
     bool changed = false;
-    for (int turn = 0; turn < 20000 && !done->come; turn++) {
+    for (int step = 0; step < 20000 && !done->completed; step++) {
         for (int i = 0; i < FAKE_CONNS && !changed; i++) {
             struct fake_conn *conn = &cluster->conns[i];
             if (!conn->open || conn->node != 1)
@@ -268,7 +269,7 @@ static bool run_changed(struct fake_cluster *cluster, const struct change *chang
         if (!fake_step(cluster))
             cluster->now.mono_ns += CLIENT_MS_NS;
     }
-    assert_true(done->come);
+    assert_true(done->completed);
     return changed;
 }
 
@@ -304,13 +305,13 @@ static void reads_end_well(const struct change *changes, size_t count, const uin
         }
         fake_run(cluster, 1000, NULL);
         if (!changed || (cluster->nodes[1].hellos > hellos) != changes[i].breaks)
-            fail_msg("%s: changed %d, connections %u", changes[i].name, changed,
+            fail_msg("case '%s': response modified: %d, reconnects: %u", changes[i].name, changed,
                      cluster->nodes[1].hellos - hellos);
         fake_destroy(cluster);
     }
 }
 
-/* Small records, as answers of a READ. */
+/* A get of a small record succeeds despite one invalid READ response. */
 static void test_read(void **state)
 {
     static const struct change changes[] = {
@@ -326,7 +327,7 @@ static void test_read(void **state)
         {"present, without one", WIRE_READ, 0, true, read_present_without_record},
         {"another index", WIRE_READ, 0, true, read_other_index},
         {"too short", WIRE_READ, 0, true, read_short},
-        {"bytes behind it", WIRE_READ, 0, true, read_trailing},
+        {"trailing bytes", WIRE_READ, 0, true, read_trailing},
         {"a record beyond the frame", WIRE_READ, 0, true, read_record_beyond},
         {"nothing", WIRE_READ, 0, true, says_nothing},
     };
@@ -334,7 +335,7 @@ static void test_read(void **state)
     reads_end_well(changes, KHO_COUNT_OF(changes), (const uint8_t *)"1", 1);
 }
 
-/* A value that comes in several frames. */
+/* A get of a value that spans several frames succeeds despite one invalid frame. */
 static void test_large(void **state)
 {
     static const struct change changes[] = {
@@ -343,18 +344,18 @@ static void test_large(void **state)
         {"an error", WIRE_READ, KHO_FRAME_LARGE, true, large_status},
         {"a tombstone", WIRE_READ, KHO_FRAME_LARGE, true, read_state_differs},
         {"too short", WIRE_READ, KHO_FRAME_LARGE, true, read_short},
-        {"a head cut short", WIRE_READ, KHO_FRAME_LARGE, true, large_head_cut},
+        {"a truncated header", WIRE_READ, KHO_FRAME_LARGE, true, large_header_cut},
         {"two entries", WIRE_READ, KHO_FRAME_LARGE, true, large_count},
-        {"data without a begin", WIRE_READ, KHO_FRAME_LARGE, true, left_out},
+        {"data without a first frame", WIRE_READ, KHO_FRAME_LARGE, true, left_out},
         {"damaged data", WIRE_DATA, 0, false, read_bad_value},
         {"data that end early", WIRE_DATA, 0, true, data_ends_early},
         {"data that lack a part", WIRE_DATA, 0, true, left_out},
-        {"an answer among the data", WIRE_DATA, 0, true, data_is_a_read},
+        {"a READ response among the data", WIRE_DATA, 0, true, data_is_a_read},
         {"too much data", WIRE_DATA, KHO_FRAME_LAST_DATA, true, data_longer},
     };
     (void)state;
     uint8_t *value = (uint8_t *)malloc(LARGE);
-    fake_noise(value, LARGE, 5);
+    fake_random_bytes(value, LARGE, 5);
     reads_end_well(changes, KHO_COUNT_OF(changes), value, LARGE);
     free(value);
 }
@@ -368,7 +369,7 @@ static void writes_end_well(const struct change *changes, size_t count, const ui
         fake_call(cluster, CLIENT_PUT, "b", "0");
         fake_run(cluster, 200, NULL);
         uint32_t hellos = cluster->nodes[1].hellos;
-        /* The answer that is changed has to count: another node is away meanwhile. */
+        /* Another node is down, so the write needs the vote of node 1. */
         fake_node_down(cluster, 2);
         put_value(cluster, value, len, &done);
         bool changed = run_changed(cluster, &changes[i], &done);
@@ -382,21 +383,22 @@ static void writes_end_well(const struct change *changes, size_t count, const ui
             assert_int_equal(r->value_len, len);
         }
         if (!changed || (cluster->nodes[1].hellos > hellos) != changes[i].breaks)
-            fail_msg("%s: changed %d, connections %u", changes[i].name, changed,
+            fail_msg("case '%s': response modified: %d, reconnects: %u", changes[i].name, changed,
                      cluster->nodes[1].hellos - hellos);
         fake_destroy(cluster);
     }
 }
 
-/* Stamps and acknowledgements: what breaks the connection is asked again on the next one. */
+/* After an invalid response to a version query or a write, the client reconnects and repeats the
+ * request. */
 static void test_write(void **state)
 {
     static const struct change changes[] = {
         {"one vote more", WIRE_PROBE, 0, true, probe_one_more},
         {"no such state", WIRE_PROBE, 0, true, probe_state},
         {"no such counter", WIRE_PROBE, 0, true, probe_counter},
-        {"no such epoch", WIRE_PROBE, 0, true, head_epoch},
-        {"no such durable sequence", WIRE_PROBE, 0, true, head_durable},
+        {"no such epoch", WIRE_PROBE, 0, true, header_epoch},
+        {"no such durable sequence", WIRE_PROBE, 0, true, header_durable},
         {"half a vote", WIRE_PROBE, 0, true, probe_short},
         {"no vote", WIRE_PROBE, 0, true, says_nothing},
         {"one acknowledgement more", WIRE_WRITE, 0, true, write_one_more},
@@ -413,13 +415,13 @@ static void test_write(void **state)
     (void)state;
     writes_end_well(changes, KHO_COUNT_OF(changes), (const uint8_t *)"1", 1);
     uint8_t *value = (uint8_t *)malloc(LARGE);
-    fake_noise(value, LARGE, 6);
+    fake_random_bytes(value, LARGE, 6);
     writes_end_well(large, KHO_COUNT_OF(large), value, LARGE);
     free(value);
 }
 
-/* Refusals that pass: of the entry or of the whole frame, the write is sent again and applied. */
-static void test_refusals_that_pass(void **state)
+/* After a transient refusal, the write is sent again and applied. */
+static void test_transient_refusals(void **state)
 {
     static const int statuses[] = {KHO_EEPOCHOLD, KHO_EBEHIND, KHO_EBUSY,
                                    KHO_ESTOPPING, -ENOMEM,     -EAGAIN};
@@ -433,23 +435,23 @@ static void test_refusals_that_pass(void **state)
         cluster->nodes[1].write_status = statuses[i];
         put_value(cluster, (const uint8_t *)"1", 1, &done);
         fake_run(cluster, 600, &done);
-        assert_false(done.come);
+        assert_false(done.completed);
         uint32_t writes = cluster->nodes[1].writes;
-        assert_true(writes >= 2 && writes <= 6); /* it waits between them */
+        assert_true(writes >= 2 && writes <= 6); /* the client waits between retries */
         cluster->nodes[1].write_status = 0;
         fake_run(cluster, 600, &done);
-        fake_reached(&done);
+        fake_assert_succeeded(&done);
         assert_int_equal(done.first.outcome, KHO_APPLIED);
         fake_destroy(cluster);
     }
 }
 
-/* Write-backs: what passes is sent again, what doesn't leaves the replica out. */
-static void test_copies_refused(void **state)
+/* A write-back is retried after a transient refusal. A permanent refusal excludes the replica. */
+static void test_write_backs_refused(void **state)
 {
     static const struct {
         int status;
-        bool passes;
+        bool transient;
     } cases[] = {{KHO_EEPOCHOLD, true}, {KHO_EBEHIND, true}, {KHO_EBUSY, true},
                  {KHO_ESTOPPING, true}, {KHO_EFULL, false},  {KHO_ENOSPACE, false},
                  {-EIO, false}};
@@ -458,30 +460,30 @@ static void test_copies_refused(void **state)
         struct fake_cluster *cluster = fake_open();
         struct fake_done done;
         fake_call(cluster, CLIENT_GET, "b", NULL);
-        fake_place(cluster, 0, "a", "1", 2000);
+        fake_put_on_node(cluster, 0, "a", "1", 2000);
         fake_node_down(cluster, 2);
         cluster->nodes[1].write_status = cases[i].status;
         fake_submit(cluster, CLIENT_GET, "people", "a", NULL, NULL, 20000, &done);
         fake_run(cluster, 900, &done);
-        if (cases[i].passes) {
-            assert_false(done.come);
+        if (cases[i].transient) {
+            assert_false(done.completed);
             cluster->nodes[1].write_status = 0;
             fake_run(cluster, 900, &done);
-            fake_reached(&done);
+            fake_assert_succeeded(&done);
             assert_int_equal(done.first.status, 0);
             assert_int_equal(fake_holders(cluster, "a", "1"), 2);
         } else {
-            /* Nobody else can have it written: the value must not be returned. */
+            /* The value cannot reach a majority, so the get must not return it. */
             fake_run(cluster, 5000, &done);
-            assert_true(done.come);
+            assert_true(done.completed);
             assert_int_equal(done.first.status, cases[i].status);
         }
         fake_destroy(cluster);
     }
 }
 
-/* One node reports an absurd version, purge watermark or time. A put takes the votes of the others,
- * and gets a version of the present. */
+/* If one node reports an absurd version, purge watermark or time, a put uses the other nodes' votes
+ * and gets a version based on the current time. */
 static void test_absurd_votes(void **state)
 {
     (void)state;
@@ -489,9 +491,9 @@ static void test_absurd_votes(void **state)
         struct fake_cluster *cluster = fake_open();
         struct fake_node *node = &cluster->nodes[variant / 3];
         if (variant % 3 == 0)
-            fake_place(cluster, variant / 3, "a", "bad", KHO_COUNTER_MAX);
+            fake_put_on_node(cluster, variant / 3, "a", "bad", KHO_COUNTER_MAX);
         else if (variant % 3 == 1)
-            node->floor = KHO_COUNTER_MAX;
+            node->watermark = KHO_COUNTER_MAX;
         else
             node->wall_ms = UINT64_MAX / 2;
         struct fake_done put = fake_call(cluster, CLIENT_PUT, "a", "1");
@@ -504,9 +506,12 @@ static void test_absurd_votes(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_read),           cmocka_unit_test(test_large),
-        cmocka_unit_test(test_write),          cmocka_unit_test(test_refusals_that_pass),
-        cmocka_unit_test(test_copies_refused), cmocka_unit_test(test_absurd_votes),
+        cmocka_unit_test(test_read),
+        cmocka_unit_test(test_large),
+        cmocka_unit_test(test_write),
+        cmocka_unit_test(test_transient_refusals),
+        cmocka_unit_test(test_write_backs_refused),
+        cmocka_unit_test(test_absurd_votes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

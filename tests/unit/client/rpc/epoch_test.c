@@ -1,9 +1,9 @@
-/* client_map_test.c: newer and older maps, other clusters, nodes that are not those of the map. */
+/* epoch_test.c: tests how the client handles newer and older maps, other clusters, and nodes that
+ * do not match the map. */
 #include "tests/lib/client/fake_cluster.h"
 
-/* The epoch rises while a write is half acknowledged: it starts again under the new map with the
- * same version, so that no node is given two values for it or one value twice under two versions.
- */
+/* If the epoch rises during a write, the write restarts under the new map with the same version. No
+ * value is therefore stored under two versions. */
 static void test_epoch_restart_keeps_the_version(void **state)
 {
     (void)state;
@@ -14,13 +14,13 @@ static void test_epoch_restart_keeps_the_version(void **state)
         cluster->nodes[i].lose_acks = true;
     fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, 0, &put);
     fake_run(cluster, 30, NULL);
-    assert_false(put.come);
+    assert_false(put.completed);
     struct version version = fake_find(&cluster->nodes[0], 1, "k", 1)->version;
     for (int i = 0; i < FAKE_NODES; i++) {
         cluster->nodes[i].lose_acks = false;
         fake_node_map(cluster, i, 2);
     }
-    /* Another request hears of the new epoch. */
+    /* Another request discovers the new epoch. */
     struct fake_done get = fake_call(cluster, CLIENT_GET, "other", NULL);
     assert_int_equal(get.first.status, KHO_ENOTFOUND);
     fake_run(cluster, 20000, &put);
@@ -31,8 +31,8 @@ static void test_epoch_restart_keeps_the_version(void **state)
     fake_destroy(cluster);
 }
 
-/* R7: what was sent under an older epoch and is refused as stale under the new one may yet be
- * there: it ends in doubt and is not stamped anew. */
+/* A write that was sent in an older epoch and is refused as stale in the new one may have been
+ * stored. It ends in doubt and gets no new version (R7). */
 static void test_stale_after_epoch_restart(void **state)
 {
     (void)state;
@@ -50,12 +50,12 @@ static void test_stale_after_epoch_restart(void **state)
     }
     fake_call(cluster, CLIENT_GET, "other", NULL);
     fake_run(cluster, 1000, &put);
-    assert_true(put.come);
+    assert_true(put.completed);
     assert_int_equal(put.first.status, KHO_EINDOUBT);
     fake_destroy(cluster);
 }
 
-/* A node that is behind is passed over and tried again until it has the map. */
+/* A node with an older map is skipped, and retried until it has the current map. */
 static void test_node_behind(void **state)
 {
     (void)state;
@@ -74,8 +74,8 @@ static void test_node_behind(void **state)
     fake_destroy(cluster);
 }
 
-/* One node that is a change ahead is passed over, and asked nothing but how it is going; where more
- * nodes are, the client follows them, though nobody calls. */
+/* The client keeps its map while only one node has a newer one, and only polls that node. Once more
+ * nodes have the newer map, the client adopts it even without a call. */
 static void test_one_node_ahead(void **state)
 {
     (void)state;
@@ -98,7 +98,7 @@ static void test_one_node_ahead(void **state)
     fake_destroy(cluster);
 }
 
-/* A call that wants the newest map gets it from the one node that has it. */
+/* A call that needs the newest map fetches it from the only node that has it. */
 static void test_newest_map_wanted(void **state)
 {
     (void)state;
@@ -117,8 +117,8 @@ static void test_newest_map_wanted(void **state)
     fake_destroy(cluster);
 }
 
-/* A client that begins with the map of the one node that is ahead goes back to what most serve; so
- * does one that asked for the newest map, since a collection wasn't in its own. */
+/* Checks that a client returns to the map of the majority. It gets the newer map of a single node
+ * twice: at startup, and when it looks for an unknown collection. */
 static void map_too_early(uint16_t shards)
 {
     struct fake_cluster *cluster = fake_create();
@@ -145,6 +145,7 @@ static void map_too_early(uint16_t shards)
     fake_destroy(cluster);
 }
 
+/* A client does not stay on a map that only one node has, with one shard or several. */
 static void test_map_too_early(void **state)
 {
     (void)state;
@@ -152,7 +153,8 @@ static void test_map_too_early(void **state)
     map_too_early(3);
 }
 
-/* The node that was ahead is gone, and the others were brought another map instead. */
+/* If the only node with a newer map goes down and the others get a different map of that epoch, the
+ * client adopts theirs. */
 static void test_other_map_after_all(void **state)
 {
     (void)state;
@@ -170,7 +172,7 @@ static void test_other_map_after_all(void **state)
     fake_destroy(cluster);
 }
 
-/* Two nodes that were behind for long and have caught up serve a client that only reads. */
+/* A client that only reads notices when two nodes with an old map have caught up. */
 static void test_nodes_caught_up(void **state)
 {
     (void)state;
@@ -193,8 +195,7 @@ static void test_nodes_caught_up(void **state)
     fake_destroy(cluster);
 }
 
-/* No node ever answers: every call ends, before the deadline as unavailable, at the deadline where
- * that comes first. */
+/* If no node responds, every call fails as unavailable, or at its deadline if that comes first. */
 static void test_no_cluster(void **state)
 {
     (void)state;
@@ -209,31 +210,31 @@ static void test_no_cluster(void **state)
     fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, 0, &put);
     fake_submit(cluster, CLIENT_GET, "people", "k", NULL, NULL, 500, &get);
     fake_run(cluster, 1000, NULL);
-    assert_true(get.come);
+    assert_true(get.completed);
     assert_int_equal(get.first.status, KHO_EDEADLINE);
     fake_run(cluster, 30000, &opened);
     assert_int_equal(put.first.status, KHO_EUNAVAILABLE);
     assert_int_equal(opened.done.status, -ECONNREFUSED);
-    /* And it goes as soon as one seed is there; nodes without a map are told as such. */
+    /* Nodes without a map give KHO_ENOMAP. Opening succeeds as soon as one seed has a map. */
     for (int i = 0; i < FAKE_NODES; i++) {
         cluster->nodes[i].down = false;
         free(cluster->nodes[i].map);
         cluster->nodes[i].map = NULL;
     }
-    opened.come = false;
+    opened.completed = false;
     assert_int_equal(client_opened(cluster->client, &opened, cluster->now, &call), 0);
     fake_run(cluster, 30000, &opened);
     assert_int_equal(opened.done.status, KHO_ENOMAP);
-    opened.come = false;
+    opened.completed = false;
     assert_int_equal(client_opened(cluster->client, &opened, cluster->now, &call), 0);
     fake_node_map(cluster, 2, 1);
     fake_run(cluster, 5000, &opened);
-    fake_reached(&opened);
+    fake_assert_succeeded(&opened);
     fake_destroy(cluster);
 }
 
-/* A client of a named cluster takes no other's map, whoever stands at its seeds, and takes up work
- * when its own cluster is there. */
+/* A client with a configured cluster id refuses the map of any other cluster, and works with its
+ * own. */
 static void test_named_cluster(void **state)
 {
     (void)state;
@@ -249,12 +250,12 @@ static void test_named_cluster(void **state)
     id[0] ^= 1;
     options.cluster_id = id;
     assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
-    id[0] ^= 1; /* it was copied */
+    id[0] ^= 1; /* the client has its own copy */
     assert_int_equal(client_opened(cluster->client, &opened, cluster->now, &call), 0);
     fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, 0, &put);
     fake_run(cluster, 30000, &opened);
     assert_int_equal(opened.done.status, KHO_ECLUSTER);
-    assert_true(put.come);
+    assert_true(put.completed);
     assert_int_equal(put.first.outcome, KHO_NOT_APPLIED);
     assert_int_equal(fake_holders(cluster, "k", "v"), 0);
     client_destroy(cluster->client);
@@ -264,8 +265,8 @@ static void test_named_cluster(void **state)
     fake_destroy(cluster);
 }
 
-/* A node whose folder isn't the map's, or whose log went back, is not used; the others go on; and
- * two such nodes make the cluster unavailable at once. */
+/* The client does not use a node with a wrong incarnation or a rolled-back log. With two such
+ * nodes, calls fail immediately as unavailable. */
 static void test_wrong_incarnation_and_rollback(void **state)
 {
     (void)state;
@@ -273,14 +274,14 @@ static void test_wrong_incarnation_and_rollback(void **state)
     fake_call(cluster, CLIENT_PUT, "k", "v");
     fake_run(cluster, 100, NULL);
     memset(cluster->nodes[0].incarnation.bytes, 99, 16);
-    fake_break(cluster, 0);
+    fake_disconnect(cluster, 0);
     struct fake_done put = fake_call(cluster, CLIENT_PUT, "k", "w");
     assert_int_equal(put.first.status, 0);
     fake_run(cluster, 500, NULL);
     assert_int_equal(cluster->client->remotes[0]->sessions[0]->error, KHO_EINCARNATION);
     assert_int_equal(fake_holders(cluster, "k", "w"), 2);
     cluster->nodes[1].durable = 1;
-    fake_break(cluster, 1);
+    fake_disconnect(cluster, 1);
     fake_run(cluster, 500, NULL);
     assert_int_equal(cluster->client->remotes[1]->sessions[0]->error, KHO_EROLLEDBACK);
     uint64_t since = cluster->now.mono_ns;
@@ -290,7 +291,7 @@ static void test_wrong_incarnation_and_rollback(void **state)
     fake_destroy(cluster);
 }
 
-/* A collection that was made since the client fetched its map is found without being told of it. */
+/* The client finds a collection that was created after it fetched its map. */
 static void test_young_collection(void **state)
 {
     (void)state;
@@ -311,8 +312,8 @@ static void test_young_collection(void **state)
     fake_destroy(cluster);
 }
 
-/* The first writes of a client go to the collection that has the name now, in their order, even if
- * its first map is outdated. Once it has written, a change of the name's owner fails a write. */
+/* A client's first writes go, in order, to the collection that has the name now, even if its first
+ * map is outdated. After that, a write fails if the name passes to another collection. */
 static void test_first_map_names_another_collection(void **state)
 {
     (void)state;
@@ -322,7 +323,7 @@ static void test_first_map_names_another_collection(void **state)
     fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, 0, &first);
     fake_submit(cluster, CLIENT_PUT, "people", "k", "w", NULL, 0, &second);
     fake_run(cluster, 5000, &second);
-    assert_true(first.come && second.come);
+    assert_true(first.completed && second.completed);
     assert_int_equal(first.first.status, 0);
     assert_int_equal(second.first.status, 0);
     assert_in_range(fake_holders(cluster, "k", "w"), 2, 3);
@@ -334,7 +335,7 @@ static void test_first_map_names_another_collection(void **state)
     fake_destroy(cluster);
 }
 
-/* A node that was readmitted under a new incarnation and a higher epoch brings that map itself. */
+/* The client gets the newer map from a node that was readmitted with a new incarnation. */
 static void test_readmitted_node_brings_the_map(void **state)
 {
     (void)state;
@@ -344,7 +345,7 @@ static void test_readmitted_node_brings_the_map(void **state)
     for (int i = 0; i < FAKE_NODES; i++)
         fake_node_map(cluster, i, 2);
     cluster->nodes[0].durable = 0;
-    fake_break(cluster, 0);
+    fake_disconnect(cluster, 0);
     fake_run(cluster, 1000, NULL);
     assert_int_equal(client_map(cluster->client)->epoch, 2);
     struct fake_done put = fake_call(cluster, CLIENT_PUT, "k", "w");
@@ -354,7 +355,7 @@ static void test_readmitted_node_brings_the_map(void **state)
     fake_destroy(cluster);
 }
 
-/* The same where nobody else answers. */
+/* The client gets the newer map from a readmitted node even if no other node responds. */
 static void test_readmitted_alone(void **state)
 {
     (void)state;
@@ -366,7 +367,7 @@ static void test_readmitted_alone(void **state)
     memset(cluster->nodes[0].incarnation.bytes, 99, 16);
     fake_node_map(cluster, 0, 2);
     cluster->nodes[0].durable = 0;
-    fake_break(cluster, 0);
+    fake_disconnect(cluster, 0);
     fake_run(cluster, 1000, NULL);
     assert_int_equal(client_map(cluster->client)->epoch, 2);
     fake_destroy(cluster);
@@ -383,7 +384,7 @@ static void test_readmitted_node_responds_first(void **state)
     fake_node_map(cluster, 0, 2);
     cluster->nodes[0].durable = 0;
     cluster->nodes[1].delay_ns = cluster->nodes[2].delay_ns = 200 * CLIENT_MS_NS;
-    fake_break(cluster, 0);
+    fake_disconnect(cluster, 0);
     fake_run(cluster, 100, NULL);
     assert_int_equal(client_map(cluster->client)->epoch, 2);
     assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "w").first.status, 0);
@@ -406,7 +407,7 @@ static void test_call_waits_for_readmitted_majority(void **state)
         fake_node_map(cluster, i, 2);
         cluster->nodes[i].durable = 0;
         cluster->nodes[i].delay_ns = 200 * CLIENT_MS_NS;
-        fake_break(cluster, i);
+        fake_disconnect(cluster, i);
     }
     assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "w").first.status, 0);
     assert_int_equal(client_map(cluster->client)->epoch, 2);

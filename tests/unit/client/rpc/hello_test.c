@@ -1,6 +1,6 @@
-/* client_hello_test.c: who answers at a node's address: what a HELLO says against the map, and
- * bytes that are none. One that isn't the map's node counts for nothing; the others are a majority,
- * and when it is itself again it serves on. */
+/* hello_test.c: tests how the client checks a node's HELLO against the map, and how it handles
+ * invalid bytes. A node that fails the check is not used until it passes, and the other nodes form
+ * the majority. */
 #include "tests/lib/client/fake_cluster.h"
 
 #include <errno.h>
@@ -19,7 +19,7 @@ enum lie {
     LIES
 };
 
-/* Changes the HELLO that waits at the front of what a connection brings. */
+/* Modifies the HELLO at the start of a connection's pending bytes. */
 static void lie_in(struct fake_conn *conn, enum lie lie)
 {
     static const uint8_t noise[KHO_FRAME_HEAD] = {0xFF, 0xFF, 0xFF, 0xFF, 1};
@@ -59,7 +59,7 @@ static void lie_in(struct fake_conn *conn, enum lie lie)
         fake_out(conn, noise, 4);
 }
 
-/* As fake_run(), while the node lies whenever it greets. */
+/* Works like fake_run(), but modifies every HELLO of the node. */
 static void run_lying(struct fake_cluster *cluster, int node, enum lie lie, uint64_t ms)
 {
     for (uint64_t at = 0; at < ms; at += 5) {
@@ -80,7 +80,8 @@ static struct session *session_of(struct fake_cluster *cluster, int node)
     return cluster->client->remotes[node]->sessions[0];
 }
 
-/* Each lie, told by one node after its connection broke, while records are put and got. */
+/* Each kind of invalid HELLO after a reconnect excludes that node, while the others serve reads and
+ * writes. */
 static void test_lies(void **state)
 {
     static const int errors[LIES] = {
@@ -95,24 +96,26 @@ static void test_lies(void **state)
         struct fake_done put, get;
         fake_call(cluster, CLIENT_PUT, "a", "1");
         fake_run(cluster, 100, NULL);
-        fake_break(cluster, 1);
+        fake_disconnect(cluster, 1);
         run_lying(cluster, 1, lie, 3000);
         assert_int_equal(session_of(cluster, 1)->error, errors[lie]);
         fake_submit(cluster, CLIENT_PUT, "people", "b", "2", NULL, 0, &put);
         run_lying(cluster, 1, lie, 500);
-        fake_reached(&put);
+        fake_assert_succeeded(&put);
         assert_int_equal(put.first.status, 0);
         bool honest = errors[lie] == 0;
         assert_int_equal(fake_holders(cluster, "b", "2"), honest ? 3 : 2);
-        /* It and another one that is away leave no majority. */
+        /* With this node excluded and another one down, there is no majority. */
         fake_node_down(cluster, 2);
         fake_submit(cluster, CLIENT_GET, "people", "a", NULL, NULL, 2500, &get);
         run_lying(cluster, 1, lie, 3000);
-        assert_true(get.come);
-        /* One that greets well each time is tried until the deadline. */
-        bool greets = lie == NO_FRAME || lie == HALF_AND_NO_FRAME;
-        assert_int_equal(get.first.status, honest ? 0 : greets ? KHO_EDEADLINE : KHO_EUNAVAILABLE);
-        /* The truth again. */
+        assert_true(get.completed);
+        /* A node whose HELLO is always valid is retried until the deadline. */
+        bool hello_valid = lie == NO_FRAME || lie == HALF_AND_NO_FRAME;
+        assert_int_equal(get.first.status, honest        ? 0
+                                           : hello_valid ? KHO_EDEADLINE
+                                                         : KHO_EUNAVAILABLE);
+        /* The node behaves correctly again. */
         fake_run(cluster, 5000, NULL);
         assert_int_equal(session_of(cluster, 1)->error, 0);
         assert_int_equal(fake_call(cluster, CLIENT_GET, "b", NULL).first.status, 0);
@@ -120,7 +123,7 @@ static void test_lies(void **state)
     }
 }
 
-/* A seed that says it is of no or another cluster than the one that was named isn't followed. */
+/* A get fails if the only reachable seed sends a refusal or a modified HELLO. */
 static void test_lying_seeds(void **state)
 {
     (void)state;
@@ -131,15 +134,15 @@ static void test_lying_seeds(void **state)
         fake_node_down(cluster, 2);
         fake_submit(cluster, CLIENT_GET, "people", "a", NULL, NULL, 4000, &get);
         run_lying(cluster, 0, lie, 4500);
-        assert_true(get.come);
-        /* Its number of shards is the map's word, which isn't there yet; so is its cluster, where
-         * none was named. */
+        assert_true(get.completed);
+        /* Without a map, the client cannot check the shard count. It can check the cluster id only
+         * if one was configured. */
         assert_true(get.done.status < 0 || get.first.status < 0);
         fake_destroy(cluster);
     }
 }
 
-/* The connection is there, but HELLO can't be sent on it: it is tried again. */
+/* If sending HELLO fails on a new connection, the client tries again. */
 static void test_hello_is_not_sent(void **state)
 {
     (void)state;
@@ -164,14 +167,14 @@ static void test_hello_is_not_sent(void **state)
     }
     assert_true(failed >= 1);
     fake_run(cluster, 5000, &get);
-    fake_reached(&get);
+    fake_assert_succeeded(&get);
     assert_int_equal(get.first.status, KHO_ENOTFOUND);
     fake_destroy(cluster);
 }
 
-/* Bytes that are no frame break the connection as soon as their length is whole, however they come.
- */
-static void test_garbage_in_pieces(void **state)
+/* An invalid frame length closes the connection as soon as its four bytes have arrived, however
+ * they are split. */
+static void test_split_garbage(void **state)
 {
     static const uint8_t garbage[8] = {1, 0, 0, 0, 1};
     (void)state;
@@ -191,7 +194,7 @@ static void test_garbage_in_pieces(void **state)
     }
 }
 
-/* A node whose map was taken away says so when it is asked for it; the client keeps its own. */
+/* If a node reports that it no longer has a map, the client keeps its own. */
 static void test_map_is_gone(void **state)
 {
     (void)state;
@@ -201,7 +204,7 @@ static void test_map_is_gone(void **state)
     free(cluster->nodes[1].map);
     cluster->nodes[1].map = NULL;
     session_fetch_map(cluster->client, session_of(cluster, 1), cluster->now);
-    /* Asked twice, it is one request. */
+    /* The second fetch shares the request of the first. */
     session_fetch_map(cluster->client, session_of(cluster, 1), cluster->now);
     fake_run(cluster, 100, NULL);
     assert_int_equal(session_of(cluster, 1)->error, KHO_ENOMAP);
@@ -210,7 +213,7 @@ static void test_map_is_gone(void **state)
     fake_destroy(cluster);
 }
 
-/* More connections than the first table of handles has places: nodes of eight shards. */
+/* With eight shards per node, the table of connection handles grows beyond its initial size. */
 static void test_many_shards(void **state)
 {
     (void)state;
@@ -242,7 +245,7 @@ int main(void)
         cmocka_unit_test(test_lies),
         cmocka_unit_test(test_lying_seeds),
         cmocka_unit_test(test_hello_is_not_sent),
-        cmocka_unit_test(test_garbage_in_pieces),
+        cmocka_unit_test(test_split_garbage),
         cmocka_unit_test(test_map_is_gone),
         cmocka_unit_test(test_many_shards),
     };

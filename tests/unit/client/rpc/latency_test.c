@@ -1,4 +1,5 @@
-/* latency_test.c: the histogram of answers: its bounds, its decay, its forgetting. */
+/* latency_test.c: tests the histogram of response times: its precision, its decay and its
+ * expiry. */
 #include "client/rpc/latency.h"
 #include "tests/lib/unit.h"
 
@@ -10,8 +11,8 @@ static void add_many(struct latency *latency, uint32_t count, uint64_t took_ns, 
         latency_add(latency, took_ns, now_ns);
 }
 
-/* Nothing is told before the first look, which comes with its sixteenth answer. */
-static void test_first_look(void **state)
+/* There is no estimate before the sixteenth sample. */
+static void test_first_estimate(void **state)
 {
     (void)state;
     struct latency latency = {0};
@@ -22,7 +23,7 @@ static void test_first_look(void **state)
     assert_true(latency_high(&latency) > MS);
 }
 
-/* What is told is never less than what was added, and a quarter more at most. */
+/* The estimate is above the sampled latency by at most a quarter. */
 static void test_bounds(void **state)
 {
     (void)state;
@@ -39,7 +40,7 @@ static void test_bounds(void **state)
     assert_int_equal(latency_high(&slow), UINT64_C(1) << 34);
 }
 
-/* One answer in a hundred may be as late as it likes; two may not. */
+/* The estimate ignores 1 % of slow samples, but not 2 %. */
 static void test_one_in_a_hundred(void **state)
 {
     (void)state;
@@ -53,7 +54,7 @@ static void test_one_in_a_hundred(void **state)
     assert_true(latency_high(&latency) > 900 * MS);
 }
 
-/* Old answers lose their weight: a node that was slow for long is judged by what it does now. */
+/* Old samples decay, so a node that was slow for a long time is judged by its current latency. */
 static void test_decay(void **state)
 {
     (void)state;
@@ -64,13 +65,13 @@ static void test_decay(void **state)
         latency_add(&latency, MS, 1);
         assert_true(++needed < 10000);
     }
-    /* 1,024 of 200 ms become less than a hundredth when half of them are forgotten 7 times. */
+    /* After 7 halvings, 1,024 samples of 200 ms are less than 1 % of the total. */
     assert_in_range(needed, 512, 7 * LATENCY_HALVED_AT);
     add_many(&latency, 64, 200 * MS, 1);
     assert_true(latency_high(&latency) > 200 * MS);
 }
 
-/* After five seconds without an answer the first one begins anew; a moment before, it doesn't. */
+/* The histogram is reset after five seconds without a sample, and no earlier. */
 static void test_stale(void **state)
 {
     (void)state;
@@ -88,7 +89,7 @@ static void test_stale(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_first_look),
+        cmocka_unit_test(test_first_estimate),
         cmocka_unit_test(test_bounds),
         cmocka_unit_test(test_one_in_a_hundred),
         cmocka_unit_test(test_decay),

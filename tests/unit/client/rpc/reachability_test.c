@@ -1,4 +1,5 @@
-/* client_reach_test.c: when a node counts as unreachable, and when the seeds are asked again. */
+/* reachability_test.c: tests when a node counts as unreachable, and when the client queries the
+ * seeds again. */
 #include "tests/lib/client/fake_cluster.h"
 
 static struct fake_cluster *open_connected(void)
@@ -15,7 +16,7 @@ static void set_mute(struct fake_cluster *cluster, bool mute)
         cluster->nodes[i].mute = mute;
 }
 
-/* The nodes forget their connections without a word, as after a firewall's timeout. */
+/* Makes all open connections silently lose data, as after a firewall's timeout. */
 static void make_stale(struct fake_cluster *cluster)
 {
     for (int i = 0; i < FAKE_CONNS; i++)
@@ -99,17 +100,17 @@ static void test_slow_resolution(void **state)
             ops[i]->attempt_ns = cluster->now.mono_ns;
         fake_run(cluster, 250, &put);
     }
-    assert_false(put.come);
+    assert_false(put.completed);
     for (int i = 0; i < FAKE_NODES; i++)
         fake_op(cluster, ops[i]);
     fake_run(cluster, 1, &put);
-    assert_true(put.come);
+    assert_true(put.completed);
     assert_int_equal(put.first.status, 0);
     fake_destroy(cluster);
 }
 
-/* The whole machine is paused for 30 s, whatever the sessions are doing. The nodes wake up a little
- * after the client. */
+/* A call survives a 30 s pause of the whole machine, in any state of the sessions. The nodes resume
+ * shortly after the client. */
 static void test_paused_client(void **state)
 {
     (void)state;
@@ -118,27 +119,27 @@ static void test_paused_client(void **state)
         struct fake_done put;
         set_mute(cluster, true);
         for (int i = 0; phase > 0 && i < FAKE_NODES; i++) {
-            fake_break(cluster, i);
+            fake_disconnect(cluster, i);
             cluster->nodes[i].down = phase == 2;
         }
         fake_submit(cluster, CLIENT_PUT, "people", "k", "w", NULL, 60000, &put);
         fake_run(cluster, 100, &put);
         cluster->now.mono_ns += 30000 * CLIENT_MS_NS;
         fake_run(cluster, 1500, &put);
-        assert_false(put.come);
+        assert_false(put.completed);
         set_mute(cluster, false);
         for (int i = 0; i < FAKE_NODES; i++)
             cluster->nodes[i].down = false;
         fake_run(cluster, 1000, &put);
-        assert_true(put.come);
+        assert_true(put.completed);
         assert_int_equal(put.first.status, 0);
         fake_destroy(cluster);
     }
 }
 
-/* All nodes move. The seed's address is then taken by another cluster's node, which is refused, and
- * later by one of ours, whose map leads to the others. */
-static void test_seeds_are_asked_again(void **state)
+/* If all nodes change their addresses, the client finds them through its seed. It refuses the seed
+ * while a node of another cluster has that address. */
+static void test_seeds_are_queried_again(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
@@ -152,7 +153,7 @@ static void test_seeds_are_asked_again(void **state)
     for (int i = 0; i < FAKE_NODES; i++) {
         cluster->nodes[i].port = (uint16_t)(7100 + i);
         fake_node_map(cluster, i, 2);
-        fake_break(cluster, i);
+        fake_disconnect(cluster, i);
     }
     cluster->nodes[0].map[8] ^= 1; /* the cluster id in its HELLO */
     assert_int_equal(fake_call(cluster, CLIENT_GET, "k", NULL).first.status, KHO_EUNAVAILABLE);
@@ -170,9 +171,9 @@ static void test_seeds_are_asked_again(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_dead_and_hung),         cmocka_unit_test(test_stale_connections),
-        cmocka_unit_test(test_slow_resolution),       cmocka_unit_test(test_paused_client),
-        cmocka_unit_test(test_seeds_are_asked_again),
+        cmocka_unit_test(test_dead_and_hung),           cmocka_unit_test(test_stale_connections),
+        cmocka_unit_test(test_slow_resolution),         cmocka_unit_test(test_paused_client),
+        cmocka_unit_test(test_seeds_are_queried_again),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,29 +1,29 @@
-/* client_request_test.c: requests on a session: each ends exactly once, by an answer, its deadline,
- * a new map, a node that is out of reach or behind, or not at all when it was dropped. */
+/* request_test.c: tests that a request on a session ends exactly once: by a response, its deadline,
+ * a new map, or a node that is unreachable or behind. A cancelled request gets no callback. */
 #include "tests/lib/client/fake_cluster.h"
 
 #include <errno.h>
 
-struct asked {
+struct tracked {
     struct request request;
     int ends, frames, status;
 };
 
-static void asked_frame(struct client *client, struct request *request,
-                        const struct wire_head *head, const uint8_t *body, size_t len,
-                        struct kho_now now)
+static void tracked_frame(struct client *client, struct request *request,
+                          const struct wire_head *header, const uint8_t *body, size_t len,
+                          struct kho_now now)
 {
-    (void)client, (void)head, (void)body, (void)len, (void)now;
-    ((struct asked *)request->owner)->frames++;
+    (void)client, (void)header, (void)body, (void)len, (void)now;
+    ((struct tracked *)request->owner)->frames++;
 }
 
-static void asked_end(struct client *client, struct request *request, int status,
-                      struct kho_now now)
+static void tracked_end(struct client *client, struct request *request, int status,
+                        struct kho_now now)
 {
-    struct asked *asked = request->owner;
+    struct tracked *tracked = request->owner;
     (void)client, (void)now;
-    asked->ends++;
-    asked->status = status;
+    tracked->ends++;
+    tracked->status = status;
 }
 
 static struct session *session_of_node(struct fake_cluster *cluster, int node)
@@ -31,18 +31,18 @@ static struct session *session_of_node(struct fake_cluster *cluster, int node)
     return cluster->client->remotes[node]->sessions[0];
 }
 
-static void ask(struct fake_cluster *cluster, struct asked *asked, uint8_t type, int node,
-                uint64_t deadline_ms)
+static void send_request(struct fake_cluster *cluster, struct tracked *tracked, uint8_t type,
+                         int node, uint64_t deadline_ms)
 {
-    memset(asked, 0, sizeof *asked);
-    asked->request.type = type;
-    asked->request.frame = asked_frame;
-    asked->request.end = asked_end;
-    asked->request.owner = asked;
-    asked->request.deadline_ns =
+    memset(tracked, 0, sizeof *tracked);
+    tracked->request.type = type;
+    tracked->request.frame = tracked_frame;
+    tracked->request.end = tracked_end;
+    tracked->request.owner = tracked;
+    tracked->request.deadline_ns =
         deadline_ms == 0 ? CLIENT_NEVER : cluster->now.mono_ns + deadline_ms * CLIENT_MS_NS;
     assert_int_equal(
-        request_send(cluster->client, &asked->request, (uint32_t)node, 0, cluster->now), 0);
+        request_send(cluster->client, &tracked->request, (uint32_t)node, 0, cluster->now), 0);
 }
 
 static struct fake_cluster *open_up(void)
@@ -53,27 +53,27 @@ static struct fake_cluster *open_up(void)
     return cluster;
 }
 
-static void ended(const struct asked *asked, int status)
+static void ended(const struct tracked *tracked, int status)
 {
-    assert_int_equal(asked->ends, 1);
-    assert_int_equal(asked->status, status);
-    assert_null(asked->request.session);
+    assert_int_equal(tracked->ends, 1);
+    assert_int_equal(tracked->status, status);
+    assert_null(tracked->request.session);
 }
 
-/* A deadline ends a request that waits for its node, and one that a silent node was sent; one that
- * has none, or a later one, goes on. */
+/* A deadline ends both a queued request and one sent to a silent node. Requests with a later
+ * deadline, or none, continue. */
 static void test_deadlines(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = open_up();
-    struct asked early, late, none, sent, sent_late;
+    struct tracked early, late, none, sent, sent_late;
     fake_node_down(cluster, 1);
-    ask(cluster, &late, WIRE_STATUS, 1, 900);
-    ask(cluster, &none, WIRE_STATUS, 1, 0);
-    ask(cluster, &early, WIRE_STATUS, 1, 300);
+    send_request(cluster, &late, WIRE_STATUS, 1, 900);
+    send_request(cluster, &none, WIRE_STATUS, 1, 0);
+    send_request(cluster, &early, WIRE_STATUS, 1, 300);
     cluster->nodes[2].mute = true;
-    ask(cluster, &sent_late, WIRE_STATUS, 2, 900);
-    ask(cluster, &sent, WIRE_STATUS, 2, 300);
+    send_request(cluster, &sent_late, WIRE_STATUS, 2, 900);
+    send_request(cluster, &sent, WIRE_STATUS, 2, 300);
     fake_run(cluster, 290, NULL);
     assert_int_equal(early.ends + late.ends + none.ends + sent.ends + sent_late.ends, 0);
     fake_run(cluster, 20, NULL);
@@ -87,21 +87,22 @@ static void test_deadlines(void **state)
     ended(&none, 0);
     ended(&sent_late, 0);
     assert_int_equal(late.frames, 1);
-    /* The answer to what nobody waits for any more came meanwhile, and broke nothing. */
+    /* The response to the expired request has arrived by now and was ignored. */
     assert_int_equal(early.frames + sent.frames, 0);
     assert_int_equal(session_of_node(cluster, 2)->state, SESSION_UP);
     fake_destroy(cluster);
 }
 
-/* What is dropped is never told anything, sent or not; dropping what isn't under way is nothing. */
-static void test_dropped(void **state)
+/* A cancelled request gets no callback, whether or not it was sent. Cancelling it again has no
+ * effect. */
+static void test_cancelled(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = open_up();
-    struct asked waits, sent;
+    struct tracked waits, sent;
     fake_node_down(cluster, 1);
-    ask(cluster, &waits, WIRE_STATUS, 1, 0);
-    ask(cluster, &sent, WIRE_STATUS, 2, 0);
+    send_request(cluster, &waits, WIRE_STATUS, 1, 0);
+    send_request(cluster, &sent, WIRE_STATUS, 2, 0);
     client_step_end(cluster->client, cluster->now);
     assert_true(sent.request.sent);
     assert_false(waits.request.sent);
@@ -115,21 +116,21 @@ static void test_dropped(void **state)
     fake_destroy(cluster);
 }
 
-/* A newer map ends what was asked under the old one, except what needs no epoch. */
+/* A newer map ends the requests of the old epoch, except those that need no epoch. */
 static void test_new_map(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = open_up();
-    struct asked waits, waits_exempt, sent, sent_exempt;
+    struct tracked waits, waits_exempt, sent, sent_exempt;
     cluster->nodes[1].mute = true;
-    ask(cluster, &sent, WIRE_DIGEST, 1, 0);
-    ask(cluster, &sent_exempt, WIRE_STATUS, 1, 0);
+    send_request(cluster, &sent, WIRE_DIGEST, 1, 0);
+    send_request(cluster, &sent_exempt, WIRE_STATUS, 1, 0);
     fake_run(cluster, 10, NULL);
     fake_node_down(cluster, 2);
-    ask(cluster, &waits, WIRE_DIGEST, 2, 0);
-    ask(cluster, &waits_exempt, WIRE_STATUS, 2, 0);
+    send_request(cluster, &waits, WIRE_DIGEST, 2, 0);
+    send_request(cluster, &waits_exempt, WIRE_STATUS, 2, 0);
     fake_node_map(cluster, 0, 2);
-    struct fake_done verify = {0}; /* wants the newest map at once */
+    struct fake_done verify = {0}; /* verification adopts the newest map immediately */
     client_compare(cluster->client, CLIENT_VERIFY, NULL, 0, &verify, cluster->now, NULL);
     session_fetch_map(cluster->client, session_of_node(cluster, 0), cluster->now);
     fake_run(cluster, 50, NULL);
@@ -147,26 +148,26 @@ static void test_new_map(void **state)
     fake_destroy(cluster);
 }
 
-/* A node that is behind our map is given up after a while, for records; but it answers, so it is
- * still asked: what needs no epoch reaches it, and once somebody brought it the map, all does. */
+/* A node with an older map is eventually excluded from record operations, but it still receives
+ * requests. Those that need no epoch succeed, and all succeed once the node has the map. */
 static void test_behind(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = open_up();
-    struct asked needs, exempt;
+    struct tracked needs, exempt;
     fake_node_map(cluster, 0, 2);
     fake_node_map(cluster, 2, 2);
     session_fetch_map(cluster->client, session_of_node(cluster, 0), cluster->now);
     fake_run(cluster, 50, NULL);
     assert_int_equal(client_map(cluster->client)->epoch, 2);
-    /* Node 1 refuses what is asked under epoch 2. */
-    ask(cluster, &needs, WIRE_DIGEST, 1, 0);
+    /* Node 1 refuses requests of epoch 2. */
+    send_request(cluster, &needs, WIRE_DIGEST, 1, 0);
     fake_run(cluster, 50, NULL);
     ended(&needs, KHO_EBEHIND);
     fake_run(cluster, 2500, NULL);
     assert_true(session_of_node(cluster, 1)->given_up);
-    ask(cluster, &needs, WIRE_DIGEST, 1, 0);
-    ask(cluster, &exempt, WIRE_MAP, 1, 0);
+    send_request(cluster, &needs, WIRE_DIGEST, 1, 0);
+    send_request(cluster, &exempt, WIRE_MAP, 1, 0);
     fake_run(cluster, 100, NULL);
     ended(&needs, KHO_EBEHIND);
     ended(&exempt, 0);
@@ -174,37 +175,36 @@ static void test_behind(void **state)
     assert_int_equal(fake_call(cluster, CLIENT_PUT, "a", "2").first.status, 0);
     fake_run(cluster, 2500, NULL);
     fake_node_map(cluster, 1, 2);
-    ask(cluster, &needs, WIRE_DIGEST, 1, 0);
+    send_request(cluster, &needs, WIRE_DIGEST, 1, 0);
     fake_run(cluster, 100, NULL);
     ended(&needs, 0);
     assert_false(session_of_node(cluster, 1)->given_up);
     fake_destroy(cluster);
 }
 
-/* A node that stays away ends what waits for it, and so does one that was taken off the map: its
- * incarnation is another one's. */
+/* Requests fail if their node stays unreachable, or if a new map replaces its incarnation. */
 static void test_out_of_reach(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = open_up();
-    struct asked waits, sent;
+    struct tracked waits, sent;
     cluster->nodes[1].mute = true;
-    ask(cluster, &sent, WIRE_FLUSH, 1, 0);
+    send_request(cluster, &sent, WIRE_FLUSH, 1, 0);
     fake_run(cluster, 10, NULL);
     fake_node_down(cluster, 1);
     ended(&sent, KHO_EUNAVAILABLE);
-    ask(cluster, &waits, WIRE_STATUS, 1, 0);
+    send_request(cluster, &waits, WIRE_STATUS, 1, 0);
     fake_run(cluster, 1500, NULL);
     assert_int_equal(waits.ends, 0);
     fake_run(cluster, 1500, NULL);
     ended(&waits, KHO_EUNAVAILABLE);
-    /* Another one takes its place. */
+    /* Another incarnation replaces the node. */
     cluster->nodes[1].down = cluster->nodes[1].mute = false;
     fake_run(cluster, 3000, NULL);
     cluster->nodes[1].mute = true;
-    ask(cluster, &sent, WIRE_STATUS, 1, 0);
+    send_request(cluster, &sent, WIRE_STATUS, 1, 0);
     fake_run(cluster, 10, NULL);
-    ask(cluster, &waits, WIRE_STATUS, 1, 0);
+    send_request(cluster, &waits, WIRE_STATUS, 1, 0);
     cluster->nodes[1].incarnation.bytes[5] ^= 1;
     for (int i = 0; i < FAKE_NODES; i++)
         fake_node_map(cluster, i, 2);
@@ -215,71 +215,71 @@ static void test_out_of_reach(void **state)
     ended(&waits, KHO_EUNAVAILABLE);
     cluster->nodes[1].mute = false;
     fake_run(cluster, 3000, NULL);
-    ask(cluster, &waits, WIRE_STATUS, 1, 0);
+    send_request(cluster, &waits, WIRE_STATUS, 1, 0);
     fake_run(cluster, 100, NULL);
     ended(&waits, 0);
     fake_destroy(cluster);
 }
 
-/* More requests than may be under way at once all get their answer, some after the others. */
-static void test_more_than_ways(void **state)
+/* Requests beyond the in-flight limit wait, and all of them get a response. */
+static void test_inflight_limit(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = open_up();
-    static struct asked asked[SESSION_WAYS + 20];
+    static struct tracked tracked[SESSION_WAYS + 20];
     cluster->nodes[1].mute = true;
     uint32_t sent = 0, before = session_of_node(cluster, 1)->way_count;
-    for (uint32_t i = 0; i < KHO_COUNT_OF(asked); i++)
-        ask(cluster, &asked[i], WIRE_STATUS, 1, 0);
+    for (uint32_t i = 0; i < KHO_COUNT_OF(tracked); i++)
+        send_request(cluster, &tracked[i], WIRE_STATUS, 1, 0);
     fake_run(cluster, 50, NULL);
-    for (uint32_t i = 0; i < KHO_COUNT_OF(asked); i++) {
-        assert_int_equal(asked[i].ends, 0);
-        sent += asked[i].request.sent;
+    for (uint32_t i = 0; i < KHO_COUNT_OF(tracked); i++) {
+        assert_int_equal(tracked[i].ends, 0);
+        sent += tracked[i].request.sent;
     }
     assert_int_equal(before + sent, SESSION_WAYS);
     cluster->nodes[1].mute = false;
     fake_run(cluster, 500, NULL);
-    for (uint32_t i = 0; i < KHO_COUNT_OF(asked); i++)
-        ended(&asked[i], 0);
+    for (uint32_t i = 0; i < KHO_COUNT_OF(tracked); i++)
+        ended(&tracked[i], 0);
     fake_destroy(cluster);
 }
 
-/* A session can't be had without memory: nothing happened, and the request can be sent later. */
+/* If a session cannot be allocated, the request fails without effect and can be sent later. */
 static void test_no_memory(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
     struct kho_options options = fake_options(cluster);
-    struct asked asked = {.request = {.type = WIRE_STATUS, .deadline_ns = CLIENT_NEVER}};
+    struct tracked tracked = {.request = {.type = WIRE_STATUS, .deadline_ns = CLIENT_NEVER}};
     cluster->shards = 2;
     for (int i = 0; i < FAKE_NODES; i++)
         fake_node_map(cluster, i, 1);
     assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
     fake_call(cluster, CLIENT_STAT, "a", NULL);
-    asked.request.end = asked_end;
-    asked.request.owner = &asked;
+    tracked.request.end = tracked_end;
+    tracked.request.owner = &tracked;
     uint32_t refused = 0;
     for (uint32_t node = 0; node < FAKE_NODES; node++)
         for (uint32_t shard = 0; shard < 2; shard++) {
             cluster->fail_at = cluster->allocations + 1;
-            if (request_send(cluster->client, &asked.request, node, shard, cluster->now) != 0) {
+            if (request_send(cluster->client, &tracked.request, node, shard, cluster->now) != 0) {
                 refused++;
-                assert_null(asked.request.session);
+                assert_null(tracked.request.session);
                 cluster->fail_at = 0;
                 assert_int_equal(
-                    request_send(cluster->client, &asked.request, node, shard, cluster->now), 0);
+                    request_send(cluster->client, &tracked.request, node, shard, cluster->now), 0);
             }
             cluster->fail_at = 0;
             fake_run(cluster, 2000, NULL);
-            ended(&asked, 0);
-            asked.ends = 0;
+            ended(&tracked, 0);
+            tracked.ends = 0;
         }
     assert_true(refused > 0);
     fake_destroy(cluster);
 }
 
-/* A refusal that says the node isn't who it should be breaks the connection; any other is only the
- * request's. */
+/* A refusal that shows a wrong cluster, incarnation or map closes the connection. Any other refusal
+ * ends only the request. */
 static void test_refusals(void **state)
 {
     static const struct {
@@ -293,89 +293,89 @@ static void test_refusals(void **state)
     for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
         struct fake_cluster *cluster = open_up();
         struct session *session = session_of_node(cluster, 1);
-        struct asked asked;
+        struct tracked tracked;
         cluster->nodes[1].mute = true;
-        ask(cluster, &asked, WIRE_DIGEST, 1, 0);
+        send_request(cluster, &tracked, WIRE_DIGEST, 1, 0);
         client_step_end(cluster->client, cluster->now);
-        assert_true(asked.request.sent);
+        assert_true(tracked.request.sent);
         uint8_t frame[KHO_FRAME_HEAD];
-        struct wire_head head = {.length = sizeof frame,
-                                 .type = WIRE_DIGEST,
-                                 .request = session->ways[asked.request.way].id,
-                                 .epoch = 1,
-                                 .status = cases[i].status};
-        wire_frame_seal(frame, &head, true);
+        struct wire_head header = {.length = sizeof frame,
+                                   .type = WIRE_DIGEST,
+                                   .request = session->ways[tracked.request.way].id,
+                                   .epoch = 1,
+                                   .status = cases[i].status};
+        wire_frame_seal(frame, &header, true);
         session_received(cluster->client, session, frame, sizeof frame, cluster->now);
-        /* KHO_EEPOCHOLD comes with the map, unless the node has much to send: it is asked for it.
-         */
-        ended(&asked, cases[i].status);
+        /* A node with a full send buffer omits the map from KHO_EEPOCHOLD, and the client then
+         * requests it. */
+        ended(&tracked, cases[i].status);
         assert_int_equal(session->state == SESSION_CLOSING, cases[i].breaks);
         assert_int_equal(session->hold_until_ns != 0, cases[i].holds && !cases[i].breaks);
         fake_destroy(cluster);
     }
 }
 
-/* "Under an older map", and the map that comes with it is another one of our own epoch: two were
- * spread, and asking again would never end. */
+/* If KHO_EEPOCHOLD carries a different map of the client's own epoch, the map has diverged. The
+ * request fails, because retries would never end. */
 static void test_other_map(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = open_up();
     struct session *session = session_of_node(cluster, 1);
-    struct asked asked;
+    struct tracked tracked;
     size_t len;
     uint8_t *map = fake_map(1, cluster, &len);
-    map[80] ^= 1; /* when it was changed */
+    map[80] ^= 1; /* the time of the last change */
     struct kho_id hash = map_hash(map, len);
     memcpy(map + 32, hash.bytes, 16);
     cluster->nodes[1].mute = true;
-    ask(cluster, &asked, WIRE_MAP_PUSH, 1, 0);
+    send_request(cluster, &tracked, WIRE_MAP_PUSH, 1, 0);
     client_step_end(cluster->client, cluster->now);
-    assert_true(asked.request.sent);
+    assert_true(tracked.request.sent);
     uint8_t *frame = malloc(KHO_FRAME_HEAD + len);
     assert_non_null(frame);
     memcpy(frame + KHO_FRAME_HEAD, map, len);
-    struct wire_head head = {.length = (uint32_t)(KHO_FRAME_HEAD + len),
-                             .type = WIRE_MAP_PUSH,
-                             .request = session->ways[asked.request.way].id,
-                             .epoch = 1,
-                             .status = KHO_EEPOCHOLD};
-    wire_frame_seal(frame, &head, true);
-    session_received(cluster->client, session, frame, head.length, cluster->now);
-    ended(&asked, KHO_EMAP);
+    struct wire_head header = {.length = (uint32_t)(KHO_FRAME_HEAD + len),
+                               .type = WIRE_MAP_PUSH,
+                               .request = session->ways[tracked.request.way].id,
+                               .epoch = 1,
+                               .status = KHO_EEPOCHOLD};
+    wire_frame_seal(frame, &header, true);
+    session_received(cluster->client, session, frame, header.length, cluster->now);
+    ended(&tracked, KHO_EMAP);
     assert_int_equal(session->state, SESSION_CLOSING);
     free(frame);
     free(map);
     fake_destroy(cluster);
 }
 
-/* Answers that nobody asked for break the connection: of no request, of an earlier one in the same
- * place, of another type, a value's data where none was asked. */
-static void test_unasked(void **state)
+/* An unexpected response closes the connection. The cases are an unknown request id, an earlier id
+ * of the same in-flight entry, a wrong type, and unrequested DATA. */
+static void test_unexpected_responses(void **state)
 {
     (void)state;
     for (int kind = 0; kind < 4; kind++) {
         struct fake_cluster *cluster = open_up();
         struct session *session = session_of_node(cluster, 1);
-        struct asked asked;
+        struct tracked tracked;
         cluster->nodes[1].mute = true;
-        ask(cluster, &asked, WIRE_STATUS, 1, 0);
+        send_request(cluster, &tracked, WIRE_STATUS, 1, 0);
         client_step_end(cluster->client, cluster->now);
-        uint64_t id = session->ways[asked.request.way].id;
+        uint64_t id = session->ways[tracked.request.way].id;
         uint8_t frame[KHO_FRAME_HEAD];
-        struct wire_head head = {.length = sizeof frame, .type = WIRE_STATUS, .request = id};
+        struct wire_head header = {.length = sizeof frame, .type = WIRE_STATUS, .request = id};
         if (kind == 0)
-            head.request = id + 1;
+            header.request = id + 1;
         else if (kind == 1)
-            head.request = id - SESSION_WAYS;
+            header.request = id - SESSION_WAYS;
         else
-            head.type = kind == 2 ? WIRE_PROBE : WIRE_DATA;
-        wire_frame_seal(frame, &head, true);
+            header.type = kind == 2 ? WIRE_PROBE : WIRE_DATA;
+        wire_frame_seal(frame, &header, true);
         session_received(cluster->client, session, frame, sizeof frame, cluster->now);
         assert_int_equal(session->state, SESSION_CLOSING);
         assert_int_equal(session->error, KHO_EMALFORMED);
-        ended(&asked, KHO_EUNAVAILABLE);
-        assert_int_equal(asked.frames, 0);
+        ended(&tracked, KHO_EUNAVAILABLE);
+        assert_int_equal(tracked.frames, 0);
         fake_destroy(cluster);
     }
 }
@@ -383,11 +383,11 @@ static void test_unasked(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_deadlines),    cmocka_unit_test(test_dropped),
+        cmocka_unit_test(test_deadlines),    cmocka_unit_test(test_cancelled),
         cmocka_unit_test(test_new_map),      cmocka_unit_test(test_behind),
-        cmocka_unit_test(test_out_of_reach), cmocka_unit_test(test_more_than_ways),
+        cmocka_unit_test(test_out_of_reach), cmocka_unit_test(test_inflight_limit),
         cmocka_unit_test(test_no_memory),    cmocka_unit_test(test_refusals),
-        cmocka_unit_test(test_other_map),    cmocka_unit_test(test_unasked),
+        cmocka_unit_test(test_other_map),    cmocka_unit_test(test_unexpected_responses),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

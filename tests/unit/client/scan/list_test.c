@@ -1,18 +1,18 @@
-/* client_list_test.c: a listing counts votes as a read does: what it tells of replicas that lag,
- * lie, are damaged, silent or away, where its pages end, and what it ends with. */
+/* list_test.c: tests that a listing counts votes as a read does, with replicas that are lagging,
+ * faulty, damaged, silent or down. It also tests where pages end and which errors they report. */
 #include "tests/lib/client/fake_cluster.h"
 
 #include <errno.h>
 
 enum { KEYS_MAX = 300, BIG = 150000 };
 
-/* A listing page by page, or one page of it. Keys are "r<number>". */
+/* The accumulated results of one or more pages. Keys are "r<number>". */
 struct page {
     struct fake_done done;
     unsigned seen[KEYS_MAX];
     unsigned count, damaged;
     uint64_t bytes;
-    const char *value; /* all have it, unless NULL */
+    const char *value; /* if not NULL, the expected value of every record */
     struct kho_cursor next;
     int end;
 };
@@ -54,17 +54,17 @@ static void list_begin(struct fake_cluster *cluster, struct page *page, const ch
                      0);
 }
 
-/* One page of `people`, behind the one before. Returns its status. */
+/* Lists the next page of "people" and returns its status. */
 static int list_page(struct fake_cluster *cluster, struct page *page, size_t limit,
                      uint32_t deadline_ms)
 {
     list_begin(cluster, page, "people", limit, deadline_ms);
     fake_run(cluster, 60000, &page->done);
-    assert_true(page->done.come);
+    assert_true(page->done.completed);
     return page->done.done.status;
 }
 
-/* To the end; every record from `from` on once, no other. */
+/* Lists to the end, and expects exactly the records in [from, to), once each. */
 static void expect_all(struct fake_cluster *cluster, const char *value, size_t limit, unsigned from,
                        unsigned to)
 {
@@ -76,28 +76,28 @@ static void expect_all(struct fake_cluster *cluster, const char *value, size_t l
         assert_int_equal(page.seen[i], i >= from && i < to);
 }
 
-/* Records on the nodes of the mask. */
-static void place(struct fake_cluster *cluster, unsigned nodes, unsigned from, unsigned to,
-                  const char *value, uint64_t counter)
+/* Stores the records in [from, to) on the nodes in the bit mask `nodes`. */
+static void put_on_nodes(struct fake_cluster *cluster, unsigned nodes, unsigned from, unsigned to,
+                         const char *value, uint64_t counter)
 {
     for (unsigned i = from; i < to; i++) {
         char key[16];
         snprintf(key, sizeof key, "r%u", i);
         for (int node = 0; node < FAKE_NODES; node++)
             if ((nodes & 1u << node) != 0)
-                fake_place(cluster, node, key, value, counter);
+                fake_put_on_node(cluster, node, key, value, counter);
     }
 }
 
 static struct fake_cluster *begin(unsigned count)
 {
     struct fake_cluster *cluster = fake_open();
-    place(cluster, 7, 0, count, "v", 1000);
+    put_on_nodes(cluster, 7, 0, count, "v", 1000);
     fake_run(cluster, 200, NULL);
     return cluster;
 }
 
-/* A cursor that no listing gave, no collection, a client that is being closed: refused at once. */
+/* An invalid cursor, a missing collection name and a closing client are refused immediately. */
 static void test_refused(void **state)
 {
     (void)state;
@@ -118,7 +118,7 @@ static void test_refused(void **state)
     fake_destroy(cluster);
 }
 
-/* Before there is a map it waits for it: until the deadline, or until somebody cancels. */
+/* A listing waits for the first map until its deadline, or until it is cancelled. */
 static void test_without_a_map(void **state)
 {
     (void)state;
@@ -145,20 +145,21 @@ static void test_without_a_map(void **state)
         fake_run(cluster, 100, &cancelled.done);
         assert_int_equal(cancelled.done.done.status, KHO_ECANCELED);
         assert_true(page.end == 0 && cancelled.end == 0 && page.count + cancelled.count == 0);
-        place(cluster, 7, 0, 5, "v", 1000);
+        put_on_nodes(cluster, 7, 0, 5, "v", 1000);
         list_begin(cluster, &late, "people", 10, 30000);
         fake_run(cluster, 500, NULL);
-        assert_false(late.done.come);
+        assert_false(late.done.completed);
         for (int node = 0; node < FAKE_NODES; node++)
             cluster->nodes[node].mute = cluster->nodes[node].down = false;
         fake_run(cluster, 30000, &late.done);
-        fake_reached(&late.done);
+        fake_assert_succeeded(&late.done);
         assert_int_equal(late.count, 5);
         fake_destroy(cluster);
     }
 }
 
-/* Whenever a page is cancelled, it tells nothing, and what its cursor names is where it began. */
+/* A page that is cancelled at any step returns no records, and its cursor stays at the start of the
+ * page. */
 static void test_cancelled(void **state)
 {
     (void)state;
@@ -174,9 +175,9 @@ static void test_cancelled(void **state)
         assert_int_equal(client_list(cluster->client, "people", &page.next, KEYS_MAX,
                                      KHO_LIST_WITH_VALUES, 0, &page.done, cluster->now, &call),
                          0);
-        for (int i = 0; i < steps && !page.done.come; i++)
+        for (int i = 0; i < steps && !page.done.completed; i++)
             fake_step(cluster);
-        if (page.done.come)
+        if (page.done.completed)
             break;
         client_cancel(cluster->client, call, cluster->now);
         fake_run(cluster, 100, &page.done);
@@ -220,7 +221,8 @@ static void garbage(uint8_t *record)
     memset(record, 0xFF, KHO_RECORD_HEAD);
 }
 
-/* What comes along and isn't the record of its place, whole, is asked of its replicas. */
+/* If a record in a listing is corrupt or does not match its entry, the client reads it from the
+ * replicas. */
 static void test_forged_records(void **state)
 {
     static void (*const forgeries[])(uint8_t *) = {other_key,   other_collection, other_version,
@@ -236,42 +238,42 @@ static void test_forged_records(void **state)
                 reads += cluster->nodes[k].reads;
             fake_destroy(cluster);
         }
-        assert_int_equal(reads, 20); /* of the three nodes one sends the records */
+        assert_int_equal(reads, 20); /* only one of the three nodes sends records */
     }
 }
 
 /* --- Damage ----------------------------------------------------------------------------------- */
 
-/* A value that nobody has any more is told as damaged; one that a replica still has, as it is, and
- * while that one is away nothing is told that could be wrong. */
+/* A value that all replicas have lost is reported as damaged. If one replica still has it, the
+ * listing returns it, and waits while that replica is down. */
 static void test_lost_values(void **state)
 {
     (void)state;
     struct page page = {0}, waits = {0};
     struct fake_cluster *cluster = begin(12);
     for (int node = 0; node < FAKE_NODES; node++)
-        cluster->nodes[node].rotten = true;
+        cluster->nodes[node].values_lost = true;
     assert_int_equal(list_page(cluster, &page, 100, 0), 0);
     assert_true(page.end != 0);
     assert_int_equal(page.damaged, 12);
-    cluster->nodes[2].rotten = false;
+    cluster->nodes[2].values_lost = false;
     expect_all(cluster, "v", 100, 0, 12);
     fake_node_down(cluster, 2);
     assert_int_equal(list_page(cluster, &waits, 100, 3000), KHO_EDEADLINE);
     assert_int_equal(waits.count, 0);
     list_begin(cluster, &waits, "people", 100, 30000);
     fake_run(cluster, 1000, NULL);
-    assert_false(waits.done.come);
+    assert_false(waits.done.completed);
     cluster->nodes[2].down = false;
     fake_run(cluster, 30000, &waits.done);
-    fake_reached(&waits.done);
+    fake_assert_succeeded(&waits.done);
     assert_true(waits.count == 12 && waits.damaged == 0);
     fake_destroy(cluster);
 }
 
-/* Episodes of two nodes leave the last partitions without a majority: those before are a page, and
- * only where the next one would begin there is nothing to tell. */
-static void test_hidden_partitions(void **state)
+/* If damage on two nodes leaves the last partitions without a majority, one page returns the
+ * earlier partitions, and only the next page fails. */
+static void test_damaged_partitions(void **state)
 {
     (void)state;
     struct page page = {.value = "v"};
@@ -283,18 +285,18 @@ static void test_hidden_partitions(void **state)
     assert_int_equal(list_page(cluster, &page, 100, 0), 0);
     assert_true(page.end == 0 && page.count > 0 && page.count < 60);
     assert_int_equal(kho_load32(page.next.bytes), 5);
-    unsigned told = page.count;
+    unsigned returned = page.count;
     assert_int_equal(list_page(cluster, &page, 100, 0), KHO_EUNKNOWN);
-    assert_int_equal(page.count, told);
+    assert_int_equal(page.count, returned);
     cluster->nodes[0].unknown = false;
     assert_int_equal(list_page(cluster, &page, 100, 0), 0);
     assert_true(page.end != 0 && page.count == 60);
     fake_destroy(cluster);
 }
 
-/* So it is where one node is damaged and another one away for long. One whose connection has just
- * broken is waited for. */
-static void test_hidden_and_away(void **state)
+/* A page also ends before the damaged partitions if one node is damaged and another has long been
+ * down. If the other node has only just disconnected, the listing waits for it. */
+static void test_damaged_and_down(void **state)
 {
     (void)state;
     struct page page = {.value = "v"};
@@ -314,26 +316,26 @@ static void test_hidden_and_away(void **state)
     cluster->nodes[1].delay_ns = 20 * CLIENT_MS_NS;
     list_begin(cluster, &page, "people", 100, 0);
     fake_run(cluster, 10, NULL);
-    assert_false(page.done.come);
-    fake_break(cluster, 1);
+    assert_false(page.done.completed);
+    fake_disconnect(cluster, 1);
     fake_run(cluster, 60000, &page.done);
-    fake_reached(&page.done);
+    fake_assert_succeeded(&page.done);
     assert_true(page.end != 0 && page.count == 60);
     fake_destroy(cluster);
 }
 
 /* --- Pages and ranges ------------------------------------------------------------------------- */
 
-/* No two nodes have the same records: a page ends at its limit, in the midst of what was merged.
- * What a majority has is told, once; what only one node has may be, and a majority has it by then.
- */
+/* If all nodes hold different records, pages still respect their limit. A record on a majority is
+ * returned once. A record on one node may be returned, but only after it is written to a
+ * majority. */
 static void test_nodes_differ(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = begin(0);
     for (unsigned i = 0; i < 90; i++) {
         unsigned node = 1u << i % FAKE_NODES;
-        place(cluster, i < 30 ? node : 7 & ~node, i, i + 1, "v", 1000 + i);
+        put_on_nodes(cluster, i < 30 ? node : 7 & ~node, i, i + 1, "v", 1000 + i);
     }
     struct page page = {.value = "v"};
     while (page.end == 0) {
@@ -353,21 +355,21 @@ static void test_nodes_differ(void **state)
     fake_destroy(cluster);
 }
 
-/* Large values don't come along: each is read by itself, and a page ends behind the record with
- * which it passes 4 MiB. A node that sends them all the same does no harm. */
+/* Large values are read separately, and a page ends after the record with which it reaches 4 MiB. A
+ * node that includes large values in its listing does no harm. */
 static void test_large_values(void **state)
 {
     (void)state;
     char *big = (char *)malloc(BIG + 1);
     memset(big, 'x', BIG);
     big[BIG] = '\0';
-    for (int generous = 0; generous < 2; generous++) {
+    for (int lists_large_records = 0; lists_large_records < 2; lists_large_records++) {
         struct fake_cluster *cluster = begin(0);
-        place(cluster, 7, 0, 40, big, 1000);
-        place(cluster, 7, 40, 60, "v", 1000);
-        place(cluster, 1, 40, 60, "w", 2000); /* to be written back between the large ones */
+        put_on_nodes(cluster, 7, 0, 40, big, 1000);
+        put_on_nodes(cluster, 7, 40, 60, "v", 1000);
+        put_on_nodes(cluster, 1, 40, 60, "w", 2000); /* these need a write-back */
         for (int node = 0; node < FAKE_NODES; node++)
-            cluster->nodes[node].generous = generous != 0;
+            cluster->nodes[node].lists_large_records = lists_large_records != 0;
         struct page page = {0};
         assert_int_equal(list_page(cluster, &page, 1000, 0), 0);
         assert_true(page.end == 0 && page.bytes >= 4u << 20 && page.bytes - BIG < 4u << 20);
@@ -380,8 +382,7 @@ static void test_large_values(void **state)
     free(big);
 }
 
-/* Neighbouring partitions that belong to other shards, or other replicas, are ranges of their own.
- */
+/* Adjacent partitions on different shards or replicas are listed as separate ranges. */
 static void test_ranges(void **state)
 {
     (void)state;
@@ -400,11 +401,11 @@ static void test_ranges(void **state)
             snprintf(key, sizeof key, "r%u", i);
             fake_submit(cluster, CLIENT_PUT, "events", key, "v", NULL, 0, &put);
             fake_run(cluster, 1000, &put);
-            fake_reached(&put);
+            fake_assert_succeeded(&put);
         }
         list_begin(cluster, &page, "events", 100, 0);
         fake_run(cluster, 5000, &page.done);
-        fake_reached(&page.done);
+        fake_assert_succeeded(&page.done);
         assert_true(page.end != 0 && page.count == 40);
         uint32_t lists = 0;
         for (int node = 0; node < FAKE_NODES; node++)
@@ -414,10 +415,10 @@ static void test_ranges(void **state)
     }
 }
 
-/* --- What changes meanwhile ------------------------------------------------------------------- */
+/* --- Changes during a listing ----------------------------------------------------------------- */
 
-/* All nodes go away at one moment after another: what was complete by then is a page, the rest is
- * told when they are back, everything once. */
+/* If all nodes go down at any step, the completed part becomes a page. The rest follows when they
+ * return, and each record appears once. */
 static void test_nodes_go_away(void **state)
 {
     (void)state;
@@ -426,12 +427,12 @@ static void test_nodes_go_away(void **state)
         struct fake_cluster *cluster = begin(290);
         struct page page = {.value = "v"};
         list_begin(cluster, &page, "people", 1000, 5000);
-        for (unsigned i = 0; i < steps && !page.done.come; i++)
+        for (unsigned i = 0; i < steps && !page.done.completed; i++)
             fake_step(cluster);
         for (int node = 0; node < FAKE_NODES; node++)
             fake_node_down(cluster, node);
         fake_run(cluster, 10000, &page.done);
-        assert_true(page.done.come);
+        assert_true(page.done.completed);
         nothing += page.count == 0;
         parts += page.count > 0 && page.end == 0;
         assert_int_equal(page.done.done.status, page.count > 0 ? 0 : KHO_EUNAVAILABLE);
@@ -447,7 +448,7 @@ static void test_nodes_go_away(void **state)
     assert_true(parts > 0 && nothing > 0);
 }
 
-/* A newer map comes at one moment after another: the range under way begins again, at once. */
+/* If a newer map arrives at any step, the current range restarts immediately. */
 static void test_map_changes(void **state)
 {
     (void)state;
@@ -461,15 +462,15 @@ static void test_map_changes(void **state)
         for (int node = 0; node < FAKE_NODES; node++)
             fake_node_map(cluster, node, 2);
         fake_run(cluster, 10000, &page.done);
-        fake_reached(&page.done);
+        fake_assert_succeeded(&page.done);
         assert_true(page.end != 0 && page.count == 300);
         assert_true(fake_elapsed_ms(cluster, since) < 100);
         fake_destroy(cluster);
     }
 }
 
-/* Each allocation fails in turn, alone and with all that follow: it ends without memory or tells
- * everything that it says it tells, and nothing leaks. */
+/* Whichever allocation fails, alone or with all later ones, the page fails or returns all that it
+ * claims to cover, and nothing leaks. */
 static void test_no_memory(void **state)
 {
     (void)state;
@@ -479,8 +480,8 @@ static void test_no_memory(void **state)
         for (uint64_t n = 1; reached; n++) {
             struct fake_cluster *cluster = begin(80);
             struct page page = {0};
-            place(cluster, 1, 0, fail_on ? 80 : 20, "w", 2000); /* to be written back */
-            cluster->nodes[1].rotten = true;
+            put_on_nodes(cluster, 1, 0, fail_on ? 80 : 20, "w", 2000); /* these need a write-back */
+            cluster->nodes[1].values_lost = true;
             cluster->fail_at = cluster->allocations + n;
             cluster->fail_on = fail_on != 0;
             page.done.listed = page_listed;
@@ -489,7 +490,7 @@ static void test_no_memory(void **state)
                                      3000, &page.done, cluster->now, NULL);
             if (status == 0) {
                 fake_run(cluster, 10000, &page.done);
-                assert_true(page.done.come);
+                assert_true(page.done.completed);
                 status = page.done.done.status;
             }
             reached = cluster->allocations - before >= n;
@@ -505,9 +506,8 @@ static void test_no_memory(void **state)
     assert_true(failed > 0 && whole > 0);
 }
 
-/* A large record is on one replica, and the others are full. However often it is read anew, the
- * page says why it can't go on: an empty one with the same cursor would be asked for again, for
- * ever. */
+/* If a large record is on one replica and the others are full, the page fails with KHO_EFULL. An
+ * empty page with the same cursor would make the caller retry forever. */
 static void test_write_back_refused(void **state)
 {
     (void)state;
@@ -516,7 +516,7 @@ static void test_write_back_refused(void **state)
     char *value = calloc(1, BIG + 1);
     assert_non_null(value);
     memset(value, 'v', BIG);
-    place(cluster, 1, 0, 1, value, 1000);
+    put_on_nodes(cluster, 1, 0, 1, value, 1000);
     cluster->nodes[1].write_status = cluster->nodes[2].write_status = KHO_EFULL;
     assert_int_equal(list_page(cluster, &page, 10, 10000), KHO_EFULL);
     cluster->nodes[1].write_status = 0;
@@ -525,8 +525,8 @@ static void test_write_back_refused(void **state)
     fake_destroy(cluster);
 }
 
-/* The replica that reads the records answers last: nobody is asked in its place, and nothing is
- * read again. One that says nothing holds up the page no longer than a get. */
+/* If the replica that sends the records responds last, no other replica is queried and nothing is
+ * read twice. A silent replica delays a page no longer than it delays a get. */
 static void test_records_come_last(void **state)
 {
     (void)state;
@@ -543,8 +543,8 @@ static void test_records_come_last(void **state)
     fake_destroy(cluster);
 }
 
-/* A replica that has begun to send has half a second. Then the others do without its records, and a
- * page holds no more of large values than it would with them. */
+/* A replica that stalls after it has begun to respond is replaced after half a second. The page
+ * still respects its byte limit. */
 static void test_records_stall(void **state)
 {
     (void)state;
@@ -553,25 +553,25 @@ static void test_records_stall(void **state)
     char *value = calloc(1, BYTES + 1);
     memset(value, 'v', BYTES);
     struct page page = {0};
-    place(cluster, 7, 0, KEYS, value, 1000);
+    put_on_nodes(cluster, 7, 0, KEYS, value, 1000);
     cluster->nodes[0].stalls = true;
     list_begin(cluster, &page, "people", 100, 0);
     fake_run(cluster, 400, NULL);
     assert_int_equal(cluster->nodes[2].lists, 0);
     fake_run(cluster, 2000, &page.done);
-    assert_true(page.done.come);
+    assert_true(page.done.completed);
     assert_in_range(page.bytes, BYTES, (4 << 20) + BYTES);
     free(value);
     fake_destroy(cluster);
 }
 
-/* More deletes in a row than can be passed over within a deadline are pages without records. */
+/* A run of tombstones that is too long to skip within one deadline gives pages without records. */
 static void test_many_deletes(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = begin(1);
     struct page page = {.value = "v"};
-    place(cluster, 7, 1, KEYS_MAX, NULL, 1000);
+    put_on_nodes(cluster, 7, 1, KEYS_MAX, NULL, 1000);
     for (int i = 0; i < FAKE_NODES; i++)
         cluster->nodes[i].delay_ns = 10 * CLIENT_MS_NS;
     while (page.end == 0)
@@ -587,8 +587,8 @@ static void test_outdated_first_map(void **state)
     struct fake_cluster *cluster = fake_open();
     struct page page = {0};
     fake_outdated_first_map(cluster);
-    fake_place(cluster, 1, "r0", "v", 1000);
-    fake_place(cluster, 2, "r0", "v", 1000);
+    fake_put_on_node(cluster, 1, "r0", "v", 1000);
+    fake_put_on_node(cluster, 2, "r0", "v", 1000);
     assert_int_equal(list_page(cluster, &page, 10, 0), 0);
     assert_int_equal(page.count, 1);
     fake_destroy(cluster);
@@ -603,9 +603,9 @@ static void test_slow_large_value(void **state)
     memset(value, 'x', SIZE);
     struct fake_cluster *cluster = begin(0);
     struct page page = {.value = value};
-    place(cluster, 7, 0, 1, value, 1000);
+    put_on_nodes(cluster, 7, 0, 1, value, 1000);
     list_begin(cluster, &page, "people", 1, 10000);
-    while (!page.done.come) {
+    while (!page.done.completed) {
         struct client_op *op;
         for (int i = 0; i < FAKE_CONNS; i++) {
             struct fake_conn *conn = &cluster->conns[i];
@@ -623,7 +623,7 @@ static void test_slow_large_value(void **state)
         client_step_end(cluster->client, cluster->now);
         while ((op = client_next_op(cluster->client)) != NULL)
             fake_op(cluster, op);
-        fake_dones(cluster);
+        fake_collect_completions(cluster);
         cluster->now.mono_ns += STEP_MS * CLIENT_MS_NS;
     }
     assert_int_equal(page.done.done.status, 0);
@@ -643,8 +643,8 @@ int main(void)
         cmocka_unit_test(test_cancelled),
         cmocka_unit_test(test_forged_records),
         cmocka_unit_test(test_lost_values),
-        cmocka_unit_test(test_hidden_partitions),
-        cmocka_unit_test(test_hidden_and_away),
+        cmocka_unit_test(test_damaged_partitions),
+        cmocka_unit_test(test_damaged_and_down),
         cmocka_unit_test(test_nodes_differ),
         cmocka_unit_test(test_large_values),
         cmocka_unit_test(test_ranges),

@@ -1,44 +1,45 @@
-/* client_scan_test.c: what a scan tells doesn't rest on its source: whatever that sends or refuses,
- * each record comes once, in the version that a majority has. */
+/* scan_test.c: tests that a scan does not depend on its source, the replica that streams the
+ * records. Whatever the source sends or refuses, each record is returned once, in the version that
+ * a majority has. */
 #include "tests/lib/client/fake_cluster.h"
 
 #include "client/scan/pending_set.h"
 
 enum { KEYS = 100, COUNTER = 1000 };
 
-/* What a source does in place of sending what it has. */
+/* The ways in which the source misbehaves. */
 static enum lie {
     LIE_NONE,
     LIE_TWICE,
     LIE_BUSY_FOR_A_WHILE,
     LIE_ENDLESS,
-    LIE_LEAVES_OUT, /* from here on, records are left to be listed */
+    LIE_LEAVES_OUT, /* from here on, some records must be listed instead */
     LIE_OLDER,
     LIE_OTHER_WRITER,
     LIE_OTHER_COLLECTION,
     LIE_VALUE,
     LIE_RECORD,
     LIE_BLOCK,
-    LIE_BLOCK_HEAD,
+    LIE_BLOCK_HEADER,
     LIE_SHORT,
     LIE_LONG_FRAME,
     LIE_LONG_PAGE,
     LIE_EMPTY_FOR_EVER,
     LIE_BUSY,
     LIE_SILENT,
-    LIE_FEW, /* its digest says that it has one record a partition */
+    LIE_FEW, /* its digest reports one record per partition */
     LIE_NO_DIGEST,
-    LIE_TOO_OLD, /* from here on, nothing is pulled */
+    LIE_TOO_OLD, /* from here on, nothing is streamed */
     LIE_LARGE,
     LIES
 } lie;
-static unsigned pulls;
-static int pulled; /* the node */
+static unsigned stream_requests;
+static int source_node; /* the node that received the last stream request */
 
 static void source_digest(struct fake_cluster *cluster, struct fake_conn *conn,
-                          const struct wire_head *head)
+                          const struct wire_head *header)
 {
-    uint8_t body[(FAKE_PARTITIONS + 1) * WIRE_DIGEST_ENTRY]; /* one that there isn't, too */
+    uint8_t body[(FAKE_PARTITIONS + 1) * WIRE_DIGEST_ENTRY]; /* one extra, invalid partition */
     for (uint32_t p = 0; p <= FAKE_PARTITIONS; p++) {
         struct wire_digest_entry entry = {.collection = 1,
                                           .partition = p,
@@ -47,9 +48,10 @@ static void source_digest(struct fake_cluster *cluster, struct fake_conn *conn,
         wire_digest_entry_encode(&entry, body + (size_t)p * WIRE_DIGEST_ENTRY);
     }
     if (lie == LIE_NO_DIGEST)
-        fake_answer(cluster, conn, head, head->type, 0, 0, KHO_EDENIED, NULL, 0);
+        fake_respond(cluster, conn, header, header->type, 0, 0, KHO_EDENIED, NULL, 0);
     else
-        fake_answer(cluster, conn, head, head->type, 0, FAKE_PARTITIONS + 1, 0, body, sizeof body);
+        fake_respond(cluster, conn, header, header->type, 0, FAKE_PARTITIONS + 1, 0, body,
+                     sizeof body);
 }
 
 static struct wire_block_head source_block(const struct fake_node *node, uint8_t *to)
@@ -70,14 +72,15 @@ static struct wire_block_head source_block(const struct fake_node *node, uint8_t
     raw[28] ^= lie == LIE_RECORD;
     block.stored_len = (uint32_t)LZ4_compress_default((char *)raw, (char *)to + WIRE_BLOCK_HEAD,
                                                       (int)block.raw_len, sizeof raw);
-    block.raw_len += lie == LIE_BLOCK ? 1 : lie == LIE_BLOCK_HEAD ? KHO_BLOCK_RAW_MAX : 0;
+    block.raw_len += lie == LIE_BLOCK ? 1 : lie == LIE_BLOCK_HEADER ? KHO_BLOCK_RAW_MAX : 0;
     wire_block_head_encode(&block, to);
     return block;
 }
 
-/* Frames of so many blocks that unpack to nothing, and more is to follow. */
+/* Sends `frames` frames of `blocks` undecodable blocks each. Every frame announces that more will
+ * follow. */
 static void source_flood(struct fake_cluster *cluster, struct fake_conn *conn,
-                         const struct wire_head *head, size_t frames, size_t blocks)
+                         const struct wire_head *header, size_t frames, size_t blocks)
 {
     enum { STORED = 15000, SPAN = WIRE_BLOCK_HEAD + STORED };
     static uint8_t body[KHO_FRAME_MAX];
@@ -86,37 +89,37 @@ static void source_flood(struct fake_cluster *cluster, struct fake_conn *conn,
     for (size_t i = 0; i < blocks; i++)
         wire_block_head_encode(&block, body + WIRE_PULL_HEAD + i * SPAN);
     for (size_t i = 0; i < frames; i++)
-        fake_answer(cluster, conn, head, head->type, KHO_FRAME_MORE, (uint16_t)blocks, 0, body,
-                    WIRE_PULL_HEAD + blocks * SPAN);
+        fake_respond(cluster, conn, header, header->type, KHO_FRAME_MORE, (uint16_t)blocks, 0, body,
+                     WIRE_PULL_HEAD + blocks * SPAN);
 }
 
-static void source_answer(struct fake_cluster *cluster, struct fake_conn *conn,
-                          const struct wire_head *head)
+static void source_respond(struct fake_cluster *cluster, struct fake_conn *conn,
+                           const struct wire_head *header)
 {
     uint8_t body[WIRE_PULL_HEAD + WIRE_BLOCK_HEAD + KHO_BLOCK_RAW_MAX];
-    if (head->type == WIRE_DIGEST) {
-        source_digest(cluster, conn, head);
+    if (header->type == WIRE_DIGEST) {
+        source_digest(cluster, conn, header);
         return;
     }
-    assert_in_range(++pulls, 1, lie >= LIE_TOO_OLD ? 0 : 100);
-    pulled = conn->node;
+    assert_in_range(++stream_requests, 1, lie >= LIE_TOO_OLD ? 0 : 100);
+    source_node = conn->node;
     if (lie == LIE_LONG_FRAME)
-        source_flood(cluster, conn, head, 1, 17);
+        source_flood(cluster, conn, header, 1, 17);
     if (lie == LIE_LONG_PAGE)
-        source_flood(cluster, conn, head, 72, 16);
+        source_flood(cluster, conn, header, 72, 16);
     struct wire_pull_head page = {.done = lie != LIE_ENDLESS && lie != LIE_EMPTY_FOR_EVER};
     wire_pull_head_encode(&page, body);
     struct wire_block_head block = source_block(&cluster->nodes[conn->node], body + WIRE_PULL_HEAD);
     size_t len = WIRE_PULL_HEAD + WIRE_BLOCK_HEAD + block.stored_len;
     if (lie == LIE_SHORT || lie == LIE_EMPTY_FOR_EVER)
         len = WIRE_PULL_HEAD - (lie == LIE_SHORT);
-    if (lie == LIE_BUSY || (lie == LIE_BUSY_FOR_A_WHILE && pulls < 5))
-        fake_answer(cluster, conn, head, head->type, 0, 0, KHO_EBUSY, NULL, 0);
+    if (lie == LIE_BUSY || (lie == LIE_BUSY_FOR_A_WHILE && stream_requests < 5))
+        fake_respond(cluster, conn, header, header->type, 0, 0, KHO_EBUSY, NULL, 0);
     else if (lie != LIE_SILENT)
-        fake_answer(cluster, conn, head, head->type, 0, (uint16_t)block.records, 0, body, len);
+        fake_respond(cluster, conn, header, header->type, 0, (uint16_t)block.records, 0, body, len);
 }
 
-/* Keys are "r<number>". */
+/* The state of a scan under test. Keys are "r<number>". */
 struct scanning {
     struct fake_done done;
     struct fake_cluster *cluster;
@@ -141,27 +144,28 @@ static void page_listed(struct fake_done *done)
     }
 }
 
-/* `lagging`: each node has an older version of some keys, and one that the others have deleted. */
-static void begin(struct scanning *s, enum lie told, bool lagging)
+/* Fills the nodes and opens a scan. If `lagging` is set, each node has an older version of some
+ * keys, including one that the other nodes have deleted. */
+static void begin(struct scanning *s, enum lie fault, bool lagging)
 {
     *s = (struct scanning){.cluster = fake_open()};
-    s->cluster->source = source_answer;
-    s->cluster->features = told == LIE_TOO_OLD ? KHO_FEATURE_PULL : KHO_FEATURES;
-    lie = told;
-    pulls = 0;
+    s->cluster->source = source_respond;
+    s->cluster->features = fault == LIE_TOO_OLD ? KHO_FEATURE_PULL : KHO_FEATURES;
+    lie = fault;
+    stream_requests = 0;
     for (int node = 0; node < FAKE_NODES; node++)
         for (int i = 0; i < KEYS + 10; i++) {
             char key[16];
             snprintf(key, sizeof key, "r%d", i);
             if (lagging && i % 10 == node)
-                fake_place(s->cluster, node, key, "older", COUNTER - 1);
+                fake_put_on_node(s->cluster, node, key, "older", COUNTER - 1);
             else
-                fake_place(s->cluster, node, key, i < KEYS ? "right" : NULL, COUNTER);
+                fake_put_on_node(s->cluster, node, key, i < KEYS ? "right" : NULL, COUNTER);
         }
     assert_int_equal(client_scan_open(s->cluster->client, "people", 0, &s->scan), 0);
 }
 
-static int page_ask(struct scanning *s, kho_call_id *ret_call)
+static int page_request(struct scanning *s, kho_call_id *ret_call)
 {
     s->done = (struct fake_done){.listed = page_listed};
     return client_scan_next(s->cluster->client, s->scan, 1000, &s->done, s->cluster->now, ret_call);
@@ -170,15 +174,16 @@ static int page_ask(struct scanning *s, kho_call_id *ret_call)
 static int page(struct scanning *s)
 {
     kho_call_id call;
-    int rc = page_ask(s, &call);
+    int rc = page_request(s, &call);
     if (rc != 0)
         return rc;
     fake_run(s->cluster, 1001, &s->done);
-    assert_true(s->done.come);
+    assert_true(s->done.completed);
     return s->done.done.status;
 }
 
-/* To the end, whatever pages end with. Returns how many failed. */
+/* Scans to the end, retrying failed pages, and expects each record once. Returns the number of
+ * failed pages. */
 static unsigned expect_each_once(struct scanning *s)
 {
     unsigned failed = 0;
@@ -191,26 +196,27 @@ static unsigned expect_each_once(struct scanning *s)
     return failed;
 }
 
-/* An honest source spares the second listing and all reads; any other costs just these. */
+/* A correct source makes a second listing and all reads unnecessary. A faulty source costs only
+ * this extra work. */
 static void test_lies(void **state)
 {
     (void)state;
     for (unsigned i = 0; i < 2 * LIES; i++) {
         struct scanning s;
-        uint32_t asked = 0;
+        uint32_t queries = 0;
         begin(&s, i % LIES, i >= LIES);
         assert_int_equal(expect_each_once(&s), 0);
         for (int node = 0; node < FAKE_NODES; node++)
-            asked += s.cluster->nodes[node].lists + s.cluster->nodes[node].reads;
+            queries += s.cluster->nodes[node].lists + s.cluster->nodes[node].reads;
         if (i < LIE_TOO_OLD)
-            assert_int_equal(asked == 2, lie < LIE_LEAVES_OUT);
+            assert_int_equal(queries == 2, lie < LIE_LEAVES_OUT);
         assert_int_equal(page(&s), 0);
         assert_true(s.done.done.records.done);
         fake_destroy(s.cluster);
     }
 }
 
-/* What only one of the voters has is written back before it is told, deletes as well. */
+/* A record or tombstone that only one voter has is written back before the scan reports it. */
 static void test_writes_back(void **state)
 {
     (void)state;
@@ -234,12 +240,12 @@ static void test_zone(void **state)
         begin(&s, LIE_NONE, false);
         snprintf(s.cluster->client->zone, sizeof s.cluster->client->zone, "zone-%c", 'a' + node);
         assert_int_equal(expect_each_once(&s), 0);
-        assert_int_equal(pulled, node);
+        assert_int_equal(source_node, node);
         fake_destroy(s.cluster);
     }
 }
 
-/* Whichever allocation fails, the scan goes on and loses nothing. */
+/* Whichever allocation fails, the scan continues and loses no record. */
 static void test_no_memory(void **state)
 {
     (void)state;
@@ -257,71 +263,82 @@ static void test_no_memory(void **state)
     assert_true(failed > 10);
 }
 
-enum blow { BLOW_CANCEL, BLOW_MAP, BLOW_NODE, BLOW_CLOSE, BLOW_CLOSE_CLIENT, BLOW_DESTROY, BLOWS };
+enum disruption {
+    DISRUPT_CANCEL,
+    DISRUPT_MAP,
+    DISRUPT_NODE,
+    DISRUPT_CLOSE,
+    DISRUPT_CLOSE_CLIENT,
+    DISRUPT_DESTROY,
+    DISRUPTIONS
+};
 
-static void strike(struct scanning *s, enum blow blow, kho_call_id call, unsigned steps)
+static void disrupt(struct scanning *s, enum disruption disruption, kho_call_id call,
+                    unsigned steps)
 {
     struct fake_cluster *cluster = s->cluster;
-    if (blow == BLOW_CANCEL)
+    if (disruption == DISRUPT_CANCEL)
         client_cancel(cluster->client, call, cluster->now);
-    for (int node = 0; blow == BLOW_MAP && node < FAKE_NODES; node++)
+    for (int node = 0; disruption == DISRUPT_MAP && node < FAKE_NODES; node++)
         fake_node_map(cluster, node, 2);
-    if (blow == BLOW_NODE)
+    if (disruption == DISRUPT_NODE)
         fake_node_down(cluster, (int)(steps % FAKE_NODES));
-    if (blow == BLOW_CLOSE)
+    if (disruption == DISRUPT_CLOSE)
         client_scan_close(cluster->client, s->scan, cluster->now);
-    if (blow == BLOW_CLOSE_CLIENT)
+    if (disruption == DISRUPT_CLOSE_CLIENT)
         client_close(cluster->client, NULL, cluster->now);
-    if (blow == BLOW_DESTROY)
+    if (disruption == DISRUPT_DESTROY)
         return;
     fake_run(cluster, 1001, NULL);
-    assert_true(s->done.come);
-    assert_int_equal(client_closed(cluster->client), blow == BLOW_CLOSE_CLIENT);
-    if (blow < BLOW_CLOSE)
+    assert_true(s->done.completed);
+    assert_int_equal(client_closed(cluster->client), disruption == DISRUPT_CLOSE_CLIENT);
+    if (disruption < DISRUPT_CLOSE)
         assert_int_equal(expect_each_once(s), 0);
 }
 
-/* At each step of a scan: its page is cancelled, the map changes or a node goes, and it loses
- * nothing; it or its client is closed, and no memory stays behind. */
-static void test_blows(void **state)
+/* At any step, a scan loses no record if its page is cancelled, the map changes or a node goes
+ * down. It leaks no memory if it or its client is closed. */
+static void test_disruptions(void **state)
 {
     (void)state;
-    for (enum blow blow = 0; blow < BLOWS; blow++)
+    for (enum disruption disruption = 0; disruption < DISRUPTIONS; disruption++)
         for (unsigned steps = 0, done = 0; done == 0; steps++) {
             struct scanning s;
             kho_call_id call;
             begin(&s, LIE_LEAVES_OUT, true);
-            assert_int_equal(page_ask(&s, &call), 0);
+            assert_int_equal(page_request(&s, &call), 0);
             for (unsigned i = 0; i < steps; i++) {
-                if (s.done.come)
-                    assert_int_equal(page_ask(&s, &call), 0);
+                if (s.done.completed)
+                    assert_int_equal(page_request(&s, &call), 0);
                 fake_step(s.cluster);
             }
             done = (unsigned)s.done.done.records.done;
             assert_true(steps < 200);
-            strike(&s, blow, call, steps);
+            disrupt(&s, disruption, call, steps);
             fake_destroy(s.cluster);
         }
 }
 
-/* A page that has ended well and isn't told yet when its scan is closed is told as cancelled. */
-static void test_closed_before_told(void **state)
+/* A page that has succeeded but is not yet delivered when its scan is closed is reported as
+ * cancelled. */
+static void test_closed_before_delivery(void **state)
 {
     (void)state;
     struct scanning s;
     kho_call_id call;
     begin(&s, LIE_NONE, false);
     expect_each_once(&s);
-    assert_int_equal(page_ask(&s, &call), 0);
+    assert_int_equal(page_request(&s, &call), 0);
     client_tick(s.cluster->client, s.cluster->now);
-    assert_int_equal(page_ask(&s, &call), -EALREADY);
+    assert_int_equal(page_request(&s, &call), -EALREADY);
     client_scan_close(s.cluster->client, s.scan, s.cluster->now);
     fake_run(s.cluster, 1, &s.done);
     assert_int_equal(s.done.done.status, KHO_ECANCELED);
     fake_destroy(s.cluster);
 }
 
-/* No cluster, no majority, no such collection, two pages at once. */
+/* A scan reports an unreachable cluster, a missing majority, an unknown collection, and two
+ * concurrent pages. */
 static void test_errors(void **state)
 {
     (void)state;
@@ -346,16 +363,17 @@ static void test_errors(void **state)
     assert_int_equal(client_scan_open(client, "people", 0, &s.scan), -ENOMEM);
     assert_int_equal(client_scan_open(client, "nobody", 0, &s.scan), 0);
     assert_int_equal(page(&s), KHO_ENOCOLLECTION);
-    assert_int_equal(page_ask(&s, &call), 0);
-    assert_int_equal(page_ask(&s, &call), -EALREADY);
+    assert_int_equal(page_request(&s, &call), 0);
+    assert_int_equal(page_request(&s, &call), -EALREADY);
     client_close(client, NULL, s.cluster->now);
     fake_run(s.cluster, 1000, NULL);
-    assert_int_equal(page_ask(&s, &call), KHO_ECLOSED);
+    assert_int_equal(page_request(&s, &call), KHO_ECLOSED);
     assert_int_equal(client_scan_open(client, "people", 0, &s.scan), KHO_ECLOSED);
     fake_destroy(s.cluster);
 }
 
-/* A newer map with more partitions than the scan has rosters for isn't taken. */
+/* The client refuses a newer map with more partitions, for which the scan would have no pending
+ * sets. */
 static void test_other_partitions(void **state)
 {
     (void)state;
@@ -390,26 +408,28 @@ static void test_other_partitions(void **state)
     fake_destroy(s.cluster);
 }
 
-/* Of tags that fall together at a roster's last seat some are entered and found; the others are
- * turned away and not owed. */
-static void test_tags_fall_together(void **state)
+/* If many fingerprints collide at the last slot of a pending set, some are inserted and found. The
+ * others are rejected and do not count as pending. */
+static void test_fingerprints_collide(void **state)
 {
     (void)state;
     struct client client = {0};
-    struct roster roster;
+    struct roster pending;
     const struct version version = {COUNTER, 5};
-    assert_int_equal(roster_init(&client, &roster, 1000), 0);
+    assert_int_equal(roster_init(&client, &pending, 1000), 0);
     for (unsigned i = 0; i < 200; i++) {
-        struct key_tag tag = {UINT64_MAX, (uint8_t)i};
-        bool entered = roster_enter(&roster, tag, version);
-        assert_int_equal(roster_enter(&roster, tag, (struct version){COUNTER + 1, 5}), entered);
-        assert_int_equal(roster_owes(&roster, tag), entered);
-        assert_int_equal(roster_tick(&roster, tag, version), entered);
-        assert_false(roster_owes(&roster, tag) || roster_tick(&roster, tag, version));
+        struct key_tag fingerprint = {UINT64_MAX, (uint8_t)i};
+        bool entered = roster_enter(&pending, fingerprint, version);
+        assert_int_equal(roster_enter(&pending, fingerprint, (struct version){COUNTER + 1, 5}),
+                         entered);
+        assert_int_equal(roster_owes(&pending, fingerprint), entered);
+        assert_int_equal(roster_tick(&pending, fingerprint, version), entered);
+        assert_false(roster_owes(&pending, fingerprint) ||
+                     roster_tick(&pending, fingerprint, version));
     }
-    assert_in_range(roster.entered, 2, 199);
-    assert_int_equal(roster.owed, 0);
-    roster_fini(&client, &roster);
+    assert_in_range(pending.entered, 2, 199);
+    assert_int_equal(pending.owed, 0);
+    roster_fini(&client, &pending);
 }
 
 /* A scan returns the collection that has the name now, even if the first map is outdated. */
@@ -428,13 +448,13 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_lies),
         cmocka_unit_test(test_no_memory),
-        cmocka_unit_test(test_blows),
+        cmocka_unit_test(test_disruptions),
         cmocka_unit_test(test_errors),
         cmocka_unit_test(test_zone),
         cmocka_unit_test(test_writes_back),
-        cmocka_unit_test(test_closed_before_told),
+        cmocka_unit_test(test_closed_before_delivery),
         cmocka_unit_test(test_other_partitions),
-        cmocka_unit_test(test_tags_fall_together),
+        cmocka_unit_test(test_fingerprints_collide),
         cmocka_unit_test(test_outdated_first_map),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

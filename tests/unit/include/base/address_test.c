@@ -1,4 +1,5 @@
-/* Addresses are parsed, printed and classified as include/base/address.h describes. */
+/* address_test.c: tests that addresses are parsed, printed and classified as include/base/address.h
+ * describes. */
 #include "tests/lib/unit.h"
 
 #include <errno.h>

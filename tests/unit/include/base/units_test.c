@@ -1,4 +1,5 @@
-/* Sizes and durations are parsed in every documented form, including the form that is printed. */
+/* units_test.c: tests that sizes and durations are parsed in every documented form, including the
+ * form that is printed. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -15,6 +16,7 @@ static uint64_t parsed(bool (*parse)(const char *, uint64_t *), const char *text
     return value;
 }
 
+/* Sizes are parsed with binary units, and a printed size parses to the same value. */
 static void sizes(void **state)
 {
     char text[UNITS_TEXT_SIZE];
@@ -27,6 +29,7 @@ static void sizes(void **state)
         assert_int_equal(parsed(units_parse_size, units_format_size(bytes, text)), bytes);
 }
 
+/* Durations are parsed with one or more units, and a printed duration parses to the same value. */
 static void durations(void **state)
 {
     static const uint64_t printed_ms[] = {500, 42000, 61000, 3720000, 273600000};
@@ -41,6 +44,7 @@ static void durations(void **state)
     }
 }
 
+/* Malformed and overflowing numbers are refused, and the output is unchanged. */
 static void malformed(void **state)
 {
     static const char *const texts[] = {"",

@@ -1,4 +1,5 @@
-/* The cluster map: what is encoded is decoded, and a map that breaks a rule is refused. */
+/* map_test.c: tests that a cluster map survives encoding and decoding, and that an invalid map is
+ * refused. */
 #include "tests/lib/unit.h"
 
 #include <proto/map.h>
@@ -67,7 +68,7 @@ static int encode_and_decode(struct made *m, struct map *ret)
     return map_decode(m->bytes, m->length, ret);
 }
 
-/* All parts come back, and look-ups find them. */
+/* All parts of a map are decoded, and lookups find them. */
 static void test_round_trip(void **state)
 {
     (void)state;
@@ -93,8 +94,8 @@ static void test_round_trip(void **state)
     free(made.bytes);
 }
 
-/* Collections are found by id and name whatever the ids are and however long the names; another
- * number of replicas than the cluster's is kept. */
+/* Collections are found by any id and by names of any length, and they keep their own number of
+ * replicas. */
 static void test_collections(void **state)
 {
     (void)state;
@@ -126,7 +127,7 @@ static void test_collections(void **state)
     free(made.bytes);
 }
 
-/* What says that it is longer than any map isn't read. */
+/* A map whose length field exceeds the maximum is refused. */
 static void test_too_long(void **state)
 {
     (void)state;
@@ -140,7 +141,8 @@ static void test_too_long(void **state)
     free(bytes);
 }
 
-/* Each flipped bit is refused as damage: only under its hash is a format a newer one. */
+/* A flipped bit is reported as corruption. A map counts as a newer format only if its hash is
+ * valid. */
 static void test_flipped_bits(void **state)
 {
     (void)state;
@@ -170,7 +172,7 @@ static void expect_refused(struct made *made)
     free(made->bytes);
 }
 
-/* Maps whose hash holds but whose fields break a rule are refused. */
+/* A map with a valid hash is refused if a field violates a rule. */
 static void test_rules(void **state)
 {
     (void)state;
@@ -179,10 +181,10 @@ static void test_rules(void **state)
     made.parts.epoch = 0;
     expect_refused(&made);
     make_parts(&made);
-    made.parts.write_quorum = 1; /* W + Q > R */
+    made.parts.write_quorum = 1; /* violates W + Q > R */
     expect_refused(&made);
     make_parts(&made);
-    made.parts.partitions = 12; /* no power of two */
+    made.parts.partitions = 12; /* not a power of two */
     expect_refused(&made);
     make_parts(&made);
     made.parts.home = 4;
@@ -243,10 +245,10 @@ static void test_rules(void **state)
     snprintf(made.collections[0].name, sizeof made.collections[0].name, "Bad Name");
     expect_refused(&made);
     make_parts(&made);
-    made.collections[1].id = 1; /* not rising */
+    made.collections[1].id = 1; /* ids must increase */
     expect_refused(&made);
     make_parts(&made);
-    made.since[20] = 4; /* in an epoch to come: what is written until then would be dropped */
+    made.since[20] = 4; /* A future epoch would cause all writes until then to be discarded. */
     expect_refused(&made);
     make_parts(&made);
     made.nodes[1].readmitted = 4;
@@ -256,7 +258,8 @@ static void test_rules(void **state)
     expect_refused(&made);
 }
 
-/* Rows of a previous layout: partition 3 was on a, b, d and partition 9 on b, c, a. */
+/* Builds the rows of a previous placement: partition 3 was on a, b, d and partition 9 on b, c,
+ * a. */
 static void make_previous(uint8_t rows[2 * 64])
 {
     static const uint16_t nodes[2][3] = {{0, 1, 3}, {1, 2, 0}};
@@ -271,9 +274,9 @@ static void make_previous(uint8_t rows[2 * 64])
     }
 }
 
-/* While a layout changes, a node of either is listed, each since its own epoch; a reader that knows
- * one layout only is told to leave the map alone. */
-static void test_previous_layout(void **state)
+/* During rebalancing, the nodes of both placements are listed, each with its own starting epoch.
+ * The map requires a reader version that supports two placements. */
+static void test_previous_placement(void **state)
 {
     (void)state;
     struct made made;
@@ -293,20 +296,22 @@ static void test_previous_layout(void **state)
         assert_int_equal(map_previous(&m, p) != NULL, p == 3 || p == 9);
     assert_int_equal(map_row_replica(map_previous(&m, 3), 2), 3);
     assert_int_equal(map_row_since(&m, map_previous(&m, 9), 1), 2);
-    /* 9 is on b, c, d now and was on b, c, a: all of them are listed, a since 2. */
+    /* Partition 9 moves from b, c, a to b, c, d. All four nodes are listed, and node a since epoch
+     * 2. */
     assert_false(map_is_replica(&m, 9, 3, 0));
     for (uint32_t n = 0; n < 4; n++)
         assert_true(map_is_listed(&m, 9, 3, n));
     assert_int_equal(map_listed_since(&m, 9, 0), 2);
     assert_int_equal(map_listed_since(&m, 9, 1), 1);
-    /* A collection of two replicas: a was none of them in either layout. */
+    /* For a collection with two replicas, node a is in neither placement. */
     assert_false(map_is_listed(&m, 9, 2, 0));
     assert_false(map_is_listed(&m, 8, 3, 3));
     free(made.bytes);
 }
 
-/* Rows that break a rule: not rising, of no partition, a node twice, no node, from an epoch to
- * come, or announced and not there. */
+/* Invalid rows of a previous placement are refused. The cases are a wrong order, an unknown
+ * partition, a repeated or unknown node, a future epoch, and a header that disagrees with the
+ * rows. */
 static void test_previous_rules(void **state)
 {
     (void)state;
@@ -338,12 +343,12 @@ static void test_previous_rules(void **state)
     static const struct {
         size_t at;
         uint16_t value;
-    } head[] = {{70, 0}, {6, 1}, {88, 1}, {88, 3}, {88, 0}};
-    for (size_t i = 0; i < KHO_COUNT_OF(head); i++) {
+    } header[] = {{70, 0}, {6, 1}, {88, 1}, {88, 3}, {88, 0}};
+    for (size_t i = 0; i < KHO_COUNT_OF(header); i++) {
         uint8_t *bytes = malloc(made.length);
         assert_non_null(bytes);
         memcpy(bytes, made.bytes, made.length);
-        kho_store16(bytes + head[i].at, head[i].value);
+        kho_store16(bytes + header[i].at, header[i].value);
         struct kho_id hash = map_hash(bytes, made.length);
         memcpy(bytes + 32, hash.bytes, 16);
         assert_true(map_decode(bytes, made.length, &m) < 0);
@@ -352,8 +357,8 @@ static void test_previous_rules(void **state)
     free(made.bytes);
 }
 
-/* A map that etcd decides says so to readers that know of it, and to no others: which etcd, and
- * since when; and it can't say half of it. */
+/* A map whose authority is etcd records which etcd cluster and since which epoch. It needs both
+ * fields, and a reader version that supports them. */
 static void test_in_etcd(void **state)
 {
     (void)state;
@@ -368,19 +373,19 @@ static void test_in_etcd(void **state)
     assert_true(map_in_etcd(&m));
     assert_int_equal(kho_load16(made.bytes + 6), 3);
     assert_true(m.etcd_id == UINT64_MAX - 4 && m.etcd_since == 2);
-    kho_store16(made.bytes + 6, 2); /* as if an older reader might use it */
+    kho_store16(made.bytes + 6, 2); /* claim that an older reader may use it */
     struct kho_id hash = map_hash(made.bytes, made.length);
     memcpy(made.bytes + 32, hash.bytes, 16);
     assert_int_equal(map_decode(made.bytes, made.length, &m), KHO_EMAP);
-    made.parts.etcd_since = 4; /* in an epoch to come */
+    made.parts.etcd_since = 4; /* a future epoch */
     assert_int_equal(encode_and_decode(&made, &m), KHO_EMAP);
     made.parts.etcd_since = 0;
     assert_int_equal(encode_and_decode(&made, &m), KHO_EMAP);
     free(made.bytes);
 }
 
-/* A map with a floor is for readers that know what it means. */
-static void test_floor(void **state)
+/* A map with a purge watermark requires a reader version that supports it. */
+static void test_watermark(void **state)
 {
     (void)state;
     struct made made;
@@ -418,7 +423,7 @@ static void test_long_hosts(void **state)
         map_node(&m, i, &node);
         assert_string_equal(node.address, made.nodes[i].address);
     }
-    /* The same total with one tail that is too long. */
+    /* The total length is the same, but one host name is too long. */
     made.bytes[KHO_MAP_HEAD + KHO_MAP_NODE + 153] = 190;
     made.bytes[KHO_MAP_HEAD + 3 * KHO_MAP_NODE + 153] = 0;
     memcpy(made.bytes + 32, map_hash(made.bytes, made.length).bytes, 16);
@@ -432,11 +437,16 @@ static void test_long_hosts(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_in_etcd),         cmocka_unit_test(test_round_trip),
-        cmocka_unit_test(test_collections),     cmocka_unit_test(test_too_long),
-        cmocka_unit_test(test_flipped_bits),    cmocka_unit_test(test_rules),
-        cmocka_unit_test(test_previous_layout), cmocka_unit_test(test_previous_rules),
-        cmocka_unit_test(test_floor),           cmocka_unit_test(test_long_hosts),
+        cmocka_unit_test(test_in_etcd),
+        cmocka_unit_test(test_round_trip),
+        cmocka_unit_test(test_collections),
+        cmocka_unit_test(test_too_long),
+        cmocka_unit_test(test_flipped_bits),
+        cmocka_unit_test(test_rules),
+        cmocka_unit_test(test_previous_placement),
+        cmocka_unit_test(test_previous_rules),
+        cmocka_unit_test(test_watermark),
+        cmocka_unit_test(test_long_hosts),
     };
     return cmocka_run_group_tests_name("map", tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* The record's bytes: what is written is read back, and every broken field is refused. */
+/* record_test.c: tests the record format, versions, key hashes and error codes. */
 #include "tests/lib/unit.h"
 
 #include <proto/record.h>
@@ -18,7 +18,7 @@ static struct record sample(void)
     return r;
 }
 
-/* A record survives the trip through its bytes. */
+/* A record survives encoding and decoding. */
 static void test_round_trip(void **state)
 {
     (void)state;
@@ -47,15 +47,15 @@ static void test_tombstone(void **state)
     assert_int_equal(record_decode(bytes, n, &out), n);
     assert_true(record_is_tombstone(&out));
     assert_true(record_value_matches(&out));
-    bytes[32] = 1; /* a hash where none may be */
+    bytes[32] = 1; /* a tombstone must not have a hash */
     assert_int_equal(record_decode(bytes, n, &out), KHO_EMALFORMED);
     bytes[32] = 0;
-    in.raw_len = in.stored_len = 5; /* a value where none may be */
+    in.raw_len = in.stored_len = 5; /* a tombstone must not have a value */
     n = record_encode(&in, bytes);
     assert_int_equal(record_decode(bytes, n, &out), KHO_EMALFORMED);
 }
 
-/* Bytes that end too early are refused at every length. */
+/* A truncated record is refused at every length. */
 static void test_truncated(void **state)
 {
     (void)state;
@@ -70,7 +70,7 @@ static void test_truncated(void **state)
     }
 }
 
-/* Each field beyond its range is refused, and the output stays untouched. */
+/* A field that is out of range is refused, and the output is unchanged. */
 static void test_bad_fields(void **state)
 {
     (void)state;
@@ -83,11 +83,11 @@ static void test_bad_fields(void **state)
         {4, 1025, 2},       /* key_len over the limit */
         {6, 2, 1},          /* reserved flag */
         {7, 2, 1},          /* unknown codec */
-        {7, 1, 1},          /* compressed, and nothing saved */
+        {7, 1, 1},          /* compressed, but not shorter */
         {8, 0, 8},          /* counter 0 */
         {8, 1ull << 63, 8}, /* counter beyond the limit */
         {20, (16u << 20) + 1, 4},
-        {24, 4, 4}, /* stored differs from raw without a codec */
+        {24, 4, 4}, /* stored_len differs from raw_len without a codec */
         {28, 1, 4}, /* reserved expiry */
     };
     for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
@@ -101,7 +101,7 @@ static void test_bad_fields(void **state)
     }
 }
 
-/* A compressed value is shorter than the raw one, but no shorter than LZ4 could make it. */
+/* A compressed value must be shorter than the raw one, but no shorter than LZ4 can achieve. */
 static void test_compressed_lengths(void **state)
 {
     (void)state;
@@ -124,7 +124,7 @@ static void test_compressed_lengths(void **state)
     }
 }
 
-/* One flipped bit of the value is noticed by its hash. */
+/* The content hash detects any flipped bit in the value. */
 static void test_hash_finds_damage(void **state)
 {
     (void)state;
@@ -139,7 +139,8 @@ static void test_hash_finds_damage(void **state)
     }
 }
 
-/* Versions have one total order, and a stamp lies above all that it must. */
+/* Versions are totally ordered, and a new counter exceeds the highest known counter and the purge
+ * watermark. */
 static void test_version_order(void **state)
 {
     (void)state;
@@ -153,14 +154,14 @@ static void test_version_order(void **state)
     assert_int_equal(version_stamp(now, now + 900000, 1000, 5), now + 900001);
     assert_int_equal(version_stamp(KHO_COUNTER_MAX, 0, 1000, 5), 0);
     assert_int_equal(version_stamp(0, KHO_COUNTER_MAX, 1000, 5), 0);
-    /* No version at all is one without counter and writer. */
+    /* A version is zero only if both its counter and its writer are zero. */
     assert_true(version_is_zero((struct version){0, 0}));
     assert_false(version_is_zero((struct version){0, 1}));
     assert_false(version_is_zero((struct version){1, 0}));
     assert_true(version_stamp(0, 0, UINT64_MAX, UINT64_MAX) <= KHO_COUNTER_MAX);
 }
 
-/* The partition follows the placement key: records of one citizen live together. */
+/* The partition depends only on the placement key, so one citizen's records are stored together. */
 static void test_placement(void **state)
 {
     (void)state;
@@ -181,7 +182,7 @@ static void test_placement(void **state)
     assert_true(x.low != y.low && x.low != z.low);
 }
 
-/* Names are 1 to 64 of the allowed characters. */
+/* A name consists of 1 to 64 allowed characters. */
 static void test_names(void **state)
 {
     (void)state;
@@ -195,7 +196,7 @@ static void test_names(void **state)
     assert_false(key_name_valid("a/b", 3));
 }
 
-/* Every code has a name and a sentence, and no two share a number. */
+/* Every error code has a name, a message and a number below -1000. */
 static void test_errors(void **state)
 {
     (void)state;

@@ -1,9 +1,10 @@
-/* A value that its writer compressed: packed, unpacked, checked, and refused where it lies. */
+/* value_codec_test.c: tests the compression, decompression and verification of values, and the
+ * rejection of malformed ones. */
 #include "tests/lib/unit.h"
 
 #include <proto/value_codec.h>
 
-/* Text-like: repeats, but never the same for long. */
+/* Fills the buffer with text-like bytes that have many short repetitions. */
 static void text_fill(uint8_t *to, uint32_t len, uint32_t seed)
 {
     static const char *const words[] = {"\"name\":\"", "Nguyễn", "Hà Nội", "\",\"ward\":\"",
@@ -54,16 +55,17 @@ static void packed_free(struct packed *p)
 static bool pack(struct packed *p)
 {
     struct record *r = &p->record;
-    uint32_t room = value_packed_max(r->raw_len);
-    p->value[room] = 0xA5;
+    uint32_t capacity = value_packed_max(r->raw_len);
+    p->value[capacity] = 0xA5;
     r->stored_len = value_pack(p->raw, r->raw_len, p->value);
     r->hash = content_hash(p->raw, r->raw_len);
-    assert_int_equal(p->value[room], 0xA5);
-    assert_true(r->stored_len <= room);
+    assert_int_equal(p->value[capacity], 0xA5);
+    assert_true(r->stored_len <= capacity);
     return r->stored_len > 0;
 }
 
-/* Both ways of checking, whole and as the bytes come in, say the same; with it goes unpacking. */
+/* Returns true if the value matches its hash. Asserts that the one-shot check, the incremental
+ * check and decompression all agree. */
 static bool checks(struct packed *p, uint32_t step)
 {
     const struct record *r = &p->record;
@@ -85,7 +87,7 @@ static bool checks(struct packed *p, uint32_t step)
     return matches;
 }
 
-/* Text of any length comes back as it was. */
+/* Text of any length survives compression and decompression. */
 static void test_round_trip(void **state)
 {
     static const uint32_t lens[] = {1023,         1024,   1025,     5000,
@@ -104,7 +106,7 @@ static void test_round_trip(void **state)
     }
 }
 
-/* What doesn't save an eighth isn't packed, whatever its length. */
+/* A value of any length stays uncompressed if compression saves less than an eighth. */
 static void test_noise(void **state)
 {
     static const uint32_t lens[] = {1, 8, 9, 1023, 1024, 65536, 65537, 1u << 20};
@@ -117,9 +119,9 @@ static void test_noise(void **state)
     }
 }
 
-/* Noise inside of text lies in pieces of its own, as it is; too much of it, and nothing is packed.
- */
-static void test_plain_pieces(void **state)
+/* Incompressible chunks within text are stored uncompressed. If there are too many, the whole value
+ * stays uncompressed. */
+static void test_plain_chunks(void **state)
 {
     (void)state;
     for (uint32_t plain = 1; plain <= 9; plain++) {
@@ -140,7 +142,7 @@ static void test_plain_pieces(void **state)
     }
 }
 
-/* Noise first ends the attempt, whatever follows. */
+/* Compression is abandoned if the first chunk is incompressible. */
 static void test_gives_up_early(void **state)
 {
     (void)state;
@@ -151,8 +153,8 @@ static void test_gives_up_early(void **state)
     packed_free(p);
 }
 
-/* A length that lies: every head of a piece with every wrong value is refused, without a byte read
- * or written outside (the sanitizers watch). */
+/* A wrong length in any chunk header is refused. The sanitizers verify that no access is out of
+ * bounds. */
 static void test_lying_lengths(void **state)
 {
     static const uint32_t lies[] = {0,
@@ -184,7 +186,7 @@ static void test_lying_lengths(void **state)
     packed_free(p);
 }
 
-/* Pieces that end too early or go on too long; a raw length that isn't theirs. */
+/* A value is refused if its stored length or its raw length does not match its chunks. */
 static void test_truncated(void **state)
 {
     (void)state;
@@ -215,9 +217,8 @@ static void test_truncated(void **state)
     packed_free(p);
 }
 
-/* A value that ends with a piece, but before its raw length; one that ends within a piece's head.
- */
-static void test_ends_with_a_piece(void **state)
+/* A value is refused if it ends early at a chunk boundary or within a chunk header. */
+static void test_ends_at_a_chunk(void **state)
 {
     (void)state;
     struct packed *p = packed_new(3 * KHO_PIECE_MAX);
@@ -235,7 +236,7 @@ static void test_ends_with_a_piece(void **state)
     packed_free(p);
 }
 
-/* Any bit that flips is found. */
+/* A flipped bit never gives a wrong value that passes the check. */
 static void test_flips(void **state)
 {
     (void)state;
@@ -244,7 +245,7 @@ static void test_flips(void **state)
     assert_true(pack(p));
     for (uint32_t bit = 0; bit < 8 * p->record.stored_len; bit += 577) {
         p->value[bit / 8] ^= (uint8_t)(1u << bit % 8);
-        /* LZ4 may have two ways to say the same. */
+        /* Two different LZ4 streams can decode to the same bytes. */
         if (checks(p, 100000))
             assert_memory_equal(p->unpacked, p->raw, p->record.raw_len);
         p->value[bit / 8] ^= (uint8_t)(1u << bit % 8);
@@ -252,7 +253,7 @@ static void test_flips(void **state)
     packed_free(p);
 }
 
-/* A value without a codec is checked as its bytes come in, too. */
+/* An uncompressed value is also checked incrementally. */
 static void test_no_codec(void **state)
 {
     (void)state;
@@ -272,15 +273,11 @@ static void test_no_codec(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_round_trip),
-        cmocka_unit_test(test_noise),
-        cmocka_unit_test(test_plain_pieces),
-        cmocka_unit_test(test_gives_up_early),
-        cmocka_unit_test(test_lying_lengths),
-        cmocka_unit_test(test_truncated),
-        cmocka_unit_test(test_flips),
-        cmocka_unit_test(test_no_codec),
-        cmocka_unit_test(test_ends_with_a_piece),
+        cmocka_unit_test(test_round_trip),      cmocka_unit_test(test_noise),
+        cmocka_unit_test(test_plain_chunks),    cmocka_unit_test(test_gives_up_early),
+        cmocka_unit_test(test_lying_lengths),   cmocka_unit_test(test_truncated),
+        cmocka_unit_test(test_flips),           cmocka_unit_test(test_no_codec),
+        cmocka_unit_test(test_ends_at_a_chunk),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

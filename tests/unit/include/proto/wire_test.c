@@ -1,9 +1,10 @@
-/* The wire: every message survives its bytes, and every flipped bit is refused. */
+/* wire_test.c: tests that every message survives encoding and decoding, and that every flipped bit
+ * is detected. */
 #include "tests/lib/unit.h"
 
 #include <proto/wire_codec.h>
 
-/* HELLO of both sides survives its bytes; each flipped bit is refused. */
+/* Both HELLO messages survive encoding and decoding, and any flipped bit is refused. */
 static void test_hello(void **state)
 {
     (void)state;
@@ -27,7 +28,7 @@ static void test_hello(void **state)
     wire_hello_client_encode(&c, bytes);
     assert_int_equal(wire_hello_client_decode(bytes, &c2), KHO_EVERSION);
 
-    /* One that speaks only what we no longer do has no protocol in common, either. */
+    /* A client that supports only older protocols is refused too. */
     c.protocol_min = c.protocol_max = KHO_PROTOCOL - 1;
     wire_hello_client_encode(&c, bytes);
     assert_int_equal(wire_hello_client_decode(bytes, &c2), KHO_EVERSION);
@@ -58,7 +59,7 @@ static void test_hello(void **state)
     wire_hello_node_encode(&n, bytes);
     assert_int_equal(wire_hello_node_decode(bytes, &n2), 0);
     assert_int_equal(n2.status, KHO_ECLUSTER);
-    /* A node that takes us, but under another protocol, isn't understood. */
+    /* A node that accepts the client with another protocol version is refused. */
     n.status = 0;
     n.protocol = KHO_PROTOCOL + 1;
     wire_hello_node_encode(&n, bytes);
@@ -66,7 +67,7 @@ static void test_hello(void **state)
     assert_int_equal(n2.status, KHO_ECLUSTER);
 }
 
-/* A frame survives its bytes; each flipped bit is refused by checksum or length. */
+/* A frame survives encoding and decoding, and any flipped bit or invalid length is refused. */
 static void test_frame(void **state)
 {
     (void)state;
@@ -92,7 +93,7 @@ static void test_frame(void **state)
     assert_int_equal(out.wall_ms, 7);
     assert_int_equal(out.durable, 8);
     assert_int_equal(out.status, KHO_EFULL);
-    for (size_t bit = 32; bit < sizeof frame * 8; bit++) { /* the length has its own test */
+    for (size_t bit = 32; bit < sizeof frame * 8; bit++) { /* the length is tested below */
         frame[bit / 8] ^= (uint8_t)(1u << (bit % 8));
         assert_int_equal(wire_frame_decode(frame, &out), KHO_ECHECKSUM);
         frame[bit / 8] ^= (uint8_t)(1u << (bit % 8));
@@ -104,7 +105,7 @@ static void test_frame(void **state)
     }
 }
 
-/* Unknown types and too many entries are refused though the checksum holds. */
+/* An unknown type, too many entries or an invalid field is refused despite a valid checksum. */
 static void test_frame_fields(void **state)
 {
     static const struct {
@@ -112,28 +113,27 @@ static void test_frame_fields(void **state)
     } bad[] = {{56, 1}, {60, 1}}; /* a status above 0, a reserved field */
     (void)state;
     uint8_t frame[KHO_FRAME_HEAD];
-    struct wire_head head = {.length = sizeof frame, .type = WIRE_TYPE_END}, out;
-    wire_frame_seal(frame, &head, false);
+    struct wire_head header = {.length = sizeof frame, .type = WIRE_TYPE_END}, out;
+    wire_frame_seal(frame, &header, false);
     assert_int_equal(wire_frame_decode(frame, &out), KHO_EMALFORMED);
-    head.type = 0;
-    wire_frame_seal(frame, &head, false);
+    header.type = 0;
+    wire_frame_seal(frame, &header, false);
     assert_int_equal(wire_frame_decode(frame, &out), KHO_EMALFORMED);
-    head.type = WIRE_READ;
-    head.count = KHO_FRAME_ENTRIES_MAX + 1;
-    wire_frame_seal(frame, &head, false);
+    header.type = WIRE_READ;
+    header.count = KHO_FRAME_ENTRIES_MAX + 1;
+    wire_frame_seal(frame, &header, false);
     assert_int_equal(wire_frame_decode(frame, &out), KHO_EMALFORMED);
-    head.count = 1;
+    header.count = 1;
     for (size_t i = 0; i < KHO_COUNT_OF(bad); i++) {
-        wire_frame_seal(frame, &head, true);
+        wire_frame_seal(frame, &header, true);
         kho_store32(frame + bad[i].at, bad[i].value);
         kho_store64(frame + 8, wire_checksum(frame, sizeof frame));
         assert_int_equal(wire_frame_decode(frame, &out), KHO_EMALFORMED);
     }
 }
 
-/* The head of a block of records is refused when its lengths can't be a block's, or pass its end.
- */
-static void test_block_head(void **state)
+/* A block header is refused if its lengths are impossible or exceed the available bytes. */
+static void test_block_header(void **state)
 {
     static const struct wire_block_head bad[] = {{KHO_BLOCK_RAW_MAX + 1, 100, 2},
                                                  {1000, 0, 2},
@@ -163,7 +163,7 @@ static void test_block_head(void **state)
     assert_int_equal(read.records, 20);
 }
 
-/* Every kind of entry survives its bytes. */
+/* Every kind of entry survives encoding and decoding. */
 static void test_entries(void **state)
 {
     (void)state;
@@ -257,7 +257,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_hello),        cmocka_unit_test(test_frame),
-        cmocka_unit_test(test_frame_fields), cmocka_unit_test(test_block_head),
+        cmocka_unit_test(test_frame_fields), cmocka_unit_test(test_block_header),
         cmocka_unit_test(test_entries),
     };
     return cmocka_run_group_tests_name("wire", tests, NULL, NULL);

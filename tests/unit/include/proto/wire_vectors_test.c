@@ -1,5 +1,6 @@
-/* wire_vectors_test.c: the codecs agree with the golden bytes in wire_vectors.txt, which
- * tests/system/wire_vectors_test.py checks against the descriptions of the formats. */
+/* wire_vectors_test.c: tests that the codecs agree with the golden bytes in wire_vectors.txt.
+ * tests/system/node/wire_vectors_test.py checks those bytes against the descriptions of the
+ * formats. */
 #include "tests/lib/unit.h"
 
 #include <ctype.h>
@@ -59,6 +60,7 @@ static uint64_t golden_map_hash(void)
     return map.hash;
 }
 
+/* Both HELLO messages encode to the golden bytes. */
 static void hellos(void **state)
 {
     (void)state;
@@ -82,6 +84,7 @@ static void hellos(void **state)
     expect_vector("hello_node", bytes, KHO_HELLO_NODE_SIZE);
 }
 
+/* Records, requests and a refusal encode to the golden bytes. */
 static void records_and_frames(void **state)
 {
     (void)state;
@@ -99,29 +102,30 @@ static void records_and_frames(void **state)
     record.hash = content_hash("value", 5);
     expect_vector("record", body, record_encode(&record, body));
 
-    struct wire_head head = {.length = KHO_FRAME_HEAD, .type = WIRE_MAP, .request = 9};
-    wire_frame_seal(bytes, &head, false);
-    expect_vector("map_request", bytes, head.length);
-    head = (struct wire_head){.length = (uint32_t)(KHO_FRAME_HEAD + record_size(&record)),
-                              .type = WIRE_WRITE,
-                              .count = 1,
-                              .request = 9,
-                              .epoch = 7,
-                              .map_hash = golden_map_hash(),
-                              .cluster = id_from(0x10),
-                              .wall_ms = WALL_MS,
-                              .durable = 42};
-    wire_frame_seal(bytes, &head, false);
-    expect_vector("write_request", bytes, head.length);
-    head.length = KHO_FRAME_HEAD;
-    head.count = 0;
-    head.flags = KHO_FRAME_SUSPECT;
-    head.status = KHO_EBEHIND;
-    wire_frame_seal(bytes, &head, true);
-    expect_vector("refusal", bytes, head.length);
+    struct wire_head header = {.length = KHO_FRAME_HEAD, .type = WIRE_MAP, .request = 9};
+    wire_frame_seal(bytes, &header, false);
+    expect_vector("map_request", bytes, header.length);
+    header = (struct wire_head){.length = (uint32_t)(KHO_FRAME_HEAD + record_size(&record)),
+                                .type = WIRE_WRITE,
+                                .count = 1,
+                                .request = 9,
+                                .epoch = 7,
+                                .map_hash = golden_map_hash(),
+                                .cluster = id_from(0x10),
+                                .wall_ms = WALL_MS,
+                                .durable = 42};
+    wire_frame_seal(bytes, &header, false);
+    expect_vector("write_request", bytes, header.length);
+    header.length = KHO_FRAME_HEAD;
+    header.count = 0;
+    header.flags = KHO_FRAME_SUSPECT;
+    header.status = KHO_EBEHIND;
+    wire_frame_seal(bytes, &header, true);
+    expect_vector("refusal", bytes, header.length);
 }
 
-/* The map is only decoded: a later release may write a newer format, but must read this one. */
+/* The golden map decodes to the expected fields. It is not encoded, because a later release may
+ * write a newer format but must still read this one. */
 static void map_of_format_4(void **state)
 {
     (void)state;

@@ -1,5 +1,5 @@
-/* The client names the peers that it cannot reach, finds nodes that have moved, and records only
- * addresses that can work. */
+/* locate_test.c: tests that the client names the nodes that it cannot reach, finds nodes whose
+ * address has changed, and records only addresses that can work. */
 #include "tests/lib/client/fake_cluster.h"
 
 static struct fake_cluster *open_cluster(void)
@@ -13,7 +13,7 @@ static struct fake_cluster *open_cluster(void)
 static void restart_at(struct fake_cluster *cluster, int node, uint16_t port)
 {
     cluster->nodes[node].port = port;
-    fake_break(cluster, node);
+    fake_disconnect(cluster, node);
 }
 
 static void locate(struct fake_cluster *cluster, const char *addresses)
@@ -21,7 +21,7 @@ static void locate(struct fake_cluster *cluster, const char *addresses)
     struct fake_done done = {0};
     assert_int_equal(client_locate(cluster->client, addresses, 0, &done, cluster->now, NULL), 0);
     fake_run(cluster, 60000, &done);
-    fake_reached(&done);
+    fake_assert_succeeded(&done);
 }
 
 static int move(struct fake_cluster *cluster, const char *name, const char *address)
@@ -33,7 +33,7 @@ static int move(struct fake_cluster *cluster, const char *name, const char *addr
     if (status != 0)
         return status;
     fake_run(cluster, 60000, &done);
-    assert_true(done.come);
+    assert_true(done.completed);
     return done.done.status;
 }
 
@@ -51,7 +51,7 @@ static void test_causes(void **state)
     assert_int_equal(errors_of(cluster, errors), 0);
     fake_node_down(cluster, 1);
     cluster->nodes[2].mute = true;
-    fake_break(cluster, 2);
+    fake_disconnect(cluster, 2);
     fake_call(cluster, CLIENT_GET, "k", NULL);
     fake_run(cluster, 10000, NULL);
     assert_int_equal(client_peer_errors(cluster->client, NULL, 0, cluster->now), 2);
@@ -64,7 +64,8 @@ static void test_causes(void **state)
     fake_destroy(cluster);
 }
 
-/* All nodes move, and two of them swap their ports. They are recorded with the home node last. */
+/* All nodes change their address, and two of them swap ports. The client finds them and records the
+ * new addresses, that of the map authority last. */
 static void test_all_move(void **state)
 {
     struct kho_peer_error errors[FAKE_NODES];
@@ -93,7 +94,8 @@ static void test_all_move(void **state)
     fake_destroy(cluster);
 }
 
-/* A move is refused for an address that cannot work, and for a long name while a node is old. */
+/* An address change is refused if the address cannot work, or if the host name is long and some
+ * node does not support long names. */
 static void test_refused_moves(void **state)
 {
     char name[120] = "";
@@ -108,11 +110,11 @@ static void test_refused_moves(void **state)
     assert_int_equal(move(cluster, "b", name), -EOPNOTSUPP);
     assert_int_equal(client_map(cluster->client)->epoch, epoch);
     cluster->features = KHO_FEATURE_LONG_HOSTS;
-    fake_break(cluster, 0);
-    fake_break(cluster, 1);
+    fake_disconnect(cluster, 0);
+    fake_disconnect(cluster, 1);
     fake_run(cluster, 1000, NULL);
     assert_int_equal(move(cluster, "b", name), -EOPNOTSUPP); /* c still has its old HELLO. */
-    fake_break(cluster, 2);
+    fake_disconnect(cluster, 2);
     fake_run(cluster, 1000, NULL);
     assert_int_equal(move(cluster, "b", name), 0);
     fake_destroy(cluster);
@@ -131,7 +133,7 @@ static void test_no_memory(void **state)
         status = client_locate(cluster->client, "node-a:7100", 0, &done, cluster->now, NULL);
         if (status == 0) {
             fake_run(cluster, 60000, &done);
-            assert_true(done.come);
+            assert_true(done.completed);
             status = done.done.status;
         }
         assert_true(status == 0 || status == -ENOMEM);
@@ -149,5 +151,5 @@ int main(void)
         cmocka_unit_test(test_refused_moves),
         cmocka_unit_test(test_no_memory),
     };
-    return cmocka_run_group_tests_name("client_locate", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("locate", tests, NULL, NULL);
 }

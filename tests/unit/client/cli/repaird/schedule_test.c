@@ -1,5 +1,5 @@
-/* heal_test.c: what the daemon of repairs says, how long it rests, and what it knows of the nodes.
- */
+/* schedule_test.c: tests what the repair daemon logs, how long it waits between repairs, and how it
+ * tracks the health of nodes. */
 #include "client/cli/repaird/health.h"
 #include "client/cli/repaird/schedule.h"
 
@@ -9,7 +9,7 @@
 
 #include <cmocka.h>
 
-/* Nothing to do: no line, and looking takes a twentieth of the time at most. */
+/* With nothing to repair, the daemon logs nothing and spends at most 5 % of its time checking. */
 static void test_quiet(void **state)
 {
     (void)state;
@@ -22,13 +22,14 @@ static void test_quiet(void **state)
     assert_int_equal(heal.rest_ms, 20000);
     assert_false(heal_ended(&heal, &nothing, 0, 60000));
     assert_int_equal(heal.rest_ms, HEAL_REST_MAX_MS);
-    /* A node that is away makes it wait as well, but is to be found again soon. */
+    /* An unreachable node also makes a check slow, but the daemon must notice its return soon. */
     nothing.nodes_unreached = 1;
     assert_false(heal_ended(&heal, &nothing, KHO_EUNAVAILABLE, 5000));
     assert_int_equal(heal.rest_ms, 5000);
 }
 
-/* A line when it begins, however often it is told of, and one when it ended. */
+/* A repair logs one line when it starts, however often it reports progress, and one when it
+ * ends. */
 static void test_two_lines(void **state)
 {
     (void)state;
@@ -44,9 +45,9 @@ static void test_two_lines(void **state)
     }
 }
 
-/* What can't be mended is told once, tried ever more seldom, and told again when it is different.
- */
-static void test_in_vain(void **state)
+/* Damage that cannot be repaired is logged once, retried at growing intervals, and logged again
+ * when it changes. */
+static void test_unrepairable_damage(void **state)
 {
     (void)state;
     struct heal heal = {.every_ms = 5000};
@@ -80,7 +81,7 @@ static struct kho_node_status node(const char *name, int status)
                                     .stats = &none};
 }
 
-/* A node is news when it goes and when it comes back, not while it is away. */
+/* A node is reported when it becomes unreachable and when it returns, but not in between. */
 static void test_nodes(void **state)
 {
     (void)state;
@@ -96,14 +97,15 @@ static void test_nodes(void **state)
     assert_false(health_look(&health, nodes, 2, 7000));
     assert_false(health.nodes[1].changed);
     assert_int_equal(health.nodes[1].since_ms, 5000);
-    nodes[1] = node("b", KHO_EINCARNATION); /* its folder was made anew */
+    nodes[1] = node("b", KHO_EINCARNATION); /* it was reinitialised */
     assert_true(health_look(&health, nodes, 2, 8000));
     assert_true(health.nodes[1].changed);
     nodes[1] = node("b", 0);
     assert_true(health_look(&health, nodes, 2, 9000));
     assert_true(health.nodes[1].changed);
     assert_int_equal(health.nodes[1].before_ms, 1000);
-    /* New damage is a reason to repair now, and told by the repair. */
+    /* New damage triggers a repair immediately. The repair reports it, so the node is not marked as
+     * changed. */
     nodes[0].stats = (const uint64_t[]){1};
     assert_true(health_look(&health, nodes, 2, 11000));
     assert_false(health.nodes[0].changed);
@@ -112,31 +114,33 @@ static void test_nodes(void **state)
     health_fini(&health);
 }
 
-/* Looks every two seconds, from `from_ms` on. */
-static void look(struct health *health, const struct kho_node_status *nodes, size_t count,
-                 uint64_t from_ms, uint64_t to_ms)
+/* Runs a health check every two seconds from `from_ms` to `to_ms`. */
+static void check_health(struct health *health, const struct kho_node_status *nodes, size_t count,
+                         uint64_t from_ms, uint64_t to_ms)
 {
     for (uint64_t ms = from_ms; ms <= to_ms; ms += 2000)
         health_look(health, nodes, count, ms);
 }
 
-/* A node is given up after it was away for so long without a pause, the longest one first. */
+/* A node counts as lost after it has been continuously unreachable for the given time. The node
+ * that has been unreachable longest comes first. */
 static void test_lost(void **state)
 {
     (void)state;
     struct health health = {.count = 0};
     struct kho_node_status nodes[] = {node("a", 0), node("b", 0), node("c", 0), node("d", 0),
                                       node("e", 0)};
-    look(&health, nodes, 5, 2000, 10000);
+    check_health(&health, nodes, 5, 2000, 10000);
     nodes[3].status = KHO_EUNAVAILABLE;
-    look(&health, nodes, 5, 12000, 18000);
+    check_health(&health, nodes, 5, 12000, 18000);
     assert_null(health_lost(&health, 10000));
     nodes[1].status = KHO_EDEADLINE;
-    look(&health, nodes, 5, 20000, 22000);
+    check_health(&health, nodes, 5, 20000, 22000);
     assert_string_equal(health_lost(&health, 10000)->name, "d");
-    look(&health, nodes, 5, 24000, 40000);
+    check_health(&health, nodes, 5, 24000, 40000);
     assert_string_equal(health_lost(&health, 10000)->name, "d");
-    /* Where that doesn't go on, another one may be what it waits for. */
+    /* If a replacement is blocked, the daemon tries another lost node, which may be what blocks
+     * it. */
     health_tried(&health, "d", KHO_EMOVING, 40000);
     assert_string_equal(health_lost(&health, 10000)->name, "b");
     health_tried(&health, "b", KHO_EMOVING, 41000);
@@ -144,44 +148,45 @@ static void test_lost(void **state)
     assert_int_equal(health_lost(&health, 10000)->given_up, KHO_EMOVING);
     health_tried(&health, "b-2", 0, 41500);
     assert_int_equal(health_lost(&health, 10000)->tried_ms, 0);
-    nodes[3].status = 0; /* it was there, for one look */
-    look(&health, nodes, 5, 42000, 42000);
+    nodes[3].status = 0; /* reachable for one check */
+    check_health(&health, nodes, 5, 42000, 42000);
     nodes[3].status = KHO_EUNAVAILABLE;
-    look(&health, nodes, 5, 44000, 44000);
+    check_health(&health, nodes, 5, 44000, 44000);
     assert_string_equal(health_lost(&health, 10000)->name, "b");
-    /* A wiped one answers: it is for an admin to let in. */
+    /* A wiped node is reachable, so it is not lost. An admin must readmit it. */
     nodes[1].status = KHO_EINCARNATION;
-    look(&health, nodes, 5, 46000, 46000);
+    check_health(&health, nodes, 5, 46000, 46000);
     assert_null(health_lost(&health, 10000));
     health_fini(&health);
 }
 
-/* Nobody is given up by a daemon that has just begun, was stopped, or may be the one cut off. */
+/* No node counts as lost if the daemon has just started, was paused, or may itself be cut off. */
 static void test_not_lost(void **state)
 {
     (void)state;
     struct health health = {.count = 0};
     struct kho_node_status nodes[] = {node("a", 0), node("b", 0), node("c", KHO_EDEADLINE)};
-    look(&health, nodes, 3, 100000, 108000);
+    check_health(&health, nodes, 3, 100000, 108000);
     assert_null(health_lost(&health, 10000));
-    look(&health, nodes, 3, 110000, 110000);
+    check_health(&health, nodes, 3, 110000, 110000);
     assert_non_null(health_lost(&health, 10000));
-    look(&health, nodes, 3, 112000 + HEALTH_GAP_MS, 112000 + HEALTH_GAP_MS);
+    check_health(&health, nodes, 3, 112000 + HEALTH_GAP_MS, 112000 + HEALTH_GAP_MS);
     assert_null(health_lost(&health, 10000));
-    look(&health, nodes, 3, 150000, 180000);
+    check_health(&health, nodes, 3, 150000, 180000);
     assert_non_null(health_lost(&health, 10000));
     nodes[1].status = KHO_EUNAVAILABLE;
-    look(&health, nodes, 3, 182000, 300000);
+    check_health(&health, nodes, 3, 182000, 300000);
     assert_null(health_lost(&health, 10000));
-    nodes[1].status = 0; /* the others first */
-    look(&health, nodes, 3, 302000, 308000);
+    nodes[1].status = 0; /* the other nodes return first */
+    check_health(&health, nodes, 3, 302000, 308000);
     assert_null(health_lost(&health, 10000));
-    look(&health, nodes, 3, 310000, 310000);
+    check_health(&health, nodes, 3, 310000, 310000);
     assert_string_equal(health_lost(&health, 10000)->name, "c");
     health_fini(&health);
 }
 
-/* Who was to take a lost node's place stands in its zone, and is lost, too: that is no zone's. */
+/* If a lost node's replacement in the same zone is also lost, that does not count as a zone
+ * outage. */
 static void test_lost_successor(void **state)
 {
     (void)state;
@@ -205,7 +210,8 @@ static void test_lost_successor(void **state)
     health_fini(&health);
 }
 
-/* A whole zone that is away has no power, or no line. */
+/* If a whole zone is unreachable, the daemon assumes a power or network outage and replaces no
+ * node. */
 static void test_lost_zone(void **state)
 {
     (void)state;
@@ -215,10 +221,10 @@ static void test_lost_zone(void **state)
     for (int i = 0; i < 5; i++)
         nodes[i].zone = i < 2 ? "north" : "south";
     nodes[0].status = nodes[1].status = KHO_EUNAVAILABLE;
-    look(&health, nodes, 5, 2000, 60000);
+    check_health(&health, nodes, 5, 2000, 60000);
     assert_null(health_lost(&health, 10000));
     nodes[1].status = 0;
-    look(&health, nodes, 5, 62000, 62000);
+    check_health(&health, nodes, 5, 62000, 62000);
     assert_string_equal(health_lost(&health, 10000)->name, "a");
     health_fini(&health);
 }
@@ -226,10 +232,14 @@ static void test_lost_zone(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_quiet),          cmocka_unit_test(test_two_lines),
-        cmocka_unit_test(test_in_vain),        cmocka_unit_test(test_nodes),
-        cmocka_unit_test(test_lost),           cmocka_unit_test(test_not_lost),
-        cmocka_unit_test(test_lost_successor), cmocka_unit_test(test_lost_zone),
+        cmocka_unit_test(test_quiet),
+        cmocka_unit_test(test_two_lines),
+        cmocka_unit_test(test_unrepairable_damage),
+        cmocka_unit_test(test_nodes),
+        cmocka_unit_test(test_lost),
+        cmocka_unit_test(test_not_lost),
+        cmocka_unit_test(test_lost_successor),
+        cmocka_unit_test(test_lost_zone),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,6 +1,6 @@
-/* The reader of an import decodes gzip, UTF-16 and named encodings, whatever the sizes of the
- * reads. It refuses all other bytes, says what they appear to be, and never returns a cut record.
- */
+/* format_reader_test.c: tests that the import reader decodes gzip, UTF-16 and named encodings,
+ * whatever the sizes of the reads. It refuses all other bytes, says what they appear to be, and
+ * never returns a truncated record. */
 #include "tests/lib/unit.h"
 
 #include <errno.h>
@@ -13,7 +13,7 @@
 struct file {
     const uint8_t *bytes;
     size_t len;
-    size_t piece;
+    size_t read_size;
     bool stays_open; /* like a pipe whose writer has paused */
 };
 
@@ -21,11 +21,11 @@ struct file {
 
 static struct format_reader reader;
 
-static ssize_t read_cb(void *arg, uint8_t *to, size_t room)
+static ssize_t read_cb(void *arg, uint8_t *to, size_t capacity)
 {
     struct file *file = arg;
-    size_t len = file->len < file->piece ? file->len : file->piece;
-    len = len < room ? len : room;
+    size_t len = file->len < file->read_size ? file->len : file->read_size;
+    len = len < capacity ? len : capacity;
     if (len == 0 && file->stays_open)
         return -EAGAIN;
     memcpy(to, file->bytes, len);
@@ -35,20 +35,20 @@ static ssize_t read_cb(void *arg, uint8_t *to, size_t room)
 }
 
 /* Reads a CSV file. Returns "key=value|" for each record and "!message|" for each error. */
-static const char *read_csv(struct file file, const char *encoding, size_t piece)
+static const char *read_csv(struct file file, const char *encoding, size_t read_size)
 {
     static char text[1024];
     struct format_record record;
     int rc, len = 0;
-    file.piece = piece;
+    file.read_size = read_size;
     text[0] = '\0';
     format_reader_init(&reader, &(struct splitter_options){.format = &format_csv, .source = "f"},
                        encoding, read_cb, &file);
     while ((rc = format_reader_next(&reader, &record)) != 0 && rc != -EAGAIN) {
-        size_t room = sizeof text - (size_t)len;
-        len += rc < 0 ? snprintf(text + len, room, "!%s|", reader.splitter.message)
-                      : snprintf(text + len, room, "%.*s=%.*s|", (int)record.key_len, record.key,
-                                 (int)record.value_len, record.value);
+        size_t capacity = sizeof text - (size_t)len;
+        len += rc < 0 ? snprintf(text + len, capacity, "!%s|", reader.splitter.message)
+                      : snprintf(text + len, capacity, "%.*s=%.*s|", (int)record.key_len,
+                                 record.key, (int)record.value_len, record.value);
         assert_true((size_t)len < sizeof text);
     }
     format_reader_fini(&reader);
@@ -57,8 +57,8 @@ static const char *read_csv(struct file file, const char *encoding, size_t piece
 
 static void expect(struct file file, const char *encoding, const char *expected)
 {
-    for (size_t piece = 1; piece <= file.len; piece++)
-        assert_string_equal(read_csv(file, encoding, piece), expected);
+    for (size_t read_size = 1; read_size <= file.len; read_size++)
+        assert_string_equal(read_csv(file, encoding, read_size), expected);
 }
 
 /* Converts UTF-8 text. The result is valid until the next call. */
@@ -84,6 +84,7 @@ static size_t gzip(struct file file, uint8_t to[128])
     return z.total_out;
 }
 
+/* UTF-8 and UTF-16 are detected with and without a byte order mark. */
 static void test_unicode(void **state)
 {
     (void)state;
@@ -95,6 +96,7 @@ static void test_unicode(void **state)
     }
 }
 
+/* A named encoding is converted to UTF-8, and "binary" leaves the bytes unchanged. */
 static void test_named_encodings(void **state)
 {
     (void)state;
@@ -107,6 +109,7 @@ static void test_named_encodings(void **state)
     assert_false(format_reader_knows_encoding("UTF-8//IGNORE"));
 }
 
+/* Invalid text gives an error that names the cause, after the records that precede it. */
 static void test_invalid_text(void **state)
 {
     (void)state;
@@ -125,6 +128,7 @@ static void test_invalid_text(void **state)
            "damaged, or needs another --encoding|");
 }
 
+/* Concatenated gzip members are decoded, and truncated or corrupt data is reported. */
 static void test_gzip(void **state)
 {
     (void)state;
@@ -150,6 +154,7 @@ static void test_gzip(void **state)
     expect(file, NULL, "1=1\tà|");
 }
 
+/* Common file types that cannot be imported are named in the error. */
 static void test_other_files(void **state)
 {
     (void)state;
@@ -202,7 +207,8 @@ static void test_large_array(void **state)
         at += sprintf(at, ",\"id\":%d}", i % 10);
     }
     *at++ = ']';
-    struct file file = {.bytes = (uint8_t *)bytes, .len = (size_t)(at - bytes), .piece = SIZE_MAX};
+    struct file file = {
+        .bytes = (uint8_t *)bytes, .len = (size_t)(at - bytes), .read_size = SIZE_MAX};
     struct format_record record;
     format_reader_init(&reader, &(struct splitter_options){.format = &format_json}, NULL, read_cb,
                        &file);

@@ -1,5 +1,6 @@
-/* The record formats of import and export: whatever the pieces in which a file arrives, the same
- * records come out of it, and what can't be read is told with its line, never stored. */
+/* format_test.c: tests the record formats of import and export. A file must yield the same records
+ * however its bytes are divided between reads. Unreadable input is reported with its line number
+ * and is never stored. */
 #include "tests/lib/unit.h"
 
 #include <errno.h>
@@ -12,92 +13,94 @@
 #include "client/cli/transfer/format.h"
 #include "client/cli/transfer/format_json_text.h"
 
-/* What a splitter made of a file, as text: one "key@line=value|" a record, "!message|" a refusal;
- * a NUL is a "~" there. */
-struct story {
+/* The output of a splitter as text: "key@line=value|" for each record and "!message|" for each
+ * error. A NUL byte appears as "~". */
+struct transcript {
     char text[8192];
     size_t len;
 };
 
-static void tell(struct story *story, const char *format, ...)
+static void append_text(struct transcript *transcript, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-static void tell(struct story *story, const char *format, ...)
+static void append_text(struct transcript *transcript, const char *format, ...)
 {
     va_list list;
     va_start(list, format);
-    int len = vsnprintf(story->text + story->len, sizeof story->text - story->len, format, list);
+    int len = vsnprintf(transcript->text + transcript->len,
+                        sizeof transcript->text - transcript->len, format, list);
     va_end(list);
-    assert_true(len >= 0 && (size_t)len < sizeof story->text - story->len);
-    story->len += (size_t)len;
+    assert_true(len >= 0 && (size_t)len < sizeof transcript->text - transcript->len);
+    transcript->len += (size_t)len;
 }
 
-static void tell_bytes(struct story *story, const uint8_t *bytes, size_t len)
+static void append_bytes(struct transcript *transcript, const uint8_t *bytes, size_t len)
 {
-    assert_true(len < sizeof story->text - story->len);
+    assert_true(len < sizeof transcript->text - transcript->len);
     for (size_t i = 0; i < len; i++)
-        story->text[story->len++] = bytes[i] != 0 ? (char)bytes[i] : '~';
-    story->text[story->len] = '\0';
+        transcript->text[transcript->len++] = bytes[i] != 0 ? (char)bytes[i] : '~';
+    transcript->text[transcript->len] = '\0';
 }
 
-static void take_all(struct splitter *s, struct story *story)
+static void take_all(struct splitter *s, struct transcript *transcript)
 {
     struct format_record record;
     int rc;
     while ((rc = splitter_next(s, &record)) != 0) {
         if (rc == 1) {
-            tell_bytes(story, record.key, record.key_len);
-            tell(story, "@%llu=", (unsigned long long)record.line);
-            tell_bytes(story, record.value, record.value_len);
-            tell(story, "|");
+            append_bytes(transcript, record.key, record.key_len);
+            append_text(transcript, "@%llu=", (unsigned long long)record.line);
+            append_bytes(transcript, record.value, record.value_len);
+            append_text(transcript, "|");
         } else {
-            tell(story, "!%s|", s->message);
+            append_text(transcript, "!%s|", s->message);
         }
         if (rc == -EINVAL)
             break;
     }
 }
 
-static void feed(struct splitter *s, struct story *story, const char *bytes, size_t len)
+static void feed(struct splitter *s, struct transcript *transcript, const char *bytes, size_t len)
 {
     while (len > 0) {
-        size_t room;
-        uint8_t *to = splitter_room(s, &room);
+        size_t capacity;
+        uint8_t *to = splitter_room(s, &capacity);
         assert_non_null(to);
-        size_t part = len < room ? len : room;
+        size_t part = len < capacity ? len : capacity;
         memcpy(to, bytes, part);
         splitter_filled(s, part);
-        take_all(s, story);
+        take_all(s, transcript);
         bytes += part;
         len -= part;
     }
 }
 
 static void split(const struct splitter_options *options, const char *file, size_t len,
-                  size_t first, size_t piece, struct story *story)
+                  size_t first, size_t read_size, struct transcript *transcript)
 {
     struct splitter s;
-    *story = (struct story){.len = 0};
+    *transcript = (struct transcript){.len = 0};
     splitter_init(&s, options);
-    feed(&s, story, file, first);
-    for (size_t at = first; at < len; at += piece)
-        feed(&s, story, file + at, len - at < piece ? len - at : piece);
+    feed(&s, transcript, file, first);
+    for (size_t at = first; at < len; at += read_size)
+        feed(&s, transcript, file + at, len - at < read_size ? len - at : read_size);
     splitter_end(&s);
-    take_all(&s, story);
-    take_all(&s, story); /* the end stays the end */
+    take_all(&s, transcript);
+    take_all(&s, transcript); /* reading past the end yields nothing more */
     splitter_fini(&s);
 }
 
-/* The story of a file is the expected one, cut in two at every byte, and byte by byte. */
+/* Checks the output for a file that is split in two at every offset, and that is fed byte by
+ * byte. */
 static void expect_with(const struct splitter_options *options, const char *file, size_t len,
                         const char *expected)
 {
-    static struct story story;
+    static struct transcript transcript;
     for (size_t cut = 0; cut <= len; cut++) {
-        split(options, file, len, cut, len + 1, &story);
-        assert_string_equal(story.text, expected);
+        split(options, file, len, cut, len + 1, &transcript);
+        assert_string_equal(transcript.text, expected);
     }
-    split(options, file, len, 0, 1, &story);
-    assert_string_equal(story.text, expected);
+    split(options, file, len, 0, 1, &transcript);
+    assert_string_equal(transcript.text, expected);
 }
 
 static void expect(const struct format *format, const char *key, const char *file,
@@ -107,6 +110,7 @@ static void expect(const struct format *format, const char *key, const char *fil
     expect_with(&options, file, strlen(file), expected);
 }
 
+/* Each line is one record, with any kind of line ending. */
 static void test_lines(void **state)
 {
     (void)state;
@@ -120,6 +124,7 @@ static void test_lines(void **state)
     expect(&format_lines, NULL, "\xEF\xBB\xBFone\n", "f:1@1=one|");
 }
 
+/* Each deb822 stanza is one record, whose key is the value of one field. */
 static void test_deb822(void **state)
 {
     (void)state;
@@ -139,6 +144,7 @@ static void test_deb822(void **state)
     expect(&format_deb822, NULL, "\xEF\xBB\xBFPackage: a\n", "a@1=Package: a|");
 }
 
+/* An invalid stanza is reported, and the next stanza is still read. */
 static void test_deb822_refusals(void **state)
 {
     (void)state;
@@ -155,6 +161,7 @@ static void test_deb822_refusals(void **state)
            "another field with --key|b@4=Package: b|");
 }
 
+/* Each JSON line is one record, whose key is the value of one member. */
 static void test_jsonl(void **state)
 {
     (void)state;
@@ -166,6 +173,7 @@ static void test_jsonl(void **state)
     expect(&format_jsonl, NULL, "\xEF\xBB\xBF{\"id\":\"a\"}\n", "a@1={\"id\":\"a\"}|");
 }
 
+/* A JSON record without a usable key is reported. */
 static void test_jsonl_refusals(void **state)
 {
     (void)state;
@@ -184,22 +192,23 @@ static void test_jsonl_refusals(void **state)
         "array of records, extract the array first, for example with jq|");
 }
 
-/* Wherever a line is cut off, only that line is lost. */
+/* Wherever a JSON line is truncated, only that line is lost. */
 static void test_jsonl_recovery(void **state)
 {
     (void)state;
     static const char line[] = "{\"id\":\"a\\n\",\"n\":[1,{\"m\":true}]}";
-    static struct story story;
+    static struct transcript transcript;
     struct splitter_options options = {.format = &format_jsonl, .source = "f"};
     for (int len = 1; len < (int)strlen(line); len++) {
         char file[128];
         size_t size = (size_t)sprintf(file, "%.*s\n{\"id\":2}\n{\"id\":3}\n", len, line);
-        split(&options, file, size, 0, 1, &story);
-        assert_memory_equal(story.text, "!f:1: invalid JSON", 18);
-        assert_string_equal(strchr(story.text, '|'), "|2@2={\"id\":2}|3@3={\"id\":3}|");
+        split(&options, file, size, 0, 1, &transcript);
+        assert_memory_equal(transcript.text, "!f:1: invalid JSON", 18);
+        assert_string_equal(strchr(transcript.text, '|'), "|2@2={\"id\":2}|3@3={\"id\":3}|");
     }
 }
 
+/* Arrays, concatenated objects and indented objects are all split into records. */
 static void test_json_layouts(void **state)
 {
     (void)state;
@@ -215,6 +224,7 @@ static void test_json_layouts(void **state)
            "1@1={\n\"id\": 1,\n\"a\": [\n{\"id\": 9}\n]\n}|2@7={\"id\":2}|");
 }
 
+/* A truncated or malformed JSON array is reported. */
 static void test_json_array_refusals(void **state)
 {
     (void)state;
@@ -238,6 +248,7 @@ static void expect_json_key(const char *path, const char *record, const char *ke
     expect(&format_jsonl, path, record, expected);
 }
 
+/* Key paths select nested members, numbers keep their text, and escapes are decoded. */
 static void test_json_keys(void **state)
 {
     (void)state;
@@ -253,6 +264,7 @@ static void test_json_keys(void **state)
     expect_json_key("1", "[\"a\",\"b\"]", "b");
 }
 
+/* A record that contains invalid JSON is never returned. */
 static void test_json_syntax(void **state)
 {
     (void)state;
@@ -260,17 +272,18 @@ static void test_json_syntax(void **state)
         "01",      "1.",         ".5",          "-",      "1e",           "+1",   "NaN", "tru",
         "'a'",     "\"\\x\"",    "\"\\u12g4\"", "\"\t\"", "\"\xC0\x80\"", "[1,]", "[1}", "{1:2}",
         "{\"a\"}", "{\"a\":1,}", "1 2",         "",       "1},"};
-    static struct story story;
+    static struct transcript transcript;
     struct splitter_options options = {.format = &format_jsonl, .source = "f"};
     for (size_t i = 0; i < sizeof invalid / sizeof invalid[0]; i++) {
         char file[64];
         size_t len = (size_t)sprintf(file, "{\"id\":1,\"v\":%s}\n", invalid[i]);
-        split(&options, file, len, len, 1, &story);
-        assert_memory_equal(story.text, "!f:1: invalid JSON", 18);
-        assert_null(strchr(story.text, '@'));
+        split(&options, file, len, len, 1, &transcript);
+        assert_memory_equal(transcript.text, "!f:1: invalid JSON", 18);
+        assert_null(strchr(transcript.text, '@'));
     }
 }
 
+/* The CSV delimiter is detected, and options override the detection. */
 static void test_csv_dialects(void **state)
 {
     (void)state;
@@ -394,12 +407,12 @@ static void test_csv_notes(void **state)
 {
     static const char file[] = "id,d\nz,\"x, y\nw\"\na,\"5 disk\nb,4 disk\"\nid,d\n\xEF\xBB\xBF"
                                "id,d\nid,x\n";
-    static struct story story;
+    static struct transcript transcript;
     struct splitter s;
     (void)state;
     splitter_init(&s, &(struct splitter_options){.format = &format_csv});
-    feed(&s, &story, file, strlen(file));
-    assert_string_equal(story.text, "z@2=z,\"x, y\nw\"|a@4=a,\"5 disk\nb,4 disk\"|id@8=id,x|");
+    feed(&s, &transcript, file, strlen(file));
+    assert_string_equal(transcript.text, "z@2=z,\"x, y\nw\"|a@4=a,\"5 disk\nb,4 disk\"|id@8=id,x|");
     assert_int_equal(s.joined_rows, 1);
     assert_int_equal(s.first_joined_line, 4);
     assert_int_equal(s.repeated_headers, 2);
@@ -432,6 +445,7 @@ static void test_json_wrapper(void **state)
     assert_false(wraps_array("[[{}]]"));
 }
 
+/* A text file of another format is refused with a hint about its format. */
 static void test_other_text(void **state)
 {
     (void)state;
@@ -445,6 +459,7 @@ static void test_other_text(void **state)
            "!f:1: the file is not jsonl: it appears to be CSV or TSV; give --format csv|");
 }
 
+/* Each CSV row is one record, and the key column is chosen by name or by number. */
 static void test_csv(void **state)
 {
     (void)state;
@@ -467,6 +482,7 @@ static void test_csv(void **state)
     expect_with(&options, "1,x\n2,y\n", 8, "x@1=1,x|y@2=2,y|");
 }
 
+/* Invalid quotes and missing keys are reported with their line. */
 static void test_csv_refusals(void **state)
 {
     (void)state;
@@ -487,7 +503,8 @@ static void test_csv_refusals(void **state)
            "--no-header if the file has no header|");
 }
 
-/* Three records, in 6, 3 and 2 lines; the hashes were made by libxxhash alone. */
+/* Three records of 5, 2 and 2 lines, and the end line. The hashes were computed directly with
+ * libxxhash. */
 static const char whole_records[] = "4 5 efe76031f12e662ef04615fb2af7918d\n"
                                     "\n\0 \xFF"
                                     "a\n\0\r\n"
@@ -506,6 +523,7 @@ enum {
 static const char first_two[] = "\n~ \xFF@1=a\n~\r\n|e@6=|";
 static const char all_three[] = "\n~ \xFF@1=a\n~\r\n|e@6=|key@8=value|";
 
+/* The "records" format preserves binary keys and values. */
 static void test_records(void **state)
 {
     (void)state;
@@ -523,24 +541,26 @@ static void test_records(void **state)
     assert_memory_equal(lead, whole_records + THIRD_RECORD, len);
 }
 
-/* Whatever happened to a record, those before it are read, and nothing behind it. */
-static void expect_damage(const char *file, size_t len, const char *before, const char *place)
+/* Checks that the records before the damage are read, that one error follows, and that nothing
+ * after it is read. */
+static void expect_damage(const char *file, size_t len, const char *before, const char *prefix)
 {
-    static struct story whole, story;
+    static struct transcript whole, transcript;
     struct splitter_options options = {.format = &format_records, .source = "f"};
     split(&options, file, len, len, 1, &whole);
     assert_memory_equal(whole.text, before, strlen(before));
     const char *refusal = whole.text + strlen(before);
-    assert_memory_equal(refusal, place, strlen(place));
+    assert_memory_equal(refusal, prefix, strlen(prefix));
     assert_non_null(strstr(refusal, "the file is damaged or cut here; the records before it were "
                                     "stored, take the others from another copy|"));
     assert_ptr_equal(strchr(refusal, '|') + 1, whole.text + whole.len);
-    for (size_t piece = 1; piece < 60; piece += 7) {
-        split(&options, file, len, 0, piece, &story);
-        assert_string_equal(story.text, whole.text);
+    for (size_t read_size = 1; read_size < 60; read_size += 7) {
+        split(&options, file, len, 0, read_size, &transcript);
+        assert_string_equal(transcript.text, whole.text);
     }
 }
 
+/* Every flipped bit and every truncation of a "records" file is detected. */
 static void test_records_damage(void **state)
 {
     (void)state;
@@ -567,7 +587,8 @@ static void test_records_damage(void **state)
     expect_damage("end 1\n", 6, "", "!f:1: this last line names another number of records");
 }
 
-static void test_records_heads(void **state)
+/* A malformed record header is refused with its cause. */
+static void test_records_headers(void **state)
 {
     (void)state;
     static const struct {
@@ -594,8 +615,8 @@ static void test_records_heads(void **state)
         expect_damage(cases[i].file, strlen(cases[i].file), "", cases[i].cause);
 }
 
-/* A limit of a few bytes stands for the real one: the record is told once, with the line where it
- * begins, and the next is read as if nothing had been. */
+/* A record over the size limit is reported once with its first line, and the next record is read
+ * normally. The test uses a limit of a few bytes. */
 static void test_overlong(void **state)
 {
     (void)state;
@@ -614,32 +635,33 @@ static void test_overlong(void **state)
             memset(dots, '.', size);
             strcat(strcat(file, cases[i].good), "P:");
             strcat(strcat(strcat(file, dots), cases[i].close), cases[i].good);
-            static struct story whole, story;
+            static struct transcript whole, transcript;
             split(&options, file, strlen(file), strlen(file), 1, &whole);
             bool over = strstr(whole.text, "more than 20 bytes, the most that a value") != NULL;
             assert_int_equal(over, size + 2 > 20);
-            for (size_t piece = 1; piece < 40; piece++) {
-                split(&options, file, strlen(file), 0, piece, &story);
-                assert_string_equal(story.text, whole.text);
+            for (size_t read_size = 1; read_size < 40; read_size++) {
+                split(&options, file, strlen(file), 0, read_size, &transcript);
+                assert_string_equal(transcript.text, whole.text);
             }
         }
     }
 }
 
-/* An overlong record that the file ends in, and one whose bytes look like the end of another. */
+/* An oversized record is reported at the end of a file too, and its remainder is never read as
+ * another record. */
 static void test_overlong_ends(void **state)
 {
     (void)state;
-    static struct story story;
+    static struct transcript transcript;
     static const struct format *const all[] = {&format_lines, &format_deb822, &format_jsonl,
                                                &format_csv};
     for (size_t i = 0; i < 4; i++) {
         struct splitter_options options = {
             .format = all[i], .source = "f", .no_header = true, .value_max = 8};
-        for (size_t piece = 1; piece < 50; piece++) {
+        for (size_t read_size = 1; read_size < 50; read_size++) {
             const char *file = "P:.........................................";
-            split(&options, file, strlen(file), 0, piece, &story);
-            assert_string_equal(story.text,
+            split(&options, file, strlen(file), 0, read_size, &transcript);
+            assert_string_equal(transcript.text,
                                 "!f:1: the record that begins here has more than 8 bytes, the most "
                                 "that a value may have; split it, or store it by reference|");
         }
@@ -648,17 +670,18 @@ static void test_overlong_ends(void **state)
     const char *file =
         "Long: ...................                                  \nPackage: no\n\n"
         "Package: yes\n";
-    for (size_t piece = 1; piece < 100; piece++) {
-        split(&options, file, strlen(file), 0, piece, &story);
-        assert_null(strstr(story.text, "no@"));
-        assert_non_null(strstr(story.text, "yes@4="));
+    for (size_t read_size = 1; read_size < 100; read_size++) {
+        split(&options, file, strlen(file), 0, read_size, &transcript);
+        assert_null(strstr(transcript.text, "no@"));
+        assert_non_null(strstr(transcript.text, "yes@4="));
     }
 }
 
+/* A key over 1,024 bytes is refused, whether or not it is quoted. */
 static void test_long_keys(void **state)
 {
     (void)state;
-    static struct story story;
+    static struct transcript transcript;
     char file[4096];
     for (int quoted = 0; quoted < 2; quoted++) {
         for (size_t len = 1023; len < 1027; len++) {
@@ -667,14 +690,14 @@ static void test_long_keys(void **state)
             at += len;
             at += (size_t)sprintf(file + at, "%s,1\n2,2\n", quoted ? "\"" : "");
             struct splitter_options options = {.format = &format_csv, .source = "f"};
-            split(&options, file, at, at, 1, &story);
-            assert_int_equal(strstr(story.text, "a key has at most 1024") != NULL, len > 1024);
-            assert_non_null(strstr(story.text, "2@3=2,2|"));
+            split(&options, file, at, at, 1, &transcript);
+            assert_int_equal(strstr(transcript.text, "a key has at most 1024") != NULL, len > 1024);
+            assert_non_null(strstr(transcript.text, "2@3=2,2|"));
         }
     }
 }
 
-/* What export writes is what import reads back; what wouldn't be is found before it is written. */
+/* Export detects in advance whether import would read a record back unchanged. */
 static void test_fit(void **state)
 {
     (void)state;
@@ -719,6 +742,7 @@ static void test_fit(void **state)
     }
 }
 
+/* The format is inferred from the file name. */
 static void test_guess(void **state)
 {
     (void)state;
@@ -738,7 +762,7 @@ static void test_guess(void **state)
     assert_ptr_equal(format_find("records"), &format_records);
 }
 
-/* A value as large as may be, in a file of such, needs the memory of one. */
+/* A file of maximum-size values needs only the memory for one of them. */
 static void test_largest(void **state)
 {
     (void)state;
@@ -748,10 +772,10 @@ static void test_largest(void **state)
     size_t left = 3 * ((size_t)FORMAT_VALUE_MAX + 1), at = 0, records = 0;
     splitter_init(&s, &options);
     while (left > 0) {
-        size_t room;
-        uint8_t *to = splitter_room(&s, &room);
+        size_t capacity;
+        uint8_t *to = splitter_room(&s, &capacity);
         assert_non_null(to);
-        size_t part = left < room ? left : room;
+        size_t part = left < capacity ? left : capacity;
         for (size_t i = 0; i < part; i++, at++)
             to[i] = at % ((size_t)FORMAT_VALUE_MAX + 1) == FORMAT_VALUE_MAX ? '\n' : 'x';
         splitter_filled(&s, part);
@@ -766,7 +790,7 @@ static void test_largest(void **state)
     splitter_fini(&s);
 }
 
-/* The longest key with the largest value, written and read back, again and again. */
+/* The longest key with the largest value can be written and read back repeatedly. */
 static void test_largest_records(void **state)
 {
     (void)state;
@@ -782,12 +806,13 @@ static void test_largest_records(void **state)
     size_t lead_len = format_records.lead(&record, lead);
     splitter_init(&s, &options);
     for (int n = 0; n < 3; n++) {
-        size_t room, records = 0;
+        size_t capacity, records = 0;
         for (size_t at = 0, len = lead_len + FORMAT_VALUE_MAX + 1; at < len;) {
-            uint8_t *to = splitter_room(&s, &room);
+            uint8_t *to = splitter_room(&s, &capacity);
             assert_non_null(to);
             const uint8_t *from = at < lead_len ? lead + at : value + at - lead_len;
-            size_t left = (at < lead_len ? lead_len : len) - at, part = left < room ? left : room;
+            size_t left = (at < lead_len ? lead_len : len) - at,
+                   part = left < capacity ? left : capacity;
             memcpy(to, from, part);
             splitter_filled(&s, part);
             at += part;
@@ -821,7 +846,7 @@ int main(void)
         cmocka_unit_test(test_csv_refusals),
         cmocka_unit_test(test_records),
         cmocka_unit_test(test_records_damage),
-        cmocka_unit_test(test_records_heads),
+        cmocka_unit_test(test_records_headers),
         cmocka_unit_test(test_overlong),
         cmocka_unit_test(test_overlong_ends),
         cmocka_unit_test(test_long_keys),
