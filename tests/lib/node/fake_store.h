@@ -1,10 +1,12 @@
-/* fake_store.h: a store of a few thousand records in memory that implements node/store.h, so that
- * the serving side is tested alone: the test says when commits become durable, when reads end and
- * in which order, when there is room, and when the disk has failed.
+/* fake_store.h: an in-memory implementation of store.h, so that request handling can be tested
+ * without the real store. It holds a few thousand records. The test controls when commits become
+ * durable, when and in which order reads complete, whether the store has capacity, and whether the
+ * disk has failed.
  *
- * One store at a time; `fake` is it. Included by one .c only: it defines the store_* functions. */
-#ifndef KHO_TESTS_FAKE_STORE_H
-#define KHO_TESTS_FAKE_STORE_H
+ * Only one store exists at a time, and `fake` points to it. This header defines the store_*
+ * functions, so only one source file per program may include it. */
+#ifndef KHO_TESTS_LIB_NODE_FAKE_STORE_H
+#define KHO_TESTS_LIB_NODE_FAKE_STORE_H
 
 #include "node/store/store.h"
 
@@ -13,7 +15,7 @@
 enum { FAKE_RECORDS_MAX = 20000, FAKE_READS_MAX = 512, FAKE_DONES_MAX = 8192 };
 
 struct fake_record {
-    struct record record; /* key and value point into `bytes` */
+    struct record record; /* Its key and value point into `bytes`. */
     uint32_t partition;
     struct key_hash hash;
     uint64_t sequence;
@@ -27,20 +29,21 @@ struct store {
     uint32_t count;
     uint64_t durable, taken;
     bool gathered;
-    bool hold_commits; /* durable stays where it is */
+    bool hold_commits; /* If set, `durable` does not advance. */
     bool no_room;
     int failed;
     bool suspect;
-    int write_status; /* what store_write refuses with, or 0 */
+    int write_status; /* The error that store_write() returns, or 0. */
     bool refuse_blocks;
-    uint32_t blocks;        /* that were stored as they came, */
-    uint32_t copied_blocks; /* or offered so as copies */
-    void *puller;
-    const uint8_t *pull_wanted;
-    struct wire_pull_ask pull_ask;
-    struct store_pulled_block pull_block; /* each block that is pulled, */
-    uint32_t pull_blocks;                 /* so many */
-    enum store_pulled pull_stop;          /* before the first one: WAITS or FAILED; 0: goes on */
+    uint32_t blocks;        /* Number of blocks that were stored unchanged. */
+    uint32_t copied_blocks; /* Number of blocks that were offered as copies. */
+    void *stream_owner;
+    const uint8_t *stream_wanted;
+    struct wire_pull_ask stream_request;
+    struct store_pulled_block stream_block; /* The block that a stream returns each time. */
+    uint32_t stream_blocks;                 /* Number of blocks left in the stream. */
+    /* If not 0, the stream returns this status (waiting or failed) instead of a block. */
+    enum store_pulled stream_stop;
     bool hold_reads, last_read_first;
     struct store_read *reads[FAKE_READS_MAX];
     uint32_t read_count, reads_most;
@@ -52,10 +55,10 @@ struct store {
     uint8_t *map_bytes, *map_next;
     size_t map_length;
     struct map map;
-    uint64_t episode; /* open in partition 3, or 0 */
+    uint64_t episode; /* ID of the damage marker of partition 3, or 0. */
     struct store_done dones[FAKE_DONES_MAX];
     uint32_t done_count, done_taken;
-    uint32_t turns;
+    uint32_t steps;
 };
 
 static struct store *fake;
@@ -66,7 +69,7 @@ static void fake_done(struct store_done done)
     fake->dones[fake->done_count++] = done;
 }
 
-/* --- What the test does ----------------------------------------------------------------------- */
+/* --- Controls for the test -------------------------------------------------------------------- */
 
 static inline void fake_commit(void)
 {
@@ -99,7 +102,7 @@ static void fake_read_fill(struct store_read *read)
     }
 }
 
-/* Ends at most `max` of the reads that are held. */
+/* Completes at most `max` of the delayed reads. Returns how many it completed. */
 static inline uint32_t fake_reads_end(uint32_t max)
 {
     uint32_t ended = 0;
@@ -133,7 +136,7 @@ static inline void fake_map_end(int status)
                                   .status = status});
 }
 
-/* --- store.h ---------------------------------------------------------------------------------- */
+/* --- Implementation of store.h ---------------------------------------------------------------- */
 
 int store_create(const struct shard_options *options, struct shard_world *world,
                  struct store **ret_store)
@@ -188,7 +191,7 @@ void store_tick(struct store *store, struct kho_now now)
 void store_turn_end(struct store *store, struct kho_now now)
 {
     (void)now;
-    store->turns++;
+    store->steps++;
     if (!store->hold_commits)
         fake_commit();
 }
@@ -266,42 +269,42 @@ bool store_write_block(struct store *store, struct store_entry *entries, uint32_
     store->blocks++;
     return true;
 }
-int store_pull(struct store *store, void *owner, const struct wire_pull_ask *ask,
+int store_pull(struct store *store, void *owner, const struct wire_pull_ask *request,
                const uint8_t *wanted)
 {
-    if (store->puller != NULL)
+    if (store->stream_owner != NULL)
         return KHO_EBUSY;
-    store->puller = owner;
-    store->pull_ask = *ask;
-    store->pull_wanted = wanted;
+    store->stream_owner = owner;
+    store->stream_request = *request;
+    store->stream_wanted = wanted;
     return 0;
 }
 enum store_pulled store_pull_next(struct store *store, uint32_t *units,
                                   struct store_pulled_block *ret_block)
 {
-    if (store->pull_stop != 0)
-        return store->pull_stop;
-    if (store->pull_blocks == 0)
+    if (store->stream_stop != 0)
+        return store->stream_stop;
+    if (store->stream_blocks == 0)
         return STORE_PULLED_END;
     if (*units == 0)
         return STORE_PULLED_PAUSES;
-    *units -= (uint32_t)kho_min(*units, store->pull_block.records);
-    store->pull_blocks--;
-    *ret_block = store->pull_block;
+    *units -= (uint32_t)kho_min(*units, store->stream_block.records);
+    store->stream_blocks--;
+    *ret_block = store->stream_block;
     return STORE_PULLED_BLOCK;
 }
-void store_pull_place(const struct store *store, struct wire_pull_head *ret_head)
+void store_pull_place(const struct store *store, struct wire_pull_head *ret_header)
 {
-    *ret_head = (struct wire_pull_head){
-        .next = {.segment = store->pull_ask.from.segment + 1, .offset = 64, .until = 9},
+    *ret_header = (struct wire_pull_head){
+        .next = {.segment = store->stream_request.from.segment + 1, .offset = 64, .until = 9},
         .looked = 12345,
         .done = true};
 }
 void store_pull_end(struct store *store, const void *owner, struct kho_now now)
 {
     (void)now;
-    if (store->puller == owner)
-        store->puller = NULL;
+    if (store->stream_owner == owner)
+        store->stream_owner = NULL;
 }
 uint64_t store_sequence_taken(const struct store *store)
 {
@@ -329,35 +332,36 @@ void store_prefetch_writes(const struct store *store, const struct store_entry *
     KHO_ASSERT(count <= STORE_GROUP);
 }
 
-void store_floor(const struct store *store, uint32_t partition, uint64_t *ret_floor,
-                 uint64_t *ret_drops)
+void store_floor(const struct store *store, uint32_t partition, uint64_t *ret_watermark,
+                 uint64_t *ret_purge_generation)
 {
     (void)store;
-    *ret_floor = 5;
-    *ret_drops = partition;
+    *ret_watermark = 5;
+    *ret_purge_generation = partition;
 }
 
 static void fake_probe(const struct store *store, uint32_t collection, uint32_t partition,
-                       struct key_hash hash, struct wire_probe_answer *ret_answer)
+                       struct key_hash hash, struct wire_probe_answer *ret_response)
 {
-    memset(ret_answer, 0, sizeof *ret_answer);
-    ret_answer->floor = 5;
-    ret_answer->drops = partition;
+    memset(ret_response, 0, sizeof *ret_response);
+    ret_response->floor = 5;
+    ret_response->drops = partition;
     for (uint32_t i = 0; i < store->count; i++) {
         const struct fake_record *r = &store->records[i];
         if (r->sequence > store->durable || r->record.collection != collection ||
             r->partition != partition || key_tag_compare(key_tag(r->hash), key_tag(hash)) != 0)
             continue;
-        ret_answer->version = r->record.version;
-        ret_answer->state = record_is_tombstone(&r->record) ? WIRE_TOMBSTONE : WIRE_PRESENT;
+        ret_response->version = r->record.version;
+        ret_response->state = record_is_tombstone(&r->record) ? WIRE_TOMBSTONE : WIRE_PRESENT;
     }
 }
-void store_probe(const struct store *store, const struct wire_probe_ask *asks, uint32_t count,
-                 struct wire_probe_answer *ret_answers)
+void store_probe(const struct store *store, const struct wire_probe_ask *requests, uint32_t count,
+                 struct wire_probe_answer *ret_responses)
 {
     KHO_ASSERT(count >= 1 && count <= STORE_GROUP);
     for (uint32_t i = 0; i < count; i++)
-        fake_probe(store, asks[i].collection, asks[i].partition, asks[i].hash, &ret_answers[i]);
+        fake_probe(store, requests[i].collection, requests[i].partition, requests[i].hash,
+                   &ret_responses[i]);
 }
 bool store_read(struct store *store, struct store_read *read, struct kho_now now)
 {
@@ -397,7 +401,7 @@ uint32_t store_read_cached(struct store *store, struct store_read *reads, uint32
     for (uint32_t i = 0; i < count && !store->hold_reads; i++) {
         fake_read_fill(&reads[i]);
         done |= 1u << i;
-        /* Large values are never at hand. */
+        /* Large values are never cached. */
         if (reads[i].record.stored_len > 16 << 10) {
             store_read_end(store, &reads[i]);
             done &= ~(1u << i);
@@ -502,11 +506,11 @@ int store_forget(struct store *store, uint32_t collection, uint32_t partition, s
 }
 void store_tombstones(const struct store *store, uint32_t collection, uint32_t partition,
                       uint64_t counter, struct kho_now now,
-                      struct wire_tombstones_answer *ret_answer)
+                      struct wire_tombstones_answer *ret_response)
 {
     (void)store;
     (void)now;
-    *ret_answer = (struct wire_tombstones_answer){
+    *ret_response = (struct wire_tombstones_answer){
         .count = counter, .sum_low = 1, .sum_high = 2, .floor = collection, .clean = partition};
 }
 int store_drop(struct store *store, uint32_t partition, uint64_t counter, struct kho_now now)

@@ -1,6 +1,6 @@
-/* large.h: large values sent to a shard in pieces. */
-#ifndef KHO_TESTS_LARGE_H
-#define KHO_TESTS_LARGE_H
+/* large_value.h: helpers that send a large value to a shard in several frames. */
+#ifndef KHO_TESTS_LIB_NODE_LARGE_VALUE_H
+#define KHO_TESTS_LIB_NODE_LARGE_VALUE_H
 
 #include "tests/lib/node/server_rig.h"
 
@@ -8,7 +8,7 @@ static struct serving_frame frame;
 
 static uint8_t large_value[KHO_VALUE_MAX];
 
-/* The bytes of all large values: nothing compresses them. */
+/* Fills `large_value`, the source of all large values, with incompressible bytes. */
 static inline void large_fill(void)
 {
     struct kho_random random;
@@ -17,7 +17,7 @@ static inline void large_fill(void)
         kho_store64(large_value + i, kho_random_next(&random));
 }
 
-/* Sends the begin of a large record. */
+/* Sends the first frame of a large write. Returns the request ID. */
 static inline uint64_t large_begin(struct serving *s, int32_t conn, const char *key, uint32_t len)
 {
     struct record record = {.collection = 1,
@@ -44,18 +44,18 @@ static inline void large_data(struct serving *s, int32_t conn, uint64_t request,
     s->next_request = next;
 }
 
-/* Sends what is left of the value: the record is taken. */
+/* Sends the rest of the value, starting at offset `from`, and asserts that the write succeeds. */
 static inline void large_end(struct serving *s, int32_t conn, uint64_t request, uint32_t from,
                              uint32_t len)
 {
-    struct wire_head head;
+    struct wire_head header;
     for (uint32_t at = from; at < len;) {
         uint32_t bytes = (uint32_t)kho_min(len - at, KHO_FRAME_MAX - KHO_FRAME_HEAD);
         large_data(s, conn, request, at, bytes, at + bytes == len);
         at += bytes;
     }
     serving_turn(s);
-    assert_int_equal(status_at(serving_expect(s, conn, request, 0, &head), 0), 0);
+    assert_int_equal(status_at(serving_expect(s, conn, request, 0, &header), 0), 0);
 }
 
 static inline void large_put(struct serving *s, int32_t conn, const char *key, uint32_t len)

@@ -1,5 +1,6 @@
-/* memory_disk.c: a folder in memory (memory_disk.h). Files are a volatile and a stable copy of
- * their bytes; both are zeros behind what was ever written, so only that is copied. */
+/* memory_disk.c: an in-memory directory (see memory_disk.h). Each file has a volatile and a stable
+ * copy of its bytes. Both are zero beyond the last byte ever written, so only the written prefix
+ * needs to be copied. */
 #include "tests/lib/node/memory_disk.h"
 
 #include <errno.h>
@@ -38,7 +39,7 @@ static int file_find(const struct memory_disk *disk, const struct file_name *nam
     return -1;
 }
 
-static void file_room(struct memory_file *file, uint64_t size)
+static void file_reserve(struct memory_file *file, uint64_t size)
 {
     if (size <= file->room)
         return;
@@ -93,7 +94,7 @@ static int file_write(struct memory_disk *disk, const struct op *op, uint32_t le
 {
     struct memory_file *f = file_of(disk, op->file);
     uint64_t end = op->offset + len;
-    file_room(f, end);
+    file_reserve(f, end);
     if (end > f->size)
         f->size = end;
     if (op->offset < f->used || !zeros(op->data, len)) {
@@ -147,14 +148,14 @@ static int allocate(struct memory_disk *disk, const struct op *op)
     if (disk->free_bytes < more)
         return -ENOSPC;
     disk->free_bytes -= more;
-    file_room(f, op->len);
+    file_reserve(f, op->len);
     f->size += more;
     if ((op->flags & OP_ALLOCATE_ZEROS) != 0 && f->used > 0)
         memset(f->data, 0, f->used);
     return 0;
 }
 
-/* Would a crash leave the manifest as it is? */
+/* Returns true if a crash would not change the manifest. */
 static bool manifest_stable(const struct memory_disk *disk)
 {
     static const struct file_name name = {.kind = FILE_MANIFEST};
@@ -162,7 +163,7 @@ static bool manifest_stable(const struct memory_disk *disk)
     return at < 0 || disk->files[at].stable_named;
 }
 
-static int carry_out(struct memory_disk *disk, struct op *op)
+static int execute(struct memory_disk *disk, struct op *op)
 {
     int at;
     switch (op->kind) {
@@ -214,9 +215,9 @@ void memory_disk_execute(struct memory_disk *disk, struct op *op)
         } else {
             disk->fail_count--;
             op->result = disk->fail_error;
-            /* As with close(2): the handle is gone, whatever it says. */
+            /* As with close(2), the handle is released even on failure. */
             if (op->kind == OP_CLOSE_FILE)
-                carry_out(disk, op);
+                execute(disk, op);
             if (disk->fail_error == 0)
                 op->result = file_write(disk, op, op->len / 2);
             return;
@@ -224,7 +225,7 @@ void memory_disk_execute(struct memory_disk *disk, struct op *op)
     }
     bool manifest =
         op->kind == OP_OPEN && (op->flags & OP_OPEN_CREATE) != 0 && op->name.kind == FILE_MANIFEST;
-    op->result = manifest && disk->manifest_error != 0 ? disk->manifest_error : carry_out(disk, op);
+    op->result = manifest && disk->manifest_error != 0 ? disk->manifest_error : execute(disk, op);
 }
 
 void memory_disk_tear(struct memory_disk *disk, const struct op *op, uint64_t mask)

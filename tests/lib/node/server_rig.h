@@ -1,7 +1,7 @@
-/* serving.h: a shard over the fake store with clients that speak raw frames: the test delivers
- * bytes, turns the shard, and reads the answers that the shard sent. */
-#ifndef KHO_TESTS_SERVING_H
-#define KHO_TESTS_SERVING_H
+/* server_rig.h: a shard on top of the fake store, with clients that send raw frames. A test
+ * delivers bytes, runs the shard's event loop, and reads the responses that the shard sent. */
+#ifndef KHO_TESTS_LIB_NODE_SERVER_RIG_H
+#define KHO_TESTS_LIB_NODE_SERVER_RIG_H
 
 #include "tests/lib/node/fake_store.h"
 #include "tests/lib/unit.h"
@@ -13,12 +13,12 @@
 enum { SERVING_CONNS = 64, SERVING_PARTITIONS = 8, SERVING_NODES = 4 };
 
 struct serving_conn {
-    uint8_t *sent; /* what the shard sent, in order */
+    uint8_t *sent; /* The bytes that the shard has sent, in order. */
     size_t sent_len, sent_size, taken;
     bool open, closed;
     bool receiving;
     bool hold_sends;
-    struct op *held; /* a send that has not ended */
+    struct op *held; /* A delayed send that has not completed. */
 };
 
 struct serving {
@@ -28,13 +28,14 @@ struct serving {
     uint8_t *map_bytes;
     struct map map;
     uint64_t next_request;
-    uint32_t client_flags; /* of the HELLOs from now on */
+    uint32_t client_flags; /* Flags for all later HELLO messages. */
     uint32_t events;
     char event[320];
 };
 
-/* A map of four nodes, R = 3 of the first three columns, this node (incarnation 11) at index
- * `self`; collections 1 (no separator) and 2 (separator '/'). */
+/* Returns an encoded map, which the caller frees. The map has four nodes and R = 3, and most
+ * partitions are on the first three nodes. The node under test (incarnation 11) has index `self`.
+ * Collection 1 has no separator, and collection 2 has the separator '/'. */
 static inline uint8_t *serving_map(uint64_t epoch, uint64_t salt, uint16_t home, uint16_t self,
                                    size_t *ret_length)
 {
@@ -59,7 +60,7 @@ static inline uint8_t *serving_map(uint64_t epoch, uint64_t salt, uint16_t home,
         collections[i].separator = i == 0 ? KHO_NO_SEPARATOR : '/';
         collections[i].since = 1;
     }
-    /* Partition 7 belongs to nodes 1, 2, 3: node 0 is no replica of it. */
+    /* Partition 7 is on nodes 1, 2 and 3, so node 0 is not one of its replicas. */
     for (int i = 0; i < SERVING_PARTITIONS * 3; i++) {
         table[i] = (uint16_t)(i % 3 + (i / 3 == 7 ? 1 : 0));
         since[i] = 1;
@@ -87,7 +88,7 @@ static inline uint8_t *serving_map(uint64_t epoch, uint64_t salt, uint16_t home,
     return bytes;
 }
 
-/* --- Ops -------------------------------------------------------------------------------------- */
+/* --- Operations ------------------------------------------------------------------------------- */
 
 static inline void serving_take_send(struct serving *s, struct op *op)
 {
@@ -129,19 +130,20 @@ static inline void serving_op(struct serving *s, struct op *op)
         c->closed = true;
         break;
     default:
-        KHO_ASSERT(!"an op of the store");
+        KHO_ASSERT(!"unexpected store operation");
     }
     shard_completed(s->shard, op, s->now);
 }
 
-/* Turns until nothing is left to do at this moment. */
+/* Runs event-loop steps until the shard has nothing left to do at the current time. */
 static inline void serving_turn(struct serving *s)
 {
     bool again = true;
     while (again) {
         uint64_t durable = fake->durable;
         shard_turn_end(s->shard, s->now);
-        again = fake->durable != durable; /* as a completion would */
+        /* A real commit would complete and trigger another step. */
+        again = fake->durable != durable;
         struct op *op;
         while ((op = shard_next_op(s->shard)) != NULL) {
             serving_op(s, op);
@@ -161,7 +163,7 @@ static inline void serving_turn(struct serving *s)
     }
 }
 
-/* Lets time pass, with the ticks that the shard asked for. */
+/* Advances time by `ms` and delivers a tick at each of the shard's deadlines. */
 static inline void serving_sleep(struct serving *s, uint64_t ms)
 {
     uint64_t end = s->now.mono_ns + ms * 1000000u;
@@ -190,7 +192,7 @@ static inline void serving_release_send(struct serving *s, int32_t conn)
     serving_turn(s);
 }
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Setup and teardown ----------------------------------------------------------------------- */
 
 static inline void serving_hello(struct serving *s, int32_t conn, const struct kho_id *cluster,
                                  uint32_t shard, struct wire_hello_node *ret)
@@ -273,25 +275,25 @@ static inline uint8_t *frame_add(struct serving_frame *f, uint32_t bytes)
 static inline uint64_t frame_seal(struct serving *s, struct serving_frame *f, uint8_t type,
                                   uint8_t flags)
 {
-    struct wire_head head = {.length = f->len,
-                             .type = type,
-                             .flags = flags,
-                             .count = (uint16_t)f->count,
-                             .request = s->next_request++,
-                             .epoch = s->map.epoch,
-                             .map_hash = s->map.hash,
-                             .cluster = s->map.cluster};
-    wire_frame_seal(f->bytes, &head, false);
-    return head.request;
+    struct wire_head header = {.length = f->len,
+                               .type = type,
+                               .flags = flags,
+                               .count = (uint16_t)f->count,
+                               .request = s->next_request++,
+                               .epoch = s->map.epoch,
+                               .map_hash = s->map.hash,
+                               .cluster = s->map.cluster};
+    wire_frame_seal(f->bytes, &header, false);
+    return header.request;
 }
 static inline void serving_deliver(struct serving *s, int32_t conn, const void *bytes, size_t len)
 {
-    /* An exact copy, so that a read past the end is seen by the sanitizer. */
-    uint8_t *lent = malloc(len > 0 ? len : 1);
-    KHO_ASSERT(lent != NULL);
-    memcpy(lent, bytes, len);
-    shard_received(s->shard, conn, lent, len, s->now);
-    free(lent);
+    /* Use a buffer of the exact size, so that the sanitizer detects a read past the end. */
+    uint8_t *borrowed = malloc(len > 0 ? len : 1);
+    KHO_ASSERT(borrowed != NULL);
+    memcpy(borrowed, bytes, len);
+    shard_received(s->shard, conn, borrowed, len, s->now);
+    free(borrowed);
 }
 static inline uint64_t serving_send(struct serving *s, int32_t conn, struct serving_frame *f,
                                     uint8_t type, uint8_t flags)
@@ -301,9 +303,10 @@ static inline uint64_t serving_send(struct serving *s, int32_t conn, struct serv
     return request;
 }
 
-/* The next answer; false: none is there. `*ret_body` stays until the connection is used again. */
-static inline bool serving_answer(struct serving *s, int32_t conn, struct wire_head *ret,
-                                  const uint8_t **ret_body)
+/* Decodes the next response. Returns false if there is none. `*ret_body` is valid until the
+ * connection is used again. */
+static inline bool serving_response(struct serving *s, int32_t conn, struct wire_head *ret,
+                                    const uint8_t **ret_body)
 {
     struct serving_conn *c = &s->conns[conn];
     size_t rest = c->sent_len - c->taken;
@@ -316,12 +319,13 @@ static inline bool serving_answer(struct serving *s, int32_t conn, struct wire_h
     c->taken += (size_t)len;
     return true;
 }
-/* The answer of that request, which must come next and whole. */
+/* Asserts that the next response belongs to `request`, has `status` and fits in one frame. Returns
+ * its body. */
 static inline const uint8_t *serving_expect(struct serving *s, int32_t conn, uint64_t request,
                                             int status, struct wire_head *ret)
 {
     const uint8_t *body = NULL;
-    assert_true(serving_answer(s, conn, ret, &body));
+    assert_true(serving_response(s, conn, ret, &body));
     assert_int_equal(ret->request, request);
     assert_int_equal(ret->status, status);
     assert_int_equal(ret->flags & KHO_FRAME_MORE, 0);
@@ -335,7 +339,7 @@ static inline void serving_expect_nothing(struct serving *s, int32_t conn)
 /* --- Requests --------------------------------------------------------------------------------- */
 
 static inline uint64_t serving_push_map(struct serving *s, int32_t conn, const uint8_t *bytes,
-                                        size_t length, bool decide, uint64_t epoch, uint64_t hash)
+                                        size_t length, bool commit, uint64_t epoch, uint64_t hash)
 {
     static struct serving_frame f;
     frame_begin(&f);
@@ -343,27 +347,28 @@ static inline uint64_t serving_push_map(struct serving *s, int32_t conn, const u
     memset(at, 0, WIRE_MAP_PUSH_HEAD);
     kho_store64(at, epoch);
     kho_store64(at + 8, hash);
-    at[16] = decide;
+    at[16] = commit;
     memcpy(at + WIRE_MAP_PUSH_HEAD, bytes, length);
     return serving_send(s, conn, &f, WIRE_MAP_PUSH, 0);
 }
 
-/* Puts a map in force at the node and in the test. */
+/* Installs a map with this epoch on the node, and uses it for all later requests. */
 static inline void serving_use_map(struct serving *s, int32_t conn, uint64_t epoch)
 {
     size_t length;
-    struct wire_head head = {0};
+    struct wire_head header = {0};
     free(s->map_bytes);
     s->map_bytes = serving_map(epoch, 0, 0, 0, &length);
     uint64_t request = serving_push_map(s, conn, s->map_bytes, length, false, 0, 0);
     serving_turn(s);
-    shard_map_spread(s->shard, epoch, s->now); /* other shards of the node have it at once */
+    /* The node's other shards receive the map immediately. */
+    shard_map_spread(s->shard, epoch, s->now);
     serving_turn(s);
-    serving_expect(s, conn, request, 0, &head);
+    serving_expect(s, conn, request, 0, &header);
     assert_int_equal(map_decode(s->map_bytes, length, &s->map), 0);
 }
 
-/* A shard with a map and connection 0. */
+/* Returns a shard that has a map and an open connection 0. */
 static inline struct serving *serving_ready(void)
 {
     struct serving *s = serving_create();
@@ -381,8 +386,7 @@ static inline struct key_hash serving_hash(const struct serving *s, uint32_t col
                       collection == 2 ? '/' : KHO_NO_SEPARATOR, s->map.partitions, hash);
     return hash;
 }
-/* The n-th key of collection 1 that lies in a partition of which this node is a replica (or not).
- */
+/* Generates the n-th key of collection 1 that this node stores (if `replica`) or does not store. */
 static inline void serving_key(const struct serving *s, uint32_t n, bool replica, char *ret,
                                size_t size)
 {
@@ -408,34 +412,35 @@ static inline void frame_add_record(struct serving_frame *f, uint32_t collection
     record_encode(&record, frame_add(f, (uint32_t)record_size(&record)));
 }
 static inline void frame_add_read(struct serving_frame *f, const struct serving *s,
-                                  uint32_t collection, const char *key, uint16_t ask, bool by_tag)
+                                  uint32_t collection, const char *key, uint16_t ask,
+                                  bool by_fingerprint)
 {
     uint32_t partition;
     struct key_hash hash = serving_hash(s, collection, key, &partition);
     struct wire_read_ask entry = {.collection = collection,
-                                  .key_len = by_tag ? 0 : (uint16_t)strlen(key),
+                                  .key_len = by_fingerprint ? 0 : (uint16_t)strlen(key),
                                   .ask = ask,
                                   .partition = partition,
                                   .hash = hash,
                                   .key = (const uint8_t *)key};
     wire_read_ask_encode(&entry, frame_add(f, WIRE_READ_ASK + entry.key_len));
 }
-/* Stores one record and sees it acknowledged. */
+/* Writes one record and asserts that it is acknowledged. */
 static inline void serving_put(struct serving *s, int32_t conn, const char *key, uint64_t counter,
                                const void *value, uint32_t len)
 {
     static struct serving_frame f;
-    struct wire_head head;
+    struct wire_head header;
     frame_begin(&f);
     frame_add_record(&f, 1, key, counter, value, len);
     uint64_t request = serving_send(s, conn, &f, WIRE_WRITE, 0);
     serving_turn(s);
-    const uint8_t *body = serving_expect(s, conn, request, 0, &head);
-    assert_int_equal(head.count, 1);
+    const uint8_t *body = serving_expect(s, conn, request, 0, &header);
+    assert_int_equal(header.count, 1);
     assert_int_equal((int32_t)kho_load32(body), 0);
 }
 
-/* The status of record i of a WRITE's answer. */
+/* Returns the status of record i in a WRITE response. */
 static inline int32_t status_at(const uint8_t *body, uint32_t i)
 {
     return (int32_t)kho_load32(body + (size_t)i * WIRE_STATUS_ANSWER);

@@ -1,14 +1,14 @@
-/* rig.h: what the tests of a store over a disk in memory begin and end with. */
-#ifndef KHO_TESTS_UNIT_RIG_H
-#define KHO_TESTS_UNIT_RIG_H
+/* store_fixture.h: setup and teardown for tests of a store on an in-memory disk. */
+#ifndef KHO_TESTS_LIB_NODE_STORE_FIXTURE_H
+#define KHO_TESTS_LIB_NODE_STORE_FIXTURE_H
 
 #include "tests/lib/node/store_rig.h"
 #include "tests/lib/unit.h"
 
-/* A counter of the rig's time. */
+/* The version counter that corresponds to the rig's initial time. */
 static const uint64_t T0 = 1700000000000ull << KHO_COUNTER_TIME_BITS;
 
-/* *state is a rig with an empty disk. */
+/* Sets *state to a rig with an empty disk. */
 static inline int setup(void **state)
 {
     struct rig *rig = malloc(sizeof *rig);

@@ -1,6 +1,7 @@
-/* store_story.h: records by their numbers in a store over a disk in memory. */
-#ifndef KHO_TESTS_UNIT_STORE_STORY_H
-#define KHO_TESTS_UNIT_STORE_STORY_H
+/* store_records.h: helpers that write and check numbered records in a store on an in-memory
+ * disk. */
+#ifndef KHO_TESTS_LIB_NODE_STORE_RECORDS_H
+#define KHO_TESTS_LIB_NODE_STORE_RECORDS_H
 
 #include "tests/lib/node/store_fixture.h"
 
@@ -18,14 +19,14 @@ static inline int check(struct rig *rig, uint32_t collection, uint32_t number, u
     return rig_check(rig, &key, T0 + version, number + version, len);
 }
 
-/* The offset of the n-th commit (from 0) of a segment of one-page commits. */
+/* Returns the offset of commit n (counted from 0) in a segment whose commits take one page each. */
 static inline uint64_t page(uint32_t n)
 {
     return 4096ull * (1 + n);
 }
 
-/* Twenty commits of one record each, then a mark. */
-static inline void twenty(struct rig *rig)
+/* Starts the store and writes 20 commits of one record each, followed by an empty commit. */
+static inline void put_twenty(struct rig *rig)
 {
     rig_ready(rig);
     for (uint32_t i = 0; i < 20; i++) {

@@ -1,4 +1,4 @@
-/* store_rig.c: drives a store over a disk in memory (store_rig.h). */
+/* store_rig.c: drives a store on an in-memory disk (see store_rig.h). */
 #include "tests/lib/node/store_rig.h"
 
 #include "node/store/state/usage.h"
@@ -33,7 +33,7 @@ void rig_init(struct rig *rig)
     rig->crash_at = UINT64_MAX;
 }
 
-static void rig_drop(struct rig *rig)
+static void rig_destroy_store(struct rig *rig)
 {
     store_destroy(rig->store);
     rig->store = NULL;
@@ -45,7 +45,7 @@ static void rig_drop(struct rig *rig)
 
 void rig_fini(struct rig *rig)
 {
-    rig_drop(rig);
+    rig_destroy_store(rig);
     memory_disk_fini(&rig->disk);
 }
 
@@ -64,8 +64,8 @@ static void rig_events(struct rig *rig)
     }
 }
 
-/* One turn; true if ops were carried out. */
-static bool rig_turn(struct rig *rig)
+/* Runs one event-loop step. Returns true if it executed any operation. */
+static bool rig_step(struct rig *rig)
 {
     struct op *ops[RIG_OPS];
     uint32_t count = 0;
@@ -101,7 +101,7 @@ static bool rig_turn(struct rig *rig)
 void rig_run(struct rig *rig)
 {
     for (uint32_t i = 0; i < 100000 && !rig->crashed; i++)
-        if (!rig_turn(rig) && queue_empty(&rig->world.outbox))
+        if (!rig_step(rig) && queue_empty(&rig->world.outbox))
             return;
     KHO_ASSERT(rig->crashed);
 }
@@ -144,7 +144,7 @@ void rig_stop(struct rig *rig)
 
 void rig_crash(struct rig *rig)
 {
-    rig_drop(rig);
+    rig_destroy_store(rig);
     memory_disk_crash(&rig->disk);
     rig->crash_at = UINT64_MAX;
     rig_start(rig);
@@ -152,7 +152,7 @@ void rig_crash(struct rig *rig)
 
 void rig_kill(struct rig *rig)
 {
-    rig_drop(rig);
+    rig_destroy_store(rig);
     memset(rig->disk.handles, 0, sizeof rig->disk.handles);
     rig->disk.fail_count = 0;
     rig_start(rig);
@@ -178,7 +178,7 @@ void rig_map_build(struct rig *rig, uint64_t epoch, uint64_t readmitted, uint32_
         sinces[i] = i % 2 == 1 && rig->odd_since != 0 ? rig->odd_since : since;
     struct map_parts parts = {.cluster = RIG_CLUSTER,
                               .epoch = epoch,
-                              .floor = rig->floor,
+                              .floor = rig->watermark,
                               .seed = RIG_SEED,
                               .partitions = RIG_PARTITIONS,
                               .replicas = 1,
@@ -206,7 +206,8 @@ static int rig_done(struct rig *rig, enum store_done_kind kind)
     return status;
 }
 
-/* Whatever a map dropped: each segment's count of what is wanted is what the index names there. */
+/* Asserts that the live-record counts of each segment match a recount from the index, even if a new
+ * map has just discarded records. */
 static void check_live(struct store *store)
 {
     struct depot *depot = &store->depot;
@@ -262,7 +263,7 @@ struct rig_key rig_key(uint32_t collection, uint32_t number)
     return key;
 }
 
-/* Every other stretch of 32 bytes repeats, so that packed blocks compress. */
+/* Every second run of 32 bytes is constant, so that blocks are compressible. */
 uint8_t *rig_value(uint64_t seed, uint32_t len)
 {
     struct kho_random random;
@@ -352,15 +353,15 @@ int rig_check(struct rig *rig, const struct rig_key *key, uint64_t counter, uint
 
 uint8_t rig_probe(struct rig *rig, const struct rig_key *key, struct version *ret_version)
 {
-    struct wire_probe_answer answer;
+    struct wire_probe_answer response;
     store_probe(rig->store, &(struct wire_probe_ask){key->collection, key->partition, key->hash}, 1,
-                &answer);
+                &response);
     if (ret_version != NULL)
-        *ret_version = answer.version;
-    return answer.state;
+        *ret_version = response.version;
+    return response.state;
 }
 
-int rig_close_episodes(struct rig *rig)
+int rig_clear_markers(struct rig *rig)
 {
     struct wire_episode episode;
     while (store_episodes(rig->store, &episode, 1) > 0) {

@@ -1,6 +1,6 @@
-/* store_rig.h: a store over a disk in memory, driven turn by turn, for unit tests. */
-#ifndef KHO_TESTS_STORE_RIG_H
-#define KHO_TESTS_STORE_RIG_H
+/* store_rig.h: drives a store on an in-memory disk step by step, for unit tests. */
+#ifndef KHO_TESTS_LIB_NODE_STORE_RIG_H
+#define KHO_TESTS_LIB_NODE_STORE_RIG_H
 
 #include "node/store/store.h"
 #include "tests/lib/node/memory_disk.h"
@@ -13,43 +13,46 @@ struct rig {
     struct shard_world world;
     struct store *store;
     struct kho_now now;
-    bool reversed;                      /* the ops of a turn complete in reverse order */
-    bool hold_commits;                  /* durable writes stay under way */
-    bool hold_fetches;                  /* so do reads of blocks that reads of records wait for */
-    bool (*holds)(const struct op *op); /* so do those of which it says so; NULL: none */
-    bool packed; /* what saves an eighth is put compressed, as from a client */
+    bool reversed;     /* Complete the operations of a step in reverse order. */
+    bool hold_commits; /* Delay durable writes until rig_release(). */
+    /* Likewise delay the block reads that record reads wait for. */
+    bool hold_fetches;
+    /* Likewise delay the operations for which this returns true. NULL is allowed. */
+    bool (*holds)(const struct op *op);
+    bool packed; /* Compress values if that saves an eighth, as a client does. */
     struct op *held[RIG_OPS];
     uint32_t held_count;
-    uint64_t crash_at; /* no op is carried out once so many were */
+    uint64_t crash_at; /* Stop executing operations when the disk has executed this many. */
     bool crashed;
-    uint64_t floor;      /* of the maps to come (R7) */
-    uint32_t odd_since;  /* in them: of odd partitions, 0: as of the others */
-    bool one_collection; /* they have the first one only */
+    uint64_t watermark;  /* Purge watermark of the maps built from now on (R7). */
+    uint32_t odd_since;  /* If not 0, the `since` epoch of odd partitions in those maps. */
+    bool one_collection; /* If set, those maps contain only the first collection. */
     uint8_t map[16384];
     size_t map_bytes;
-    char last_event[320]; /* the last warning or error */
+    char last_event[320]; /* The last warning or error message. */
 };
 
 void rig_init(struct rig *rig);
 void rig_fini(struct rig *rig);
-/* Creates a store on what the disk has, and starts it. */
+/* Creates a store from the contents of the disk, and starts it. */
 void rig_start(struct rig *rig);
-/* Turns until nothing is under way (held commits aside). */
+/* Runs event-loop steps until only delayed operations are in flight. */
 void rig_run(struct rig *rig);
-/* Time passes, then turns. */
+/* Advances time by `ms`, then calls rig_run(). */
 void rig_pass(struct rig *rig, uint64_t ms);
-/* Lets held commits complete, the last first if `reversed`. */
+/* Completes the delayed operations, in reverse order if `reversed` is set. */
 void rig_release(struct rig *rig);
 void rig_stop(struct rig *rig);
-/* Drops the store and what the disk had not made stable, and starts again. */
+/* Simulates a power failure: destroys the store, discards volatile data, and starts again. */
 void rig_crash(struct rig *rig);
-/* Drops the store without the disk forgetting anything, and starts again. */
+/* Simulates a process crash: destroys the store and starts again. The disk loses nothing. */
 void rig_kill(struct rig *rig);
-/* A map of one node: this one. `since` of all partitions. */
+/* Builds a map that contains only this node. The node has been a replica of every partition since
+ * epoch `since`. */
 void rig_map_build(struct rig *rig, uint64_t epoch, uint64_t readmitted, uint32_t since);
-/* Sets it; returns the status once it ended. */
+/* Installs the map that was built last, waits for completion, and returns the status. */
 int rig_map_set(struct rig *rig);
-/* Starts on an empty folder and brings map 1. */
+/* Starts the store in an empty directory and installs the map of epoch 1. */
 void rig_ready(struct rig *rig);
 uint64_t rig_stat(const struct rig *rig, enum wire_stat stat);
 
@@ -60,18 +63,19 @@ struct rig_key {
     uint16_t key_len;
 };
 struct rig_key rig_key(uint32_t collection, uint32_t number);
-/* Such a value, to be free()d. */
+/* Returns a value of `len` bytes generated from `seed`. The caller frees it. */
 uint8_t *rig_value(uint64_t seed, uint32_t len);
-/* Writes a value of `len` bytes made from `seed` (`len` UINT32_MAX: a tombstone). */
+/* Writes rig_value(seed, len), or a tombstone if `len` is RIG_TOMBSTONE. Returns the store's
+ * status. */
 int rig_put(struct rig *rig, const struct rig_key *key, uint64_t counter, uint64_t seed,
             uint32_t len, bool copy, uint64_t *ret_sequence);
-/* Reads to the end, compares with the value of that seed and length. Returns the status; 1 if the
- * record's state, version or bytes differ. */
+/* Reads a record and compares it with rig_value(seed, len). Returns 0 if they match, 1 if the
+ * state, version or bytes differ, KHO_ENOTFOUND if the key is absent, or the error of the read. */
 int rig_check(struct rig *rig, const struct rig_key *key, uint64_t counter, uint64_t seed,
               uint32_t len);
-/* The state of a probe. */
+/* Probes a key and returns its state. `ret_version` may be NULL. */
 uint8_t rig_probe(struct rig *rig, const struct rig_key *key, struct version *ret_version);
-int rig_close_episodes(struct rig *rig);
+int rig_clear_markers(struct rig *rig);
 #define RIG_TOMBSTONE UINT32_MAX
 
 #endif

@@ -1,11 +1,11 @@
-/* shard_test.c: the door of a shard and its connections: HELLO, frames in any pieces, messages that
- * break the layout, backpressure, closing, stopping. Over the fake store. */
+/* shard_test.c: tests the shard's interface and its connections: the handshake, fragmented and
+ * malformed frames, backpressure, disconnection and shutdown. It uses the fake store. */
 #include "tests/lib/node/server_rig.h"
 
 static struct serving_frame frame;
 
-/* HELLO is answered without a map, and refused for another cluster, shard, or a shard that stops.
- */
+/* The handshake succeeds even without a map, and is refused for the wrong cluster, the wrong shard,
+ * or during shutdown. */
 static void test_hello(void **state)
 {
     (void)state;
@@ -38,8 +38,9 @@ static void test_hello(void **state)
     serving_destroy(s);
 }
 
-/* Frames are understood however the stream cuts them: byte by byte, or many at once. */
-static void test_pieces(void **state)
+/* Frames are parsed correctly however the byte stream is split, from single bytes to several frames
+ * at once. */
+static void test_fragments(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
@@ -56,27 +57,27 @@ static void test_pieces(void **state)
         len += frame.len;
     }
     for (size_t step = 1; step <= len; step = step * 3 + 1) {
-        struct wire_head head;
+        struct wire_head header;
         for (size_t at = 0; at < len; at += step)
             serving_deliver(s, 0, stream + at, kho_min(step, len - at));
         serving_turn(s);
         for (int i = 0; i < 3; i++)
-            serving_expect(s, 0, requests[i], 0, &head);
+            serving_expect(s, 0, requests[i], 0, &header);
         serving_expect_nothing(s, 0);
     }
     serving_destroy(s);
 }
 
-/* Delivers a frame that was changed after it was built, on a fresh connection, and expects its
- * refusal and the end of the connection, while another goes on. */
-static void expect_malformed(struct serving *s, int status, bool answered)
+/* Delivers the modified `frame` on a new connection. Asserts that the shard refuses it, closes that
+ * connection, and still serves another one. */
+static void expect_malformed(struct serving *s, int status, bool responded)
 {
-    struct wire_head head;
+    struct wire_head header;
     serving_connect(s, 1);
     serving_deliver(s, 1, frame.bytes, frame.len);
     serving_turn(s);
-    if (answered)
-        serving_expect(s, 1, kho_load64(frame.bytes + 16), status, &head);
+    if (responded)
+        serving_expect(s, 1, kho_load64(frame.bytes + 16), status, &header);
     serving_expect_nothing(s, 1);
     assert_true(s->conns[1].closed);
     serving_put(s, 0, "key-1", 100, "v", 1);
@@ -87,7 +88,7 @@ static void frame_reseal(void)
     kho_store64(frame.bytes + 8, wire_checksum(frame.bytes, frame.len));
 }
 
-/* Each way of breaking the layout ends the connection with its status, and nobody else's. */
+/* Each kind of malformed frame gets the right status and closes only its own connection. */
 static void test_malformed(void **state)
 {
     (void)state;
@@ -98,7 +99,7 @@ static void test_malformed(void **state)
     frame.bytes[100] ^= 1;
     expect_malformed(s, KHO_ECHECKSUM, true);
     frame.bytes[100] ^= 1;
-    frame.bytes[5] = KHO_FRAME_LARGE; /* a flag that requests don't have */
+    frame.bytes[5] = KHO_FRAME_LARGE; /* A flag that is invalid in requests. */
     frame_reseal();
     expect_malformed(s, KHO_EMALFORMED, true);
     frame.bytes[5] = 0;
@@ -106,15 +107,15 @@ static void test_malformed(void **state)
     frame_reseal();
     expect_malformed(s, KHO_EMALFORMED, true);
     frame.bytes[4] = WIRE_WRITE;
-    frame.bytes[56] = 1; /* a status */
+    frame.bytes[56] = 1; /* Requests must not have a status. */
     frame_reseal();
     expect_malformed(s, KHO_EMALFORMED, true);
     frame.bytes[56] = 0;
-    kho_store16(frame.bytes + 6, 2); /* more entries than there are */
+    kho_store16(frame.bytes + 6, 2); /* The entry count is too high. */
     frame_reseal();
     uint32_t before = fake->count;
     expect_malformed(s, KHO_EMALFORMED, true);
-    assert_int_equal(fake->count, before + 1); /* only the other connection's put */
+    assert_int_equal(fake->count, before + 1); /* Only the other connection's put was stored. */
     kho_store32(frame.bytes, 63);
     expect_malformed(s, KHO_EMALFORMED, true);
     kho_store32(frame.bytes, KHO_FRAME_MAX + 1);
@@ -125,14 +126,14 @@ static void test_malformed(void **state)
     serving_destroy(s);
 }
 
-/* Every type refuses bodies of a wrong length and reserved bits. */
+/* Every request type refuses a body that has the wrong length or sets reserved bits. */
 static void test_malformed_bodies(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
     for (uint8_t type = WIRE_PROBE; type < WIRE_TYPE_END; type++) {
         if (type == WIRE_DATA)
-            continue; /* of an unknown value it is dropped */
+            continue; /* DATA for an unknown value is ignored. */
         frame_begin(&frame);
         memset(frame_add(&frame, 13), 0xFF, 13);
         frame_seal(s, &frame, type, 0);
@@ -160,7 +161,7 @@ static void test_malformed_bodies(void **state)
     serving_destroy(s);
 }
 
-/* Random bytes, and valid frames with random changes under a right checksum, never stop a shard. */
+/* A shard survives random bytes, and random bodies in frames with valid checksums. */
 static void test_random(void **state)
 {
     (void)state;
@@ -195,14 +196,14 @@ static void test_random(void **state)
     serving_destroy(s);
 }
 
-/* Without room in the store a connection isn't read; its frame is kept and carried out when there
- * is room, in the order in which the connections came. */
-static void test_no_room(void **state)
+/* While the store has no capacity, the shard stops reading from connections that write. It keeps
+ * their frames and executes them in order of arrival when capacity returns. */
+static void test_no_capacity(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
     uint64_t requests[3];
-    struct wire_head head;
+    struct wire_head header;
     serving_connect(s, 1);
     fake->no_room = true;
     for (int i = 0; i < 2; i++) {
@@ -212,7 +213,7 @@ static void test_no_room(void **state)
     }
     frame_begin(&frame);
     requests[2] = frame_seal(s, &frame, WIRE_STATUS, 0);
-    serving_deliver(s, 0, frame.bytes, 20); /* a partial frame behind the one that waits */
+    serving_deliver(s, 0, frame.bytes, 20); /* A partial frame behind the waiting one. */
     serving_turn(s);
     assert_false(s->conns[0].receiving);
     assert_false(s->conns[1].receiving);
@@ -223,13 +224,15 @@ static void test_no_room(void **state)
     serving_sleep(s, 20);
     assert_true(s->conns[0].receiving);
     assert_true(s->conns[1].receiving);
-    serving_expect(s, 0, requests[2], 0, &head); /* the write's commit comes at the turn's end */
-    serving_expect(s, 0, requests[0], 0, &head);
-    serving_expect(s, 1, requests[1], 0, &head);
+    /* This response comes first because the write commits at the end of the step. */
+    serving_expect(s, 0, requests[2], 0, &header);
+    serving_expect(s, 0, requests[0], 0, &header);
+    serving_expect(s, 1, requests[1], 0, &header);
     serving_destroy(s);
 }
 
-/* A client with too many requests in flight isn't read until half of them have ended. */
+/* The shard stops reading from a client with too many requests in flight, until half of them have
+ * completed. */
 static void test_too_many_in_flight(void **state)
 {
     (void)state;
@@ -248,17 +251,17 @@ static void test_too_many_in_flight(void **state)
     serving_turn(s);
     assert_int_equal(fake->count, 300);
     assert_true(s->conns[0].receiving);
-    struct wire_head head;
+    struct wire_head header;
     const uint8_t *body;
-    int answers = 0;
-    while (serving_answer(s, 0, &head, &body))
-        answers++;
-    assert_int_equal(answers, 300);
+    int responses = 0;
+    while (serving_response(s, 0, &header, &body))
+        responses++;
+    assert_int_equal(responses, 300);
     serving_destroy(s);
 }
 
-/* A client that asks and doesn't take its answers costs a bounded amount, and is closed in the
- * end; meanwhile others are served. */
+/* A client that does not read its responses uses bounded memory and is eventually disconnected,
+ * while other clients are served. */
 static void test_slow_client(void **state)
 {
     (void)state;
@@ -278,7 +281,7 @@ static void test_slow_client(void **state)
     }
     assert_true(shard_stat(s->shard, STAT_memory_bytes) <= before + (4u << 20));
     assert_int_equal(fake->pinned, 0);
-    assert_true(shard_stat(s->shard, STAT_reads) < 60); /* about 1 MiB of 600 MB */
+    assert_true(shard_stat(s->shard, STAT_reads) < 60); /* About 1 MiB of the 600 MB requested. */
     serving_put(s, 0, "key-1", 101, "v", 1);
     serving_sleep(s, 50000);
     assert_true(s->conns[1].open);
@@ -289,7 +292,7 @@ static void test_slow_client(void **state)
     serving_destroy(s);
 }
 
-/* A client that sends half a message and then nothing is closed; one that is merely idle isn't. */
+/* A client that stalls in the middle of a frame is disconnected, but an idle client is not. */
 static void test_silent_client(void **state)
 {
     (void)state;
@@ -306,12 +309,13 @@ static void test_silent_client(void **state)
     serving_destroy(s);
 }
 
-/* Clients that announce the largest message and send its beginning only cost what they sent. */
+/* Clients that announce a frame of maximum size but send only its start use memory only for what
+ * they sent. */
 static void test_announced_only(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    s->client_flags = KHO_CLIENT_ADMIN; /* so that they fill the whole table */
+    s->client_flags = KHO_CLIENT_ADMIN; /* Admins may fill the whole connection table. */
     for (int32_t c = 1; c < SERVING_CONNS; c++) {
         serving_connect(s, c);
         frame_begin(&frame);
@@ -326,12 +330,13 @@ static void test_announced_only(void **state)
     for (uint32_t at = 3000; at < KHO_FRAME_MAX; at += 1000)
         serving_deliver(s, 1, frame.bytes + at, kho_min(1000, KHO_FRAME_MAX - at));
     serving_turn(s);
-    assert_true(s->conns[1].closed); /* whole now, and no records in it */
+    /* The frame is now complete, and malformed because it has no records. */
+    assert_true(s->conns[1].closed);
     serving_destroy(s);
 }
 
-/* A connection that breaks with requests of all kinds in flight frees everything when they end, and
- * its handle isn't closed before. */
+/* If a connection breaks with requests of all kinds in flight, its handle is closed and its
+ * resources are freed only after they have completed. */
 static void test_break_in_flight(void **state)
 {
     (void)state;
@@ -370,12 +375,12 @@ static void test_break_in_flight(void **state)
     serving_destroy(s);
 }
 
-/* Stopping finishes what is in flight, answers it, refuses what comes later, and closes all. */
+/* Shutdown completes the requests in flight, refuses later ones, and closes all connections. */
 static void test_stop(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
+    struct wire_head header;
     serving_connect(s, 1);
     fake->hold_commits = true;
     frame_begin(&frame);
@@ -391,18 +396,18 @@ static void test_stop(void **state)
     serving_turn(s);
     assert_int_equal(shard_phase(s->shard), SHARD_STOPPING);
     assert_int_equal(fake->phase, STORE_READY);
-    serving_expect(s, 1, waiting, KHO_ESTOPPING, &head);
+    serving_expect(s, 1, waiting, KHO_ESTOPPING, &header);
     assert_true(s->conns[1].closed);
     fake->hold_commits = false;
     serving_turn(s);
     serving_turn(s);
-    serving_expect(s, 0, write, 0, &head);
+    serving_expect(s, 0, write, 0, &header);
     assert_true(s->conns[0].closed);
     assert_int_equal(shard_phase(s->shard), SHARD_STOPPED);
     serving_destroy(s);
 }
 
-/* A client that doesn't take its last answers delays the stop by some seconds only. */
+/* A client that does not read its last responses delays shutdown by only a few seconds. */
 static void test_stop_slow_client(void **state)
 {
     (void)state;
@@ -419,7 +424,7 @@ static void test_stop_slow_client(void **state)
     serving_destroy(s);
 }
 
-/* Options out of their range are refused. */
+/* Options that are out of range are refused. */
 static void test_options(void **state)
 {
     (void)state;
@@ -439,11 +444,11 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_hello),
-        cmocka_unit_test(test_pieces),
+        cmocka_unit_test(test_fragments),
         cmocka_unit_test(test_malformed),
         cmocka_unit_test(test_malformed_bodies),
         cmocka_unit_test(test_random),
-        cmocka_unit_test(test_no_room),
+        cmocka_unit_test(test_no_capacity),
         cmocka_unit_test(test_too_many_in_flight),
         cmocka_unit_test(test_slow_client),
         cmocka_unit_test(test_silent_client),

@@ -1,5 +1,5 @@
-/* disk_test.c: what becomes of an op when the kernel does less than it was asked for. The ring is
- * the test: it notes requests, and says how they end. */
+/* disk_test.c: tests how disk operations handle short and failed system calls. The test replaces
+ * io_uring: it records each request and chooses its result. */
 #include "node/io/disk.h"
 #include "tests/lib/unit.h"
 
@@ -9,73 +9,73 @@
 
 enum { ALIGNMENT = 4096, LEN = 3 * ALIGNMENT };
 
-/* The request that is under way. */
+/* The request in flight. */
 static struct {
     struct task *task;
     enum op_kind kind;
     uint64_t offset;
     uint32_t len;
     const uint8_t *data;
-} asked;
+} pending;
 
-static void ask(struct task *task, enum op_kind kind, uint64_t offset, uint32_t len,
-                const uint8_t *data)
+static void submit(struct task *task, enum op_kind kind, uint64_t offset, uint32_t len,
+                   const uint8_t *data)
 {
-    assert_null(asked.task);
-    asked.task = task;
-    asked.kind = kind;
-    asked.offset = offset;
-    asked.len = len;
-    asked.data = data;
+    assert_null(pending.task);
+    pending.task = task;
+    pending.kind = kind;
+    pending.offset = offset;
+    pending.len = len;
+    pending.data = data;
 }
 
 static void end(int result)
 {
-    struct task *task = asked.task;
+    struct task *task = pending.task;
     assert_non_null(task);
-    asked.task = NULL;
+    pending.task = NULL;
     task->ended(task, result);
 }
 
-/* --- The ring --------------------------------------------------------------------------------- */
+/* --- Fake io_uring ---------------------------------------------------------------------------- */
 
-void uring_open(struct uring *uring, struct task *task, int folder_fd, const char *name, int flags)
+void uring_open(struct uring *uring, struct task *task, int dir_fd, const char *name, int flags)
 {
-    (void)uring, (void)folder_fd, (void)name, (void)flags;
-    ask(task, OP_OPEN, 0, 0, NULL);
+    (void)uring, (void)dir_fd, (void)name, (void)flags;
+    submit(task, OP_OPEN, 0, 0, NULL);
 }
-void uring_unlink(struct uring *uring, struct task *task, int folder_fd, const char *name)
+void uring_unlink(struct uring *uring, struct task *task, int dir_fd, const char *name)
 {
-    (void)uring, (void)folder_fd, (void)name;
-    ask(task, OP_UNLINK, 0, 0, NULL);
+    (void)uring, (void)dir_fd, (void)name;
+    submit(task, OP_UNLINK, 0, 0, NULL);
 }
-void uring_rename(struct uring *uring, struct task *task, int folder_fd, const char *from,
+void uring_rename(struct uring *uring, struct task *task, int dir_fd, const char *from,
                   const char *to)
 {
-    (void)uring, (void)folder_fd, (void)from, (void)to;
-    ask(task, OP_RENAME, 0, 0, NULL);
+    (void)uring, (void)dir_fd, (void)from, (void)to;
+    submit(task, OP_RENAME, 0, 0, NULL);
 }
 void uring_sync(struct uring *uring, struct task *task, int fd)
 {
     (void)uring, (void)fd;
-    ask(task, OP_SYNC, 0, 0, NULL);
+    submit(task, OP_SYNC, 0, 0, NULL);
 }
 void uring_allocate(struct uring *uring, struct task *task, int fd, uint64_t len, bool zeros)
 {
     (void)uring, (void)fd, (void)zeros;
-    ask(task, OP_ALLOCATE, 0, (uint32_t)len, NULL);
+    submit(task, OP_ALLOCATE, 0, (uint32_t)len, NULL);
 }
 void uring_read(struct uring *uring, struct task *task, int fd, uint8_t *to, uint32_t len,
                 uint64_t offset)
 {
     (void)uring, (void)fd;
-    ask(task, OP_READ, offset, len, to);
+    submit(task, OP_READ, offset, len, to);
 }
 void uring_write(struct uring *uring, struct task *task, int fd, const uint8_t *from, uint32_t len,
                  uint64_t offset, bool durable)
 {
     (void)uring, (void)fd, (void)durable;
-    ask(task, OP_WRITE, offset, len, from);
+    submit(task, OP_WRITE, offset, len, from);
 }
 void folder_file_name(const struct file_name *name, char *ret)
 {
@@ -83,9 +83,9 @@ void folder_file_name(const struct file_name *name, char *ret)
     memcpy(ret, "segment", 8);
 }
 
-/* --- The disk --------------------------------------------------------------------------------- */
+/* --- Tests ------------------------------------------------------------------------------------ */
 
-struct bench {
+struct fixture {
     struct shard_folder folder;
     struct queue done;
     struct disk *disk;
@@ -95,8 +95,8 @@ struct bench {
 
 static const struct kho_now NOW = {.mono_ns = 5000000000};
 
-/* These ops have ended, and the shard gets no others in this turn. */
-static void expect_ended(struct bench *b, struct op **ops, size_t count)
+/* Asserts that exactly these operations are returned to the shard in this step. */
+static void expect_ended(struct fixture *b, struct op **ops, size_t count)
 {
     struct queue ended;
     disk_ended(&b->done, &ended);
@@ -105,16 +105,16 @@ static void expect_ended(struct bench *b, struct op **ops, size_t count)
     assert_true(queue_empty(&ended));
 }
 
-/* The op has ended so. */
-static void expect(struct bench *b, int result)
+/* Asserts that the operation has completed with `result`. */
+static void expect(struct fixture *b, int result)
 {
-    assert_null(asked.task);
+    assert_null(pending.task);
     expect_ended(b, (struct op *[]){&b->op}, 1);
     assert_int_equal(b->op.result, result);
     assert_true(queue_empty(&b->done));
 }
 
-static void start(struct bench *b, enum op_kind kind)
+static void start(struct fixture *b, enum op_kind kind)
 {
     b->op = (struct op){
         .kind = kind, .file = 0, .conn = -1, .offset = 8192, .data = b->bytes, .len = LEN};
@@ -123,14 +123,14 @@ static void start(struct bench *b, enum op_kind kind)
 
 static int setup(void **state)
 {
-    struct bench *b = calloc(1, sizeof *b);
+    struct fixture *b = calloc(1, sizeof *b);
     assert_non_null(b);
     b->folder = (struct shard_folder){.fd = -1, .alignment = ALIGNMENT};
     queue_init(&b->done);
     b->disk = disk_create(NULL, &b->folder, &b->done);
     assert_non_null(b->disk);
     start(b, OP_OPEN);
-    assert_int_equal(asked.kind, OP_OPEN);
+    assert_int_equal(pending.kind, OP_OPEN);
     end(open("/dev/null", O_RDWR | O_CLOEXEC));
     expect(b, 0);
     *state = b;
@@ -139,42 +139,44 @@ static int setup(void **state)
 
 static int teardown(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     disk_destroy(b->disk);
     free(b);
     return 0;
 }
 
-static void expect_asked(const struct bench *b, enum op_kind kind, uint32_t from)
+static void expect_pending(const struct fixture *b, enum op_kind kind, uint32_t from)
 {
-    assert_non_null(asked.task);
-    assert_int_equal(asked.kind, kind);
-    assert_int_equal(asked.offset, 8192 + from);
-    assert_int_equal(asked.len, LEN - from);
-    assert_ptr_equal(asked.data, b->bytes + from);
+    assert_non_null(pending.task);
+    assert_int_equal(pending.kind, kind);
+    assert_int_equal(pending.offset, 8192 + from);
+    assert_int_equal(pending.len, LEN - from);
+    assert_ptr_equal(pending.data, b->bytes + from);
 }
 
-/* It goes on where it stopped, rounded down to what direct I/O takes, until all is done. */
-static void goes_on(void **state)
+/* A short read or write resumes where it stopped, rounded down to the direct I/O alignment, until
+ * it is complete. */
+static void resumes_short_io(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     static const enum op_kind kinds[] = {OP_WRITE, OP_READ};
     for (int i = 0; i < 2; i++) {
         start(b, kinds[i]);
-        expect_asked(b, kinds[i], 0);
+        expect_pending(b, kinds[i], 0);
         end(5000);
-        expect_asked(b, kinds[i], ALIGNMENT);
+        expect_pending(b, kinds[i], ALIGNMENT);
         end(ALIGNMENT);
-        expect_asked(b, kinds[i], 2 * ALIGNMENT);
+        expect_pending(b, kinds[i], 2 * ALIGNMENT);
         end(ALIGNMENT);
         expect(b, LEN);
     }
 }
 
-/* A read ends with the file; a write that gets no further has failed. */
-static void gets_no_further(void **state)
+/* A read that makes no progress has reached the end of the file, whereas such a write has
+ * failed. */
+static void no_progress(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     start(b, OP_READ);
     end(5000);
     end(5000 - ALIGNMENT);
@@ -188,23 +190,23 @@ static void gets_no_further(void **state)
     expect(b, -EIO);
 }
 
-/* Where the kernel lacks memory it is asked again, a little later each time, ten times; for a sync
- * it isn't, since it may have forgotten what failed. */
-static void asks_again(void **state)
+/* If the kernel is out of memory, an operation is retried up to ten times, each time after a delay.
+ * A sync is never retried, because the kernel may have forgotten the failure. */
+static void retries(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct kho_now now = NOW;
     start(b, OP_WRITE);
     end(5000);
     for (int i = 0; i < 10; i++) {
         end(i % 2 == 0 ? -EAGAIN : -ENOMEM);
-        assert_null(asked.task);
+        assert_null(pending.task);
         assert_true(disk_deadline(b->disk) > now.mono_ns);
         disk_tick(b->disk, now);
-        assert_null(asked.task);
+        assert_null(pending.task);
         now.mono_ns = disk_deadline(b->disk);
         disk_tick(b->disk, now);
-        expect_asked(b, OP_WRITE, ALIGNMENT);
+        expect_pending(b, OP_WRITE, ALIGNMENT);
     }
     end(-EAGAIN);
     expect(b, -EAGAIN);
@@ -214,10 +216,10 @@ static void asks_again(void **state)
     assert_int_equal(disk_deadline(b->disk), UINT64_MAX);
 }
 
-/* A file is closed once nothing of it is under way. */
+/* A file is closed only after all its operations have completed. */
 static void closes_last(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct op close = {.kind = OP_CLOSE_FILE, .file = 0, .conn = -1};
     start(b, OP_WRITE);
     disk_start(b->disk, &close, NOW);
@@ -227,13 +229,14 @@ static void closes_last(void **state)
     assert_int_equal(close.result, 0);
 }
 
-/* Reads come back a few a turn. A commit waits for none of them, nor a connection that closes,
- * whose number is given away after the turn; but a file does, whose reads they are. */
+/* Only a few completed reads are returned per step, and they do not delay commits or the closing of
+ * a connection. A closed connection must not wait because its number is reused after the step.
+ * Closing a file does wait, because the reads belong to it. */
 static void waits_for_no_reads(void **state)
 {
     enum { READS = 2 * DISK_READS_TURN, MORE = 4 };
     static const enum op_kind more[MORE] = {OP_CLOSE_FILE, OP_WRITE, OP_RECEIVE, OP_CLOSE};
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct op ops[READS + MORE], *first[DISK_READS_TURN + MORE - 1], *then[DISK_READS_TURN + 1];
     for (int i = 0; i < READS + MORE; i++) {
         ops[i] = (struct op){.kind = i < READS ? OP_READ : more[i - READS]};
@@ -255,8 +258,8 @@ int main(void)
 {
 #define DISK_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        DISK_TEST(goes_on),     DISK_TEST(gets_no_further),    DISK_TEST(asks_again),
-        DISK_TEST(closes_last), DISK_TEST(waits_for_no_reads),
+        DISK_TEST(resumes_short_io), DISK_TEST(no_progress),        DISK_TEST(retries),
+        DISK_TEST(closes_last),      DISK_TEST(waits_for_no_reads),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

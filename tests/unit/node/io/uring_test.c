@@ -1,4 +1,4 @@
-/* uring_test.c: reads and writes in registered areas, beside them, and partly in them. */
+/* uring_test.c: tests reads and writes with registered buffers. */
 #include "node/io/uring.h"
 
 #include <errno.h>
@@ -57,8 +57,8 @@ static int file_make(void)
     return fd;
 }
 
-/* Each place of one piece of memory whose middle is areas, written from and read into: what lies in
- * an area, in none, or reaches beyond one, arrives alike. */
+/* Reads and writes transfer the right bytes whether their buffer is inside a registered area,
+ * outside all of them, or crosses the boundary of one. */
 static void test_areas(void **state)
 {
     (void)state;
@@ -68,14 +68,15 @@ static void test_areas(void **state)
     struct uring *uring = uring_create(2048, error, &refused);
     if (uring == NULL) {
         assert_true(refused);
-        skip(); /* this machine doesn't allow it */
+        skip(); /* This machine does not allow io_uring. */
     }
-    /* Not in order, and two of them neighbours. */
+    /* The areas are unsorted, and two of them are adjacent. */
     struct io_area areas[AREAS] = {
         {memory + 2 * AREA, AREA}, {memory + AREA, AREA}, {memory + 3 * AREA + 512, 512}};
     int fd = file_make(), registered = uring_register(uring, areas, AREAS);
     if (registered != 0)
-        assert_int_equal(registered, -ENOMEM); /* RLIMIT_MEMLOCK: it goes on without */
+        /* RLIMIT_MEMLOCK is too low. The ring works without registered buffers. */
+        assert_int_equal(registered, -ENOMEM);
     for (size_t i = 0; i < sizeof memory; i++)
         memory[i] = (uint8_t)(i * 7 + i / 251);
     static const uint32_t lengths[] = {1, 511, 512, 4096, AREA, AREA + 1};

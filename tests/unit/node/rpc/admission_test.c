@@ -1,4 +1,5 @@
-/* serve_admit_test.c: the connection limit, the admins' reserve, and heartbeats. */
+/* admission_test.c: tests the connection limit, the connections reserved for admins, and
+ * heartbeats. */
 #include "tests/lib/node/large_value.h"
 
 enum { CLIENTS_MAX = SERVING_CONNS - SERVING_CONNS / 8 };
@@ -30,14 +31,15 @@ static uint32_t open_count(const struct serving *s)
 
 static void expect_notice(struct serving *s, int32_t conn, int status)
 {
-    struct wire_head head;
-    serving_expect(s, conn, 0, status, &head);
-    assert_int_equal(head.type, WIRE_NOTICE);
-    assert_int_equal(head.length, KHO_FRAME_HEAD);
+    struct wire_head header;
+    serving_expect(s, conn, 0, status, &header);
+    assert_int_equal(header.type, WIRE_NOTICE);
+    assert_int_equal(header.length, KHO_FRAME_HEAD);
 }
 
-/* A new client is refused during the others' first second. Then it replaces the least recently used
- * connection that has nothing in flight. Nobody is evicted without need. */
+/* At the connection limit, a new client replaces the least recently used connection that has
+ * nothing in flight. It is refused while the other connections are less than a second old. No
+ * connection is evicted without need. */
 static void test_eviction(void **state)
 {
     (void)state;
@@ -63,7 +65,7 @@ static void test_eviction(void **state)
     serving_destroy(s);
 }
 
-/* Admins get in while clients are refused, and the reserve is free again a little later. */
+/* Admins can connect while clients are refused, and the reserve is free again a little later. */
 static void test_reserve(void **state)
 {
     (void)state;

@@ -1,6 +1,7 @@
-/* serve_memory_test.c: the heap has no memory for the N-th buffer of a request's answers: its
- * connection is closed, and what it sent, which went with it, isn't looked at any more. Over the
- * fake store. (The linker puts __wrap_share_buffer before the shard.) */
+/* response_memory_test.c: tests what happens if allocating the N-th response buffer of a request
+ * fails. The shard must close the connection and must not touch the request's bytes, which are
+ * freed with it. The test uses the fake store, and injects the failure with the linker's --wrap
+ * option. */
 #include "tests/lib/node/server_rig.h"
 
 #include "node/rpc/buffers.h"
@@ -30,17 +31,17 @@ static const char *key_of(uint32_t i)
 static void put_all(struct serving *s)
 {
     static const uint8_t value[LENGTH];
-    struct wire_head head;
+    struct wire_head header;
     frame_begin(&frame);
     for (uint32_t i = 0; i < KEYS; i++)
         frame_add_record(&frame, 1, key_of(i), 1000 + i, value, LENGTH);
     uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE, 0);
     serving_turn(s);
-    serving_expect(s, 0, request, 0, &head);
+    serving_expect(s, 0, request, 0, &header);
 }
 
-/* Asks for all keys. The frame comes in two parts, so that the shard has to keep the first one. */
-static void ask_all(struct serving *s, int32_t conn, uint32_t collection)
+/* Requests all keys. The frame arrives in two parts, so that the shard has to buffer the first. */
+static void request_all(struct serving *s, int32_t conn, uint32_t collection)
 {
     frame_begin(&frame);
     for (uint32_t i = 0; i < KEYS; i++)
@@ -51,8 +52,8 @@ static void ask_all(struct serving *s, int32_t conn, uint32_t collection)
     serving_turn(s);
 }
 
-/* Of the first collection most keys have records, and some belong to another node; the other one
- * doesn't exist. */
+/* A failure to allocate any response buffer closes only the affected connection. In collection 1
+ * most keys have records and some belong to another node. Collection 9 does not exist. */
 static void test_no_buffer(void **state)
 {
     static const uint32_t collections[] = {1, 9};
@@ -65,7 +66,7 @@ static void test_no_buffer(void **state)
         for (;; failed++) {
             buffers = 0;
             fail_at = failed;
-            ask_all(s, 1, collections[c]);
+            request_all(s, 1, collections[c]);
             fail_at = UINT32_MAX;
             if (s->conns[1].open)
                 break;
@@ -79,7 +80,7 @@ static void test_no_buffer(void **state)
 
 int main(void)
 {
-    /* What is freed is overwritten, where no sanitizer looks at that. */
+    /* Overwrite freed memory, so that a use after free shows even without a sanitizer. */
     mallopt(M_PERTURB, 0xA5);
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_no_buffer)};
     return cmocka_run_group_tests(tests, NULL, NULL);

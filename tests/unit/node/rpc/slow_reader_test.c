@@ -1,15 +1,16 @@
-/* serve_unread_test.c: what clients that don't take their answers cost the others.
- * Over the fake store. */
+/* slow_reader_test.c: tests how clients that do not read their responses affect other clients. It
+ * uses the fake store. */
 #include "tests/lib/node/large_value.h"
 
-/* What one client may leave untaken is a MiB, of all together no more than the share: reads wait
- * beyond that, those who take nothing are closed, and who takes gets all. */
+/* Unread responses are limited to 1 MiB per client and to the buffer budget in total. Beyond that,
+ * reads wait. Clients that read nothing are disconnected, and the others get all their
+ * responses. */
 static void test_unread_bound(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    enum { READERS = 50, EACH = 5, BYTES = 200000, SHARE = 32 << 20 };
-    struct wire_head head;
+    enum { READERS = 50, EACH = 5, BYTES = 200000, BUDGET = 32 << 20 };
+    struct wire_head header;
     const uint8_t *body;
     large_fill();
     large_put(s, 0, "key-1", BYTES);
@@ -25,8 +26,8 @@ static void test_unread_bound(void **state)
     }
     serving_turn(s);
     uint64_t begun = fake->reads_begun - before;
-    assert_true(begun >= SHARE / 2 / KHO_FRAME_MAX);
-    assert_true(begun <= SHARE / KHO_FRAME_MAX);
+    assert_true(begun >= BUDGET / 2 / KHO_FRAME_MAX);
+    assert_true(begun <= BUDGET / KHO_FRAME_MAX);
     for (int32_t c = 1; c <= READERS; c += 2) {
         serving_release_send(s, c);
         serving_turn(s);
@@ -34,8 +35,8 @@ static void test_unread_bound(void **state)
     serving_sleep(s, 40000);
     for (int32_t c = 1; c <= READERS; c++) {
         uint32_t entries = 0;
-        while (s->conns[c].open && serving_answer(s, c, &head, &body))
-            entries += head.count;
+        while (s->conns[c].open && serving_response(s, c, &header, &body))
+            entries += header.count;
         if (c % 2 == 1)
             assert_true(s->conns[c].open && entries == EACH);
         closed += s->conns[c].closed;
@@ -45,14 +46,13 @@ static void test_unread_bound(void **state)
     serving_destroy(s);
 }
 
-/* Records that are at hand are bounded in the same way while nobody takes them, and all come out.
- */
-static void test_unread_at_hand(void **state)
+/* The same limits apply to cached records, and all of them are delivered once the clients read. */
+static void test_unread_cached(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    enum { READERS = 50, FRAMES = 3, EACH = 90, BYTES = 10000, SHARE = 32 << 20 };
-    struct wire_head head;
+    enum { READERS = 50, FRAMES = 3, EACH = 90, BYTES = 10000, BUDGET = 32 << 20 };
+    struct wire_head header;
     const uint8_t *body;
     uint32_t entries[READERS + 1] = {0};
     large_fill();
@@ -70,8 +70,8 @@ static void test_unread_at_hand(void **state)
         }
     }
     serving_turn(s);
-    /* A group more a frame is looked at before the bound is met. */
-    assert_true(fake->reads_begun - before <= SHARE / BYTES + STORE_GROUP * FRAMES * READERS);
+    /* Each frame may look up one more group of keys before the limit takes effect. */
+    assert_true(fake->reads_begun - before <= BUDGET / BYTES + STORE_GROUP * FRAMES * READERS);
     assert_int_equal(fake->pinned, 0);
     for (int round = 0; round < 2; round++)
         for (int32_t c = 1; c <= READERS; c++) {
@@ -79,8 +79,8 @@ static void test_unread_at_hand(void **state)
             serving_turn(s);
         }
     for (int32_t c = 1; c <= READERS; c++) {
-        while (serving_answer(s, c, &head, &body))
-            entries[c] += head.count;
+        while (serving_response(s, c, &header, &body))
+            entries[c] += header.count;
         assert_int_equal(entries[c], FRAMES * EACH);
     }
     assert_int_equal(fake->pinned, 0);
@@ -91,7 +91,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_unread_bound),
-        cmocka_unit_test(test_unread_at_hand),
+        cmocka_unit_test(test_unread_cached),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

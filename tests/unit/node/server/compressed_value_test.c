@@ -1,5 +1,5 @@
-/* compressed_test.c: values that their writer compressed, at a node: checked against the content
- * hash of the raw value wherever they come in, kept and given back as they came. */
+/* compressed_value_test.c: tests values that the client has compressed. The node checks each
+ * against the content hash of the uncompressed value, and stores and returns it unchanged. */
 #include "tests/lib/node/server_rig.h"
 
 #include <proto/value_codec.h>
@@ -9,7 +9,7 @@
 static struct serving_frame frame;
 static uint8_t raw_value[KHO_VALUE_MAX], packed[KHO_VALUE_MAX];
 
-/* A record of `len` raw bytes that compress, its value in `packed`. */
+/* Returns a record with `len` compressible bytes. Its compressed value is in `packed`. */
 static struct record record_packed(const char *key, uint32_t len)
 {
     for (uint32_t i = 0; i < len; i++)
@@ -27,15 +27,15 @@ static struct record record_packed(const char *key, uint32_t len)
     return record;
 }
 
-/* What may be wrong with a value, and isn't seen in its record's head. */
-enum spoil { SPOIL_NOTHING, SPOIL_HASH, SPOIL_PIECE, SPOIL_LENGTH, SPOIL_RAW, SPOIL_KINDS };
+/* Defects of a value that cannot be detected from the record header alone. */
+enum spoil { SPOIL_NOTHING, SPOIL_HASH, SPOIL_CHUNK, SPOIL_LENGTH, SPOIL_RAW, SPOIL_KINDS };
 
 static void record_spoil(struct record *record, enum spoil spoil)
 {
     if (spoil == SPOIL_HASH)
         record->hash.bytes[5] ^= 1;
-    if (spoil == SPOIL_PIECE)
-        memset(packed + KHO_PIECE_HEAD, 0xFF, 40); /* no LZ4 */
+    if (spoil == SPOIL_CHUNK)
+        memset(packed + KHO_PIECE_HEAD, 0xFF, 40); /* Invalid LZ4 data. */
     if (spoil == SPOIL_LENGTH)
         kho_store32(packed, kho_load32(packed) + 1);
     if (spoil == SPOIL_RAW)
@@ -52,8 +52,8 @@ static void frame_add_packed(struct serving_frame *f, const struct record *recor
     record_encode(record, frame_add(f, (uint32_t)record_size(record)));
 }
 
-/* What the store was given last is what came. */
-static void stored_as_it_came(const struct record *sent)
+/* Asserts that the last stored record is identical to `sent`. */
+static void expect_stored_unchanged(const struct record *sent)
 {
     assert_true(fake->count > 0);
     const struct record *stored = &fake->records[fake->count - 1].record;
@@ -63,14 +63,14 @@ static void stored_as_it_came(const struct record *sent)
     assert_memory_equal(stored->value, sent->value, sent->stored_len);
 }
 
-/* In WRITE: each entry is checked by itself; what is read is what came. */
+/* WRITE checks each compressed value separately, and READ returns it unchanged. */
 static void test_write(void **state)
 {
     static const uint32_t lens[] = {1024, 65536, 65537, 200000};
     (void)state;
     for (size_t l = 0; l < KHO_COUNT_OF(lens); l++) {
         struct serving *s = serving_ready();
-        struct wire_head head;
+        struct wire_head header;
         frame_begin(&frame);
         for (int spoil = SPOIL_KINDS - 1; spoil >= 0; spoil--) {
             struct record record = record_packed("key-1", lens[l]);
@@ -84,37 +84,37 @@ static void test_write(void **state)
         uint32_t count = frame.count;
         uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE, 0);
         serving_turn(s);
-        const uint8_t *body = serving_expect(s, 0, request, 0, &head);
-        assert_int_equal(head.count, count);
+        const uint8_t *body = serving_expect(s, 0, request, 0, &header);
+        assert_int_equal(header.count, count);
         if (lens[l] < 100000) {
             assert_int_equal(count, SPOIL_KINDS + 1);
             for (uint32_t i = 0; i < SPOIL_KINDS; i++)
                 assert_int_equal(status_at(body, i), expected_of(SPOIL_KINDS - 1 - i));
-            assert_int_equal(fake->count, 2); /* the good one came twice */
+            assert_int_equal(fake->count, 2); /* The valid record was sent twice. */
         }
         assert_int_equal(status_at(body, count - 1), 0);
-        stored_as_it_came(&good);
+        expect_stored_unchanged(&good);
         frame_begin(&frame);
         frame_add_read(&frame, s, 1, "key-1", KHO_READ_RECORD, false);
         request = serving_send(s, 0, &frame, WIRE_READ, 0);
         serving_turn(s);
         struct record read;
-        body = serving_expect(s, 0, request, 0, &head);
+        body = serving_expect(s, 0, request, 0, &header);
         assert_int_equal(record_decode(body + WIRE_READ_ANSWER,
-                                       head.length - KHO_FRAME_HEAD - WIRE_READ_ANSWER, &read),
+                                       header.length - KHO_FRAME_HEAD - WIRE_READ_ANSWER, &read),
                          record_size(&good));
         assert_memory_equal(read.value, packed, good.stored_len);
         serving_destroy(s);
     }
 }
 
-/* A head whose lengths can't be is a malformed frame. */
+/* A record header with impossible lengths makes the frame malformed. */
 static void test_malformed(void **state)
 {
     (void)state;
     for (int c = 0; c < 2; c++) {
         struct serving *s = serving_ready();
-        struct wire_head head;
+        struct wire_head header;
         struct record record = record_packed("key-1", 5000);
         if (c == 0)
             record.raw_len = record.stored_len;
@@ -124,14 +124,14 @@ static void test_malformed(void **state)
         frame_add_packed(&frame, &record);
         uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE, 0);
         serving_turn(s);
-        serving_expect(s, 0, request, KHO_EMALFORMED, &head);
+        serving_expect(s, 0, request, KHO_EMALFORMED, &header);
         assert_int_equal(fake->count, 0);
         serving_destroy(s);
     }
 }
 
-/* What a frame unpacks to is bounded by what one record may: four of 4 MiB pass, a byte more
- * doesn't, and nothing of such a frame is stored. */
+/* A frame may decompress to at most the size of the largest value. Four values of 4 MiB are
+ * accepted. With one more byte, nothing of the frame is stored. */
 static void test_bound(void **state)
 {
     (void)state;
@@ -139,7 +139,7 @@ static void test_bound(void **state)
     memset(raw_value, 'z', sizeof raw_value);
     for (uint32_t more = 0; more < 2; more++) {
         struct serving *s = serving_ready();
-        struct wire_head head;
+        struct wire_head header;
         frame_begin(&frame);
         for (uint32_t i = 0; i < 4 + more; i++) {
             char key[] = {'k', 'e', 'y', '-', (char)('1' + i)};
@@ -158,7 +158,8 @@ static void test_bound(void **state)
         }
         uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE, 0);
         serving_turn(s);
-        const uint8_t *body = serving_expect(s, 0, request, more == 0 ? 0 : KHO_EMALFORMED, &head);
+        const uint8_t *body =
+            serving_expect(s, 0, request, more == 0 ? 0 : KHO_EMALFORMED, &header);
         assert_int_equal(fake->count, more == 0 ? 4 : 0);
         for (uint32_t i = 0; more == 0 && i < 4; i++)
             assert_int_equal(status_at(body, i), 0);
@@ -166,14 +167,15 @@ static void test_bound(void **state)
     }
 }
 
-/* In WRITE_BLOCKS it is malformed: little could be made to unpack to very much there. */
+/* A compressed value inside WRITE_BLOCKS is malformed, because compressing twice would let a small
+ * frame expand enormously. */
 static void test_in_block(void **state)
 {
     (void)state;
     for (int spoil = 0; spoil < SPOIL_KINDS; spoil++) {
         static uint8_t raw[KHO_BLOCK_RAW_MAX];
         struct serving *s = serving_ready();
-        struct wire_head head;
+        struct wire_head header;
         struct record record = record_packed("key-1", 8000), text = record;
         record_spoil(&record, (enum spoil)spoil);
         text.codec = KHO_CODEC_NONE;
@@ -194,7 +196,7 @@ static void test_in_block(void **state)
         frame.count = 2;
         uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE_BLOCKS, 0);
         serving_turn(s);
-        serving_expect(s, 0, request, KHO_EMALFORMED, &head);
+        serving_expect(s, 0, request, KHO_EMALFORMED, &header);
         assert_int_equal(fake->count, 0);
         assert_int_equal(fake->blocks, 0);
         serving_destroy(s);
@@ -225,7 +227,7 @@ static void large_data(struct serving *s, uint64_t request, const struct record 
     }
 }
 
-/* In WRITE_LARGE: checked as it comes, however its DATA frames cut the pieces. */
+/* WRITE_LARGE checks a value as it arrives, wherever the DATA frames split its chunks. */
 static void test_large(void **state)
 {
     static const uint32_t lens[] = {300000, 1 << 20, KHO_VALUE_MAX};
@@ -235,17 +237,17 @@ static void test_large(void **state)
         for (size_t i = 0; i < KHO_COUNT_OF(steps); i++)
             for (int spoil = 0; spoil < SPOIL_KINDS; spoil++) {
                 struct serving *s = serving_ready();
-                struct wire_head head;
+                struct wire_head header;
                 uint64_t before = shard_stat(s->shard, STAT_memory_bytes);
                 struct record record = record_packed("key-1", lens[l]);
                 record_spoil(&record, (enum spoil)spoil);
                 uint64_t request = large_begin(s, &record);
                 large_data(s, request, &record, steps[i]);
                 serving_turn(s);
-                assert_int_equal(status_at(serving_expect(s, 0, request, 0, &head), 0),
+                assert_int_equal(status_at(serving_expect(s, 0, request, 0, &header), 0),
                                  expected_of((enum spoil)spoil));
                 if (spoil == SPOIL_NOTHING)
-                    stored_as_it_came(&record);
+                    expect_stored_unchanged(&record);
                 else
                     assert_int_equal(fake->count, 0);
                 assert_int_equal(shard_stat(s->shard, STAT_memory_bytes), before);

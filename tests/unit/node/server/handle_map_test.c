@@ -1,15 +1,16 @@
-/* serve_map_test.c: under which map, epoch and shard a request is answered. Over the fake store. */
+/* handle_map_test.c: tests how the cluster map, the epoch and the shard number decide whether a
+ * request is served. It uses the fake store. */
 #include "tests/lib/node/server_rig.h"
 
 static struct serving_frame frame;
 
-/* Without a map a node answers MAP and nothing else; a map that doesn't name its folder is refused.
- */
+/* A node without a map serves only map requests, and refuses a map that does not list its
+ * incarnation. */
 static void test_no_map(void **state)
 {
     (void)state;
     struct serving *s = serving_create();
-    struct wire_head head;
+    struct wire_head header;
     size_t length;
     serving_connect(s, 0);
     for (uint8_t type = WIRE_PROBE; type < WIRE_TYPE_END; type++) {
@@ -18,29 +19,29 @@ static void test_no_map(void **state)
         frame_begin(&frame);
         uint64_t request = serving_send(s, 0, &frame, type, 0);
         serving_turn(s);
-        serving_expect(s, 0, request, type == WIRE_MAP ? 0 : KHO_ENOMAP, &head);
-        assert_int_equal(head.count, 0);
-        assert_int_equal(head.length, KHO_FRAME_HEAD);
+        serving_expect(s, 0, request, type == WIRE_MAP ? 0 : KHO_ENOMAP, &header);
+        assert_int_equal(header.count, 0);
+        assert_int_equal(header.length, KHO_FRAME_HEAD);
     }
     uint8_t *bytes = serving_map(1, 0, 0, 9, &length);
     uint64_t request = serving_push_map(s, 0, bytes, length, false, 0, 0);
     serving_turn(s);
-    serving_expect(s, 0, request, KHO_EINCARNATION, &head);
+    serving_expect(s, 0, request, KHO_EINCARNATION, &header);
     bytes[60] ^= 1;
     request = serving_push_map(s, 0, bytes, length, false, 0, 0);
     serving_turn(s);
-    serving_expect(s, 0, request, KHO_ECHECKSUM, &head);
+    serving_expect(s, 0, request, KHO_ECHECKSUM, &header);
     free(bytes);
     serving_destroy(s);
 }
 
-/* Requests of another cluster or epoch are refused before anything is done (R5); only who is behind
- * gets the map. */
+/* A request for another cluster or epoch is refused before it has any effect (R5). Only a client
+ * with an older epoch receives the map. */
 static void test_epochs(void **state)
 {
     (void)state;
     struct serving *s = serving_create();
-    struct wire_head head;
+    struct wire_head header;
     serving_connect(s, 0);
     serving_use_map(s, 0, 5);
     struct {
@@ -60,80 +61,81 @@ static void test_epochs(void **state)
         frame_add_record(&frame, 1, "key-1", 100, "v", 1);
         uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE, 0);
         serving_turn(s);
-        const uint8_t *body = serving_expect(s, 0, request, cases[i].status, &head);
-        assert_int_equal(head.epoch, 5);
-        assert_int_equal(head.map_hash, saved.hash);
-        assert_int_equal(head.length - KHO_FRAME_HEAD,
+        const uint8_t *body = serving_expect(s, 0, request, cases[i].status, &header);
+        assert_int_equal(header.epoch, 5);
+        assert_int_equal(header.map_hash, saved.hash);
+        assert_int_equal(header.length - KHO_FRAME_HEAD,
                          cases[i].status == KHO_EEPOCHOLD ? saved.length : 0);
         if (cases[i].status == KHO_EEPOCHOLD)
             assert_memory_equal(body, saved.bytes, saved.length);
         frame_begin(&frame);
         request = serving_send(s, 0, &frame, WIRE_STATUS, 0);
         serving_turn(s);
-        serving_expect(s, 0, request, cases[i].cluster == 1 ? 0 : KHO_ECLUSTER, &head);
+        serving_expect(s, 0, request, cases[i].cluster == 1 ? 0 : KHO_ECLUSTER, &header);
         frame_begin(&frame);
         request = serving_send(s, 0, &frame, WIRE_MAP, 0);
         serving_turn(s);
-        serving_expect(s, 0, request, 0, &head);
-        assert_int_equal(head.count, 1);
+        serving_expect(s, 0, request, 0, &header);
+        assert_int_equal(header.count, 1);
         s->map = saved;
     }
     assert_int_equal(fake->count, 0);
     serving_destroy(s);
 }
 
-/* A change of the map is decided at its home, by compare-and-swap; the loser gets the map. */
+/* The map authority commits a map change by compare-and-swap, and a client that loses the race
+ * receives the current map. */
 static void test_map_push(void **state)
 {
     (void)state;
     struct serving *s = serving_create();
-    struct wire_head head;
+    struct wire_head header;
     size_t length;
     serving_connect(s, 0);
-    uint8_t *first = serving_map(1, 0, 1, 0, &length); /* home is node 1 */
+    uint8_t *first = serving_map(1, 0, 1, 0, &length); /* Node 1 is the map authority. */
     uint64_t request = serving_push_map(s, 0, first, length, true, 0, 0);
     serving_turn(s);
-    serving_expect(s, 0, request, KHO_ENOTHOME, &head);
+    serving_expect(s, 0, request, KHO_ENOTHOME, &header);
     free(first);
     first = serving_map(1, 0, 0, 0, &length);
     request = serving_push_map(s, 0, first, length, true, 0, 0);
     serving_turn(s);
-    serving_expect(s, 0, request, 0, &head);
+    serving_expect(s, 0, request, 0, &header);
     uint64_t hash = store_map(fake)->hash;
     uint8_t *a = serving_map(2, 1, 0, 0, &length), *b = serving_map(2, 2, 0, 0, &length);
     request = serving_push_map(s, 0, a, length, true, 1, hash + 1);
     serving_turn(s);
-    serving_expect(s, 0, request, KHO_EEPOCHOLD, &head);
-    assert_int_equal(head.length, KHO_FRAME_HEAD + length);
+    serving_expect(s, 0, request, KHO_EEPOCHOLD, &header);
+    assert_int_equal(header.length, KHO_FRAME_HEAD + length);
     fake->hold_map = true;
     request = serving_push_map(s, 0, a, length, true, 1, hash);
     serving_turn(s);
-    serving_expect_nothing(s, 0); /* only when it is durable */
+    serving_expect_nothing(s, 0); /* The response waits until the map is durable. */
     uint64_t second = serving_push_map(s, 0, b, length, true, 1, hash);
     serving_turn(s);
-    serving_expect(s, 0, second, KHO_EBUSY, &head);
+    serving_expect(s, 0, second, KHO_EBUSY, &header);
     fake_map_end(0);
     serving_turn(s);
-    serving_expect(s, 0, request, 0, &head);
-    assert_int_equal(head.epoch, 2);
+    serving_expect(s, 0, request, 0, &header);
+    assert_int_equal(header.epoch, 2);
     second = serving_push_map(s, 0, b, length, true, 1, hash);
-    request = serving_push_map(s, 0, a, length, true, 1, hash); /* the same again */
+    request = serving_push_map(s, 0, a, length, true, 1, hash); /* A retry of the same map. */
     serving_turn(s);
-    serving_expect(s, 0, second, KHO_EEPOCHOLD, &head);
-    serving_expect(s, 0, request, 0, &head);
+    serving_expect(s, 0, second, KHO_EEPOCHOLD, &header);
+    serving_expect(s, 0, request, 0, &header);
     free(first);
     free(a);
     free(b);
     serving_destroy(s);
 }
 
-/* Once the map says that etcd decides, no home does: not even the next map of the one that it
- * holds. What etcd decided is taken as ever. */
-static void test_home_in_etcd(void **state)
+/* Once etcd is the map authority, a node refuses to commit any map, even the direct successor of
+ * its own. It still accepts maps that etcd has committed. */
+static void test_authority_in_etcd(void **state)
 {
     (void)state;
     struct serving *s = serving_create();
-    struct wire_head head;
+    struct wire_head header;
     size_t length;
     serving_connect(s, 0);
     uint8_t *kept = serving_map(1, 0, 0, 0, &length), *next = serving_map(2, 0, 0, 0, &length);
@@ -145,30 +147,31 @@ static void test_home_in_etcd(void **state)
     memcpy(kept + 32, hash.bytes, 16);
     uint64_t request = serving_push_map(s, 0, kept, length, true, 0, 0);
     serving_turn(s);
-    serving_expect(s, 0, request, 0, &head); /* the handing over is decided here */
+    /* The node itself commits the transfer of authority. */
+    serving_expect(s, 0, request, 0, &header);
     assert_true(map_in_etcd(store_map(fake)));
     request = serving_push_map(s, 0, next, length, true, 1, store_map(fake)->hash);
     serving_turn(s);
-    serving_expect(s, 0, request, KHO_EETCD, &head);
-    request = serving_push_map(s, 0, kept, length, true, 0, 0); /* whose answer was lost */
+    serving_expect(s, 0, request, KHO_EETCD, &header);
+    request = serving_push_map(s, 0, kept, length, true, 0, 0); /* A retry after a lost response. */
     serving_turn(s);
-    serving_expect(s, 0, request, 0, &head);
+    serving_expect(s, 0, request, 0, &header);
     request = serving_push_map(s, 0, next, length, false, 0, 0);
     serving_turn(s);
-    serving_expect(s, 0, request, 0, &head);
+    serving_expect(s, 0, request, 0, &header);
     assert_int_equal(store_map(fake)->epoch, 2);
     free(kept);
     free(next);
     serving_destroy(s);
 }
 
-/* What was accepted under a lower epoch isn't acknowledged under a higher one (R5): not a write,
- * not a flush, not a read. */
+/* A write, flush or read that was accepted under an old epoch is not acknowledged under a newer one
+ * (R5). */
 static void test_epoch_rises_in_flight(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
+    struct wire_head header;
     const uint8_t *body;
     serving_put(s, 0, "key-1", 100, "value", 5);
     fake->hold_commits = true;
@@ -193,29 +196,29 @@ static void test_epoch_rises_in_flight(void **state)
     fake_reads_end(1000);
     serving_turn(s);
     int seen = 0;
-    while (serving_answer(s, 0, &head, &body)) {
-        assert_int_equal(head.status, KHO_EEPOCHOLD);
-        assert_int_equal(head.epoch, 2);
+    while (serving_response(s, 0, &header, &body)) {
+        assert_int_equal(header.status, KHO_EEPOCHOLD);
+        assert_int_equal(header.epoch, 2);
         seen++;
     }
     assert_int_equal(seen, 4);
     assert_int_equal(fake->pinned, 0);
-    assert_int_equal(fake->count, 2); /* it is stored all the same */
+    assert_int_equal(fake->count, 2); /* The write is stored nevertheless. */
     serving_destroy(s);
 }
 
-/* R2: a shard says nothing of the partitions of another shard of its node: "absent" would be a
- * vote. */
+/* A shard responds "unknown" for the partitions of another shard of its node, because "absent"
+ * would count as a vote (R2). */
 static void test_other_shard(void **state)
 {
     (void)state;
     struct serving *s = serving_create_shards(2);
-    struct wire_head head;
+    struct wire_head header;
     char key[32];
     serving_connect(s, 0);
     serving_use_map(s, 0, 1);
     for (uint32_t n = 0, seen = 0; seen != 3; n++) {
-        struct wire_probe_answer answer;
+        struct wire_probe_answer response;
         uint32_t partition;
         snprintf(key, sizeof key, "key-%u", n);
         struct wire_probe_ask ask = {.collection = 1, .hash = serving_hash(s, 1, key, &partition)};
@@ -228,19 +231,19 @@ static void test_other_shard(void **state)
         wire_probe_ask_encode(&ask, frame_add(&frame, WIRE_PROBE_ASK));
         uint64_t request = serving_send(s, 0, &frame, WIRE_PROBE, 0);
         serving_turn(s);
-        wire_probe_answer_decode(serving_expect(s, 0, request, 0, &head), &answer);
-        assert_int_equal(answer.state, other ? WIRE_UNKNOWN : WIRE_ABSENT);
+        wire_probe_answer_decode(serving_expect(s, 0, request, 0, &header), &response);
+        assert_int_equal(response.state, other ? WIRE_UNKNOWN : WIRE_ABSENT);
     }
     serving_destroy(s);
 }
 
-/* Who pushes a map is told that the node has it once all shards of it have: those that pushed the
- * older ones, too, and again one that is in force already. */
+/* A map push is acknowledged once all shards of the node have the latest map. This also applies to
+ * pending pushes of older maps, and to a repeated push of the current one. */
 static void test_map_spreads(void **state)
 {
     (void)state;
     struct serving *s = serving_create_shards(2);
-    struct wire_head head;
+    struct wire_head header;
     size_t length;
     serving_connect(s, 0);
     uint8_t *maps[3];
@@ -258,10 +261,10 @@ static void test_map_spreads(void **state)
     shard_map_spread(s->shard, 3, s->now);
     serving_turn(s);
     for (unsigned i = 0; i < 3; i++)
-        serving_expect(s, 0, requests[i], 0, &head);
+        serving_expect(s, 0, requests[i], 0, &header);
     requests[2] = serving_push_map(s, 0, maps[2], length, false, 0, 0);
     serving_turn(s);
-    serving_expect(s, 0, requests[2], 0, &head);
+    serving_expect(s, 0, requests[2], 0, &header);
     for (unsigned i = 0; i < 3; i++)
         free(maps[i]);
     serving_destroy(s);
@@ -270,7 +273,7 @@ static void test_map_spreads(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_home_in_etcd),
+        cmocka_unit_test(test_authority_in_etcd),
         cmocka_unit_test(test_no_map),
         cmocka_unit_test(test_epochs),
         cmocka_unit_test(test_map_push),

@@ -1,9 +1,10 @@
-/* store_block_test.c: blocks that came compressed, through the door of the store. */
+/* store_block_test.c: tests writing blocks that the client has compressed, through the store's
+ * interface. */
 #include "tests/lib/node/store_records.h"
 
 #include <lz4.h>
 
-/* A block under construction: records as rig_put() writes them. */
+/* A block under construction. Its records match those that rig_put() writes. */
 struct rig_block {
     struct store_entry entries[64];
     uint8_t keys[64][64];
@@ -15,7 +16,7 @@ struct rig_block {
 static void block_add(struct rig_block *block, uint32_t number, uint64_t version, uint32_t len)
 {
     struct rig_key key = rig_key(1, number);
-    uint8_t value[32]; /* the first 32 bytes of any of the rig's values */
+    uint8_t value[32]; /* Every value from rig_value() starts with these 32 bytes. */
     memset(value, 'k', sizeof value);
     assert_true(len <= sizeof value);
     memcpy(block->keys[block->count], key.key, key.key_len);
@@ -51,8 +52,8 @@ static bool block_write(struct rig *rig, struct rig_block *block, uint64_t *ret_
     return block_write_as(rig, block, false, ret_sequence);
 }
 
-/* A block that came compressed is durable like any record, beside such that came alone, and read
- * back after a crash. */
+/* A compressed block becomes durable together with individual records, and is readable after a
+ * crash. */
 static void block_crash_read(void **state)
 {
     struct rig *rig = *state;
@@ -78,8 +79,8 @@ static void block_crash_read(void **state)
     }
 }
 
-/* All or nothing: a block with a record that is there already, with an older one, or with one key
- * twice isn't taken, nothing of it enters, and what was reserved for it is given back. */
+/* A block is declined entirely if it contains an existing version, an outdated version, or the same
+ * key twice. Nothing of it is stored, and its reservations are released. */
 static void block_declined(void **state)
 {
     struct rig *rig = *state;
@@ -92,22 +93,22 @@ static void block_declined(void **state)
         for (uint32_t i = 100; i < 120; i++)
             block_add(&block, i, 1, 3);
         if (c == 0)
-            block_add(&block, 7, 2, 3); /* in flight */
+            block_add(&block, 7, 2, 3); /* The same version is in flight. */
         if (c == 1)
             rig_run(rig);
         if (c == 1)
-            block_add(&block, 7, 2, 3); /* durable */
+            block_add(&block, 7, 2, 3); /* The same version is durable. */
         if (c == 2)
-            block_add(&block, 7, 1, 3); /* older */
+            block_add(&block, 7, 1, 3); /* An outdated version. */
         if (c == 3)
-            block_add(&block, 110, 2, 3); /* twice */
+            block_add(&block, 110, 2, 3); /* A duplicate key. */
         assert_false(block_write(rig, &block, &sequence));
     }
     rig_run(rig);
     for (uint32_t i = 100; i < 120; i++)
         assert_int_equal(check(rig, 1, i, 1, 3), KHO_ENOTFOUND);
     assert_int_equal(check(rig, 1, 7, 2, 3), 0);
-    /* With the offender gone it is taken. */
+    /* The block is accepted without the duplicate. */
     block.count--;
     block.raw_len -= KHO_RECORD_HEAD + block.entries[block.count].record.key_len + 3;
     assert_true(block_write(rig, &block, &sequence));
@@ -116,8 +117,9 @@ static void block_declined(void **state)
         assert_int_equal(check(rig, 1, i, 1, 3), 0);
 }
 
-/* Copies are judged as copies: a counter far ahead was taken by others already (R6); where old
- * deletes were dropped, what isn't here may be one of them (R7). */
+/* A block of copies follows the rules for copies. A counter far in the future is accepted, because
+ * other nodes have accepted it (R6). Absent keys below the purge watermark are declined, because
+ * they may have been deleted (R7). */
 static void copied_blocks(void **state)
 {
     struct rig *rig = *state;
@@ -132,7 +134,7 @@ static void copied_blocks(void **state)
     assert_true(block_write_as(rig, &block, true, &sequence));
     rig_run(rig);
     assert_int_equal(check(rig, 1, 5, ahead, 3), 0);
-    rig->floor = T0 + 100;
+    rig->watermark = T0 + 100;
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
     memset(&block, 0, sizeof block);
@@ -144,7 +146,7 @@ static void copied_blocks(void **state)
     assert_false(block_write_as(rig, &block, true, &sequence));
 }
 
-/* At the memory's bound a block of updates is taken as it came, one with a new key isn't. */
+/* At the memory limit, a block of updates is accepted, but a block with a new key is not. */
 static void block_at_the_bound(void **state)
 {
     struct rig *rig = *state;

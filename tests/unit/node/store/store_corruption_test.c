@@ -1,14 +1,14 @@
-/* store_rot_test.c: damage to blocks is noticed, told, and healed. */
+/* store_corruption_test.c: tests that corrupt blocks are detected, reported and repaired. */
 #include "tests/lib/node/store_records.h"
 
 #include <errno.h>
 
-/* R3: a flipped bit anywhere in a durable commit is noticed at the next start: rot, never a cut.
- * Bits that hold nothing hide no record, but make the shard suspect. */
-static void rot_everywhere(void **state)
+/* A bit flip anywhere in a durable commit is detected at the next startup, and never truncates the
+ * log (R3). A flip in padding loses no record but makes the shard suspect. */
+static void corruption_everywhere(void **state)
 {
     struct rig *rig = *state;
-    twenty(rig);
+    put_twenty(rig);
     struct memory_disk *disk = &rig->disk;
     uint32_t episodes = 0, harmless = 0;
     for (uint32_t at = 0; at < 1024; at += 3) {
@@ -31,7 +31,7 @@ static void rot_everywhere(void **state)
             for (uint32_t i = 0; i < 20; i++)
                 assert_int_equal(check(rig, 1, i, 1, 100), 0);
         }
-        /* As it was: the bit and the manifest. */
+        /* Restore the bit and the manifest. */
         memory_disk_flip(segment, page(5) + at, 0x10);
         struct memory_file *now = memory_disk_file(disk, FILE_MANIFEST, 0);
         now->size = manifest.size;
@@ -40,18 +40,18 @@ static void rot_everywhere(void **state)
         memcpy(now->stable, saved, manifest.size);
         free(saved);
     }
-    /* Head, block head and a record of some 170 bytes. */
+    /* The commit header, the block header and a record of about 170 bytes. */
     assert_true(episodes > (192 + 192 + 100) / 3);
     assert_true(harmless > 100);
 }
 
-/* Rot at a start: the partitions answer unknown; a repair that copies the record and closes the
- * episode makes it whole, and the rotten block opens nothing at the next start. */
-static void rot_repaired(void **state)
+/* Corruption found at startup makes all partitions respond "unknown" until repair copies the record
+ * and clears the damage marker. The next startup sets no new marker for the same block. */
+static void corruption_repaired(void **state)
 {
     struct rig *rig = *state;
     struct rig_key key = rig_key(1, 5);
-    twenty(rig);
+    put_twenty(rig);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), page(5) + 450, 1);
     rig_crash(rig);
     struct wire_episode episode;
@@ -66,7 +66,7 @@ static void rot_repaired(void **state)
     rig_run(rig);
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
     for (int pass = 0; pass < 2; pass++) {
         assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
         for (uint32_t i = 0; i < 20; i++)
@@ -75,14 +75,15 @@ static void rot_repaired(void **state)
     }
 }
 
-/* R2: a block found rotten by a read loses its values, not its versions: others of its partition
- * answer, a copy of the same version heals it; after a restart the partition is unknown. */
-static void rot_met_by_read(void **state)
+/* If a read finds a corrupt block, its values are lost but its versions are not (R2). Other keys of
+ * the partition are served until a restart makes the whole partition unknown. A copy of the same
+ * version repairs the record. */
+static void corruption_found_by_read(void **state)
 {
     struct rig *rig = *state;
     struct rig_key key = rig_key(1, 5);
     struct version version;
-    twenty(rig);
+    put_twenty(rig);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), page(5) + 450, 1);
     assert_int_equal(check(rig, 1, 5, 1, 100), KHO_EDAMAGED);
     assert_non_null(strstr(rig->last_event, "segment-0000000000000001 offset 24768"));
@@ -104,21 +105,21 @@ static void rot_met_by_read(void **state)
     rig_run(rig);
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
     assert_int_equal(check(rig, 1, 5, 1, 100), 0);
     rig_crash(rig);
     assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
     assert_int_equal(check(rig, 1, 5, 1, 100), 0);
 }
 
-/* A write that comes in the same turn, while other reads are under way, is stored, and not taken
- * for one of which all is there. */
-static void written_as_rot_is_met(void **state)
+/* A write is stored, not skipped as a duplicate, if its version is found corrupt in the same step
+ * while other reads are in flight. */
+static void written_as_corruption_is_found(void **state)
 {
     struct rig *rig = *state;
     struct store_read reads[2];
     const struct rig_key keys[2] = {rig_key(1, 5), rig_key(1, 6)};
-    twenty(rig);
+    put_twenty(rig);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), page(5) + 450, 1);
     rig->hold_fetches = true;
     for (uint32_t i = 0; i < 2; i++) {
@@ -150,9 +151,9 @@ static void written_as_rot_is_met(void **state)
     assert_int_equal(check(rig, 1, 5, 1, 100), 0);
 }
 
-/* What the last read of a store that stops finds is known at the next start, though that doesn't
- * read blocks which a footer covers. */
-static void rot_met_at_the_end(void **state)
+/* Corruption found by the last read before shutdown is known at the next startup, although recovery
+ * does not read blocks that a footer covers. */
+static void corruption_found_at_shutdown(void **state)
 {
     struct rig *rig = *state;
     struct rig_key key = rig_key(1, 5);
@@ -162,7 +163,7 @@ static void rot_met_at_the_end(void **state)
                               .key = key.key,
                               .key_len = key.key_len};
     rig->options.footer_entries = 10;
-    twenty(rig);
+    put_twenty(rig);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), page(5) + 450, 1);
     assert_false(store_read(rig->store, &read, rig->now));
     rig_stop(rig);
@@ -174,16 +175,16 @@ static void rot_met_at_the_end(void **state)
     assert_int_equal(rig_probe(rig, &key, NULL), WIRE_UNKNOWN);
 }
 
-/* A copy of the very version heals an entry whose value is unknown; one with another length is a
+/* A copy of the same version restores an unknown value, but a copy with a different length is a
  * conflict. */
 static void copy_heals(void **state)
 {
     struct rig *rig = *state;
     struct rig_key key = rig_key(1, 5);
     uint64_t stats[STAT_COUNT] = {0};
-    twenty(rig);
+    put_twenty(rig);
     rig->disk.fail_kind = OP_READ;
-    rig->disk.fail_count = 2; /* and when only its head is read */
+    rig->disk.fail_count = 2; /* The retry that reads only the header fails too. */
     rig->disk.fail_error = -EIO;
     assert_int_equal(check(rig, 1, 5, 1, 100), -EIO);
     store_stats(rig->store, stats);
@@ -198,12 +199,12 @@ static void copy_heals(void **state)
     assert_int_equal(stats[STAT_values_unknown], 0);
 }
 
-/* A commit that is lost opens an episode though the one before it is known to be lost and healed:
- * the stretch has grown. */
+/* A lost commit sets a new damage marker even if it directly follows a loss that was already
+ * repaired. */
 static void known_damage_grows(void **state)
 {
     struct rig *rig = *state;
-    twenty(rig);
+    put_twenty(rig);
     for (uint32_t pass = 0; pass < 3; pass++) {
         memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), page(5 + pass) + 20, 1);
         rig_crash(rig);
@@ -211,7 +212,7 @@ static void known_damage_grows(void **state)
         assert_int_equal(check(rig, 1, 5 + pass, 1, 100), KHO_EUNKNOWN);
         rig_map_build(rig, 2 + pass, 0, 1);
         assert_int_equal(rig_map_set(rig), 0);
-        assert_int_equal(rig_close_episodes(rig), 0);
+        assert_int_equal(rig_clear_markers(rig), 0);
         rig_crash(rig);
         assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
     }
@@ -219,8 +220,8 @@ static void known_damage_grows(void **state)
         assert_int_equal(check(rig, 1, i, 1, 100), i >= 5 && i <= 7 ? KHO_ENOTFOUND : 0);
 }
 
-/* Two neighbouring blocks of one commit: the first is known and healed, then both lose their heads:
- * the second isn't forgotten behind the first. */
+/* Corruption of a block's header is detected even if the preceding block of the same commit is
+ * known to be corrupt and was already repaired. */
 static void neighbour_of_known_damage(void **state)
 {
     struct rig *rig = *state;
@@ -230,7 +231,8 @@ static void neighbour_of_known_damage(void **state)
         put(rig, 1, i, 1, 20000);
     rig_run(rig);
     rig_pass(rig, 60);
-    /* Blocks of 20,000 bytes and heads, from offset 192 of the first commit. */
+    /* Each block holds 20,000 bytes plus headers, and the first starts at offset 192 of the first
+     * commit. */
     uint64_t block = 4096 + 192, span = kho_round_up(192 + 48 + 16 + 20000, 64);
     struct memory_file *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     assert_int_equal(kho_load32(segment->data + block), 0x426F686B);
@@ -241,7 +243,7 @@ static void neighbour_of_known_damage(void **state)
     rig_run(rig);
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
     rig_crash(rig);
     assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
     for (uint32_t i = 100; i < 103; i++)
@@ -258,10 +260,10 @@ int main(void)
 {
 #define STORE_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        STORE_TEST(rot_everywhere),     STORE_TEST(rot_repaired),
-        STORE_TEST(rot_met_by_read),    STORE_TEST(written_as_rot_is_met),
-        STORE_TEST(rot_met_at_the_end), STORE_TEST(copy_heals),
-        STORE_TEST(known_damage_grows), STORE_TEST(neighbour_of_known_damage),
+        STORE_TEST(corruption_everywhere),        STORE_TEST(corruption_repaired),
+        STORE_TEST(corruption_found_by_read),     STORE_TEST(written_as_corruption_is_found),
+        STORE_TEST(corruption_found_at_shutdown), STORE_TEST(copy_heals),
+        STORE_TEST(known_damage_grows),           STORE_TEST(neighbour_of_known_damage),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,10 +1,10 @@
-/* store_crash_test.c: what was acknowledged is there after a crash at any moment; a torn tail is no
- * rot. */
+/* store_crash_test.c: tests that acknowledged writes survive a crash at any moment, and that a torn
+ * tail is not treated as corruption. */
 #include "node/store/store_internal.h"
 #include "tests/lib/node/store_records.h"
 
-/* When idle an empty commit marks the end, once. */
-static void idle_mark(void **state)
+/* An idle log writes exactly one empty commit to prove that its end is durable. */
+static void empty_commit_when_idle(void **state)
 {
     struct rig *rig = *state;
     rig_ready(rig);
@@ -20,8 +20,8 @@ static void idle_mark(void **state)
     assert_int_equal(store_durable(rig->store), written + 1);
 }
 
-/* Writes records until the `crash`-th op, drops what wasn't stable, and looks for all that was
- * acknowledged. Returns false if the run ended without a crash. */
+/* Writes records, cuts the power at operation number `crash`, and asserts that all acknowledged
+ * records survive. Returns false if the run finished before that operation. */
 static bool crash_run(struct rig *rig, uint64_t crash)
 {
     uint32_t acknowledged = 0;
@@ -55,7 +55,8 @@ static bool crash_run(struct rig *rig, uint64_t crash)
     return crashed;
 }
 
-/* A crash at every single op of a life loses nothing that was acknowledged and opens no episode. */
+/* A crash at any operation between startup and shutdown loses no acknowledged write and sets no
+ * damage marker. */
 static void crash_at_every_op(void **state)
 {
     struct rig *rig = *state;
@@ -69,7 +70,8 @@ static void crash_at_every_op(void **state)
     assert_true(crash > 40);
 }
 
-/* Writes some commits, the last under way, which then reaches the disk as `mask` says. */
+/* Writes some commits and cuts the power during the last one. `mask` selects the sectors of that
+ * commit that reach the disk. */
 static void torn_commit(struct rig *rig, uint64_t mask)
 {
     rig_ready(rig);
@@ -89,8 +91,8 @@ static void torn_commit(struct rig *rig, uint64_t mask)
         assert_int_equal(check(rig, 1, i, 1, 100), 0);
 }
 
-/* R3: a commit with sectors that never reached the disk is dropped without an episode, whether it
- * is its tail or a part of the middle, and nothing of it revives behind what is written next. */
+/* A commit with unwritten sectors at its end or in its middle is dropped without a damage marker,
+ * and does not reappear after later writes (R3). */
 static void torn_tail(void **state)
 {
     struct rig *rig = *state;
@@ -110,7 +112,7 @@ static void torn_tail(void **state)
     }
 }
 
-/* A commit that reached the disk whole counts, though nobody was told. */
+/* A commit that reached the disk completely is recovered even though it was never acknowledged. */
 static void whole_tail(void **state)
 {
     struct rig *rig = *state;
@@ -119,8 +121,8 @@ static void whole_tail(void **state)
     assert_int_equal(check(rig, 1, 50, 1, 30000), 0);
 }
 
-/* R3: a tail without its head, or with other bytes in it, makes the shard suspect: its answers are
- * given, a repair under a raised epoch closes the episode. */
+/* A tail without its header makes the shard suspect (R3). The shard still responds, and repair can
+ * clear the damage marker only under a higher epoch. */
 static void garbage_tail(void **state)
 {
     struct rig *rig = *state;
@@ -134,10 +136,10 @@ static void garbage_tail(void **state)
     rig_crash(rig);
     assert_true(store_suspect(rig->store));
     assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
-    assert_int_equal(rig_close_episodes(rig), KHO_EEPISODE);
+    assert_int_equal(rig_clear_markers(rig), KHO_EEPISODE);
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
     assert_false(store_suspect(rig->store));
     rig_crash(rig);
     assert_false(store_suspect(rig->store));
@@ -149,9 +151,8 @@ static bool is_footer(const struct op *op)
     return op->purpose == PURPOSE_FOOTER;
 }
 
-/* The last footer of a segment is on its way while the log goes on in the next one, with `commits`
- * of one record each: they are acknowledged, and a cut that leaves the footer without its head
- * takes none of them, nor is it damage. */
+/* If a segment's last footer loses its header in a crash, the acknowledged commits in the next
+ * segment survive and no damage is reported. */
 static void torn_last_footer(void **state)
 {
     struct rig *rig = *state;
@@ -191,8 +192,12 @@ int main(void)
 {
 #define STORE_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        STORE_TEST(idle_mark),  STORE_TEST(crash_at_every_op), STORE_TEST(torn_tail),
-        STORE_TEST(whole_tail), STORE_TEST(garbage_tail),      STORE_TEST(torn_last_footer),
+        STORE_TEST(empty_commit_when_idle),
+        STORE_TEST(crash_at_every_op),
+        STORE_TEST(torn_tail),
+        STORE_TEST(whole_tail),
+        STORE_TEST(garbage_tail),
+        STORE_TEST(torn_last_footer),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,12 @@
-/* store_file_test.c: files of a shard that are gone, cut short or damaged. */
+/* store_file_test.c: tests shard files that are missing, truncated, corrupt or cannot be
+ * written. */
 #include "node/store/format/manifest.h"
 #include "tests/lib/node/store_records.h"
 
 #include <errno.h>
 
-/* Where the manifest can't be written, who waits for it is told so, and nothing hangs at the stop.
- */
+/* If the manifest cannot be written, the callers that wait for it get an error, and shutdown does
+ * not hang. */
 static void manifest_fails(void **state)
 {
     struct rig *rig = *state;
@@ -16,7 +17,7 @@ static void manifest_fails(void **state)
     rig->disk.fail_kind = OP_RENAME;
     rig->disk.fail_count = 1;
     rig->disk.fail_error = -EIO;
-    assert_int_equal(rig_close_episodes(rig), -EIO);
+    assert_int_equal(rig_clear_markers(rig), -EIO);
     assert_int_equal(store_failed(rig->store), KHO_EREADONLY);
     rig_map_build(rig, 6, 5, 1);
     assert_int_equal(rig_map_set(rig), KHO_EREADONLY);
@@ -36,7 +37,8 @@ static void fail_next(struct rig *rig, enum op_kind kind, uint32_t after, int er
     rig->last_event[0] = 0;
 }
 
-/* Fills segments until another one has to be made; what has no place waits. */
+/* Writes enough records to need a new segment, retries those that are deferred, and checks all of
+ * them. */
 static void write_on(struct rig *rig, uint64_t version)
 {
     int status = 0;
@@ -55,13 +57,13 @@ static void write_on(struct rig *rig, uint64_t version)
         assert_int_equal(check(rig, 1, i, version, 30000), 0);
 }
 
-/* No handle, or no memory for one, when a segment, the manifest or the map is opened: that passes,
- * is told, and is tried again. The map's sender is told, too. */
+/* A lack of file descriptors or memory when opening a segment, the manifest or the map is logged
+ * and can be retried. The sender of a map also gets an error. */
 static void no_handles(void **state)
 {
     static const int errors[] = {-EMFILE, -ENFILE, -ENOMEM};
     for (size_t e = 0; e < KHO_COUNT_OF(errors); e++)
-        /* The first open is the next segment's, the second the manifest's that lists it. */
+        /* The first open is for the next segment, and the second for the manifest that lists it. */
         for (uint32_t after = 0; after < 2; after++) {
             teardown(state);
             setup(state);
@@ -82,7 +84,7 @@ static void no_handles(void **state)
         }
 }
 
-/* A quota that is used up is a disk without room, for each of the files. */
+/* An exhausted disk quota is treated as a full disk, for both the map and the manifest. */
 static void no_quota(void **state)
 {
     static const enum op_kind kinds[] = {OP_OPEN, OP_WRITE};
@@ -96,7 +98,8 @@ static void no_quota(void **state)
         assert_int_equal(rig_map_set(rig), KHO_ENOSPACE);
         assert_int_equal(rig_map_set(rig), 0);
         write_on(rig, 1);
-        rig_map_build(rig, 3, 3, 1); /* an episode: the manifest goes first */
+        /* This map sets a damage marker, so the manifest is written first. */
+        rig_map_build(rig, 3, 3, 1);
         fail_next(rig, kinds[k], 0, -EDQUOT);
         assert_int_equal(rig_map_set(rig), KHO_ENOSPACE);
         assert_non_null(strstr(rig->last_event, "no room for the file 'manifest'"));
@@ -106,7 +109,8 @@ static void no_quota(void **state)
     }
 }
 
-/* R4: the same errors of a sync or a write are final as ever. */
+/* Errors that are transient when opening a file make the shard read-only if they come from a write,
+ * sync or rename (R4). */
 static void no_memory_to_sync(void **state)
 {
     static const enum op_kind kinds[] = {OP_SYNC, OP_WRITE, OP_RENAME, OP_SYNC_FOLDER};
@@ -124,7 +128,8 @@ static void no_memory_to_sync(void **state)
         }
 }
 
-/* A sealed segment that is gone, or another folder's, is rot of the whole shard, told once. */
+/* A missing sealed segment counts as corruption of the whole shard, and sets only one damage
+ * marker. */
 static void segment_gone(void **state)
 {
     struct rig *rig = *state;
@@ -144,18 +149,18 @@ static void segment_gone(void **state)
     }
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
     rig_crash(rig);
     assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
     assert_int_equal(check(rig, 1, 199, 1, 50000), 0);
 }
 
-/* The segment that is written to vanishes: the shard goes on, in an episode, and gives no sequence
- * twice. */
+/* If the active segment is missing, the shard continues with a damage marker and never reuses a
+ * sequence number. */
 static void current_segment_gone(void **state)
 {
     struct rig *rig = *state;
-    twenty(rig);
+    put_twenty(rig);
     uint64_t durable = store_durable(rig->store);
     memory_disk_remove(memory_disk_file(&rig->disk, FILE_SEGMENT, 1));
     rig_crash(rig);
@@ -168,11 +173,11 @@ static void current_segment_gone(void **state)
     assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
 }
 
-/* A segment cut short loses its durable end: rot; the commits before it count. */
+/* A truncated segment is reported as damage once, and the shard continues. */
 static void truncated_segment(void **state)
 {
     struct rig *rig = *state;
-    twenty(rig);
+    put_twenty(rig);
     struct memory_file *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     segment->size = page(10);
     segment->used = segment->stable_used = page(10);
@@ -187,11 +192,12 @@ static void truncated_segment(void **state)
     assert_int_equal(store_episodes(rig->store, NULL, 0), episodes);
 }
 
-/* A damaged, missing or foreign manifest ends the start with the remedy named. */
+/* A corrupt, missing or foreign manifest makes startup fail with a message that names the
+ * remedy. */
 static void manifest_damaged(void **state)
 {
     struct rig *rig = *state;
-    twenty(rig);
+    put_twenty(rig);
     struct memory_file *manifest = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
     memory_disk_flip(manifest, 100, 1);
     rig_crash(rig);
@@ -209,11 +215,11 @@ static void manifest_damaged(void **state)
     assert_int_equal(store_phase(rig->store), STORE_FAILED);
 }
 
-/* A damaged map ends the start, too. */
+/* A corrupt map file makes startup fail. */
 static void map_damaged(void **state)
 {
     struct rig *rig = *state;
-    twenty(rig);
+    put_twenty(rig);
     struct memory_file *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
     memory_disk_flip(map, 30, 1);
     rig_crash(rig);

@@ -1,9 +1,10 @@
-/* store_map_test.c: what a new map makes of what is stored: given up, emptied, let in again. */
+/* store_map_test.c: tests how a new cluster map affects stored data: discarded versions and
+ * partitions, wiped directories, and readmission. */
 #include "tests/lib/node/store_records.h"
 
 #include <errno.h>
 
-/* A map of another cluster than rig_map_build() makes. */
+/* Builds a map like rig_map_build(), but for another cluster. */
 static void another_map_build(struct rig *rig, uint64_t epoch)
 {
     rig_map_build(rig, epoch, 0, 1);
@@ -12,7 +13,8 @@ static void another_map_build(struct rig *rig, uint64_t epoch)
     memcpy(rig->map + 32, hash.bytes, 16);
 }
 
-/* The map: refused where it isn't ours, older or another of the same epoch; durable once told. */
+/* A map is refused if it is foreign, is older, or differs from the current map of the same epoch.
+ * An acknowledged map is durable. */
 static void map_rules(void **state)
 {
     struct rig *rig = *state;
@@ -22,8 +24,8 @@ static void map_rules(void **state)
     assert_null(store_map(rig->store));
     struct file_found found[4];
     assert_int_equal(memory_disk_list(&rig->disk, found, 4), 1);
-    assert_true(found[0].name.temporary);                       /* a segment, made ahead */
-    assert_true(store_deadline(rig->store) > rig->now.mono_ns); /* there is nothing to do */
+    assert_true(found[0].name.temporary);                       /* A preallocated segment. */
+    assert_true(store_deadline(rig->store) > rig->now.mono_ns); /* The store has nothing to do. */
     struct rig_key key = rig_key(1, 1);
     assert_int_equal(rig_put(rig, &key, T0, 1, 1, false, NULL), KHO_ENOMAP);
     rig_map_build(rig, 3, 0, 1);
@@ -51,17 +53,18 @@ static void map_rules(void **state)
     assert_int_equal(store_map(rig->store)->epoch, 3);
 }
 
-/* A first map whose file can't be written behind the manifest binds the folder to nothing: a
- * cluster that is made anew may have it, at once and after a start. */
+/* If the first map cannot be written after the manifest was, the directory is not bound to that
+ * cluster. Another cluster can use it, immediately or after a restart. */
 static void first_map_fails(void **state)
 {
     struct rig *rig = *state;
     struct rig_key key = rig_key(1, 1);
     for (int restart = 0; restart < 2; restart++) {
         rig_start(rig);
-        rig_map_build(rig, 2, 0, 1); /* it may have lost something: an episode opens */
+        /* At epoch 2 the node may have lost data, so a damage marker is set. */
+        rig_map_build(rig, 2, 0, 1);
         rig->disk.fail_kind = OP_OPEN;
-        rig->disk.fail_after = 1; /* that of the manifest works */
+        rig->disk.fail_after = 1; /* Opening the manifest succeeds. */
         rig->disk.fail_count = 1;
         rig->disk.fail_error = -ENOSPC;
         assert_int_equal(rig_map_set(rig), KHO_ENOSPACE);
@@ -79,7 +82,7 @@ static void first_map_fails(void **state)
     }
 }
 
-static int forget(struct rig *rig, const struct rig_key *key, uint64_t counter)
+static int discard(struct rig *rig, const struct rig_key *key, uint64_t counter)
 {
     struct version version;
     rig_probe(rig, key, &version);
@@ -87,63 +90,65 @@ static int forget(struct rig *rig, const struct rig_key *key, uint64_t counter)
     return store_forget(rig->store, 1, key->partition, key->hash, version, rig->now);
 }
 
-/* R2: a version without its value is given up where no write of it can be acknowledged any more:
- * not in the epoch of the damage, nor while the key is written, nor where the value is there. */
-static void gives_up_never(void **state)
+/* A version can be discarded only if no write of it can still be acknowledged (R2). The request is
+ * refused in the epoch of the damage, while the key is being written, and if the value is
+ * present. */
+static void discard_refused(void **state)
 {
     struct rig *rig = *state;
     struct rig_key key = rig_key(1, 5);
-    twenty(rig);
-    assert_int_equal(forget(rig, &key, T0 + 1), -ENOENT);
+    put_twenty(rig);
+    assert_int_equal(discard(rig, &key, T0 + 1), -ENOENT);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), page(5) + 450, 1);
     assert_int_equal(check(rig, 1, 5, 1, 100), KHO_EDAMAGED);
-    assert_int_equal(forget(rig, &key, T0 + 1), KHO_EEPISODE);
+    assert_int_equal(discard(rig, &key, T0 + 1), KHO_EEPISODE);
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(forget(rig, &key, T0 + 2), -ENOENT);
+    assert_int_equal(discard(rig, &key, T0 + 2), -ENOENT);
     rig->hold_commits = true;
     assert_int_equal(rig_put(rig, &key, T0 + 1, 6, 100, true, NULL), 0);
     rig_run(rig);
-    assert_int_equal(forget(rig, &key, T0 + 1), KHO_EBUSY);
+    assert_int_equal(discard(rig, &key, T0 + 1), KHO_EBUSY);
     rig->hold_commits = false;
     rig_release(rig);
     rig_run(rig);
-    assert_int_equal(forget(rig, &key, T0 + 1), -ENOENT);
+    assert_int_equal(discard(rig, &key, T0 + 1), -ENOENT);
     assert_int_equal(check(rig, 1, 5, 1, 100), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
 }
 
-/* Given up, the partition hides, since an older version may have been there, until repair has
- * brought it and closes the episodes. A start finds the version again, and opens one again. */
-static void gives_up(void **state)
+/* After a version is discarded, its partition responds "unknown", because an older version may have
+ * existed. That lasts until repair has restored the older version and cleared the damage
+ * markers. */
+static void discards_version(void **state)
 {
     struct rig *rig = *state;
     struct rig_key key = rig_key(1, 5);
     uint64_t stats[STAT_COUNT] = {0};
-    twenty(rig);
+    put_twenty(rig);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), page(5) + 450, 1);
     assert_int_equal(check(rig, 1, 5, 1, 100), KHO_EDAMAGED);
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
     assert_int_equal(rig_probe(rig, &key, NULL), WIRE_VALUE_UNKNOWN);
-    assert_int_equal(forget(rig, &key, T0 + 1), 0);
+    assert_int_equal(discard(rig, &key, T0 + 1), 0);
     rig_run(rig);
     assert_non_null(strstr(rig->last_event, "given up"));
-    assert_int_equal(forget(rig, &key, T0 + 1), -ENOENT);
+    assert_int_equal(discard(rig, &key, T0 + 1), -ENOENT);
     assert_int_equal(rig_probe(rig, &key, NULL), WIRE_UNKNOWN);
     store_stats(rig->store, stats);
     assert_int_equal(stats[STAT_values_unknown], 0);
     assert_int_equal(stats[STAT_records], 19);
     assert_int_equal(rig_put(rig, &key, T0, 6, 100, true, NULL), 0);
     rig_run(rig);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
     assert_int_equal(rig_check(rig, &key, T0, 6, 100), 0);
     for (uint32_t i = 0; i < 20; i++)
         assert_int_equal(i == 5 ? 0 : check(rig, 1, i, 1, 100), 0);
 }
 
-/* A folder that lost its files under an incarnation that the map still names knows that it may have
- * held records: it says unknown, never absent, until repair under a raised epoch. */
+/* A directory that has lost its files but whose incarnation is still in the map responds "unknown"
+ * instead of "absent", until it is repaired under a higher epoch. */
 static void emptied(void **state)
 {
     struct rig *rig = *state;
@@ -165,11 +170,12 @@ static void emptied(void **state)
     assert_int_equal(store_episode_close(rig->store, episode.id, 0, NULL, 0), KHO_EEPISODE);
     rig_map_build(rig, 3, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
     assert_int_equal(rig_probe(rig, &key, NULL), WIRE_ABSENT);
 }
 
-/* A readmitted folder opens its WIPED episode before the map counts; it closes under that map. */
+/* A readmitted directory sets its "wiped" damage marker before the map takes effect, and the marker
+ * can be cleared under the same map. */
 static void readmitted(void **state)
 {
     struct rig *rig = *state;
@@ -187,7 +193,7 @@ static void readmitted(void **state)
     rig_run(rig);
     assert_int_equal(rig_probe(rig, &key, NULL), WIRE_UNKNOWN);
     assert_int_equal(store_episode_close(rig->store, episode.id, RIG_PARTITIONS, NULL, 0), -ENOENT);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
     rig_crash(rig);
     assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
     assert_int_equal(check(rig, 1, 1, 1, 10), 0);
@@ -196,8 +202,8 @@ static void readmitted(void **state)
     assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
 }
 
-/* R5: data from before this node became a replica again is gone, for good; what is written since
- * stays. */
+/* If a node becomes a replica again, its earlier data is permanently discarded, and later writes
+ * are kept (R5). */
 static void former_replica_discards(void **state)
 {
     struct rig *rig = *state;
@@ -214,8 +220,8 @@ static void former_replica_discards(void **state)
     assert_int_equal(check(rig, 1, 2, 1, 10), 0);
 }
 
-/* R5: so is what was in flight when the map came, new keys and old ones, and what memory it had
- * reserved is free again; keys that are written under the new map are theirs alone. */
+/* If a node becomes a replica again, its writes in flight are discarded too, and their reserved
+ * memory is freed (R5). Writes under the new map are unaffected. */
 static void former_replica_discards_in_flight(void **state)
 {
     struct rig *rig = *state;
@@ -248,21 +254,21 @@ static void former_replica_discards_in_flight(void **state)
     }
 }
 
-/* A part of the partitions is emptied, one with a rotten record among them; then a collection goes.
- * What each segment holds is known all the time (rig_map_set() counts it anew). */
-static void gives_up_some(void **state)
+/* The live-record counts of segments stay correct when some partitions, one with a corrupt record,
+ * and then a collection are discarded. rig_map_set() verifies them by recounting. */
+static void discards_some_partitions(void **state)
 {
     struct rig *rig = *state;
-    uint32_t odd = 0, rotten = 0;
+    uint32_t odd = 0, corrupt = 0;
     rig_ready(rig);
     for (uint32_t i = 0; i < 40; i++) {
         put(rig, 1 + i % 2, i, 1, 100);
         rig_run(rig);
     }
-    while (rig_key(1, rotten).partition % 2 == 0)
-        rotten += 2;
-    memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), page(rotten) + 450, 1);
-    assert_int_equal(check(rig, 1, rotten, 1, 100), KHO_EDAMAGED);
+    while (rig_key(1, corrupt).partition % 2 == 0)
+        corrupt += 2;
+    memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), page(corrupt) + 450, 1);
+    assert_int_equal(check(rig, 1, corrupt, 1, 100), KHO_EDAMAGED);
     assert_int_equal(rig_stat(rig, STAT_values_unknown), 1);
     rig->odd_since = 2;
     rig_map_build(rig, 2, 0, 1);
@@ -291,11 +297,11 @@ int main(void)
     const struct CMUnitTest tests[] = {
         STORE_TEST(map_rules),
         STORE_TEST(first_map_fails),
-        STORE_TEST(gives_up_never),
-        STORE_TEST(gives_up),
+        STORE_TEST(discard_refused),
+        STORE_TEST(discards_version),
         STORE_TEST(emptied),
         STORE_TEST(readmitted),
-        STORE_TEST(gives_up_some),
+        STORE_TEST(discards_some_partitions),
         STORE_TEST(former_replica_discards),
         STORE_TEST(former_replica_discards_in_flight),
     };

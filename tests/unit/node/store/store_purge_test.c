@@ -1,4 +1,5 @@
-/* store_drop_test.c: tombstones end once nothing older lies below them, and stay away (R7). */
+/* store_purge_test.c: tests that a tombstone is purged only when it shadows no older version, and
+ * that the key stays deleted (R7). */
 #include "tests/lib/node/store_records.h"
 
 enum { PASS_MS = 10000, OLD = 5, DELETED = 10 };
@@ -31,14 +32,15 @@ static void passes(struct rig *rig, uint32_t count)
         rig_pass(rig, PASS_MS / 100);
 }
 
-static struct wire_tombstones_answer told(struct rig *rig, const struct rig_key *key)
+static struct wire_tombstones_answer reported(struct rig *rig, const struct rig_key *key)
 {
-    struct wire_tombstones_answer answer;
-    store_tombstones(rig->store, key->collection, key->partition, T0 + DELETED, rig->now, &answer);
-    return answer;
+    struct wire_tombstones_answer response;
+    store_tombstones(rig->store, key->collection, key->partition, T0 + DELETED, rig->now,
+                     &response);
+    return response;
 }
 
-/* A record, then its tombstone. */
+/* Writes a record and then its tombstone. Returns the key. */
 static struct rig_key deleted(struct rig *rig)
 {
     struct rig_key key = rig_key(1, 1);
@@ -49,37 +51,39 @@ static struct rig_key deleted(struct rig *rig)
     return key;
 }
 
-static void floor_raise(struct rig *rig, uint64_t epoch)
+static void watermark_raise(struct rig *rig, uint64_t epoch)
 {
-    rig->floor = T0 + DELETED;
+    rig->watermark = T0 + DELETED;
     rig_map_build(rig, epoch, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
 }
 
-/* The scrub finds the record below the tombstone; the log leaves the segment that holds it,
- * compaction rewrites that one without it, and then the tombstone is clean. */
+/* A tombstone becomes purgeable after the scrub has found the older version and compaction has
+ * rewritten the segment without it. */
 static void older_versions_go(void **state)
 {
     struct rig *rig = *state;
     struct rig_key key = deleted(rig);
-    assert_int_equal(told(rig, &key).count, 1);
-    assert_int_equal(told(rig, &key).clean, 0);
+    assert_int_equal(reported(rig, &key).count, 1);
+    assert_int_equal(reported(rig, &key).clean, 0);
     passes(rig, 4);
-    assert_true(told(rig, &key).clean >= T0 + DELETED);
+    assert_true(reported(rig, &key).clean >= T0 + DELETED);
     assert_true(rig_stat(rig, STAT_compacted_segments) > 0);
-    /* An older record that comes late is answered by the tombstone, and changes nothing. */
+    /* A late write of an older version is acknowledged because of the tombstone, and changes
+     * nothing. */
     assert_int_equal(rig_put(rig, &key, T0 + OLD + 1, 1, 100, false, NULL), 0);
     rig_run(rig);
-    assert_true(told(rig, &key).clean >= T0 + DELETED);
-    /* Another delete of that time wasn't looked at yet. */
+    assert_true(reported(rig, &key).clean >= T0 + DELETED);
+    /* A new tombstone with a similar version has not been checked yet, so it lowers the purgeable
+     * bound. */
     struct rig_key other = key;
     other.hash.high ^= 1;
     assert_int_equal(rig_put(rig, &other, T0 + DELETED - 1, 1, RIG_TOMBSTONE, false, NULL), 0);
     rig_run(rig);
-    assert_int_equal(told(rig, &key).clean, T0 + DELETED - 2);
+    assert_int_equal(reported(rig, &key).clean, T0 + DELETED - 2);
 }
 
-/* A tombstone is clean only when it is old enough, however long it was looked at. */
+/* A tombstone that is too young is not purgeable, however often it has been checked. */
 static void young_ones_stay(void **state)
 {
     struct rig *rig = *state;
@@ -88,12 +92,12 @@ static void young_ones_stay(void **state)
     rig_kill(rig);
     struct rig_key key = deleted(rig);
     passes(rig, 4);
-    assert_int_equal(told(rig, &key).clean, 0);
+    assert_int_equal(reported(rig, &key).clean, 0);
 }
 
-/* It goes from the index and the digest, the next start doesn't bring it back, though it lies in
- * the log; nor does a copy. */
-static void dropped_for_good(void **state)
+/* A purged tombstone leaves the index and the digest. Neither a restart nor a copy brings it back,
+ * although it is still in the log. */
+static void purged_permanently(void **state)
 {
     struct rig *rig = *state;
     struct version version;
@@ -101,7 +105,7 @@ static void dropped_for_good(void **state)
     struct rig_key key = deleted(rig);
     passes(rig, 4);
     assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now), KHO_EMALFORMED);
-    floor_raise(rig, 2);
+    watermark_raise(rig, 2);
     assert_int_equal(rig_probe(rig, &key, &version), WIRE_TOMBSTONE);
     for (int start = 0; start < 3; start++) {
         if (start == 0)
@@ -110,7 +114,7 @@ static void dropped_for_good(void **state)
         assert_int_equal(rig_probe(rig, &key, &version), WIRE_ABSENT);
         assert_int_equal(rig_stat(rig, STAT_tombstones), 0);
         assert_false(store_digest(rig->store, 1, key.partition, &digest));
-        assert_int_equal(told(rig, &key).floor, T0 + DELETED);
+        assert_int_equal(reported(rig, &key).floor, T0 + DELETED);
         assert_int_equal(rig_put(rig, &key, T0 + DELETED, 1, RIG_TOMBSTONE, true, NULL), 0);
         rig_run(rig);
         assert_int_equal(rig_probe(rig, &key, &version), WIRE_ABSENT);
@@ -122,13 +126,13 @@ static void dropped_for_good(void **state)
     assert_int_equal(rig_check(rig, &key, T0 + DELETED + 1, 1, 100), 0);
 }
 
-/* A newer record that is on its way to the disk isn't left without its place in the index. */
+/* A purge does not remove the index entry that a newer write in flight needs. */
 static void written_meanwhile(void **state)
 {
     struct rig *rig = *state;
     struct rig_key key = deleted(rig);
     passes(rig, 4);
-    floor_raise(rig, 2);
+    watermark_raise(rig, 2);
     rig->hold_commits = true;
     assert_int_equal(rig_put(rig, &key, T0 + DELETED + 1, 1, 100, false, NULL), 0);
     rig_run(rig);
@@ -148,7 +152,7 @@ static void early_purge_is_refused(void **state)
     struct version version;
     struct rig_key key = deleted(rig);
     uint32_t empty = (key.partition + 1) % RIG_PARTITIONS;
-    floor_raise(rig, 2);
+    watermark_raise(rig, 2);
     assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now),
                      KHO_ENOTPURGEABLE);
     assert_int_equal(store_drop(rig->store, empty, T0 + DELETED, rig->now), KHO_ENOTPURGEABLE);
@@ -157,7 +161,7 @@ static void early_purge_is_refused(void **state)
                      KHO_ENOTPURGEABLE);
     assert_int_equal(store_drop(rig->store, empty, T0 + DELETED, rig->now), 0);
     assert_int_equal(rig_probe(rig, &key, &version), WIRE_TOMBSTONE);
-    assert_int_equal(told(rig, &key).floor, 0);
+    assert_int_equal(reported(rig, &key).floor, 0);
     passes(rig, 4);
     assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now), 0);
     assert_int_equal(rig_probe(rig, &key, &version), WIRE_ABSENT);
@@ -169,9 +173,9 @@ static void lowered_watermark_is_harmless(void **state)
     struct rig *rig = *state;
     struct rig_key key = deleted(rig);
     passes(rig, 4);
-    floor_raise(rig, 2);
+    watermark_raise(rig, 2);
     assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now), 0);
-    rig->floor = 0;
+    rig->watermark = 0;
     rig_map_build(rig, 3, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
     assert_int_equal(rig_put(rig, &key, T0 + OLD, 1, 100, false, NULL), KHO_ESTALE);
@@ -186,10 +190,10 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(older_versions_go, begin, end),
         cmocka_unit_test_setup_teardown(young_ones_stay, begin, end),
-        cmocka_unit_test_setup_teardown(dropped_for_good, begin, end),
+        cmocka_unit_test_setup_teardown(purged_permanently, begin, end),
         cmocka_unit_test_setup_teardown(written_meanwhile, begin, end),
         cmocka_unit_test_setup_teardown(early_purge_is_refused, begin, end),
         cmocka_unit_test_setup_teardown(lowered_watermark_is_harmless, begin, end),
     };
-    return cmocka_run_group_tests_name("store_drop", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("store_purge", tests, NULL, NULL);
 }

@@ -1,11 +1,13 @@
-/* store_refuse_test.c: what a store refuses: below a floor, after a failed write, without room. */
+/* store_refuse_test.c: tests the writes that a store refuses: below the purge watermark, after a
+ * failed write, and without disk space or memory. */
 #include "node/store/format/manifest.h"
 #include "tests/lib/node/store_records.h"
 
 #include <errno.h>
 
-/* Rewrites the stopped shard's manifest with a floor in every partition. */
-static void floors_set(struct rig *rig, uint64_t floor, uint64_t drops)
+/* Rewrites the manifest of a stopped shard with this purge watermark and purge generation for every
+ * partition. */
+static void watermarks_set(struct rig *rig, uint64_t floor, uint64_t drops)
 {
     struct memory_file *file = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
     struct shard_world world;
@@ -24,10 +26,11 @@ static void floors_set(struct rig *rig, uint64_t floor, uint64_t drops)
     manifest_fini(&manifest);
 }
 
-/* R7: first-hand, an absent key is refused as stale at or below the map's floor, and so is a delete
- * of any; a copy at or below the partition's only if deletes were dropped there since its source
- * was read. Keys that are there pass, and so does what is above. */
-static void floors(void **state)
+/* Writes at or below the purge watermark are refused if they could undo a delete (R7). A client's
+ * write is stale at or below the map's watermark if the key is absent or the write is a delete. A
+ * copy of an absent key is refused at or below the partition's watermark only if a purge has
+ * happened since its source was read. Updates of existing keys and newer writes succeed. */
+static void watermarks(void **state)
 {
     struct rig *rig = *state;
     struct wire_probe_answer probe;
@@ -35,11 +38,11 @@ static void floors(void **state)
     rig_ready(rig);
     put(rig, 1, 1, 5, 10);
     rig_run(rig);
-    rig->floor = T0 + 100;
+    rig->watermark = T0 + 100;
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
     rig_stop(rig);
-    floors_set(rig, T0 + 100, 3);
+    watermarks_set(rig, T0 + 100, 3);
     rig_crash(rig);
     store_probe(rig->store, &(struct wire_probe_ask){1, absent.partition, absent.hash}, 1, &probe);
     assert_int_equal(probe.floor, T0 + 100);
@@ -50,16 +53,16 @@ static void floors(void **state)
     assert_int_equal(rig_put(rig, &there, T0 + 50, 1, 10, false, NULL), 0);
     assert_int_equal(rig_put(rig, &absent, T0 + 101, 1, 10, false, NULL), 0);
     rig_run(rig);
-    floors_set(rig, T0 + 200, 0);
+    watermarks_set(rig, T0 + 200, 0);
     rig_crash(rig);
     struct rig_key other = rig_key(1, 3);
-    /* The rig's copies carry the drop number 0, which is the partition's now. */
+    /* The rig's copies carry purge generation 0, which now matches the partition's. */
     assert_int_equal(rig_put(rig, &other, T0 + 150, 1, 10, true, NULL), 0);
     rig_run(rig);
     assert_int_equal(rig_check(rig, &other, T0 + 150, 1, 10), 0);
 }
 
-/* R4: a failed or short write is final: later sequences are never reached, reads go on. */
+/* After a failed or short write, no later commit becomes durable, but reads continue (R4). */
 static void write_fails(void **state)
 {
     struct rig *rig = *state;
@@ -68,7 +71,7 @@ static void write_fails(void **state)
         struct rig_key key = rig_key(1, 100);
         rig_fini(rig);
         rig_init(rig);
-        twenty(rig);
+        put_twenty(rig);
         uint64_t durable = store_durable(rig->store);
         rig->disk.fail_kind = OP_WRITE;
         rig->disk.fail_count = 1;
@@ -88,7 +91,7 @@ static void write_fails(void **state)
     }
 }
 
-/* R4: of several commits in flight, those before the failed one may still be reached. */
+/* If one of several commits in flight fails, the earlier ones can still become durable (R4). */
 static void write_fails_among_others(void **state)
 {
     struct rig *rig = *state;
@@ -113,8 +116,8 @@ static void write_fails_among_others(void **state)
     assert_int_equal(store_phase(rig->store), STORE_STOPPED);
 }
 
-/* R4: without room for segments writes are refused before any acknowledgement, and taken again when
- * there is room; below the reserve user writes stop first. */
+/* Without space for a segment, writes are refused before they are acknowledged, and resume when
+ * there is space (R4). Below the reserve, client writes stop before copies and deletes. */
 static void disk_full(void **state)
 {
     struct rig *rig = *state;
@@ -155,8 +158,8 @@ static void disk_full(void **state)
     assert_int_equal(rig_put(rig, &key, T0 + 3, 1, RIG_TOMBSTONE, false, NULL), KHO_ENOSPACE);
 }
 
-/* R4: a disk without room for a new manifest lists no new segment: writes are refused, rather than
- * left to wait, and taken again when there is room. */
+/* Without space for a new manifest, no segment can be added, so writes are refused instead of
+ * waiting (R4). They resume when there is space. */
 static void manifest_full(void **state)
 {
     struct rig *rig = *state;
@@ -192,8 +195,8 @@ static void manifest_full(void **state)
     assert_int_equal(store_phase(rig->store), STORE_STOPPED);
 }
 
-/* At the memory's bound new keys are refused, updates and deletes pass, reads go on. The numbers
- * say so for some time, even if a few keys fit again. */
+/* At the memory limit, new keys are refused while updates, deletes and reads continue. The
+ * statistics report this for a while, even if some keys fit again. */
 static void memory_full(void **state)
 {
     struct rig *rig = *state;
@@ -202,7 +205,7 @@ static void memory_full(void **state)
     rig->options.memory_max = 64u << 20;
     rig->options.segment_bytes = 32u << 20;
     rig_ready(rig);
-    /* The bound is moved to where we are, so that the test is short. */
+    /* Lower the limit to the current usage, to keep the test short. */
     for (; count < 20000; count++) {
         struct rig_key key = rig_key(1, count);
         if (count == 2000)
@@ -240,8 +243,8 @@ int main(void)
 {
 #define STORE_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        STORE_TEST(floors),    STORE_TEST(write_fails),   STORE_TEST(write_fails_among_others),
-        STORE_TEST(disk_full), STORE_TEST(manifest_full), STORE_TEST(memory_full),
+        STORE_TEST(watermarks), STORE_TEST(write_fails),   STORE_TEST(write_fails_among_others),
+        STORE_TEST(disk_full),  STORE_TEST(manifest_full), STORE_TEST(memory_full),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,11 @@
-/* store_write_test.c: what is written is read back, listed and counted, in the order of its
- * commits. */
+/* store_write_test.c: tests that written records can be read, listed and counted, and become
+ * visible in commit order. */
 #include "tests/lib/node/store_records.h"
 
 #include <errno.h>
 
-/* Written records are read back, before and after a clean restart, of two collections, with
- * tombstones, empty and large values. */
+/* Records of two collections, including tombstones and empty and large values, are readable before
+ * and after a clean restart. */
 static void write_restart_read(void **state)
 {
     struct rig *rig = *state;
@@ -40,7 +40,7 @@ static void write_restart_read(void **state)
     }
 }
 
-/* The digest after a restart is that before it. */
+/* Digests are unchanged by a restart. */
 static void digest_survives(void **state)
 {
     struct rig *rig = *state;
@@ -60,8 +60,9 @@ static void digest_survives(void **state)
     }
 }
 
-/* R1: commits complete in reverse, but nothing is visible or durable before what precedes it. */
-static void commits_land_in_order(void **state)
+/* Even if commits complete in reverse order, none is visible or durable before its predecessors
+ * (R1). */
+static void commits_apply_in_order(void **state)
 {
     struct rig *rig = *state;
     uint64_t sequence[3];
@@ -89,8 +90,8 @@ static void commits_land_in_order(void **state)
         assert_int_equal(check(rig, 1, i, 1, 40), 0);
 }
 
-/* What is in flight decides a second write of the key: lower and same versions wait with it,
- * another value under the same version is refused. */
+/* A write of a key that is in flight waits for the same commit if its version is equal or lower. A
+ * different value with the same version is refused. */
 static void pending_rules(void **state)
 {
     struct rig *rig = *state;
@@ -111,7 +112,8 @@ static void pending_rules(void **state)
     rig_release(rig);
     rig_run(rig);
     assert_int_equal(rig_check(rig, &key, T0 + 6, 3, 40), 0);
-    /* Durable: an equal or lower version is acknowledged at once, a conflict seen in the cache. */
+    /* Once the key is durable, an equal or lower version is acknowledged immediately, and a
+     * conflict is detected from the cache. */
     assert_int_equal(rig_put(rig, &key, T0 + 5, 2, 40, false, &reached), 0);
     assert_true(reached <= store_durable(rig->store));
     assert_int_equal(rig_put(rig, &key, T0 + 6, 3, 40, false, &reached), 0);
@@ -120,7 +122,8 @@ static void pending_rules(void **state)
     assert_int_equal(rig_put(rig, &key, T0 + 6, 4, RIG_TOMBSTONE, false, &reached), KHO_ECONFLICT);
 }
 
-/* R6: a first-hand counter more than a day ahead is refused, a copy only beyond 100 years. */
+/* A client's counter is refused if it is more than a day ahead, and a copy's only if it is more
+ * than 100 years ahead (R6). */
 static void too_far_ahead(void **state)
 {
     struct rig *rig = *state;
@@ -143,8 +146,9 @@ static void too_far_ahead(void **state)
     rig_run(rig);
 }
 
-/* A record that is newer than all of its table isn't looked up. What would be refused of an absent
- * key is taken all the same where the key is there; and a start knows again what is newest. */
+/* Skipping the index lookup for a record that is newer than its whole table does not change the
+ * outcome. A write that would be refused for an absent key is accepted if the key exists, and
+ * recovery restores each table's newest version. */
 static void newest_of_its_table(void **state)
 {
     struct rig *rig = *state;
@@ -165,7 +169,7 @@ static void newest_of_its_table(void **state)
     }
 }
 
-/* Segments follow one another; what was written long ago is still found, also after a crash. */
+/* Records spread over many segments are all readable, also after a crash. */
 static void many_segments(void **state)
 {
     struct rig *rig = *state;
@@ -190,7 +194,8 @@ static void many_segments(void **state)
     }
 }
 
-/* Many reads at once: more than there are fetches, several of one block, ended late. */
+/* Many concurrent reads succeed, even if they outnumber the block fetches, share blocks, and are
+ * released late. */
 static void many_reads(void **state)
 {
     struct rig *rig = *state;
@@ -235,7 +240,7 @@ static void many_reads(void **state)
     assert_true(stats[STAT_disk_reads] < READS);
 }
 
-/* Listing walks the tags of a partition in order, and names states. */
+/* A listing returns the entries of a partition in fingerprint order, with their states. */
 static void listing(void **state)
 {
     struct rig *rig = *state;
@@ -269,7 +274,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         STORE_TEST(write_restart_read),
         STORE_TEST(digest_survives),
-        STORE_TEST(commits_land_in_order),
+        STORE_TEST(commits_apply_in_order),
         STORE_TEST(pending_rules),
         STORE_TEST(too_far_ahead),
         STORE_TEST(newest_of_its_table),

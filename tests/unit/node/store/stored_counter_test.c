@@ -48,7 +48,8 @@ static void poisoned_key_recovers(void **state)
         assert_int_equal(rig_probe(rig, &key, &version), WIRE_PRESENT);
         assert_int_equal(version.counter, LOWERED);
         assert_int_equal(rig_check(rig, &key, LOWERED, 1, len), 0);
-        assert_true(LOWERED < version_counter_limit(rig->now.wall_ms, 0)); /* it can be copied */
+        /* Repair can copy this version. */
+        assert_true(LOWERED < version_counter_limit(rig->now.wall_ms, 0));
         assert_int_equal(rig_put(rig, &key, LOWERED + 1, 2, 10, false, NULL), 0);
         rig_run(rig);
         rig_crash(rig);
@@ -62,7 +63,7 @@ static void poisoned_key_recovers(void **state)
     }
 }
 
-/* Nothing that a node accepts is read back as another counter, whatever its clock says. */
+/* Every counter that a node accepts is read back unchanged, whatever its clock says. */
 static void accepted_counters_are_kept(void **state)
 {
     (void)state;

@@ -1,21 +1,23 @@
-/* serve_admin_test.c: what the tools of repair and status are answered. Over the fake store. */
+/* handle_admin_test.c: tests the requests of the repair and status tools. It uses the fake
+ * store. */
 #include "tests/lib/node/server_rig.h"
 
 static struct serving_frame frame;
 
-/* Episodes are told and closed, one entry at a time, answered when that is durable. */
-static void test_episodes(void **state)
+/* Damage markers can be listed and cleared, and each entry of a clear request gets its own status
+ * once the change is durable. */
+static void test_damage_markers(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
+    struct wire_head header;
     struct wire_episode episode;
     fake->episode = 66;
     frame_begin(&frame);
     uint64_t request = serving_send(s, 0, &frame, WIRE_EPISODES, 0);
     serving_turn(s);
-    const uint8_t *body = serving_expect(s, 0, request, 0, &head);
-    assert_int_equal(head.count, 1);
+    const uint8_t *body = serving_expect(s, 0, request, 0, &header);
+    assert_int_equal(header.count, 1);
     wire_episode_decode(body, &episode);
     assert_int_equal(episode.id, 66);
     frame_begin(&frame);
@@ -27,20 +29,20 @@ static void test_episodes(void **state)
     }
     request = serving_send(s, 0, &frame, WIRE_EPISODE_CLOSE, 0);
     serving_turn(s);
-    body = serving_expect(s, 0, request, 0, &head);
-    assert_int_equal(head.count, 3);
+    body = serving_expect(s, 0, request, 0, &header);
+    assert_int_equal(header.count, 3);
     assert_int_equal(status_at(body, 0), -ENOENT);
     assert_int_equal(status_at(body, 1), 0);
     assert_int_equal(status_at(body, 2), -ENOENT);
     serving_destroy(s);
 }
 
-/* Versions are given up one by one, each with an answer of its own. */
-static void test_forget(void **state)
+/* Each entry of a request to discard versions gets its own status. */
+static void test_discard(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
+    struct wire_head header;
     frame_begin(&frame);
     for (uint32_t i = 4; i < 7; i++) {
         struct wire_forget_ask ask = {
@@ -49,21 +51,21 @@ static void test_forget(void **state)
     }
     uint64_t request = serving_send(s, 0, &frame, WIRE_FORGET, 0);
     serving_turn(s);
-    const uint8_t *body = serving_expect(s, 0, request, 0, &head);
-    assert_int_equal(head.count, 3);
+    const uint8_t *body = serving_expect(s, 0, request, 0, &header);
+    assert_int_equal(header.count, 3);
     assert_int_equal(status_at(body, 0), -ENOENT);
     assert_int_equal(status_at(body, 1), 0);
     assert_int_equal(status_at(body, 2), -ENOENT);
     serving_destroy(s);
 }
 
-/* What is told of tombstones, and their end, one entry at a time. */
+/* Each entry of a tombstone query or a purge request gets its own result. */
 static void test_tombstones(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
-    struct wire_tombstones_answer told;
+    struct wire_head header;
+    struct wire_tombstones_answer reported;
     frame_begin(&frame);
     for (uint32_t i = 1; i < 3; i++) {
         struct wire_tombstones_ask ask = {.collection = i, .partition = 7, .counter = i * 10};
@@ -71,11 +73,11 @@ static void test_tombstones(void **state)
     }
     uint64_t request = serving_send(s, 0, &frame, WIRE_TOMBSTONES, 0);
     serving_turn(s);
-    const uint8_t *body = serving_expect(s, 0, request, 0, &head);
-    assert_int_equal(head.count, 2);
-    wire_tombstones_answer_decode(body + WIRE_TOMBSTONES_ANSWER, &told);
-    assert_true(told.count == 20 && told.sum_low == 1 && told.sum_high == 2);
-    assert_true(told.floor == 2 && told.clean == 7);
+    const uint8_t *body = serving_expect(s, 0, request, 0, &header);
+    assert_int_equal(header.count, 2);
+    wire_tombstones_answer_decode(body + WIRE_TOMBSTONES_ANSWER, &reported);
+    assert_true(reported.count == 20 && reported.sum_low == 1 && reported.sum_high == 2);
+    assert_true(reported.floor == 2 && reported.clean == 7);
     frame_begin(&frame);
     for (uint32_t i = 4; i < 6; i++) {
         struct wire_drop_ask ask = {.partition = 3, .counter = i};
@@ -83,25 +85,25 @@ static void test_tombstones(void **state)
     }
     request = serving_send(s, 0, &frame, WIRE_DROP, 0);
     serving_turn(s);
-    body = serving_expect(s, 0, request, 0, &head);
-    assert_int_equal(head.count, 2);
+    body = serving_expect(s, 0, request, 0, &header);
+    assert_int_equal(header.count, 2);
     assert_int_equal(status_at(body, 0), KHO_EMALFORMED);
     assert_int_equal(status_at(body, 1), 0);
     serving_destroy(s);
 }
 
-/* STATUS tells every number of the list. */
+/* STATUS reports every statistic. */
 static void test_status(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
+    struct wire_head header;
     serving_put(s, 0, "key-1", 100, "a", 1);
     frame_begin(&frame);
     uint64_t request = serving_send(s, 0, &frame, WIRE_STATUS, 0);
     serving_turn(s);
-    const uint8_t *body = serving_expect(s, 0, request, 0, &head);
-    assert_int_equal(head.count, STAT_COUNT);
+    const uint8_t *body = serving_expect(s, 0, request, 0, &header);
+    assert_int_equal(header.count, STAT_COUNT);
     assert_int_equal(kho_load64(body + STAT_records * 8), 1);
     assert_int_equal(kho_load64(body + STAT_connections * 8), 1);
     assert_int_equal(kho_load64(body + STAT_epoch * 8), 1);
@@ -113,8 +115,8 @@ static void test_status(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_episodes),
-        cmocka_unit_test(test_forget),
+        cmocka_unit_test(test_damage_markers),
+        cmocka_unit_test(test_discard),
         cmocka_unit_test(test_tombstones),
         cmocka_unit_test(test_status),
     };

@@ -66,7 +66,8 @@ static int skip_to(uint64_t from, uint64_t to, enum map_standing standing)
     return push(from > 0 ? &current : NULL, &next, standing);
 }
 
-/* Skips end at half of the limit, which leaves the other half to ordinary changes. */
+/* Epochs can be skipped only up to half of the limit, which leaves the other half for ordinary
+ * changes. */
 static void epochs_cannot_be_exhausted(void **state)
 {
     (void)state;
@@ -94,7 +95,7 @@ static void every_node_can_catch_up(void **state)
     assert_int_equal(skip_to(1u << 31, (1u << 31) + 17, MAP_UNCONFIRMED), KHO_EMAPLIMIT);
 }
 
-static int floor_to(uint64_t from, uint64_t to, enum map_standing standing)
+static int watermark_to(uint64_t from, uint64_t to, enum map_standing standing)
 {
     struct draft current, next;
     draft_init(&current, 5);
@@ -104,19 +105,21 @@ static int floor_to(uint64_t from, uint64_t to, enum map_standing standing)
     return push(&current, &next, standing);
 }
 
+/* A map cannot set the purge watermark too far ahead, and a proposed map cannot lower it. */
 static void purge_watermark_is_bounded(void **state)
 {
     (void)state;
     uint64_t day = (NOW_MS + 86400000) << 20, decades = (NOW_MS + 1577880000000) << 20;
-    assert_int_equal(floor_to(0, day, MAP_PROPOSED), 0);
-    assert_int_equal(floor_to(0, day + 1, MAP_PROPOSED), KHO_EMAPLIMIT);
-    assert_int_equal(floor_to(0, decades, MAP_UNCONFIRMED), 0);
-    assert_int_equal(floor_to(decades, decades + 1, MAP_COMMITTED), KHO_EMAPLIMIT);
-    assert_int_equal(floor_to(decades + 1, decades + 1, MAP_PROPOSED), 0);
-    assert_int_equal(floor_to(day, day - 1, MAP_PROPOSED), KHO_EMAPLIMIT);
-    assert_int_equal(floor_to(day, day - 1, MAP_UNCONFIRMED), 0);
+    assert_int_equal(watermark_to(0, day, MAP_PROPOSED), 0);
+    assert_int_equal(watermark_to(0, day + 1, MAP_PROPOSED), KHO_EMAPLIMIT);
+    assert_int_equal(watermark_to(0, decades, MAP_UNCONFIRMED), 0);
+    assert_int_equal(watermark_to(decades, decades + 1, MAP_COMMITTED), KHO_EMAPLIMIT);
+    assert_int_equal(watermark_to(decades + 1, decades + 1, MAP_PROPOSED), 0);
+    assert_int_equal(watermark_to(day, day - 1, MAP_PROPOSED), KHO_EMAPLIMIT);
+    assert_int_equal(watermark_to(day, day - 1, MAP_UNCONFIRMED), 0);
 }
 
+/* A map is refused if it changes collections, quorums or the feature level beyond the limits. */
 static void other_fields_are_bounded(void **state)
 {
     (void)state;

@@ -1,5 +1,5 @@
-/* blocks_test.c: WRITE_BLOCKS at a node: what comes compressed is stored as it came, or record by
- * record, or refused, and nothing in between. */
+/* handle_blocks_test.c: tests WRITE_BLOCKS. A compressed block is either stored unchanged, or
+ * stored record by record, or refused entirely. */
 #include "tests/lib/node/server_rig.h"
 
 #include <lz4.h>
@@ -37,7 +37,8 @@ static const uint8_t *value_of(uint32_t n)
     return value;
 }
 
-/* Keys that this node holds, from the n-th on. */
+/* Resets the block and adds `count` records that this node stores, starting at key number
+ * `from`. */
 static void packing_fill(const struct serving *s, struct packing *packing, uint32_t from,
                          uint32_t count)
 {
@@ -49,29 +50,29 @@ static void packing_fill(const struct serving *s, struct packing *packing, uint3
     }
 }
 
-/* Compresses the block into the frame. Returns where its head lies. */
+/* Compresses the block and appends it to the frame. Returns a pointer to the block's header. */
 static uint8_t *frame_add_block(struct serving_frame *f, const struct packing *packing)
 {
     char stored[2 * KHO_BLOCK_RAW_MAX];
     int n =
         LZ4_compress_default((const char *)packing->raw, stored, (int)packing->len, sizeof stored);
     assert_true(n > 0);
-    struct wire_block_head head = {
+    struct wire_block_head header = {
         .raw_len = packing->len, .stored_len = (uint32_t)n, .records = packing->records};
     uint8_t *to = frame_add(f, WIRE_BLOCK_HEAD + (uint32_t)n);
-    wire_block_head_encode(&head, to);
+    wire_block_head_encode(&header, to);
     memcpy(to + WIRE_BLOCK_HEAD, stored, (size_t)n);
     f->count = f->count - 1 + packing->records;
     return to;
 }
 
-/* Two blocks in one frame: both are stored as they came, every record is there. */
-static void test_stored_as_they_came(void **state)
+/* Two blocks in one frame are both stored unchanged, with all their records. */
+static void test_stored_unchanged(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
     static struct packing packing;
-    struct wire_head head;
+    struct wire_head header;
     frame_begin(&frame);
     for (uint32_t b = 0; b < 2; b++) {
         packing_fill(s, &packing, b * RECORDS, RECORDS);
@@ -79,9 +80,9 @@ static void test_stored_as_they_came(void **state)
     }
     uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE_BLOCKS, 0);
     serving_turn(s);
-    const uint8_t *body = serving_expect(s, 0, request, 0, &head);
-    assert_int_equal(head.count, 2 * RECORDS);
-    for (uint32_t i = 0; i < head.count; i++)
+    const uint8_t *body = serving_expect(s, 0, request, 0, &header);
+    assert_int_equal(header.count, 2 * RECORDS);
+    for (uint32_t i = 0; i < header.count; i++)
         assert_int_equal(status_at(body, i), 0);
     assert_int_equal(fake->blocks, 2);
     assert_int_equal(fake->count, 2 * RECORDS);
@@ -90,33 +91,33 @@ static void test_stored_as_they_came(void **state)
     serving_destroy(s);
 }
 
-/* Where something in a block isn't taken, its other records are, and each has its own answer. */
+/* If some records of a block are refused, the others are stored, and each gets its own status. */
 static void test_one_by_one(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
     static struct packing packing;
-    struct wire_head head;
+    struct wire_head header;
     packing_fill(s, &packing, 0, RECORDS);
     packing_add(&packing, 9, "key-of-nowhere", 100, value_of(0), VALUE);
     uint32_t wrong = packing.len;
     char key[32];
     serving_key(s, RECORDS, true, key, sizeof key);
     packing_add(&packing, 1, key, 100, value_of(1), VALUE);
-    packing.raw[wrong + 32] ^= 1; /* its content hash */
+    packing.raw[wrong + 32] ^= 1; /* Corrupt the content hash. */
     frame_begin(&frame);
     frame_add_block(&frame, &packing);
     uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE_BLOCKS, 0);
     serving_turn(s);
-    const uint8_t *body = serving_expect(s, 0, request, 0, &head);
-    assert_int_equal(head.count, RECORDS + 2);
+    const uint8_t *body = serving_expect(s, 0, request, 0, &header);
+    assert_int_equal(header.count, RECORDS + 2);
     for (uint32_t i = 0; i < RECORDS; i++)
         assert_int_equal(status_at(body, i), 0);
     assert_int_equal(status_at(body, RECORDS), KHO_ENOCOLLECTION);
     assert_int_equal(status_at(body, RECORDS + 1), KHO_ECHECKSUM);
     assert_int_equal(fake->count, RECORDS);
     assert_int_equal(fake->blocks, 0);
-    /* A small block is packed with others by the node itself, and so is what the store declines. */
+    /* The node stores a block record by record if it is small or if the store declines it. */
     packing_fill(s, &packing, 50, 5);
     frame_begin(&frame);
     frame_add_block(&frame, &packing);
@@ -125,69 +126,71 @@ static void test_one_by_one(void **state)
     frame_add_block(&frame, &packing);
     request = serving_send(s, 0, &frame, WIRE_WRITE_BLOCKS, 0);
     serving_turn(s);
-    body = serving_expect(s, 0, request, 0, &head);
-    for (uint32_t i = 0; i < head.count; i++)
+    body = serving_expect(s, 0, request, 0, &header);
+    for (uint32_t i = 0; i < header.count; i++)
         assert_int_equal(status_at(body, i), 0);
     assert_int_equal(fake->blocks, 0);
     assert_int_equal(fake->count, RECORDS + 5 + RECORDS);
     serving_destroy(s);
 }
 
-/* Frames that break a rule of the layout end the connection, and nothing of them is stored, though
- * their first block is whole. */
+/* A malformed frame closes the connection, and nothing of it is stored even though its first block
+ * is valid. */
 static void test_malformed(void **state)
 {
     (void)state;
     static struct packing packing;
     for (int c = 0; c < 10; c++) {
         struct serving *s = serving_ready();
-        struct wire_head head;
+        struct wire_head header;
         frame_begin(&frame);
         packing_fill(s, &packing, 0, RECORDS);
         frame_add_block(&frame, &packing);
         packing_fill(s, &packing, RECORDS, RECORDS);
         if (c == 0)
-            packing.raw[7] = 9; /* a codec that doesn't exist */
+            packing.raw[7] = 9; /* An unknown codec. */
         if (c == 1)
-            packing.len--; /* the last record is cut */
+            packing.len--; /* The last record is truncated. */
         uint8_t *block = frame_add_block(&frame, &packing);
         if (c == 2)
-            kho_store32(block, packing.len + 1); /* longer than it says */
+            kho_store32(block, packing.len + 1); /* The declared length is wrong. */
         if (c == 3)
             kho_store32(block, KHO_BLOCK_RAW_MAX + 1);
         if (c == 4)
             kho_store32(block + 8, packing.records + 1);
         if (c == 5)
-            kho_store32(block + 12, 1); /* reserved */
+            kho_store32(block + 12, 1); /* A reserved field is set. */
         if (c == 6)
-            memset(block + WIRE_BLOCK_HEAD, 0xFF, 64); /* no LZ4 */
+            memset(block + WIRE_BLOCK_HEAD, 0xFF, 64); /* Invalid LZ4 data. */
         if (c == 7)
             frame.count++;
         if (c == 8)
-            kho_store32(block + 4, kho_load32(block + 4) + 1); /* past the frame's end */
+            /* The block extends past the end of the frame. */
+            kho_store32(block + 4, kho_load32(block + 4) + 1);
         if (c == 9)
             kho_store32(block + 4, 0);
         uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE_BLOCKS, 0);
         serving_turn(s);
-        serving_expect(s, 0, request, KHO_EMALFORMED, &head);
+        serving_expect(s, 0, request, KHO_EMALFORMED, &header);
         assert_int_equal(fake->count, 0);
         serving_destroy(s);
     }
 }
 
-/* Copies come so, too, from a PULL, and the store is told that they are. */
+/* Blocks that a backfill copies from another node are accepted, and the store is told that they are
+ * copies. */
 static void test_copies(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
     static struct packing packing;
-    struct wire_head head;
+    struct wire_head header;
     frame_begin(&frame);
     packing_fill(s, &packing, 0, RECORDS);
     frame_add_block(&frame, &packing);
     uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE_BLOCKS, KHO_FRAME_COPY);
     serving_turn(s);
-    const uint8_t *body = serving_expect(s, 0, request, 0, &head);
+    const uint8_t *body = serving_expect(s, 0, request, 0, &header);
     for (uint32_t i = 0; i < RECORDS; i++)
         assert_int_equal(status_at(body, i), 0);
     assert_int_equal(fake->copied_blocks, 1);
@@ -198,7 +201,7 @@ static void test_copies(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_stored_as_they_came),
+        cmocka_unit_test(test_stored_unchanged),
         cmocka_unit_test(test_one_by_one),
         cmocka_unit_test(test_malformed),
         cmocka_unit_test(test_copies),

@@ -1,13 +1,14 @@
-/* serve_large_test.c: large values in and out: whole, refused, bounded. Over the fake store. */
+/* handle_large_test.c: tests writing and reading large values, including refusals and memory
+ * limits. It uses the fake store. */
 #include "tests/lib/node/large_value.h"
 
-/* The largest value goes in and comes out byte for byte, in DATA frames, while small requests of
- * the same connection are answered in between. */
+/* The largest value is written and read back intact, and small requests on the same connection are
+ * served between its DATA frames. */
 static void test_large(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
+    struct wire_head header;
     const uint8_t *body;
     large_fill();
     large_put(s, 0, "key-1", KHO_VALUE_MAX);
@@ -23,57 +24,57 @@ static void test_large(void **state)
     frame_begin(&frame);
     uint64_t probe = serving_send(s, 0, &frame, WIRE_STATUS, 0);
     serving_turn(s);
-    uint32_t answered = 0, bytes = 0, larges = 0;
+    uint32_t responded = 0, bytes = 0, larges = 0;
     bool in_value = false, status_in_between = false, last = false;
-    while (serving_answer(s, 0, &head, &body)) {
-        uint32_t len = head.length - KHO_FRAME_HEAD;
-        if (head.request == probe) {
+    while (serving_response(s, 0, &header, &body)) {
+        uint32_t len = header.length - KHO_FRAME_HEAD;
+        if (header.request == probe) {
             status_in_between = in_value;
             continue;
         }
-        assert_int_equal(head.request, read);
+        assert_int_equal(header.request, read);
         assert_false(last);
-        last = (head.flags & KHO_FRAME_MORE) == 0;
-        if (head.type == WIRE_DATA) {
+        last = (header.flags & KHO_FRAME_MORE) == 0;
+        if (header.type == WIRE_DATA) {
             assert_true(in_value);
             assert_memory_equal(body, large_value + bytes, len);
             bytes += len;
-            in_value = (head.flags & KHO_FRAME_LAST_DATA) == 0;
+            in_value = (header.flags & KHO_FRAME_LAST_DATA) == 0;
             if (!in_value)
                 assert_int_equal(bytes, KHO_VALUE_MAX);
             continue;
         }
         assert_false(in_value);
         for (uint32_t at = 0; at < len;) {
-            struct wire_read_answer answer;
-            wire_read_answer_decode(body + at, &answer);
-            assert_int_equal(answer.status, 0);
-            assert_int_equal(answer.state, WIRE_PRESENT);
+            struct wire_read_answer response;
+            wire_read_answer_decode(body + at, &response);
+            assert_int_equal(response.status, 0);
+            assert_int_equal(response.state, WIRE_PRESENT);
             at += WIRE_READ_ANSWER;
-            answered++;
-            if ((head.flags & KHO_FRAME_LARGE) != 0) {
-                assert_int_equal(answer.record_len, KHO_RECORD_HEAD + 5 + KHO_VALUE_MAX);
+            responded++;
+            if ((header.flags & KHO_FRAME_LARGE) != 0) {
+                assert_int_equal(response.record_len, KHO_RECORD_HEAD + 5 + KHO_VALUE_MAX);
                 assert_int_equal(len - at, KHO_RECORD_HEAD + 5);
                 in_value = true;
                 bytes = 0;
                 larges++;
                 break;
             }
-            if (answer.index == 2)
-                assert_int_equal(answer.record_len, KHO_RECORD_HEAD + 5);
-            at += answer.record_len;
+            if (response.index == 2)
+                assert_int_equal(response.record_len, KHO_RECORD_HEAD + 5);
+            at += response.record_len;
         }
     }
     assert_true(last);
-    assert_int_equal(answered, 4);
+    assert_int_equal(responded, 4);
     assert_int_equal(larges, 2);
     assert_true(status_in_between);
     assert_int_equal(fake->pinned, 0);
     serving_destroy(s);
 }
 
-/* Large values read by many slow clients at once: each holds a slot, none holds up the others for
- * ever, and all come out whole. */
+/* Many slow clients can read large values at once. Each occupies a read slot, none blocks the
+ * others forever, and all values arrive complete. */
 static void test_large_many_readers(void **state)
 {
     (void)state;
@@ -92,17 +93,17 @@ static void test_large_many_readers(void **state)
         }
     }
     serving_turn(s);
-    assert_true(fake->pinned <= 8); /* 20 MiB of values */
+    assert_true(fake->pinned <= 8); /* At most 20 MiB of values. */
     for (int32_t c = READERS; c >= 1; c--)
         serving_release_send(s, c);
     serving_turn(s);
     for (int32_t c = 1; c <= READERS; c++) {
-        struct wire_head head;
+        struct wire_head header;
         const uint8_t *body;
         uint32_t bytes = 0, ended = 0;
-        while (serving_answer(s, c, &head, &body)) {
-            bytes += head.type == WIRE_DATA ? head.length - KHO_FRAME_HEAD : 0;
-            ended += (head.flags & KHO_FRAME_MORE) == 0;
+        while (serving_response(s, c, &header, &body)) {
+            bytes += header.type == WIRE_DATA ? header.length - KHO_FRAME_HEAD : 0;
+            ended += (header.flags & KHO_FRAME_MORE) == 0;
         }
         assert_int_equal(bytes, EACH * BYTES);
         assert_int_equal(ended, EACH);
@@ -112,8 +113,8 @@ static void test_large_many_readers(void **state)
     serving_destroy(s);
 }
 
-/* A peer goes in the middle of a value: what it is sent from stays while the send is under way, and
- * no longer. */
+/* If a client disconnects in the middle of a value, the value stays in memory exactly until the
+ * send in flight has completed. */
 static void test_large_reader_gone(void **state)
 {
     (void)state;
@@ -127,7 +128,7 @@ static void test_large_reader_gone(void **state)
     frame_add_read(&frame, s, 1, "key-1", KHO_READ_RECORD, false);
     serving_send(s, 1, &frame, WIRE_READ, 0);
     serving_turn(s);
-    /* What announces the value goes out, and the head of its first part. */
+    /* Complete the sends of the frame that announces the value and of the first DATA header. */
     while (c->held->len < KHO_FRAME_MAX - KHO_FRAME_HEAD) {
         struct op *op = c->held;
         c->held = NULL;
@@ -144,13 +145,14 @@ static void test_large_reader_gone(void **state)
     serving_destroy(s);
 }
 
-/* Large values: refused at the begin their data is dropped; longer or shorter than they said they
- * end the connection; a begin without its end is given back when the connection goes. */
+/* A failed large write is cleaned up. If its first frame is refused, its data is discarded. If the
+ * data is longer or shorter than announced, the connection is closed. If the client disconnects
+ * before the end, the memory is freed. */
 static void test_large_refused(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
+    struct wire_head header;
     char foreign[32];
     large_fill();
     serving_key(s, 0, false, foreign, sizeof foreign);
@@ -158,7 +160,7 @@ static void test_large_refused(void **state)
     large_data(s, 0, request, 0, 600, false);
     large_data(s, 0, request, 600, 400, true);
     serving_turn(s);
-    assert_int_equal(status_at(serving_expect(s, 0, request, 0, &head), 0), KHO_ENOTREPLICA);
+    assert_int_equal(status_at(serving_expect(s, 0, request, 0, &header), 0), KHO_ENOTREPLICA);
     uint32_t sizes[3][2] = {{600, false}, {1001, true}, {400, true}};
     for (int i = 0; i < 3; i++) {
         serving_connect(s, 1);
@@ -185,22 +187,22 @@ static void test_large_refused(void **state)
     serving_destroy(s);
 }
 
-/* Values on their way in share bounded memory: one connection waits unread until there is some,
- * one that has a value under way is told KHO_EBUSY, and a client that stops in the middle is closed
- * so that the others go on. */
+/* Incoming large values share a limited amount of memory. When it is exhausted, the shard stops
+ * reading from a connection that starts a value, and returns KHO_EBUSY to one that already has a
+ * value in flight. A client that stalls is disconnected so that the others can continue. */
 static void test_large_bound(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
+    struct wire_head header;
     large_fill();
     serving_connect(s, 1);
     serving_connect(s, 2);
-    /* 128 MiB of memory: a share of 32, of which 24 for large values. */
+    /* With 128 MiB of memory the buffer budget is 32 MiB, of which 24 MiB are for large values. */
     uint64_t held = large_begin(s, 1, "key-1", KHO_VALUE_MAX);
     uint64_t busy = large_begin(s, 1, "key-2", KHO_VALUE_MAX);
     serving_turn(s);
-    assert_int_equal(status_at(serving_expect(s, 1, busy, 0, &head), 0), KHO_EBUSY);
+    assert_int_equal(status_at(serving_expect(s, 1, busy, 0, &header), 0), KHO_EBUSY);
     uint64_t waits = large_begin(s, 2, "key-2", KHO_VALUE_MAX);
     large_data(s, 2, waits, 0, 100000, false);
     serving_turn(s);
@@ -220,8 +222,8 @@ static void test_large_bound(void **state)
     serving_destroy(s);
 }
 
-/* So is one whose value trickles in while others wait for the memory; while nobody does, it may
- * take its time. */
+/* A client that sends a large value very slowly is disconnected, but only if others are waiting for
+ * the memory. */
 static void test_large_trickle(void **state)
 {
     (void)state;
@@ -251,7 +253,7 @@ static void test_large_trickle(void **state)
     serving_destroy(s);
 }
 
-/* A live sender behind 24 stalled ones waits for one stall timeout, not for all of them. */
+/* An active sender behind 24 stalled ones waits for one stall timeout, not for 24. */
 static void test_large_stalled_senders(void **state)
 {
     (void)state;
@@ -273,8 +275,9 @@ static void test_large_stalled_senders(void **state)
     serving_destroy(s);
 }
 
-/* Who doesn't take his answers gains no time by asking for more. */
-static void test_asks_on(void **state)
+/* A client that does not read its responses cannot postpone the timeout by sending more
+ * requests. */
+static void test_requests_without_reading(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
@@ -300,7 +303,7 @@ int main(void)
         cmocka_unit_test(test_large_bound),
         cmocka_unit_test(test_large_trickle),
         cmocka_unit_test(test_large_stalled_senders),
-        cmocka_unit_test(test_asks_on),
+        cmocka_unit_test(test_requests_without_reading),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,11 +1,12 @@
-/* serve_list_test.c: listings and digests. Over the fake store. */
+/* handle_list_test.c: tests listings and digests. It uses the fake store. */
 #include "tests/lib/node/large_value.h"
 
 #include "node/rpc/context.h"
 #include "node/rpc/job.h"
 #include "node/server/dispatch.h"
 
-/* Lists everything in pages; counts entries, checks order and records. */
+/* Lists all pages, and checks the order of the entries and their records. Returns the number of
+ * entries. */
 static uint32_t list_all(struct serving *s, uint8_t ask, uint32_t limit, uint32_t *ret_pages)
 {
     struct wire_list_ask list = {
@@ -15,7 +16,7 @@ static uint32_t list_all(struct serving *s, uint8_t ask, uint32_t limit, uint32_
     bool done = false, first = true;
     *ret_pages = 0;
     while (!done) {
-        struct wire_head head = {.flags = KHO_FRAME_MORE};
+        struct wire_head header = {.flags = KHO_FRAME_MORE};
         struct wire_list_head page = {0};
         const uint8_t *body;
         frame_begin(&frame);
@@ -24,11 +25,11 @@ static uint32_t list_all(struct serving *s, uint8_t ask, uint32_t limit, uint32_
         serving_turn(s);
         while (fake_reads_end(5) > 0)
             serving_turn(s);
-        while (serving_answer(s, 0, &head, &body)) {
-            assert_int_equal(head.status, 0);
+        while (serving_response(s, 0, &header, &body)) {
+            assert_int_equal(header.status, 0);
             wire_list_head_decode(body, &page);
             body += WIRE_LIST_HEAD;
-            for (uint32_t i = 0; i < head.count; i++, entries++) {
+            for (uint32_t i = 0; i < header.count; i++, entries++) {
                 struct wire_list_entry entry;
                 wire_list_entry_decode(body, &entry);
                 assert_true(first || entry.partition > before.partition ||
@@ -47,7 +48,7 @@ static uint32_t list_all(struct serving *s, uint8_t ask, uint32_t limit, uint32_
                 body += entry.record_len;
             }
         }
-        assert_int_equal(head.flags & KHO_FRAME_MORE, 0);
+        assert_int_equal(header.flags & KHO_FRAME_MORE, 0);
         list.partition_from = page.next_partition;
         list.tag = page.next_tag;
         done = page.done;
@@ -56,7 +57,8 @@ static uint32_t list_all(struct serving *s, uint8_t ask, uint32_t limit, uint32_
     return entries;
 }
 
-/* A listing tells every record once, in order, in pages of any size, with reads in any order. */
+/* A listing returns every record once and in order, whatever the page size and the order in which
+ * reads complete. */
 static void test_list(void **state)
 {
     (void)state;
@@ -73,7 +75,7 @@ static void test_list(void **state)
     assert_int_equal(list_all(s, 0, 7, &pages), 200);
     assert_int_equal(pages, 29);
     assert_int_equal(list_all(s, KHO_LIST_RECORDS, 0, &pages), 200);
-    assert_true(pages >= 4 && pages <= 6); /* 4 MB in pages of about 1 MiB */
+    assert_true(pages >= 4 && pages <= 6); /* 4 MB in pages of about 1 MiB. */
     fake->hold_reads = true;
     fake->last_read_first = true;
     assert_int_equal(list_all(s, KHO_LIST_RECORDS, 90, &pages), 200);
@@ -81,7 +83,7 @@ static void test_list(void **state)
     serving_destroy(s);
 }
 
-/* Listings whose first read comes last hold a bounded number of reads, and end. */
+/* A listing whose first read completes last pins a bounded number of reads, and finishes. */
 static void test_list_window(void **state)
 {
     (void)state;
@@ -112,19 +114,20 @@ static void test_list_window(void **state)
     while (fake_reads_end(100) > 0)
         serving_turn(s);
     for (int32_t c = 1; c <= 10; c++) {
-        struct wire_head head = {.flags = KHO_FRAME_MORE};
+        struct wire_head header = {.flags = KHO_FRAME_MORE};
         const uint8_t *body;
         uint32_t entries = 0;
-        while (serving_answer(s, c, &head, &body))
-            entries += head.count;
+        while (serving_response(s, c, &header, &body))
+            entries += header.count;
         assert_int_equal(entries, 700);
-        assert_int_equal(head.flags & KHO_FRAME_MORE, 0);
+        assert_int_equal(header.flags & KHO_FRAME_MORE, 0);
     }
     assert_int_equal(fake->pinned, 0);
     serving_destroy(s);
 }
 
-/* Listings that fill their connection look each record up about once, not a group for each. */
+/* Listings that fill their connection's buffer look up each record about once, instead of repeating
+ * a whole group of lookups per record. */
 static void test_list_fills_connection(void **state)
 {
     (void)state;
@@ -144,19 +147,19 @@ static void test_list_fills_connection(void **state)
         wire_list_ask_encode(&ask, frame_add(&frame, WIRE_LIST_ASK));
         serving_send(s, 0, &frame, WIRE_LIST, 0);
     }
-    for (int turn = 0; turn < 100; turn++) {
-        struct wire_head head;
+    for (int step = 0; step < 100; step++) {
+        struct wire_head header;
         const uint8_t *body;
         serving_turn(s);
-        while (serving_answer(s, 0, &head, &body))
-            entries += head.count;
+        while (serving_response(s, 0, &header, &body))
+            entries += header.count;
     }
     assert_int_equal(entries, RECORDS * LISTINGS);
     assert_in_range(fake->reads_begun - before, entries, entries + entries / 8);
     serving_destroy(s);
 }
 
-/* A listing advances even if each turn's work units run out during the search for a group whose
+/* A listing advances even if each step's work units run out during the search for a group whose
  * first record is not cached, as they do in a sparse collection with thousands of partitions. */
 static void test_list_advances_with_few_units(void **state)
 {
@@ -175,14 +178,14 @@ static void test_list_advances_with_few_units(void **state)
     serving_send(s, 0, &frame, WIRE_LIST, 0);
     serving_turn(s);
     assert_int_equal(fake->read_count, 10);
-    /* The reads of the first listing lead to the shard's work units. */
+    /* Find the server, and with it the work units, through a read of the first listing. */
     struct read_slot *slot = KHO_CONTAINER_OF(fake->reads[0], struct read_slot, read);
     struct serve *serve = serve_of(slot->request->conn);
 
     frame_begin(&frame);
     wire_list_ask_encode(&ask, frame_add(&frame, WIRE_LIST_ASK));
     serving_send(s, 0, &frame, WIRE_LIST, 0);
-    for (int turn = 0; turn < 20; turn++) {
+    for (int step = 0; step < 20; step++) {
         serve->units = 4;
         serve_work(serve);
     }
@@ -193,12 +196,13 @@ static void test_list_advances_with_few_units(void **state)
     serving_destroy(s);
 }
 
-/* An episode in the listed range is flagged; ranges that the map doesn't have are refused. */
+/* A response is flagged if the listed range has a damage marker, and a range outside the map is
+ * refused. */
 static void test_list_flags(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
+    struct wire_head header;
     fake->episode = 5;
     struct {
         uint32_t collection, from, to;
@@ -219,8 +223,8 @@ static void test_list_flags(void **state)
         wire_list_ask_encode(&ask, frame_add(&frame, WIRE_LIST_ASK));
         uint64_t request = serving_send(s, 0, &frame, WIRE_LIST, 0);
         serving_turn(s);
-        const uint8_t *body = serving_expect(s, 0, request, cases[i].status, &head);
-        assert_int_equal(head.flags & ~KHO_FRAME_QUIET, cases[i].flags);
+        const uint8_t *body = serving_expect(s, 0, request, cases[i].status, &header);
+        assert_int_equal(header.flags & ~KHO_FRAME_QUIET, cases[i].flags);
         struct wire_list_head page;
         if (cases[i].status != 0)
             continue;
@@ -230,12 +234,13 @@ static void test_list_flags(void **state)
     serving_destroy(s);
 }
 
-/* Digests of partitions that have records; an episode is told even where there are none. */
+/* A digest response covers the partitions that have records, and reports a damage marker even in an
+ * empty partition. */
 static void test_digest(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
+    struct wire_head header;
     struct wire_digest_entry entry;
     serving_put(s, 0, "key-1", 100, "a", 1); /* partition 4 */
     serving_put(s, 0, "key-8", 100, "a", 1); /* partition 4 */
@@ -248,8 +253,8 @@ static void test_digest(void **state)
         kho_store32(at + 8, SERVING_PARTITIONS);
         uint64_t request = serving_send(s, 0, &frame, WIRE_DIGEST, 0);
         serving_turn(s);
-        const uint8_t *body = serving_expect(s, 0, request, 0, &head);
-        assert_int_equal(head.count, 2);
+        const uint8_t *body = serving_expect(s, 0, request, 0, &header);
+        assert_int_equal(header.count, 2);
         wire_digest_entry_decode(body, &entry);
         assert_int_equal(entry.collection, KHO_ALL);
         assert_int_equal(entry.partition, 3);

@@ -1,61 +1,61 @@
-/* serve_read_test.c: what probes and reads are answered. Over the fake store. */
+/* handle_read_test.c: tests the responses to probes and reads. It uses the fake store. */
 #include "tests/lib/node/large_value.h"
 
-/* A probe tells what is durable; "unknown" where this node can't vote. */
+/* A probe reports the durable state of a key, or "unknown" if this node cannot vote on it. */
 static void test_probe(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
-    struct wire_probe_answer answer;
+    struct wire_head header;
+    struct wire_probe_answer response;
     uint32_t partition;
     serving_put(s, 0, "key-1", 100, "value", 5);
     struct key_hash hash = serving_hash(s, 1, "key-1", &partition);
-    struct wire_probe_ask asks[] = {{1, partition, hash},
-                                    {1, partition, {1, 2}},
-                                    {9, partition, hash},
-                                    {1, 7, hash},
-                                    {1, 8, hash}};
+    struct wire_probe_ask requests[] = {{1, partition, hash},
+                                        {1, partition, {1, 2}},
+                                        {9, partition, hash},
+                                        {1, 7, hash},
+                                        {1, 8, hash}};
     uint8_t states[] = {WIRE_PRESENT, WIRE_ABSENT, WIRE_ABSENT, WIRE_UNKNOWN, WIRE_UNKNOWN};
     frame_begin(&frame);
     for (int i = 0; i < 5; i++)
-        wire_probe_ask_encode(&asks[i], frame_add(&frame, WIRE_PROBE_ASK));
+        wire_probe_ask_encode(&requests[i], frame_add(&frame, WIRE_PROBE_ASK));
     fake->suspect = true;
     uint64_t request = serving_send(s, 0, &frame, WIRE_PROBE, 0);
     serving_turn(s);
-    const uint8_t *body = serving_expect(s, 0, request, 0, &head);
-    assert_int_equal(head.count, 5);
-    assert_int_equal(head.flags, KHO_FRAME_SUSPECT);
+    const uint8_t *body = serving_expect(s, 0, request, 0, &header);
+    assert_int_equal(header.count, 5);
+    assert_int_equal(header.flags, KHO_FRAME_SUSPECT);
     for (int i = 0; i < 5; i++) {
-        wire_probe_answer_decode(body + (size_t)i * WIRE_PROBE_ANSWER, &answer);
-        assert_int_equal(answer.state, states[i]);
-        assert_int_equal(answer.version.counter, i == 0 ? 100 : 0);
+        wire_probe_answer_decode(body + (size_t)i * WIRE_PROBE_ANSWER, &response);
+        assert_int_equal(response.state, states[i]);
+        assert_int_equal(response.version.counter, i == 0 ? 100 : 0);
     }
     serving_destroy(s);
 }
 
 static bool is_quiet(struct serving *s)
 {
-    struct wire_head head;
+    struct wire_head header;
     frame_begin(&frame);
     uint64_t request = serving_send(s, 0, &frame, WIRE_PROBE, 0);
     serving_turn(s);
-    (void)serving_expect(s, 0, request, 0, &head);
-    return (head.flags & KHO_FRAME_QUIET) != 0;
+    (void)serving_expect(s, 0, request, 0, &header);
+    return (header.flags & KHO_FRAME_QUIET) != 0;
 }
 
-static void read_one(struct serving *s, bool by_tag)
+static void read_one(struct serving *s, bool by_fingerprint)
 {
-    struct wire_head head;
+    struct wire_head header;
     frame_begin(&frame);
-    frame_add_read(&frame, s, 1, "key", KHO_READ_RECORD, by_tag);
+    frame_add_read(&frame, s, 1, "key", KHO_READ_RECORD, by_fingerprint);
     uint64_t request = serving_send(s, 0, &frame, WIRE_READ, 0);
     serving_turn(s);
-    (void)serving_expect(s, 0, request, 0, &head);
+    (void)serving_expect(s, 0, request, 0, &header);
 }
 
-/* Answers tell whether services asked for records lately: a repair minds them. Its own questions,
- * and what it reads by tags, don't count. */
+/* Responses report whether applications have been active recently, so that repair can yield to
+ * them. Repair's own queries and its reads by fingerprint do not count as activity. */
 static void test_quiet(void **state)
 {
     (void)state;
@@ -74,8 +74,8 @@ static void test_quiet(void **state)
     serving_destroy(s);
 }
 
-/* Every entry of a read is answered once, whatever order its reads end in, with at most 64 of a
- * frame and 256 of the shard under way. */
+/* Every entry of a read request gets exactly one result in whatever order the reads complete, and
+ * at most 512 reads are in flight per shard. */
 static void test_reads_in_any_order(void **state)
 {
     (void)state;
@@ -96,7 +96,7 @@ static void test_reads_in_any_order(void **state)
             serving_connect(s, c);
         frame_begin(&frame);
         for (uint32_t i = 0; i < COUNT; i++) {
-            serving_key(s, i % 40, true, key, sizeof key); /* half of them are absent */
+            serving_key(s, i % 40, true, key, sizeof key); /* Half of the keys are absent. */
             frame_add_read(&frame, s, 1, key, KHO_READ_RECORD, i % 3 == 0);
         }
         requests[c] = serving_send(s, c, &frame, WIRE_READ, 0);
@@ -109,45 +109,46 @@ static void test_reads_in_any_order(void **state)
     }
     assert_int_equal(fake->reads_most, 512);
     for (int32_t c = 0; c < 6; c++) {
-        struct wire_head head = {.flags = KHO_FRAME_MORE};
+        struct wire_head header = {.flags = KHO_FRAME_MORE};
         const uint8_t *body;
-        uint32_t answered = 0;
-        while (serving_answer(s, c, &head, &body)) {
-            assert_int_equal(head.request, requests[c]);
-            const uint8_t *end = body + head.length - KHO_FRAME_HEAD;
-            for (uint32_t i = 0; i < head.count; i++, answered++) {
-                struct wire_read_answer answer;
+        uint32_t responded = 0;
+        while (serving_response(s, c, &header, &body)) {
+            assert_int_equal(header.request, requests[c]);
+            const uint8_t *end = body + header.length - KHO_FRAME_HEAD;
+            for (uint32_t i = 0; i < header.count; i++, responded++) {
+                struct wire_read_answer response;
                 struct record record;
-                wire_read_answer_decode(body, &answer);
+                wire_read_answer_decode(body, &response);
                 body += WIRE_READ_ANSWER;
-                assert_true(answer.index < COUNT && seen[c][answer.index]++ == 0);
-                assert_int_equal(answer.status, 0);
-                assert_int_equal(answer.floor, 5);
-                bool there = answer.index % 40 < 20;
-                assert_int_equal(answer.state, there ? WIRE_PRESENT : WIRE_ABSENT);
+                assert_true(response.index < COUNT && seen[c][response.index]++ == 0);
+                assert_int_equal(response.status, 0);
+                assert_int_equal(response.floor, 5);
+                bool there = response.index % 40 < 20;
+                assert_int_equal(response.state, there ? WIRE_PRESENT : WIRE_ABSENT);
                 if (there) {
-                    assert_int_equal(record_decode(body, answer.record_len, &record),
-                                     answer.record_len);
-                    assert_int_equal(record.version.counter, 100 + answer.index % 40);
+                    assert_int_equal(record_decode(body, response.record_len, &record),
+                                     response.record_len);
+                    assert_int_equal(record.version.counter, 100 + response.index % 40);
                     assert_true(record_value_matches(&record));
                 }
-                body += answer.record_len;
+                body += response.record_len;
             }
             assert_ptr_equal(body, end);
         }
-        assert_int_equal(head.flags & KHO_FRAME_MORE, 0);
-        assert_int_equal(answered, COUNT);
+        assert_int_equal(header.flags & KHO_FRAME_MORE, 0);
+        assert_int_equal(responded, COUNT);
     }
     assert_int_equal(fake->pinned, 0);
     serving_destroy(s);
 }
 
-/* Entries that can't be read have a status, never "absent"; an episode's are no votes. */
+/* An entry that cannot be read, for example because of a damage marker, gets an error status and is
+ * never reported as absent. */
 static void test_read_statuses(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
+    struct wire_head header;
     char foreign[32];
     serving_key(s, 0, false, foreign, sizeof foreign);
     fake->episode = 77;
@@ -159,16 +160,16 @@ static void test_read_statuses(void **state)
     frame_add_read(&frame, s, 1, "key-1", KHO_READ_RECORD, false);
     uint64_t request = serving_send(s, 0, &frame, WIRE_READ, 0);
     serving_turn(s);
-    const uint8_t *body = serving_expect(s, 0, request, 0, &head);
+    const uint8_t *body = serving_expect(s, 0, request, 0, &header);
     int32_t expected[] = {KHO_ENOCOLLECTION, KHO_ENOTREPLICA, KHO_ENOTREPLICA, KHO_EUNKNOWN, 0};
-    assert_int_equal(head.count, 5);
+    assert_int_equal(header.count, 5);
     for (uint32_t i = 0; i < 5; i++) {
-        struct wire_read_answer answer;
-        wire_read_answer_decode(body + (size_t)i * WIRE_READ_ANSWER, &answer);
-        assert_int_equal(answer.index, i);
-        assert_int_equal(answer.status, expected[i]);
-        assert_int_equal(answer.state, i < 4 ? WIRE_UNKNOWN : WIRE_ABSENT);
-        assert_int_equal(answer.record_len, 0);
+        struct wire_read_answer response;
+        wire_read_answer_decode(body + (size_t)i * WIRE_READ_ANSWER, &response);
+        assert_int_equal(response.index, i);
+        assert_int_equal(response.status, expected[i]);
+        assert_int_equal(response.state, i < 4 ? WIRE_UNKNOWN : WIRE_ABSENT);
+        assert_int_equal(response.record_len, 0);
     }
     serving_destroy(s);
 }

@@ -1,5 +1,6 @@
-/* serve_pull_test.c: PULL at a node: blocks go on as the store gives them, in frames that another
- * node takes whole, one pull at a time. Over the fake store. */
+/* handle_stream_test.c: tests stream requests. The node forwards the store's blocks unchanged, in
+ * frames that another node can accept as they are, and serves one stream at a time. The test uses
+ * the fake store. */
 #include "tests/lib/node/server_rig.h"
 
 #include "node/rpc/context.h"
@@ -14,13 +15,13 @@ static char stored[RAW];
 
 static void blocks(uint32_t count)
 {
-    fake->pull_block = (struct store_pulled_block){
+    fake->stream_block = (struct store_pulled_block){
         .stored = (const uint8_t *)stored, .stored_len = 5000, .raw_len = RAW, .records = RECORDS};
-    fake->pull_blocks = count;
+    fake->stream_blocks = count;
     memset(stored, 'k', sizeof stored);
 }
 
-static uint64_t ask(struct serving *s, uint32_t frame_max, uint32_t partitions)
+static uint64_t request_stream(struct serving *s, uint32_t frame_max, uint32_t partitions)
 {
     struct wire_pull_ask pull = {
         .from = {.segment = 3, .offset = 4096, .until = 8}, .limit = 1u << 20, .frame = frame_max};
@@ -32,33 +33,33 @@ static uint64_t ask(struct serving *s, uint32_t frame_max, uint32_t partitions)
     return serving_send(s, 0, &frame, WIRE_PULL, 0);
 }
 
-/* All blocks come, as they are, in frames that unpack to no more than was asked; the last one says
- * where to go on. */
+/* All blocks arrive unchanged, in frames that decompress to at most the requested size. The last
+ * frame says where to resume. */
 static void test_frames(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head = {.flags = KHO_FRAME_MORE};
+    struct wire_head header = {.flags = KHO_FRAME_MORE};
     struct wire_pull_head page = {0};
     const uint8_t *body;
     uint32_t count = 0;
     blocks(30);
-    fake->pull_stop = STORE_PULLED_WAITS;
-    uint64_t request = ask(s, 3 * RAW + 100, SERVING_PARTITIONS);
+    fake->stream_stop = STORE_PULLED_WAITS;
+    uint64_t request = request_stream(s, 3 * RAW + 100, SERVING_PARTITIONS);
     serving_turn(s);
-    assert_int_equal(fake->pull_ask.from.offset, 4096);
-    assert_int_equal(fake->pull_ask.limit, 1u << 20);
+    assert_int_equal(fake->stream_request.from.offset, 4096);
+    assert_int_equal(fake->stream_request.limit, 1u << 20);
     for (uint32_t i = 0; i < SERVING_PARTITIONS - 1; i++)
-        assert_int_equal(fake->pull_wanted[i], i);
-    /* The last one is others'. */
-    assert_int_equal(fake->pull_wanted[SERVING_PARTITIONS - 1], KHO_PULL_NOTHING);
-    fake->pull_stop = 0;
-    fake_done((struct store_done){.kind = STORE_DONE_PULL, .owner = fake->puller});
+        assert_int_equal(fake->stream_wanted[i], i);
+    /* The last partition belongs to other nodes. */
+    assert_int_equal(fake->stream_wanted[SERVING_PARTITIONS - 1], KHO_PULL_NOTHING);
+    fake->stream_stop = 0;
+    fake_done((struct store_done){.kind = STORE_DONE_PULL, .owner = fake->stream_owner});
     serving_turn(s);
-    while (serving_answer(s, 0, &head, &body)) {
-        uint32_t at = WIRE_PULL_HEAD, len = head.length - KHO_FRAME_HEAD, raw = 0;
-        assert_int_equal(head.request, request);
-        assert_int_equal(head.status, 0);
+    while (serving_response(s, 0, &header, &body)) {
+        uint32_t at = WIRE_PULL_HEAD, len = header.length - KHO_FRAME_HEAD, raw = 0;
+        assert_int_equal(header.request, request);
+        assert_int_equal(header.status, 0);
         wire_pull_head_decode(body, &page);
         for (; at < len; count++) {
             struct wire_block_head block;
@@ -69,69 +70,69 @@ static void test_frames(void **state)
             raw += block.raw_len;
         }
         assert_true(raw <= 3 * RAW);
-        assert_int_equal(head.count, raw / RAW * RECORDS);
+        assert_int_equal(header.count, raw / RAW * RECORDS);
     }
     assert_int_equal(count, 30);
-    assert_int_equal(head.flags & KHO_FRAME_MORE, 0);
+    assert_int_equal(header.flags & KHO_FRAME_MORE, 0);
     assert_true(page.done);
     assert_int_equal(page.looked, 12345);
     assert_int_equal(page.next.segment, 4);
     assert_int_equal(page.next.until, 9);
-    assert_null(fake->puller);
+    assert_null(fake->stream_owner);
     serving_destroy(s);
 }
 
-/* While the first waits for the disk others wait for it, and follow in their order; one too many is
- * refused. */
+/* While one stream waits for the disk, later ones queue up and are served in order. A request that
+ * does not fit in the queue is refused. */
 static void test_one_at_a_time(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
+    struct wire_head header;
     blocks(1);
-    fake->pull_stop = STORE_PULLED_WAITS;
-    uint64_t first = ask(s, RAW, SERVING_PARTITIONS);
+    fake->stream_stop = STORE_PULLED_WAITS;
+    uint64_t first = request_stream(s, RAW, SERVING_PARTITIONS);
     uint64_t others[SERVE_PULLS_MAX];
     for (int i = 0; i < SERVE_PULLS_MAX; i++)
-        others[i] = ask(s, RAW, SERVING_PARTITIONS);
+        others[i] = request_stream(s, RAW, SERVING_PARTITIONS);
     serving_turn(s);
-    serving_expect(s, 0, others[SERVE_PULLS_MAX - 1], KHO_EBUSY, &head);
+    serving_expect(s, 0, others[SERVE_PULLS_MAX - 1], KHO_EBUSY, &header);
     serving_expect_nothing(s, 0);
-    fake->pull_stop = 0;
-    fake_done((struct store_done){.kind = STORE_DONE_PULL, .owner = fake->puller});
+    fake->stream_stop = 0;
+    fake_done((struct store_done){.kind = STORE_DONE_PULL, .owner = fake->stream_owner});
     serving_turn(s);
-    serving_expect(s, 0, first, 0, &head);
-    assert_int_equal(head.count, RECORDS);
+    serving_expect(s, 0, first, 0, &header);
+    assert_int_equal(header.count, RECORDS);
     for (int i = 0; i < SERVE_PULLS_MAX - 1; i++)
-        serving_expect(s, 0, others[i], 0, &head);
-    /* It fails in between: told, and another may come. */
-    fake->pull_stop = STORE_PULLED_FAILED;
-    first = ask(s, RAW, SERVING_PARTITIONS);
+        serving_expect(s, 0, others[i], 0, &header);
+    /* If a stream fails, the client gets an error and the store is free for the next stream. */
+    fake->stream_stop = STORE_PULLED_FAILED;
+    first = request_stream(s, RAW, SERVING_PARTITIONS);
     serving_turn(s);
-    serving_expect(s, 0, first, KHO_EBUSY, &head);
-    assert_null(fake->puller);
+    serving_expect(s, 0, first, KHO_EBUSY, &header);
+    assert_null(fake->stream_owner);
     serving_destroy(s);
 }
 
-/* The client goes while the disk is read: nothing is pulled any more. */
+/* If the client disconnects during a disk read, its streams end. */
 static void test_client_gone(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
     blocks(1);
-    fake->pull_stop = STORE_PULLED_WAITS;
-    ask(s, RAW, SERVING_PARTITIONS);
-    ask(s, RAW, SERVING_PARTITIONS);
+    fake->stream_stop = STORE_PULLED_WAITS;
+    request_stream(s, RAW, SERVING_PARTITIONS);
+    request_stream(s, RAW, SERVING_PARTITIONS);
     serving_turn(s);
-    assert_non_null(fake->puller);
+    assert_non_null(fake->stream_owner);
     shard_disconnected(s->shard, 0, s->now);
     serving_turn(s);
-    assert_null(fake->puller);
+    assert_null(fake->stream_owner);
     assert_true(s->conns[0].closed);
     serving_destroy(s);
 }
 
-/* What doesn't fit the map or the layout ends the connection. */
+/* A request that does not match the map or the wire format closes the connection. */
 static void test_malformed(void **state)
 {
     (void)state;
@@ -143,10 +144,10 @@ static void test_malformed(void **state)
                  {KHO_FRAME_RAW_MAX + 1, SERVING_PARTITIONS}};
     for (size_t i = 0; i < KHO_COUNT_OF(wrong); i++) {
         struct serving *s = serving_ready();
-        ask(s, wrong[i].frame, wrong[i].partitions);
+        request_stream(s, wrong[i].frame, wrong[i].partitions);
         serving_turn(s);
         assert_true(s->conns[0].closed);
-        assert_null(fake->puller);
+        assert_null(fake->stream_owner);
         serving_destroy(s);
     }
 }

@@ -1,14 +1,16 @@
-/* serve_write_test.c: what a write is answered, and when. Over the fake store. */
+/* handle_write_test.c: tests the content and timing of responses to writes. It uses the fake
+ * store. */
 #include "tests/lib/node/server_rig.h"
 
 static struct serving_frame frame;
 
-/* A write is answered when its commit is durable, not before; a flush when all before it is. */
+/* A write is acknowledged only when its commit is durable, and a flush only when all earlier writes
+ * are. */
 static void test_write_waits_for_commit(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
+    struct wire_head header;
     fake->hold_commits = true;
     frame_begin(&frame);
     frame_add_record(&frame, 1, "key-1", 100, "value", 5);
@@ -20,23 +22,23 @@ static void test_write_waits_for_commit(void **state)
     serving_expect_nothing(s, 0);
     fake->hold_commits = false;
     serving_turn(s);
-    const uint8_t *body = serving_expect(s, 0, write, 0, &head);
-    assert_int_equal(head.count, 2);
+    const uint8_t *body = serving_expect(s, 0, write, 0, &header);
+    assert_int_equal(header.count, 2);
     assert_int_equal(status_at(body, 0), 0);
     assert_int_equal(status_at(body, 1), 0);
-    assert_int_equal(head.durable, 1);
-    assert_int_equal(head.wall_ms, s->now.wall_ms);
-    serving_expect(s, 0, flush, 0, &head);
+    assert_int_equal(header.durable, 1);
+    assert_int_equal(header.wall_ms, s->now.wall_ms);
+    serving_expect(s, 0, flush, 0, &header);
     serving_destroy(s);
 }
 
-/* Each entry has its own outcome: unknown collection, no replica, wrong hash, what the store says.
- */
+/* Each entry gets its own status: unknown collection, not a replica, wrong hash, or the store's
+ * result. */
 static void test_write_entries(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
+    struct wire_head header;
     char foreign[32];
     serving_key(s, 0, false, foreign, sizeof foreign);
     frame_begin(&frame);
@@ -45,12 +47,12 @@ static void test_write_entries(void **state)
     frame_add_record(&frame, 1, foreign, 100, "value", 5);
     uint32_t at = frame.len;
     frame_add_record(&frame, 1, "key-2", 100, "value", 5);
-    frame.bytes[at + 32] ^= 1; /* the content hash */
+    frame.bytes[at + 32] ^= 1; /* Corrupt the content hash. */
     uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE, 0);
     serving_turn(s);
-    const uint8_t *body = serving_expect(s, 0, request, 0, &head);
+    const uint8_t *body = serving_expect(s, 0, request, 0, &header);
     int32_t expected[] = {0, KHO_ENOCOLLECTION, KHO_ENOTREPLICA, KHO_ECHECKSUM};
-    assert_int_equal(head.count, 4);
+    assert_int_equal(header.count, 4);
     for (uint32_t i = 0; i < 4; i++)
         assert_int_equal(status_at(body, i), expected[i]);
     assert_int_equal(fake->count, 1);
@@ -59,16 +61,16 @@ static void test_write_entries(void **state)
     frame_add_record(&frame, 1, "key-1", 100, "other", 5);
     request = serving_send(s, 0, &frame, WIRE_WRITE, 0);
     serving_turn(s);
-    assert_int_equal(status_at(serving_expect(s, 0, request, 0, &head), 0), KHO_ECONFLICT);
+    assert_int_equal(status_at(serving_expect(s, 0, request, 0, &header), 0), KHO_ECONFLICT);
     serving_destroy(s);
 }
 
-/* A collection's separator decides the partition: keys of one prefix lie together. */
+/* Keys with the same prefix before the collection's separator go to the same partition. */
 static void test_separator(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
+    struct wire_head header;
     uint32_t whole, prefix;
     char key[64], partner[64];
     for (int i = 0;; i++) {
@@ -84,19 +86,19 @@ static void test_separator(void **state)
     frame_add_record(&frame, 2, partner, 100, "b", 1);
     uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE, 0);
     serving_turn(s);
-    serving_expect(s, 0, request, 0, &head);
+    serving_expect(s, 0, request, 0, &header);
     assert_int_equal(fake->records[0].partition, prefix);
     assert_int_equal(fake->records[1].partition, prefix);
     serving_destroy(s);
 }
 
-/* When the disk fails, what isn't durable is answered as such, and so is what comes later (R4);
- * reads go on. */
+/* After a disk failure, writes that are not yet durable and all later writes fail, while reads
+ * continue (R4). */
 static void test_disk_fails(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
+    struct wire_head header;
     serving_put(s, 0, "key-1", 100, "value", 5);
     fake->hold_commits = true;
     frame_begin(&frame);
@@ -109,10 +111,10 @@ static void test_disk_fails(void **state)
     fake->failed = KHO_EREADONLY;
     fake->no_room = true;
     serving_turn(s);
-    const uint8_t *body = serving_expect(s, 0, write, 0, &head);
+    const uint8_t *body = serving_expect(s, 0, write, 0, &header);
     assert_int_equal(status_at(body, 0), KHO_EREADONLY);
     assert_int_equal(status_at(body, 1), KHO_ENOCOLLECTION);
-    serving_expect(s, 0, flush, KHO_EREADONLY, &head);
+    serving_expect(s, 0, flush, KHO_EREADONLY, &header);
     frame_begin(&frame);
     frame_add_record(&frame, 1, "key-1", 102, "v", 1);
     write = serving_send(s, 0, &frame, WIRE_WRITE, 0);
@@ -120,11 +122,11 @@ static void test_disk_fails(void **state)
     frame_add_read(&frame, s, 1, "key-1", KHO_READ_RECORD, false);
     uint64_t read = serving_send(s, 0, &frame, WIRE_READ, 0);
     serving_turn(s);
-    /* What is at hand is answered before what waits for a commit. */
-    struct wire_read_answer answer;
-    wire_read_answer_decode(serving_expect(s, 0, read, 0, &head), &answer);
-    assert_int_equal(answer.state, WIRE_PRESENT);
-    body = serving_expect(s, 0, write, 0, &head);
+    /* The cached read is served before the write, which waits for a commit. */
+    struct wire_read_answer response;
+    wire_read_answer_decode(serving_expect(s, 0, read, 0, &header), &response);
+    assert_int_equal(response.state, WIRE_PRESENT);
+    body = serving_expect(s, 0, write, 0, &header);
     assert_int_equal(status_at(body, 0), KHO_EREADONLY);
     assert_int_equal(shard_stat(s->shard, STAT_readonly), 1);
     serving_destroy(s);
@@ -135,7 +137,7 @@ static void test_writes_stalled(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head head;
+    struct wire_head header;
     serving_sleep(s, 2000);
     fake->no_room = true;
     frame_begin(&frame);
@@ -148,7 +150,7 @@ static void test_writes_stalled(void **state)
     assert_non_null(strstr(s->event, "writes are stalled: none has completed for 10 s"));
     fake->no_room = false;
     serving_sleep(s, 1000);
-    assert_int_equal(status_at(serving_expect(s, 0, write, 0, &head), 0), 0);
+    assert_int_equal(status_at(serving_expect(s, 0, write, 0, &header), 0), 0);
     assert_int_equal(shard_stat(s->shard, STAT_writes_stalled_ms), 0);
     assert_string_equal(s->event, "writes are no longer stalled");
     serving_destroy(s);

@@ -1,11 +1,11 @@
-/* block_test.c: blocks as bytes: what is written is read back, and no changed byte goes unnoticed.
- */
+/* block_test.c: tests the on-disk format of blocks: round trips, and detection of every changed
+ * byte. */
 #include "node/store/format/block.h"
 #include "tests/lib/unit.h"
 
 static const struct identity OURS = {.cluster = {{1}}, .incarnation = {{2}}, .shard = 3};
 
-static uint32_t raw_fill(uint8_t *raw, uint32_t room, bool random, uint32_t *ret_records)
+static uint32_t raw_fill(uint8_t *raw, uint32_t capacity, bool random, uint32_t *ret_records)
 {
     struct kho_random generator;
     uint32_t used = 0, records = 0;
@@ -22,7 +22,7 @@ static uint32_t raw_fill(uint8_t *raw, uint32_t room, bool random, uint32_t *ret
                            .hash = content_hash(value, sizeof value),
                            .key = (const uint8_t *)"key",
                            .value = value};
-        if (used + record_size(&r) > room)
+        if (used + record_size(&r) > capacity)
             break;
         used += (uint32_t)record_encode(&r, raw + used);
     }
@@ -30,22 +30,22 @@ static uint32_t raw_fill(uint8_t *raw, uint32_t room, bool random, uint32_t *ret
     return used;
 }
 
-static uint32_t block_make(uint8_t *to, bool random, struct block_head *ret_head)
+static uint32_t block_make(uint8_t *to, bool random, struct block_head *ret_header)
 {
     static uint8_t raw[BLOCK_RAW_MAX];
     uint32_t records;
     uint32_t raw_len = raw_fill(raw, sizeof raw, random, &records);
-    struct block_head head = {
+    struct block_head header = {
         .sequence = 9, .segment = 5, .offset = 4288, .collection = 1, .records = records};
-    head.raw_len = raw_len;
-    head.stored_len = block_pack(raw, raw_len, to + BLOCK_HEAD, &head.codec);
-    head.body_hash = hash128(to + BLOCK_HEAD, head.stored_len);
-    block_head_encode(&head, &OURS, to);
-    *ret_head = head;
-    return BLOCK_HEAD + head.stored_len;
+    header.raw_len = raw_len;
+    header.stored_len = block_pack(raw, raw_len, to + BLOCK_HEAD, &header.codec);
+    header.body_hash = hash128(to + BLOCK_HEAD, header.stored_len);
+    block_head_encode(&header, &OURS, to);
+    *ret_header = header;
+    return BLOCK_HEAD + header.stored_len;
 }
 
-/* Heads, packed and plain bodies come back as they were. */
+/* Headers and bodies, both compressed and uncompressed, survive encoding and decoding. */
 static void round_trip(void **state)
 {
     static uint8_t block[BLOCK_HEAD + BLOCK_RAW_MAX], raw[BLOCK_RAW_MAX];
@@ -74,13 +74,13 @@ static void round_trip(void **state)
     }
 }
 
-/* Records whose values came compressed aren't compressed once more, unless enough beside them is to
- * be had. */
+/* A block of already compressed values is not compressed again, unless it also holds enough
+ * uncompressed data. */
 static void compressed_values(void **state)
 {
     static uint8_t raw[BLOCK_RAW_MAX], to[BLOCK_RAW_MAX], value[BLOCK_RAW_MAX], text[2000];
     (void)state;
-    memset(value, 'v', sizeof value); /* what LZ4 would make small if it were asked */
+    memset(value, 'v', sizeof value); /* LZ4 would shrink these bytes if it were applied to them. */
     memset(text, 't', sizeof text);
     for (uint32_t plain = 0; plain <= 6; plain++) {
         struct record r = {.collection = 1,
@@ -106,13 +106,13 @@ static void compressed_values(void **state)
     }
 }
 
-/* Every flipped byte of head or body is noticed. */
+/* A bit flip in any byte of the header or body is detected. */
 static void flips(void **state)
 {
     static uint8_t block[BLOCK_HEAD + BLOCK_RAW_MAX];
-    struct block_head head, read;
+    struct block_head header, read;
     (void)state;
-    uint32_t len = block_make(block, false, &head);
+    uint32_t len = block_make(block, false, &header);
     for (uint32_t i = 0; i < len; i++)
         for (int bit = 0; bit < 8; bit += 7) {
             block[i] ^= (uint8_t)(1 << bit);
@@ -125,29 +125,30 @@ static void flips(void **state)
         }
 }
 
-/* Whole bytes of another cluster, folder or shard, and of a newer format, are told apart. */
+/* An intact block from another cluster, incarnation or shard, or in a newer format, gets a specific
+ * error. */
 static void foreign(void **state)
 {
     static uint8_t block[BLOCK_HEAD + BLOCK_RAW_MAX];
-    struct block_head head;
+    struct block_head header;
     struct identity other = OURS;
     (void)state;
-    block_make(block, false, &head);
+    block_make(block, false, &header);
     other.cluster.bytes[3] = 1;
-    assert_int_equal(block_head_decode(block, &other, &head), KHO_ECLUSTER);
+    assert_int_equal(block_head_decode(block, &other, &header), KHO_ECLUSTER);
     other = OURS;
     other.incarnation.bytes[3] = 1;
-    assert_int_equal(block_head_decode(block, &other, &head), KHO_EINCARNATION);
+    assert_int_equal(block_head_decode(block, &other, &header), KHO_EINCARNATION);
     other = OURS;
     other.shard = 4;
-    assert_int_equal(block_head_decode(block, &other, &head), KHO_ESHARD);
+    assert_int_equal(block_head_decode(block, &other, &header), KHO_ESHARD);
     kho_store16(block + 6, BLOCK_FORMAT + 1);
     struct kho_id checksum = hash128(block, 176);
     memcpy(block + 176, checksum.bytes, 16);
-    assert_int_equal(block_head_decode(block, &OURS, &head), KHO_EVERSION);
+    assert_int_equal(block_head_decode(block, &OURS, &header), KHO_EVERSION);
 }
 
-/* Fields that break their rules are refused though the checksum is right. */
+/* Invalid header fields are refused even if the checksum is correct. */
 static void hostile(void **state)
 {
     static const struct {
@@ -155,24 +156,24 @@ static void hostile(void **state)
     } bad[] = {{72, 0}, {72, 48},   {72, BLOCK_BODY_MAX + 1}, {76, 0}, {76, 20 << 10}, {80, 0},
                {84, 2}, {64, 4289}, {72, 17 << 10},           {88, 1}, {112, 1},       {168, 1}};
     static uint8_t block[BLOCK_HEAD + BLOCK_RAW_MAX], copy[BLOCK_HEAD];
-    struct block_head head;
+    struct block_head header;
     (void)state;
-    block_make(block, false, &head);
+    block_make(block, false, &header);
     for (size_t i = 0; i < KHO_COUNT_OF(bad); i++) {
         memcpy(copy, block, BLOCK_HEAD);
         kho_store32(copy + bad[i].at, bad[i].value);
         struct kho_id checksum = hash128(copy, 176);
         memcpy(copy + 176, checksum.bytes, 16);
-        assert_int_equal(block_head_decode(copy, &OURS, &head), KHO_EMALFORMED);
+        assert_int_equal(block_head_decode(copy, &OURS, &header), KHO_EMALFORMED);
     }
-    /* A body that doesn't unpack to its length. */
+    /* The body does not decompress to its declared length. */
     static uint8_t raw[BLOCK_RAW_MAX];
-    block_make(block, false, &head);
-    head.raw_len -= 1;
-    assert_int_equal(block_unpack(&head, block + BLOCK_HEAD, raw), KHO_EMALFORMED);
-    head.raw_len += 1;
-    head.stored_len -= 5;
-    assert_int_equal(block_unpack(&head, block + BLOCK_HEAD, raw), KHO_EMALFORMED);
+    block_make(block, false, &header);
+    header.raw_len -= 1;
+    assert_int_equal(block_unpack(&header, block + BLOCK_HEAD, raw), KHO_EMALFORMED);
+    header.raw_len += 1;
+    header.stored_len -= 5;
+    assert_int_equal(block_unpack(&header, block + BLOCK_HEAD, raw), KHO_EMALFORMED);
 }
 
 int main(void)

@@ -1,5 +1,5 @@
-/* footer_test.c: footers as bytes: what was noted comes back in order, damaged and hostile bytes
- * earn an error, and a record costs few bytes. */
+/* footer_test.c: tests the on-disk format of footers. Entries are read back in sorted order,
+ * corrupt or malicious bytes cause an error, and an entry takes few bytes. */
 #include "node/store/format/footer.h"
 
 #include "node/base/env.h"
@@ -11,55 +11,55 @@
 static const struct identity OURS = {.cluster = {{1}}, .incarnation = {{2}}, .shard = 3};
 enum { FROM = 8192, AT = 16 << 20, ALIGNMENT = 4096 };
 
-/* What shapes the entries that are drawn. */
+/* Parameters for generating random entries. */
 struct shape {
     uint32_t count, collections, partitions, writers, keys;
     uint64_t counter_range;
     uint32_t value_max;
 };
 
-struct bench {
+struct fixture {
     struct shard_world world;
     struct footer_maker maker;
     struct kho_random random;
-    struct footer_entry *noted;
+    struct footer_entry *added;
     uint8_t *bytes;
     struct footer_head head;
 };
 
-static uint64_t below(struct bench *b, uint64_t n)
+static uint64_t below(struct fixture *b, uint64_t n)
 {
     return kho_random_next(&b->random) % n;
 }
 
 static int setup(void **state)
 {
-    struct bench *b = calloc(1, sizeof *b);
+    struct fixture *b = calloc(1, sizeof *b);
     assert_non_null(b);
     world_init(&b->world, 64u << 20, 1);
     assert_int_equal(footer_maker_init(&b->maker, &b->world, FOOTER_ENTRIES), 0);
     kho_random_init(&b->random, 7);
-    b->noted = calloc(FOOTER_ENTRIES_MAX, sizeof *b->noted);
+    b->added = calloc(FOOTER_ENTRIES_MAX, sizeof *b->added);
     b->bytes = malloc(footer_bytes(FOOTER_ENTRIES_MAX, FOOTERS_MAX, ALIGNMENT));
-    assert_true(b->noted != NULL && b->bytes != NULL);
+    assert_true(b->added != NULL && b->bytes != NULL);
     *state = b;
     return 0;
 }
 
 static int teardown(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     footer_maker_fini(&b->maker);
     assert_int_equal(b->world.memory_bytes, 0);
-    free(b->noted);
+    free(b->added);
     free(b->bytes);
     free(b);
     return 0;
 }
 
-static struct footer_entry entry_draw(struct bench *b, const struct shape *s)
+static struct footer_entry entry_draw(struct fixture *b, const struct shape *s)
 {
-    /* Few keys: the same one again and again, as updates do. */
+    /* With few keys, the same key recurs as it does with updates. */
     uint64_t key = s->keys > 0 ? below(b, s->keys) : kho_random_next(&b->random);
     struct key_hash hash = key_hash(1, &key, sizeof key, 5);
     struct footer_entry e = {
@@ -76,18 +76,18 @@ static struct footer_entry entry_draw(struct bench *b, const struct shape *s)
     return e;
 }
 
-static void footer_make(struct bench *b, const struct shape *s)
+static void footer_make(struct fixture *b, const struct shape *s)
 {
     footer_maker_commit(&b->maker, FROM, 40, 6);
     for (uint32_t i = 0; i < s->count; i++) {
-        b->noted[i] = entry_draw(b, s);
-        footer_maker_add(&b->maker, &b->noted[i]);
+        b->added[i] = entry_draw(b, s);
+        footer_maker_add(&b->maker, &b->added[i]);
     }
     b->head = (struct footer_head){.segment = 9, .offset = AT, .last = 50, .predecessor = {{8}}};
     footer_encode(&b->maker, &OURS, ALIGNMENT, &b->head, b->bytes);
 }
 
-static int footer_read(const struct bench *b, struct footer *ret_footer)
+static int footer_read(const struct fixture *b, struct footer *ret_footer)
 {
     struct footer_head head;
     int error = footer_head_decode(b->bytes, &OURS, &head);
@@ -121,8 +121,9 @@ static void entry_same(const struct footer_entry *a, const struct footer_entry *
     assert_int_equal(a->tombstone, b->tombstone);
 }
 
-/* What a footer hands out is what was noted, in its order, equal tags in the order of the log. */
-static void footer_same(struct bench *b, uint32_t count)
+/* Asserts that the footer returns exactly the added entries in sorted order, with equal
+ * fingerprints in log order. */
+static void footer_same(struct fixture *b, uint32_t count)
 {
     struct footer footer;
     struct footer_cursor cursor;
@@ -132,7 +133,7 @@ static void footer_same(struct bench *b, uint32_t count)
     const struct footer_entry **sorted = calloc(count + 1, sizeof *sorted);
     assert_non_null(sorted);
     for (uint32_t i = 0; i < count; i++)
-        sorted[i] = &b->noted[i];
+        sorted[i] = &b->added[i];
     qsort(sorted, count, sizeof *sorted, by_order);
     assert_int_equal(footer_read(b, &footer), 0);
     assert_int_equal(footer.head.entries, count);
@@ -153,6 +154,7 @@ static void footer_same(struct bench *b, uint32_t count)
     free(sorted);
 }
 
+/* Footers of many sizes and value ranges survive encoding and decoding. */
 static void round_trips(void **state)
 {
     static const struct shape shapes[] = {
@@ -164,7 +166,7 @@ static void round_trips(void **state)
         {4000, 3000, KHO_PARTITIONS_MAX, 1000, 0, 1ull << 30, 70000},
         {FOOTER_ENTRIES_MAX, 2, 4096, 100, 0, 1ull << 34, 1000},
     };
-    struct bench *b = *state;
+    struct fixture *b = *state;
     for (size_t i = 0; i < KHO_COUNT_OF(shapes); i++) {
         footer_maker_reset(&b->maker);
         footer_make(b, &shapes[i]);
@@ -173,13 +175,13 @@ static void round_trips(void **state)
     }
 }
 
-/* The largest values of all fields fit their columns. */
+/* The smallest and largest values of every field survive a round trip. */
 static void extremes(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     footer_maker_commit(&b->maker, FROM, 40, 6);
     for (uint32_t i = 0; i < 2; i++) {
-        struct footer_entry *e = &b->noted[i];
+        struct footer_entry *e = &b->added[i];
         *e = (struct footer_entry){
             .collection = i == 0 ? 0 : UINT32_MAX,
             .partition = i == 0 ? 0 : KHO_PARTITIONS_MAX - 1,
@@ -196,10 +198,10 @@ static void extremes(void **state)
     footer_same(b, 2);
 }
 
-/* A last sequence or an epoch that nothing reaches is no footer's. */
+/* A footer with an impossibly high last sequence number is refused. */
 static void nothing_overflows(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct shape s = {10, 1, 16, 1, 0, 1 << 20, 300};
     struct footer footer;
     footer_make(b, &s);
@@ -210,19 +212,20 @@ static void nothing_overflows(void **state)
     assert_int_equal(footer_read(b, &footer), KHO_EMALFORMED);
 }
 
-/* Earlier footers of the segment are listed; the next stretch begins empty. */
-static void lists_those_before(void **state)
+/* A footer lists the earlier footers of its segment, and the range after each footer starts
+ * empty. */
+static void lists_earlier_footers(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct shape s = {100, 1, 16, 1, 0, 1 << 20, 300};
     struct footer footer;
     uint64_t from = FROM;
     for (uint32_t n = 0; n < 3; n++) {
         footer_maker_commit(&b->maker, from, 40 + n, 6);
         for (uint32_t i = 0; i < s.count; i++) {
-            b->noted[i] = entry_draw(b, &s);
-            b->noted[i].place = (uint32_t)place_encode(0, from + 192, 6000);
-            footer_maker_add(&b->maker, &b->noted[i]);
+            b->added[i] = entry_draw(b, &s);
+            b->added[i].place = (uint32_t)place_encode(0, from + 192, 6000);
+            footer_maker_add(&b->maker, &b->added[i]);
         }
         b->head = (struct footer_head){.segment = 9, .offset = from + 4096, .last = 40 + n};
         footer_encode(&b->maker, &OURS, ALIGNMENT, &b->head, b->bytes);
@@ -239,10 +242,11 @@ static void lists_those_before(void **state)
     assert_int_equal(footer.head.from, second.offset + second.length);
 }
 
-/* A footer is due after so many records or bytes; another epoch or no room asks for one first. */
+/* A footer is due after a set number of records or bytes, and is required before a commit that has
+ * a new epoch or too many entries. */
 static void due(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct shape s = {0, 1, 16, 1, 0, 1 << 20, 300};
     assert_true(footer_maker_takes(&b->maker, 6, FOOTER_ENTRIES_MAX));
     footer_maker_commit(&b->maker, FROM, 40, 6);
@@ -261,15 +265,16 @@ static void due(void **state)
     assert_true(footer_maker_takes(&b->maker, 7, 1));
 }
 
-/* Keys that the radix sort can't tell apart come in order all the same: those that share the first
- * 26 bits of their hash, and collections whose ids differ by what one digit holds. */
-static void alike(void **state)
+/* Entries are sorted correctly even if the radix sort cannot distinguish them. This applies to keys
+ * that share the first 26 bits of their hash, and to collection IDs that differ by a multiple of
+ * one digit's range. */
+static void similar_keys(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     enum { ALIKE = 64 };
     footer_maker_commit(&b->maker, FROM, 40, 6);
     for (uint32_t i = 0; i < ALIKE; i++) {
-        struct footer_entry *e = &b->noted[i];
+        struct footer_entry *e = &b->added[i];
         *e = (struct footer_entry){
             .collection = 1 + (ALIKE - i) % 4 * 8192,
             .partition = i % 2,
@@ -284,49 +289,49 @@ static void alike(void **state)
     footer_same(b, ALIKE);
 }
 
-/* A segment has at most so many footers: one more isn't listed, and none is made behind them. */
+/* The list of a segment's footers never grows beyond FOOTERS_MAX. */
 static void most_footers(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct footer_ref ref = {.offset = 8192, .length = 4096, .from = 4096};
     for (uint32_t i = 0; i < FOOTERS_MAX + 2; i++)
         footer_maker_ref(&b->maker, &ref);
     assert_int_equal(b->maker.ref_count, FOOTERS_MAX);
 }
 
-/* Without memory there is no maker, and what it took is given back. */
-static void maker_without_memory(void **state)
+/* If memory runs out, initialising a footer builder fails and frees what it had allocated. */
+static void builder_without_memory(void **state)
 {
     uint64_t enough = 0;
     uint32_t refused = 0;
     (void)state;
-    for (uint64_t room = 0; enough == 0; room += 64u << 10) {
+    for (uint64_t limit = 0; enough == 0; limit += 64u << 10) {
         struct shard_world world;
         struct footer_maker maker;
-        world_init(&world, room, 1);
+        world_init(&world, limit, 1);
         if (footer_maker_init(&maker, &world, FOOTER_ENTRIES) == 0)
             enough = world.memory_bytes;
         else
             refused++;
         footer_maker_fini(&maker);
-        footer_maker_fini(&maker); /* what was ended may be ended again */
+        footer_maker_fini(&maker); /* A second call is harmless. */
         assert_int_equal(world.memory_bytes, 0);
     }
     assert_true(refused > 5 && enough > 0);
 }
 
-/* The list of earlier footers: each behind the one before it, none overlapping, all before the
- * stretch that this one covers. */
+/* A footer is refused unless the earlier footers that it lists are in order, do not overlap, and
+ * precede the range that it covers. */
 static void hostile_refs(void **state)
 {
     static const struct {
         uint32_t at, value;
-    } bad[] = {{0, FROM},            /* the first lies where its stretch begins */
-               {4, FOOTER_HEAD - 1}, /* shorter than a head */
+    } bad[] = {{0, FROM},            /* The first footer is at the start of its own range. */
+               {4, FOOTER_HEAD - 1}, /* It is shorter than a header. */
                {4, UINT32_MAX},
-               {16 + 8, FROM},  /* the second begins within the first */
-               {16, 12 << 20}}; /* and ends behind this one's stretch */
-    struct bench *b = *state;
+               {16 + 8, FROM},  /* The second range starts inside the first. */
+               {16, 12 << 20}}; /* The second footer ends after the start of this footer's range. */
+    struct fixture *b = *state;
     struct footer footer;
     struct footer_ref refs[2] = {{.offset = FROM + 4096, .length = 4096, .from = FROM},
                                  {.offset = FROM + 12288, .length = 4096, .from = FROM + 8192}};
@@ -349,11 +354,11 @@ static void hostile_refs(void **state)
     }
 }
 
-/* A head whose body leaves no room for the head itself, or whose counters would pass the highest,
- * is refused. */
-static void hostile_heads(void **state)
+/* A header is refused if the body leaves no space for it, or if its counters would exceed the
+ * maximum. */
+static void hostile_headers(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct shape s = {60, 1, 4, 1, 0, 1 << 20, 300};
     struct footer footer;
     footer_make(b, &s);
@@ -372,10 +377,11 @@ static void hostile_heads(void **state)
     }
 }
 
-/* Every flipped bit of a footer is noticed, and other people's footers aren't ours. */
+/* A bit flip in any byte of a footer is detected, and footers of another incarnation or shard are
+ * refused. */
 static void damage(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct shape s = {300, 2, 16, 3, 0, 1 << 20, 300};
     struct footer footer;
     footer_make(b, &s);
@@ -393,11 +399,11 @@ static void damage(void **state)
     assert_int_equal(footer_head_decode(b->bytes, &other, &b->head), KHO_ESHARD);
 }
 
-/* Bytes made to match their hashes, whatever they say, earn an error or walk within their bounds.
- */
+/* A randomly modified footer with correct checksums is either refused or yields only entries within
+ * bounds. */
 static void hostile(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct shape s = {60, 3, 4, 3, 0, 1 << 20, 300};
     uint32_t refused = 0, taken = 0;
     footer_make(b, &s);
@@ -439,11 +445,11 @@ static void hostile(void **state)
     free(good);
 }
 
-/* Small records of many writers, over as many partitions as a cluster has: at most 30 bytes each.
- */
-static void bytes_a_record(void **state)
+/* A small record takes at most 27 bytes in a footer, even with many writers and 4,096
+ * partitions. */
+static void bytes_per_record(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct shape s = {FOOTER_ENTRIES, 1, 4096, 1000, 0, 1ull << 30, 400};
     footer_make(b, &s);
     assert_true(b->head.length <= 27u * FOOTER_ENTRIES);
@@ -459,16 +465,16 @@ int main(void)
         FOOTER_TEST(round_trips),
         FOOTER_TEST(extremes),
         FOOTER_TEST(nothing_overflows),
-        FOOTER_TEST(lists_those_before),
+        FOOTER_TEST(lists_earlier_footers),
         FOOTER_TEST(due),
         FOOTER_TEST(damage),
         FOOTER_TEST(hostile),
-        FOOTER_TEST(bytes_a_record),
-        FOOTER_TEST(alike),
+        FOOTER_TEST(bytes_per_record),
+        FOOTER_TEST(similar_keys),
         FOOTER_TEST(most_footers),
         FOOTER_TEST(hostile_refs),
-        FOOTER_TEST(hostile_heads),
-        cmocka_unit_test(maker_without_memory),
+        FOOTER_TEST(hostile_headers),
+        cmocka_unit_test(builder_without_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
-/* manifest_test.c: does a manifest whose checksum holds, but whose fields break a rule, end the
- * start? What compaction asserts of the list of segments has to be checked when it is read. */
+/* manifest_test.c: tests that a manifest with a correct checksum but invalid fields is refused.
+ * Whatever compaction asserts about the segment list must be validated when the list is read. */
 #include "tests/lib/unit.h"
 
 #include "node/base/env.h"
@@ -7,18 +7,19 @@
 
 enum { SEGMENTS = 4 };
 
-struct made {
+struct encoded {
     struct shard_world world;
     uint8_t bytes[4096];
     size_t length;
 };
 
-/* Sealed segments that account for the sequences up to these, behind a base. */
-static void make(struct made *made, uint64_t base, const uint64_t *lasts)
+/* Encodes a manifest of sealed segments whose last sequence numbers are `lasts`. The log starts
+ * after sequence number `base`. */
+static void make(struct encoded *encoded, uint64_t base, const uint64_t *lasts)
 {
     struct manifest manifest;
-    world_init(&made->world, 1u << 20, 1);
-    manifest_init(&manifest, &made->world);
+    world_init(&encoded->world, 1u << 20, 1);
+    manifest_init(&manifest, &encoded->world);
     manifest.shard_count = 1;
     manifest.identity.cluster.bytes[0] = 1;
     manifest.next_segment = SEGMENTS + 1;
@@ -34,61 +35,61 @@ static void make(struct made *made, uint64_t base, const uint64_t *lasts)
                                   .file = -1};
         assert_int_equal(manifest_add_segment(&manifest, &segment), 0);
     }
-    made->length = manifest_length(&manifest);
-    assert_true(made->length <= sizeof made->bytes);
-    manifest_encode(&manifest, made->bytes);
+    encoded->length = manifest_length(&manifest);
+    assert_true(encoded->length <= sizeof encoded->bytes);
+    manifest_encode(&manifest, encoded->bytes);
     manifest_fini(&manifest);
 }
 
-static int decode(struct made *made)
+static int decode(struct encoded *encoded)
 {
     struct manifest manifest;
-    manifest_init(&manifest, &made->world);
-    int error = manifest_decode(&manifest, made->bytes, made->length);
+    manifest_init(&manifest, &encoded->world);
+    int error = manifest_decode(&manifest, encoded->bytes, encoded->length);
     manifest_fini(&manifest);
-    assert_int_equal(made->world.memory_bytes, 0);
+    assert_int_equal(encoded->world.memory_bytes, 0);
     return error;
 }
 
-/* The checksum of bytes that were changed: manifest.h's layout says over what. */
-static void made_seal(struct made *made)
+/* Recomputes the checksum of a modified manifest, over the bytes that manifest.h specifies. */
+static void reseal(struct encoded *encoded)
 {
     XXH128_canonical_t canonical;
-    uint64_t seed = XXH3_64bits(made->bytes, 16);
-    XXH128_canonicalFromHash(&canonical,
-                             XXH3_128bits_withSeed(made->bytes + 32, made->length - 32, seed));
-    memcpy(made->bytes + 16, canonical.digest, 16);
+    uint64_t seed = XXH3_64bits(encoded->bytes, 16);
+    XXH128_canonicalFromHash(
+        &canonical, XXH3_128bits_withSeed(encoded->bytes + 32, encoded->length - 32, seed));
+    memcpy(encoded->bytes + 16, canonical.digest, 16);
 }
 
-/* What segments account for never falls: a retired one leaves its end to the one before it. */
-static void ends_rise(void **state)
+/* The last sequence numbers of segments must not decrease. They may be equal, because a reclaimed
+ * segment passes its number to its predecessor. */
+static void sequences_never_decrease(void **state)
 {
-    static struct made made;
+    static struct encoded encoded;
     (void)state;
-    make(&made, 10, (const uint64_t[]){10, 20, 20, 30});
-    assert_int_equal(decode(&made), 0);
-    make(&made, 10, (const uint64_t[]){10, 20, 19, 30});
-    assert_int_equal(decode(&made), KHO_EMALFORMED);
-    make(&made, 11, (const uint64_t[]){10, 20, 20, 30});
-    assert_int_equal(decode(&made), KHO_EMALFORMED);
+    make(&encoded, 10, (const uint64_t[]){10, 20, 20, 30});
+    assert_int_equal(decode(&encoded), 0);
+    make(&encoded, 10, (const uint64_t[]){10, 20, 19, 30});
+    assert_int_equal(decode(&encoded), KHO_EMALFORMED);
+    make(&encoded, 11, (const uint64_t[]){10, 20, 20, 30});
+    assert_int_equal(decode(&encoded), KHO_EMALFORMED);
 }
 
-/* Numbers that only rise are never so high that going on from them would overflow: the fields of
- * the head that hold such, one after the other, under a right checksum. */
+/* A manifest is refused if any of its increasing counters is so high that it could overflow. */
 static void nothing_overflows(void **state)
 {
     static const size_t at[] = {72, 80, 88, 96, 104, 136};
-    static struct made made;
+    static struct encoded encoded;
     (void)state;
     for (size_t i = 0; i < KHO_COUNT_OF(at); i++) {
-        make(&made, 0, (const uint64_t[]){10, 20, 20, 30});
-        assert_int_equal(decode(&made), 0);
-        kho_store64(made.bytes + at[i], UINT64_MAX);
-        made_seal(&made);
-        assert_int_equal(decode(&made), KHO_EMALFORMED);
+        make(&encoded, 0, (const uint64_t[]){10, 20, 20, 30});
+        assert_int_equal(decode(&encoded), 0);
+        kho_store64(encoded.bytes + at[i], UINT64_MAX);
+        reseal(&encoded);
+        assert_int_equal(decode(&encoded), KHO_EMALFORMED);
     }
-    make(&made, 0, (const uint64_t[]){10, 20, 20, UINT64_MAX});
-    assert_int_equal(decode(&made), KHO_EMALFORMED);
+    make(&encoded, 0, (const uint64_t[]){10, 20, 20, UINT64_MAX});
+    assert_int_equal(decode(&encoded), KHO_EMALFORMED);
 }
 
 /* The percentage that compaction wrote survives decoding and encoding, whatever the stored size. A
@@ -96,30 +97,30 @@ static void nothing_overflows(void **state)
 static void copied_percent_is_stable(void **state)
 {
     static const uint64_t sizes[] = {100, 199, 1000064, UINT32_MAX};
-    static struct made made;
-    uint8_t *segment = made.bytes + MANIFEST_HEAD, again[sizeof made.bytes];
+    static struct encoded encoded;
+    uint8_t *segment = encoded.bytes + MANIFEST_HEAD, again[sizeof encoded.bytes];
     (void)state;
-    make(&made, 0, (const uint64_t[]){10, 20, 20, 30});
+    make(&encoded, 0, (const uint64_t[]){10, 20, 20, 30});
     for (size_t i = 0; i < KHO_COUNT_OF(sizes) * 101; i++) {
         struct manifest manifest;
         segment[21] = (uint8_t)(i % 101);
         kho_store64(segment + 64, sizes[i / 101]);
-        made_seal(&made);
-        manifest_init(&manifest, &made.world);
-        assert_int_equal(manifest_decode(&manifest, made.bytes, made.length), 0);
+        reseal(&encoded);
+        manifest_init(&manifest, &encoded.world);
+        assert_int_equal(manifest_decode(&manifest, encoded.bytes, encoded.length), 0);
         manifest_encode(&manifest, again);
         manifest_fini(&manifest);
-        assert_memory_equal(again, made.bytes, made.length);
+        assert_memory_equal(again, encoded.bytes, encoded.length);
     }
     kho_store64(segment + 64, UINT32_MAX + UINT64_C(1));
-    made_seal(&made);
-    assert_int_equal(decode(&made), KHO_EMALFORMED);
+    reseal(&encoded);
+    assert_int_equal(decode(&encoded), KHO_EMALFORMED);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(ends_rise),
+        cmocka_unit_test(sequences_never_decrease),
         cmocka_unit_test(nothing_overflows),
         cmocka_unit_test(copied_percent_is_stable),
     };

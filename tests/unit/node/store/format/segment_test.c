@@ -1,27 +1,27 @@
-/* segment_test.c: heads of segments and commits as bytes, and whole commits judged: whole, torn,
- * damaged. */
+/* segment_test.c: tests the on-disk format of segment and commit headers, and the classification of
+ * commits as intact, torn or corrupt. */
 #include "node/store/format/segment.h"
 #include "tests/lib/unit.h"
 
 static const struct identity OURS = {.cluster = {{1}}, .incarnation = {{2}}, .shard = 3};
 enum { LENGTH = 16384, BLOCKS = 3, BODY = 4000, AT = 8192 };
 
-/* A commit of three blocks of one random record each. */
-static void commit_make(uint8_t *to, struct commit_head *ret_head)
+/* Builds a commit of three blocks with one random record each. */
+static void commit_make(uint8_t *to, struct commit_head *ret_header)
 {
     static uint8_t value[BODY - KHO_RECORD_HEAD - 1];
     struct kho_random random;
     uint32_t offset = COMMIT_HEAD;
-    struct commit_head head = {.sequence = 12,
-                               .segment = 5,
-                               .offset = AT,
-                               .durable = 10,
-                               .epoch = 2,
-                               .written_ms = 99,
-                               .blocks = BLOCKS,
-                               .records = BLOCKS,
-                               .length = LENGTH,
-                               .predecessor = {{7}}};
+    struct commit_head header = {.sequence = 12,
+                                 .segment = 5,
+                                 .offset = AT,
+                                 .durable = 10,
+                                 .epoch = 2,
+                                 .written_ms = 99,
+                                 .blocks = BLOCKS,
+                                 .records = BLOCKS,
+                                 .length = LENGTH,
+                                 .predecessor = {{7}}};
     struct kho_id checksum;
     memset(to, 0, LENGTH);
     kho_random_init(&random, 1);
@@ -46,28 +46,28 @@ static void commit_make(uint8_t *to, struct commit_head *ret_head)
                                    .records = 1};
         block.body_hash = hash128(to + offset + BLOCK_HEAD, BODY);
         block_head_encode(&block, &OURS, to + offset);
-        commit_hash_head(&head.heads_hash, to + offset);
+        commit_hash_head(&header.heads_hash, to + offset);
         offset += (uint32_t)block_span(BODY);
     }
-    head.zero_sectors = zero_sectors(to + SECTOR, LENGTH - SECTOR);
-    commit_head_encode(&head, &OURS, to, &checksum);
-    *ret_head = head;
+    header.zero_sectors = zero_sectors(to + SECTOR, LENGTH - SECTOR);
+    commit_head_encode(&header, &OURS, to, &checksum);
+    *ret_header = header;
 }
 
-/* A segment's head comes back; every flipped byte of it is noticed. */
-static void segment_head(void **state)
+/* A segment header survives a round trip, and a bit flip in any of its bytes is detected. */
+static void segment_header_round_trip(void **state)
 {
     uint8_t bytes[SEGMENT_HEAD];
-    struct segment_head head = {
+    struct segment_head header = {
         .segment = 7, .size = 32u << 20, .created_ms = 5, .alignment = 4096};
     struct segment_head read;
     (void)state;
-    segment_head_encode(&head, &OURS, bytes);
+    segment_head_encode(&header, &OURS, bytes);
     assert_int_equal(segment_head_decode(bytes, &OURS, &read), 0);
-    assert_int_equal(read.segment, head.segment);
-    assert_int_equal(read.size, head.size);
-    assert_int_equal(read.created_ms, head.created_ms);
-    assert_int_equal(read.alignment, head.alignment);
+    assert_int_equal(read.segment, header.segment);
+    assert_int_equal(read.size, header.size);
+    assert_int_equal(read.created_ms, header.created_ms);
+    assert_int_equal(read.alignment, header.alignment);
     for (uint32_t i = 0; i < SEGMENT_HEAD; i++) {
         bytes[i] ^= 0x20;
         assert_true(segment_head_decode(bytes, &OURS, &read) < 0);
@@ -75,7 +75,7 @@ static void segment_head(void **state)
     }
 }
 
-/* A segment's head with a right checksum whose fields break their rules is refused. */
+/* A segment header with invalid fields is refused even if its checksum is correct. */
 static void segment_hostile(void **state)
 {
     static const struct {
@@ -89,11 +89,11 @@ static void segment_hostile(void **state)
                {56, SEGMENT_BYTES_MAX + (uint64_t)SEGMENT_UNIT},
                {72, 1}};
     uint8_t bytes[SEGMENT_HEAD];
-    struct segment_head head = {.segment = 7, .size = 32u << 20, .alignment = 4096};
+    struct segment_head header = {.segment = 7, .size = 32u << 20, .alignment = 4096};
     struct segment_head read = {.segment = 99};
     (void)state;
     for (size_t i = 0; i < KHO_COUNT_OF(bad); i++) {
-        segment_head_encode(&head, &OURS, bytes);
+        segment_head_encode(&header, &OURS, bytes);
         if (bad[i].at == 52)
             kho_store32(bytes + 52, (uint32_t)bad[i].value);
         else
@@ -105,44 +105,43 @@ static void segment_hostile(void **state)
     }
 }
 
-/* A block whose head says that it ends behind its commit isn't followed; neither is one whose head
- * would lie across the commit's end. */
+/* A block is refused if its body or its header would extend past the end of its commit. */
 static void block_beyond_the_end(void **state)
 {
     static uint8_t bytes[LENGTH];
-    struct commit_head head;
+    struct commit_head header;
     struct commit_check check;
     struct block_head block;
     uint32_t last = COMMIT_HEAD + 2 * (uint32_t)block_span(BODY), offset = last;
     (void)state;
-    commit_make(bytes, &head);
+    commit_make(bytes, &header);
     assert_int_equal(block_head_decode(bytes + last, &OURS, &block), 0);
     block.raw_len = block.stored_len = LENGTH - last - BLOCK_HEAD + 1;
     block_head_encode(&block, &OURS, bytes + last);
-    assert_int_equal(commit_next_block(bytes, &head, &OURS, &offset, &block), KHO_EMALFORMED);
+    assert_int_equal(commit_next_block(bytes, &header, &OURS, &offset, &block), KHO_EMALFORMED);
     assert_int_equal(offset, last);
-    commit_check(bytes, &head, &OURS, &check);
+    commit_check(bytes, &header, &OURS, &check);
     assert_false(check.whole);
     assert_false(check.torn);
     offset = LENGTH - BLOCK_HEAD + BLOCK_ALIGN;
-    assert_int_equal(commit_next_block(bytes, &head, &OURS, &offset, &block), KHO_EMALFORMED);
-    /* A commit that says it has more blocks than fit ends the same way. */
-    commit_make(bytes, &head);
-    head.blocks++;
-    commit_check(bytes, &head, &OURS, &check);
+    assert_int_equal(commit_next_block(bytes, &header, &OURS, &offset, &block), KHO_EMALFORMED);
+    /* A commit that declares more blocks than it holds is not intact either. */
+    commit_make(bytes, &header);
+    header.blocks++;
+    commit_check(bytes, &header, &OURS, &check);
     assert_false(check.whole);
 }
 
-/* A commit's head comes back; every flipped byte of it is noticed. */
-static void commit_head(void **state)
+/* A commit header survives a round trip, and a bit flip in any of its bytes is detected. */
+static void commit_header_round_trip(void **state)
 {
     static uint8_t bytes[LENGTH];
-    struct commit_head head, read;
+    struct commit_head header, read;
     struct kho_id checksum;
     (void)state;
-    commit_make(bytes, &head);
+    commit_make(bytes, &header);
     assert_int_equal(commit_head_decode(bytes, &OURS, &read, &checksum), 0);
-    assert_memory_equal(&read, &head, sizeof head);
+    assert_memory_equal(&read, &header, sizeof header);
     assert_memory_equal(checksum.bytes, bytes + COMMIT_HEAD - 16, 16);
     for (uint32_t i = 0; i < COMMIT_HEAD; i++) {
         bytes[i] ^= 0x20;
@@ -151,104 +150,104 @@ static void commit_head(void **state)
     }
 }
 
-/* No flipped byte of a commit leaves it whole, nor makes it torn. */
+/* A commit with a bit flip is never classified as intact or as torn. */
 static void flips(void **state)
 {
     static uint8_t bytes[LENGTH];
-    struct commit_head head;
+    struct commit_head header;
     struct commit_check check;
     (void)state;
-    commit_make(bytes, &head);
-    commit_check(bytes, &head, &OURS, &check);
+    commit_make(bytes, &header);
+    commit_check(bytes, &header, &OURS, &check);
     assert_true(check.whole && check.heads && check.padding && !check.torn);
     for (uint32_t i = COMMIT_HEAD; i < LENGTH; i++) {
         bytes[i] ^= 0x04;
-        commit_check(bytes, &head, &OURS, &check);
+        commit_check(bytes, &header, &OURS, &check);
         assert_false(check.whole);
         assert_false(check.torn);
         bytes[i] ^= 0x04;
     }
 }
 
-/* Sectors that stayed zero make a commit torn, whichever they are; beside other damage they don't.
- */
+/* A commit with unwritten (zero) sectors is torn wherever they are, unless it also has other
+ * damage. */
 static void torn(void **state)
 {
     static uint8_t whole[LENGTH], bytes[LENGTH];
-    struct commit_head head;
+    struct commit_head header;
     struct commit_check check;
     uint32_t data = COMMIT_HEAD + 3 * (uint32_t)block_span(BODY);
     (void)state;
-    commit_make(whole, &head);
+    commit_make(whole, &header);
     for (uint32_t from = SECTOR; from < data; from += SECTOR)
         for (uint32_t count = 1; from + count * SECTOR <= LENGTH; count += 5) {
             memcpy(bytes, whole, LENGTH);
             memset(bytes + from, 0, (size_t)count * SECTOR);
-            commit_check(bytes, &head, &OURS, &check);
+            commit_check(bytes, &header, &OURS, &check);
             assert_false(check.whole);
             assert_true(check.torn);
         }
-    /* The first block has a bit flipped, the last one sectors that are missing. */
+    /* The first block has a bit flip, and the last block has a missing sector. */
     memcpy(bytes, whole, LENGTH);
     bytes[600] ^= 1;
     memset(bytes + data - 3 * SECTOR, 0, SECTOR);
-    commit_check(bytes, &head, &OURS, &check);
+    commit_check(bytes, &header, &OURS, &check);
     assert_false(check.torn);
-    /* A sector that was all zero as written explains nothing. */
-    head.zero_sectors += 1;
+    /* A sector that was written as zeros is no evidence of a torn write. */
+    header.zero_sectors += 1;
     memcpy(bytes, whole, LENGTH);
     memset(bytes + SECTOR, 0, SECTOR);
-    commit_check(bytes, &head, &OURS, &check);
+    commit_check(bytes, &header, &OURS, &check);
     assert_false(check.torn);
 }
 
-/* An empty commit is a mark: nothing but its head and zeros. */
-static void mark(void **state)
+/* An empty commit is intact only if its header is followed by nothing but zeros. */
+static void empty_commit(void **state)
 {
     uint8_t bytes[4096] = {0};
-    struct commit_head head = {.sequence = 2, .segment = 1, .offset = 4096, .length = 4096};
+    struct commit_head header = {.sequence = 2, .segment = 1, .offset = 4096, .length = 4096};
     struct commit_check check;
     struct kho_id checksum;
     (void)state;
-    commit_head_encode(&head, &OURS, bytes, &checksum);
-    commit_check(bytes, &head, &OURS, &check);
+    commit_head_encode(&header, &OURS, bytes, &checksum);
+    commit_check(bytes, &header, &OURS, &check);
     assert_true(check.whole);
     bytes[4095] = 1;
-    commit_check(bytes, &head, &OURS, &check);
+    commit_check(bytes, &header, &OURS, &check);
     assert_false(check.whole);
 }
 
-/* Heads with a right checksum whose fields break their rules are refused. */
+/* A commit header with invalid fields is refused even if its checksum is correct. */
 static void hostile(void **state)
 {
     static const struct {
         uint32_t at, value;
     } bad[] = {{8, 0},           {72, 12},        {88, 0},  {88, 100}, {88, 21 << 20},
                {64, 8193},       {52, 10000},     {136, 2}, {92, 100}, {140, 1},
-               {12, 0x40000000}, {84, 0x40000000}}; /* above what rises ever reaches */
+               {12, 0x40000000}, {84, 0x40000000}}; /* Impossibly high counters. */
     static uint8_t bytes[LENGTH];
-    struct commit_head head;
+    struct commit_head header;
     struct kho_id checksum;
     (void)state;
     for (size_t i = 0; i < KHO_COUNT_OF(bad); i++) {
-        commit_make(bytes, &head);
+        commit_make(bytes, &header);
         kho_store32(bytes + bad[i].at, bad[i].value);
         struct kho_id hash = hash128(bytes, 176);
         memcpy(bytes + 176, hash.bytes, 16);
-        assert_int_equal(commit_head_decode(bytes, &OURS, &head, &checksum), KHO_EMALFORMED);
+        assert_int_equal(commit_head_decode(bytes, &OURS, &header, &checksum), KHO_EMALFORMED);
     }
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(segment_head),
+        cmocka_unit_test(segment_header_round_trip),
         cmocka_unit_test(segment_hostile),
         cmocka_unit_test(block_beyond_the_end),
-        cmocka_unit_test(commit_head),
+        cmocka_unit_test(commit_header_round_trip),
         cmocka_unit_test(flips),
         cmocka_unit_test(torn),
-        cmocka_unit_test(mark),
+        cmocka_unit_test(empty_commit),
         cmocka_unit_test(hostile),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

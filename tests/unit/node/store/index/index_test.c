@@ -1,4 +1,5 @@
-/* index_test.c: the index against a plain model that keeps its entries in an unordered array. */
+/* index_test.c: tests the index against a simple model that keeps its entries in an unordered
+ * array. */
 #include "node/base/env.h"
 #include "node/store/index/index.h"
 
@@ -47,9 +48,10 @@ static uint64_t below(struct fixture *f, uint64_t bound)
     return kho_random_below(&f->random, bound);
 }
 
-/* `spread` 0: tags over the whole range; else they fall together at its top end. With 1 they differ
- * in their lowest 8 bits only. */
-static struct key_tag tag_draw(struct fixture *f, unsigned spread)
+/* Returns a random fingerprint. If `spread` is 0, it comes from the whole range. Otherwise the
+ * fingerprints cluster at the top of the range, and if `spread` is 1 they differ only in their
+ * lowest 8 bits. */
+static struct key_tag random_fingerprint(struct fixture *f, unsigned spread)
 {
     struct key_tag tag = {.high = kho_random_next(&f->random),
                           .low = (uint8_t)below(f, spread == 1 ? 256 : 3)};
@@ -70,7 +72,7 @@ static struct model_entry *model_find(struct fixture *f, uint32_t collection, ui
     return NULL;
 }
 
-/* The lowest entry at or after `from`, or NULL. */
+/* Returns the first entry at or after `from`, or NULL. */
 static struct model_entry *model_next(struct fixture *f, uint32_t collection, uint32_t partition,
                                       struct key_tag from)
 {
@@ -95,7 +97,7 @@ static void assert_entry_equal(const struct index_entry *a, const struct index_e
     assert_int_equal(a->value_bytes, b->value_bytes);
 }
 
-static struct index_entry entry_draw(struct fixture *f, struct key_tag tag)
+static struct index_entry random_entry(struct fixture *f, struct key_tag tag)
 {
     struct index_entry e = {.tag = tag,
                             .version = {.counter = 1 + below(f, KHO_COUNTER_MAX),
@@ -106,7 +108,8 @@ static struct index_entry entry_draw(struct fixture *f, struct key_tag tag)
     return e;
 }
 
-/* Puts an entry whatever version is there: the model has the last one. */
+/* Inserts an entry regardless of the existing version, because the model keeps the last one
+ * written. */
 static int put(struct index *index, uint32_t collection, uint32_t partition,
                const struct index_entry *entry)
 {
@@ -120,7 +123,8 @@ static int put(struct index *index, uint32_t collection, uint32_t partition,
     return rc == 1 ? 0 : rc;
 }
 
-/* A group of keys of several tables, some of which are there, is answered as the model has them. */
+/* Looks up a group of present and absent keys from several tables, and compares the results with
+ * the model. */
 static void group_compare(struct fixture *f, unsigned spread)
 {
     struct index_key keys[INDEX_GROUP];
@@ -129,7 +133,7 @@ static void group_compare(struct fixture *f, unsigned spread)
     for (uint32_t i = 0; i < count; i++) {
         keys[i].collection = collections[below(f, KHO_COUNT_OF(collections))];
         keys[i].partition = (uint32_t)below(f, PARTITIONS);
-        keys[i].tag = tag_draw(f, spread);
+        keys[i].tag = random_fingerprint(f, spread);
         if (f->count > 0 && below(f, 2) == 0) {
             const struct model_entry *m = &f->model[below(f, f->count)];
             keys[i] = (struct index_key){m->collection, m->partition, m->entry.tag};
@@ -152,37 +156,37 @@ static void step(struct fixture *f, unsigned spread, unsigned growth)
     uint32_t collection = collections[below(f, KHO_COUNT_OF(collections))];
     uint32_t partition = (uint32_t)below(f, PARTITIONS);
     struct model_entry *known = f->count > 0 ? &f->model[below(f, f->count)] : NULL;
-    struct key_tag tag = tag_draw(f, spread);
+    struct key_tag tag = random_fingerprint(f, spread);
     if (known != NULL && below(f, 3) == 0) {
         collection = known->collection;
         partition = known->partition;
         tag = known->entry.tag;
     }
     struct model_entry *m = model_find(f, collection, partition, tag);
-    uint64_t dice = below(f, 100);
-    if (dice < growth) {
-        struct index_entry entry = entry_draw(f, tag);
+    uint64_t choice = below(f, 100);
+    if (choice < growth) {
+        struct index_entry entry = random_entry(f, tag);
         if (m == NULL && f->count == MODEL_MAX)
             return;
         assert_int_equal(put(f->index, collection, partition, &entry), 0);
         if (m == NULL)
             m = &f->model[f->count++];
         *m = (struct model_entry){collection, partition, entry};
-    } else if (dice < 85) {
+    } else if (choice < 85) {
         assert_int_equal(index_remove(f->index, collection, partition, tag), m != NULL);
         if (m != NULL)
             *m = f->model[--f->count];
-    } else if (dice < 90) {
+    } else if (choice < 90) {
         uint64_t place = below(f, PLACE_UNKNOWN + 1);
         assert_int_equal(index_repoint(f->index, collection, partition, tag, place), m != NULL);
         if (m != NULL)
             m->entry.place = place;
-    } else if (dice < 95) {
+    } else if (choice < 95) {
         struct index_entry got;
         assert_int_equal(index_get(f->index, collection, partition, tag, &got), m != NULL);
         if (m != NULL)
             assert_entry_equal(&got, &m->entry);
-        if (dice == 90)
+        if (choice == 90)
             group_compare(f, spread);
     } else {
         struct index_entry got;
@@ -218,8 +222,8 @@ static void assert_digest_equal(const struct index_digest *a, const struct index
     assert_int_equal(a->sum_high, b->sum_high);
 }
 
-/* Every table holds what the model holds, in order and below its ceiling, under a digest computed
- * from scratch. */
+/* Asserts that every table has the model's entries in order, that none exceeds the table's counter
+ * ceiling, and that the digests match a recomputation. */
 static void check_whole(struct fixture *f)
 {
     struct index_digest totals = {0}, got;
@@ -253,14 +257,14 @@ static void check_whole(struct fixture *f)
     assert_int_equal(f->world.memory_bytes, index_memory(f->index));
 }
 
-static int order_of_tags(const void *a, const void *b)
+static int compare_fingerprints(const void *a, const void *b)
 {
     const struct index_entry *x = a, *y = b;
     return key_tag_compare(x->tag, y->tag);
 }
 
-/* Some of what one table has, and more, in the order of tags: all put at once, and into the model
- * where they are the higher ones. */
+/* Inserts a sorted batch of existing and new keys into one table. The model takes the entries that
+ * replace its own. */
 static void put_all(struct fixture *f, unsigned spread)
 {
     enum { MAX = 600 };
@@ -271,14 +275,15 @@ static void put_all(struct fixture *f, unsigned spread)
     for (uint32_t i = 0; i < wanted; i++) {
         const struct model_entry *m = f->count > 0 ? &f->model[below(f, f->count)] : NULL;
         bool known = m != NULL && m->collection == 1 && m->partition == partition;
-        struct index_entry e = entry_draw(f, known ? m->entry.tag : tag_draw(f, spread));
+        struct index_entry e =
+            random_entry(f, known ? m->entry.tag : random_fingerprint(f, spread));
         if (known && below(f, 3) == 0)
             e.version = m->entry.version;
         if (below(f, 3) == 0)
             e.place = PLACE_UNKNOWN;
         entries[count++] = e;
     }
-    qsort(entries, count, sizeof *entries, order_of_tags);
+    qsort(entries, count, sizeof *entries, compare_fingerprints);
     for (uint32_t i = 0; i < count; i++)
         if (kept == 0 || key_tag_compare(entries[kept - 1].tag, entries[i].tag) != 0)
             entries[kept++] = entries[i];
@@ -299,7 +304,7 @@ static void put_all(struct fixture *f, unsigned spread)
     assert_int_equal(unknown, expected);
 }
 
-/* What many entries at once leave is what the same ones leave one by one. */
+/* Inserting a batch has the same result as inserting its entries one by one. */
 static void test_put_all(void **state)
 {
     (void)state;
@@ -322,7 +327,7 @@ static void run(uint64_t seed, unsigned spread, unsigned steps)
 {
     struct fixture *f = fixture_create(UINT64_MAX, seed);
     for (unsigned i = 0; i < steps; i++) {
-        /* Phases of growth and of shrinking. */
+        /* Alternate between growing and shrinking. */
         step(f, spread, (i / 2000) % 3 == 2 ? 15 : 70);
         if (i % 1000 == 999)
             check_whole(f);
@@ -338,16 +343,15 @@ static void test_agrees_with_a_model(void **state)
         run(seed, 0, 12000);
 }
 
-/* Tags that share all bits but the last few, more of them than a bucket holds, are kept all the
- * same. */
-static void test_tags_that_fall_together(void **state)
+/* The index copes with more nearly identical fingerprints than fit in one bucket. */
+static void test_clustered_fingerprints(void **state)
 {
     (void)state;
     run(5, 1, 12000);
     run(6, 40, 8000);
 }
 
-/* A partition that is dropped takes the entries of all collections with it, and no others. */
+/* Dropping a partition removes its entries in all collections, and no other entries. */
 static void test_drop_partition(void **state)
 {
     (void)state;
@@ -370,8 +374,8 @@ static void test_drop_partition(void **state)
     fixture_destroy(f);
 }
 
-/* A collection that is dropped goes from all partitions, and no other does; those that come later
- * have tables of their own, which cells that move still find. */
+/* Dropping a collection removes it from all partitions and affects no other collection. Later
+ * collections get their own tables, which stay consistent when slab objects move. */
 static void test_drop_collection(void **state)
 {
     (void)state;
@@ -381,7 +385,7 @@ static void test_drop_collection(void **state)
             step(f, 0, 75);
         uint32_t dropped = collections[round % KHO_COUNT_OF(collections)];
         index_drop_collection(f->index, dropped);
-        index_drop_collection(f->index, 500); /* was never there */
+        index_drop_collection(f->index, 500); /* This collection never existed. */
         for (uint32_t i = 0; i < f->count;) {
             if (f->model[i].collection == dropped)
                 f->model[i] = f->model[--f->count];
@@ -398,14 +402,14 @@ static void test_drop_collection(void **state)
     fixture_destroy(f);
 }
 
-/* Collections are told by rising id, whatever the order in which they came. */
-static void test_collections_rise(void **state)
+/* Collections are listed in order of ID, regardless of insertion order. */
+static void test_collections_sorted(void **state)
 {
     (void)state;
     struct fixture *f = fixture_create(UINT64_MAX, 8);
     static const uint32_t order[] = {9, 2, 1000, 1, 5};
     for (size_t i = 0; i < KHO_COUNT_OF(order); i++) {
-        struct index_entry e = entry_draw(f, tag_draw(f, 0));
+        struct index_entry e = random_entry(f, random_fingerprint(f, 0));
         assert_int_equal(put(f->index, order[i], 0, &e), 0);
     }
     uint32_t ids[3] = {0};
@@ -413,7 +417,7 @@ static void test_collections_rise(void **state)
     assert_int_equal(ids[0], 1);
     assert_int_equal(ids[1], 2);
     assert_int_equal(ids[2], 5);
-    struct index_entry e = entry_draw(f, tag_draw(f, 0));
+    struct index_entry e = random_entry(f, random_fingerprint(f, 0));
     assert_int_equal(put(f->index, 9, 1, &e), 0);
     assert_int_equal(index_collections(f->index, 1, ids, 3), 1);
     assert_int_equal(ids[0], 9);
@@ -422,8 +426,8 @@ static void test_collections_rise(void **state)
     fixture_destroy(f);
 }
 
-/* Many collections of a few records each, in the partitions that one shard of four has, take little
- * more than the records; with records everywhere a collection takes a quarter of all tables. */
+/* Many small collections use little more memory than their records. A collection with records in
+ * all partitions of one shard out of four allocates only a quarter of the tables. */
 static void test_many_collections(void **state)
 {
     (void)state;
@@ -433,7 +437,7 @@ static void test_many_collections(void **state)
     f->world.memory_max = f->world.memory_bytes + (16u << 20);
     assert_int_equal(index_create(&f->world, ALL, digest_seed, &f->index), 0);
     for (uint32_t i = 0; i < COLLECTIONS * RECORDS; i++) {
-        struct index_entry e = entry_draw(f, tag_draw(f, 0));
+        struct index_entry e = random_entry(f, random_fingerprint(f, 0));
         uint32_t partition = 1 + SHARDS * (uint32_t)below(f, ALL / SHARDS);
         assert_int_equal(put(f->index, 1 + i % COLLECTIONS, partition, &e), 0);
     }
@@ -445,15 +449,15 @@ static void test_many_collections(void **state)
         index_drop_collection(f->index, i);
     uint64_t before = index_memory(f->index);
     for (uint32_t p = 1; p < ALL; p += SHARDS) {
-        struct index_entry e = entry_draw(f, tag_draw(f, 0));
+        struct index_entry e = random_entry(f, random_fingerprint(f, 0));
         assert_int_equal(put(f->index, 1, p, &e), 0);
     }
     assert_in_range(index_memory(f->index) - before, 50000, 250000);
     fixture_destroy(f);
 }
 
-/* At the memory's bound new entries are refused and change nothing, while replacing and reserved
- * ones still pass. */
+/* At the memory limit, new entries are refused without side effects, while replacements and
+ * reserved entries still succeed. */
 static void test_full_memory(void **state)
 {
     (void)state;
@@ -465,7 +469,7 @@ static void test_full_memory(void **state)
     uint32_t refused = 0;
     while (refused < 1000) {
         uint32_t partition = (uint32_t)below(f, PARTITIONS);
-        e = entry_draw(f, tag_draw(f, 0));
+        e = random_entry(f, random_fingerprint(f, 0));
         uint64_t before = index_memory(f->index);
         int rc = put(f->index, 1, partition, &e);
         if (rc == 0 && f->count < MODEL_MAX)
@@ -473,7 +477,8 @@ static void test_full_memory(void **state)
         if (rc != 0) {
             assert_int_equal(rc, KHO_EFULL);
             assert_false(index_get(f->index, 1, partition, e.tag, &e));
-            /* A directory may have grown before no bucket was to be had: by a slab, the least. */
+            /* A hash directory may have grown by one minimal slab before the bucket allocation
+             * failed. */
             assert_true(index_memory(f->index) <= before + 4096);
             refused++;
         }
@@ -495,16 +500,17 @@ static void test_full_memory(void **state)
         reserved++;
     assert_true(reserved > 100000);
     for (uint32_t i = 0; i < reserved; i++) {
-        e = entry_draw(f, tag_draw(f, 0));
+        e = random_entry(f, random_fingerprint(f, 0));
         assert_int_equal(put(f->index, 1, (uint32_t)below(f, PARTITIONS), &e), 0);
         index_unreserve(f->index, 1);
     }
-    /* What reservations charged covers what the entries took, and the slabs begun for them. */
+    /* The reservations covered the entries and the slabs that were started for them. */
     assert_true(f->world.memory_bytes <= f->world.memory_max);
     fixture_destroy(f);
 }
 
-/* Where memory ends, a part of many entries is there, and the index tells of exactly these. */
+/* If memory runs out during a batch, the index is consistent with the entries that were
+ * inserted. */
 static void test_put_all_full(void **state)
 {
     (void)state;
@@ -513,8 +519,8 @@ static void test_put_all_full(void **state)
     static struct index_entry entries[ENTRIES];
     int64_t unknown;
     for (uint32_t i = 0; i < ENTRIES; i++)
-        entries[i] = entry_draw(f, tag_draw(f, 0));
-    qsort(entries, ENTRIES, sizeof *entries, order_of_tags);
+        entries[i] = random_entry(f, random_fingerprint(f, 0));
+    qsort(entries, ENTRIES, sizeof *entries, compare_fingerprints);
     assert_int_equal(index_put_all(f->index, 1, 2, entries, ENTRIES, &unknown), KHO_EFULL);
     for (uint32_t i = 0; i < ENTRIES; i++) {
         struct index_entry got;
@@ -532,26 +538,26 @@ static void test_put_all_full(void **state)
     fixture_destroy(f);
 }
 
-/* Wherever memory ends, a put is refused as full and changes nothing, and all that was put is
- * there: an index that can't be made at all, a collection without tables, a table without its first
- * bucket, a directory that can't grow. */
+/* At any memory limit, a put either succeeds or fails with KHO_EFULL and changes nothing. The
+ * limits cover failures to create the index, a collection's tables and a table's first bucket, and
+ * to grow a hash directory. */
 static void test_any_bound(void **state)
 {
     (void)state;
-    uint32_t refused_at_birth = 0, refused_first = 0, refused_later = 0;
-    for (uint64_t room = 0; room < 40000; room += 397) {
+    uint32_t refused_at_creation = 0, refused_first = 0, refused_later = 0;
+    for (uint64_t limit = 0; limit < 40000; limit += 397) {
         struct fixture *f = calloc(1, sizeof *f);
         assert_non_null(f);
-        world_init(&f->world, room, 1);
-        kho_random_init(&f->random, room);
+        world_init(&f->world, limit, 1);
+        kho_random_init(&f->random, limit);
         if (index_create(&f->world, PARTITIONS, digest_seed, &f->index) != 0) {
             assert_int_equal(f->world.memory_bytes, 0);
-            refused_at_birth++;
+            refused_at_creation++;
             free(f);
             continue;
         }
         for (uint32_t i = 0; i < 400; i++) {
-            struct index_entry e = entry_draw(f, tag_draw(f, 0)), old;
+            struct index_entry e = random_entry(f, random_fingerprint(f, 0)), old;
             uint32_t collection = collections[i % 3], partition = i / 3 % PARTITIONS;
             bool there;
             int rc = i % 2 == 0
@@ -568,10 +574,10 @@ static void test_any_bound(void **state)
         check_whole(f);
         fixture_destroy(f);
     }
-    assert_true(refused_at_birth > 0 && refused_first > 0 && refused_later > 0);
+    assert_true(refused_at_creation > 0 && refused_first > 0 && refused_later > 0);
 }
 
-/* Memory that others took beyond the bound leaves nothing to reserve. */
+/* A reservation fails if other users have already exceeded the memory limit. */
 static void test_reserve_beyond(void **state)
 {
     (void)state;
@@ -585,12 +591,12 @@ static void test_reserve_beyond(void **state)
     index_destroy(NULL);
 }
 
-/* Fetching ahead what isn't there is harmless: no such collection, partition, table or bucket. */
+/* Prefetching is harmless if the collection, partition, table or bucket does not exist. */
 static void test_prefetch_of_nothing(void **state)
 {
     (void)state;
     struct fixture *f = fixture_create(UINT64_MAX, 18);
-    struct index_entry e = entry_draw(f, tag_draw(f, 0)), got;
+    struct index_entry e = random_entry(f, random_fingerprint(f, 0)), got;
     assert_int_equal(put(f->index, 2, 1, &e), 0);
     for (uint32_t collection = 0; collection <= 3; collection++)
         for (uint32_t partition = 0; partition <= PARTITIONS; partition++) {
@@ -623,9 +629,9 @@ static struct index *index_fill(struct shard_world *world, struct kho_random *ra
     return index;
 }
 
-/* A million records take less than 33 bytes each, tables, directories and slack included, over many
- * partitions as in a single one. */
-static void test_bytes_a_record(void **state)
+/* A million records take less than 33 bytes each including all overhead, in one partition or in
+ * many. */
+static void test_bytes_per_record(void **state)
 {
     (void)state;
     enum { RECORDS = 1000000 };
@@ -643,7 +649,8 @@ static void test_bytes_a_record(void **state)
     }
 }
 
-/* So it is after a start, which puts some of each table at once, again and again. */
+/* Records also take less than 33 bytes each if they are inserted in repeated batches, as recovery
+ * does. */
 static void test_bytes_of_many_at_once(void **state)
 {
     (void)state;
@@ -662,7 +669,7 @@ static void test_bytes_of_many_at_once(void **state)
                                               .version = {.counter = i + 1, .writer = 7},
                                               .place = i,
                                               .value_bytes = 300};
-        qsort(entries, EACH, sizeof *entries, order_of_tags);
+        qsort(entries, EACH, sizeof *entries, compare_fingerprints);
         assert_int_equal(index_put_all(index, 1, i % TABLES, entries, EACH, &unknown), 0);
     }
     struct index_digest totals;
@@ -673,8 +680,8 @@ static void test_bytes_of_many_at_once(void **state)
     assert_int_equal(world.memory_bytes, 0);
 }
 
-/* What entries leave when they go is there for others, whatever their number in a table was: half
- * of the entries gone at random, and then half of the tables, the memory follows. */
+/* Memory use shrinks in proportion when half of the entries are removed at random, and again when
+ * half of the tables are dropped. */
 static void test_memory_follows(void **state)
 {
     (void)state;
@@ -722,7 +729,8 @@ static bool count_and_mark(void *arg, uint32_t collection, uint32_t partition,
     return true;
 }
 
-/* A scan sees each entry once and repoints exactly those it says so of. */
+/* A scan visits each entry once, and updates the location of exactly those for which the callback
+ * returns true. */
 static void test_scan_repoints(void **state)
 {
     (void)state;
@@ -742,12 +750,12 @@ static void test_scan_repoints(void **state)
     fixture_destroy(f);
 }
 
-/* A value of exactly 16 MiB counts as one byte less, and nothing else does. */
+/* A value of exactly 16 MiB is recorded as one byte shorter, and other lengths are exact. */
 static void test_longest_value(void **state)
 {
     (void)state;
     struct fixture *f = fixture_create(UINT64_MAX, 12);
-    struct index_entry e = entry_draw(f, tag_draw(f, 0)), got;
+    struct index_entry e = random_entry(f, random_fingerprint(f, 0)), got;
     e.value_bytes = KHO_VALUE_MAX;
     assert_int_equal(put(f->index, 1, 0, &e), 0);
     assert_true(index_get(f->index, 1, 0, e.tag, &got));
@@ -759,12 +767,12 @@ static void test_longest_value(void **state)
     fixture_destroy(f);
 }
 
-/* The higher version stays, of equal ones one that has a place. */
+/* The higher version wins, and between equal versions an entry with a known location wins. */
 static void test_put_higher(void **state)
 {
     (void)state;
     struct fixture *f = fixture_create(UINT64_MAX, 13);
-    struct index_entry e = entry_draw(f, tag_draw(f, 0)), got, old;
+    struct index_entry e = random_entry(f, random_fingerprint(f, 0)), got, old;
     bool there = true;
     e.version = (struct version){.counter = 100, .writer = 5};
     e.place = 640;
@@ -799,15 +807,15 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_agrees_with_a_model),
-        cmocka_unit_test(test_tags_that_fall_together),
+        cmocka_unit_test(test_clustered_fingerprints),
         cmocka_unit_test(test_drop_partition),
         cmocka_unit_test(test_drop_collection),
-        cmocka_unit_test(test_collections_rise),
+        cmocka_unit_test(test_collections_sorted),
         cmocka_unit_test(test_many_collections),
         cmocka_unit_test(test_full_memory),
         cmocka_unit_test(test_scan_repoints),
         cmocka_unit_test(test_longest_value),
-        cmocka_unit_test(test_bytes_a_record),
+        cmocka_unit_test(test_bytes_per_record),
         cmocka_unit_test(test_memory_follows),
         cmocka_unit_test(test_put_higher),
         cmocka_unit_test(test_put_all),

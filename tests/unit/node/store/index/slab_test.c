@@ -1,5 +1,5 @@
-/* cells_test.c: cells are taken, given back and moved, while a plain array knows what is in them.
- */
+/* slab_test.c: allocates, frees and moves slab objects, and checks their contents against a plain
+ * array. */
 #include "node/base/env.h"
 #include "node/store/index/slab.h"
 
@@ -11,7 +11,7 @@
 enum { OWNERS = 30000, POOLS = 3 };
 static const uint32_t sizes[POOLS] = {12, 132, 1932};
 
-/* Owner n (from 1) has at most one cell, filled with its number. */
+/* Owner n (counted from 1) has at most one object, which is filled with its number. */
 struct fixture {
     struct shard_world world;
     struct kho_random random;
@@ -63,10 +63,10 @@ static bool take(struct fixture *f, uint32_t owner, uint32_t pool)
 static void give(struct fixture *f, uint32_t owner)
 {
     uint32_t size = sizes[f->pools[owner]];
-    const uint8_t *cell = cell_at(&f->cells, f->refs[owner]);
-    assert_int_equal(cell_owner(cell), owner);
+    const uint8_t *object = cell_at(&f->cells, f->refs[owner]);
+    assert_int_equal(cell_owner(object), owner);
     for (uint32_t i = 4; i < size; i++)
-        assert_int_equal(cell[i], owner & 0xFF);
+        assert_int_equal(object[i], owner & 0xFF);
     cells_give(&f->cells, f->refs[owner], f->pools[owner]);
     f->refs[owner] = 0;
 }
@@ -80,9 +80,9 @@ static uint64_t bytes_in_use(const struct fixture *f)
     return bytes;
 }
 
-/* What holds while cells come and go, in phases of growth and of shrinking: nobody's bytes change,
- * and all memory but a tenth and a few slabs is in use. */
-static void test_cells_come_and_go(void **state)
+/* Objects keep their contents through phases of growth and shrinking, and at most a tenth of the
+ * memory plus a few slabs is unused. */
+static void test_allocate_and_free(void **state)
 {
     (void)state;
     struct fixture *f = fixture_create(UINT64_MAX);
@@ -107,7 +107,7 @@ static void test_cells_come_and_go(void **state)
     fixture_destroy(f);
 }
 
-/* What one size gave back, another one takes: at the memory's bound, too. */
+/* Memory freed by one size class can be reused by another, even at the memory limit. */
 static void test_sizes_share(void **state)
 {
     (void)state;
@@ -135,7 +135,7 @@ static void test_sizes_share(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_cells_come_and_go),
+        cmocka_unit_test(test_allocate_and_free),
         cmocka_unit_test(test_sizes_share),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,6 +1,6 @@
-/* room_test.c: a log that is full: of commits under way, of blocks or records in one, of memory, of
- * segments; and a footer that lasts. What isn't taken is refused in time and with the right code,
- * what was taken is there in the end. */
+/* log_space_test.c: tests the log at its limits: commits in flight, blocks and records per commit,
+ * memory, segments, and slow footer writes. A write that does not fit must be refused early and
+ * with the right error, and every accepted write must be stored. */
 #include "node/store/log/log_space.h"
 #include "node/store/store_internal.h"
 #include "tests/lib/node/store_fixture.h"
@@ -20,9 +20,10 @@ static int check(struct rig *rig, uint32_t number, uint32_t len)
     return rig_check(rig, &key, T0 + 1, number + 1, len);
 }
 
-/* --- Blocks that come compressed -------------------------------------------------------------- */
+/* --- Blocks compressed by the client ---------------------------------------------------------- */
 
-/* Two records, of these collections, in one block. */
+/* Writes one block with two records, one in each of `collections`. Returns true if it is
+ * accepted. */
 static bool block_put(struct rig *rig, uint32_t number, const uint32_t collections[2])
 {
     struct store_entry entries[2];
@@ -60,7 +61,7 @@ static int block_check(struct rig *rig, uint32_t collection, uint32_t number)
 
 static const uint32_t ONES[2] = {1, 1}, MIXED[2] = {1, 2};
 
-/* A block of several collections is one of none, and read all the same, after a start, too. */
+/* A block with records of several collections is readable, also after a restart. */
 static void mixed_block(void **state)
 {
     struct rig *rig = *state;
@@ -77,8 +78,8 @@ static void mixed_block(void **state)
     }
 }
 
-/* A commit has room for so many blocks, however small they are: the next one goes into another, and
- * a record that would be the one too many, as well. */
+/* A commit holds a limited number of blocks however small they are, and further blocks go into the
+ * next commit. */
 static void blocks_of_a_commit(void **state)
 {
     struct rig *rig = *state;
@@ -98,8 +99,8 @@ static void blocks_of_a_commit(void **state)
 
 /* --- Commits and memory ----------------------------------------------------------------------- */
 
-/* All commits are under way, ready or full: a record, a block and a question for room are told to
- * come later, though the segment has room; what was taken before is there when they end. */
+/* When all commit buffers are busy, writes and capacity checks are deferred even though the segment
+ * has space. The writes accepted earlier are stored. */
 static void no_commit_free(void **state)
 {
     struct rig *rig = *state;
@@ -128,7 +129,7 @@ static void no_commit_free(void **state)
         assert_int_equal(check(rig, i, 60000), 0);
 }
 
-/* A commit that has all the records it may: the question for room looks at another. */
+/* When a commit has reached its record limit, the capacity check considers the next commit. */
 static void records_of_a_commit(void **state)
 {
     struct rig *rig = *state;
@@ -145,8 +146,8 @@ static void records_of_a_commit(void **state)
         assert_int_equal(check(rig, i, 3), 0);
 }
 
-/* Without memory for a large record's commit: later, while others are in flight that will give some
- * back; full, where none are. Small ones go on. */
+/* If there is no memory for a large record's commit, the write gets -EAGAIN while commits in flight
+ * may still free some, and KHO_EFULL otherwise. Small writes continue. */
 static void no_memory_for_a_large_one(void **state)
 {
     struct rig *rig = *state;
@@ -173,7 +174,8 @@ static void no_memory_for_a_large_one(void **state)
     assert_int_equal(rig_check(rig, &key, T0 + 9, 9, 3000000), 0);
 }
 
-/* What the driver registers lies apart, and is all that commits and footers are written from. */
+/* The buffers that the driver registers do not overlap, and all commits and footers are written
+ * from them. */
 static void areas(void **state)
 {
     struct rig *rig = *state;
@@ -208,15 +210,15 @@ static void areas(void **state)
     rig_run(rig);
 }
 
-/* --- Footers that last ------------------------------------------------------------------------ */
+/* --- Slow footer writes ----------------------------------------------------------------------- */
 
 static bool is_footer(const struct op *op)
 {
     return op->purpose == PURPOSE_FOOTER;
 }
 
-/* A footer is being written, and the next commit, of a new epoch, must have one before it: it waits
- * for it, nothing is lost or out of order, and the shard isn't idle meanwhile. */
+/* The first commit of a new epoch needs a footer before it, so it waits for a footer write in
+ * flight. Nothing is lost or reordered, and the shard does not count as idle meanwhile. */
 static void footer_waits(void **state)
 {
     struct rig *rig = *state;
@@ -252,9 +254,9 @@ static void footer_waits(void **state)
     }
 }
 
-/* The log goes on in the next segment while several commits of the one before it are under way: it
- * is sealed when the last of them has landed, not sooner. */
-static void sealed_behind_the_last(void **state)
+/* If the log moves to the next segment while commits are in flight, the old segment is sealed only
+ * after the last of them has been applied. */
+static void sealed_after_last_commit(void **state)
 {
     struct rig *rig = *state;
     uint32_t count = 0;
@@ -267,7 +269,7 @@ static void sealed_behind_the_last(void **state)
     }
     rig->hold_commits = true;
     for (; rig->store->log.current == first || rig->held_count < 4; count++) {
-        if (rig->held_count == 4) { /* the oldest ends, to make room */
+        if (rig->held_count == 4) { /* Complete the oldest commit to free a buffer. */
             struct op *op = rig->held[0];
             memmove(rig->held, rig->held + 1, --rig->held_count * sizeof(struct op *));
             memory_disk_execute(&rig->disk, op);
@@ -300,10 +302,9 @@ static void sealed_behind_the_last(void **state)
 
 /* --- Segments --------------------------------------------------------------------------------- */
 
-/* R4: the manifest finds no room on the disk while a spare segment is there: that is kept for
- * compaction, so writes go on to the current one's end and are refused from there; with room again
- * they go on. */
-static void spare_kept(void **state)
+/* If the disk has no space for the manifest, the preallocated segment is reserved for compaction
+ * (R4). Writes fill the current segment, are then refused, and resume when there is space again. */
+static void preallocated_segment_reserved(void **state)
 {
     struct rig *rig = *state;
     uint32_t count = 0;
@@ -338,9 +339,9 @@ static void spare_kept(void **state)
         assert_int_equal(check(rig, i, 30000), 0);
 }
 
-/* The disk is full and the last segment, too: there is no room for a mark, either, and the log does
- * without; a start finds all there. */
-static void no_room_for_a_mark(void **state)
+/* If the disk and the last segment are full, the log omits the final empty commit, and recovery
+ * still finds every record. */
+static void no_space_for_empty_commit(void **state)
 {
     static const uint32_t lens[] = {20000, 3000, 10};
     struct rig *rig = *state;
@@ -357,7 +358,7 @@ static void no_room_for_a_mark(void **state)
         }
         counts[i] = count;
     }
-    /* Marks take what the last records left: a few, then none. */
+    /* A few empty commits use up the space that the last records left. */
     uint64_t durable = 0;
     for (uint32_t marks = 0; durable != store_durable(rig->store); marks++) {
         durable = store_durable(rig->store);
@@ -374,11 +375,11 @@ static void no_room_for_a_mark(void **state)
         assert_int_equal(check(rig, i, lens[i < counts[0] ? 0 : i < counts[1] ? 1 : 2]), 0);
 }
 
-/* --- Zeros ahead of need ---------------------------------------------------------------------- */
+/* --- Zeroing segments in advance -------------------------------------------------------------- */
 
-/* Fills four segments with commits of one such value, without a pause. Returns the share of the
- * last two segments made that was written with zeros, in percent. */
-static uint64_t zeros_beside(struct rig *rig, uint32_t *number, uint32_t len)
+/* Fills four segments without a pause, with one value of `len` bytes per commit. Returns the
+ * percentage of the last two new segments that was zeroed in advance. */
+static uint64_t zeroed_percent(struct rig *rig, uint32_t *number, uint32_t len)
 {
     uint64_t zeroed = 0;
     for (uint32_t half = 0; half < 2; half++) {
@@ -392,16 +393,17 @@ static uint64_t zeros_beside(struct rig *rig, uint32_t *number, uint32_t len)
     return (rig_stat(rig, STAT_zeroed_bytes) - zeroed) * 100 / (2 * rig->options.segment_bytes);
 }
 
-/* Large commits don't share the disk with zeros; small ones behind them have theirs again. */
+/* Zeroing stops while commits are large, so that it does not compete for the disk, and resumes for
+ * small commits. */
 static void zeros_for_small_commits(void **state)
 {
     struct rig *rig = *state;
     uint32_t number = 0;
     rig->options.calm_ms = 1000;
     rig_ready(rig);
-    assert_in_range(zeros_beside(rig, &number, 100000), 0, 10);
+    assert_in_range(zeroed_percent(rig, &number, 100000), 0, 10);
     uint32_t large = number;
-    assert_int_equal(zeros_beside(rig, &number, 3000), 100);
+    assert_int_equal(zeroed_percent(rig, &number, 3000), 100);
     rig_crash(rig);
     assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
     for (uint32_t i = 0; i < number; i++)
@@ -410,19 +412,19 @@ static void zeros_for_small_commits(void **state)
 
 int main(void)
 {
-#define ROOM_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+#define SPACE_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        ROOM_TEST(mixed_block),
-        ROOM_TEST(blocks_of_a_commit),
-        ROOM_TEST(no_commit_free),
-        ROOM_TEST(records_of_a_commit),
-        ROOM_TEST(no_memory_for_a_large_one),
-        ROOM_TEST(areas),
-        ROOM_TEST(footer_waits),
-        ROOM_TEST(sealed_behind_the_last),
-        ROOM_TEST(spare_kept),
-        ROOM_TEST(no_room_for_a_mark),
-        ROOM_TEST(zeros_for_small_commits),
+        SPACE_TEST(mixed_block),
+        SPACE_TEST(blocks_of_a_commit),
+        SPACE_TEST(no_commit_free),
+        SPACE_TEST(records_of_a_commit),
+        SPACE_TEST(no_memory_for_a_large_one),
+        SPACE_TEST(areas),
+        SPACE_TEST(footer_waits),
+        SPACE_TEST(sealed_after_last_commit),
+        SPACE_TEST(preallocated_segment_reserved),
+        SPACE_TEST(no_space_for_empty_commit),
+        SPACE_TEST(zeros_for_small_commits),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
-/* log_test.c: how records become commits: gathered, bounded, never across segments, with room that
- * is promised before it is taken. */
+/* log_test.c: tests how records are grouped into commits. Commits have a bounded size, never span
+ * segments, and always have the capacity that the log promised. */
 #include "node/store/format/footer.h"
 #include "node/store/format/location.h"
 #include "node/store/log/log_space.h"
@@ -14,8 +14,8 @@ static int put(struct rig *rig, uint32_t number, uint32_t len, uint64_t *ret_seq
     return rig_put(rig, &key, T0 + 1, number + 1, len, false, ret_sequence);
 }
 
-/* What is taken in one turn is one commit; while all places in flight are taken, more turns gather
- * into the next one. */
+/* The writes of one step form one commit. While the maximum number of commits is in flight, the
+ * writes of later steps accumulate in the next commit. */
 static void group_commit(void **state)
 {
     struct rig *rig = *state;
@@ -44,7 +44,7 @@ static void group_commit(void **state)
     assert_int_equal(rig_stat(rig, STAT_commits), before + 6);
 }
 
-/* Small records share packed blocks: the log holds less than what was written. */
+/* Small records are compressed together, so the log is smaller than the data written. */
 static void packed(void **state)
 {
     struct rig *rig = *state;
@@ -58,9 +58,9 @@ static void packed(void **state)
     assert_true(rig_stat(rig, STAT_commit_bytes) - before < bytes * 8 / 10);
 }
 
-/* With nothing completing, records are taken only as far as there is room, room says so before, and
- * all that was taken is there in the end. */
-static void room_is_kept(void **state)
+/* While no commit completes, the capacity check predicts which writes are accepted, and all of them
+ * are eventually stored. */
+static void capacity_is_honoured(void **state)
 {
     struct rig *rig = *state;
     uint32_t taken = 0;
@@ -85,14 +85,14 @@ static void room_is_kept(void **state)
     }
 }
 
-/* What the blocks of a commit say, as a footer would. */
-static uint32_t commit_list(const uint8_t *commit, const struct commit_head *head,
+/* Converts the records of a commit to footer entries. Returns their number. */
+static uint32_t commit_list(const uint8_t *commit, const struct commit_head *header,
                             const struct identity *identity, struct footer_entry *to)
 {
     uint32_t offset = COMMIT_HEAD, count = 0;
     struct block_head block;
-    while (commit_next_block(commit, head, identity, &offset, &block) == 1) {
-        const uint8_t *body = commit + (block.offset - head->offset) + BLOCK_HEAD;
+    while (commit_next_block(commit, header, identity, &offset, &block) == 1) {
+        const uint8_t *body = commit + (block.offset - header->offset) + BLOCK_HEAD;
         uint8_t *raw = malloc(block.raw_len);
         uint32_t at = 0;
         struct record r;
@@ -113,7 +113,7 @@ static uint32_t commit_list(const uint8_t *commit, const struct commit_head *hea
         }
         free(raw);
     }
-    assert_int_equal(count, head->records);
+    assert_int_equal(count, header->records);
     return count;
 }
 
@@ -126,8 +126,8 @@ static int entry_order(const struct footer_entry *a, const struct footer_entry *
     return key_tag_compare(a->tag, b->tag);
 }
 
-/* The footer says exactly what the blocks do, equal keys in the order of the log. */
-static void footer_same(const uint8_t *bytes, const struct footer_head *head,
+/* Asserts that the footer has exactly the entries in `listed`, with equal keys in log order. */
+static void footer_same(const uint8_t *bytes, const struct footer_head *header,
                         struct footer_entry *listed, uint32_t count)
 {
     struct footer footer;
@@ -141,8 +141,8 @@ static void footer_same(const uint8_t *bytes, const struct footer_head *head,
             listed[to] = listed[to - 1];
         listed[to] = moved;
     }
-    assert_int_equal(footer_open(bytes, head, &footer), 0);
-    assert_int_equal(head->entries, count);
+    assert_int_equal(footer_open(bytes, header, &footer), 0);
+    assert_int_equal(header->entries, count);
     footer_begin(&cursor, &footer);
     while (footer_run(&cursor))
         for (; cursor.left > 0; at++) {
@@ -156,15 +156,15 @@ static void footer_same(const uint8_t *bytes, const struct footer_head *head,
     assert_int_equal(at, count);
 }
 
-/* Walks the commits and footers of a segment file as they lie on the disk; *ret_open: records that
- * no footer covers. */
+/* Checks the commits and footers of a segment file in disk order. Returns the number of commits,
+ * and sets *ret_open to the number of records that no footer covers. */
 static uint32_t walk(struct rig *rig, uint64_t id, uint64_t *sequence, struct kho_id *predecessor,
                      uint32_t *ret_footers, uint32_t *ret_open)
 {
     static struct footer_entry listed[FOOTER_ENTRIES_MAX];
     const struct memory_file *f = memory_disk_file(&rig->disk, FILE_SEGMENT, id);
     struct identity identity = {.incarnation = rig->options.incarnation, .cluster = {{9, 9, 9, 9}}};
-    struct commit_head head;
+    struct commit_head header;
     struct kho_id checksum;
     struct footer_head footer;
     uint64_t at = segment_start(4096), from = at, first = *sequence + 1;
@@ -186,20 +186,20 @@ static uint32_t walk(struct rig *rig, uint64_t id, uint64_t *sequence, struct kh
             first = *sequence + 1;
             ++*ret_footers;
         }
-        if (commit_head_decode(f->stable + at, &identity, &head, &checksum) != 0)
+        if (commit_head_decode(f->stable + at, &identity, &header, &checksum) != 0)
             break;
-        count += commit_list(f->stable + at, &head, &identity, listed + count);
-        assert_int_equal(head.sequence, ++*sequence);
-        assert_memory_equal(&head.predecessor, predecessor, 16);
-        assert_true(head.durable < head.sequence);
-        assert_int_equal(head.offset, at);
-        assert_int_equal(head.epoch, 1);
-        assert_true(head.length <= 3u << 20);
-        commit_check(f->stable + at, &head, &identity, &check);
+        count += commit_list(f->stable + at, &header, &identity, listed + count);
+        assert_int_equal(header.sequence, ++*sequence);
+        assert_memory_equal(&header.predecessor, predecessor, 16);
+        assert_true(header.durable < header.sequence);
+        assert_int_equal(header.offset, at);
+        assert_int_equal(header.epoch, 1);
+        assert_true(header.length <= 3u << 20);
+        commit_check(f->stable + at, &header, &identity, &check);
         assert_true(check.whole);
         *predecessor = checksum;
-        at += head.length;
-        if (head.length >= SEGMENT_LARGE + SEGMENT_PAGE)
+        at += header.length;
+        if (header.length >= SEGMENT_LARGE + SEGMENT_PAGE)
             assert_int_equal(at % SEGMENT_PAGE, 0);
         commits++;
     }
@@ -208,8 +208,8 @@ static uint32_t walk(struct rig *rig, uint64_t id, uint64_t *sequence, struct kh
     return commits;
 }
 
-/* On the disk the commits form one chain through all segments, each within one; footers say what is
- * in them, up to the end of each segment but the last. */
+/* Asserts that the commits form one chain through all segments, that none spans two segments, and
+ * that footers describe all commits except at the end of the log. */
 static void chain_under(struct rig *rig, uint32_t alignment)
 {
     struct kho_id predecessor = {{0}};
@@ -223,7 +223,7 @@ static void chain_under(struct rig *rig, uint32_t alignment)
                        : i % 3 == 0   ? 20000
                        : i % 11 == 10 ? RIG_TOMBSTONE
                                       : 200;
-        /* Keys of two collections, and every fourth again and again. */
+        /* Use two collections, and write the same key every fourth time. */
         struct rig_key key = rig_key(1 + i % 2, i % 4 == 0 ? 0 : i);
         while (rig_put(rig, &key, T0 + i, i + 1, len, false, NULL) == -EAGAIN)
             rig_run(rig);
@@ -243,18 +243,20 @@ static void chain_under(struct rig *rig, uint32_t alignment)
     assert_int_equal(commits, rig_stat(rig, STAT_commits));
 }
 
+/* With page alignment, the commits form one chain through all segments. */
 static void chain(void **state)
 {
     chain_under(*state, SEGMENT_PAGE);
 }
 
-/* Small commits begin at any sector; footers and large ones end with a page. */
+/* With sector alignment, the chain is intact, and footers and large commits still end on a page
+ * boundary. */
 static void chain_of_sectors(void **state)
 {
     chain_under(*state, SECTOR);
 }
 
-/* Values of 16 MiB pass one after the other, beside small ones. */
+/* Values of 16 MiB can be written one after another, interleaved with small ones. */
 static void large_values(void **state)
 {
     struct rig *rig = *state;
@@ -274,9 +276,8 @@ static void large_values(void **state)
     }
 }
 
-/* R6: while it is in flight a version names one value: the same once more is the same write,
- * another value or a tombstone under it is a conflict; lower versions are covered by it, in any
- * order. */
+/* A version in flight identifies one value (R6). Repeating the write succeeds, a different value or
+ * a tombstone is a conflict, and lower versions are superseded in any order. */
 static void same_key_in_flight(void **state)
 {
     struct rig *rig = *state;
@@ -294,7 +295,7 @@ static void same_key_in_flight(void **state)
     rig_run(rig);
     assert_true(higher > first);
     assert_int_equal(rig_put(rig, &key, T0 + 9, 3, 10, false, &again), KHO_ECONFLICT);
-    /* The older one that is still in flight, and one that never was. */
+    /* Write the older version that is still in flight, and then one that was never written. */
     assert_int_equal(rig_put(rig, &key, T0 + 5, 1, 100, false, &again), 0);
     assert_int_equal(rig_put(rig, &key, T0 + 7, 4, 100, false, &lower), 0);
     assert_int_equal(lower, higher);
@@ -306,9 +307,9 @@ static void same_key_in_flight(void **state)
     assert_int_equal(rig_check(rig, &key, T0 + 9, 3, RIG_TOMBSTONE), 0);
 }
 
-/* What room was promised for has it, however little is left of the last segment: also where the
- * commit becomes large on the way, and so ends with a page. */
-static void room_for_padding(void **state)
+/* A write that passed the capacity check always fits in the last segment, even if its commit grows
+ * large and must be padded to a page boundary. */
+static void capacity_includes_padding(void **state)
 {
     enum { SIZE = SEGMENT_LARGE + 1000, BOTH = 2 * SIZE };
     struct rig *rig = *state;
@@ -320,7 +321,8 @@ static void room_for_padding(void **state)
         queue_init(&log.ready);
         log.spare = LOG_NO_SEGMENT;
         log.position = manifest_segment(&log.depot->manifest, log.current)->size - left;
-        for (uint32_t before = 0; before <= 1; before++) { /* records that are gathered already */
+        /* `before` is the number of records already in the commit. */
+        for (uint32_t before = 0; before <= 1; before++) {
             struct commit commit = {.used = COMMIT_HEAD + before * 512, .entry_count = before};
             log.gather = before > 0 ? &commit : NULL;
             if (log_room(&log, BOTH, 2) != 0) {
@@ -337,7 +339,8 @@ static void room_for_padding(void **state)
     assert_true(promised > 0 && refused > 0);
 }
 
-/* Where a fifth of the memory holds fewer commits, fewer are in flight, and all goes on. */
+/* If a fifth of the memory cannot hold all commit buffers, fewer commits are in flight and writes
+ * still succeed. */
 static void little_memory(void **state)
 {
     struct rig *rig = *state;
@@ -359,8 +362,8 @@ static void little_memory(void **state)
     }
 }
 
-/* R4: one commit's write fails or is short while others are in flight, before and behind it: those
- * before it land, nothing else does, and no write is taken any more. */
+/* If a commit's write fails or is short, earlier commits are applied, later ones are not, and all
+ * further writes are refused (R4). */
 static void failure_in_flight(void **state)
 {
     struct rig *rig = *state;
@@ -368,7 +371,7 @@ static void failure_in_flight(void **state)
         rig_fini(rig);
         rig_init(rig);
         rig->reversed = which % 2 == 1;
-        bool footers = which >= 12; /* one behind each commit, whose write may fail, too */
+        bool footers = which >= 12; /* A footer follows each commit, and its write may fail too. */
         rig->options.footer_entries = footers ? 1 : FOOTER_ENTRIES;
         rig_ready(rig);
         rig->hold_commits = true;
@@ -387,15 +390,16 @@ static void failure_in_flight(void **state)
         rig->disk.fail_count = 0;
         struct rig_key key = rig_key(1, 50);
         assert_int_equal(rig_put(rig, &key, T0 + 1, 51, 10, false, NULL), KHO_EREADONLY);
-        uint32_t landed = 0;
+        uint32_t applied = 0;
         for (uint32_t i = 0; i < 3; i++) {
             struct rig_key k = rig_key(1, i);
             int status = rig_check(rig, &k, T0 + 1, i + 1, 9000);
             assert_true(status == 0 || status == KHO_ENOTFOUND);
-            assert_true(status == KHO_ENOTFOUND || landed == i); /* in their order */
-            landed += status == 0;
+            assert_true(status == KHO_ENOTFOUND ||
+                        applied == i); /* Commits are applied in order. */
+            applied += status == 0;
         }
-        assert_true(landed < 3 || footers);
+        assert_true(applied < 3 || footers);
     }
 }
 
@@ -403,11 +407,11 @@ int main(void)
 {
 #define LOG_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        LOG_TEST(group_commit),       LOG_TEST(packed),
-        LOG_TEST(room_is_kept),       LOG_TEST(chain),
-        LOG_TEST(chain_of_sectors),   LOG_TEST(large_values),
-        LOG_TEST(same_key_in_flight), LOG_TEST(little_memory),
-        LOG_TEST(failure_in_flight),  LOG_TEST(room_for_padding),
+        LOG_TEST(group_commit),         LOG_TEST(packed),
+        LOG_TEST(capacity_is_honoured), LOG_TEST(chain),
+        LOG_TEST(chain_of_sectors),     LOG_TEST(large_values),
+        LOG_TEST(same_key_in_flight),   LOG_TEST(little_memory),
+        LOG_TEST(failure_in_flight),    LOG_TEST(capacity_includes_padding),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

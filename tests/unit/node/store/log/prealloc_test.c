@@ -1,4 +1,5 @@
-/* maker_test.c: a segment is made step by step, its zeros as fast as the log wants them. */
+/* prealloc_test.c: tests segment preallocation operation by operation, including throttled zeroing
+ * and the reuse of files. */
 #include "node/store/log/prealloc.h"
 #include "tests/lib/unit.h"
 
@@ -6,7 +7,7 @@
 
 enum { SEGMENT = 1 << 20 };
 
-struct bench {
+struct fixture {
     struct shard_world world;
     struct depot depot;
     struct maker maker;
@@ -16,7 +17,7 @@ struct bench {
 
 static int setup(void **state)
 {
-    struct bench *b = calloc(1, sizeof *b);
+    struct fixture *b = calloc(1, sizeof *b);
     assert_non_null(b);
     world_init(&b->world, 64 << 20, 1);
     b->depot.world = &b->world;
@@ -32,7 +33,7 @@ static int setup(void **state)
 
 static int teardown(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     maker_fini(&b->maker);
     manifest_fini(&b->depot.manifest);
     assert_int_equal(b->world.memory_bytes, 0);
@@ -40,8 +41,9 @@ static int teardown(void **state)
     return 0;
 }
 
-/* Ends the op that is there, with an error or as it should. Its kind, or 0: the maker waits. */
-static uint8_t step_end(struct bench *b, int error, struct op *ret_op)
+/* Completes the pending operation with `error`, or successfully if that is 0. Returns the
+ * operation's kind, or 0 if none is pending. */
+static uint8_t step_end(struct fixture *b, int error, struct op *ret_op)
 {
     struct queue *link = queue_pop(&b->world.outbox);
     if (link == NULL)
@@ -56,24 +58,24 @@ static uint8_t step_end(struct bench *b, int error, struct op *ret_op)
     return ret_op->kind;
 }
 
-static uint8_t step(struct bench *b, struct op *ret_op)
+static uint8_t step(struct fixture *b, struct op *ret_op)
 {
     return step_end(b, 0, ret_op);
 }
 
-static uint8_t step_fail(struct bench *b, int error)
+static uint8_t step_fail(struct fixture *b, int error)
 {
     struct op op;
     return step_end(b, error, &op);
 }
 
-static void expect(struct bench *b, enum op_kind kind)
+static void expect(struct fixture *b, enum op_kind kind)
 {
     struct op op;
     assert_int_equal(step(b, &op), kind);
 }
 
-static void expect_zeros(struct bench *b, uint64_t from, uint64_t to)
+static void expect_zeros(struct fixture *b, uint64_t from, uint64_t to)
 {
     struct op op;
     for (uint64_t at = from; at < to; at += MAKER_CHUNK) {
@@ -83,10 +85,10 @@ static void expect_zeros(struct bench *b, uint64_t from, uint64_t to)
     }
 }
 
-static void expect_end(struct bench *b)
+static void expect_end(struct fixture *b)
 {
     struct op op;
-    assert_int_equal(step(b, &op), OP_WRITE); /* the head */
+    assert_int_equal(step(b, &op), OP_WRITE); /* The segment header. */
     assert_int_equal(op.offset, 0);
     expect(b, OP_SYNC);
     expect(b, OP_RENAME);
@@ -97,10 +99,10 @@ static void expect_end(struct bench *b)
     assert_false(maker_busy(&b->maker));
 }
 
-/* The maker writes as many zeros as are wanted, and goes on when more are. */
-static void paced(void **state)
+/* The preallocator zeroes only as much as the log requests, and continues when it requests more. */
+static void throttled(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct op op;
     expect(b, OP_OPEN);
     expect(b, OP_ALLOCATE);
@@ -117,11 +119,11 @@ static void paced(void **state)
     assert_int_equal(b->maker.zeroed_bytes, SEGMENT);
 }
 
-/* Where the segment is needed at once, no more zeros are written: not after the chunk under way,
- * nor after a pause. */
-static void hurried(void **state)
+/* If the segment is needed immediately, zeroing stops, whether a write is in flight or zeroing is
+ * paused. */
+static void needed_immediately(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct op op;
     expect(b, OP_OPEN);
     expect(b, OP_ALLOCATE);
@@ -138,10 +140,10 @@ static void hurried(void **state)
     expect_end(b);
 }
 
-/* Before there is a map all zeros are written, and the head when it has come. */
+/* Without a map the whole segment is zeroed, and its header is written once the map has arrived. */
 static void before_the_map(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct op op;
     b->depot.map.bytes = NULL;
     expect(b, OP_OPEN);
@@ -156,10 +158,10 @@ static void before_the_map(void **state)
     expect_end(b);
 }
 
-/* A stop in a pause gives the file up. */
+/* Stopping during a pause abandons the file. */
 static void stopped(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct op op;
     expect(b, OP_OPEN);
     expect(b, OP_ALLOCATE);
@@ -173,8 +175,9 @@ static void stopped(void **state)
     assert_false(b->done);
 }
 
-/* The maker ends what it was at and begins with the file of a segment that retired. */
-static void recycle(struct bench *b, uint64_t id)
+/* Finishes the current segment, then starts a new one that reuses the file of reclaimed segment
+ * `id`. */
+static void recycle(struct fixture *b, uint64_t id)
 {
     struct segment segment = {.id = id, .size = SEGMENT, .alignment = 4096, .sealed = true};
     struct op op;
@@ -189,11 +192,11 @@ static void recycle(struct bench *b, uint64_t id)
     assert_int_equal(b->depot.kept, 0);
 }
 
-/* A retired segment's file is taken under the temporary name of the new one, and made zeros before
- * anything else. */
+/* The file of a reclaimed segment gets the new segment's temporary name, and is zeroed before
+ * anything else is written. */
 static void recycled(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct op op;
     recycle(b, 77);
     assert_int_equal(step(b, &op), OP_RENAME);
@@ -213,10 +216,11 @@ static void recycled(void **state)
     assert_false(manifest_is_retired(&b->depot.manifest, 77));
 }
 
-/* Where the file is gone, or the file system can't make it zeros, the next one is a fresh one. */
+/* If the reclaimed file is missing or the file system cannot zero it, the next segment uses a new
+ * file. */
 static void not_recycled(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct op op;
     recycle(b, 77);
     assert_int_equal(step_fail(b, -ENOENT), OP_RENAME);
@@ -239,11 +243,11 @@ static void not_recycled(void **state)
     assert_int_equal(b->maker.recycled_segments, 0);
 }
 
-/* An error that only a used file meets doesn't stop the log; one that can't be taken is given up.
- */
-static void never_final(void **state)
+/* An error that only a reused file can cause does not make the log read-only, and a file that
+ * cannot be renamed is not reused. */
+static void reuse_error_is_not_fatal(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct op op;
     recycle(b, 77);
     expect(b, OP_RENAME);
@@ -268,13 +272,13 @@ static void never_final(void **state)
     assert_int_equal(b->depot.kept, 78);
 }
 
-/* The zeros of a used file fail as a fresh one's would: that counts as for a fresh one. Where it
- * can't be taken and another one was kept meanwhile, that one stays; a stop gives it up unharmed.
- */
+/* If zeroing a reused file fails with a general disk error, the effect is the same as for a new
+ * file. If renaming fails, another file that was kept in the meantime stays. Stopping during reuse
+ * does no harm. */
 static void recycled_fails(void **state)
 {
     static const int errors[] = {-EIO, -ENOSPC, -EDQUOT};
-    struct bench *b = *state;
+    struct fixture *b = *state;
     for (size_t e = 0; e < KHO_COUNT_OF(errors); e++) {
         teardown(state);
         setup(state);
@@ -305,11 +309,11 @@ static void recycled_fails(void **state)
     assert_false(b->depot.read_only);
 }
 
-/* No handle for the file passes, and is told once. One that was to be used again goes, so that no
- * file stays behind that nothing names. */
+/* Running out of file descriptors is a transient error and is logged once. A file that was being
+ * reused is deleted, so that no unreferenced file remains. */
 static void no_handle(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     assert_int_equal(step_fail(b, -EMFILE), OP_OPEN);
     assert_false(maker_busy(&b->maker));
     assert_int_equal(b->maker.again_ns, 1000000000);
@@ -326,12 +330,13 @@ static void no_handle(void **state)
     assert_false(b->depot.read_only || b->depot.no_space || b->depot.recycling_fails);
 }
 
-/* Each step of the making of a fresh segment fails. No room: the file goes again, and the log is
- * told; nothing else is hurt. Anything else is final (R4). A short write is a failure. */
+/* A failure at any stage of preallocation is handled safely. If the disk is full, the file is
+ * deleted and the log is notified. Any other error, including a short write, makes the shard
+ * read-only (R4). */
 static void fails(void **state)
 {
     static const int errors[] = {-ENOSPC, -EDQUOT, -EIO, 1};
-    struct bench *b = *state;
+    struct fixture *b = *state;
     teardown(state);
     uint32_t tried = 0;
     for (size_t e = 0; e < KHO_COUNT_OF(errors); e++)
@@ -348,22 +353,22 @@ static void fails(void **state)
                 break;
             }
             kind = step_fail(b, errors[e]);
-            /* A result of 1 byte is a short write; of all else it is well. */
+            /* A result of 1 is a short write, but means success for other operations. */
             bool failed = errors[e] < 0 || kind == OP_WRITE;
             if (failed) {
-                bool room = errors[e] == -ENOSPC || errors[e] == -EDQUOT;
+                bool disk_full = errors[e] == -ENOSPC || errors[e] == -EDQUOT;
                 tried++;
-                assert_int_equal(b->depot.no_space, room);
-                assert_int_equal(b->depot.read_only, !room);
+                assert_int_equal(b->depot.no_space, disk_full);
+                assert_int_equal(b->depot.read_only, !disk_full);
                 if (kind != OP_OPEN) {
                     expect(b, OP_CLOSE_FILE);
                     expect(b, OP_UNLINK);
                 }
                 assert_false(maker_busy(&b->maker));
                 assert_false(b->done);
-                /* With room again the next one is made, and a lack is told once. */
+                /* Preallocation can be tried again, and the lack of space is logged only once. */
                 uint32_t events = b->world.event_count;
-                if (room) {
+                if (disk_full) {
                     maker_start(&b->maker);
                     assert_int_equal(step_fail(b, errors[e]), OP_OPEN);
                     assert_int_equal(b->world.event_count, events);
@@ -373,16 +378,16 @@ static void fails(void **state)
             }
             teardown(state);
         }
-    print_message("%u failures tried\n", tried);
+    print_message("%u failures injected\n", tried);
     assert_true(tried > 20);
     setup(state);
 }
 
-/* A step that ends while the maker stops gives the file up, closed but not unlinked: the next start
- * removes what was never renamed. */
+/* Stopping at any stage closes the file without deleting it. The next startup removes files that
+ * still have a temporary name. */
 static void stopped_anywhere(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     teardown(state);
     for (uint32_t at = 0;; at++) {
         struct op op = {0};
@@ -405,10 +410,10 @@ static void stopped_anywhere(void **state)
     }
 }
 
-/* Without memory for its zeros, no segment is begun; it can be begun later. */
+/* Preallocation does not start without memory for its buffer of zeros, and can start later. */
 static void no_memory(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     teardown(state);
     assert_int_equal(setup(state), 0);
     b = *state;
@@ -424,10 +429,11 @@ static void no_memory(void **state)
     expect(b, OP_OPEN);
 }
 
-/* The same where only the segment's place in the list finds none. */
+/* Preallocation does not start without memory for the entry in the segment list, and can start
+ * later. */
 static void no_memory_for_a_slot(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     uint32_t begun = 0, slots = 0;
     teardown(state);
     for (size_t spare = 0; spare < 4096; spare += 64) {
@@ -455,10 +461,10 @@ static void no_memory_for_a_slot(void **state)
     setup(state);
 }
 
-/* A used file is given up while it is made zeros: no error, nobody is told. */
+/* Stopping while a reused file is being zeroed causes no error and no log message. */
 static void stopped_while_recycling(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     recycle(b, 77);
     expect(b, OP_RENAME);
     expect(b, OP_OPEN);
@@ -471,10 +477,10 @@ static void stopped_while_recycling(void **state)
     assert_int_equal(b->world.event_count, events);
 }
 
-/* A shard that is read-only already says nothing more where the segment under way fails, too. */
+/* A shard that is already read-only logs nothing more if preallocation fails too. */
 static void fails_behind_another(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     expect(b, OP_OPEN);
     b->depot.read_only = true;
     assert_int_equal(step_fail(b, -EIO), OP_ALLOCATE);
@@ -487,13 +493,13 @@ static void fails_behind_another(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(paced, setup, teardown),
-        cmocka_unit_test_setup_teardown(hurried, setup, teardown),
+        cmocka_unit_test_setup_teardown(throttled, setup, teardown),
+        cmocka_unit_test_setup_teardown(needed_immediately, setup, teardown),
         cmocka_unit_test_setup_teardown(before_the_map, setup, teardown),
         cmocka_unit_test_setup_teardown(stopped, setup, teardown),
         cmocka_unit_test_setup_teardown(recycled, setup, teardown),
         cmocka_unit_test_setup_teardown(not_recycled, setup, teardown),
-        cmocka_unit_test_setup_teardown(never_final, setup, teardown),
+        cmocka_unit_test_setup_teardown(reuse_error_is_not_fatal, setup, teardown),
         cmocka_unit_test_setup_teardown(recycled_fails, setup, teardown),
         cmocka_unit_test_setup_teardown(fails, setup, teardown),
         cmocka_unit_test_setup_teardown(no_handle, setup, teardown),

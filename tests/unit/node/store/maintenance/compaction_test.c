@@ -1,77 +1,77 @@
-/* compact_test.c: compaction gives back what overwritten records took, and changes nothing else:
- * whatever crashes, rots, reads or fills up meanwhile. */
+/* compaction_test.c: tests that compaction frees the space of overwritten records and changes
+ * nothing else, despite crashes, corruption, concurrent reads and a full disk. */
 #include "node/store/format/location.h"
 #include "tests/lib/node/overwrite_rig.h"
 
 #include <errno.h>
 
-/* Every record and digest is what it was, the disk gets back what isn't needed, and a start finds
- * all of it again. */
+/* Compaction frees dead space and preserves every record and digest, also across restarts. */
 static void keeps_all(void **state)
 {
     struct rig *rig = *state;
-    struct shelf shelf = {0};
+    struct model model = {0};
     struct wire_digest_entry before[2 * RIG_PARTITIONS], after[2 * RIG_PARTITIONS];
     rig_ready(rig);
-    fill(rig, &shelf, 24);
+    fill(rig, &model, 24);
     uint64_t files = rig_stat(rig, STAT_segments), dead = rig_stat(rig, STAT_dead_bytes);
     digests(rig, before);
     assert_true(files >= 8 && dead > 4u << 20);
     rig_stop(rig);
     rig_kill(rig);
-    /* The counts are what they were before the restart, but for what a stop rounds up. */
+    /* The count of dead bytes survives the restart, apart from rounding at shutdown. */
     assert_true(rig_stat(rig, STAT_dead_bytes) + (files << 11) > dead);
-    switch_on(rig);
+    enable_compaction(rig);
     settle(rig);
     assert_true(rig_stat(rig, STAT_segments) <= 4);
     assert_true(rig_stat(rig, STAT_dead_bytes) * 2 <= rig_stat(rig, STAT_sealed_bytes));
     assert_true(rig_stat(rig, STAT_compacted_segments) >= 4);
-    check_all(rig, &shelf);
+    check_all(rig, &model);
     digests(rig, after);
     assert_memory_equal(before, after, sizeof before);
     rig_crash(rig);
-    check_all(rig, &shelf);
+    check_all(rig, &model);
     digests(rig, after);
     assert_memory_equal(before, after, sizeof before);
     rig_stop(rig);
     rig_kill(rig);
-    check_all(rig, &shelf);
+    check_all(rig, &model);
 }
 
-/* Writes go on all the time: the log stays near what is live, slots and handles are used again. */
+/* Under continuous writes the log stays close to the size of the live data, and segment slots and
+ * file handles are reused. */
 static void keeps_up(void **state)
 {
     struct rig *rig = *state;
-    struct shelf shelf = {0};
+    struct model model = {0};
     rig_ready(rig);
-    switch_on(rig);
+    enable_compaction(rig);
     for (uint32_t i = 0; i < 60; i++) {
-        fill(rig, &shelf, 3);
+        fill(rig, &model, 3);
         settle(rig);
         assert_true(rig_stat(rig, STAT_segments) <= 6);
     }
-    check_all(rig, &shelf);
+    check_all(rig, &model);
     assert_true(rig_stat(rig, STAT_compacted_segments) > 30);
     assert_true(rig_stat(rig, STAT_recycled_segments) > 20);
     rig_crash(rig);
-    check_all(rig, &shelf);
+    check_all(rig, &model);
 }
 
-/* It looks for work whenever the log has filled a segment, however short a time that took. */
+/* Compaction looks for work whenever a segment fills up, however quickly that happens. */
 static void looks_in_time(void **state)
 {
     struct rig *rig = *state;
-    struct shelf shelf = {0};
+    struct model model = {0};
     rig_ready(rig);
-    switch_on(rig);
+    enable_compaction(rig);
     uint64_t began_ns = rig->now.mono_ns;
     for (uint32_t i = 0; i < 20 * KEYS; i++) {
-        put(rig, &shelf, 1, i % KEYS, 20000);
+        put(rig, &model, 1, i % KEYS, 20000);
         rig_run(rig);
     }
     assert_true(rig->now.mono_ns - began_ns < 1000000000);
     assert_true(rig_stat(rig, STAT_compacted_segments) >= 10);
-    check_all(rig, &shelf);
+    check_all(rig, &model);
 }
 
 static uint64_t segment_files(const struct rig *rig)
@@ -84,30 +84,30 @@ static uint64_t segment_files(const struct rig *rig)
     return segments;
 }
 
-/* A crash at any op while files of retired segments become new ones: of the machine or of the
- * process. Nothing is lost, nothing stale comes back, no file stays behind. */
+/* A power failure or process crash at any point during the reuse of a segment file loses no record,
+ * revives no stale record, and leaks no file. */
 static void recycling_crashes(void **state)
 {
     struct rig *rig = *state;
     bool crashed = true;
     for (uint64_t at = 0; crashed; at++) {
         for (int power = 0; power < 2; power++) {
-            struct shelf shelf = {0};
+            struct model model = {0};
             teardown(state);
             setup(state);
             rig = *state;
             rig_ready(rig);
-            switch_on(rig);
-            fill(rig, &shelf, 16);
+            enable_compaction(rig);
+            fill(rig, &model, 16);
             settle(rig);
             uint64_t recycled = rig_stat(rig, STAT_recycled_segments);
-            struct shelf before = shelf;
+            struct model before = model;
             rig->crash_at = rig->disk.executed + at;
             for (uint32_t i = 0; !rig->crashed && rig_stat(rig, STAT_recycled_segments) == recycled;
                  i++) {
                 assert_true(i < 8 * KEYS);
-                before = shelf;
-                put(rig, &shelf, 1, i % KEYS, 20000);
+                before = model;
+                put(rig, &model, 1, i % KEYS, 20000);
                 rig_run(rig);
                 rig_pass(rig, 20);
             }
@@ -121,56 +121,56 @@ static void recycling_crashes(void **state)
             assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
             uint64_t kept = rig->store->depot.kept != 0;
             assert_int_equal(segment_files(rig), rig_stat(rig, STAT_segments) + kept);
-            /* The write under way may be there or not. */
+            /* The write in flight may or may not have survived. */
             bool all = true;
             for (uint32_t i = 0; i < KEYS; i++)
-                all = all && check(rig, &shelf, 1, i) == 0;
-            check_all(rig, all ? &shelf : &before);
+                all = all && check(rig, &model, 1, i) == 0;
+            check_all(rig, all ? &model : &before);
         }
     }
 }
 
-/* Values that came compressed are moved as they came: still compressed, and whole. */
+/* Values that the client compressed are moved intact and stay compressed. */
 static void compressed(void **state)
 {
     struct rig *rig = *state;
-    struct shelf shelf = {0};
+    struct model model = {0};
     struct wire_digest_entry before[2 * RIG_PARTITIONS], after[2 * RIG_PARTITIONS];
     rig_ready(rig);
-    fill(rig, &shelf, 12);
+    fill(rig, &model, 12);
     rig->packed = true;
-    fill(rig, &shelf, 36);
+    fill(rig, &model, 36);
     digests(rig, before);
     rig_stop(rig);
     rig_kill(rig);
-    switch_on(rig);
+    enable_compaction(rig);
     settle(rig);
     assert_true(rig_stat(rig, STAT_compacted_segments) >= 4);
     for (int pass = 0; pass < 2; pass++) {
-        check_all(rig, &shelf);
+        check_all(rig, &model);
         digests(rig, after);
         assert_memory_equal(before, after, sizeof before);
         rig_crash(rig);
     }
 }
 
-/* A crash at any op of compaction, of the machine or of the process, loses nothing and opens no
- * episode; the next run ends what was begun. */
+/* A power failure or process crash at any point of compaction loses nothing and sets no damage
+ * marker. The next run finishes the work. */
 static void crashes(void **state)
 {
     struct rig *rig = *state;
     uint64_t ops = 1;
     for (uint64_t at = 0; at < ops; at++) {
         for (int power = 0; power < 2; power++) {
-            struct shelf shelf = {0};
+            struct model model = {0};
             teardown(state);
             setup(state);
             rig = *state;
             rig_ready(rig);
-            fill(rig, &shelf, 16);
+            fill(rig, &model, 16);
             rig_stop(rig);
             rig_kill(rig);
-            switch_on(rig);
+            enable_compaction(rig);
             uint64_t from = rig->disk.executed;
             rig->crash_at = from + at;
             settle(rig);
@@ -185,31 +185,31 @@ static void crashes(void **state)
             else
                 rig_kill(rig);
             assert_int_equal(store_phase(rig->store), STORE_READY);
-            check_all(rig, &shelf);
+            check_all(rig, &model);
             ops = at + 2;
             if (at % 8 != 0)
                 continue;
             settle(rig);
             assert_true(rig_stat(rig, STAT_segments) <= 4);
-            fill(rig, &shelf, 1);
-            check_all(rig, &shelf);
+            fill(rig, &model, 1);
+            check_all(rig, &model);
             rig_crash(rig);
-            check_all(rig, &shelf);
+            check_all(rig, &model);
         }
     }
 }
 
-/* A read that is under way when its segment retires ends with what it began with; the slot is used
- * again only after that. */
+/* A read in flight succeeds even if its segment is reclaimed, and the segment's slot is reused only
+ * afterwards. */
 static void reads_in_flight(void **state)
 {
     struct rig *rig = *state;
-    struct shelf shelf = {0};
+    struct model model = {0};
     rig_ready(rig);
-    fill(rig, &shelf, 6);
+    fill(rig, &model, 6);
     rig_stop(rig);
     rig_kill(rig);
-    switch_on(rig);
+    enable_compaction(rig);
     struct rig_key key = rig_key(1, 9);
     struct store_read read = {.collection = 1,
                               .partition = key.partition,
@@ -229,47 +229,48 @@ static void reads_in_flight(void **state)
     rig_run(rig);
     assert_true(store_next_done(rig->store, &done) && done.read == &read);
     assert_int_equal(read.status, 0);
-    assert_int_equal(read.record.version.counter, shelf.counter[0][9]);
+    assert_int_equal(read.record.version.counter, model.counter[0][9]);
     store_read_end(rig->store, &read);
     settle(rig);
     assert_true(rig_stat(rig, STAT_segments) <= stuck);
-    check_all(rig, &shelf);
+    check_all(rig, &model);
 }
 
-/* A write that comes while the copy of its key is under way wins, whichever lands first. */
+/* A write that races with compaction's copy of the same key wins, whichever is applied first. */
 static void overwritten_meanwhile(void **state)
 {
     struct rig *rig = *state;
-    struct shelf shelf = {0};
+    struct model model = {0};
     for (int early = 0; early < 2; early++) {
         teardown(state);
         setup(state);
         rig = *state;
-        shelf = (struct shelf){0};
+        model = (struct model){0};
         rig_ready(rig);
-        fill(rig, &shelf, 4);
+        fill(rig, &model, 4);
         rig_stop(rig);
         rig_kill(rig);
-        switch_on(rig);
+        enable_compaction(rig);
         rig->hold_commits = true;
         if (early == 1)
             for (uint32_t i = 0; i < KEYS; i += 2)
-                put(rig, &shelf, 1, i, 77);
+                put(rig, &model, 1, i, 77);
         for (uint32_t i = 0; i < 20; i++)
             rig_pass(rig, 20);
         assert_true(rig->held_count > 0);
         for (uint32_t i = 0; i < KEYS; i += 3)
-            put(rig, &shelf, 1, i, 99);
+            put(rig, &model, 1, i, 99);
         rig->hold_commits = false;
         rig_release(rig);
         settle(rig);
-        check_all(rig, &shelf);
+        check_all(rig, &model);
         rig_crash(rig);
-        check_all(rig, &shelf);
+        check_all(rig, &model);
     }
 }
 
-/* Where the block of a record is in the first segment; 0: it isn't there. */
+/* Returns the offset of a record's block in the first segment, or 0 if it is elsewhere or no disk
+ * read is needed. */
 static uint64_t block_of(struct rig *rig, uint32_t collection, uint32_t n)
 {
     struct rig_key key = rig_key(collection, n);
@@ -285,19 +286,19 @@ static uint64_t block_of(struct rig *rig, uint32_t collection, uint32_t n)
     return offset;
 }
 
-/* What can't be read for a moment isn't lost: compaction looks for it again after some time. */
-static void source_away(void **state)
+/* A block that is temporarily unreadable is not lost, because compaction retries it later. */
+static void source_temporarily_unreadable(void **state)
 {
     struct rig *rig = *state;
-    struct shelf shelf = {0};
+    struct model model = {0};
     rig_ready(rig);
-    fill(rig, &shelf, 8);
+    fill(rig, &model, 8);
     rig_stop(rig);
     rig_kill(rig);
     uint64_t at = block_of(rig, 1, 9) + 200;
     struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     memory_disk_flip(file, at, 4);
-    switch_on(rig);
+    enable_compaction(rig);
     settle(rig);
     assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 1));
     memory_disk_flip(file, at, 4);
@@ -305,22 +306,22 @@ static void source_away(void **state)
     settle(rig);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 1));
     assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
-    check_all(rig, &shelf);
+    check_all(rig, &model);
 }
 
-/* Reads found all that is wanted in a segment broken, and it is whole again: the segment isn't
- * given back before that was looked at. */
+/* If reads found all live records of a segment corrupt but the corruption was transient, compaction
+ * recovers them before it reclaims the segment. */
 static void found_again(void **state)
 {
     struct rig *rig = *state;
-    struct shelf shelf = {0};
+    struct model model = {0};
     uint64_t at[2 * KEYS] = {0};
     rig_ready(rig);
-    fill(rig, &shelf, 8);
+    fill(rig, &model, 8);
     rig_stop(rig);
     rig_kill(rig);
     for (uint32_t i = 0; i < 2 * KEYS; i++) {
-        rig_kill(rig); /* out of the cache */
+        rig_kill(rig); /* Restart to empty the cache. */
         at[i] = block_of(rig, 1 + i % 2, i / 2);
         for (uint32_t j = 0; j < i; j++)
             at[i] = at[j] == at[i] ? 0 : at[i];
@@ -331,39 +332,39 @@ static void found_again(void **state)
         if (at[i] != 0)
             memory_disk_flip(file, at[i] + 200, 4);
     for (uint32_t i = 0; i < 2 * KEYS; i++)
-        check(rig, &shelf, 1 + i % 2, i / 2);
+        check(rig, &model, 1 + i % 2, i / 2);
     rig_run(rig);
     assert_int_equal(manifest_segment(&rig->store->depot.manifest, 0)->live_records, 0);
     assert_true(rig_stat(rig, STAT_values_unknown) > 0);
     for (uint32_t i = 0; i < 2 * KEYS; i++)
         if (at[i] != 0)
             memory_disk_flip(file, at[i] + 200, 4);
-    switch_on(rig);
+    enable_compaction(rig);
     settle(rig);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 1));
     assert_int_equal(rig_stat(rig, STAT_values_unknown), 0);
     for (uint32_t i = 0; i < 2 * KEYS; i++)
-        assert_int_equal(check(rig, &shelf, 1 + i % 2, i / 2), 0);
+        assert_int_equal(check(rig, &model, 1 + i % 2, i / 2), 0);
 }
 
-/* R2: what is rotten in a segment costs the records that were in it their values and opens an
- * episode in their partitions, no others; the segment retires all the same, and the episode stays
- * until repair has brought the values. */
-static void rotten_source(void **state)
+/* Corruption found by compaction loses only the affected values and sets a damage marker only in
+ * their partitions (R2). The segment is still reclaimed, and the marker stays until repair has
+ * restored the values. */
+static void corrupt_source(void **state)
 {
     struct rig *rig = *state;
-    struct shelf shelf = {0};
+    struct model model = {0};
     struct wire_episode episode;
     rig_ready(rig);
-    fill(rig, &shelf, 8);
+    fill(rig, &model, 8);
     rig_stop(rig);
     rig_kill(rig);
     struct rig_key key = rig_key(1, 9);
     uint64_t offset = block_of(rig, 1, 9);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), offset + 200, 4);
-    switch_on(rig);
+    enable_compaction(rig);
     settle(rig);
-    rig_pass(rig, 61000); /* it looks twice */
+    rig_pass(rig, 61000); /* Compaction retries once after a minute. */
     settle(rig);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 1));
     assert_int_equal(store_episodes(rig->store, &episode, 1), 1);
@@ -372,7 +373,7 @@ static void rotten_source(void **state)
     assert_in_range(unknown, 1, 12);
     assert_in_range(episode.partitions, 1, unknown);
     for (uint32_t i = 0; i < 2 * KEYS; i++) {
-        int status = check(rig, &shelf, 1 + i % 2, i / 2);
+        int status = check(rig, &model, 1 + i % 2, i / 2);
         assert_true(status == 0 || status == KHO_EUNKNOWN);
         unknown -= status == KHO_EUNKNOWN;
     }
@@ -380,29 +381,29 @@ static void rotten_source(void **state)
     rig_crash(rig);
     assert_true(store_episodes(rig->store, NULL, 0) > 0);
     assert_int_equal(rig_stat(rig, STAT_damaged_blocks), 0);
-    /* Repair brings the values again, under a higher epoch, and closes it. */
+    /* Repair restores the values and clears the marker under a higher epoch. */
     for (uint32_t i = 0; i < 2 * KEYS; i++) {
         uint32_t c = 1 + i % 2, n = i / 2;
         struct rig_key k = rig_key(c, n);
-        uint64_t counter = shelf.counter[c - 1][n];
-        assert_int_equal(rig_put(rig, &k, counter, counter + n, shelf.len[c - 1][n], true, NULL),
+        uint64_t counter = model.counter[c - 1][n];
+        assert_int_equal(rig_put(rig, &k, counter, counter + n, model.len[c - 1][n], true, NULL),
                          0);
     }
     rig_run(rig);
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
-    check_all(rig, &shelf);
+    assert_int_equal(rig_clear_markers(rig), 0);
+    check_all(rig, &model);
     rig_crash(rig);
-    check_all(rig, &shelf);
+    check_all(rig, &model);
 }
 
-/* R4: on a disk that is full user writes stop; compaction works on in what was kept for it, and
- * then they are taken again. */
+/* When the disk is full, client writes are refused, compaction continues in the reserved space, and
+ * then writes are accepted again (R4). */
 static void disk_full(void **state)
 {
     struct rig *rig = *state;
-    struct shelf shelf = {0};
+    struct model model = {0};
     uint32_t refused = 0;
     rig->options.reserve_bytes = 1u << 20;
     rig->disk.free_bytes = 9u << 20;
@@ -412,35 +413,35 @@ static void disk_full(void **state)
         int status = rig_put(rig, &key, T0 + i, i, 15000, false, NULL);
         refused += status == KHO_ENOSPACE;
         if (status == 0) {
-            shelf.counter[0][i % 10] = T0 + i;
+            model.counter[0][i % 10] = T0 + i;
             rig_pass(rig, 30);
         }
     }
     assert_int_equal(refused, 1);
     rig_stop(rig);
     rig_kill(rig);
-    switch_on(rig);
+    enable_compaction(rig);
     rig_pass(rig, 1100);
     settle(rig);
     assert_true(rig_stat(rig, STAT_compacted_segments) >= 3);
     for (uint32_t i = 0; i < 10; i++) {
         struct rig_key key = rig_key(1, i);
-        uint64_t counter = shelf.counter[0][i];
+        uint64_t counter = model.counter[0][i];
         assert_int_equal(rig_check(rig, &key, counter, counter - T0, 15000), 0);
         assert_int_equal(rig_put(rig, &key, counter + 10000, i, 15000, false, NULL), 0);
         rig_run(rig);
     }
 }
 
-/* The file that is kept to become a new segment goes when the disk grows short. */
-static void kept_given_up(void **state)
+/* The file that is kept for reuse is deleted when disk space runs low. */
+static void kept_file_deleted(void **state)
 {
     struct rig *rig = *state;
-    struct shelf shelf = {0};
+    struct model model = {0};
     rig->options.reserve_bytes = 1u << 20;
     rig_ready(rig);
-    switch_on(rig);
-    fill(rig, &shelf, 36);
+    enable_compaction(rig);
+    fill(rig, &model, 36);
     settle(rig);
     assert_true(rig->store->depot.kept != 0);
     assert_int_equal(segment_files(rig), rig_stat(rig, STAT_segments) + 1);
@@ -449,12 +450,13 @@ static void kept_given_up(void **state)
     settle(rig);
     assert_true(rig->store->depot.kept == 0);
     assert_int_equal(segment_files(rig), rig_stat(rig, STAT_segments));
-    check_all(rig, &shelf);
+    check_all(rig, &model);
     rig_crash(rig);
-    check_all(rig, &shelf);
+    check_all(rig, &model);
 }
 
-/* Copies are under way, in flight or gathered. Returns how many are. */
+/* Returns the number of compaction's copies in commits that are open or in flight, and sets
+ * *ret_key to the key of one of them. */
 static uint32_t copies_in_flight(const struct rig *rig, struct rig_key *ret_key)
 {
     const struct log *log = &rig->store->log;
@@ -474,28 +476,28 @@ static uint32_t copies_in_flight(const struct rig *rig, struct rig_key *ret_key)
     return copies;
 }
 
-/* Compaction has read what it copies; the commits with the copies are held. */
-static void copies_hold(struct rig *rig, struct shelf *shelf)
+/* Runs compaction until it has read its input, and delays the commits that contain its copies. */
+static void copies_hold(struct rig *rig, struct model *model)
 {
     rig_ready(rig);
-    fill(rig, shelf, 8);
+    fill(rig, model, 8);
     rig_stop(rig);
     rig_kill(rig);
-    switch_on(rig);
+    enable_compaction(rig);
     rig->hold_commits = true;
     for (uint32_t i = 0; i < 20; i++)
         rig_pass(rig, 20);
     assert_true(rig->held_count > 0);
 }
 
-/* The block of a key rots while its copy is under way, and a read finds out: the copy has the value
- * yet, and the key is whole again. */
-static void rot_while_copied(void **state)
+/* If a read finds a block corrupt while compaction's copy of it is in flight, the copy restores the
+ * value. */
+static void corrupted_while_copied(void **state)
 {
     struct rig *rig = *state;
-    struct shelf shelf = {0};
+    struct model model = {0};
     struct rig_key key;
-    copies_hold(rig, &shelf);
+    copies_hold(rig, &model);
     assert_true(copies_in_flight(rig, &key) > 0);
     struct store_read read = {.collection = 1,
                               .partition = key.partition,
@@ -519,18 +521,18 @@ static void rot_while_copied(void **state)
     assert_int_equal(rig_stat(rig, STAT_values_unknown), 0);
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
-    check_all(rig, &shelf);
+    assert_int_equal(rig_clear_markers(rig), 0);
+    check_all(rig, &model);
 }
 
-/* R5: partitions are emptied while copies of their records are under way, and then once more: none
- * of them comes back, also not with the next start. */
+/* If partitions are discarded, even twice, while copies of their records are in flight, no record
+ * reappears, even after a restart (R5). */
 static void discarded_while_copied(void **state)
 {
     struct rig *rig = *state;
-    struct shelf shelf = {0};
+    struct model model = {0};
     struct rig_key key;
-    copies_hold(rig, &shelf);
+    copies_hold(rig, &model);
     assert_true(copies_in_flight(rig, &key) > 0);
     for (uint32_t epoch = 4; epoch < 6; epoch++) {
         rig_map_build(rig, epoch, 0, epoch);
@@ -547,9 +549,9 @@ static void discarded_while_copied(void **state)
         }
         rig_crash(rig);
     }
-    put(rig, &shelf, 1, 3, 100);
+    put(rig, &model, 1, 3, 100);
     rig_run(rig);
-    assert_int_equal(check(rig, &shelf, 1, 3), 0);
+    assert_int_equal(check(rig, &model, 1, 3), 0);
 }
 
 static bool holds_walk(const struct op *op)
@@ -557,8 +559,9 @@ static bool holds_walk(const struct op *op)
     return op->purpose == PURPOSE_WINDOW;
 }
 
-/* Copies of odd partitions that have no commit yet. */
-static uint32_t copies_held(const struct rig *rig)
+/* Returns a count that is nonzero if compaction has buffered records of odd partitions that are not
+ * yet in a commit. */
+static uint32_t copies_buffered(const struct rig *rig)
 {
     const struct compact *compact = &rig->store->compact;
     const struct regroup *regroup = &compact->regroup;
@@ -571,19 +574,19 @@ static uint32_t copies_held(const struct rig *rig)
     return odd;
 }
 
-/* R5: half of the partitions are emptied while compaction holds copies of their records that have
- * no commit yet: these would be of the new epoch, and the next start would believe them. The other
- * half stays as it is. */
-static void discarded_while_held(void **state)
+/* If partitions are discarded while compaction has buffered their records, it does not write them
+ * (R5). Otherwise they would carry the new epoch and recovery would accept them. The other
+ * partitions are unaffected. */
+static void discarded_while_buffered(void **state)
 {
     uint32_t held = 0;
     for (uint32_t moment = 0; moment < 24; moment++) {
-        struct shelf shelf = {0};
+        struct model model = {0};
         teardown(state);
         setup(state);
         struct rig *rig = *state;
         rig_ready(rig);
-        fill(rig, &shelf, 8);
+        fill(rig, &model, 8);
         rig_stop(rig);
         rig->options.compact_rate = 2u << 20;
         rig->options.compact_dead_percent = 10;
@@ -594,7 +597,7 @@ static void discarded_while_held(void **state)
             rig->holds = holds_walk;
             rig_pass(rig, 50);
         }
-        held += copies_held(rig) > 0;
+        held += copies_buffered(rig) > 0;
         rig->odd_since = 4;
         rig_map_build(rig, 4, 0, 1);
         assert_int_equal(rig_map_set(rig), 0);
@@ -605,7 +608,7 @@ static void discarded_while_held(void **state)
             for (uint32_t i = 0; i < 2 * KEYS; i++) {
                 struct rig_key key = rig_key(1 + i % 2, i / 2);
                 int status = key.partition % 2 == 1 ? rig_check(rig, &key, T0, 0, 0)
-                                                    : check(rig, &shelf, 1 + i % 2, i / 2);
+                                                    : check(rig, &model, 1 + i % 2, i / 2);
                 assert_int_equal(status, key.partition % 2 == 1 ? KHO_ENOTFOUND : 0);
             }
             assert_true(rig_stat(rig, STAT_compacted_segments) >= 1 || pass == 1);
@@ -615,8 +618,8 @@ static void discarded_while_held(void **state)
     assert_true(held >= 6);
 }
 
-/* A large value can't be copied while memory is short: nothing is lost, and with memory again
- * compaction ends what it began. */
+/* If there is too little memory to copy a large value, nothing is lost, and compaction finishes
+ * when memory returns. */
 static void little_memory(void **state)
 {
     struct rig *rig = *state;
@@ -634,10 +637,10 @@ static void little_memory(void **state)
                 rig_run(rig);
             rig_run(rig);
         }
-    switch_on(rig);
+    enable_compaction(rig);
     size_t most = rig->world.memory_max;
     for (uint32_t i = 0; i < 60; i++) {
-        /* Room for what is read, then none for what is written. */
+        /* At first reading fails for lack of memory, and later only writing does. */
         rig->world.memory_max = rig->world.memory_bytes + i * 100000;
         rig_pass(rig, 20);
     }
@@ -652,8 +655,9 @@ static void little_memory(void **state)
     assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
 }
 
-/* The same for long: the segments that have large values are left, though they have the most to
- * give back, and others are compacted meanwhile. With memory again those follow. */
+/* Checks a long shortage, with only `left` bytes of memory free. Compaction skips the segments with
+ * large values, although they have the most dead space, and compacts others. It returns to them
+ * when memory is available. */
 static void left_for_memory(void **state, uint64_t left)
 {
     enum { LARGE = 12, LARGE_LEN = 2000000, SMALL = 1400, SMALL_LEN = 15000 };
@@ -664,7 +668,8 @@ static void left_for_memory(void **state, uint64_t left)
     rig->options.segment_bytes = 8u << 20;
     rig->options.compact_dead_percent = 10;
     rig_ready(rig);
-    /* Of four large values in the first segments one lives, of the small ones every other. */
+    /* In the first segments one large value in four stays live. Every second small value stays
+     * live. */
     for (uint32_t round = 0; round < 2; round++)
         for (uint32_t i = 0; i < LARGE; i++) {
             struct rig_key key = rig_key(1, i);
@@ -680,7 +685,7 @@ static void left_for_memory(void **state, uint64_t left)
             rig_run(rig);
         rig_run(rig);
     }
-    switch_on(rig);
+    enable_compaction(rig);
     size_t most = rig->world.memory_max;
     rig->world.memory_max = rig->world.memory_bytes + left;
     settle(rig);
@@ -704,30 +709,33 @@ static void left_for_memory(void **state, uint64_t left)
     assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
 }
 
+/* During a long memory shortage, compaction skips segments with large values and does the rest. */
 static void little_memory_for_long(void **state)
 {
-    left_for_memory(state, 2u << 20); /* too little to read a large value, */
-    left_for_memory(state, 4u << 20); /* or to write it */
+    left_for_memory(state, 2u << 20); /* Too little memory to read a large value. */
+    left_for_memory(state, 4u << 20); /* Too little memory to write one. */
 }
 
-/* While all places in flight are taken copies wait; writes that come meanwhile have theirs. */
+/* While the maximum number of commits is in flight, compaction waits and client writes take
+ * priority. */
 static void writes_first(void **state)
 {
     struct rig *rig = *state;
-    struct shelf shelf = {0};
+    struct model model = {0};
     rig_ready(rig);
-    fill(rig, &shelf, 8);
-    /* Just enough to begin: what is urgent goes before. */
-    uint64_t share = rig_stat(rig, STAT_dead_bytes) * 100 / rig_stat(rig, STAT_sealed_bytes);
+    fill(rig, &model, 8);
+    /* Set the threshold just below the dead fraction, because urgent compaction would take
+     * priority. */
+    uint64_t dead_percent = rig_stat(rig, STAT_dead_bytes) * 100 / rig_stat(rig, STAT_sealed_bytes);
     rig_stop(rig);
-    rig->options.compact_dead_percent = (uint32_t)share - 3;
+    rig->options.compact_dead_percent = (uint32_t)dead_percent - 3;
     rig_kill(rig);
     rig->hold_commits = true;
     for (uint32_t i = 0; i < 8; i++) {
-        put(rig, &shelf, 1, i, 50);
+        put(rig, &model, 1, i, 50);
         rig_run(rig);
     }
-    switch_on(rig);
+    enable_compaction(rig);
     uint64_t taken = store_sequence_taken(rig->store);
     for (uint32_t i = 0; i < 20; i++)
         rig_pass(rig, 20);
@@ -738,7 +746,7 @@ static void writes_first(void **state)
     rig_release(rig);
     settle(rig);
     assert_true(rig_stat(rig, STAT_compacted_segments) >= 1);
-    check_all(rig, &shelf);
+    check_all(rig, &model);
 }
 
 static uint32_t unread_segments(const struct rig *rig)
@@ -752,15 +760,15 @@ static uint32_t unread_segments(const struct rig *rig)
     return unread;
 }
 
-/* Of a segment that a start can't open the index names no record. It may be there again at the next
- * one, so it isn't given back while the episode is open; nor once it is, though that happens again
- * and again. */
+/* A segment that recovery cannot open is not reclaimed while its damage marker is set, although the
+ * index has no record in it. It may be readable at the next startup. This holds even if it happens
+ * repeatedly. */
 static void unread_at_a_start(void **state)
 {
     struct rig *rig = *state;
-    struct shelf shelf = {0};
+    struct model model = {0};
     rig_ready(rig);
-    fill(rig, &shelf, 12);
+    fill(rig, &model, 12);
     uint64_t records = rig_stat(rig, STAT_records);
     rig_stop(rig);
     rig->options.compact_rate = 1ull << 30;
@@ -783,15 +791,15 @@ static void unread_at_a_start(void **state)
     }
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
     for (int pass = 0; pass < 2; pass++) {
         settle(rig);
-        check_all(rig, &shelf);
+        check_all(rig, &model);
         rig_crash(rig);
     }
 }
 
-/* What blocks take, in all segments. */
+/* Returns the total size of the blocks in all segments. */
 static uint64_t stored_sum(const struct rig *rig)
 {
     const struct manifest *manifest = &rig->store->depot.manifest;
@@ -801,31 +809,31 @@ static uint64_t stored_sum(const struct rig *rig)
     return sum;
 }
 
-/* A commit of one small record is padding for the most part. That it is dead is known after a
- * start, too, from footers and from the blocks behind the last one. */
+/* Padding still counts as dead space after a restart, whether recovery reads footers or the blocks
+ * after the last footer. A commit of one small record is mostly padding. */
 static void padding_stays_dead(void **state)
 {
     struct rig *rig = *state;
-    struct shelf shelf = {0};
+    struct model model = {0};
     rig->options.footer_entries = 10;
     rig_ready(rig);
     for (uint32_t i = 0; i < 45; i++) {
-        put(rig, &shelf, 1, i, 100);
+        put(rig, &model, 1, i, 100);
         rig_run(rig);
     }
     uint64_t stored = stored_sum(rig);
     assert_in_range(stored, 45 * 300, 45 * 500);
     rig_crash(rig);
     assert_int_equal(stored_sum(rig), stored);
-    /* What a start read of the blocks stands in the next footer. */
+    /* The next footer includes the sizes that recovery read from the blocks. */
     for (uint32_t i = 45; i < KEYS; i++) {
-        put(rig, &shelf, 1, i, 100);
+        put(rig, &model, 1, i, 100);
         rig_run(rig);
     }
     stored = stored_sum(rig);
     rig_crash(rig);
     assert_int_equal(stored_sum(rig), stored);
-    check_all(rig, &shelf);
+    check_all(rig, &model);
 }
 
 int main(void)
@@ -842,14 +850,14 @@ int main(void)
         COMPACT_TEST(crashes),
         COMPACT_TEST(reads_in_flight),
         COMPACT_TEST(overwritten_meanwhile),
-        COMPACT_TEST(source_away),
+        COMPACT_TEST(source_temporarily_unreadable),
         COMPACT_TEST(found_again),
-        COMPACT_TEST(rotten_source),
+        COMPACT_TEST(corrupt_source),
         COMPACT_TEST(disk_full),
-        COMPACT_TEST(kept_given_up),
-        COMPACT_TEST(rot_while_copied),
+        COMPACT_TEST(kept_file_deleted),
+        COMPACT_TEST(corrupted_while_copied),
         COMPACT_TEST(discarded_while_copied),
-        COMPACT_TEST(discarded_while_held),
+        COMPACT_TEST(discarded_while_buffered),
         COMPACT_TEST(little_memory),
         COMPACT_TEST(little_memory_for_long),
         COMPACT_TEST(writes_first),

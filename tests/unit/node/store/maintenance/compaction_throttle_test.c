@@ -1,101 +1,106 @@
-/* compact_pace_test.c: compaction works as fast as it may, and beside services as they let it. */
+/* compaction_throttle_test.c: tests that compaction obeys its rate limit and yields to application
+ * load. */
 #include "tests/lib/node/overwrite_rig.h"
 
-/* It reads no more of the disk than it may, with a share of dead bytes that is just enough to begin
- * or, since nobody writes, far more. */
-static void slow_rate(struct rig *rig, struct shelf *shelf, bool far_more)
+/* Prepares a store with a compaction rate of 1 MiB/s. The fraction of dead bytes is just above the
+ * threshold, or far above it if `far_more` is set. */
+static void slow_rate(struct rig *rig, struct model *model, bool far_more)
 {
     rig_ready(rig);
-    fill(rig, shelf, 8);
-    uint64_t share = rig_stat(rig, STAT_dead_bytes) * 100 / rig_stat(rig, STAT_sealed_bytes);
+    fill(rig, model, 8);
+    uint64_t dead_percent = rig_stat(rig, STAT_dead_bytes) * 100 / rig_stat(rig, STAT_sealed_bytes);
     rig_stop(rig);
     rig->options.compact_rate = 1u << 20;
-    rig->options.compact_dead_percent = far_more ? 10 : (uint32_t)share - 3;
-    assert_true(!far_more || share > 30);
+    rig->options.compact_dead_percent = far_more ? 10 : (uint32_t)dead_percent - 3;
+    assert_true(!far_more || dead_percent > 30);
     rig_kill(rig);
 }
 
-/* After so many tenths of a second. */
-static bool within_pace(const struct rig *rig, uint32_t tenths)
+/* Returns true if compaction has read no more than its rate allows in `tenths` tenths of a
+ * second. */
+static bool within_rate(const struct rig *rig, uint32_t tenths)
 {
     return rig_stat(rig, STAT_compacted_in) <= tenths * (105u << 10) + (256u << 10);
 }
 
-static void check_paced(struct rig *rig, bool far_more)
+static void check_throttled(struct rig *rig, bool far_more)
 {
-    struct shelf shelf = {0};
-    slow_rate(rig, &shelf, far_more);
+    struct model model = {0};
+    slow_rate(rig, &model, far_more);
     for (uint32_t i = 1; i <= 10; i++) {
         rig_pass(rig, 100);
-        assert_true(within_pace(rig, i));
+        assert_true(within_rate(rig, i));
     }
     assert_true(rig_stat(rig, STAT_compacted_in) > 0);
     settle(rig);
-    check_all(rig, &shelf);
+    check_all(rig, &model);
 }
 
-static void paced(void **state)
+/* Compaction obeys its rate limit when the dead fraction is just above the threshold. */
+static void throttled(void **state)
 {
-    check_paced(*state, false);
+    check_throttled(*state, false);
 }
 
-static void paced_without_writes(void **state)
+/* Without writes, compaction obeys its rate limit even if much of the log is dead. */
+static void throttled_without_writes(void **state)
 {
-    check_paced(*state, true);
+    check_throttled(*state, true);
 }
 
-/* Services write nearly as much as it may read: the pace would be outrun. */
-static void paced_no_longer(void **state)
+/* Compaction exceeds its rate limit if applications write so fast that it would fall behind. */
+static void outrun_by_writes(void **state)
 {
     struct rig *rig = *state;
-    struct shelf shelf = {0};
+    struct model model = {0};
     bool within = true;
-    slow_rate(rig, &shelf, true);
+    slow_rate(rig, &model, true);
     for (uint32_t i = 1; i <= 40 && within; i++) {
         for (uint32_t k = 0; k < 3; k++)
-            put(rig, &shelf, 1, (i * 3 + k) % KEYS, 30000);
+            put(rig, &model, 1, (i * 3 + k) % KEYS, 30000);
         rig_pass(rig, 100);
-        within = within_pace(rig, i);
+        within = within_rate(rig, i);
     }
     assert_false(within);
     settle(rig);
-    check_all(rig, &shelf);
+    check_all(rig, &model);
 }
 
-/* What it reads of the disk in five seconds, in each of which services read 200 records and write
- * so many of 30,000 bytes. */
-static uint64_t compacted_beside(struct rig *rig, struct shelf *shelf, uint32_t writes)
+/* Returns the bytes that compaction reads in five seconds. In each second, applications read 200
+ * records and write `writes` records of 30,000 bytes. */
+static uint64_t compacted_under_load(struct rig *rig, struct model *model, uint32_t writes)
 {
     uint64_t before = rig_stat(rig, STAT_compacted_in);
     for (uint32_t tick = 0; tick < 1000; tick++) {
-        assert_int_equal(check(rig, shelf, 2, 1), 0);
+        assert_int_equal(check(rig, model, 2, 1), 0);
         if (tick % 200 < writes)
-            put(rig, shelf, 1, 1, 30000);
+            put(rig, model, 1, 1, 30000);
         rig_pass(rig, 5);
     }
     return rig_stat(rig, STAT_compacted_in) - before;
 }
 
-/* Beside services that only read it goes at a sixteenth of its pace, and faster as they write. */
-static void eased_beside_services(void **state)
+/* Under a read-only load compaction runs at a sixteenth of its rate, and it speeds up as writes
+ * increase. */
+static void yields_to_load(void **state)
 {
     enum { RATE = 256 << 10 };
     struct rig *rig = *state;
-    struct shelf shelf = {0};
-    slow_rate(rig, &shelf, true);
+    struct model model = {0};
+    slow_rate(rig, &model, true);
     rig->store->depot.options.compact_rate = RATE;
-    (void)compacted_beside(rig, &shelf, 0); /* until it has noticed them */
-    assert_in_range(compacted_beside(rig, &shelf, 0) / 5, RATE / 32, RATE / 8);
-    assert_in_range(compacted_beside(rig, &shelf, 1) / 5, RATE / 4, RATE * 5 / 4);
-    check_all(rig, &shelf);
+    (void)compacted_under_load(rig, &model, 0); /* Let compaction notice the load. */
+    assert_in_range(compacted_under_load(rig, &model, 0) / 5, RATE / 32, RATE / 8);
+    assert_in_range(compacted_under_load(rig, &model, 1) / 5, RATE / 4, RATE * 5 / 4);
+    check_all(rig, &model);
 }
 
-/* The disk runs short while it rests for minutes behind a slice: it goes on at once. */
-static void short_ends_a_pause(void **state)
+/* If disk space runs low while compaction is in a long throttling pause, it resumes immediately. */
+static void low_space_ends_pause(void **state)
 {
     struct rig *rig = *state;
-    struct shelf shelf = {0};
-    slow_rate(rig, &shelf, true);
+    struct model model = {0};
+    slow_rate(rig, &model, true);
     rig->store->depot.options.compact_rate = 100;
     settle(rig);
     uint64_t before = rig_stat(rig, STAT_compacted_in);
@@ -104,12 +109,12 @@ static void short_ends_a_pause(void **state)
     rig->disk.free_bytes = 1u << 20;
     settle(rig);
     assert_true(rig_stat(rig, STAT_compacted_in) > before);
-    check_all(rig, &shelf);
+    check_all(rig, &model);
 }
 
 enum { SMALL_RECORDS = 12000, SMALL_LEN = 300 };
 
-/* Full segments of small records, as they were written. */
+/* Fills segments with small records that have not been reclustered. */
 static void small_records(struct rig *rig, uint32_t records)
 {
     rig_ready(rig);
@@ -122,8 +127,9 @@ static void small_records(struct rig *rig, uint32_t records)
     }
 }
 
-/* Reads that many of them and lets two seconds go by: what was regrouped in the second of them. */
-static uint64_t regrouped_beside(struct rig *rig, uint32_t reads)
+/* Runs for two seconds with `reads` reads per second. Returns the bytes reclustered in the last
+ * second. */
+static uint64_t reclustered_under_load(struct rig *rig, uint32_t reads)
 {
     uint64_t before = 0;
     for (uint32_t second = 0; second < 2; second++) {
@@ -138,22 +144,22 @@ static uint64_t regrouped_beside(struct rig *rig, uint32_t reads)
     return rig->store->compact.bytes_in - before;
 }
 
-/* Services that ask for little slow it down; with none it goes at its pace. */
-static void at_leisure_beside_services(void **state)
+/* A light application load slows reclustering down, and without load it runs at its configured
+ * rate. */
+static void recluster_yields_to_load(void **state)
 {
     enum { RATE = 400 << 10 };
     struct rig *rig = *state;
     small_records(rig, SMALL_RECORDS);
     rig->options.regroup_rate = rig->store->depot.options.regroup_rate = RATE;
-    switch_on(rig);
-    uint64_t alone = regrouped_beside(rig, 0), beside = regrouped_beside(rig, 300);
+    enable_compaction(rig);
+    uint64_t alone = reclustered_under_load(rig, 0), beside = reclustered_under_load(rig, 300);
     assert_in_range(alone, RATE / 2, RATE * 3 / 2);
     assert_in_range(beside, 1, RATE / 2);
 }
 
-/* Nothing is dead, and nobody asks for much: the records of full segments are put in the order of
- * their partitions, once. */
-static void at_leisure(void **state)
+/* With no dead space and little load, full segments are reclustered by partition exactly once. */
+static void reclusters_when_idle(void **state)
 {
     enum { RECORDS = SMALL_RECORDS, LEN = SMALL_LEN };
     struct rig *rig = *state;
@@ -161,8 +167,8 @@ static void at_leisure(void **state)
     uint64_t waits = rig_stat(rig, STAT_as_written);
     assert_true(waits > 1u << 20);
     rig->options.regroup_rate = rig->store->depot.options.regroup_rate = 8u << 20;
-    switch_on(rig);
-    /* Services ask for much: it waits. */
+    enable_compaction(rig);
+    /* Reclustering waits while the load is heavy. */
     for (uint32_t i = 0; i < 2; i++) {
         for (uint32_t k = 0; k < 6000; k++) {
             struct rig_key key = rig_key(1, k);
@@ -188,7 +194,8 @@ static void at_leisure(void **state)
     assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
 }
 
-/* Others have so much of the memory that the cache, which leaves an eighth, ends at 12 MiB. */
+/* Other users take so much memory that the cache, which leaves an eighth free, is limited to 12
+ * MiB. */
 enum { MANY_RECORDS = 40000 };
 struct others {
     void *memory;
@@ -210,16 +217,16 @@ static struct others warm_cache(struct rig *rig)
     return others;
 }
 
-/* What the cache has is given up for it, or nothing would ever be put in order where services have
- * read a while. */
-static void at_leisure_with_a_warm_cache(void **state)
+/* The cache gives up memory for reclustering, which would otherwise never run on a shard that has
+ * served reads for a while. */
+static void reclusters_with_warm_cache(void **state)
 {
     struct rig *rig = *state;
     bool sorts = false;
     struct others others = warm_cache(rig);
     assert_true(rig_stat(rig, STAT_as_written) > 0);
     rig->options.regroup_rate = rig->store->depot.options.regroup_rate = 8u << 20;
-    switch_on(rig);
+    enable_compaction(rig);
     for (uint32_t i = 0; i < 1000; i++) {
         rig_pass(rig, 20);
         sorts |= rig->store->compact.regroup.memory != NULL;
@@ -229,7 +236,7 @@ static void at_leisure_with_a_warm_cache(void **state)
     assert_true(sorts);
 }
 
-/* Nor is a new key refused for want of what the cache has. */
+/* The cache gives up memory so that a new key is not refused. */
 static void new_keys_with_a_warm_cache(void **state)
 {
     struct rig *rig = *state;
@@ -241,8 +248,8 @@ static void new_keys_with_a_warm_cache(void **state)
     assert_int_equal(status, 0);
 }
 
-/* Of the smallest records heads and padding are the most, and no copy makes that less: it ends, on
- * a disk that is nearly full, too. */
+/* Compaction terminates for tiny records, even on a nearly full disk, although headers and padding
+ * dominate and copying cannot reduce them. */
 static void smallest_records(void **state)
 {
     struct rig *rig = *state;
@@ -260,7 +267,7 @@ static void smallest_records(void **state)
                 rig_run(rig);
         }
         rig->disk.free_bytes = full == 1 ? 3u << 20 : rig->disk.free_bytes;
-        switch_on(rig);
+        enable_compaction(rig);
         for (int i = 0; i < 5; i++)
             settle(rig);
         uint64_t compacted = rig_stat(rig, STAT_compacted_in);
@@ -270,8 +277,8 @@ static void smallest_records(void **state)
     }
 }
 
-/* Compaction wrote a segment that was sealed at half, and a sixth of that is dead: the other half,
- * which it doesn't hope to get back, doesn't make that a twelfth. */
+/* Unused space in a segment that compaction wrote does not dilute its dead fraction. If it was
+ * sealed half full and a sixth of that is dead, the fraction is a sixth and not a twelfth. */
 static void sealed_at_half(void **state)
 {
     struct rig *rig = *state;
@@ -285,7 +292,7 @@ static void sealed_at_half(void **state)
         s->copied = s->stored = s->end * 5 / 6 - s->live_records * 24;
         s->size = 2 * s->end;
     }
-    switch_on(rig);
+    enable_compaction(rig);
     settle(rig);
     assert_true(rig_stat(rig, STAT_compacted_segments) > 0);
 }
@@ -294,14 +301,14 @@ int main(void)
 {
 #define COMPACT_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        COMPACT_TEST(paced),
-        COMPACT_TEST(paced_without_writes),
-        COMPACT_TEST(paced_no_longer),
-        COMPACT_TEST(eased_beside_services),
-        COMPACT_TEST(short_ends_a_pause),
-        COMPACT_TEST(at_leisure),
-        COMPACT_TEST(at_leisure_beside_services),
-        COMPACT_TEST(at_leisure_with_a_warm_cache),
+        COMPACT_TEST(throttled),
+        COMPACT_TEST(throttled_without_writes),
+        COMPACT_TEST(outrun_by_writes),
+        COMPACT_TEST(yields_to_load),
+        COMPACT_TEST(low_space_ends_pause),
+        COMPACT_TEST(reclusters_when_idle),
+        COMPACT_TEST(recluster_yields_to_load),
+        COMPACT_TEST(reclusters_with_warm_cache),
         COMPACT_TEST(new_keys_with_a_warm_cache),
         COMPACT_TEST(smallest_records),
         COMPACT_TEST(sealed_at_half),

@@ -1,14 +1,15 @@
-/* retire_test.c: which files of segments that nobody needs any more become new ones? Whole ones
- * alone: what rots is found at any time until the last read has left. */
+/* reclaim_test.c: tests that only undamaged files of reclaimed segments are reused. Corruption can
+ * be found until the last read of a segment has completed. */
 #include "node/store/format/location.h"
 #include "node/store/store_internal.h"
 #include "tests/lib/node/store_records.h"
 
 enum { BIG = 20000, ROUNDS = 8, STAYS = 9 };
 
-/* The first segment's key 9 is the only one that is still wanted; then compaction runs while a read
- * of that key is under way, until its segment is off the list. Returns the read's place. */
-static uint64_t retired_under_a_read(struct rig *rig, struct store_read *read, struct rig_key *key)
+/* Leaves key 9 as the only live record of the first segment and starts a delayed read of it. Then
+ * runs compaction until the segment is removed from the manifest. Returns the location being
+ * read. */
+static uint64_t reclaim_during_read(struct rig *rig, struct store_read *read, struct rig_key *key)
 {
     rig->options.segment_bytes = 1u << 20;
     rig->options.compact_dead_percent = 50;
@@ -43,7 +44,8 @@ static uint64_t retired_under_a_read(struct rig *rig, struct store_read *read, s
 static void read_ends(struct rig *rig, struct store_read *read)
 {
     struct store_done done;
-    /* What is given up or kept is seen before the maker takes it. */
+    /* Stop compaction, so that the test can see the file's fate before the preallocator reuses
+     * it. */
     rig->store->depot.options.compact_rate = 0;
     rig->hold_fetches = false;
     rig_release(rig);
@@ -54,13 +56,13 @@ static void read_ends(struct rig *rig, struct store_read *read)
     assert_false(retire_busy(&rig->store->compact.retire));
 }
 
-/* A whole file is kept for the maker. */
+/* An undamaged file is kept for reuse. */
 static void whole(void **state)
 {
     struct rig *rig = *state;
     struct store_read read;
     struct rig_key key;
-    retired_under_a_read(rig, &read, &key);
+    reclaim_during_read(rig, &read, &key);
     uint64_t id = rig->store->compact.retire.id;
     read_ends(rig, &read);
     assert_int_equal(read.status, 0);
@@ -68,31 +70,31 @@ static void whole(void **state)
     assert_int_equal(check(rig, 1, STAYS, 0, BIG), 0);
 }
 
-/* One in which the last read found damage goes, though nothing was known of it when the segment
- * left the list. */
-static void rotten(void **state)
+/* A file is deleted if its last read finds corruption, even after the segment has left the
+ * manifest. */
+static void corrupt(void **state)
 {
     struct rig *rig = *state;
     struct store_read read;
     struct rig_key key;
-    uint64_t place = retired_under_a_read(rig, &read, &key);
+    uint64_t place = reclaim_during_read(rig, &read, &key);
     uint64_t id = rig->store->compact.retire.id;
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, id), place_offset(place) + 300, 4);
     read_ends(rig, &read);
     assert_int_equal(rig->store->depot.kept, 0);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, id));
-    /* No record was hit: the one it held had been copied. */
+    /* No record was lost, because the only live one had been copied. */
     assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
     assert_int_equal(check(rig, 1, STAYS, 0, BIG), 0);
 }
 
-/* A read whose block the disk can't give is no other case. */
+/* A file is also deleted if its last read fails with an I/O error. */
 static void unreadable(void **state)
 {
     struct rig *rig = *state;
     struct store_read read;
     struct rig_key key;
-    uint64_t place = retired_under_a_read(rig, &read, &key);
+    uint64_t place = reclaim_during_read(rig, &read, &key);
     uint64_t id = rig->store->compact.retire.id;
     rig->disk.bad_segment = id;
     rig->disk.bad_from = place_offset(place);
@@ -108,7 +110,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(whole, setup, teardown),
-        cmocka_unit_test_setup_teardown(rotten, setup, teardown),
+        cmocka_unit_test_setup_teardown(corrupt, setup, teardown),
         cmocka_unit_test_setup_teardown(unreadable, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,5 +1,4 @@
-/* regroup_test.c: records that were gathered come back whole, partition by partition, and there is
- * room for as many again. */
+/* recluster_test.c: tests the buffer in which compaction sorts records by partition. */
 #include "node/base/env.h"
 #include "node/store/maintenance/recluster.h"
 #include "tests/lib/unit.h"
@@ -11,7 +10,7 @@ static uint8_t byte_of(uint32_t number)
     return (uint8_t)(number * 31 + 7);
 }
 
-/* Fills it with records numbered from `first` on; returns how many were taken. */
+/* Fills the buffer with records numbered from `first`. Returns how many fit. */
 static uint32_t fill(struct regroup *regroup, struct kho_random *random, uint32_t first)
 {
     uint8_t bytes[SIZE_MAX_DRAWN];
@@ -50,6 +49,7 @@ static void check_all(struct regroup *regroup, uint32_t first, uint32_t count)
     assert_int_equal(numbers, (uint64_t)count * (count - 1) / 2);
 }
 
+/* Records come out intact and sorted by partition, and the buffer can then be filled again. */
 static void by_partition(void **state)
 {
     struct shard_world world;
@@ -70,7 +70,7 @@ static void by_partition(void **state)
     assert_int_equal(world.memory_bytes, 0);
 }
 
-/* What a shard needs for its index and its writes isn't taken away. */
+/* The buffer shrinks, or is not allocated at all, to leave memory for the index and for writes. */
 static void little_memory(void **state)
 {
     struct shard_world world;

@@ -1,6 +1,5 @@
-/* scrub_test.c: the scrub finds rot that nobody has read yet, wherever it is, and has it left
- * behind.
- */
+/* scrub_test.c: tests that the scrub finds corruption anywhere in the log before a client reads it,
+ * and that compaction then replaces the segment. */
 #include "node/store/format/location.h"
 #include "node/store/store_internal.h"
 #include "tests/lib/node/store_rig.h"
@@ -38,7 +37,7 @@ static int teardown(void **state)
     return 0;
 }
 
-/* Time for one pass and a half. */
+/* Advances time by one and a half scrub passes. */
 static void pass(struct rig *rig)
 {
     for (uint32_t i = 0; i < 150; i++)
@@ -70,8 +69,8 @@ static struct memory_file *file_in(struct rig *rig, uint32_t slot)
     return memory_disk_file(&rig->disk, FILE_SEGMENT, id);
 }
 
-/* All that is sealed is read once in a pass, evenly, and the age tells it; what holds is left
- * alone, over a restart, too. */
+/* One pass reads all sealed data at an even rate and changes nothing. The scrub age reflects the
+ * pass, also after a restart. */
 static void reads_all(void **state)
 {
     struct rig *rig = *state;
@@ -92,8 +91,8 @@ static void reads_all(void **state)
     assert_int_equal(readable(rig), KEYS);
 }
 
-/* R2: a body that doesn't hold costs its records their values at once, in their partitions only;
- * with compaction on the segment goes. */
+/* A corrupt block body immediately makes its values unknown and affects only their partitions (R2).
+ * If compaction is enabled, the segment is reclaimed. */
 static void body(void **state)
 {
     struct rig *rig = *state;
@@ -120,9 +119,9 @@ static void body(void **state)
     assert_int_equal(store_episodes(rig->store, &episode, 1), 1);
 }
 
-/* A head that doesn't hold hurts nothing as long as the segment is rewritten before the next start:
- * no episode, neither now nor then. */
-static void commit_head(void **state)
+/* A corrupt commit header sets no damage marker if the segment is rewritten before the next
+ * startup. */
+static void corrupt_commit_header(void **state)
 {
     struct rig *rig = *state;
     rig->store->depot.options.compact_rate = 1u << 30;
@@ -138,8 +137,8 @@ static void commit_head(void **state)
     assert_int_equal(readable(rig), KEYS);
 }
 
-/* What is in the segment that is written to is looked at, too; once it is known to be broken, the
- * next commit begins another one, so that compaction can leave the damage behind. */
+/* The active segment is scrubbed too. If it is corrupt, the next commit starts a new segment, so
+ * that compaction can replace the damaged one. */
 static void unsealed(void **state)
 {
     struct rig *rig = *state;
@@ -162,8 +161,8 @@ static void unsealed(void **state)
     assert_int_equal(rig_check(rig, &key, T0 + 2, KEYS - 1, LEN), 0);
 }
 
-/* A look at a time that a wrong clock told, years ahead, doesn't keep the next one off for years.
- */
+/* A scrub timestamp from a clock that was years ahead does not postpone the next scrub for
+ * years. */
 static void clock_goes_back(void **state)
 {
     struct rig *rig = *state;
@@ -183,8 +182,8 @@ static bool first_commit(const struct op *op)
     return op->kind == OP_WRITE && (op->flags & OP_WRITE_DURABLE) != 0 && op->offset == 4096;
 }
 
-/* What a failed write left is nobody's, and no damage: a footer written beside it, behind the first
- * commit of a segment, doesn't make the stretch before it one that can be read back. */
+/* The remains of a failed write are not reported as corruption. This holds even if the first commit
+ * of a segment failed and the footer after it was written. */
 static void failed_write(void **state)
 {
     struct rig *rig = *state;
@@ -201,7 +200,7 @@ static void failed_write(void **state)
     rig->holds = NULL;
     rig->disk.fail_kind = OP_WRITE;
     rig->disk.fail_count = 1;
-    rig->disk.fail_error = 0; /* written to half */
+    rig->disk.fail_error = 0; /* A short write of half the bytes. */
     rig_release(rig);
     rig_run(rig);
     assert_int_equal(rig_stat(rig, STAT_readonly), 1);
@@ -212,8 +211,8 @@ static void failed_write(void **state)
     assert_int_equal(readable(rig), KEYS);
 }
 
-/* A read that fails for a reason that passes is no damage. */
-static void passing_failure(void **state)
+/* A transient read error is not treated as corruption. */
+static void transient_failure(void **state)
 {
     struct rig *rig = *state;
     rig->disk.fail_kind = OP_READ;
@@ -230,10 +229,13 @@ int main(void)
 {
 #define SCRUB_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        SCRUB_TEST(reads_all),       SCRUB_TEST(body),
-        SCRUB_TEST(commit_head),     SCRUB_TEST(unsealed),
-        SCRUB_TEST(clock_goes_back), SCRUB_TEST(failed_write),
-        SCRUB_TEST(passing_failure),
+        SCRUB_TEST(reads_all),
+        SCRUB_TEST(body),
+        SCRUB_TEST(corrupt_commit_header),
+        SCRUB_TEST(unsealed),
+        SCRUB_TEST(clock_goes_back),
+        SCRUB_TEST(failed_write),
+        SCRUB_TEST(transient_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,4 +1,4 @@
-/* cache_test.c: the block cache: bounds, pins, what stays and what goes. */
+/* block_cache_test.c: tests the block cache's memory limits, pinning and eviction. */
 #include "node/base/env.h"
 #include "node/store/read/block_cache.h"
 
@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-enum { BLOCK = 1000, PINS_MAX = 8, PLACES = 300 };
+enum { BLOCK = 1000, PINS_MAX = 8, LOCATIONS = 300 };
 
 static void block_fill(struct cache_block *block, uint64_t place)
 {
@@ -22,7 +22,7 @@ static void assert_block_holds(const struct cache_block *block, uint64_t place)
         assert_int_equal(block->data[i], (uint8_t)(place + i));
 }
 
-/* Reads through the cache as the store does: true if it was a hit. */
+/* Reads a block through the cache, as the store does. Returns true on a hit. */
 static bool touch(struct cache *cache, uint64_t place)
 {
     struct cache_block *block = cache_get(cache, place, false);
@@ -38,8 +38,8 @@ static bool touch(struct cache *cache, uint64_t place)
     return hit;
 }
 
-/* Under random use every block found has its own bytes, the bound holds but for pinned blocks, and
- * all memory comes back. */
+/* Under random use, every block has the right contents, only pinned blocks exceed the limit, and no
+ * memory leaks. */
 static void test_random_use(void **state)
 {
     (void)state;
@@ -48,14 +48,14 @@ static void test_random_use(void **state)
         struct kho_random random;
         struct cache *cache;
         struct cache_block *pinned[PINS_MAX] = {0};
-        uint64_t places[PINS_MAX] = {0};
+        uint64_t locations[PINS_MAX] = {0};
         uint64_t bound = 40 * (BLOCK + sizeof(struct cache_block));
         world_init(&world, UINT64_MAX, seed);
         kho_random_init(&random, seed);
         assert_int_equal(cache_create(&world, bound, &cache), 0);
         uint64_t fixed = world.memory_bytes;
         for (unsigned i = 0; i < 20000; i++) {
-            uint64_t place = kho_random_below(&random, PLACES);
+            uint64_t place = kho_random_below(&random, LOCATIONS);
             uint64_t at = kho_random_below(&random, PINS_MAX);
             switch (kho_random_below(&random, 8)) {
             case 0:
@@ -64,20 +64,21 @@ static void test_random_use(void **state)
                 break;
             case 1:
                 if (pinned[at] != NULL) {
-                    assert_block_holds(pinned[at], places[at]);
+                    assert_block_holds(pinned[at], locations[at]);
                     cache_unpin(cache, pinned[at]);
                 }
                 pinned[at] = cache_get(cache, place, false);
-                places[at] = place;
+                locations[at] = place;
                 break;
             case 2:
-                /* Pinned and perhaps never published: two readers of one block, or damage. */
+                /* A block may be pinned but never published, if two readers race or if it is
+                 * corrupt. */
                 if (pinned[at] != NULL)
                     break;
                 pinned[at] =
                     cache_add(cache, place, 1 + (uint32_t)kho_random_below(&random, BLOCK));
                 assert_non_null(pinned[at]);
-                places[at] = place;
+                locations[at] = place;
                 block_fill(pinned[at], place);
                 if (kho_random_below(&random, 2) == 0)
                     cache_publish(cache, pinned[at]);
@@ -92,13 +93,12 @@ static void test_random_use(void **state)
         for (unsigned i = 0; i < PINS_MAX / 2; i++)
             if (pinned[i] != NULL)
                 cache_unpin(cache, pinned[i]);
-        cache_destroy(cache); /* with pins out, as a crash leaves it */
+        cache_destroy(cache); /* Some blocks are still pinned, as in a simulated crash. */
         assert_int_equal(world.memory_bytes, 0);
     }
 }
 
-/* A sweep over many blocks, each once, doesn't push out those that are asked for again and again.
- */
+/* A scan that reads many blocks once each does not evict frequently used blocks. */
 static void test_scan_resistance(void **state)
 {
     (void)state;
@@ -118,8 +118,8 @@ static void test_scan_resistance(void **state)
     cache_destroy(cache);
 }
 
-/* A sweep that asks for each block many times, as reading all its records does, pushes out nothing
- * either; nor does anybody else who asks for one block many times in a row. */
+/* Reading each block many times in a row does not evict frequently used blocks, whether or not the
+ * reads are marked as a scan. */
 static void test_sweep_of_neighbours(void **state)
 {
     (void)state;
@@ -154,8 +154,8 @@ static void shrink_all(struct cache *cache)
     } while (cache_bytes(cache) < before);
 }
 
-/* The cache takes the memory that is free, but for a part that it leaves to others; as they grow it
- * shrinks, down to its least. */
+/* The cache uses free memory except for a reserve, and shrinks to its minimum size as other users
+ * grow. */
 static void test_memory_shared(void **state)
 {
     (void)state;
@@ -176,7 +176,8 @@ static void test_memory_shared(void **state)
         assert_true(world.memory_bytes <= ALL);
         world.memory_bytes += 5 * MIB;
     }
-    world.memory_bytes = cache_bytes(cache); /* what others had is gone, and so is what is fixed */
+    /* Pretend that all memory outside the cached blocks has been freed. */
+    world.memory_bytes = cache_bytes(cache);
     shrink_all(cache);
     for (uint64_t place = 0; place < ALL / BLOCK; place++)
         touch(cache, place);
@@ -185,8 +186,7 @@ static void test_memory_shared(void **state)
     cache_destroy(cache);
 }
 
-/* Where the shard's memory is short, the cache gives its own before it says no; pinned blocks
- * stay. */
+/* When memory is short, the cache evicts unpinned blocks before it refuses a new one. */
 static void test_memory_short(void **state)
 {
     (void)state;
@@ -218,8 +218,8 @@ static void test_memory_short(void **state)
     assert_int_equal(world.memory_bytes, taken);
 }
 
-/* A block forgotten while it is pinned stays readable for who holds it and unfindable for others;
- * the same place read anew is another block. */
+/* An invalidated block stays readable while it is pinned but cannot be found. Reading its location
+ * again creates a new block. */
 static void test_forget_while_pinned(void **state)
 {
     (void)state;

@@ -1,6 +1,6 @@
-/* walk_test.c: the walk through a sealed segment: it finds every block by its head, whole or not,
- * takes none for one that is another's, reads no further than it may, and tells damage from a read
- * that only failed for now. */
+/* block_iter_test.c: tests iteration over the blocks of a sealed segment. The iterator finds every
+ * block with a valid header, ignores misplaced blocks, obeys its budget, and distinguishes
+ * corruption from transient read errors. */
 #include "node/store/read/block_iter.h"
 #include "tests/lib/unit.h"
 
@@ -10,35 +10,35 @@ enum { ALIGNMENT = 4096, SIZE = 4 << 20, END = 3 << 20, BLOCKS = 40 };
 
 static const struct identity OURS = {.cluster = {{9, 9}}, .incarnation = {{1, 2, 3}}};
 
-struct bench {
+struct fixture {
     struct shard_world world;
     struct depot depot;
     struct walk walk;
     uint8_t *file;
     uint64_t offsets[BLOCKS];
     uint32_t lengths[BLOCKS];
-    int error; /* of the next read */
+    int error; /* If not 0, the next read fails with this error. */
     uint32_t reads;
 };
 
-static void block_put(struct bench *b, uint64_t at, uint64_t segment, uint64_t offset,
+static void block_put(struct fixture *b, uint64_t at, uint64_t segment, uint64_t offset,
                       uint32_t length)
 {
-    struct block_head head = {.sequence = 5,
-                              .segment = segment,
-                              .offset = offset,
-                              .collection = 1,
-                              .raw_len = length,
-                              .stored_len = length,
-                              .records = 1};
+    struct block_head header = {.sequence = 5,
+                                .segment = segment,
+                                .offset = offset,
+                                .collection = 1,
+                                .raw_len = length,
+                                .stored_len = length,
+                                .records = 1};
     memset(b->file + at + BLOCK_HEAD, (int)(at / BLOCK_ALIGN), length);
-    head.body_hash = hash128(b->file + at + BLOCK_HEAD, length);
-    block_head_encode(&head, &OURS, b->file + at);
+    header.body_hash = hash128(b->file + at + BLOCK_HEAD, length);
+    block_head_encode(&header, &OURS, b->file + at);
 }
 
 static int setup(void **state)
 {
-    struct bench *b = calloc(1, sizeof *b);
+    struct fixture *b = calloc(1, sizeof *b);
     struct segment segment = {
         .id = 7, .size = SIZE, .alignment = ALIGNMENT, .sealed = true, .end = END, .last = 9};
     assert_non_null(b);
@@ -52,7 +52,7 @@ static int setup(void **state)
     assert_int_equal(manifest_add_segment(&b->depot.manifest, &segment), 0);
     uint64_t at = ALIGNMENT + 192;
     for (uint32_t i = 0; i < BLOCKS; i++) {
-        /* One that is larger than a read among them; padding between some. */
+        /* One block is larger than a single read, and some blocks are followed by padding. */
         b->lengths[i] = i == 17 ? 2u << 20 : 100 + i * 331;
         b->offsets[i] = at;
         block_put(b, at, 7, at, b->lengths[i]);
@@ -66,7 +66,7 @@ static int setup(void **state)
 
 static int teardown(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct walk never = {0};
     walk_fini(&b->walk);
     walk_fini(&never);
@@ -77,8 +77,8 @@ static int teardown(void **state)
     return 0;
 }
 
-/* Carries out the read that the walk waits for. */
-static void read_end(struct bench *b)
+/* Completes the read that the iterator is waiting for. */
+static void read_end(struct fixture *b)
 {
     struct queue *link = queue_pop(&b->world.outbox);
     assert_non_null(link);
@@ -91,8 +91,8 @@ static void read_end(struct bench *b)
     walk_completed(&b->walk, op);
 }
 
-/* Walks on to the next block, or to what else ends it. */
-static enum walk_found next(struct bench *b, struct walk_block *ret_block)
+/* Advances to the next block. Returns the iterator's status, which tells why if there is none. */
+static enum walk_found next(struct fixture *b, struct walk_block *ret_block)
 {
     uint64_t budget = UINT64_MAX;
     enum walk_found found;
@@ -103,13 +103,13 @@ static enum walk_found next(struct bench *b, struct walk_block *ret_block)
     return found;
 }
 
-/* All are found, in order, each once; a body that was changed is told. */
+/* Every block is found once and in order, and a corrupt body is reported. */
 static void all_blocks(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct walk_block block;
     b->file[b->offsets[5] + BLOCK_HEAD + 3] ^= 1;
-    b->file[b->offsets[9] + 60] ^= 1; /* its head: it can't be found */
+    b->file[b->offsets[9] + 60] ^= 1; /* A block with a corrupt header cannot be found. */
     walk_open(&b->walk, 0);
     for (uint32_t i = 0; i < BLOCKS; i++) {
         if (i == 9)
@@ -125,17 +125,17 @@ static void all_blocks(void **state)
     assert_int_equal(walk_look(&b->walk, &(uint64_t){1}, &block), WALK_END);
 }
 
-/* Heads that hold and that aren't this segment's at this offset, or whose block would reach beyond
- * its end: no blocks of ours. */
+/* A block with a valid header is ignored if it names another segment or offset, or extends past the
+ * end of the segment. */
 static void others(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct walk_block block;
     memset(b->file + ALIGNMENT, 0, SIZE - ALIGNMENT);
     block_put(b, 8192, 7, 8192, 100);
-    block_put(b, 12288, 8, 12288, 100);           /* another segment's */
-    block_put(b, 16384, 7, 8192, 100);            /* of another place */
-    block_put(b, END - 4096, 7, END - 4096, 100); /* the last one that may be */
+    block_put(b, 12288, 8, 12288, 100);           /* Wrong segment. */
+    block_put(b, 16384, 7, 8192, 100);            /* Wrong offset. */
+    block_put(b, END - 4096, 7, END - 4096, 100); /* The last valid block. */
     block_put(b, END - 2048, 7, END - 2048, 2048 - BLOCK_HEAD + 1);
     walk_open(&b->walk, 0);
     assert_int_equal(next(b, &block), WALK_BLOCK);
@@ -145,10 +145,10 @@ static void others(void **state)
     assert_int_equal(next(b, &block), WALK_END);
 }
 
-/* No more is passed in a turn than the budget says, but for what was begun. */
-static void paced(void **state)
+/* A step covers no more bytes than its budget, except to finish the current block. */
+static void obeys_budget(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct walk_block block;
     uint32_t blocks = 0, pauses = 0;
     walk_open(&b->walk, 0);
@@ -175,15 +175,15 @@ static void paced(void **state)
     assert_true(pauses > 20);
 }
 
-/* EIO is the disk's word: a hole, and the walk goes on; anything else says nothing about the bytes,
- * and the walk has to begin anew. */
+/* After EIO the iterator treats only unreadable sectors as a hole and continues. Any other error
+ * says nothing about the data, so the iteration must be restarted. */
 static void failures(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct walk_block block;
     walk_open(&b->walk, 0);
     b->error = -EIO;
-    for (uint32_t i = 0; i < BLOCKS; i++) /* read again in small: all there */
+    for (uint32_t i = 0; i < BLOCKS; i++) /* Smaller reads succeed, so every block is found. */
         assert_int_equal(next(b, &block), WALK_BLOCK);
     assert_true(b->reads > WINDOW_READ / ALIGNMENT);
     for (uint32_t after = 0; after < 2; after++) {
@@ -201,11 +201,11 @@ static void failures(void **state)
     assert_int_equal(next(b, &block), WALK_END);
 }
 
-/* No memory for a block that is larger than a read: told, nothing is skipped, and with memory it
- * goes on from there. */
-static void no_room(void **state)
+/* If there is no memory for an oversized block, the iterator reports this, skips nothing, and
+ * resumes when memory returns. */
+static void no_memory(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     struct walk_block block;
     walk_open(&b->walk, 0);
     for (uint32_t i = 0; i < 17; i++)
@@ -224,10 +224,10 @@ static void no_room(void **state)
 
 int main(void)
 {
-#define WALK_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+#define ITER_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        WALK_TEST(all_blocks), WALK_TEST(others),  WALK_TEST(paced),
-        WALK_TEST(failures),   WALK_TEST(no_room),
+        ITER_TEST(all_blocks), ITER_TEST(others),    ITER_TEST(obeys_budget),
+        ITER_TEST(failures),   ITER_TEST(no_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,15 +1,16 @@
-/* directory_test.c: records of an unpacked block are found by version, whatever else is in it. */
+/* block_lookup_test.c: tests looking up records by version in a decompressed block. */
 #include "node/store/read/block_lookup.h"
 #include "tests/lib/unit.h"
 
-enum { RECORDS = 60, ROOM = 32 << 10 };
+enum { RECORDS = 60, CAPACITY = 32 << 10 };
 
-/* A block of records whose values tell their number; `counter_of` gives their versions. */
+/* Builds a block of `records` records whose header claims `said` records. The key and value of each
+ * record encode its number, and `counter_of` gives its version. */
 static struct directory *block_make(uint32_t records, uint32_t said,
                                     uint64_t (*counter_of)(uint32_t))
 {
     static uint8_t raw[BLOCK_RAW_MAX];
-    static uint64_t memory[ROOM / 8];
+    static uint64_t memory[CAPACITY / 8];
     uint32_t used = 0;
     for (uint32_t i = 0; i < records; i++) {
         uint8_t key[4], value[100];
@@ -31,7 +32,7 @@ static struct directory *block_make(uint32_t records, uint32_t said,
     return d;
 }
 
-/* How many records the search finds; *ret_mine: the one with that number is among them. */
+/* Returns the number of matching records, and sets *ret_mine if record `number` is among them. */
 static uint32_t search(const struct directory *d, uint32_t number, uint64_t counter, bool *ret_mine)
 {
     struct directory_search s =
@@ -58,7 +59,7 @@ static uint64_t counter_same(uint32_t i)
     return 5;
 }
 
-/* Each record is found by its own version, and nothing by another one. */
+/* Each record is found by its own version and by no other. */
 static void found(void **state)
 {
     bool mine;
@@ -77,7 +78,7 @@ static void found(void **state)
     }
 }
 
-/* Records of one version are all found, each in its collection. */
+/* Records with the same version are all found, each in its own collection. */
 static void same_version(void **state)
 {
     bool mine;
@@ -90,8 +91,7 @@ static void same_version(void **state)
     }
 }
 
-/* A block whose records fill every slot, all of one version: fetching ahead for another version
- * that has the same first slot ends all the same. */
+/* Prefetching and searching for an absent version terminate however full the table is. */
 static void full(void **state)
 {
     bool mine;
@@ -107,8 +107,8 @@ static void full(void **state)
     }
 }
 
-/* A head that says too few or too many records, or a record that ends behind the block, hides what
- * lies behind, and nothing else. */
+/* A wrong record count, or a record that extends past the end of the block, affects only the
+ * records after that point. */
 static void broken(void **state)
 {
     bool mine;

@@ -1,5 +1,6 @@
-/* window_test.c: the bounded reads by which compaction and scrub walk through a segment: what was
- * read is kept, what can't be read is a hole as small as the alignment, and no memory is told. */
+/* read_window_test.c: tests the bounded reads with which compaction and the scrub traverse a
+ * segment. The window keeps what it has read, reduces an unreadable range to one alignment unit,
+ * and reports a lack of memory. */
 #include "node/store/read/read_window.h"
 #include "tests/lib/unit.h"
 
@@ -7,17 +8,17 @@
 
 enum { ALIGNMENT = 4096, SIZE = 3 * WINDOW_READ };
 
-struct bench {
+struct fixture {
     struct shard_world world;
     struct depot depot;
     struct window window;
     uint8_t file[SIZE];
-    uint64_t bad; /* an offset that can't be read; 0: none */
+    uint64_t bad; /* An unreadable offset, or 0 for none. */
 };
 
 static int setup(void **state)
 {
-    struct bench *b = calloc(1, sizeof *b);
+    struct fixture *b = calloc(1, sizeof *b);
     struct kho_random random;
     assert_non_null(b);
     world_init(&b->world, 64u << 20, 1);
@@ -34,7 +35,7 @@ static int setup(void **state)
 
 static int teardown(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     window_fini(&b->window);
     assert_int_equal(b->world.memory_bytes, 0);
     struct window never = {0};
@@ -43,9 +44,9 @@ static int teardown(void **state)
     return 0;
 }
 
-/* Carries out what the window asks for, until it has all; `cut`: each read brings at most so many
- * bytes. */
-static const uint8_t *need(struct bench *b, uint64_t offset, size_t length, uint32_t cut)
+/* Executes the window's reads until it has the requested range, and returns the bytes. Each read
+ * returns at most `cut` bytes. */
+static const uint8_t *need(struct fixture *b, uint64_t offset, size_t length, uint32_t cut)
 {
     const uint8_t *bytes = NULL;
     for (;;) {
@@ -70,31 +71,32 @@ static const uint8_t *need(struct bench *b, uint64_t offset, size_t length, uint
     }
 }
 
-/* Forwards, backwards, across what is there, and more than one read at once. */
+/* The window returns the right bytes when it moves forward or backward, overlaps its contents, or
+ * needs more than one read. */
 static void anywhere(void **state)
 {
     static const struct {
         uint64_t offset;
         size_t length;
-    } asks[] = {{0, 64},
-                {100, 5000},
-                {WINDOW_READ - 100, 200},
-                {WINDOW_READ + 5000, 64},
-                {50, 10},
-                {0, 2 * WINDOW_READ},
-                {2 * WINDOW_READ - 10, WINDOW_READ},
-                {SIZE - 1, 1}};
-    struct bench *b = *state;
-    for (size_t i = 0; i < KHO_COUNT_OF(asks); i++)
-        assert_memory_equal(need(b, asks[i].offset, asks[i].length, UINT32_MAX),
-                            b->file + asks[i].offset, asks[i].length);
+    } requests[] = {{0, 64},
+                    {100, 5000},
+                    {WINDOW_READ - 100, 200},
+                    {WINDOW_READ + 5000, 64},
+                    {50, 10},
+                    {0, 2 * WINDOW_READ},
+                    {2 * WINDOW_READ - 10, WINDOW_READ},
+                    {SIZE - 1, 1}};
+    struct fixture *b = *state;
+    for (size_t i = 0; i < KHO_COUNT_OF(requests); i++)
+        assert_memory_equal(need(b, requests[i].offset, requests[i].length, UINT32_MAX),
+                            b->file + requests[i].offset, requests[i].length);
     assert_false(b->window.holes);
 }
 
-/* One sector that can't be read hides its alignment's worth of bytes, no more. */
+/* An unreadable sector loses only the alignment unit that contains it. */
 static void hole(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     b->bad = 5 * ALIGNMENT + 17;
     const uint8_t *bytes = need(b, 0, WINDOW_READ, UINT32_MAX);
     assert_true(b->window.holes);
@@ -107,20 +109,21 @@ static void hole(void **state)
     }
 }
 
-/* A file that ends early is a hole from there on. */
+/* Everything after the end of a truncated file is a hole. */
 static void short_read(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     const uint8_t *bytes = need(b, 0, 3 * ALIGNMENT, ALIGNMENT + 100);
     assert_true(b->window.holes);
     assert_memory_equal(bytes, b->file, ALIGNMENT + 100);
     assert_int_equal(bytes[ALIGNMENT + 100], WINDOW_HOLE);
 }
 
-/* No memory: nothing is read, what was there stays there. */
+/* Without memory the window reads nothing and reports -ENOMEM, and it works again when memory
+ * returns. */
 static void no_memory(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     const uint8_t *bytes;
     need(b, 0, 100, UINT32_MAX);
     b->world.memory_max = b->world.memory_bytes;

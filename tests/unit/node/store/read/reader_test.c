@@ -1,6 +1,6 @@
-/* read_test.c: many reads at once, through the store's door, over a disk in memory: neighbours come
- * with one read of the disk, and one damaged block among them costs its own records only. (The
- * linker puts __wrap_index_scan before the index.) */
+/* reader_test.c: tests many concurrent reads through the store's interface, on an in-memory disk.
+ * Adjacent blocks are fetched with one disk read, and a corrupt block among them affects only its
+ * own records. The test counts calls of index_scan() with the linker's --wrap option. */
 #include "tests/lib/node/store_rig.h"
 #include "tests/lib/unit.h"
 
@@ -13,7 +13,7 @@ enum { READS = 240, LENGTH = 300, BLOCKS_MAX = 64 };
 
 static const uint64_t T0 = 1700000000000ull << KHO_COUNTER_TIME_BITS;
 
-static uint32_t scans; /* of the index */
+static uint32_t scans; /* Number of index scans. */
 
 typedef bool (*scan_each)(void *arg, uint32_t collection, uint32_t partition,
                           struct index_entry *entry);
@@ -28,16 +28,16 @@ void __wrap_index_scan(struct index *index, uint32_t collection, uint32_t partit
     __real_index_scan(index, collection, partition, each, arg);
 }
 
-struct scene {
+struct fixture {
     struct rig rig;
     struct rig_key keys[READS];
     struct store_read reads[READS];
-    uint64_t blocks[BLOCKS_MAX]; /* offsets in segment 1 */
+    uint64_t blocks[BLOCKS_MAX]; /* Offsets in segment 1. */
     uint32_t block_count;
 };
 
-/* Where blocks lie in the segment. */
-static void blocks_find(struct scene *s)
+/* Finds the offsets of the blocks in segment 1. */
+static void blocks_find(struct fixture *s)
 {
     const struct memory_file *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
     s->block_count = 0;
@@ -48,10 +48,10 @@ static void blocks_find(struct scene *s)
         }
 }
 
-/* A store with READS small records in one commit, which nothing of is cached. */
+/* Creates a store with READS small records in one commit, and an empty cache. */
 static int setup(void **state)
 {
-    struct scene *s = calloc(1, sizeof *s);
+    struct fixture *s = calloc(1, sizeof *s);
     assert_non_null(s);
     rig_init(&s->rig);
     rig_ready(&s->rig);
@@ -69,13 +69,13 @@ static int setup(void **state)
 
 static int teardown(void **state)
 {
-    struct scene *s = *state;
+    struct fixture *s = *state;
     rig_fini(&s->rig);
     free(s);
     return 0;
 }
 
-static struct store_read *read_prepare(struct scene *s, uint32_t i)
+static struct store_read *read_prepare(struct fixture *s, uint32_t i)
 {
     s->reads[i] = (struct store_read){.collection = 1,
                                       .partition = s->keys[i].partition,
@@ -85,15 +85,16 @@ static struct store_read *read_prepare(struct scene *s, uint32_t i)
     return &s->reads[i];
 }
 
-static uint64_t stat_of(struct scene *s, enum wire_stat stat)
+static uint64_t stat_of(struct fixture *s, enum wire_stat stat)
 {
     uint64_t stats[STAT_COUNT] = {0};
     store_stats(s->rig.store, stats);
     return stats[stat];
 }
 
-/* Begins all reads in an order that isn't that of the disk, and runs until all have ended. */
-static void read_all(struct scene *s)
+/* Starts all reads in an order that differs from the disk order, and runs until they have
+ * completed. */
+static void read_all(struct fixture *s)
 {
     struct store_done done;
     uint32_t ended = 0;
@@ -106,14 +107,15 @@ static void read_all(struct scene *s)
     assert_int_equal(store_reads_pending(s->rig.store), 0);
 }
 
-static void end_all(struct scene *s)
+static void end_all(struct fixture *s)
 {
     for (uint32_t i = 0; i < READS; i++)
         store_read_end(s->rig.store, &s->reads[i]);
 }
 
-/* The records that were read right; the others have that status and their version. */
-static uint32_t count_right(struct scene *s, int status)
+/* Returns the number of records that were read correctly. Asserts that the other reads have
+ * `status` and report the right version. */
+static uint32_t count_right(struct fixture *s, int status)
 {
     uint32_t right = 0;
     for (uint32_t i = 0; i < READS; i++) {
@@ -133,10 +135,10 @@ static uint32_t count_right(struct scene *s, int status)
     return right;
 }
 
-/* Neighbouring blocks come with one read, and are in the cache then. */
+/* Adjacent blocks are fetched with one disk read and are then cached. */
 static void neighbours(void **state)
 {
-    struct scene *s = *state;
+    struct fixture *s = *state;
     uint64_t before = stat_of(s, STAT_disk_reads);
     read_all(s);
     assert_int_equal(count_right(s, 0), READS);
@@ -154,11 +156,10 @@ static void neighbours(void **state)
     assert_int_equal(stat_of(s, STAT_disk_reads) - before, 1);
 }
 
-/* A flipped byte in the middle of what one read brought: the records of that block are damaged, all
- * others are there. */
+/* A bit flip within a merged read affects only the records of its block. */
 static void damaged_among_neighbours(void **state)
 {
-    struct scene *s = *state;
+    struct fixture *s = *state;
     struct memory_file *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
     memory_disk_flip(file, s->blocks[2] + BLOCK_HEAD + 100, 1);
     uint32_t lost = kho_load32(file->data + s->blocks[2] + 80);
@@ -169,10 +170,10 @@ static void damaged_among_neighbours(void **state)
     assert_int_equal(stat_of(s, STAT_values_unknown), lost);
 }
 
-/* The index, which is large, is swept once for all damaged blocks that are found together. */
+/* Corrupt blocks that are found together cause only one scan of the index, which is expensive. */
 static void damaged_together(void **state)
 {
-    struct scene *s = *state;
+    struct fixture *s = *state;
     struct memory_file *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
     uint32_t lost = 0;
     for (uint32_t i = 1; i < s->block_count; i++) {
@@ -188,26 +189,26 @@ static void damaged_together(void **state)
     assert_int_equal(stat_of(s, STAT_values_unknown), lost);
 }
 
-/* Records of the blocks that have bytes in the sector. */
-static uint32_t records_in(struct scene *s, uint64_t sector)
+/* Returns the number of records in the blocks that overlap the sector. */
+static uint32_t records_in(struct fixture *s, uint64_t sector)
 {
     const struct memory_file *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
     uint64_t alignment = s->rig.options.alignment;
     uint32_t records = 0;
     for (uint32_t i = 0; i < s->block_count; i++) {
-        const uint8_t *head = file->data + s->blocks[i];
+        const uint8_t *header = file->data + s->blocks[i];
         if (s->blocks[i] < sector + alignment &&
-            s->blocks[i] + BLOCK_HEAD + kho_load32(head + 76) > sector)
-            records += kho_load32(head + 80);
+            s->blocks[i] + BLOCK_HEAD + kho_load32(header + 76) > sector)
+            records += kho_load32(header + 80);
     }
     return records;
 }
 
-/* A sector that can't be read costs the blocks that lie in it, whichever it is, and no others: what
- * was to be read with it is read again, block by block, and at last by its exact length. */
+/* An unreadable sector affects only the blocks that overlap it. The merged read is retried block by
+ * block, and finally with each block's exact length. */
 static void unreadable_among_neighbours(void **state)
 {
-    struct scene *s = *state;
+    struct fixture *s = *state;
     uint32_t sectors = 0;
     uint64_t alignment = s->rig.options.alignment;
     uint64_t at = s->blocks[0] & ~(alignment - 1);
@@ -226,11 +227,11 @@ static void unreadable_among_neighbours(void **state)
     assert_true(sectors > 10);
 }
 
-/* Only what is at hand is done by store_read_cached(): what is absent, or cached. The rest hasn't
- * begun. */
+/* store_read_cached() completes only the reads of absent or cached records, and does not start the
+ * others. */
 static void cached_only(void **state)
 {
-    struct scene *s = *state;
+    struct fixture *s = *state;
     struct store_done done;
     assert_false(store_read(s->rig.store, read_prepare(s, 0), s->rig.now));
     rig_run(&s->rig);
@@ -249,10 +250,10 @@ static void cached_only(void **state)
     store_read_end(s->rig.store, &s->reads[1]);
 }
 
-/* Records that are written while the disk is read for their neighbours are read right. */
+/* Reads return correct values while nearby records are being overwritten. */
 static void written_meanwhile(void **state)
 {
-    struct scene *s = *state;
+    struct fixture *s = *state;
     struct store_done done;
     for (uint32_t round = 0; round < 20; round++) {
         uint32_t ended = 0;
@@ -277,7 +278,7 @@ static void written_meanwhile(void **state)
     }
 }
 
-static void sweeps_end(struct scene *s, bool others)
+static void sweeps_end(struct fixture *s, bool others)
 {
     struct shard_world *world = &s->rig.world;
     struct store_done done;
@@ -306,21 +307,23 @@ static void sweeps_end(struct scene *s, bool others)
     assert_int_equal(store_reads_pending(s->rig.store), 0);
 }
 
-/* Without memory some reads hold what is reserved until they are given back. Those of a listing may
- * hold it for each other: they end without their records; also beside others, which wait. */
+/* Without free memory, the reads of a listing fail instead of waiting, even among other reads that
+ * do wait. They could otherwise deadlock, because a read keeps the reserved memory until its caller
+ * releases it. */
 static void sweeps_never_wait(void **state)
 {
-    struct scene *s = *state;
+    struct fixture *s = *state;
     for (uint32_t others = 0; others < 2; others++) {
         sweeps_end(s, others == 1);
-        rig_kill(&s->rig); /* out of the cache */
+        rig_kill(&s->rig); /* Restart to empty the cache. */
     }
 }
 
-/* Others wait, as long as no memory comes back: what is reserved may be held for much longer. */
+/* Ordinary reads wait for memory and resume as soon as any is freed, because the reserved memory
+ * may stay in use much longer. */
 static void memory_comes_back(void **state)
 {
-    struct scene *s = *state;
+    struct fixture *s = *state;
     struct shard_world *world = &s->rig.world;
     struct store_done done;
     uint64_t max = world->memory_max;
@@ -345,12 +348,12 @@ static void memory_comes_back(void **state)
     world->memory_max = max;
 }
 
-/* Where the heap has no memory for large values, they are read one by one into what is reserved for
- * that. Who takes one slowly holds up the other large ones, but no small read behind them. */
+/* Without free memory, large values are read one at a time into a reserved buffer. A slow consumer
+ * delays other large reads but no small ones. */
 static void behind_a_large_one(void **state)
 {
     enum { LARGE_LENGTH = 2 << 20, LEFT = 3 << 19 };
-    struct scene *s = *state;
+    struct fixture *s = *state;
     struct shard_world *world = &s->rig.world;
     struct store_read large[2];
     struct store_done done;

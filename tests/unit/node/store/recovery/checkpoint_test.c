@@ -5,7 +5,7 @@
 
 #include <errno.h>
 
-enum { CHECKPOINT_AT = 4096, MARKED = 21 /* twenty() ends at this sequence */ };
+enum { CHECKPOINT_AT = 4096, MARKED = 21 /* The last sequence number that put_twenty() writes. */ };
 
 static struct memory_file *manifest_file(struct rig *rig)
 {
@@ -29,8 +29,9 @@ static void start_over(struct rig *rig)
     rig_init(rig);
 }
 
-/* Exactly one episode is open, in all partitions. */
-static void assert_episode(struct rig *rig, enum wire_episode_kind kind)
+/* Asserts that there is exactly one damage marker, that it has this kind, and that it covers all
+ * partitions. */
+static void assert_marker(struct rig *rig, enum wire_episode_kind kind)
 {
     struct wire_episode episode;
     assert_int_equal(store_phase(rig->store), STORE_READY);
@@ -39,12 +40,12 @@ static void assert_episode(struct rig *rig, enum wire_episode_kind kind)
     assert_int_equal(episode.partitions, RIG_PARTITIONS);
 }
 
-/* A repair closes the episodes, and the same damage opens none at the next start. */
+/* Clears the damage markers as repair would, and asserts that the next startup sets none again. */
 static void repair(struct rig *rig)
 {
     rig_map_build(rig, store_map(rig->store)->epoch + 1, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
     rig_crash(rig);
     assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
 }
@@ -57,28 +58,28 @@ static void clean_stop_leaves_no_window(void **state)
     struct rig *rig = *state;
     for (size_t i = 0; i < 2 * KHO_COUNT_OF(offsets); i++) {
         start_over(rig);
-        twenty(rig);
+        put_twenty(rig);
         rig_stop(rig);
         assert_int_equal(checkpoint_on_disk(rig), MARKED);
         zero_from(rig, 1, offsets[i / 2]);
         if (i % 2 == 1)
             memory_disk_fill(manifest_file(rig), CHECKPOINT_AT, 4096, 0);
         rig_crash(rig);
-        assert_episode(rig, WIRE_EPISODE_ROT);
+        assert_marker(rig, WIRE_EPISODE_ROT);
         assert_int_equal(check(rig, 1, 19, 1, 100), KHO_EUNKNOWN);
         assert_true(store_durable(rig->store) > MARKED);
         repair(rig);
     }
 }
 
-/* The checkpoint follows the first write after 500 ms. Before that, zeros look like a torn write.
- */
+/* The checkpoint is updated 500 ms after the first write. Before that, zeros look like a torn
+ * write. */
 static void window_after_a_crash(void **state)
 {
     struct rig *rig = *state;
     for (uint64_t ms = 499; ms <= 500; ms++) {
         start_over(rig);
-        twenty(rig);
+        put_twenty(rig);
         rig_pass(rig, ms - 60);
         assert_int_equal(checkpoint_on_disk(rig), ms == 500 ? MARKED : 0);
         zero_from(rig, 1, page(19));
@@ -87,16 +88,16 @@ static void window_after_a_crash(void **state)
     }
 }
 
-/* A shard records what it recovered before it serves. */
+/* A shard writes a checkpoint for what it recovered before it serves requests. */
 static void restart_closes_the_window(void **state)
 {
     struct rig *rig = *state;
-    twenty(rig);
+    put_twenty(rig);
     rig_kill(rig);
     assert_int_equal(checkpoint_on_disk(rig), MARKED);
     zero_from(rig, 1, page(19));
     rig_crash(rig);
-    assert_episode(rig, WIRE_EPISODE_ROT);
+    assert_marker(rig, WIRE_EPISODE_ROT);
 }
 
 /* Steady writes move the checkpoint twice per second, in place. An idle shard writes none. */
@@ -123,10 +124,11 @@ static bool is_manifest_write(const struct op *op)
     return op->kind == OP_WRITE && op->name.kind == FILE_MANIFEST;
 }
 
+/* Commits do not wait for a checkpoint write in flight. */
 static void commits_do_not_wait(void **state)
 {
     struct rig *rig = *state;
-    twenty(rig);
+    put_twenty(rig);
     rig->holds = is_manifest_write;
     rig_pass(rig, 500);
     assert_int_equal(rig->held_count, 1);
@@ -135,12 +137,11 @@ static void commits_do_not_wait(void **state)
     assert_int_equal(store_durable(rig->store), MARKED + 1);
 }
 
-/* No new file can be created, but the checkpoint advances while the shard runs and when it stops.
- */
+/* The checkpoint advances during operation and at shutdown even if no new file can be created. */
 static void full_disk(void **state)
 {
     struct rig *rig = *state;
-    twenty(rig);
+    put_twenty(rig);
     rig->disk.manifest_error = -ENOSPC;
     rig_pass(rig, 500);
     assert_int_equal(checkpoint_on_disk(rig), MARKED);
@@ -152,11 +153,12 @@ static void full_disk(void **state)
     assert_int_equal(check(rig, 1, 20, 1, 100), 0);
 }
 
-/* A lack of space is retried. An I/O error makes the shard read-only (R4). */
+/* A checkpoint update is retried if the disk is full, but an I/O error makes the shard read-only
+ * (R4). */
 static void update_fails(void **state)
 {
     struct rig *rig = *state;
-    twenty(rig);
+    put_twenty(rig);
     rig->disk.fail_kind = OP_WRITE;
     rig->disk.fail_count = 1;
     rig->disk.fail_error = -ENOSPC;
@@ -178,7 +180,7 @@ static void update_fails(void **state)
 static void manifest_removed(void **state)
 {
     struct rig *rig = *state;
-    twenty(rig);
+    put_twenty(rig);
     memory_disk_remove(manifest_file(rig));
     rig_pass(rig, 500);
     rig_pass(rig, 0);
@@ -191,7 +193,7 @@ static void damaged_checkpoint(void **state)
     struct rig *rig = *state;
     for (int how = 0; how < 3; how++) {
         start_over(rig);
-        twenty(rig);
+        put_twenty(rig);
         rig_pass(rig, 500);
         if (how == 0)
             memory_disk_fill(manifest_file(rig), CHECKPOINT_AT, 512, 0);
@@ -200,30 +202,30 @@ static void damaged_checkpoint(void **state)
         else
             manifest_file(rig)->size = CHECKPOINT_AT;
         rig_kill(rig);
-        assert_episode(rig, WIRE_EPISODE_SUSPECT);
+        assert_marker(rig, WIRE_EPISODE_SUSPECT);
         repair(rig);
         assert_int_equal(check(rig, 1, 19, 1, 100), 0);
     }
 }
 
-/* Within the window, a segment of zeros still shows by its header. */
+/* A zeroed segment is detected by its header, even before the checkpoint has been updated. */
 static void zeroed_segment_within_the_window(void **state)
 {
     struct rig *rig = *state;
-    twenty(rig);
+    put_twenty(rig);
     zero_from(rig, 1, 0);
     rig_crash(rig);
-    assert_episode(rig, WIRE_EPISODE_SUSPECT);
+    assert_marker(rig, WIRE_EPISODE_SUSPECT);
     assert_true(store_durable(rig->store) > MARKED);
     repair(rig);
 }
 
-/* The log loses its end twice. The second time it seems to end where the damage is already known.
- */
+/* A second loss of the log's end is detected, even though the log then seems to end at already
+ * known damage. */
 static void second_loss(void **state)
 {
     struct rig *rig = *state;
-    twenty(rig);
+    put_twenty(rig);
     rig_stop(rig);
     zero_from(rig, 1, page(10));
     rig_crash(rig);
@@ -232,7 +234,7 @@ static void second_loss(void **state)
     rig_stop(rig);
     zero_from(rig, 2, page(0));
     rig_crash(rig);
-    assert_episode(rig, WIRE_EPISODE_ROT);
+    assert_marker(rig, WIRE_EPISODE_ROT);
 }
 
 static bool is_footer(const struct op *op)
@@ -248,13 +250,13 @@ static void zeroed_and_interrupted_footers(void **state)
         start_over(rig);
         rig->options.footer_entries = 15;
         rig->holds = completed ? NULL : is_footer;
-        twenty(rig);
+        put_twenty(rig);
         rig_pass(rig, 500);
         rig->holds = NULL;
         memory_disk_fill(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), page(15), 4096, 0);
         rig_crash(rig);
         if (completed) {
-            assert_episode(rig, WIRE_EPISODE_SUSPECT);
+            assert_marker(rig, WIRE_EPISODE_SUSPECT);
             repair(rig);
         }
         rig_stop(rig);
@@ -265,13 +267,14 @@ static void zeroed_and_interrupted_footers(void **state)
     }
 }
 
-/* An old copy of the manifest does not list the segment that holds the newest records. */
+/* Restoring an old manifest, which does not list the segment with the newest records, is detected
+ * as damage. */
 static void old_manifest(void **state)
 {
     static uint8_t old[2 * 4096];
     struct rig *rig = *state;
     rig->options.segment_bytes = 1u << 20;
-    twenty(rig);
+    put_twenty(rig);
     memcpy(old, manifest_file(rig)->data, sizeof old);
     for (uint32_t i = 20; i < 70; i++) {
         put(rig, 1, i, 1, 50000);
@@ -280,17 +283,18 @@ static void old_manifest(void **state)
     rig_stop(rig);
     memcpy(manifest_file(rig)->data, old, sizeof old);
     rig_kill(rig);
-    assert_episode(rig, WIRE_EPISODE_ROT);
+    assert_marker(rig, WIRE_EPISODE_ROT);
     assert_int_equal(check(rig, 1, 69, 1, 50000), KHO_EUNKNOWN);
     repair(rig);
 }
 
-/* A manifest of format 1 has no checkpoint. It opens without an episode and is then upgraded. */
+/* A manifest of format 1, which has no checkpoint, opens without a damage marker and is then
+ * upgraded. */
 static void format_1(void **state)
 {
     XXH128_canonical_t sum;
     struct rig *rig = *state;
-    twenty(rig);
+    put_twenty(rig);
     uint8_t *bytes = manifest_file(rig)->data;
     kho_store16(bytes + 4, 1);
     XXH128_canonicalFromHash(&sum, XXH3_128bits_withSeed(bytes + 32, kho_load64(bytes + 8) - 32,

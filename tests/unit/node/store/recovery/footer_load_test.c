@@ -1,5 +1,5 @@
-/* restore_test.c: starts from footers: what they say in place of the blocks, and what is read block
- * by block where none stands. */
+/* footer_load_test.c: tests recovery from footers, and the fallback to reading blocks where no
+ * valid footer exists. */
 #include "node/store/format/footer.h"
 #include "node/store/format/location.h"
 #include "node/store/recovery/footer_merge.h"
@@ -44,14 +44,14 @@ static int check(struct rig *rig, uint32_t number, uint32_t len)
     return rig_check(rig, &key, T0 + 1, number + 1, len);
 }
 
-/* --- Footers on the disk ---------------------------------------------------------------------- */
+/* --- Footers on disk -------------------------------------------------------------------------- */
 
 struct found {
     struct memory_file *file;
     struct footer_head head;
 };
 
-/* All footers of all segments, as they lie on the disk. */
+/* Finds the footers of all segments in disk order. Returns their number. */
 static uint32_t footers_find(struct rig *rig, struct found *ret, uint32_t max)
 {
     uint32_t count = 0;
@@ -77,7 +77,7 @@ static uint32_t footers_damage(struct rig *rig, uint64_t offset)
     return count;
 }
 
-/* --- The same index --------------------------------------------------------------------------- */
+/* --- Rebuilding the index --------------------------------------------------------------------- */
 
 struct digests {
     struct wire_digest_entry entries[2][RIG_PARTITIONS];
@@ -93,7 +93,7 @@ static void digests_take(struct rig *rig, struct digests *ret)
 
 enum { KEYS = 150 };
 
-/* What was written last of each key. */
+/* The last write to a key. */
 struct written {
     uint64_t counter;
     uint32_t seed, len;
@@ -109,9 +109,9 @@ static void read_all(struct rig *rig, const struct written *written)
     }
 }
 
-/* Random lives: values small and large, tombstones, versions out of order, two collections, several
- * segments. A start from footers finds the index that was there, and so does one from blocks alone,
- * and one where every other footer is damaged. */
+/* Recovery rebuilds the same index from footers, from blocks alone, and with every second footer
+ * corrupt. The random workload has small and large values, tombstones, out-of-order versions, two
+ * collections and several segments. */
 static void same_as_blocks(void **state)
 {
     struct rig *rig = *state;
@@ -130,7 +130,7 @@ static void same_as_blocks(void **state)
                            : draw % 10 == 1 ? RIG_TOMBSTONE
                            : draw % 10 == 2 ? 9000
                                             : (uint32_t)(draw >> 20) % 600;
-            /* A version a little lower or higher than the ones before. */
+            /* Use a version slightly lower or higher than the recent ones. */
             uint64_t counter = T0 + (round * 250 + n) * 4 - (draw >> 8) % 400 + 1000;
             struct rig_key key = rig_key(1 + i % 2, i);
             int status;
@@ -159,18 +159,18 @@ static void same_as_blocks(void **state)
         assert_non_null(strstr(rig->last_event, "footer is damaged"));
         rig_map_build(rig, 2 + pass, 0, 1);
         assert_int_equal(rig_map_set(rig), 0);
-        assert_int_equal(rig_close_episodes(rig), 0);
+        assert_int_equal(rig_clear_markers(rig), 0);
         digests_take(rig, &after);
         assert_memory_equal(&after, &before, sizeof after);
         read_all(rig, written);
-        /* Then the others, in their heads. */
+        /* For the second pass, also corrupt the headers of the remaining footers. */
         for (uint32_t i = 1; i < count; i += 2)
             memory_disk_flip(found[i].file, found[i].head.offset + 70, 1);
     }
 }
 
-/* One table with more entries than are gathered at once, many versions of one key among them: a
- * start from footers, which reads no block, finds them all. */
+/* Recovery from footers, without reading any block, restores a table that exceeds the merge buffer
+ * and has many versions of one key. */
 static void one_large_table(void **state)
 {
     enum { ENTRIES = 3 * GATHER_ENTRIES };
@@ -187,7 +187,7 @@ static void one_large_table(void **state)
             key_partition(2, key.key, key.key_len, RIG_SEED, '/', RIG_PARTITIONS, key.hash);
         assert_int_equal(rig_put(rig, &key, T0 + i + 1, i, 20, true, NULL), 0);
         if (i % 700 == 699)
-            rig_run(rig); /* a commit, and its footer */
+            rig_run(rig); /* Write a commit and its footer. */
     }
     rig_run(rig);
     rig_pass(rig, 60);
@@ -201,8 +201,8 @@ static void one_large_table(void **state)
     assert_int_equal(rig_check(rig, &key, T0 + ENTRIES, ENTRIES - 1, 20), 0);
 }
 
-/* A footer behind each commit: more of them than are read at once, then as many as a segment may
- * have; from there on it has none, and a start reads the blocks behind the last one. */
+/* Recovery copes with more footers than it reads at once, and with the maximum number per segment.
+ * Beyond that maximum no footers are written, and recovery reads the remaining blocks. */
 static void many_footers(void **state)
 {
     enum { RECORDS = FOOTERS_MAX + 70 };
@@ -233,7 +233,7 @@ static void many_footers(void **state)
             found++;
         }
     assert_int_equal(found, FOOTERS_MAX);
-    /* The segment is left for the next one, and sealed without a footer at its end. */
+    /* The log moves on, and the segment is sealed without a final footer. */
     while (memory_disk_file(&rig->disk, FILE_SEGMENT, 3) == NULL)
         put(rig, count++, 100000);
     digests_take(rig, &before);
@@ -244,7 +244,7 @@ static void many_footers(void **state)
         assert_int_equal(check(rig, i, i < RECORDS ? 30 : 100000), 0);
 }
 
-/* A footer of marks alone, which an epoch's end leaves, has no entries, and a start takes it. */
+/* Recovery accepts a footer without entries, which results if an epoch had only empty commits. */
 static void no_entries(void **state)
 {
     struct rig *rig = *state;
@@ -274,9 +274,9 @@ static void no_entries(void **state)
     }
 }
 
-/* The process ends within a start, at each of its ops: nothing of it is left, and the next start
- * finds the same. */
-static void ended_within(void **state)
+/* A crash at any operation of recovery leaves no trace, and the next recovery finds the same
+ * data. */
+static void crash_during_recovery(void **state)
 {
     struct rig *rig = *state;
     struct digests before, after;
@@ -302,16 +302,16 @@ static void ended_within(void **state)
         digests_take(rig, &after);
         assert_memory_equal(&after, &before, sizeof after);
     }
-    print_message("%u starts ended within\n", (uint32_t)at);
+    print_message("%u startups interrupted\n", (uint32_t)at);
     assert_true(at > 30);
 }
 
 /* --- Damage ----------------------------------------------------------------------------------- */
 
-/* R2: a block that rots under a good footer isn't read at the start: key and version are known, a
- * read finds the damage, only the values in it are unknown, in this life and the next, and a copy
- * heals them. */
-static void rot_under_a_footer(void **state)
+/* Corruption under a valid footer is found by the first read instead of at startup (R2). Keys and
+ * versions stay known. Only the block's values are unknown, also after a restart, until repair
+ * copies them back. */
+static void corruption_under_a_footer(void **state)
 {
     struct rig *rig = *state;
     struct rig_key key = rig_key(1, 7);
@@ -332,11 +332,11 @@ static void rot_under_a_footer(void **state)
     assert_int_equal(episode.partitions, 1);
     for (uint32_t i = 0; i < 30; i++)
         assert_int_equal(check(rig, i, 100), i == 7 ? KHO_EUNKNOWN : 0);
-    /* Known damage costs the value at once at the next start. */
+    /* The next startup marks the value as unknown immediately, because the damage is recorded. */
     rig_crash(rig);
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
     assert_int_equal(rig_probe(rig, &key, &version), WIRE_VALUE_UNKNOWN);
     assert_int_equal(version.counter, T0 + 1);
     assert_int_equal(rig_put(rig, &key, T0 + 1, 8, 100, true, NULL), 0);
@@ -349,8 +349,8 @@ static void rot_under_a_footer(void **state)
     }
 }
 
-/* R3: the same block is found at the start where its footer is damaged, too. */
-static void rot_under_a_damaged_footer(void **state)
+/* A corrupt block is detected at startup if its footer is corrupt too (R3). */
+static void corruption_under_a_damaged_footer(void **state)
 {
     struct rig *rig = *state;
     rig_ready(rig);
@@ -364,7 +364,7 @@ static void rot_under_a_damaged_footer(void **state)
     assert_int_equal(check(rig, 7, 100), KHO_EUNKNOWN);
 }
 
-/* A commit that is gone with its head, under a good footer: no loss but of its values. */
+/* If a whole commit is zeroed under a valid footer, only its values are lost. */
 static void zeroed_under_a_footer(void **state)
 {
     struct rig *rig = *state;
@@ -383,9 +383,9 @@ static bool is_footer(const struct op *op)
     return op->purpose == PURPOSE_FOOTER;
 }
 
-/* A footer never reached the disk, and what was written behind it fills the segment: what it said
- * would need another one at the end, and there is no room for that. */
-static void no_room_for_a_lost_footer(void **state)
+/* Recovery copes if a footer never reached the disk and later commits filled the segment, leaving
+ * no space for a replacement footer. */
+static void no_space_for_a_lost_footer(void **state)
 {
     struct rig *rig = *state;
     uint32_t count = 0;
@@ -408,7 +408,7 @@ static void no_room_for_a_lost_footer(void **state)
     rig_crash(rig);
     assert_true(rig->store->depot.tail.count > 2200);
     for (uint32_t pass = 0; pass < 2; pass++) {
-        rig_pass(rig, 60); /* a mark */
+        rig_pass(rig, 60); /* Write an empty commit. */
         for (uint32_t i = 0; i < 20; i++)
             put(rig, count++, 100);
         rig_crash(rig);
@@ -418,8 +418,8 @@ static void no_room_for_a_lost_footer(void **state)
     }
 }
 
-/* R3: a footer that never reached the disk, wholly or in part, with commits behind it that did or
- * not, costs nothing; nor does one that did where the last of its commits didn't. */
+/* A missing or torn footer loses no acknowledged record, whether or not later commits reached the
+ * disk (R3). The same holds for a complete footer whose last commit is missing. */
 static void torn_footers(void **state)
 {
     static const uint64_t masks[] = {0, 1, ~1ull, UINT64_MAX};
@@ -427,7 +427,7 @@ static void torn_footers(void **state)
     for (uint32_t round = 0; round < 64; round++) {
         uint64_t mask = masks[round % 4];
         bool behind = (round & 4) != 0, last = (round & 8) != 0, mark = (round & 16) != 0;
-        bool torn = behind && (round & 32) != 0; /* the commit behind, in part */
+        bool torn = behind && (round & 32) != 0; /* The commit after the footer is torn. */
         rig_fini(rig);
         rig_init(rig);
         rig->options.footer_entries = 20;
@@ -437,7 +437,7 @@ static void torn_footers(void **state)
         if (mark)
             rig_pass(rig, 60);
         rig->hold_commits = true;
-        put(rig, 19, 100); /* its footer follows it */
+        put(rig, 19, 100); /* A footer follows this commit. */
         put(rig, 20, 3000);
         assert_int_equal(rig->held_count, 3);
         if (last)
@@ -448,7 +448,7 @@ static void torn_footers(void **state)
         rig->hold_commits = false;
         rig_crash(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
-        /* Without its head it can't be told from garbage: that makes a shard suspect. */
+        /* A footer without its header looks like garbage, which makes the shard suspect. */
         bool whole = last && behind && !torn;
         bool suspect = mask == ~1ull && !(last && behind);
         assert_int_equal(store_suspect(rig->store), suspect);
@@ -468,8 +468,8 @@ static void torn_footers(void **state)
     }
 }
 
-/* R4: a commit that fails while the footer behind it is written: the next life goes on elsewhere,
- * and the footer of what isn't there is never believed. */
+/* If a commit fails but its footer is written, recovery never trusts that footer, and the log
+ * continues elsewhere (R4). */
 static void footer_of_a_failed_commit(void **state)
 {
     struct rig *rig = *state;
@@ -495,7 +495,7 @@ static void footer_of_a_failed_commit(void **state)
     }
 }
 
-/* R4: a footer's write that fails is final, as any other's. */
+/* A failed footer write makes the shard read-only, like any other failed write (R4). */
 static void footer_fails(void **state)
 {
     struct rig *rig = *state;
@@ -515,8 +515,8 @@ static void footer_fails(void **state)
         assert_int_equal(check(rig, i, 100), 0);
 }
 
-/* R5: what a former replica had is discarded from footers, too, and a footer holds commits of one
- * epoch. */
+/* Recovery from footers discards the records from an earlier period as a replica, and each footer
+ * covers only one epoch (R5). */
 static void former_replica(void **state)
 {
     struct rig *rig = *state;
@@ -540,7 +540,8 @@ static void former_replica(void **state)
     }
 }
 
-/* A crash leaves no gap between footers: what a start reads block by block is in the next one. */
+/* A crash leaves no gap between footers, because the next footer includes the records that recovery
+ * read from blocks. */
 static void tail_goes_on(void **state)
 {
     struct rig *rig = *state;
@@ -566,9 +567,9 @@ static void tail_goes_on(void **state)
     }
 }
 
-/* Reads that fail once at a start cost nothing: a footer is replaced by its blocks, and is used
- * again at the next start. */
-static void passing_failures(void **state)
+/* A single failed read during recovery loses nothing. Recovery reads the blocks instead of the
+ * footer, and uses the footer again at the next startup. */
+static void transient_failures(void **state)
 {
     struct rig *rig = *state;
     struct digests before, after;
@@ -593,8 +594,8 @@ static void passing_failures(void **state)
     rig->disk.fail_count = 0;
 }
 
-/* The block of record `number` of those that were put one by one into the first segment can't be
- * read, or can again. */
+/* Makes the block of record `number` readable or unreadable. The records must have been written to
+ * the first segment with one commit each. */
 static void block_readable(struct rig *rig, uint32_t number, bool readable)
 {
     rig->disk.bad_segment = readable ? 0 : 1;
@@ -602,16 +603,16 @@ static void block_readable(struct rig *rig, uint32_t number, bool readable)
     rig->disk.bad_to = rig->disk.bad_from + 4096;
 }
 
-static void episodes_close(struct rig *rig, uint64_t epoch)
+static void clear_markers(struct rig *rig, uint64_t epoch)
 {
     rig_map_build(rig, epoch, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
 }
 
-/* R2: a block that couldn't be read once is whole when a start reads it block by block, and its
- * episode closes for that. It stays whole for the start that reads its footer. */
-static void whole_again(void **state)
+/* If recovery finds a previously unreadable block intact, the record is available once its damage
+ * marker is cleared (R2). It stays available when a later recovery reads its footer. */
+static void intact_again(void **state)
 {
     struct rig *rig = *state;
     rig_ready(rig);
@@ -624,7 +625,7 @@ static void whole_again(void **state)
     rig_run(rig);
     block_readable(rig, 7, true);
     rig_crash(rig);
-    episodes_close(rig, 2);
+    clear_markers(rig, 2);
     assert_int_equal(check(rig, 7, 100), 0);
     for (uint32_t i = 10; i < 30; i++)
         put(rig, i, 100);
@@ -636,8 +637,9 @@ static void whole_again(void **state)
     }
 }
 
-/* R2: and if it rots later, that is news: known damage must not make a start pass over it. */
-static void whole_again_then_rot(void **state)
+/* If a block that had recovered becomes corrupt later, recovery reports new damage instead of
+ * treating it as already known (R2). */
+static void intact_again_then_corrupt(void **state)
 {
     struct rig *rig = *state;
     rig_ready(rig);
@@ -649,16 +651,16 @@ static void whole_again_then_rot(void **state)
     rig_run(rig);
     block_readable(rig, 7, true);
     rig_crash(rig);
-    episodes_close(rig, 2);
+    clear_markers(rig, 2);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), 4096 + 7 * 4096 + 450, 1);
     rig_crash(rig);
     assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
     assert_int_equal(check(rig, 7, 100), KHO_EUNKNOWN);
 }
 
-/* R2: a footer that comes back tells a version that the end of an episode left behind without a
- * value: it is covered by an episode again, or no repair would look at it. */
-static void unknown_is_covered(void **state)
+/* If a footer becomes readable again and reveals a version without a value after its damage marker
+ * was cleared, a new marker is set (R2). Otherwise repair would never examine that version. */
+static void unknown_value_gets_marker(void **state)
 {
     struct rig *rig = *state;
     struct rig_key key = rig_key(1, 7);
@@ -671,7 +673,7 @@ static void unknown_is_covered(void **state)
     assert_int_equal(footers_damage(rig, FOOTER_HEAD + 9), 1);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), 4096 + 7 * 4096 + 450, 1);
     rig_crash(rig);
-    episodes_close(rig, 2);
+    clear_markers(rig, 2);
     assert_int_equal(check(rig, 7, 100), KHO_ENOTFOUND);
     assert_int_equal(footers_damage(rig, FOOTER_HEAD + 9), footers_find(rig, found, 16));
     for (uint32_t pass = 0; pass < 2; pass++) {
@@ -686,26 +688,26 @@ static void unknown_is_covered(void **state)
 
 int main(void)
 {
-#define RESTORE_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+#define LOAD_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        RESTORE_TEST(same_as_blocks),
-        RESTORE_TEST(one_large_table),
-        RESTORE_TEST(many_footers),
-        RESTORE_TEST(no_entries),
-        RESTORE_TEST(ended_within),
-        RESTORE_TEST(rot_under_a_footer),
-        RESTORE_TEST(rot_under_a_damaged_footer),
-        RESTORE_TEST(zeroed_under_a_footer),
-        RESTORE_TEST(no_room_for_a_lost_footer),
-        RESTORE_TEST(torn_footers),
-        RESTORE_TEST(footer_of_a_failed_commit),
-        RESTORE_TEST(footer_fails),
-        RESTORE_TEST(former_replica),
-        RESTORE_TEST(tail_goes_on),
-        RESTORE_TEST(passing_failures),
-        RESTORE_TEST(whole_again),
-        RESTORE_TEST(whole_again_then_rot),
-        RESTORE_TEST(unknown_is_covered),
+        LOAD_TEST(same_as_blocks),
+        LOAD_TEST(one_large_table),
+        LOAD_TEST(many_footers),
+        LOAD_TEST(no_entries),
+        LOAD_TEST(crash_during_recovery),
+        LOAD_TEST(corruption_under_a_footer),
+        LOAD_TEST(corruption_under_a_damaged_footer),
+        LOAD_TEST(zeroed_under_a_footer),
+        LOAD_TEST(no_space_for_a_lost_footer),
+        LOAD_TEST(torn_footers),
+        LOAD_TEST(footer_of_a_failed_commit),
+        LOAD_TEST(footer_fails),
+        LOAD_TEST(former_replica),
+        LOAD_TEST(tail_goes_on),
+        LOAD_TEST(transient_failures),
+        LOAD_TEST(intact_again),
+        LOAD_TEST(intact_again_then_corrupt),
+        LOAD_TEST(unknown_value_gets_marker),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

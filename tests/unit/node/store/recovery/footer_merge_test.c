@@ -1,9 +1,10 @@
-/* gather_test.c: entries that were gathered come out in the order of their tags, each key once. */
+/* footer_merge_test.c: tests that merged footer entries are sorted by fingerprint, with one entry
+ * per key. */
 #include "node/base/env.h"
 #include "node/store/recovery/footer_merge.h"
 #include "tests/lib/unit.h"
 
-/* What one key's entries come to, by a look at all of them. */
+/* Returns the entry with the highest version for a fingerprint, by linear search. */
 static const struct index_entry *best_of(const struct index_entry *entries, uint32_t count,
                                          struct key_tag tag)
 {
@@ -15,7 +16,8 @@ static const struct index_entry *best_of(const struct index_entry *entries, uint
     return best;
 }
 
-/* `shared` bits are the same in all tags; `spread`: how many values the bits behind them have. */
+/* Merges `count` random entries and checks the result. All fingerprints have the same first
+ * `shared` bits, and the following bits take `spread` different values. */
 static void run(uint64_t seed, uint32_t count, uint32_t shared, uint64_t spread)
 {
     static struct index_entry copy[GATHER_ENTRIES];
@@ -50,7 +52,8 @@ static void run(uint64_t seed, uint32_t count, uint32_t shared, uint64_t spread)
     assert_int_equal(world.memory_bytes, 0);
 }
 
-/* Tags over the whole range and over a part of it, few and many, and ones that fall together. */
+/* The result is sorted for few and many entries, with fingerprints that are spread out, clustered
+ * or equal. */
 static void test_sorted(void **state)
 {
     (void)state;
@@ -62,8 +65,8 @@ static void test_sorted(void **state)
                 run(n + i, counts[n], shared, spreads[i]);
 }
 
-/* Of equal versions one that has a place stays, wherever it stands. */
-static void test_placed_stays(void **state)
+/* Among equal versions, the entry with a known location wins wherever it is in the input. */
+static void test_known_location_wins(void **state)
 {
     (void)state;
     struct shard_world world;
@@ -87,7 +90,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_sorted),
-        cmocka_unit_test(test_placed_stays),
+        cmocka_unit_test(test_known_location_wins),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,6 +1,7 @@
-/* forged_test.c: starts that read what kho never wrote there: heads whose hashes are right and
- * whose place, length, order or partition isn't; footers that never came; more damage than there
- * are lines for. Nothing is taken for what it isn't, and no record is lost beside what was hit. */
+/* forged_test.c: tests recovery from data that kho never wrote. It covers headers with correct
+ * checksums but a wrong location, length, order or partition, footers that never reached the disk,
+ * and more damage than can be logged individually. Recovery must not misinterpret anything or lose
+ * unaffected records. */
 #include "tests/lib/node/forged.h"
 
 enum { LEN = 100, MANY = 60 };
@@ -19,20 +20,20 @@ static int check(struct rig *rig, uint32_t number, uint32_t len)
     return rig_check(rig, &key, T0 + 1, number + 1, len);
 }
 
-static void there(struct rig *rig, uint32_t from, uint32_t to)
+static void expect_present(struct rig *rig, uint32_t from, uint32_t to)
 {
     for (uint32_t i = from; i < to; i++)
         assert_int_equal(check(rig, i, LEN), 0);
 }
 
-static void afresh(struct rig *rig)
+static void reset_rig(struct rig *rig)
 {
     rig_fini(rig);
     rig_init(rig);
 }
 
-/* The process ends, the disk keeps what is stable. */
-static void down(struct rig *rig)
+/* Simulates a power failure without restarting the store. */
+static void power_off(struct rig *rig)
 {
     store_destroy(rig->store);
     rig->store = NULL;
@@ -41,30 +42,29 @@ static void down(struct rig *rig)
 
 /* --- Commits ---------------------------------------------------------------------------------- */
 
-/* The last commit's head holds and says a length that isn't of whole units, one that reaches beyond
- * the segment, a sequence that is over, or another predecessor: it is no commit that
- * follows. As none of these is torn, the shard is suspect; what is before it is there, and the log
- * goes on. */
+/* A last commit with a correct checksum is rejected if its length is unaligned or exceeds the
+ * segment, or if its sequence number or predecessor is wrong. It is not torn, so the shard becomes
+ * suspect. Earlier records survive and the log continues. */
 static void no_commit(void **state)
 {
     struct rig *rig = *state;
     for (uint32_t which = 0; which < 5; which++) {
         uint64_t offsets[16];
-        struct commit_head heads[16];
-        afresh(rig);
+        struct commit_head headers[16];
+        reset_rig(rig);
         rig_ready(rig);
         for (uint32_t i = 0; i < 5; i++)
             put(rig, i, LEN);
-        down(rig);
+        power_off(rig);
         struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
-        assert_int_equal(commits_find(file, offsets, heads, 16), 5);
-        struct commit_head *last = &heads[4];
+        assert_int_equal(commits_find(file, offsets, headers, 16), 5);
+        struct commit_head *last = &headers[4];
         if (which == 0)
             last->length += SECTOR;
         else if (which == 1)
             last->length = 4u << 20;
         else if (which == 2)
-            last->sequence = heads[2].sequence;
+            last->sequence = headers[2].sequence;
         else if (which == 3)
             last->predecessor.bytes[3] ^= 1;
         if (which == 2)
@@ -72,12 +72,12 @@ static void no_commit(void **state)
         commit_reseal(file, offsets[4], last);
         rig_start(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
-        /* 4: it was sealed anew as it was. */
+        /* Case 4 is the control, in which the header is unchanged. */
         assert_int_equal(store_suspect(rig->store), which < 4);
         assert_int_equal(check(rig, 4, LEN), which < 4 ? KHO_ENOTFOUND : 0);
         for (uint32_t pass = 0; pass < 2; pass++) {
-            there(rig, 0, 4);
-            there(rig, 100, 100 + pass * 5);
+            expect_present(rig, 0, 4);
+            expect_present(rig, 100, 100 + pass * 5);
             for (uint32_t i = 0; i < 5; i++)
                 put(rig, 100 + pass * 5 + i, LEN);
             rig_crash(rig);
@@ -86,8 +86,8 @@ static void no_commit(void **state)
     }
 }
 
-/* R3: three commits of most of a megabyte are under way, the first never reached the disk, the
- * others did: all are dropped, while much behind them is still being read. */
+/* If the first of three large commits in flight never reached the disk, all three are dropped, even
+ * while readahead is still in flight (R3). */
 static void cut_while_reading(void **state)
 {
     struct rig *rig = *state;
@@ -108,52 +108,55 @@ static void cut_while_reading(void **state)
         assert_int_equal(check(rig, 0, LEN), 0);
         for (uint32_t i = 1; i < 4; i++)
             assert_int_equal(check(rig, i, 900000), KHO_ENOTFOUND);
-        there(rig, 100, 100 + pass);
+        expect_present(rig, 100, 100 + pass);
         put(rig, 100 + pass, LEN);
     }
 }
 
 /* --- Footers ---------------------------------------------------------------------------------- */
 
-/* One byte or number of a footer, as `which` says, then its hashes are made right. */
-static void footer_forge(struct memory_file *file, const struct footer_head *head, uint32_t which)
+/* Changes the footer field that `which` selects, and recomputes the checksums. */
+static void footer_forge(struct memory_file *file, const struct footer_head *header, uint32_t which)
 {
-    uint8_t *bytes = file->data + head->offset;
-    size_t last_run = (size_t)head->footers * FOOTER_REF + (size_t)(head->runs - 1) * FOOTER_RUN;
+    uint8_t *bytes = file->data + header->offset;
+    size_t last_run =
+        (size_t)header->footers * FOOTER_REF + (size_t)(header->runs - 1) * FOOTER_RUN;
     switch (which) {
-    case 0: /* another segment's */
-        kho_store64(bytes + 8, head->segment + 1);
+    case 0: /* Wrong segment. */
+        kho_store64(bytes + 8, header->segment + 1);
         break;
-    case 1: /* of another place */
-        kho_store64(bytes + FORGE_OFFSET, head->offset + 4096);
+    case 1: /* Wrong offset. */
+        kho_store64(bytes + FORGE_OFFSET, header->offset + 4096);
         break;
-    case 2: /* not of whole units */
-        kho_store32(bytes + FORGE_LENGTH, head->length + SECTOR);
+    case 2: /* Unaligned length. */
+        kho_store32(bytes + FORGE_LENGTH, header->length + SECTOR);
         break;
-    case 3: /* longer than it is */
-        kho_store32(bytes + FORGE_LENGTH, head->length + 4096);
+    case 3: /* The length is one page too large. */
+        kho_store32(bytes + FORGE_LENGTH, header->length + 4096);
         break;
-    case 4: /* up to beyond the segment's end */
-        kho_store32(bytes + FORGE_LENGTH, (uint32_t)(file->size - head->offset) + 4096);
+    case 4: /* The length extends past the end of the segment. */
+        kho_store32(bytes + FORGE_LENGTH, (uint32_t)(file->size - header->offset) + 4096);
         break;
-    case 5: /* of more than it lists */
-        kho_store64(bytes + FORGE_FROM, head->from - 4096);
+    case 5: /* The covered range starts too early. */
+        kho_store64(bytes + FORGE_FROM, header->from - 4096);
         break;
-    case 6: /* a partition that the map hasn't */
+    case 6: /* A partition that is not in the map. */
         kho_store16(bytes + FOOTER_HEAD + last_run + 4, 1000);
         break;
-    case 7: /* behind another commit */
+    case 7: /* Wrong preceding commit. */
         bytes[FORGE_PREDECESSOR] ^= 1;
         break;
-    default: /* as it was */
+    default: /* Unchanged. */
         break;
     }
-    footer_reseal(file, head->offset);
+    footer_reseal(file, header->offset);
 }
 enum { FOOTER_FORGERIES = 9 };
 
-/* Records in `segments` segments with footers of 10 entries; the last one is unsealed. */
-static uint32_t footed(struct rig *rig, bool marked)
+/* Writes records until a third segment exists, with a footer every 10 entries, and then cuts the
+ * power. The last segment is unsealed. If `marked` is set, the log ends with an empty commit.
+ * Returns the number of records. */
+static uint32_t write_with_footers(struct rig *rig, bool marked)
 {
     uint32_t count = 0;
     rig->options.segment_bytes = 1u << 20;
@@ -165,62 +168,61 @@ static uint32_t footed(struct rig *rig, bool marked)
         put(rig, count++, LEN);
     if (marked)
         rig_pass(rig, 60);
-    down(rig);
+    power_off(rig);
     return count;
 }
 
-/* A footer whose hashes hold and that isn't what stands there is worth nothing, and costs no
- * record: whether it is the first of its segment, one within, or the last that the manifest or the
- * log's end names, the blocks say the same. What one can hide is told as damage. */
+/* A forged footer with correct checksums is ignored, and its records are recovered from the blocks.
+ * This holds for the first, a middle and the last footer of a segment. If the forgery can conceal a
+ * commit, it is reported as damage. */
 static void no_footer(void **state)
 {
-    static struct footer_head heads[128];
+    static struct footer_head headers[128];
     struct rig *rig = *state;
     uint32_t tried = 0, hidden = 0;
     for (uint32_t which = 0; which < FOOTER_FORGERIES; which++)
         for (uint64_t id = 1; id <= 2; id++)
             for (uint32_t at = 0; at < 3; at++) {
-                afresh(rig);
-                uint32_t records = footed(rig, which % 2 == 0);
+                reset_rig(rig);
+                uint32_t records = write_with_footers(rig, which % 2 == 0);
                 struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, id);
-                uint32_t count = footers_find(file, heads, KHO_COUNT_OF(heads));
+                uint32_t count = footers_find(file, headers, KHO_COUNT_OF(headers));
                 assert_true(count >= 2);
                 uint32_t victim = at == 0 ? 0 : at == 1 ? count / 2 : count - 1;
-                footer_forge(file, &heads[victim], which);
+                footer_forge(file, &headers[victim], which);
                 rig_start(rig);
                 assert_int_equal(store_phase(rig->store), STORE_READY);
-                /* A unit longer it hides the commit behind it, which follows no other predecessor,
-                 * either. */
+                /* A footer that is one page too long conceals the next commit, and one with a wrong
+                 * predecessor breaks the chain to it. */
                 bool lies = (which == 3 || which == 7) && id == 2;
                 for (uint32_t pass = 0; pass < 2; pass++) {
-                    bool told = store_episode_of(rig->store, 0) != 0;
-                    if (told && !lies)
+                    bool reported = store_episode_of(rig->store, 0) != 0;
+                    if (reported && !lies)
                         fail_msg("forgery %u, segment %llu, footer %u of %u: %s", which,
                                  (unsigned long long)id, victim, count, rig->last_event);
                     for (uint32_t i = 0; i < records + pass; i++)
-                        if (check(rig, i, LEN) != (told ? KHO_EUNKNOWN : 0))
+                        if (check(rig, i, LEN) != (reported ? KHO_EUNKNOWN : 0))
                             fail_msg("forgery %u, segment %llu, footer %u of %u: record %u: %d",
                                      which, (unsigned long long)id, victim, count, i,
                                      check(rig, i, LEN));
-                    hidden += told && pass == 0;
+                    hidden += reported && pass == 0;
                     put(rig, records + pass, LEN);
                     rig_crash(rig);
                 }
                 tried++;
             }
-    print_message("%u forged footers tried, %u told as damage\n", tried, hidden);
+    print_message("%u forged footers tried, %u reported as damage\n", tried, hidden);
     assert_true(tried > 40 && hidden > 0);
 }
 
-/* Footers that never reached the disk, though all commits did: nothing is lost, also where the
- * epoch changed with one of them, and what is written then has footers of its own. If the
- * checkpoint says that they were written, the shard is suspect. */
+/* Footers that never reached the disk lose no record, even at an epoch change, and later writes get
+ * their own footers. If the checkpoint says that they were written, the shard is suspect. */
 static void footers_never_came(void **state)
 {
-    static struct footer_head heads[128];
+    static struct footer_head headers[128];
     struct rig *rig = *state;
     for (uint32_t which = 0; which < 4; which++) {
-        afresh(rig);
+        reset_rig(rig);
         rig->options.footer_entries = 10;
         if (which > 0)
             rig->options.segment_bytes = 1u << 20;
@@ -234,45 +236,44 @@ static void footers_never_came(void **state)
             put(rig, records, LEN);
         while (which > 0 && memory_disk_file(&rig->disk, FILE_SEGMENT, 3) == NULL)
             put(rig, records++, LEN);
-        down(rig);
+        power_off(rig);
         struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
-        uint32_t count = footers_find(file, heads, KHO_COUNT_OF(heads));
+        uint32_t count = footers_find(file, headers, KHO_COUNT_OF(headers));
         assert_int_equal(which == 0 ? count : 2, 2);
-        /* All of them; only the last one of a sealed segment; only those before it. */
+        /* Zero all footers, only the last one of a sealed segment, or all but the last. */
         uint32_t from = which == 2 ? count - 1 : 0, to = which == 3 ? count - 1 : count;
         for (uint32_t i = from; i < to; i++)
-            memory_disk_fill(file, heads[i].offset, heads[i].length, 0);
+            memory_disk_fill(file, headers[i].offset, headers[i].length, 0);
         for (uint32_t pass = 0; pass < 3; pass++) {
             rig_start(rig);
             assert_int_equal(store_phase(rig->store), STORE_READY);
             assert_int_equal(store_episodes(rig->store, NULL, 0), which > 0);
             assert_int_equal(store_suspect(rig->store), which > 0);
-            there(rig, 0, records);
+            expect_present(rig, 0, records);
             for (uint32_t i = 0; i < 12; i++)
                 put(rig, records++, LEN);
-            down(rig);
+            power_off(rig);
         }
         rig_start(rig);
-        there(rig, 0, records);
+        expect_present(rig, 0, records);
     }
 }
 
-/* The last footer of a segment is on its way, the log goes on in the next one. Returns how many
- * records there are; all are acknowledged. */
+/* Returns true if `op` writes a footer. */
 static bool is_footer(const struct op *op)
 {
     return op->purpose == PURPOSE_FOOTER;
 }
 
-/* R3: the same cut as in store_crash_test, where what would tell that the log goes on is gone: the
- * next segment's file, or what its first commit says of the one before it. The footer without its
- * head is garbage at the end then: the shard is suspect, and nothing it has left is wrong. */
-static void nothing_tells_the_end(void **state)
+/* A torn last footer makes the shard suspect if nothing proves that the log continued in the next
+ * segment (R3). This is the crash of store_crash_test.c, except that the next segment's file is
+ * missing or its first commit names another predecessor. The remaining records are correct. */
+static void no_proof_of_continuation(void **state)
 {
     struct rig *rig = *state;
     for (uint32_t which = 0; which < 3; which++) {
         uint32_t count = 0, in_first = 0;
-        afresh(rig);
+        reset_rig(rig);
         rig->options.segment_bytes = 1u << 20;
         rig_ready(rig);
         rig->holds = is_footer;
@@ -281,23 +282,23 @@ static void nothing_tells_the_end(void **state)
         in_first = count - 1;
         rig->holds = NULL;
         memory_disk_tear(&rig->disk, rig->held[0], 0xFFFFFFFFFFFFFFFE);
-        down(rig);
+        power_off(rig);
         rig->held_count = 0;
         struct memory_file *next = memory_disk_file(&rig->disk, FILE_SEGMENT, 2);
         uint64_t offsets[4];
-        struct commit_head heads[4];
-        assert_int_equal(commits_find(next, offsets, heads, 4), 1);
+        struct commit_head headers[4];
+        assert_int_equal(commits_find(next, offsets, headers, 4), 1);
         if (which == 0) {
             memory_disk_remove(next);
         } else if (which == 1) {
-            heads[0].predecessor.bytes[0] ^= 1;
-            heads[0].durable = 0;
-            commit_reseal(next, offsets[0], &heads[0]);
+            headers[0].predecessor.bytes[0] ^= 1;
+            headers[0].durable = 0;
+            commit_reseal(next, offsets[0], &headers[0]);
         }
         rig_start(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
         assert_int_equal(store_suspect(rig->store), which < 2);
-        /* What was in the file that is gone is unknown, from the first start on. */
+        /* The records of the missing file are unknown from the first startup on. */
         if (which == 0)
             assert_int_equal(check(rig, in_first, 30000), KHO_EUNKNOWN);
         put(rig, 1000, LEN);
@@ -306,7 +307,7 @@ static void nothing_tells_the_end(void **state)
         rig_map_build(rig, 2, 0, 1);
         assert_int_equal(rig_map_set(rig), 0);
         if (which < 2)
-            assert_int_equal(rig_close_episodes(rig), 0);
+            assert_int_equal(rig_clear_markers(rig), 0);
         for (uint32_t i = 0; i < in_first; i++)
             assert_int_equal(check(rig, i, 30000), 0);
         assert_int_equal(check(rig, in_first, 30000), which < 2 ? KHO_ENOTFOUND : 0);
@@ -314,10 +315,10 @@ static void nothing_tells_the_end(void **state)
     }
 }
 
-/* --- Much damage ------------------------------------------------------------------------------ */
+/* --- Extensive damage ------------------------------------------------------------------------- */
 
-/* More damaged places than are told one by one: all are known, in one episode, and all other
- * records are there; the next start finds no more. */
+/* If there are too many corrupt blocks to log individually, one damage marker covers all of them,
+ * the other records survive, and the next startup finds nothing new. */
 static void much_damage(void **state)
 {
     struct rig *rig = *state;
@@ -325,7 +326,7 @@ static void much_damage(void **state)
     for (uint32_t i = 0; i < MANY; i++)
         put(rig, i, LEN);
     rig_pass(rig, 60);
-    down(rig);
+    power_off(rig);
     struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     for (uint32_t i = 1; i < MANY; i += 2)
         memory_disk_flip(file, 4096 + i * 4096 + COMMIT_HEAD + BLOCK_HEAD + 20, 1);
@@ -339,20 +340,20 @@ static void much_damage(void **state)
         if (pass == 0)
             assert_non_null(strstr(rig->last_event, "30 damaged places were found"));
         assert_int_equal(check(rig, 1, LEN), KHO_EUNKNOWN);
-        down(rig);
+        power_off(rig);
     }
     rig_start(rig);
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
     for (uint32_t i = 0; i < MANY; i++)
         assert_int_equal(check(rig, i, LEN), i % 2 == 1 ? KHO_ENOTFOUND : 0);
 }
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Cleanup ---------------------------------------------------------------------------------- */
 
-/* A room that was never made is taken down as if it had been (what a start without memory does). */
-static void never_made(void **state)
+/* It is safe to finalise a module that was never initialised, as a startup without memory does. */
+static void never_initialised(void **state)
 {
     struct scan scan = {0};
     struct restore restore = {0};
@@ -382,9 +383,9 @@ int main(void)
         FORGED_TEST(cut_while_reading),
         FORGED_TEST(no_footer),
         FORGED_TEST(footers_never_came),
-        FORGED_TEST(nothing_tells_the_end),
+        FORGED_TEST(no_proof_of_continuation),
         FORGED_TEST(much_damage),
-        cmocka_unit_test(never_made),
+        cmocka_unit_test(never_initialised),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

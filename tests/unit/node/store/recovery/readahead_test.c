@@ -1,28 +1,28 @@
-/* ahead_test.c: reads ahead of recovery: whatever order they end in, fail, or end behind another
- * file's begin, the bytes given are the file's, and what can't be read is a hole, no larger than
- * the alignment. */
+/* readahead_test.c: tests recovery's readahead. It must return the file's bytes even if reads
+ * complete out of order, fail, or complete after the next file was opened. An unreadable sector
+ * becomes a hole of one alignment unit. */
 #include "node/store/recovery/readahead.h"
 #include "tests/lib/unit.h"
 
 enum { ALIGNMENT = 4096, RING = AHEAD_PIECES * AHEAD_READ, SIZE = RING + 3 * AHEAD_READ };
 enum { FILES = 2, HELD_MAX = 32 };
 
-struct bench {
+struct fixture {
     struct shard_world world;
     struct depot depot;
     struct ahead ahead;
     struct kho_random random;
     uint8_t *files[FILES];
-    uint64_t bad[8]; /* offsets of file 0 that can't be read */
+    uint64_t bad[8]; /* Unreadable offsets in file 0. */
     uint32_t bad_count;
-    struct op *held[HELD_MAX]; /* reads under way, as they were pushed */
+    struct op *held[HELD_MAX]; /* Reads in flight, in order of submission. */
     uint32_t held_count;
     uint32_t reads, failed;
 };
 
 static int setup(void **state)
 {
-    struct bench *b = calloc(1, sizeof *b);
+    struct fixture *b = calloc(1, sizeof *b);
     assert_non_null(b);
     world_init(&b->world, 64u << 20, 1);
     kho_random_init(&b->random, 5);
@@ -41,7 +41,7 @@ static int setup(void **state)
     return 0;
 }
 
-static void collect(struct bench *b)
+static void collect(struct fixture *b)
 {
     struct queue *link;
     while ((link = queue_pop(&b->world.outbox)) != NULL) {
@@ -50,8 +50,8 @@ static void collect(struct bench *b)
     }
 }
 
-/* Ends one of the reads under way. */
-static void end(struct bench *b, uint32_t which)
+/* Completes the read in flight with index `which`. */
+static void end(struct fixture *b, uint32_t which)
 {
     struct op *op = b->held[which];
     memmove(b->held + which, b->held + which + 1, (--b->held_count - which) * sizeof(struct op *));
@@ -70,7 +70,7 @@ static void end(struct bench *b, uint32_t which)
     collect(b);
 }
 
-static void end_all(struct bench *b)
+static void end_all(struct fixture *b)
 {
     collect(b);
     while (b->held_count > 0)
@@ -80,7 +80,7 @@ static void end_all(struct bench *b)
 
 static int teardown(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     end_all(b);
     assert_int_equal(b->depot.ops, 0);
     ahead_fini(&b->ahead);
@@ -91,8 +91,8 @@ static int teardown(void **state)
     return 0;
 }
 
-/* The bytes, with the reads under way ended in an order drawn until they are there. */
-static const uint8_t *need(struct bench *b, uint64_t offset, size_t length)
+/* Completes reads in random order until the requested range is available, and returns its bytes. */
+static const uint8_t *need(struct fixture *b, uint64_t offset, size_t length)
 {
     const uint8_t *bytes = NULL;
     for (;;) {
@@ -106,17 +106,17 @@ static const uint8_t *need(struct bench *b, uint64_t offset, size_t length)
     }
 }
 
-/* Lengths of all kinds from the file's begin to its end, reads that end in any order: the bytes are
- * the file's, and every byte is read once. */
+/* Ranges of any length have the right contents in whatever order reads complete, and every byte is
+ * read from disk once. */
 static void any_order(void **state)
 {
     static const size_t lengths[] = {64, 4096, 70000, 1 << 20, 3 << 20, RING - ALIGNMENT};
-    struct bench *b = *state;
-    uint32_t asked = 0;
+    struct fixture *b = *state;
+    uint32_t requested = 0;
     for (uint32_t round = 0; round < 12; round++) {
         ahead_open(&b->ahead, (int32_t)(round % FILES), 0, SIZE);
         uint64_t before = b->ahead.bytes_read;
-        for (uint64_t at = 0; at < SIZE; asked++) {
+        for (uint64_t at = 0; at < SIZE; requested++) {
             size_t length = lengths[kho_random_next(&b->random) % KHO_COUNT_OF(lengths)];
             length = (size_t)kho_min(length, SIZE - at);
             assert_memory_equal(need(b, at, length), b->files[round % FILES] + at, length);
@@ -125,15 +125,15 @@ static void any_order(void **state)
         end_all(b);
         assert_int_equal(b->ahead.bytes_read - before, SIZE);
     }
-    print_message("%u asked, %u reads\n", asked, b->reads);
-    assert_true(asked > 50);
+    print_message("%u ranges requested, %u disk reads\n", requested, b->reads);
+    assert_true(requested > 50);
 }
 
-/* A unit across the end of the ring is put together, and asked for again, in part or whole, it is
- * the same; what comes behind it, too. */
+/* A range that wraps around the end of the ring buffer is reassembled and can be requested again,
+ * and the data after it is correct. */
 static void across_the_end(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     uint64_t at = RING - 2 * ALIGNMENT;
     ahead_open(&b->ahead, 0, 0, SIZE);
     need(b, 0, 64);
@@ -145,10 +145,11 @@ static void across_the_end(void **state)
     assert_memory_equal(need(b, at, 64), b->files[0] + at, 64);
 }
 
-/* Without memory for what is put together, or for the ring, it says so; later it goes on. */
+/* Readahead reports -ENOMEM if it cannot allocate the ring or the reassembly buffer, and continues
+ * later. */
 static void no_memory(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     const uint8_t *bytes;
     uint64_t at = RING - ALIGNMENT;
     ahead_open(&b->ahead, 0, 0, SIZE);
@@ -163,11 +164,11 @@ static void no_memory(void **state)
     assert_memory_equal(need(b, at, 3 * ALIGNMENT), b->files[0] + at, 3 * ALIGNMENT);
 }
 
-/* What is read of a file when another one begins isn't taken for that one's, whether it ends well,
- * fails or is one of several, before or after the new file's own. */
+/* Reads of the previous file are never mistaken for the current file's, whenever they complete and
+ * even if they fail. */
 static void another_file(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     const uint8_t *bytes;
     for (uint32_t round = 0; round < 40; round++) {
         uint64_t at = round % 3 * AHEAD_READ;
@@ -187,10 +188,10 @@ static void another_file(void **state)
     assert_true(b->failed > 0);
 }
 
-/* A reader that passes over much: the reads under way of what it left behind end unused. */
+/* If the caller skips far ahead, the reads in flight for the skipped range are ignored. */
 static void left_behind(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     const uint8_t *bytes;
     ahead_open(&b->ahead, 0, 0, SIZE);
     assert_int_equal(ahead_need(&b->ahead, 0, 64, &bytes), 0);
@@ -199,11 +200,11 @@ static void left_behind(void **state)
     assert_memory_equal(need(b, RING + AHEAD_READ, 64), b->files[0] + RING + AHEAD_READ, 64);
 }
 
-/* Bad sectors: each hides its alignment's worth of bytes and no more, in whichever piece, at its
- * begin, its end, or one beside the other. */
+/* Each bad sector loses only its alignment unit, even at the boundary of a read or next to another
+ * bad sector. */
 static void holes(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     const uint64_t bad[] = {0,          5 * ALIGNMENT + 100, 6 * ALIGNMENT, AHEAD_READ - 1,
                             AHEAD_READ, 3 * AHEAD_READ + 77, RING + 9,      SIZE - 1};
     memcpy(b->bad, bad, sizeof bad);
@@ -226,11 +227,11 @@ static void holes(void **state)
     print_message("%u reads for %u bad sectors, %u of them failed\n", b->reads, found, b->failed);
 }
 
-/* Stretches of one piece, as a start reads them where footers are damaged: a bad sector before them
- * isn't tried for each (seed 3008150). */
+/* Reading short ranges, as recovery does where footers are corrupt, does not touch a bad sector
+ * before them (simulator seed 3008150). */
 static void stretches(void **state)
 {
-    struct bench *b = *state;
+    struct fixture *b = *state;
     b->bad[0] = AHEAD_READ + 5;
     b->bad_count = 1;
     for (uint64_t i = 1; i <= 20; i++) {
@@ -244,11 +245,11 @@ static void stretches(void **state)
 
 int main(void)
 {
-#define AHEAD_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+#define READAHEAD_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        AHEAD_TEST(any_order),    AHEAD_TEST(across_the_end), AHEAD_TEST(no_memory),
-        AHEAD_TEST(another_file), AHEAD_TEST(left_behind),    AHEAD_TEST(holes),
-        AHEAD_TEST(stretches),
+        READAHEAD_TEST(any_order),    READAHEAD_TEST(across_the_end), READAHEAD_TEST(no_memory),
+        READAHEAD_TEST(another_file), READAHEAD_TEST(left_behind),    READAHEAD_TEST(holes),
+        READAHEAD_TEST(stretches),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
-/* recover_test.c: what a start makes of a folder: the manifest as bytes, tails with several commits
- * in flight, holes, strays, and what can't be read. */
+/* recovery_test.c: tests recovery of a shard's directory: the manifest format, log tails with
+ * several commits in flight, holes, stray files and unreadable data. */
 #include "node/store/format/manifest.h"
 #include "node/store/state/state.h"
 #include "tests/lib/node/store_fixture.h"
@@ -56,7 +56,7 @@ static void manifest_fill(struct manifest *m)
     m->base_checksum = (struct kho_id){{7, 7}};
 }
 
-/* All that the manifest holds comes back, and every flipped byte of it is noticed. */
+/* The manifest survives a round trip, and a bit flip in any of its bytes is detected. */
 static void manifest_bytes(void **state)
 {
     struct shard_world world;
@@ -96,7 +96,8 @@ static void manifest_bytes(void **state)
     assert_int_equal(world.memory_bytes, 0);
 }
 
-/* Known damage is cut around what holds after all: at its ends, in its middle, or whole. */
+/* A range that proves to be intact can be removed from the start, the end or the middle of a known
+ * damaged range, or remove it entirely. */
 static void manifest_cuts_damage(void **state)
 {
     struct shard_world world;
@@ -130,9 +131,9 @@ static void manifest_cuts_damage(void **state)
     assert_int_equal(world.memory_bytes, 0);
 }
 
-/* A segment that retires leaves no gap in the log: the one before it accounts for its sequences, or
- * the manifest itself. Slots are used again once they are free, ids never. */
-static void manifest_retires(void **state)
+/* Reclaiming a segment leaves no gap in the log, because its predecessor or the manifest takes over
+ * its sequence numbers. Free slots are reused, but segment IDs never are. */
+static void manifest_reclaims(void **state)
 {
     struct shard_world world;
     struct manifest m, read;
@@ -188,8 +189,9 @@ static void manifest_retires(void **state)
     manifest_fini(&m);
 }
 
-/* Takes segments off the stopped shard's list, as if all in them had been copied. */
-static void retire(struct rig *rig, const uint64_t *ids, size_t count)
+/* Removes segments from the manifest of a stopped shard, as if compaction had copied their
+ * records. */
+static void reclaim(struct rig *rig, const uint64_t *ids, size_t count)
 {
     struct memory_file *file = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
     struct shard_world world;
@@ -205,17 +207,17 @@ static void retire(struct rig *rig, const uint64_t *ids, size_t count)
     assert_int_equal(m.retired.count, count);
     assert_true(manifest_length(&m) <= file->size);
     manifest_encode(&m, bytes);
-    memory_disk_fill(file, 0, sizeof bytes, 0); /* the checkpoint stays */
+    memory_disk_fill(file, 0, sizeof bytes, 0); /* Keep the checkpoint. */
     memcpy(file->data, bytes, manifest_length(&m));
     memcpy(file->stable, bytes, manifest_length(&m));
-    file->stable_named = false; /* the process ended before it synced the folder */
+    file->stable_named = false; /* The process ended before it synced the directory. */
     manifest_fini(&m);
 }
 
-/* Segments that the manifest retired are no damage, at the log's begin, within it, or at its end:
- * their files go at the start, what the others hold is there, and the log goes on. They go no
- * sooner than the manifest's name is stable, since the one before it lists them. */
-static void retired(void **state)
+/* Segments that the manifest lists as reclaimed are not damage, wherever they were in the log.
+ * Recovery deletes their files, but only after the manifest's name is durable, because the previous
+ * manifest still lists them. */
+static void reclaimed(void **state)
 {
     static const uint64_t sets[][3] = {{1}, {2, 3}, {1, 3}, {1, 2, 3}};
     static const size_t counts[] = {1, 2, 2, 3};
@@ -232,7 +234,7 @@ static void retired(void **state)
             rig_run(rig);
         }
         rig_stop(rig);
-        retire(rig, sets[i], counts[i]);
+        reclaim(rig, sets[i], counts[i]);
         rig_kill(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
         assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
@@ -255,11 +257,11 @@ static void retired(void **state)
     }
 }
 
-/* How much of a commit under way reached the disk before the power went. */
+/* How much of a commit in flight reached the disk before the power failure. */
 enum reach { NOTHING, PARTLY, WHOLE, REACHES };
 
-/* R1, R3: three commits in flight reach the disk in every combination: what was acknowledged stays,
- * commits count from the front as far as they are whole, and this is no reason for suspicion. */
+/* However much of three commits in flight reaches the disk, recovery keeps the acknowledged records
+ * and the longest intact prefix, and the shard is not suspect (R1, R3). */
 static void several_in_flight(void **state)
 {
     struct rig *rig = *state;
@@ -290,7 +292,7 @@ static void several_in_flight(void **state)
             assert_int_equal(check(rig, i, 100), 0);
             assert_int_equal(check(rig, 10 + i, 9000), whole ? 0 : KHO_ENOTFOUND);
         }
-        /* It goes on, and the next start finds nothing to say about it. */
+        /* The log continues, and the next startup finds no damage. */
         put_commits(rig, 20, 2);
         rig_crash(rig);
         assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
@@ -300,7 +302,7 @@ static void several_in_flight(void **state)
     }
 }
 
-/* R3: zeros where a commit was that is known to be durable are rot, not a torn end. */
+/* Zeros in place of a commit that is known to be durable are corruption, not a torn tail (R3). */
 static void zeroed_commit(void **state)
 {
     struct rig *rig = *state;
@@ -315,13 +317,14 @@ static void zeroed_commit(void **state)
     }
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
     for (uint32_t i = 0; i < 6; i++)
         assert_int_equal(check(rig, i, 100), i == 2 ? KHO_ENOTFOUND : 0);
 }
 
-/* The last record's commit is damaged behind the mark that says it is durable: rot. */
-static void damage_below_mark(void **state)
+/* Damage to the last data commit is corruption if a later empty commit proves that it was
+ * durable. */
+static void damage_before_empty_commit(void **state)
 {
     struct rig *rig = *state;
     rig_ready(rig);
@@ -336,7 +339,8 @@ static void damage_below_mark(void **state)
     assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
 }
 
-/* The same damage before any mark: suspect, since it may have been acknowledged. */
+/* Damage to the last commit without a later empty commit makes the shard suspect, because the
+ * commit may have been acknowledged. */
 static void damage_at_unmarked_end(void **state)
 {
     struct rig *rig = *state;
@@ -349,9 +353,9 @@ static void damage_at_unmarked_end(void **state)
     assert_int_equal(check(rig, 1, 100), 0);
 }
 
-/* Nothing tells any more how many commits there were: the durable sequence doesn't go back all the
- * same, or clients that heard of it would take the folder for an older copy of itself. */
-static void commits_beyond_telling(void **state)
+/* The durable sequence number does not decrease even if the number of lost commits is unknown.
+ * Otherwise clients would mistake the directory for an old copy of itself. */
+static void unknown_number_of_commits(void **state)
 {
     struct rig *rig = *state;
     rig_ready(rig);
@@ -369,7 +373,7 @@ static void commits_beyond_telling(void **state)
     assert_int_equal(check(rig, 10, 100), 0);
 }
 
-/* Bytes in the empty part of the log are noticed, too. */
+/* Garbage in the unused part of the log is detected. */
 static void garbage_far_behind(void **state)
 {
     struct rig *rig = *state;
@@ -387,8 +391,8 @@ static void garbage_far_behind(void **state)
     }
 }
 
-/* A stretch that can't be read is rot as small as the alignment: all other records are found, also
- * once the disk reads again. */
+/* An unreadable sector counts as corruption of one alignment unit. All other records are recovered,
+ * and so is the affected one when the sector is readable again. */
 static void unreadable_stretch(void **state)
 {
     struct rig *rig = *state;
@@ -405,7 +409,7 @@ static void unreadable_stretch(void **state)
     assert_int_equal(check(rig, 3, 100), KHO_EUNKNOWN);
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
     for (uint32_t i = 0; i < 8; i++)
         assert_int_equal(check(rig, i, 100), i == 3 ? KHO_ENOTFOUND : 0);
     rig->disk.bad_segment = 0;
@@ -415,8 +419,8 @@ static void unreadable_stretch(void **state)
         assert_int_equal(check(rig, i, 100), 0);
 }
 
-/* A read that fails once and then doesn't costs nothing. */
-static void passing_failure(void **state)
+/* A read that fails only once loses nothing. */
+static void transient_failure(void **state)
 {
     struct rig *rig = *state;
     rig_ready(rig);
@@ -425,7 +429,7 @@ static void passing_failure(void **state)
     rig->store = NULL;
     memory_disk_crash(&rig->disk);
     rig->disk.fail_kind = OP_READ;
-    rig->disk.fail_after = 2; /* manifest and map */
+    rig->disk.fail_after = 2; /* Skip the reads of the manifest and the map. */
     rig->disk.fail_count = 1;
     rig->disk.fail_error = -EIO;
     rig_start(rig);
@@ -436,47 +440,48 @@ static void passing_failure(void **state)
         assert_int_equal(check(rig, i, 100), 0);
 }
 
-/* Temporary files and a segment that was never listed are removed; one that isn't empty stays. */
+/* Recovery deletes an empty segment file that the manifest does not list, but keeps one that
+ * contains data. */
 static void strays(void **state)
 {
     struct rig *rig = *state;
     rig_ready(rig);
     put_commits(rig, 0, 3);
-    struct memory_file *spare = NULL;
-    for (int i = 0; i < MEMORY_FILES && spare == NULL; i++)
+    struct memory_file *stray = NULL;
+    for (int i = 0; i < MEMORY_FILES && stray == NULL; i++)
         if (rig->disk.files[i].named == false)
-            spare = &rig->disk.files[i];
-    assert_non_null(spare);
+            stray = &rig->disk.files[i];
+    assert_non_null(stray);
     struct memory_file *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
-    free(spare->data);
-    free(spare->stable);
-    *spare = *segment;
-    spare->data = calloc(1, segment->room);
-    spare->stable = calloc(1, segment->room);
-    spare->name.id = spare->stable_name.id = 70;
-    memcpy(spare->data, segment->data, 4096);
-    memcpy(spare->stable, segment->data, 4096);
+    free(stray->data);
+    free(stray->stable);
+    *stray = *segment;
+    stray->data = calloc(1, segment->room);
+    stray->stable = calloc(1, segment->room);
+    stray->name.id = stray->stable_name.id = 70;
+    memcpy(stray->data, segment->data, 4096);
+    memcpy(stray->stable, segment->data, 4096);
     rig_crash(rig);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 70));
     assert_int_equal(check(rig, 1, 100), 0);
 
     for (int i = 0; i < MEMORY_FILES; i++)
         if (!rig->disk.files[i].named && !rig->disk.files[i].stable_named)
-            spare = &rig->disk.files[i];
+            stray = &rig->disk.files[i];
     segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
-    free(spare->data);
-    free(spare->stable);
-    *spare = *segment;
-    spare->data = calloc(1, segment->room);
-    spare->stable = calloc(1, segment->room);
-    spare->name.id = spare->stable_name.id = 71;
-    memcpy(spare->data, segment->data, 8192);
-    memcpy(spare->stable, segment->data, 8192);
-    spare->used = spare->stable_used = 8192;
+    free(stray->data);
+    free(stray->stable);
+    *stray = *segment;
+    stray->data = calloc(1, segment->room);
+    stray->stable = calloc(1, segment->room);
+    stray->name.id = stray->stable_name.id = 71;
+    memcpy(stray->data, segment->data, 8192);
+    memcpy(stray->stable, segment->data, 8192);
+    stray->used = stray->stable_used = 8192;
     rig_crash(rig);
     assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 71));
     assert_int_equal(check(rig, 1, 100), KHO_EUNKNOWN);
-    /* Its id isn't used again. */
+    /* The ID of the stray file is not reused. */
     for (uint32_t i = 100; i < 250; i++) {
         struct rig_key key = rig_key(1, i);
         while (rig_put(rig, &key, T0 + 1, i + 1, 50000, false, NULL) == -EAGAIN)
@@ -487,7 +492,8 @@ static void strays(void **state)
     assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 72));
 }
 
-/* A start under another alignment reads the old segments and goes on in new ones. */
+/* After the device's alignment changes, the old segments stay readable and the log continues in new
+ * ones. */
 static void other_alignment(void **state)
 {
     struct rig *rig = *state;
@@ -509,7 +515,7 @@ static void other_alignment(void **state)
         assert_int_equal(check(rig, i, 100), i % 10 < 5 ? 0 : KHO_ENOTFOUND);
 }
 
-/* A folder whose map file is gone can't be read; without segments it only waits for a map. */
+/* Startup fails if the directory has segments but no map file. */
 static void map_missing(void **state)
 {
     struct rig *rig = *state;
@@ -521,23 +527,22 @@ static void map_missing(void **state)
     assert_non_null(strstr(rig->last_event, "map"));
 }
 
-/* The footer, and the commit that goes to the beginning of the next segment. */
+/* Returns true if `op` writes a footer or the first commit of a segment. */
 static bool footer_or_next(const struct op *op)
 {
     bool commit = op->kind == OP_WRITE && (op->flags & OP_WRITE_DURABLE) != 0 && op->offset == 4096;
     return commit || (op->kind == OP_WRITE && op->purpose == PURPOSE_FOOTER);
 }
 
-/* R4: the last footer of a segment can't be written, while the first commit of the next one
- * can: the shard takes no more writes, and the next start finds all that landed and no damage.
- */
+/* If the last footer of a segment fails but the first commit of the next succeeds, the shard
+ * becomes read-only (R4). The next startup finds all applied records and no damage. */
 static void last_footer_fails(void **state)
 {
     struct rig *rig = *state;
     rig_fini(rig);
     rig_init(rig);
     rig->options.segment_bytes = 1u << 20;
-    rig->options.footer_entries = 16384; /* only at the end */
+    rig->options.footer_entries = 16384; /* Write a footer only at the end of the segment. */
     rig_ready(rig);
     put_commits(rig, 0, 1);
     rig->holds = footer_or_next;
@@ -558,7 +563,7 @@ static void last_footer_fails(void **state)
     uint64_t stats[STAT_COUNT] = {0};
     store_stats(rig->store, stats);
     assert_int_equal(stats[STAT_readonly], 1);
-    assert_int_equal(stats[STAT_records], count); /* what went to the next segment landed */
+    assert_int_equal(stats[STAT_records], count); /* The commit in the next segment was applied. */
     rig_kill(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
     assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
@@ -574,12 +579,12 @@ int main(void)
 #define RECOVER_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(manifest_bytes),     cmocka_unit_test(manifest_cuts_damage),
-        cmocka_unit_test(manifest_retires),   RECOVER_TEST(retired),
+        cmocka_unit_test(manifest_reclaims),  RECOVER_TEST(reclaimed),
         RECOVER_TEST(last_footer_fails),      RECOVER_TEST(several_in_flight),
-        RECOVER_TEST(zeroed_commit),          RECOVER_TEST(damage_below_mark),
-        RECOVER_TEST(damage_at_unmarked_end), RECOVER_TEST(commits_beyond_telling),
+        RECOVER_TEST(zeroed_commit),          RECOVER_TEST(damage_before_empty_commit),
+        RECOVER_TEST(damage_at_unmarked_end), RECOVER_TEST(unknown_number_of_commits),
         RECOVER_TEST(garbage_far_behind),     RECOVER_TEST(unreadable_stretch),
-        RECOVER_TEST(passing_failure),        RECOVER_TEST(strays),
+        RECOVER_TEST(transient_failure),      RECOVER_TEST(strays),
         RECOVER_TEST(other_alignment),        RECOVER_TEST(map_missing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,7 +1,6 @@
-/* start_memory_test.c: a store whose N-th allocation fails: while it is made, while it reads its
- * folder, while it takes records. It ends or refuses with a code that says so, gives all memory
- * back, and loses nothing that it acknowledged. (The linker puts __wrap_world_allocate before the
- * store.) */
+/* startup_memory_test.c: fails the N-th allocation of a store during creation, recovery and writes.
+ * The store must stop or refuse the write with a suitable error, free all its memory, and lose
+ * nothing that it acknowledged. The test injects the failures with the linker's --wrap option. */
 #include "node/store/store_internal.h"
 #include "tests/lib/node/store_fixture.h"
 
@@ -10,7 +9,7 @@
 enum { RECORDS = 16, LEN = 3000 };
 
 static uint64_t allocations, fail_at;
-static bool none; /* all fail */
+static bool none; /* If set, every allocation fails. */
 
 void *__real_world_allocate(struct shard_world *world, size_t size, size_t alignment);
 void *__wrap_world_allocate(struct shard_world *world, size_t size, size_t alignment);
@@ -31,14 +30,17 @@ static int check(struct rig *rig, uint32_t number, uint32_t len)
     return rig_check(rig, &key, T0 + 1, number + 1, len);
 }
 
-/* What a start has to read: footers, and a block known to be damaged; or many keys and no footer,
- * beside a file that isn't listed, with damage that nobody knows yet, of a commit's head, of a
- * block's, of a body; or the same and garbage at the end. */
-enum folder { FOOTERS, BLOCKS, GARBAGE };
+/* The contents of the directory to recover:
+ *
+ * - FOOTERS: footers, and one block that is known to be corrupt.
+ * - BLOCKS: many keys without a footer, an unlisted file, and undetected corruption of a commit
+ *   header, a block header and a block body.
+ * - GARBAGE: the same as BLOCKS, with garbage after the end of the log. */
+enum contents { FOOTERS, BLOCKS, GARBAGE };
 enum { MANY = 400 };
 
-/* A file that no manifest names, with some bytes in it. */
-static void stray_make(struct rig *rig, const struct memory_file *like)
+/* Creates a non-empty segment file that the manifest does not list. */
+static void stray_create(struct rig *rig, const struct memory_file *like)
 {
     struct memory_file *stray = NULL;
     for (int i = 0; i < MEMORY_FILES && stray == NULL; i++)
@@ -54,7 +56,7 @@ static void stray_make(struct rig *rig, const struct memory_file *like)
     memory_disk_fill(stray, 8192, 10, 7);
 }
 
-static void blocks_make(struct rig *rig, enum folder folder)
+static void blocks_make(struct rig *rig, enum contents contents)
 {
     uint64_t at[3] = {0};
     rig_fini(rig);
@@ -74,7 +76,7 @@ static void blocks_make(struct rig *rig, enum folder folder)
     rig_run(rig);
     put(rig, MANY + 3, 300);
     rig_run(rig);
-    if (folder == BLOCKS)
+    if (contents == BLOCKS)
         rig_pass(rig, 60);
     store_destroy(rig->store);
     rig->store = NULL;
@@ -83,9 +85,9 @@ static void blocks_make(struct rig *rig, enum folder folder)
     memory_disk_flip(segment, at[0] + 20, 1);
     memory_disk_flip(segment, at[1] + COMMIT_HEAD + BLOCK_HEAD + 20, 1);
     memory_disk_flip(segment, at[2] + COMMIT_HEAD + 20, 1);
-    if (folder == GARBAGE)
+    if (contents == GARBAGE)
         memory_disk_flip(segment, 3u << 20, 1);
-    stray_make(rig, segment);
+    stray_create(rig, segment);
 }
 
 static void footers_make(struct rig *rig)
@@ -100,7 +102,7 @@ static void footers_make(struct rig *rig)
         rig_run(rig);
     }
     rig_pass(rig, 60);
-    /* A block that is known to be damaged, so that a start has a list of these. */
+    /* Let a read find a corrupt block, so that recovery has a list of known damage to load. */
     struct memory_file *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     memory_disk_flip(segment, 4096 + 100000, 1);
     rig_crash(rig);
@@ -112,7 +114,8 @@ static void footers_make(struct rig *rig)
     memory_disk_crash(&rig->disk);
 }
 
-/* Makes and starts the store. The phase, or the error of its making. */
+/* Creates and starts the store, and fails allocation `n` (0 for none). Returns the store's phase,
+ * or the error of store_create(). */
 static int start(struct rig *rig, uint64_t n)
 {
     struct file_found files[MEMORY_FILES];
@@ -140,39 +143,41 @@ static void end(struct rig *rig)
     memory_disk_crash(&rig->disk);
 }
 
-/* How many of the records that were written are there once a repair has closed the episodes. */
-static uint32_t repaired(struct rig *rig, enum folder folder)
+/* Clears the damage markers as repair would. Returns the number of records that are then
+ * readable. */
+static uint32_t repaired(struct rig *rig, enum contents contents)
 {
     uint32_t there = 0;
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
-    for (uint32_t i = 0; folder == FOOTERS && i < RECORDS; i++)
+    assert_int_equal(rig_clear_markers(rig), 0);
+    for (uint32_t i = 0; contents == FOOTERS && i < RECORDS; i++)
         there += check(rig, i, i % 8 == 0 ? 150000 : LEN) == 0;
-    for (uint32_t i = 0; folder != FOOTERS && i < MANY + 3; i++)
+    for (uint32_t i = 0; contents != FOOTERS && i < MANY + 3; i++)
         there += check(rig, i, i >= MANY ? 20000 : i == 100 ? 150000 : 300) == 0;
     return there;
 }
 
-static void starts(struct rig *rig, enum folder folder)
+static void starts(struct rig *rig, enum contents contents)
 {
-    uint32_t tried = 0, not_made = 0, ended = 0;
-    if (folder == FOOTERS)
+    uint32_t tried = 0, not_created = 0, ended = 0;
+    if (contents == FOOTERS)
         footers_make(rig);
     else
-        blocks_make(rig, folder);
+        blocks_make(rig, contents);
     for (uint64_t n = 1;; n++) {
         rig->last_event[0] = 0;
         int phase = start(rig, n);
         if (phase < 0) {
             assert_int_equal(phase, -ENOMEM);
-            not_made++;
+            not_created++;
         } else if (phase == STORE_FAILED) {
             ended++;
             if (strstr(rig->last_event, "memory") == NULL)
                 fail_msg("allocation %u: '%s'", (uint32_t)n, rig->last_event);
         } else {
-            /* Where only the manifest's bytes found none, it is written a little later. */
+            /* If only the manifest's buffer could not be allocated, the write is retried a little
+             * later. */
             if (phase == STORE_STARTING)
                 rig_pass(rig, 2000);
             assert_int_equal(store_phase(rig->store), STORE_READY);
@@ -183,33 +188,36 @@ static void starts(struct rig *rig, enum folder folder)
         if (!fired)
             break;
     }
-    /* None of them did any harm: the damage is what it was. */
+    /* The failed startups have caused no additional damage. */
     assert_int_equal(start(rig, 0), STORE_READY);
     assert_in_range(store_episodes(rig->store, NULL, 0), 1, 2);
-    assert_int_equal(store_suspect(rig->store), folder == GARBAGE);
-    uint32_t all = folder == FOOTERS ? RECORDS : MANY + 3, there = repaired(rig, folder);
-    assert_in_range(there, folder == FOOTERS ? all - 2 : all - 42, all - 1);
-    print_message("%u starts tried: %u stores not made, %u starts ended\n", tried, not_made, ended);
-    assert_true(not_made > 10 && ended > 5);
+    assert_int_equal(store_suspect(rig->store), contents == GARBAGE);
+    uint32_t all = contents == FOOTERS ? RECORDS : MANY + 3, there = repaired(rig, contents);
+    assert_in_range(there, contents == FOOTERS ? all - 2 : all - 42, all - 1);
+    print_message("%u startups: %u failed in creation, %u in recovery\n", tried, not_created,
+                  ended);
+    assert_true(not_created > 10 && ended > 5);
 }
 
+/* Recovery from footers handles the failure of any one allocation. */
 static void starts_from_footers(void **state)
 {
     starts(*state, FOOTERS);
 }
 
+/* Recovery from corrupt blocks handles the failure of any one allocation. */
 static void starts_from_blocks(void **state)
 {
     starts(*state, BLOCKS);
 }
 
+/* Recovery of a log that ends in garbage handles the failure of any one allocation. */
 static void starts_from_garbage(void **state)
 {
     starts(*state, GARBAGE);
 }
 
-/* Starts with less and less memory, from what the shard ran with down to next to nothing, end with
- * a sentence or serve all there is. */
+/* With less and less memory, startup either succeeds completely or fails with an explanation. */
 static void ever_less_memory(void **state)
 {
     struct rig *rig = *state;
@@ -234,11 +242,12 @@ static void ever_less_memory(void **state)
     rig->options.memory_max = most;
     assert_int_equal(start(rig, 0), STORE_READY);
     assert_in_range(repaired(rig, FOOTERS), RECORDS - 2, RECORDS - 1);
-    print_message("%u sizes of memory tried: %u served\n", tried, served);
+    print_message("%u memory limits tried, %u were sufficient\n", tried, served);
     assert_true(ended > 3 && served > 3);
 }
 
-/* Writes an older key anew, however long it takes to make room for that. */
+/* Overwrites an existing key, and retries while the store has no capacity. Returns the last
+ * status. */
 static int rewrite(struct rig *rig, uint32_t number, uint64_t version, uint32_t len)
 {
     struct rig_key key = rig_key(1, number);
@@ -250,8 +259,8 @@ static int rewrite(struct rig *rig, uint32_t number, uint64_t version, uint32_t 
     return status;
 }
 
-/* A shard is full of keys, and started anew: with the same memory it goes on, and with less it ends
- * with a sentence or takes updates, more than a segment of them, and a map. */
+/* A shard whose index fills its memory can restart with the same limit. With less memory it either
+ * fails with an explanation, or accepts a new map and more than a segment of updates. */
 static void full_of_keys(void **state)
 {
     enum { STEP = 256 << 10, UPDATES = 30, UPDATE_LEN = 100000 };
@@ -292,13 +301,13 @@ static void full_of_keys(void **state)
         rig_stop(rig);
         end(rig);
     }
-    print_message("%u keys, %u sizes of memory served\n", keys, served);
+    print_message("%u keys, %u memory limits were sufficient\n", keys, served);
     assert_true(served > 0);
 }
 
-/* The system has no memory for the index when commits land: what is in them waits, unacknowledged
- * and unread, which is told once; with memory again it goes on by itself. */
-static void landing(void **state)
+/* If the index cannot allocate memory for durable commits, their records stay unacknowledged and
+ * invisible. This is logged once, and the commits are applied when memory returns. */
+static void apply_without_memory(void **state)
 {
     struct rig *rig = *state;
     rig_ready(rig);
@@ -328,9 +337,9 @@ static void landing(void **state)
         assert_int_equal(check(rig, i, 100), 0);
 }
 
-/* The same, and the shard is stopped meanwhile, with other commits behind: none is acknowledged,
- * all are on the disk, and the next start finds them. With memory at the last moment they land. */
-static void landing_at_the_stop(void **state)
+/* If the shard stops while commits wait for index memory, they are not acknowledged, but the next
+ * startup finds them. If memory returns at the last moment, they are applied. */
+static void apply_without_memory_at_shutdown(void **state)
 {
     struct rig *rig = *state;
     for (uint32_t which = 0; which < 2; which++) {
@@ -364,8 +373,8 @@ static void landing_at_the_stop(void **state)
     }
 }
 
-/* While records of all sizes come in: one is refused as having no room now or none at all, or
- * taken; what was taken is there after a crash. */
+/* If an allocation fails during writes, each record is either refused for lack of capacity or
+ * survives a crash. */
 static void writes(void **state)
 {
     struct rig *rig = *state;
@@ -413,8 +422,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(starts_from_garbage, setup, teardown),
         cmocka_unit_test_setup_teardown(ever_less_memory, setup, teardown),
         cmocka_unit_test_setup_teardown(full_of_keys, setup, teardown),
-        cmocka_unit_test_setup_teardown(landing, setup, teardown),
-        cmocka_unit_test_setup_teardown(landing_at_the_stop, setup, teardown),
+        cmocka_unit_test_setup_teardown(apply_without_memory, setup, teardown),
+        cmocka_unit_test_setup_teardown(apply_without_memory_at_shutdown, setup, teardown),
         cmocka_unit_test_setup_teardown(writes, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,6 +1,6 @@
-/* start_test.c: starts that meet an error: each op of a start fails once, files are another
- * folder's, blocks say what isn't in them. A start either ends with the cause named, and the next
- * one finds all there, or serves, and nothing acknowledged is answered as if it had never been. */
+/* startup_test.c: tests errors during startup: failed operations, files from another directory, and
+ * blocks that contradict their headers. Either startup fails with the cause and the next one finds
+ * all data, or the shard serves and never reports an acknowledged record as absent. */
 #include "node/store/store_internal.h"
 #include "tests/lib/node/store_fixture.h"
 
@@ -21,22 +21,23 @@ static int check(struct rig *rig, uint32_t number, uint32_t len)
     return rig_check(rig, &key, T0 + 1, number + 1, len);
 }
 
-/* A repair closes what a start has opened, under a higher epoch. */
-static void episodes_close(struct rig *rig)
+/* Clears the damage markers under a higher epoch, as repair would. */
+static void clear_markers(struct rig *rig)
 {
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
 }
 
-static void there(struct rig *rig)
+static void expect_present(struct rig *rig)
 {
     for (uint32_t i = 0; i < RECORDS; i++)
         assert_int_equal(check(rig, i, LEN), 0);
 }
 
-/* A segment file that no manifest lists, with a copy of the first `bytes` of another. */
-static void stray_make(struct rig *rig, uint64_t id, uint64_t bytes)
+/* Creates a segment file that the manifest does not list, with a copy of the first `bytes` bytes of
+ * segment 1. */
+static void stray_create(struct rig *rig, uint64_t id, uint64_t bytes)
 {
     struct memory_file *from = memory_disk_file(&rig->disk, FILE_SEGMENT, 1), *to = NULL;
     for (int i = 0; i < MEMORY_FILES && to == NULL; i++)
@@ -54,9 +55,9 @@ static void stray_make(struct rig *rig, uint64_t id, uint64_t bytes)
     to->used = to->stable_used = bytes;
 }
 
-/* Three segments, the last one used in part; an empty stray, one that holds something, and a file
- * that was never renamed. */
-static void folder_make(struct rig *rig, bool with_strays)
+/* Creates a directory with three segments, the last of them partly used. If `with_strays` is set,
+ * it adds an empty stray file, a non-empty one, and one that still has a temporary name. */
+static void directory_create(struct rig *rig, bool with_strays)
 {
     rig_fini(rig);
     rig_init(rig);
@@ -68,23 +69,23 @@ static void folder_make(struct rig *rig, bool with_strays)
         rig_run(rig);
     }
     rig_pass(rig, 60);
-    if (with_strays) { /* the one that holds something counts as damage once, and is repaired */
-        stray_make(rig, 71, 8192);
+    if (with_strays) { /* The non-empty stray file counts as damage once, so repair that first. */
+        stray_create(rig, 71, 8192);
         rig_crash(rig);
-        episodes_close(rig);
+        clear_markers(rig);
     }
     store_destroy(rig->store);
     rig->store = NULL;
     memory_disk_crash(&rig->disk);
     if (!with_strays)
         return;
-    stray_make(rig, 70, 0);
-    stray_make(rig, 72, 0);
+    stray_create(rig, 70, 0);
+    stray_create(rig, 72, 0);
     struct memory_file *temporary = memory_disk_file(&rig->disk, FILE_SEGMENT, 72);
     temporary->name.temporary = temporary->stable_name.temporary = true;
 }
 
-/* Every op of a start fails once, in every way. */
+/* Startup loses no record if any one of its operations fails with any plausible error. */
 static void ops_fail(void **state)
 {
     static const struct {
@@ -101,7 +102,7 @@ static void ops_fail(void **state)
     for (size_t c = 0; c < KHO_COUNT_OF(cases); c++)
         for (size_t e = 0; e < 3 && cases[c].errors[e] != 0; e++)
             for (uint32_t n = 0;; n += 1 + n / 4) {
-                folder_make(rig, true);
+                directory_create(rig, true);
                 rig->disk.fail_kind = (uint8_t)cases[c].kind;
                 rig->disk.fail_after = n;
                 rig->disk.fail_count = 1;
@@ -117,35 +118,36 @@ static void ops_fail(void **state)
                                 strstr(rig->last_event, "replacing the file 'manifest'") != NULL);
                 } else {
                     served++;
-                    bool told = store_episodes(rig->store, NULL, 0) > 0;
+                    bool reported = store_episodes(rig->store, NULL, 0) > 0;
                     for (uint32_t i = 0; i < RECORDS; i++) {
                         int status = check(rig, i, LEN);
-                        if (status != 0 && !(told && (status == KHO_EUNKNOWN || status == -EIO)))
-                            fail_msg("op %d, its number %u, error %d: record %u: %d", cases[c].kind,
-                                     n, cases[c].errors[e], i, status);
+                        if (status != 0 &&
+                            !(reported && (status == KHO_EUNKNOWN || status == -EIO)))
+                            fail_msg("op kind %d, call %u, error %d: record %u has status %d",
+                                     cases[c].kind, n, cases[c].errors[e], i, status);
                     }
                 }
-                /* Whatever it was, it was only this once: what is there is found again. */
+                /* The failure was transient, so the next startup finds the data. */
                 rig_crash(rig);
                 assert_int_equal(store_phase(rig->store), STORE_READY);
                 if (store_episodes(rig->store, NULL, 0) == 0)
-                    there(rig);
+                    expect_present(rig);
                 tried++;
                 if (!fired)
                     break;
             }
-    print_message("%u starts tried: %u ended, %u served\n", tried, failed, served);
+    print_message("%u startups: %u failed, %u succeeded\n", tried, failed, served);
     assert_true(failed > 10 && served > 10);
 }
 
-/* Strays: the empty one goes, the one that holds something stays and is named, and one that can't
- * be read, or is shorter than a head, isn't taken for empty. */
+/* A stray file is deleted only if it is known to be empty. It is kept if it has data, is
+ * unreadable, or is shorter than a header. */
 static void strays(void **state)
 {
     struct rig *rig = *state;
-    folder_make(rig, true);
+    directory_create(rig, true);
     memory_disk_file(&rig->disk, FILE_SEGMENT, 70)->size = 100;
-    stray_make(rig, 73, 0);
+    stray_create(rig, 73, 0);
     rig->disk.bad_segment = 73;
     rig->disk.bad_to = UINT64_MAX;
     rig_start(rig);
@@ -153,15 +155,16 @@ static void strays(void **state)
     assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 70));
     assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 71));
     assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 73));
-    assert_int_equal(check(rig, 0, LEN), KHO_EUNKNOWN); /* the unreadable one may hold records */
+    /* The unreadable file may contain records. */
+    assert_int_equal(check(rig, 0, LEN), KHO_EUNKNOWN);
     rig_map_build(rig, 3, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
     rig->disk.bad_segment = 0;
     rig_crash(rig);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 73));
     assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 71));
-    there(rig);
+    expect_present(rig);
 }
 
 static void fails_with(struct rig *rig, const char *what)
@@ -170,17 +173,18 @@ static void fails_with(struct rig *rig, const char *what)
     rig_start(rig);
     assert_int_equal(store_phase(rig->store), STORE_FAILED);
     if (strstr(rig->last_event, what) == NULL)
-        fail_msg("'%s' doesn't say '%s'", rig->last_event, what);
+        fail_msg("message '%s' does not contain '%s'", rig->last_event, what);
     store_destroy(rig->store);
     rig->store = NULL;
     memset(rig->disk.handles, 0, sizeof rig->disk.handles);
 }
 
-/* Files of another shard, folder or cluster, and files of impossible size, end the start. */
-static void others_files(void **state)
+/* Startup fails if a file belongs to another shard, incarnation or cluster, or has an impossible
+ * size. */
+static void foreign_files(void **state)
 {
     struct rig *rig = *state;
-    folder_make(rig, false);
+    directory_create(rig, false);
     rig->options.shard_count = 2;
     fails_with(rig, "of another shard");
     rig->options.shard = 1;
@@ -206,7 +210,7 @@ static void others_files(void **state)
     map->size = size;
     uint8_t other[2][24];
     memcpy(other[0], map->data + 8, 24);
-    map->data[8] ^= 1; /* the cluster */
+    map->data[8] ^= 1; /* Change the cluster ID. */
     struct kho_id hash = map_hash(map->data, kho_load32(map->data + 76));
     memcpy(map->data + 32, hash.bytes, 16);
     fails_with(rig, "'map' is of another cluster");
@@ -216,10 +220,10 @@ static void others_files(void **state)
 
     rig_start(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
-    there(rig);
+    expect_present(rig);
 }
 
-/* The map's bytes for twice as many partitions, of the same cluster. */
+/* Encodes a map of the same cluster with twice as many partitions. Returns its size. */
 static size_t larger_map(const struct rig *rig, uint8_t *to, size_t room)
 {
     struct map_node node = {.name = "a",
@@ -255,12 +259,13 @@ static size_t larger_map(const struct rig *rig, uint8_t *to, size_t room)
     return map_size(&parts);
 }
 
-/* A map of the cluster that is of another making than the manifest (P is fixed) ends the start. */
+/* Startup fails if the map and the manifest disagree on the number of partitions, which is
+ * fixed. */
 static void another_maps_partitions(void **state)
 {
     struct rig *rig = *state;
     uint8_t bytes[4096] = {0}, before[4096];
-    folder_make(rig, false);
+    directory_create(rig, false);
     struct memory_file *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
     assert_true(map->size <= sizeof before && map->used <= sizeof before);
     larger_map(rig, bytes, map->room);
@@ -270,17 +275,17 @@ static void another_maps_partitions(void **state)
     memcpy(map->data, before, map->used);
     rig_start(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
-    there(rig);
+    expect_present(rig);
 }
 
-/* Who took records under an epoch never serves under a lower one (R5): an older map in the place of
- * its own ends the start, whether the records are read in a commit or in a footer. */
+/* Startup fails if the map is older than the epoch of any commit or footer, because a node must
+ * never serve under a lower epoch than before (R5). */
 static void an_older_map(void **state)
 {
     struct rig *rig = *state;
     uint8_t older[4096];
     for (int footers = 0; footers < 2; footers++) {
-        folder_make(rig, false);
+        directory_create(rig, false);
         struct memory_file *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
         size_t older_used = map->used;
         assert_true(older_used <= sizeof older);
@@ -308,18 +313,18 @@ static void an_older_map(void **state)
         memcpy(map->data, newest, newest_used);
         rig_start(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
-        there(rig);
+        expect_present(rig);
         assert_int_equal(check(rig, RECORDS, LEN), 0);
     }
 }
 
-/* A folder in which nothing was ever renamed is as good as empty: what was begun goes, and a first
- * map is taken. */
+/* A directory with only temporary files counts as empty: they are deleted, and a first map is
+ * accepted. */
 static void nothing_renamed(void **state)
 {
     struct rig *rig = *state;
     struct file_found found[MEMORY_FILES];
-    folder_make(rig, true);
+    directory_create(rig, true);
     struct memory_file *temporary = NULL;
     for (int i = 0; i < MEMORY_FILES; i++)
         if (rig->disk.files[i].named && rig->disk.files[i].name.temporary)
@@ -332,7 +337,7 @@ static void nothing_renamed(void **state)
     assert_int_equal(store_phase(rig->store), STORE_READY);
     assert_null(store_map(rig->store));
     assert_int_equal(memory_disk_list(&rig->disk, found, MEMORY_FILES), 1);
-    assert_int_equal(found[0].name.kind, FILE_SEGMENT); /* the next one, made ahead */
+    assert_int_equal(found[0].name.kind, FILE_SEGMENT); /* The next segment, preallocated. */
     assert_int_equal(found[0].name.id, 1);
     assert_true(found[0].name.temporary);
     rig_map_build(rig, 1, 0, 1);
@@ -342,12 +347,12 @@ static void nothing_renamed(void **state)
     assert_int_equal(check(rig, 1, LEN), 0);
 }
 
-/* A map that doesn't name the folder (its incarnation is another one's there) lets it start, and no
- * record is served. */
+/* If the map does not list the directory's incarnation, the shard starts, warns, and does not
+ * report its records as absent. */
 static void not_named(void **state)
 {
     struct rig *rig = *state;
-    folder_make(rig, false);
+    directory_create(rig, false);
     struct memory_file *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
     map->data[KHO_MAP_HEAD + 32 + 5] ^= 1;
     struct kho_id hash = map_hash(map->data, kho_load32(map->data + 76));
@@ -360,17 +365,17 @@ static void not_named(void **state)
     assert_true(rig_probe(rig, &key, NULL) != WIRE_ABSENT);
 }
 
-/* The file of another folder, shard, or segment in place of one of ours is a segment that is gone:
- * an episode opens, and what was in it is unknown, never absent. */
-static void others_segments(void **state)
+/* A segment file from another cluster, incarnation, shard or segment counts as missing. A damage
+ * marker is set, and its records are unknown instead of absent. */
+static void foreign_segments(void **state)
 {
     struct rig *rig = *state;
     for (int which = 0; which < 4; which++) {
-        folder_make(rig, false);
+        directory_create(rig, false);
         struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
         struct identity identity = {.cluster = {{9, 9, 9, 9}},
                                     .incarnation = rig->options.incarnation};
-        struct segment_head head = {.segment = 1, .size = 1u << 20, .alignment = 4096};
+        struct segment_head header = {.segment = 1, .size = 1u << 20, .alignment = 4096};
         if (which == 0)
             identity.cluster.bytes[0] ^= 1;
         else if (which == 1)
@@ -378,17 +383,17 @@ static void others_segments(void **state)
         else if (which == 2)
             identity.shard = 1;
         else
-            head.segment = 2;
-        segment_head_encode(&head, &identity, file->data);
+            header.segment = 2;
+        segment_head_encode(&header, &identity, file->data);
         rig_start(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
         assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
         for (uint32_t i = 0; i < RECORDS; i++)
             assert_int_equal(check(rig, i, LEN), KHO_EUNKNOWN);
-        episodes_close(rig);
+        clear_markers(rig);
         assert_int_equal(check(rig, 0, LEN), KHO_ENOTFOUND);
         assert_int_equal(check(rig, RECORDS - 1, LEN), 0);
-        /* The file goes, and what is written later stays. */
+        /* Compaction deletes the file, and later writes survive. */
         rig->options.compact_rate = rig->store->depot.options.compact_rate = 1ull << 30;
         for (uint32_t i = 0; i < 2 * RECORDS; i++) {
             put(rig, RECORDS + i, LEN);
@@ -401,15 +406,15 @@ static void others_segments(void **state)
     }
 }
 
-/* The N-th write of the log fails, and all behind it: wherever that is, on the way from one segment
- * to the next, too, the starts after it find what was acknowledged and go on. */
+/* If all writes fail from any point on, even during a segment switch, later startups find the
+ * acknowledged records and accept new ones. */
 static void writes_failed(void **state)
 {
     struct rig *rig = *state;
     bool fired = true;
     uint32_t tried = 0;
     for (; fired; tried++) {
-        folder_make(rig, false);
+        directory_create(rig, false);
         rig_start(rig);
         rig->disk.fail_kind = OP_WRITE;
         rig->disk.fail_after = tried;
@@ -425,7 +430,7 @@ static void writes_failed(void **state)
         for (int pass = 0; pass < 3; pass++) {
             rig_crash(rig);
             assert_int_equal(store_phase(rig->store), STORE_READY);
-            there(rig);
+            expect_present(rig);
             for (uint32_t i = 0; i < RECORDS; i++) {
                 struct rig_key key = rig_key(1, 2 * RECORDS + i);
                 assert_int_equal(rig_put(rig, &key, T0 + 1 + (uint64_t)pass, i, LEN, false, NULL),
@@ -437,37 +442,36 @@ static void writes_failed(void **state)
     assert_true(tried > RECORDS);
 }
 
-/* A damaged header of a segment hides no record, but makes the shard suspect. */
-static void damaged_head(void **state)
+/* A corrupt segment header loses no record, but makes the shard suspect. */
+static void damaged_header(void **state)
 {
     struct rig *rig = *state;
-    folder_make(rig, false);
+    directory_create(rig, false);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), 60, 1);
     rig_start(rig);
     assert_true(store_suspect(rig->store));
     assert_non_null(strstr(rig->last_event, "the segment header is damaged"));
-    there(rig);
+    expect_present(rig);
 }
 
-/* Commits and footers that were written to the wrong place count for nothing there: copies of a
- * segment's units lie behind its end, or in another segment. */
+/* Commits and footers are ignored if they were written to the wrong offset or the wrong segment. */
 static void misplaced(void **state)
 {
     struct rig *rig = *state;
     for (int which = 0; which < 2; which++) {
-        folder_make(rig, false);
+        directory_create(rig, false);
         struct memory_file *first = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
         struct memory_file *last = memory_disk_file(&rig->disk, FILE_SEGMENT, 2);
         uint64_t to = last->size - 75ull * 4096, from = which == 0 ? 4096 : to;
         assert_true(all_zero(last->data + to, last->size - to));
-        /* Of the last segment itself, from its begin; of the first one, from the same place. */
+        /* Copy from the start of the same segment, or from the same offset of the first segment. */
         const struct memory_file *source = which == 0 ? last : first;
         assert_false(all_zero(source->data + from, 200000));
         memcpy(last->data + to, source->data + from, 200000);
         last->used = kho_max(last->used, to + 200000);
         rig_start(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
-        /* Bytes that nobody wrote there: said so, and no record is lost or made up. */
+        /* The unexpected bytes are reported, and no record is lost or invented. */
         assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
         for (uint32_t i = 0; i < RECORDS; i++)
             assert_int_equal(check(rig, i, LEN), 0);
@@ -475,29 +479,30 @@ static void misplaced(void **state)
     }
 }
 
-/* Seals the last commit of one record anew after its block's body or head was changed. */
+/* Sets the record count of the single block in the commit at offset `at`, optionally garbles its
+ * body, and recomputes all checksums. */
 static void reseal(struct memory_file *file, uint64_t at, const struct identity *identity,
                    uint32_t records, bool garble)
 {
-    struct commit_head head;
+    struct commit_head header;
     struct block_head block;
     struct kho_id checksum;
     uint8_t *bytes = file->data + at;
-    assert_int_equal(commit_head_decode(bytes, identity, &head, &checksum), 0);
+    assert_int_equal(commit_head_decode(bytes, identity, &header, &checksum), 0);
     assert_int_equal(block_head_decode(bytes + COMMIT_HEAD, identity, &block), 0);
     if (garble)
         memset(bytes + COMMIT_HEAD + BLOCK_HEAD, 0xFF, 8);
     block.records = records;
     block.body_hash = hash128(bytes + COMMIT_HEAD + BLOCK_HEAD, block.stored_len);
     block_head_encode(&block, identity, bytes + COMMIT_HEAD);
-    memset(&head.heads_hash, 0, sizeof head.heads_hash);
-    commit_hash_head(&head.heads_hash, bytes + COMMIT_HEAD);
-    commit_head_encode(&head, identity, bytes, &checksum);
+    memset(&header.heads_hash, 0, sizeof header.heads_hash);
+    commit_hash_head(&header.heads_hash, bytes + COMMIT_HEAD);
+    commit_head_encode(&header, identity, bytes, &checksum);
 }
 
-/* A block whose hashes are right and whose content isn't: it doesn't unpack, its records break the
- * layout, or are more or fewer than it says. It is rot, found at the start, and never served. */
-static void liars(void **state)
+/* A block with correct checksums but invalid contents is detected as corrupt at startup and is
+ * never served. */
+static void invalid_block_contents(void **state)
 {
     struct rig *rig = *state;
     for (int which = 0; which < 4; which++) {
@@ -526,7 +531,8 @@ static void liars(void **state)
         }
         assert_int_equal(block_head_decode(file->data + at + COMMIT_HEAD, &identity, &block), 0);
         assert_int_equal(block.codec, packed ? KHO_CODEC_LZ4 : KHO_CODEC_NONE);
-        /* 0: no LZ4; 1: no records; 2: one fewer than it says; 3 as it is, for the comparison. */
+        /* The cases are invalid LZ4 data (0), invalid records (1), a record count that is too high
+         * (2), and an unchanged block as a control (3). */
         reseal(file, at, &identity, which == 2 ? 2 : 1, which < 2);
         rig_start(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
@@ -536,7 +542,7 @@ static void liars(void **state)
         else
             assert_int_equal(check(rig, 2, len), 0);
         if (which < 3)
-            episodes_close(rig);
+            clear_markers(rig);
         assert_int_equal(check(rig, 0, len), 0);
         assert_int_equal(check(rig, 1, len), 0);
         assert_int_equal(check(rig, 2, len), which < 2 ? KHO_ENOTFOUND : 0);
@@ -547,10 +553,18 @@ int main(void)
 {
 #define START_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        START_TEST(ops_fail),     START_TEST(strays),          START_TEST(others_files),
-        START_TEST(not_named),    START_TEST(others_segments), START_TEST(damaged_head),
-        START_TEST(misplaced),    START_TEST(liars),           START_TEST(another_maps_partitions),
-        START_TEST(an_older_map), START_TEST(nothing_renamed), START_TEST(writes_failed),
+        START_TEST(ops_fail),
+        START_TEST(strays),
+        START_TEST(foreign_files),
+        START_TEST(not_named),
+        START_TEST(foreign_segments),
+        START_TEST(damaged_header),
+        START_TEST(misplaced),
+        START_TEST(invalid_block_contents),
+        START_TEST(another_maps_partitions),
+        START_TEST(an_older_map),
+        START_TEST(nothing_renamed),
+        START_TEST(writes_failed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

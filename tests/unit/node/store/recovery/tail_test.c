@@ -1,5 +1,5 @@
-/* tail_test.c: the end of the log where segments meet or are missing, damage at the end of a
- * commit, and what writes at the limits of memory still need. */
+/* tail_test.c: tests the end of the log at segment boundaries and with missing segments, corruption
+ * at the end of a commit, and updates at the memory limit. */
 #include "tests/lib/node/store_fixture.h"
 
 #include <errno.h>
@@ -16,9 +16,9 @@ static int check(struct rig *rig, uint32_t number, uint32_t len)
     return rig_check(rig, &key, T0 + 1, number + 1, len);
 }
 
-/* Two commits in flight, the first the last of its segment (whose footer is held between them), the
- * second the first of the next one. Returns the number of the first one's record; all before are
- * acknowledged. */
+/* Writes until the last commit of one segment, its footer, and the first commit of the next segment
+ * are all in flight. Returns the number of the record in the first of these commits. All earlier
+ * records are acknowledged. */
 static uint32_t at_the_switch(struct rig *rig, uint32_t len)
 {
     rig_ready(rig);
@@ -35,7 +35,7 @@ static uint32_t at_the_switch(struct rig *rig, uint32_t len)
         rig->hold_commits = false;
         rig_run(rig);
         number++;
-        /* The next pair begins one commit further on every other time. */
+        /* Shift some of the pairs by one commit, so that one eventually spans the boundary. */
         if (number % 4 == 1) {
             put(rig, 5000 + number, len);
             rig_run(rig);
@@ -45,9 +45,9 @@ static uint32_t at_the_switch(struct rig *rig, uint32_t len)
     return 0;
 }
 
-/* R3: the first commit of a segment reached the disk, the last of the one before didn't: dropped as
- * torn, and the log goes on where later starts find it in order. Whether the footer between them
- * did makes no difference. */
+/* If a segment's first commit reached the disk but the previous segment's last commit did not, both
+ * are dropped as torn, with or without the footer between them (R3). Later startups find the log in
+ * order. */
 static void hole_before_the_next_segment(void **state)
 {
     struct rig *rig = *state;
@@ -78,7 +78,8 @@ static void hole_before_the_next_segment(void **state)
     }
 }
 
-/* R3: the first commit of a segment lost its head: suspect, and the log goes on in order. */
+/* If the first commit of a segment has lost its header, the shard is suspect and the log continues
+ * in order (R3). */
 static void garbage_in_the_next_segment(void **state)
 {
     struct rig *rig = *state;
@@ -101,9 +102,10 @@ static void garbage_in_the_next_segment(void **state)
     }
 }
 
-/* R2: a torn tail, and the file of the next segment is gone, used or not: that is told at once, and
- * the shard goes on in a new one. */
-static void torn_tail_without_its_spare(void **state)
+/* If the tail is torn and the next segment's file is missing, the shard sets a damage marker
+ * immediately and continues in a new segment (R2). It does not matter whether the missing file had
+ * been used. */
+static void torn_tail_without_next_segment(void **state)
 {
     struct rig *rig = *state;
     rig_ready(rig);
@@ -133,13 +135,13 @@ static void torn_tail_without_its_spare(void **state)
     assert_int_equal(store_durable(rig->store), store_sequence_taken(rig->store));
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
     for (uint32_t i = 200; i < 220; i++)
         assert_int_equal(check(rig, i, 60000), 0);
 }
 
-/* A torn tail, and the device's alignment is another one since: what is sealed then is valid to the
- * next start. */
+/* If the tail is torn and the device's alignment has changed, the segment is sealed in a form that
+ * the next startup accepts. */
 static void torn_tail_under_another_alignment(void **state)
 {
     struct rig *rig = *state;
@@ -166,7 +168,8 @@ static void torn_tail_under_another_alignment(void **state)
     }
 }
 
-/* R2: a block known to be damaged hides no later damage of the last block of its commit. */
+/* A block that is known to be corrupt does not conceal later corruption of the last block of its
+ * commit (R2). */
 static void last_block_behind_known_damage(void **state)
 {
     struct rig *rig = *state;
@@ -184,7 +187,7 @@ static void last_block_behind_known_damage(void **state)
     rig_run(rig);
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
     rig_crash(rig);
     assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), block + 2 * span + 30, 1);
@@ -193,8 +196,7 @@ static void last_block_behind_known_damage(void **state)
     assert_int_equal(check(rig, 102, 20000), KHO_EUNKNOWN);
 }
 
-/* At the memory's bound reads that fill the cache leave what the next segment needs: updates go
- * on. */
+/* At the memory limit, the cache leaves enough memory for the next segment, so updates continue. */
 static void full_memory_updates_go_on(void **state)
 {
     struct rig *rig = *state;
@@ -204,7 +206,7 @@ static void full_memory_updates_go_on(void **state)
         put(rig, i, 9000);
         rig_run(rig);
     }
-    /* In place of the index of many keys, which new ones may grow so far. */
+    /* This allocation stands in for an index that has grown to its limit. */
     size_t keys = rig->world.memory_max / 16 * 15 - rig->world.memory_bytes;
     void *index = world_allocate(&rig->world, keys, 0);
     assert_non_null(index);
@@ -220,8 +222,8 @@ static void full_memory_updates_go_on(void **state)
     world_release(&rig->world, index, keys);
 }
 
-/* R2: a segment that can't be opened for want of handles or rights isn't lost: the start ends, and
- * the next one finds all there. */
+/* If a segment cannot be opened for lack of descriptors or permissions, startup fails instead of
+ * treating it as lost, and the next startup finds all data (R2). */
 static void open_refused(void **state)
 {
     struct rig *rig = *state;
@@ -232,7 +234,7 @@ static void open_refused(void **state)
     }
     rig_stop(rig);
     store_destroy(rig->store);
-    /* Manifest, map, then the segments. */
+    /* The manifest and the map are opened before the segments. */
     rig->disk.fail_kind = OP_OPEN;
     rig->disk.fail_after = 2;
     rig->disk.fail_count = 1;
@@ -247,7 +249,8 @@ static void open_refused(void **state)
         assert_int_equal(check(rig, i, 100), 0);
 }
 
-/* R1, R2: a write below a version whose value is unknown is stored before it is acknowledged. */
+/* A write that is older than a version with an unknown value is stored before it is acknowledged
+ * (R1, R2). */
 static void below_an_unknown_value(void **state)
 {
     struct rig *rig = *state;
@@ -268,13 +271,12 @@ static void below_an_unknown_value(void **state)
     rig_crash(rig);
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(rig_close_episodes(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
     assert_int_equal(rig_check(rig, &key, T0 + 3, 2, 50), 0);
 }
 
-/* The next segment leaves the disk to a log that is written to now and then: each commit ends
- * before the next one begins, so that for a moment nothing is under way. It is made once nobody
- * writes. */
+/* Preallocation waits until writes have stopped, even if the disk is briefly idle between
+ * commits. */
 static void next_segment_when_calm(void **state)
 {
     struct rig *rig = *state;
@@ -287,7 +289,7 @@ static void next_segment_when_calm(void **state)
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 2));
     uint64_t due = store_deadline(rig->store);
     assert_in_range(due, rig->now.mono_ns, rig->now.mono_ns + 200000000);
-    for (uint32_t i = 0; i < 3; i++) /* the mark of the end is a commit, too */
+    for (uint32_t i = 0; i < 3; i++) /* The final empty commit also counts as a write. */
         rig_pass(rig, 200);
     assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 2));
 }
@@ -298,7 +300,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TAIL_TEST(hole_before_the_next_segment),
         TAIL_TEST(garbage_in_the_next_segment),
-        TAIL_TEST(torn_tail_without_its_spare),
+        TAIL_TEST(torn_tail_without_next_segment),
         TAIL_TEST(next_segment_when_calm),
         TAIL_TEST(torn_tail_under_another_alignment),
         TAIL_TEST(last_block_behind_known_damage),
