@@ -1,46 +1,54 @@
-/* authority.c: R5: relaying maps never creates a second map authority, and it lets the cluster lose
- * one node whichever map changes were missed or interrupted.
+/* authority.c: models R5 for map relays. Relaying maps never creates a second map authority, and it
+ * lets the cluster lose one node whichever map changes were missed or interrupted.
  *
- * Modelled: the home node n0, which commits up to two maps; two admins who each force a new home
- * node (n1 and n2) because they believe that n0 is lost; the map with which a new home node seals
- * its forced map; n0 returning and committing again; and clients that relay maps. An admin may stop
- * after any step. At any time one node may die and all admins stop, and then the relay alone has to
- * restore a quorum for every set of three replicas. Etcd behaves like a home node that stays.
+ * Modelled:
+ *
+ * - the map authority n0, which commits up to two maps;
+ * - two admins who each force a new authority (n1 and n2) because they believe that n0 is lost;
+ * - the map with which a new authority seals its forced map;
+ * - n0 returning and committing again;
+ * - clients that relay maps.
+ *
+ * An admin may stop after any step. At any time one node may die and all admins stop. The relay
+ * alone must then restore a quorum for every set of three replicas. Etcd behaves like an authority
+ * that is never lost.
+ *
  * Not modelled: records (mapchange.c has them, and lets a node store a committed map at any time),
  * and forced maps that follow another change.
  *
- * The second promise excludes conflicts that only `kho repair` resolves: the newest maps differ
- * within one epoch, or they come from a home node that was replaced by force.
+ * The second guarantee excludes conflicts that only `kho repair` resolves: the newest maps differ
+ * within one epoch, or they come from an authority that was replaced by force.
  *
- * The rule in the code: client/relay.c (evidence, and finishing a forced change), client/push.c
- * push_ask_withheld() and client/change.c change_spread_told() (the new home node gets a forced map
- * last), client/change.c change_seal(), node/serve_admin.c map_check_relayed(). */
+ * The implementation is in client/map/relay.c (evidence, and finishing a forced change),
+ * client/map/map_push.c and client/map/map_update.c (the new authority gets a forced map last, and
+ * seals it), and node/server/handle_admin.c (the check of a relayed map). */
 #include "tests/model/models.h"
 
 #include <base/base.h>
 
-enum { NODES_MAX = 5, OLD_HOME = 0, NOBODY = 0xFF };
+enum { NODES_MAX = 5, OLD_AUTHORITY = 0, NOBODY = 0xFF };
 enum { FIRST, NEXT, LATER, FORCED_A, FORCED_B, SEALED_A, SEALED_B, MAPS };
 
 static const struct {
     const char *name;
-    uint8_t epoch, term, home, parent;
+    uint8_t epoch, term, authority, parent;
 } maps[MAPS] = {
-    [FIRST] = {"first", 2, 1, OLD_HOME, NOBODY},  [NEXT] = {"next", 3, 1, OLD_HOME, FIRST},
-    [LATER] = {"later", 4, 1, OLD_HOME, NEXT},    [FORCED_A] = {"forced A", 3, 3, 1, NOBODY},
-    [FORCED_B] = {"forced B", 3, 3, 2, NOBODY},   [SEALED_A] = {"sealed A", 4, 3, 1, FORCED_A},
+    [FIRST] = {"first", 2, 1, OLD_AUTHORITY, NOBODY}, [NEXT] = {"next", 3, 1, OLD_AUTHORITY, FIRST},
+    [LATER] = {"later", 4, 1, OLD_AUTHORITY, NEXT},   [FORCED_A] = {"forced A", 3, 3, 1, NOBODY},
+    [FORCED_B] = {"forced B", 3, 3, 2, NOBODY},       [SEALED_A] = {"sealed A", 4, 3, 1, FORCED_A},
     [SEALED_B] = {"sealed B", 4, 3, 2, FORCED_B},
 };
 
-enum authority_clause { RELAY, MARKED, HOME_LAST, FINISH, TERM };
+enum authority_clause { RELAY, MARKED, AUTHORITY_LAST, FINISH, TERM };
 
 static const struct clause authority_clauses[] = {
     [RELAY] = {"relay", "clients relay a committed map", "missed", NULL},
     [MARKED] = {"marked", "one copy of a map that is marked as committed is evidence", "missed",
                 NULL},
-    [HOME_LAST] = {"home-last",
-                   "without evidence, a map's home node gets it only as a majority's last",
-                   "admins", NULL},
+    [AUTHORITY_LAST] =
+        {"authority-last",
+         "without evidence, a map's authority gets it last, when that completes a majority",
+         "admins", NULL},
     [FINISH] = {"finish", "clients finish a forced change that blocks a quorum", "lost", NULL},
     [TERM] = {"term", "a node refuses a relayed map of an earlier term", "lost", NULL},
 };
@@ -49,23 +57,23 @@ struct authority_bounds {
     uint8_t nodes, admins;
 };
 
-static const struct world authority_worlds[] = {
+static const struct scenario authority_scenarios[] = {
     {"missed", "3 nodes: changes are missed or interrupted", &(struct authority_bounds){3, 0}},
-    {"lost", "3 nodes: an admin replaces the home node, which returns",
+    {"lost", "3 nodes: an admin replaces the authority, which returns",
      &(struct authority_bounds){3, 1}},
-    {"rivals", "3 nodes: two admins do so", &(struct authority_bounds){3, 2}},
-    {"even", "4 nodes: two admins do so", &(struct authority_bounds){4, 2}},
-    {"admins", "5 nodes: two admins do so", &(struct authority_bounds){5, 2}},
+    {"rivals", "3 nodes: two admins each replace the authority", &(struct authority_bounds){3, 2}},
+    {"even", "4 nodes: two admins each replace the authority", &(struct authority_bounds){4, 2}},
+    {"admins", "5 nodes: two admins each replace the authority", &(struct authority_bounds){5, 2}},
 };
 
-enum { NOTHING_BROKEN, TWO_AUTHORITIES, REINSTATED, NO_QUORUM };
+enum { NO_VIOLATION, TWO_AUTHORITIES, REINSTATED, NO_QUORUM };
 
 struct state {
     uint8_t holds[NODES_MAX];
     uint8_t nodes;
-    uint8_t seated; /* bit: this new home node has held a map that names it */
-    uint8_t dead;   /* the node that died, after which admins do nothing; or NOBODY */
-    uint8_t broken;
+    uint8_t installed; /* bit per node: it has held a forced map that names it as the authority */
+    uint8_t dead;      /* the node that died, after which admins do nothing, or NOBODY */
+    uint8_t violation;
 };
 
 static bool is_forced(uint32_t map)
@@ -91,12 +99,12 @@ static void store_step(struct search *search, const struct state *s, uint32_t no
 {
     struct state next = *s;
     next.holds[node] = (uint8_t)map;
-    if (node == maps[map].home && node != OLD_HOME)
-        next.seated |= (uint8_t)(1u << node);
-    if (__builtin_popcount(next.seated) > 1)
-        next.broken = TWO_AUTHORITIES;
+    if (node == maps[map].authority && node != OLD_AUTHORITY)
+        next.installed |= (uint8_t)(1u << node);
+    if (__builtin_popcount(next.installed) > 1)
+        next.violation = TWO_AUTHORITIES;
     if (maps[map].term < maps[s->holds[node]].term)
-        next.broken = REINSTATED;
+        next.violation = REINSTATED;
     search_step(search, &next, "n%u stores the %s map: %s", node, maps[map].name, how);
 }
 
@@ -104,9 +112,9 @@ static void store_step(struct search *search, const struct state *s, uint32_t no
 
 static void force_steps(struct search *search, const struct state *s, uint32_t map)
 {
-    uint32_t votes = holders(s, map) - (s->holds[OLD_HOME] == map) + 1;
-    for (uint32_t i = OLD_HOME + 1; i < s->nodes; i++)
-        if (may_store(s, i, map) && (i != maps[map].home || 2 * votes > s->nodes - 1u))
+    uint32_t votes = holders(s, map) - (s->holds[OLD_AUTHORITY] == map) + 1;
+    for (uint32_t i = OLD_AUTHORITY + 1; i < s->nodes; i++)
+        if (may_store(s, i, map) && (i != maps[map].authority || 2 * votes > s->nodes - 1u))
             store_step(search, s, i, map, "an admin forces it");
 }
 
@@ -114,8 +122,8 @@ static void admin_steps(struct search *search, const struct state *s)
 {
     const struct authority_bounds *bounds = search_bounds(search);
     for (uint32_t map = 0; map < MAPS; map++)
-        if (s->holds[maps[map].home] == maps[map].parent)
-            store_step(search, s, maps[map].home, map, "it commits that map");
+        if (s->holds[maps[map].authority] == maps[map].parent)
+            store_step(search, s, maps[map].authority, map, "it commits that map");
     for (uint32_t admin = 0; admin < bounds->admins; admin++)
         force_steps(search, s, FORCED_A + admin);
     for (uint32_t i = 0; i < s->nodes; i++) {
@@ -130,18 +138,19 @@ static void admin_steps(struct search *search, const struct state *s)
 /* Returns true if a client may relay the map to the node. It sees only the nodes that are alive. */
 static bool may_relay(struct search *search, const struct state *s, uint32_t node, uint32_t map)
 {
-    uint32_t home = maps[map].home;
+    uint32_t authority = maps[map].authority;
     uint32_t seen = holders(s, map) - (s->dead != NOBODY && s->holds[s->dead] == map);
-    if (seen == 0 || !may_store(s, node, map) || !search_keeps(search, RELAY))
+    if (seen == 0 || !may_store(s, node, map) || !search_enabled(search, RELAY))
         return false;
-    if (maps[map].term < maps[s->holds[node]].term && search_keeps(search, TERM))
+    if (maps[map].term < maps[s->holds[node]].term && search_enabled(search, TERM))
         return false;
-    if ((!is_forced(map) && search_keeps(search, MARKED)) ||
-        (home != s->dead && s->holds[home] == map) || 2 * seen > s->nodes)
+    if ((!is_forced(map) && search_enabled(search, MARKED)) ||
+        (authority != s->dead && s->holds[authority] == map) || 2 * seen > s->nodes)
         return true;
     /* The code waits until a quorum is blocked. Safety does not depend on that. */
-    return is_forced(map) && search_keeps(search, FINISH) &&
-           (node != home || 2 * (seen + 1) > s->nodes || !search_keeps(search, HOME_LAST));
+    return is_forced(map) && search_enabled(search, FINISH) &&
+           (node != authority || 2 * (seen + 1) > s->nodes ||
+            !search_enabled(search, AUTHORITY_LAST));
 }
 
 /* Returns true if the newest maps of the live nodes are in a conflict that needs `kho repair`. */
@@ -170,49 +179,49 @@ static void authority_expand(struct search *search, const void *state)
 {
     const struct state *s = state;
     bool relayed = false;
-    for (uint32_t cell = 0; cell < s->nodes * (uint32_t)MAPS; cell++) {
-        if (!may_relay(search, s, cell / MAPS, cell % MAPS))
+    for (uint32_t pair = 0; pair < s->nodes * (uint32_t)MAPS; pair++) {
+        if (!may_relay(search, s, pair / MAPS, pair % MAPS))
             continue;
         relayed = true;
-        store_step(search, s, cell / MAPS, cell % MAPS, "a client relays it");
+        store_step(search, s, pair / MAPS, pair % MAPS, "a client relays it");
     }
     if (s->dead == NOBODY) {
         admin_steps(search, s);
     } else if (!relayed && !has_quorums(s) && !has_conflict(s)) {
         struct state next = *s;
-        next.broken = NO_QUORUM;
+        next.violation = NO_QUORUM;
         search_step(search, &next, "no client may relay anything");
     }
 }
 
 /* --- The model -------------------------------------------------------------------------------- */
 
-static void authority_begin(void *state, const void *with)
+static void authority_begin(void *state, const void *arg)
 {
-    const struct authority_bounds *bounds = with;
+    const struct authority_bounds *bounds = arg;
     *(struct state *)state = (struct state){.nodes = bounds->nodes, .dead = NOBODY};
 }
 
-/* The worlds are small enough without symmetry. */
+/* Does nothing, because the scenarios are small enough without symmetry reduction. */
 static void authority_sort(void *state)
 {
     (void)state;
 }
 
-static const char *authority_broken(const void *state)
+static const char *authority_violation(const void *state)
 {
-    static const char *const promises[] = {
-        [TWO_AUTHORITIES] = "two new home nodes may commit changes",
-        [REINSTATED] = "a node follows a home node again that was replaced",
+    static const char *const descriptions[] = {
+        [TWO_AUTHORITIES] = "two new authorities may commit changes",
+        [REINSTATED] = "a node follows a replaced authority again",
         [NO_QUORUM] = "one node is lost, and the others stay in different epochs"};
-    return promises[((const struct state *)state)->broken];
+    return descriptions[((const struct state *)state)->violation];
 }
 
 const struct model model_authority = {
     .name = "authority",
     .rules = "R5",
-    .worlds = authority_worlds,
-    .world_count = KHO_COUNT_OF(authority_worlds),
+    .scenarios = authority_scenarios,
+    .scenario_count = KHO_COUNT_OF(authority_scenarios),
     .clauses = authority_clauses,
     .clause_count = KHO_COUNT_OF(authority_clauses),
     .state_size = sizeof(struct state),
@@ -220,5 +229,5 @@ const struct model model_authority = {
     .begin = authority_begin,
     .expand = authority_expand,
     .sort = authority_sort,
-    .broken = authority_broken,
+    .violation = authority_violation,
 };

@@ -1,24 +1,40 @@
-/* damage.c: R2 and R3: a replica never forgets and never guesses, and what may have lost something
- * votes again only once that can do no harm.
+/* damage.c: models R2 and R3. A replica never reports lost data as absent, and a replica that may
+ * have lost data votes again only when that is safe.
  *
- * Modelled: a replica that loses the key's record and knows it (*damaged*: it hides), or may have
- * lost it and doesn't know (*suspect*: an unclear tail, a power cut of the whole site); the epoch,
- * which repair raises, and which nodes store and clients follow each in its time; repair, which
- * lists the replicas under that epoch one by one, copies, and closes; puts and gets meanwhile,
- * whose answers and acknowledgements count in their epoch only. At most one replica has really lost
- * something at a time, but in the world "overlap". Not modelled: what is on its way to the disk
- * (register.c), messages of an older epoch that arrive late and changes of the layout
- * (mapchange.c), a value lost of which the version is known: that replica votes as if whole, who
- * needs the value waits, and a version that was never acknowledged may be given up
- * (client/repair_forget.c). Nor is a loss that the replica does not notice at all: the checkpoint
- * in the manifest confines that to the window that node/doc/durability.md states, and the simulator
- * checks it (tests/sim/ledger.h).
+ * Modelled:
  *
- * The rule in the code: node/damage.c and node/scan.c (episodes are opened), node/store_ask.c (a
- * replica that hides tells nothing), node/store_map.c store_episode_close() (only under a later
- * epoch than that in which it opened), client/repair_unit.c unit_prove() (who was dominated),
- * client/repair.c (raises the epoch), client/item.c and client/read.c (a suspect's answer is no
- * vote). As there, a suspect may be listed; of three replicas both others are always needed. */
+ * - a *damaged* replica, which has lost the key's record, knows it, and responds "unknown";
+ * - a *suspect* replica, which may have lost the record, after a doubtful log tail or a power
+ *   failure of the whole site;
+ * - the epoch, which repair raises, and which each node and client adopts at its own time;
+ * - repair, which lists the replicas one by one in that epoch, copies, and clears the damage
+ *   marker;
+ * - concurrent puts and gets, whose responses count only in their own epoch.
+ *
+ * At most one replica has really lost data at a time, except in the scenario "overlap".
+ *
+ * Not modelled:
+ *
+ * - commits in flight (register.c);
+ * - late messages of an older epoch, and placement changes (mapchange.c);
+ * - a lost value whose version is known. That replica votes normally, a reader that needs the value
+ *   waits, and a version that was never acknowledged may be discarded
+ *   (client/repair/repair_discard.c);
+ * - a loss that the replica does not notice. The checkpoint in the manifest confines that to the
+ *   window that node/doc/durability.md states, and the simulator checks it
+ *   (tests/sim/disk/ledger.h).
+ *
+ * The implementation is in:
+ *
+ * - node/store/state/damage.c and node/store/recovery/replay.c: set damage markers;
+ * - node/store/store_query.c: a damaged replica responds "unknown";
+ * - node/store/store_map.c: a marker is cleared only in a later epoch than it was set in;
+ * - client/repair/repair_partition.c: proves which replicas are dominated;
+ * - client/repair/repair.c: raises the epoch;
+ * - client/kv/item.c and client/kv/read.c: a suspect's response is not a vote.
+ *
+ * As in the implementation, repair may list a suspect replica. With three replicas, it always needs
+ * both others. */
 #include "tests/model/models.h"
 
 #include <base/base.h>
@@ -30,76 +46,86 @@ enum damage_clause {
     DOMINATE_TWO,
     RAISED_EPOCH,
     LISTED_IN_EPOCH,
-    LISTED_SOUND,
+    LISTED_INTACT,
     LOWER_REFUSED,
     HIGHER_REFUSED,
     COUNT_IN_EPOCH,
     SUSPECT_NO_VOTE,
     SUSPECT_NEVER,
-    SUSPECT_STAMP,
+    SUSPECT_QUERY,
     QUORUM_OF_ALL
 };
 
 static const struct clause damage_clauses[] = {
-    [DAMAGED_SILENT] = {"damaged-silent", "a damaged replica answers no read and no stamp",
+    [DAMAGED_SILENT] = {"damaged-silent",
+                        "a damaged replica reports no version to a read or a version query",
                         "damage", NULL},
-    [DOMINATE_TWO] = {"dominate-two", "the episode closes once R - W + 1 others are dominated",
+    [DOMINATE_TWO] = {"dominate-two",
+                      "a damage marker is cleared once the replica dominates R - W + 1 others",
                       "damage", NULL},
-    [RAISED_EPOCH] = {"raised-epoch", "it closes only under an epoch later than that of the damage",
-                      "damage", NULL},
-    [LISTED_IN_EPOCH] = {"listed-in-epoch", "who is listed holds that epoch", "damage", NULL},
-    [LISTED_SOUND] = {"listed-sound", "who is listed has no damage of its own", "overlap", NULL},
-    [LOWER_REFUSED] = {"lower-refused", "a node serves nothing below its epoch", "damage", NULL},
-    [HIGHER_REFUSED] = {"higher-refused", "nor above it", "tails", NULL},
-    [COUNT_IN_EPOCH] = {"count-in-epoch", "answers count in their own epoch only", "damage", NULL},
-    [SUSPECT_NO_VOTE] = {"suspect-no-vote", "a suspect's answer is no vote", "tails", NULL},
-    [SUSPECT_NEVER] = {"suspect-never", "not even where it has the key", "older", NULL},
-    [SUSPECT_STAMP] = {"suspect-stamp", "nor in a stamp", "stamps", NULL},
-    [QUORUM_OF_ALL] = {"quorum-of-all", "Q are needed of all R, not of those unsuspected", "site",
-                       NULL},
+    [RAISED_EPOCH] = {"raised-epoch",
+                      "a marker is cleared only in a later epoch than that of the damage", "damage",
+                      NULL},
+    [LISTED_IN_EPOCH] = {"listed-in-epoch", "a listed replica holds the raised epoch", "damage",
+                         NULL},
+    [LISTED_INTACT] = {"listed-intact", "a listed replica is not damaged itself", "overlap", NULL},
+    [LOWER_REFUSED] = {"lower-refused", "a node refuses requests below its epoch", "damage", NULL},
+    [HIGHER_REFUSED] = {"higher-refused", "a node refuses requests above its epoch", "tails", NULL},
+    [COUNT_IN_EPOCH] = {"count-in-epoch", "responses count only in their own epoch", "damage",
+                        NULL},
+    [SUSPECT_NO_VOTE] = {"suspect-no-vote", "a suspect replica's response is not a vote", "tails",
+                         NULL},
+    [SUSPECT_NEVER] = {"suspect-never", "a suspect replica does not vote even if it has the key",
+                       "older", NULL},
+    [SUSPECT_QUERY] = {"suspect-query", "a suspect replica does not vote in a version query",
+                       "versions", NULL},
+    [QUORUM_OF_ALL] = {"quorum-of-all",
+                       "a quorum is Q of all R replicas, not a majority of the unsuspected ones",
+                       "site", NULL},
 };
 
 struct damage_bounds {
     uint8_t puts, gets;
-    uint8_t damages; /* a replica loses the key and knows it */
-    uint8_t rots;    /* or doesn't, and is suspect */
-    uint8_t tails;   /* is suspect and has lost nothing */
-    uint8_t cuts;    /* all are suspect; one may have lost it, as one of `rots` */
-    bool overlap;    /* several may have lost it at once */
-    bool sent;       /* put X is under way to all already; and clocks stand still */
+    uint8_t damages;     /* how often a replica loses the key and knows it */
+    uint8_t corruptions; /* how often a replica loses the key and is only suspect */
+    uint8_t tails;       /* how often a replica is suspect but has lost nothing */
+    uint8_t
+        power_failures; /* power failures: all become suspect, and a loss counts in `corruptions` */
+    bool overlap;       /* several replicas may have lost the key at once */
+    bool sent;          /* put X has already been sent to all replicas, and clocks stand still */
 };
 
-static const struct world damage_worlds[] = {
+static const struct scenario damage_scenarios[] = {
     {"damage", "1 put, 2 gets, a replica loses the key",
      &(struct damage_bounds){.puts = 1, .gets = 2, .damages = 1}},
-    {"turns", "1 put, 1 get, two replicas lose the key, one after the other",
+    {"sequential", "1 put, 1 get, two replicas lose the key, one after the other",
      &(struct damage_bounds){.puts = 1, .gets = 1, .damages = 2}},
-    {"overlap", "1 put, 1 get, two lose it at once",
+    {"overlap", "1 put, 1 get, two replicas lose the key at once",
      &(struct damage_bounds){.puts = 1, .gets = 1, .damages = 2, .overlap = true}},
-    {"tails", "1 put, 1 get, a suspect that lost the key, one that didn't",
-     &(struct damage_bounds){.puts = 1, .gets = 1, .rots = 1, .tails = 1}},
-    {"stamps", "2 puts, a suspect that lost the key",
-     &(struct damage_bounds){.puts = 2, .rots = 1}},
+    {"tails", "1 put, 1 get, a suspect that lost the key, and one that did not",
+     &(struct damage_bounds){.puts = 1, .gets = 1, .corruptions = 1, .tails = 1}},
+    {"versions", "2 puts, a suspect that lost the key",
+     &(struct damage_bounds){.puts = 2, .corruptions = 1}},
     {"older", "2 puts, one of them sent already, 1 get, a suspect that lost the key",
-     &(struct damage_bounds){.puts = 2, .gets = 1, .rots = 1, .sent = true}},
-    {"site", "1 put, 1 get, all lose power, one of them the key",
-     &(struct damage_bounds){.puts = 1, .gets = 1, .rots = 1, .cuts = 1}},
+     &(struct damage_bounds){.puts = 2, .gets = 1, .corruptions = 1, .sent = true}},
+    {"site", "1 put, 1 get, all lose power, and one loses the key",
+     &(struct damage_bounds){.puts = 1, .gets = 1, .corruptions = 1, .power_failures = 1}},
 };
 
-enum { SOUND, DAMAGED, SUSPECT };
-enum { NOT_SENT, ON_ITS_WAY, ACKED };
-enum { IDLE, ASKING, WRITING, DONE };
+enum { INTACT, DAMAGED, SUSPECT };
+enum { NOT_SENT, IN_TRANSIT, ACKED };
+enum { IDLE, QUERYING, WRITING, DONE };
 
 struct node {
     uint8_t version;
     uint8_t trust;
-    uint8_t rotten; /* it did lose something that isn't back yet: for the bounds only */
-    uint8_t epoch;  /* of the map that it holds */
-    uint8_t opened; /* the epoch that it held when its episode opened */
-    uint8_t listed; /* by the pass: the version, plus 1; 0: not yet */
+    uint8_t lost;         /* it has lost data that is not repaired yet; used only for the bounds */
+    uint8_t epoch;        /* the epoch of its map */
+    uint8_t marked_epoch; /* its epoch when its damage marker was set */
+    uint8_t listed;       /* the version that the repair pass listed, plus 1; 0 if not listed yet */
     uint8_t listed_damaged;
-    uint8_t told[OPS];  /* the version it told, plus 1; 0: it hasn't answered */
-    uint8_t doubt[OPS]; /* as a suspect */
+    uint8_t reported[OPS];    /* the version that it reported, plus 1; 0 if it has not responded */
+    uint8_t was_suspect[OPS]; /* it was suspect when it responded */
     uint8_t sent[OPS];
 };
 
@@ -110,17 +136,17 @@ struct op {
 struct state {
     struct node nodes[NODES];
     struct op ops[OPS];
-    uint8_t newest; /* acknowledged or read */
-    uint8_t epoch;  /* the highest that was decided */
-    uint8_t pass;   /* the epoch under which repair lists */
-    uint8_t damages, rots, tails, cuts, broken;
+    uint8_t newest; /* the newest version that was acknowledged or read */
+    uint8_t epoch;  /* the highest committed epoch */
+    uint8_t pass;   /* the epoch in which repair lists the replicas */
+    uint8_t damages, corruptions, tails, power_failures, violation;
     uint8_t names[NODES];
 };
 
-enum { NOTHING_BROKEN, STALE_READ, LOW_STAMP };
+enum { NO_VIOLATION, STALE_READ, VERSION_TOO_LOW };
 
 static const char *const op_names[OPS] = {"put X", "put Y", "get 1", "get 2"};
-static const char *const trust_words[] = {"", ", though damaged", ", as a suspect"};
+static const char *const trust_texts[] = {"", ", though damaged", ", as a suspect"};
 
 static bool is_put(uint32_t op)
 {
@@ -129,58 +155,59 @@ static bool is_put(uint32_t op)
 
 /* --- Operations ------------------------------------------------------------------------------- */
 
-static void unheard(struct state *s, uint32_t op)
+static void responses_reset(struct state *s, uint32_t op)
 {
     for (uint32_t i = 0; i < NODES; i++)
-        s->nodes[i].told[op] = s->nodes[i].doubt[op] = 0;
+        s->nodes[i].reported[op] = s->nodes[i].was_suspect[op] = 0;
 }
 
-static void sent_to_all(struct state *s, uint32_t op)
+static void send_to_all(struct state *s, uint32_t op)
 {
     for (uint32_t i = 0; i < NODES; i++)
-        s->nodes[i].sent[op] = ON_ITS_WAY;
+        s->nodes[i].sent[op] = IN_TRANSIT;
 }
 
-/* serve_check() of node/serve_frame.c. */
-static bool answers(struct search *search, const struct node *node, uint8_t epoch)
+/* Returns true if the node serves a request of this epoch (node/server/dispatch.c). */
+static bool serves(struct search *search, const struct node *node, uint8_t epoch)
 {
     if (node->epoch == epoch)
         return true;
-    return !search_keeps(search, node->epoch > epoch ? LOWER_REFUSED : HIGHER_REFUSED);
+    return !search_enabled(search, node->epoch > epoch ? LOWER_REFUSED : HIGHER_REFUSED);
 }
 
-/* Do these answers stand for a majority? */
-static bool voted(struct search *search, const struct state *s, uint32_t op, uint32_t voters)
+/* Returns true if the responses of the nodes in the mask `voters` form a quorum. */
+static bool is_quorum(struct search *search, const struct state *s, uint32_t op, uint32_t voters)
 {
     uint32_t votes = 0, unsuspected = 0;
-    bool plain = !search_keeps(search, SUSPECT_NO_VOTE) ||
-                 (is_put(op) && !search_keeps(search, SUSPECT_STAMP));
+    bool plain = !search_enabled(search, SUSPECT_NO_VOTE) ||
+                 (is_put(op) && !search_enabled(search, SUSPECT_QUERY));
     for (uint32_t i = 0; i < NODES; i++) {
         const struct node *node = &s->nodes[i];
-        unsuspected += node->trust == SOUND;
+        unsuspected += node->trust == INTACT;
         if ((voters >> i & 1) == 0)
             continue;
-        bool has = node->told[op] > 1 && !search_keeps(search, SUSPECT_NEVER);
-        votes += !node->doubt[op] || plain || has;
+        bool has = node->reported[op] > 1 && !search_enabled(search, SUSPECT_NEVER);
+        votes += !node->was_suspect[op] || plain || has;
     }
-    if (!search_keeps(search, QUORUM_OF_ALL) && unsuspected > 0 && votes * 2 > unsuspected)
+    if (!search_enabled(search, QUORUM_OF_ALL) && unsuspected > 0 && votes * 2 > unsuspected)
         return true;
     return votes >= MAJORITY || voters == (1u << NODES) - 1;
 }
 
-static void ends(struct state *s, uint32_t op, uint8_t version)
+static void op_complete(struct state *s, uint32_t op, uint8_t version)
 {
     s->ops[op].phase = DONE;
     if (!is_put(op) && version < s->ops[op].needed)
-        s->broken = STALE_READ;
+        s->violation = STALE_READ;
     s->newest = (uint8_t)kho_max(s->newest, version);
-    unheard(s, op);
+    responses_reset(s, op);
 }
 
-static void put_stamps(struct search *search, const struct state *s, uint32_t op, uint8_t highest)
+static void put_chooses_version(struct search *search, const struct state *s, uint32_t op,
+                                uint8_t highest)
 {
     const struct damage_bounds *bounds = search_bounds(search);
-    /* Clocks say what they like, which matters only where there is another put. */
+    /* A clock may yield any higher counter. That matters only if there is a second put. */
     uint32_t choices = bounds->sent ? 1 : bounds->puts;
     for (uint32_t up = 1; up <= choices && highest / PUTS + up <= COUNTER_MAX; up++) {
         struct state next = *s;
@@ -188,50 +215,50 @@ static void put_stamps(struct search *search, const struct state *s, uint32_t op
         put->phase = WRITING;
         put->version = (uint8_t)((highest / PUTS + up) * PUTS + op);
         if (put->version <= put->needed)
-            next.broken = LOW_STAMP;
+            next.violation = VERSION_TOO_LOW;
         put->needed = 0;
-        unheard(&next, op);
-        sent_to_all(&next, op);
-        search_step(search, &next, "%s takes version %d", op_names[op], put->version);
+        responses_reset(&next, op);
+        send_to_all(&next, op);
+        search_step(search, &next, "%s chooses version %d", op_names[op], put->version);
     }
 }
 
-static void get_decides(struct search *search, const struct state *s, uint32_t op, uint8_t highest,
-                        uint32_t voters)
+static void get_chooses_version(struct search *search, const struct state *s, uint32_t op,
+                                uint8_t highest, uint32_t voters)
 {
     struct state next = *s;
     uint32_t agree = 0;
     next.ops[op].version = highest;
     for (uint32_t i = 0; i < NODES; i++) {
-        bool has = (voters >> i & 1) != 0 && s->nodes[i].told[op] == highest + 1;
-        next.nodes[i].sent[op] = has ? ACKED : ON_ITS_WAY;
+        bool has = (voters >> i & 1) != 0 && s->nodes[i].reported[op] == highest + 1;
+        next.nodes[i].sent[op] = has ? ACKED : IN_TRANSIT;
         agree += has;
     }
     if (agree >= MAJORITY || highest == 0) {
         for (uint32_t i = 0; i < NODES; i++)
             next.nodes[i].sent[op] = NOT_SENT;
-        ends(&next, op, highest);
-        search_step(search, &next, "%s returns version %d; %d or newer was promised", op_names[op],
-                    highest, s->ops[op].needed);
+        op_complete(&next, op, highest);
+        search_step(search, &next, "%s returns version %d; it must return %d or newer",
+                    op_names[op], highest, s->ops[op].needed);
         return;
     }
     next.ops[op].phase = WRITING;
-    unheard(&next, op);
+    responses_reset(&next, op);
     search_step(search, &next, "%s writes version %d back", op_names[op], highest);
 }
 
-static void asking_steps(struct search *search, const struct state *s, uint32_t op)
+static void query_steps(struct search *search, const struct state *s, uint32_t op)
 {
     for (uint32_t i = 0; i < NODES; i++) {
         struct state next = *s;
         struct node *node = &next.nodes[i];
-        if (node->told[op] != 0 || !answers(search, node, s->ops[op].epoch) ||
-            (node->trust == DAMAGED && search_keeps(search, DAMAGED_SILENT)))
+        if (node->reported[op] != 0 || !serves(search, node, s->ops[op].epoch) ||
+            (node->trust == DAMAGED && search_enabled(search, DAMAGED_SILENT)))
             continue;
-        node->told[op] = node->version + 1;
-        node->doubt[op] = node->trust == SUSPECT;
-        search_step(search, &next, "n%d tells %s version %d%s", s->names[i], op_names[op],
-                    node->version, trust_words[node->trust]);
+        node->reported[op] = node->version + 1;
+        node->was_suspect[op] = node->trust == SUSPECT;
+        search_step(search, &next, "n%d responds to %s with version %d%s", s->names[i],
+                    op_names[op], node->version, trust_texts[node->trust]);
     }
     for (uint32_t voters = 1; voters < 1u << NODES; voters++) {
         bool heard = true;
@@ -239,15 +266,15 @@ static void asking_steps(struct search *search, const struct state *s, uint32_t 
         for (uint32_t i = 0; i < NODES; i++) {
             if ((voters >> i & 1) == 0)
                 continue;
-            heard &= s->nodes[i].told[op] != 0;
-            highest = (uint8_t)kho_max(highest, s->nodes[i].told[op]);
+            heard &= s->nodes[i].reported[op] != 0;
+            highest = (uint8_t)kho_max(highest, s->nodes[i].reported[op]);
         }
-        if (!heard || !voted(search, s, op, voters))
+        if (!heard || !is_quorum(search, s, op, voters))
             continue;
         if (is_put(op))
-            put_stamps(search, s, op, highest - 1);
+            put_chooses_version(search, s, op, highest - 1);
         else
-            get_decides(search, s, op, highest - 1, voters);
+            get_chooses_version(search, s, op, highest - 1, voters);
     }
 }
 
@@ -258,48 +285,49 @@ static void writing_steps(struct search *search, const struct state *s, uint32_t
         struct state next = *s;
         struct node *node = &next.nodes[i];
         acks += s->nodes[i].sent[op] == ACKED;
-        if (node->sent[op] != ON_ITS_WAY || !answers(search, node, s->ops[op].epoch))
+        if (node->sent[op] != IN_TRANSIT || !serves(search, node, s->ops[op].epoch))
             continue;
         node->sent[op] = ACKED;
         node->version = (uint8_t)kho_max(node->version, s->ops[op].version);
         search_step(search, &next, "n%d stores version %d of %s and acknowledges it%s", s->names[i],
-                    s->ops[op].version, op_names[op], trust_words[node->trust]);
+                    s->ops[op].version, op_names[op], trust_texts[node->trust]);
     }
     if (s->ops[op].phase == WRITING && acks >= MAJORITY) {
         struct state next = *s;
-        ends(&next, op, s->ops[op].version);
+        op_complete(&next, op, s->ops[op].version);
         search_step(search, &next, "%s ends with version %d", op_names[op], s->ops[op].version);
     }
 }
 
-/* A client hears of a newer map and starts again: what was told under the older one is void, but a
- * put keeps its version. */
+/* The client learns of a newer map and restarts the operation. Responses from the older epoch no
+ * longer count, but a put keeps its version. */
 static void op_restarts(struct search *search, const struct state *s, uint32_t op)
 {
     const struct op *now = &s->ops[op];
     for (uint32_t epoch = now->epoch + 1u; epoch <= s->epoch; epoch++) {
         struct state next = *s;
         next.ops[op].epoch = (uint8_t)epoch;
-        if (search_keeps(search, COUNT_IN_EPOCH)) {
-            unheard(&next, op);
+        if (search_enabled(search, COUNT_IN_EPOCH)) {
+            responses_reset(&next, op);
             for (uint32_t i = 0; i < NODES; i++)
                 next.nodes[i].sent[op] = NOT_SENT;
             if (is_put(op) && now->phase == WRITING)
-                sent_to_all(&next, op);
+                send_to_all(&next, op);
             else
-                next.ops[op].phase = ASKING;
+                next.ops[op].phase = QUERYING;
         }
-        search_step(search, &next, "%s goes on in epoch %d", op_names[op], epoch);
+        search_step(search, &next, "%s restarts in epoch %d", op_names[op], epoch);
     }
 }
 
-/* The only put needs no stamp: it takes the version that it would take anyway. */
-static void begins_as_append(struct state *s, uint32_t op)
+/* Starts a put without a version query. If it is the only put, the query could not change its
+ * version. */
+static void op_begin_without_query(struct state *s, uint32_t op)
 {
     s->ops[op].phase = WRITING;
     s->ops[op].version = PUTS;
     s->ops[op].needed = 0;
-    sent_to_all(s, op);
+    send_to_all(s, op);
 }
 
 static void op_steps(struct search *search, const struct state *s, uint32_t op)
@@ -311,36 +339,36 @@ static void op_steps(struct search *search, const struct state *s, uint32_t op)
     bool waits = op == PUTS + 1 && s->ops[PUTS].phase != DONE;
     for (uint32_t epoch = 0; phase == IDLE && !waits && epoch <= s->epoch; epoch++) {
         struct state next = *s;
-        next.ops[op] = (struct op){.phase = ASKING, .needed = s->newest, .epoch = (uint8_t)epoch};
+        next.ops[op] = (struct op){.phase = QUERYING, .needed = s->newest, .epoch = (uint8_t)epoch};
         if (is_put(op) && bounds->puts == 1)
-            begins_as_append(&next, op);
+            op_begin_without_query(&next, op);
         search_step(search, &next, "%s begins in epoch %d", op_names[op], epoch);
     }
-    if (phase == ASKING)
-        asking_steps(search, s, op);
+    if (phase == QUERYING)
+        query_steps(search, s, op);
     if (phase == WRITING || phase == DONE)
         writing_steps(search, s, op);
-    if (phase == ASKING || phase == WRITING)
+    if (phase == QUERYING || phase == WRITING)
         op_restarts(search, s, op);
 }
 
 /* --- Damage ----------------------------------------------------------------------------------- */
 
-static void episode_opens(struct node *node, uint8_t trust, bool loses)
+static void marker_set(struct node *node, uint8_t trust, bool loses)
 {
     node->trust = trust;
-    node->opened = node->epoch;
-    node->rotten |= loses;
+    node->marked_epoch = node->epoch;
+    node->lost |= loses;
     if (loses)
         node->version = 0;
 }
 
 static bool may_lose(const struct state *s, const struct damage_bounds *bounds)
 {
-    bool rotten = false;
+    bool lost = false;
     for (uint32_t i = 0; i < NODES; i++)
-        rotten |= s->nodes[i].rotten;
-    return !rotten || bounds->overlap;
+        lost |= s->nodes[i].lost;
+    return !lost || bounds->overlap;
 }
 
 static void damage_steps(struct search *search, const struct state *s)
@@ -348,47 +376,46 @@ static void damage_steps(struct search *search, const struct state *s)
     const struct damage_bounds *bounds = search_bounds(search);
     bool lose = may_lose(s, bounds);
     for (uint32_t i = 0; i < NODES; i++) {
-        bool whole = s->nodes[i].trust == SOUND;
-        if (whole && lose && s->nodes[i].version != 0 && s->damages < bounds->damages) {
+        bool intact = s->nodes[i].trust == INTACT;
+        if (intact && lose && s->nodes[i].version != 0 && s->damages < bounds->damages) {
             struct state next = *s;
             next.damages++;
-            episode_opens(&next.nodes[i], DAMAGED, true);
-            search_step(search, &next, "n%d loses version %d, and hides", s->names[i],
-                        s->nodes[i].version);
-        }
-        if (whole && lose && s->nodes[i].version != 0 && s->rots < bounds->rots) {
-            struct state next = *s;
-            next.rots++;
-            episode_opens(&next.nodes[i], SUSPECT, true);
-            search_step(search, &next,
-                        "n%d restarts with a rotten tail, version %d is gone: "
-                        "suspect",
+            marker_set(&next.nodes[i], DAMAGED, true);
+            search_step(search, &next, "n%d loses version %d, and is marked as damaged",
                         s->names[i], s->nodes[i].version);
         }
-        if (whole && s->tails < bounds->tails) {
+        if (intact && lose && s->nodes[i].version != 0 && s->corruptions < bounds->corruptions) {
+            struct state next = *s;
+            next.corruptions++;
+            marker_set(&next.nodes[i], SUSPECT, true);
+            search_step(search, &next,
+                        "n%d restarts as a suspect with a corrupt tail, and has lost version %d",
+                        s->names[i], s->nodes[i].version);
+        }
+        if (intact && s->tails < bounds->tails) {
             struct state next = *s;
             next.tails++;
-            episode_opens(&next.nodes[i], SUSPECT, false);
+            marker_set(&next.nodes[i], SUSPECT, false);
             search_step(search, &next,
-                        "n%d restarts with an unclear tail, nothing is gone: "
-                        "suspect",
+                        "n%d restarts as a suspect with a doubtful tail, and has lost nothing",
                         s->names[i]);
         }
     }
-    for (uint32_t rotten = 0; rotten <= NODES && s->cuts < bounds->cuts; rotten++) {
+    for (uint32_t lost = 0; lost <= NODES && s->power_failures < bounds->power_failures; lost++) {
         struct state next = *s;
-        bool loses = rotten < NODES;
-        if (loses && (!lose || s->rots == bounds->rots || s->nodes[rotten].version == 0))
+        bool loses = lost < NODES;
+        if (loses &&
+            (!lose || s->corruptions == bounds->corruptions || s->nodes[lost].version == 0))
             continue;
-        next.cuts++;
-        next.rots += loses;
+        next.power_failures++;
+        next.corruptions += loses;
         for (uint32_t i = 0; i < NODES; i++)
-            episode_opens(&next.nodes[i], SUSPECT, i == rotten);
+            marker_set(&next.nodes[i], SUSPECT, i == lost);
         if (loses)
             search_step(search, &next, "all lose power and are suspect; n%d has lost version %d",
-                        s->names[rotten], s->nodes[rotten].version);
+                        s->names[lost], s->nodes[lost].version);
         else
-            search_step(search, &next, "all lose power and are suspect; nothing is gone");
+            search_step(search, &next, "all lose power and are suspect; nothing is lost");
     }
 }
 
@@ -398,11 +425,11 @@ static void pass_begins(struct search *search, const struct state *s)
 {
     bool wanted = false;
     for (uint32_t i = 0; i < NODES; i++)
-        wanted |= s->nodes[i].trust != SOUND && s->nodes[i].opened == s->epoch;
-    if (wanted && search_keeps(search, RAISED_EPOCH)) {
+        wanted |= s->nodes[i].trust != INTACT && s->nodes[i].marked_epoch == s->epoch;
+    if (wanted && search_enabled(search, RAISED_EPOCH)) {
         struct state next = *s;
         next.epoch++;
-        next.pass = s->pass == 0 ? next.epoch : s->pass; /* it had nothing to close before */
+        next.pass = s->pass == 0 ? next.epoch : s->pass; /* a pass in epoch 0 could clear nothing */
         search_step(search, &next, "repair raises the epoch to %d", next.epoch);
     }
     for (uint32_t epoch = s->pass + 1u; epoch <= s->epoch; epoch++) {
@@ -418,25 +445,26 @@ static void pass_lists(struct search *search, const struct state *s, uint32_t i)
 {
     struct state next = *s;
     struct node *node = &next.nodes[i];
-    /* Under the first epoch nothing can be closed. */
-    if (node->listed != 0 || (s->pass == 0 && search_keeps(search, RAISED_EPOCH)) ||
-        (!answers(search, node, s->pass) && search_keeps(search, LISTED_IN_EPOCH)))
+    /* No marker can be cleared in the first epoch. */
+    if (node->listed != 0 || (s->pass == 0 && search_enabled(search, RAISED_EPOCH)) ||
+        (!serves(search, node, s->pass) && search_enabled(search, LISTED_IN_EPOCH)))
         return;
     node->listed = node->version + 1;
-    node->listed_damaged = node->trust == DAMAGED && search_keeps(search, LISTED_SOUND);
+    node->listed_damaged = node->trust == DAMAGED && search_enabled(search, LISTED_INTACT);
     search_step(search, &next, "repair lists n%d: version %d%s", s->names[i], node->version,
-                trust_words[node->trust]);
+                trust_texts[node->trust]);
 }
 
-/* What was listed of the others is copied; n may answer again. */
-static void pass_closes(struct search *search, const struct state *s, uint32_t i)
+/* Copies the newest version that was listed on the other replicas to node i, and clears its damage
+ * marker. */
+static void pass_clears(struct search *search, const struct state *s, uint32_t i)
 {
     struct state next = *s;
     struct node *node = &next.nodes[i];
     uint32_t dominated = 0;
     uint8_t highest = node->version;
-    if (node->trust == SOUND || node->epoch != s->pass ||
-        (node->opened >= node->epoch && search_keeps(search, RAISED_EPOCH)))
+    if (node->trust == INTACT || node->epoch != s->pass ||
+        (node->marked_epoch >= node->epoch && search_enabled(search, RAISED_EPOCH)))
         return;
     for (uint32_t k = 0; k < NODES; k++) {
         const struct node *other = &s->nodes[k];
@@ -445,26 +473,26 @@ static void pass_closes(struct search *search, const struct state *s, uint32_t i
         dominated++;
         highest = (uint8_t)kho_max(highest, other->listed - 1u);
     }
-    if (dominated < (search_keeps(search, DOMINATE_TWO) ? 2 : 1))
+    if (dominated < (search_enabled(search, DOMINATE_TWO) ? 2 : 1))
         return;
     node->version = highest;
-    node->trust = SOUND;
-    node->rotten = node->opened = 0;
-    search_step(search, &next, "repair closes the episode of n%d, which has version %d now",
+    node->trust = INTACT;
+    node->lost = node->marked_epoch = 0;
+    search_step(search, &next, "repair clears the damage marker of n%d, which has version %d now",
                 s->names[i], highest);
 }
 
 /* --- The model -------------------------------------------------------------------------------- */
 
-static void damage_begin(void *state, const void *with)
+static void damage_begin(void *state, const void *arg)
 {
-    const struct damage_bounds *bounds = with;
+    const struct damage_bounds *bounds = arg;
     struct state *s = state;
     for (uint32_t i = 0; i < NODES; i++)
         s->names[i] = (uint8_t)i;
     if (!bounds->sent)
         return;
-    begins_as_append(s, 0);
+    op_begin_without_query(s, 0);
 }
 
 static void damage_expand(struct search *search, const void *state)
@@ -476,7 +504,7 @@ static void damage_expand(struct search *search, const void *state)
     pass_begins(search, s);
     for (uint32_t i = 0; i < NODES; i++) {
         pass_lists(search, s, i);
-        pass_closes(search, s, i);
+        pass_clears(search, s, i);
         for (uint32_t epoch = s->nodes[i].epoch + 1u; epoch <= s->epoch; epoch++) {
             struct state next = *s;
             next.nodes[i].epoch = (uint8_t)epoch;
@@ -485,32 +513,34 @@ static void damage_expand(struct search *search, const void *state)
     }
 }
 
-/* An operation that is over, and whose messages no node takes any more, leaves nothing behind. */
-static void op_forget(struct state *s, uint32_t op)
+/* Resets a completed operation once no node accepts its messages, so that equivalent states
+ * merge. */
+static void op_normalize(struct state *s, uint32_t op)
 {
     struct op *now = &s->ops[op];
-    bool under_way = false;
+    bool pending = false;
     if (now->phase != DONE)
         return;
     for (uint32_t i = 0; i < NODES; i++) {
         struct node *node = &s->nodes[i];
-        if (node->sent[op] != ON_ITS_WAY || node->epoch > now->epoch)
+        if (node->sent[op] != IN_TRANSIT || node->epoch > now->epoch)
             node->sent[op] = NOT_SENT;
-        under_way |= node->sent[op] != NOT_SENT;
+        pending |= node->sent[op] != NOT_SENT;
     }
     now->needed = 0;
-    if (!under_way)
+    if (!pending)
         *now = (struct op){.phase = DONE};
 }
 
-/* What was listed by a pass that can close nothing is forgotten. */
-static void pass_forget(struct state *s)
+/* Resets the listings of a repair pass that can clear no marker, so that equivalent states
+ * merge. */
+static void pass_normalize(struct state *s)
 {
     for (uint32_t i = 0; i < NODES; i++) {
         const struct node *node = &s->nodes[i];
         bool later = node->epoch < s->pass;
         if (s->pass == 0 || later ||
-            (node->trust != SOUND && node->opened < s->pass && node->epoch == s->pass))
+            (node->trust != INTACT && node->marked_epoch < s->pass && node->epoch == s->pass))
             return;
     }
     for (uint32_t i = 0; i < NODES; i++)
@@ -521,24 +551,25 @@ static void damage_sort(void *state)
 {
     struct state *s = state;
     for (uint32_t op = 0; op < OPS; op++)
-        op_forget(s, op);
-    pass_forget(s);
-    columns_sort(s->nodes, sizeof s->nodes[0], s->names, NODES);
+        op_normalize(s, op);
+    pass_normalize(s);
+    nodes_sort(s->nodes, sizeof s->nodes[0], s->names, NODES);
 }
 
-static const char *damage_broken(const void *state)
+static const char *damage_violation(const void *state)
 {
-    static const char *const promises[] = {
-        [STALE_READ] = "a read missed what was acknowledged or read before it",
-        [LOW_STAMP] = "a write took a version that is not above what was acknowledged before it"};
-    return promises[((const struct state *)state)->broken];
+    static const char *const descriptions[] = {
+        [STALE_READ] = "a read missed a version that was acknowledged or read before it",
+        [VERSION_TOO_LOW] =
+            "a write chose a version that is not above an earlier acknowledged one"};
+    return descriptions[((const struct state *)state)->violation];
 }
 
 const struct model model_damage = {
     .name = "damage",
     .rules = "R2, R3",
-    .worlds = damage_worlds,
-    .world_count = KHO_COUNT_OF(damage_worlds),
+    .scenarios = damage_scenarios,
+    .scenario_count = KHO_COUNT_OF(damage_scenarios),
     .clauses = damage_clauses,
     .clause_count = KHO_COUNT_OF(damage_clauses),
     .state_size = sizeof(struct state),
@@ -546,5 +577,5 @@ const struct model model_damage = {
     .begin = damage_begin,
     .expand = damage_expand,
     .sort = damage_sort,
-    .broken = damage_broken,
+    .violation = damage_violation,
 };

@@ -1,13 +1,14 @@
-/* engine.h: every state that a model can reach, in the order of the steps that lead there.
+/* engine.h: an explicit-state model checker, which visits every state that a model can reach.
  *
- * A model is a struct of plain bytes and a function that names each step from a given state. The
- * engine walks breadth first, so the first broken promise that it meets has a shortest story; the
- * steps of that are replayed, and told as sentences. A walk that ends without one has seen every
- * state of its world: the model *holds* there, for the bounds of that world and no others.
+ * A model consists of a state, which is a struct of plain bytes, and a function that enumerates the
+ * steps from a state. The search is breadth-first, so the first violation that it finds has a
+ * shortest trace. The engine can replay that trace and describe each step. If a search ends without
+ * a violation, it has visited every state of its scenario. The model then *holds* within the bounds
+ * of that scenario, and nothing is known beyond them.
  *
- * States are told apart by 64 bits of XXH3 (hash compaction, after Stern and Dill). Two states of
- * one hash would hide what lies behind the second. Of n states that happens with a probability
- * below n^2 / 2^65: one in 300,000 for ten million. */
+ * States are identified by a 64-bit XXH3 hash (hash compaction, after Stern and Dill). A collision
+ * would hide the successors of the second state. For n states its probability is below n^2 / 2^65,
+ * which is one in 300,000 for ten million states. */
 #ifndef KHO_TESTS_MODEL_ENGINE_H
 #define KHO_TESTS_MODEL_ENGINE_H
 
@@ -15,75 +16,78 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { SEARCH_STORY_MAX = 64, SEARCH_STATE_MAX = 256, CLAUSES_MAX = 32 };
+enum { SEARCH_TRACE_MAX = 64, SEARCH_STATE_MAX = 256, CLAUSES_MAX = 32 };
 
 struct search;
 
-/* A part of a rule, without which the rule is broken. */
+/* One part of a rule. Disabling it should cause a violation. */
 struct clause {
     const char *name;
-    const char *text;  /* what the rule says; with it out, the opposite happens */
-    const char *world; /* in which leaving it out loses something */
-    const char *gap;   /* NULL; or why no world of this size shows that it is needed */
+    const char *text;     /* what the clause requires */
+    const char *scenario; /* the scenario in which disabling it causes a violation */
+    const char *gap; /* NULL, or why no scenario of this size shows that the clause is needed */
 };
 
-/* How much happens: the bounds of a walk. */
-struct world {
+/* The bounds of a search, such as the number of operations and faults. */
+struct scenario {
     const char *name;
     const char *text;
-    const void *bounds; /* the model's own */
+    const void *bounds; /* a struct that the model defines */
 };
 
 struct model {
     const char *name;
     const char *rules;
-    const struct world *worlds;
-    uint32_t world_count;
+    const struct scenario *scenarios;
+    uint32_t scenario_count;
     const struct clause *clauses;
     uint32_t clause_count;
     size_t state_size;
-    size_t state_hashed; /* the first bytes, which make a state what it is; names of nodes follow */
+    size_t state_hashed; /* length of the prefix that identifies a state; node names follow it */
     void (*begin)(void *state, const void *bounds);
     /* Calls search_step() for each step from the state. */
     void (*expand)(struct search *search, const void *state);
-    /* Brings nodes that play the same part into one order: states that differ by the names of such
-     * nodes are one. */
+    /* Brings interchangeable nodes into a canonical order, so that states that differ only in the
+     * names of such nodes are equal (symmetry reduction). */
     void (*sort)(void *state);
-    /* The promise that is broken, or NULL. */
-    const char *(*broken)(const void *state);
+    /* Returns a description of the guarantee that the state violates, or NULL. */
+    const char *(*violation)(const void *state);
 };
 
 /* --- For models ------------------------------------------------------------------------------- */
 
-/* A step leads to `next` (a copy of the state, changed). `format` tells it, in the present. */
+/* Reports a step that leads to `next`, a modified copy of the state. `format` describes the step in
+ * the present tense. */
 void search_step(struct search *search, void *next, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* Is the clause in force? `clause` is its index. */
-bool search_keeps(const struct search *search, uint32_t clause);
-/* The bounds of the world. */
+/* Returns true if the clause with this index is enabled. */
+bool search_enabled(const struct search *search, uint32_t clause);
+/* Returns the bounds of the current scenario. */
 const void *search_bounds(const struct search *search);
 
-/* Sorts `count` columns of `size` bytes, and the names that belong to them; equal ones stay as they
- * are. */
-void columns_sort(void *columns, size_t size, uint8_t *names, uint32_t count);
+/* Sorts `count` node states of `size` bytes each (at least 8), together with their names. The sort
+ * is stable. */
+void nodes_sort(void *nodes, size_t size, uint8_t *names, uint32_t count);
 
-/* --- For who runs them ------------------------------------------------------------------------ */
+/* --- For the runner --------------------------------------------------------------------------- */
 
 struct search_result {
-    const char *broken; /* the promise, or NULL */
-    bool complete;      /* all states were seen, and none is broken */
+    const char *violation; /* the violated guarantee, or NULL */
+    bool complete;         /* all states were visited without a violation */
     uint64_t states;
-    uint32_t depth; /* steps of the story, or of the longest way to a state */
-    uint16_t story[SEARCH_STORY_MAX];
+    uint32_t depth; /* length of the trace, or else the greatest depth reached */
+    uint16_t trace[SEARCH_TRACE_MAX];
 };
 
-typedef void (*search_told)(void *arg, uint32_t step, const char *line);
+typedef void (*search_step_fn)(void *arg, uint32_t step, const char *line);
 
-/* Walks `world` with all clauses but those of the mask `without`; stops at `states_max`. */
-void search_run(const struct model *model, const struct world *world, uint32_t without,
+/* Searches `scenario` with all clauses enabled except those in the mask `without`. Stops at the
+ * first violation, or after `states_max` states. */
+void search_run(const struct model *model, const struct scenario *scenario, uint32_t without,
                 uint64_t states_max, struct search_result *ret);
-/* Replays the story of a broken promise, asserts that it breaks that, and tells each step. */
-void search_tell(const struct model *model, const struct world *world, uint32_t without,
-                 const struct search_result *result, search_told told, void *arg);
+/* Replays the trace of a violation, calls `on_step` for each step, and asserts that the trace ends
+ * in that violation. */
+void search_replay(const struct model *model, const struct scenario *scenario, uint32_t without,
+                   const struct search_result *result, search_step_fn on_step, void *arg);
 
 #endif

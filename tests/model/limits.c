@@ -1,13 +1,15 @@
-/* limits.c: R6 and R7 against a buggy client: no sequence of requests makes a key unwritable, and
- * none purges a fresh tombstone.
+/* limits.c: models R6 and R7 against a buggy client. No sequence of requests makes a key
+ * unwritable, and none purges a fresh tombstone.
  *
- * The buggy client sends any counter to any replica, first-hand or as a copy. Counters are scaled
- * down: a day is 1, a century is 4, and a step is 1. The model assumes what holds for the real
- * numbers: the clock gains more counters per tick than the requests of a tick can add in steps. All
- * clocks agree. A put and a delete are the same to these rules.
+ * The buggy client sends any counter to any replica, as a first-hand write or as a copy (a
+ * write-back or a repair). Counters are scaled down: a day is 1, a century is 4, and a step is 1.
+ * The model assumes what holds for the real numbers: the clock gains more counters per tick than
+ * the requests of a tick can add in steps. All clocks agree. These rules treat a put and a delete
+ * alike.
  *
- * The rules in the code: include/kho/version.h version_counter_limit(), node/store_write.c
- * too_far(), client/item.c item_resend_as_copy(), node/store_drop.c may_purge(). */
+ * The implementation is in include/proto/version.h and node/store/store_write.c (the limits of a
+ * counter), client/kv/item.c (resending as a copy), and node/store/store_purge.c (the age of a
+ * tombstone). */
 #include "tests/model/models.h"
 
 #include <base/base.h>
@@ -18,10 +20,12 @@ enum limits_clause { COPY_LIMIT, KEY_STEP, RESEND_AS_COPY, PURGE_AGE };
 
 static const struct clause limits_clauses[] = {
     [COPY_LIMIT] = {"copy-limit", "a copy is at most a century above the clock", "counters", NULL},
-    [KEY_STEP] = {"key-step", "or a step above the replica's counter of the key", "counters", NULL},
-    [RESEND_AS_COPY] = {"resend-as-copy",
-                        "a write that follows a far version goes as a copy where it is refused",
-                        "counters", NULL},
+    [KEY_STEP] = {"key-step", "a copy may also be one step above the replica's counter of the key",
+                  "counters", NULL},
+    [RESEND_AS_COPY] =
+        {"resend-as-copy",
+         "a write that follows a far-future version is resent as a copy if it is refused",
+         "counters", NULL},
     [PURGE_AGE] = {"purge-age", "a replica purges only what is old by its own clock", "purge",
                    NULL},
 };
@@ -30,7 +34,7 @@ struct limits_bounds {
     bool purge;
 };
 
-static const struct world limits_worlds[] = {
+static const struct scenario limits_scenarios[] = {
     {"counters", "a buggy client writes any counter", &(struct limits_bounds){.purge = false}},
     {"purge", "two replicas have a fresh tombstone, and a buggy client purges",
      &(struct limits_bounds){.purge = true}},
@@ -39,16 +43,16 @@ static const struct world limits_worlds[] = {
 struct replica {
     uint8_t counter; /* 0: the key is absent */
     uint8_t tombstone;
-    uint8_t unused[6]; /* columns_sort() needs 8 bytes */
+    uint8_t unused[6]; /* nodes_sort() needs 8 bytes */
 };
 
 struct state {
     struct replica nodes[NODES];
-    uint8_t ticks, requests, broken;
+    uint8_t ticks, requests, violation;
     uint8_t names[NODES];
 };
 
-enum { NOTHING_BROKEN, UNWRITABLE, UNWRITABLE_NOW, DELETED_IS_BACK };
+enum { NO_VIOLATION, UNWRITABLE, UNWRITABLE_NOW, DELETED_IS_BACK };
 
 static uint32_t clock_at(uint32_t ticks)
 {
@@ -58,11 +62,12 @@ static uint32_t clock_at(uint32_t ticks)
 static bool accepts(struct search *search, uint32_t known, uint32_t counter, bool copy,
                     uint32_t clock)
 {
-    uint64_t limit = kho_max(clock + CENTURY, known + (search_keeps(search, KEY_STEP) ? STEP : 0));
+    uint64_t limit =
+        kho_max(clock + CENTURY, known + (search_enabled(search, KEY_STEP) ? STEP : 0));
     if (counter > TOP)
         return false;
     if (copy)
-        return counter <= limit || !search_keeps(search, COPY_LIMIT);
+        return counter <= limit || !search_enabled(search, COPY_LIMIT);
     return counter <= limit && counter <= kho_max(clock, known) + DAY;
 }
 
@@ -71,7 +76,7 @@ static bool put_succeeds(struct search *search, uint32_t one, uint32_t two, uint
 {
     uint32_t highest = (uint32_t)kho_max(one, two), lowest = (uint32_t)kho_min(one, two);
     uint32_t counter = (uint32_t)kho_max(highest + 1, clock);
-    bool resent = counter == highest + 1 && search_keeps(search, RESEND_AS_COPY);
+    bool resent = counter == highest + 1 && search_enabled(search, RESEND_AS_COPY);
     return accepts(search, highest, counter, false, clock) &&
            (accepts(search, lowest, counter, false, clock) ||
             (resent && accepts(search, lowest, counter, true, clock)));
@@ -82,9 +87,9 @@ static void counters_check(struct search *search, struct state *s)
     for (uint32_t i = 0; i < NODES; i++) {
         uint32_t one = s->nodes[i].counter, two = s->nodes[(i + 1) % NODES].counter;
         if (!put_succeeds(search, one, two, clock_at(s->ticks + 1u)))
-            s->broken = UNWRITABLE;
+            s->violation = UNWRITABLE;
         else if (one == two && !put_succeeds(search, one, two, clock_at(s->ticks)))
-            s->broken = UNWRITABLE_NOW;
+            s->violation = UNWRITABLE_NOW;
     }
 }
 
@@ -102,17 +107,18 @@ static void write_steps(struct search *search, const struct state *s, uint32_t i
     }
 }
 
-/* The buggy client has raised the map's watermark, so that does not stop it. */
+/* Purges the tombstone of node i. The map's purge watermark does not prevent that, because the
+ * buggy client has raised it. */
 static void purge_step(struct search *search, const struct state *s, uint32_t i)
 {
     struct state next = *s;
     bool old = s->nodes[i].counter + (uint32_t)DAY <= clock_at(s->ticks);
-    if (!s->nodes[i].tombstone || (!old && search_keeps(search, PURGE_AGE)))
+    if (!s->nodes[i].tombstone || (!old && search_enabled(search, PURGE_AGE)))
         return;
     next.nodes[i] = (struct replica){0};
     for (uint32_t k = 0; k < NODES; k++)
         if (next.nodes[k].counter != 0 && !next.nodes[k].tombstone)
-            next.broken = DELETED_IS_BACK;
+            next.violation = DELETED_IS_BACK;
     search_step(search, &next, "n%d purges the tombstone", s->names[i]);
 }
 
@@ -150,23 +156,23 @@ static void limits_expand(struct search *search, const void *state)
 static void limits_sort(void *state)
 {
     struct state *s = state;
-    columns_sort(s->nodes, sizeof s->nodes[0], s->names, NODES);
+    nodes_sort(s->nodes, sizeof s->nodes[0], s->names, NODES);
 }
 
-static const char *limits_broken(const void *state)
+static const char *limits_violation(const void *state)
 {
-    static const char *const promises[] = {
+    static const char *const descriptions[] = {
         [UNWRITABLE] = "a put fails on two replicas, even a tick later",
         [UNWRITABLE_NOW] = "a put fails on two replicas that have the same version",
         [DELETED_IS_BACK] = "a get returns the record, although its delete was acknowledged"};
-    return promises[((const struct state *)state)->broken];
+    return descriptions[((const struct state *)state)->violation];
 }
 
 const struct model model_limits = {
     .name = "limits",
     .rules = "R6, R7",
-    .worlds = limits_worlds,
-    .world_count = KHO_COUNT_OF(limits_worlds),
+    .scenarios = limits_scenarios,
+    .scenario_count = KHO_COUNT_OF(limits_scenarios),
     .clauses = limits_clauses,
     .clause_count = KHO_COUNT_OF(limits_clauses),
     .state_size = sizeof(struct state),
@@ -174,5 +180,5 @@ const struct model model_limits = {
     .begin = limits_begin,
     .expand = limits_expand,
     .sort = limits_sort,
-    .broken = limits_broken,
+    .violation = limits_violation,
 };

@@ -1,15 +1,15 @@
-/* main.c: kho-models: do the rules hold, and is each part of them needed?
+/* main.c: kho-models, which checks that the rules hold and that each of their clauses is needed.
  *
- *   kho-models                      all models
- *   kho-models --model NAME         one of them
- *   kho-models --without CLAUSE     only the walk without that clause
- *   kho-models --story              with the shortest story of each loss
- *   kho-models --json FILE          the table as rows
- *   kho-models --list               models, worlds and clauses
+ *    kho-models                      check all models
+ *    kho-models --model NAME         check one model
+ *    kho-models --without CLAUSE     run only the search with that clause disabled
+ *    kho-models --story              print the shortest trace of each violation
+ *    kho-models --json FILE          also write the results as JSON lines
+ *    kho-models --list               list models, scenarios and clauses
  *
- * With all clauses each world of a model must hold in every state that can be reached, and without
- * a clause the walk must find a loss, but for the known gaps, which are told as such. Exit 0: so it
- * is; 1: not; 2: it was called wrongly. */
+ * With all clauses enabled, a model must hold in every reachable state of each scenario. With one
+ * clause disabled, the search must find a violation, unless the clause is a known gap. The exit
+ * code is 0 if all results are as expected, 1 if not, and 2 for a usage error. */
 #include "tests/model/models.h"
 
 #include <base/base.h>
@@ -17,11 +17,11 @@
 #include <getopt.h>
 #include <time.h>
 
-/* A walk of more states has got out of hand: 1 GiB and more. */
+/* The limit of one search. This many states need 1 GiB of memory or more. */
 #define STATES_MAX 30000000u
 
-static const struct model *const models[] = {&model_register, &model_limits,    &model_damage,
-                                             &model_floors,   &model_mapchange, &model_authority};
+static const struct model *const models[] = {&model_register,   &model_limits,    &model_damage,
+                                             &model_watermarks, &model_mapchange, &model_authority};
 
 static struct {
     const char *model, *without, *json;
@@ -30,7 +30,7 @@ static struct {
 
 struct tally {
     FILE *json;
-    uint32_t walks, wrong, gaps;
+    uint32_t searches, wrong, gaps;
     uint64_t states;
 };
 
@@ -73,7 +73,7 @@ static void arguments(int argc, char **argv)
         usage();
 }
 
-static void line_told(void *arg, uint32_t step, const char *line)
+static void print_step(void *arg, uint32_t step, const char *line)
 {
     (void)arg;
     printf("    %2u. %s\n", step, line);
@@ -86,71 +86,72 @@ static double cpu_seconds(void)
     return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
 }
 
-/* One walk, and whether it ended as it should. `clause` is NULL where all are in force. */
-static void walk(struct tally *tally, const struct model *model, const struct world *world,
-                 const struct clause *clause)
+/* Runs one search, prints its result, and counts whether it was as expected. `clause` is the clause
+ * to disable, or NULL. */
+static void run_search(struct tally *tally, const struct model *model,
+                       const struct scenario *scenario, const struct clause *clause)
 {
     struct search_result result;
     uint32_t without = clause != NULL ? 1u << (clause - model->clauses) : 0;
     bool gap = clause != NULL && clause->gap != NULL;
-    bool loss = clause != NULL && !gap;
+    bool expect_violation = clause != NULL && !gap;
     double begun = cpu_seconds();
-    search_run(model, world, without, STATES_MAX, &result);
-    bool right = loss ? result.broken != NULL : result.complete;
-    const char *verdict = result.broken != NULL ? "violated"
-                          : !result.complete    ? "too many states"
-                          : gap                 ? "holds: a known gap"
-                                                : "holds";
-    const char *name = clause != NULL ? clause->name : "all in force";
-    printf("%-10s %-10s %-18s %9llu %5u  %s%s, %.1f s\n", model->name, world->name, name,
-           (unsigned long long)result.states, result.depth, verdict, right ? "" : ": WRONG",
+    search_run(model, scenario, without, STATES_MAX, &result);
+    bool as_expected = expect_violation ? result.violation != NULL : result.complete;
+    const char *verdict = result.violation != NULL ? "violated"
+                          : !result.complete       ? "too many states"
+                          : gap                    ? "holds: a known gap"
+                                                   : "holds";
+    const char *name = clause != NULL ? clause->name : "none";
+    printf("%-10s %-10s %-22s %9llu %5u  %s%s, %.1f s\n", model->name, scenario->name, name,
+           (unsigned long long)result.states, result.depth, verdict, as_expected ? "" : ": WRONG",
            cpu_seconds() - begun);
     if (gap)
         printf("    %s\n", clause->gap);
-    if (result.broken != NULL && (options.story || !right)) {
-        search_tell(model, world, without, &result, line_told, NULL);
-        printf("    %s\n", result.broken);
+    if (result.violation != NULL && (options.story || !as_expected)) {
+        search_replay(model, scenario, without, &result, print_step, NULL);
+        printf("    %s\n", result.violation);
     }
     fflush(stdout);
     if (tally->json != NULL)
         fprintf(tally->json,
                 "{\"name\": \"model.%s.%s.%s\", \"value\": %llu, \"depth\": %u, \"holds\": %s, "
                 "\"gap\": %s}\n",
-                model->name, world->name, clause != NULL ? clause->name : "all",
+                model->name, scenario->name, clause != NULL ? clause->name : "all",
                 (unsigned long long)result.states, result.depth, result.complete ? "true" : "false",
                 gap ? "true" : "false");
-    tally->walks++;
-    tally->wrong += !right;
+    tally->searches++;
+    tally->wrong += !as_expected;
     tally->gaps += gap;
     tally->states += result.states;
 }
 
-static const struct world *world_of(const struct model *model, const struct clause *clause)
+static const struct scenario *scenario_of(const struct model *model, const struct clause *clause)
 {
-    for (uint32_t i = 0; i < model->world_count; i++)
-        if (strcmp(model->worlds[i].name, clause->world) == 0)
-            return &model->worlds[i];
-    fprintf(stderr, "kho-models: %s has no world '%s'\n", model->name, clause->world);
+    for (uint32_t i = 0; i < model->scenario_count; i++)
+        if (strcmp(model->scenarios[i].name, clause->scenario) == 0)
+            return &model->scenarios[i];
+    fprintf(stderr, "kho-models: %s has no scenario '%s'\n", model->name, clause->scenario);
     abort();
 }
 
 static void model_list(const struct model *model)
 {
     printf("%s (%s)\n", model->name, model->rules);
-    for (uint32_t i = 0; i < model->world_count; i++)
-        printf("  world %-12s %s\n", model->worlds[i].name, model->worlds[i].text);
+    for (uint32_t i = 0; i < model->scenario_count; i++)
+        printf("  scenario %-20s %s\n", model->scenarios[i].name, model->scenarios[i].text);
     for (uint32_t i = 0; i < model->clause_count; i++)
-        printf("  clause %-18s %s\n", model->clauses[i].name, model->clauses[i].text);
+        printf("  clause %-22s %s\n", model->clauses[i].name, model->clauses[i].text);
 }
 
-static void model_walk(struct tally *tally, const struct model *model)
+static void model_check(struct tally *tally, const struct model *model)
 {
-    for (uint32_t i = 0; options.without == NULL && i < model->world_count; i++)
-        walk(tally, model, &model->worlds[i], NULL);
+    for (uint32_t i = 0; options.without == NULL && i < model->scenario_count; i++)
+        run_search(tally, model, &model->scenarios[i], NULL);
     for (uint32_t i = 0; i < model->clause_count; i++) {
         const struct clause *clause = &model->clauses[i];
         if (options.without == NULL || strcmp(options.without, clause->name) == 0)
-            walk(tally, model, world_of(model, clause), clause);
+            run_search(tally, model, scenario_of(model, clause), clause);
     }
 }
 
@@ -164,7 +165,7 @@ int main(int argc, char **argv)
         return 2;
     }
     if (!options.list)
-        printf("%-10s %-10s %-18s %9s %5s\n", "model", "world", "without", "states", "depth");
+        printf("%-10s %-10s %-22s %9s %5s\n", "model", "scenario", "without", "states", "depth");
     for (size_t i = 0; i < KHO_COUNT_OF(models); i++) {
         if (options.model != NULL && strcmp(options.model, models[i]->name) != 0)
             continue;
@@ -172,18 +173,18 @@ int main(int argc, char **argv)
         if (options.list)
             model_list(models[i]);
         else
-            model_walk(&tally, models[i]);
+            model_check(&tally, models[i]);
     }
     if (tally.json != NULL && fclose(tally.json) != 0) {
         perror(options.json);
         return 2;
     }
-    if (!found || (!options.list && tally.walks == 0)) {
-        fprintf(stderr, "kho-models: there is no such model or clause; see --list\n");
+    if (!found || (!options.list && tally.searches == 0)) {
+        fprintf(stderr, "kho-models: no such model or clause; see --list\n");
         return 2;
     }
     if (!options.list)
-        printf("%u walks, %llu states, %u known gaps, %u wrong\n", tally.walks,
+        printf("%u searches, %llu states, %u known gaps, %u wrong\n", tally.searches,
                (unsigned long long)tally.states, tally.gaps, tally.wrong);
     return tally.wrong > 0 ? 1 : 0;
 }

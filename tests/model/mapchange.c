@@ -1,30 +1,41 @@
-/* mapchange.c: R5: while the replica set of a partition changes, and whoever stops in the middle of
- * it, nothing that was acknowledged is lost and no read goes back.
+/* mapchange.c: models R5 for rebalancing. While the replica set of a partition changes, no
+ * acknowledged write is lost and reads are monotonic, even if any participant stops midway.
  *
- * Modelled: the old layout alone, a joint map, then the new layout alone, or the old one again
- * where the change is given up; a third layout, which takes the place of the new one while the
- * layouts are joint (who joins has died, and is replaced), or with which a change begins after one
- * was given up; the same replicas that join once more; nodes and clients, which follow each in its
- * time, clients back to an older map, too; commits that are in flight when a node stores a higher
- * map, and messages of an older one that come late; admins who list old replicas, copy, and decide
- * that the change is over, who die, and who are two; a new replica that loses the key meanwhile,
- * hides, and is repaired under another joint map (in one step: damage.c has the steps; the admin's
- * work goes on). Not modelled: the hash of a map, since there are no two of one epoch where changes
- * are decided at one place; who brings a node a map, and how a lost home is replaced (authority.c);
- * floors of a new replica and what a former one still holds (floors.c); damage beside a third
- * layout.
+ * Modelled:
  *
- * The rule in the code: client/quorum.h (majorities in both layouts), client/item.c and
- * client/read.c (which use them), client/epoch.c (which epoch a client works in), client/records.c
- * records_map_changed() and client/item.c item_start() (an operation starts again with its
- * version), node/serve_frame.c serve_check() (a request of another epoch is refused),
- * node/serve_write.c write_answer() (nothing is acknowledged that was accepted under a lower one),
- * client/repair_unit.c unit_prove_moved() and unit_prove() (who was listed, who has it all, who was
- * dominated), client/repair.c repair_layout() and repair_finish_edit() (the layouts must be those
- * for which that was shown, and who is in them since when; their epoch may have been raised since),
- * node/serve_admin.c map_decide() and client/change.c (compare-and-swap), client/member.c
- * parts_back() (the change is given up) and parts_row() (the old layout stays beside a third one).
- */
+ * - the sequence of maps: the old placement alone, a joint map with both placements, and then the
+ *   new placement alone, or the old one again if the change is cancelled;
+ * - a third ("other") placement. It replaces the new one in the joint map because the joining node
+ *   has died, or it starts a new change after a cancelled one;
+ * - the same replicas joining a second time;
+ * - nodes and clients that adopt maps at their own time, and clients that return to an older map;
+ * - commits that are in flight when a node stores a newer map, and late messages of an older map;
+ * - one or two admins, who list old replicas, copy, commit the end of the change, and may die;
+ * - a new replica that loses the key meanwhile, responds "unknown", and is repaired under another
+ *   joint map while the admin continues. This repair is one step; damage.c has the details.
+ *
+ * Not modelled:
+ *
+ * - the hash of a map, because a single map authority never commits two maps of one epoch;
+ * - how a map reaches a node, and how a lost authority is replaced (authority.c);
+ * - the purge watermarks of a new replica, and the data of a former one (watermarks.c);
+ * - damage together with a third placement.
+ *
+ * The implementation is in:
+ *
+ * - client/base/quorum.h, used by client/kv/item.c and client/kv/read.c: majorities in both
+ *   placements;
+ * - client/rpc/epoch.c: chooses the epoch that a client works in;
+ * - client/kv/kv_call.c and client/kv/item.c: restart an operation with the same version;
+ * - node/server/dispatch.c: refuses requests of another epoch;
+ * - node/server/handle_write.c: does not acknowledge a write that was accepted in a lower epoch;
+ * - client/repair/repair_partition.c: proves which replicas were listed, are complete, or are
+ *   dominated;
+ * - client/repair/repair.c: ends the change only if the placements, and the epochs in which their
+ *   replicas joined, are those of the proof (the map's epoch may have risen since);
+ * - node/server/handle_admin.c and client/map/map_update.c: the compare-and-swap of the map;
+ * - client/admin/membership_edit.c: cancels a change, and keeps the old placement beside a third
+ *   one. */
 #include "tests/model/models.h"
 
 #include <base/base.h>
@@ -32,23 +43,23 @@
 enum { NODES = 6, MAJORITY = 2, PUTS = 2, GETS = 2, OPS = PUTS + GETS, ADMINS = 2 };
 enum { COUNTER_MAX = 3 };
 
-/* Maps. Of two with the same epoch at most one is decided. */
+/* The maps. Of two maps with the same epoch, at most one is committed. */
 enum {
     OLD_ALONE,
     JOINT,
     JOINT_RAISED,
     NEW_ALONE,
-    GIVEN_UP,
+    CANCELLED,
     JOINT_OTHER,
     OTHER_ALONE,
-    OTHER_GIVEN_UP,
+    OTHER_CANCELLED,
     MAPS
 };
-/* Layouts, as bits. The other one takes the place of the new one before that stands alone. */
+/* The placements, as bits. OTHER replaces NEW before the change to NEW is complete. */
 enum { OLD = 1, NEW = 2, OTHER = 4 };
 
 enum mapchange_clause {
-    JOINT_STAMP,
+    JOINT_QUERY,
     JOINT_WRITE,
     JOINT_READ,
     JOINT_WRITE_BACK,
@@ -62,107 +73,126 @@ enum mapchange_clause {
     HIGHER_REFUSED,
     LATE_NOT_ACKED,
     DOMINATE_OLD,
-    ONE_PLACE,
+    ONE_AUTHORITY,
     OLD_STAYS,
-    SHOWN_FOR_IT,
-    JOINED_ANEW
+    SAME_PLACEMENT,
+    SAME_JOIN
 };
 
 static const struct clause mapchange_clauses[] = {
-    [JOINT_STAMP] = {"joint-stamp", "a stamp needs its majority in both layouts", "stamps", NULL},
-    [JOINT_WRITE] = {"joint-write", "so does a write", "replace", NULL},
-    [JOINT_READ] = {"joint-read", "so does a read", "replace", NULL},
-    [JOINT_WRITE_BACK] = {"joint-write-back", "so does a write-back", "reads", NULL},
+    [JOINT_QUERY] = {"joint-query", "a version query needs a majority in both placements",
+                     "versions", NULL},
+    [JOINT_WRITE] = {"joint-write", "a write needs a majority in both placements", "replace", NULL},
+    [JOINT_READ] = {"joint-read", "a read needs a majority in both placements", "replace", NULL},
+    [JOINT_WRITE_BACK] = {"joint-write-back", "a write-back needs a majority in both placements",
+                          "reads", NULL},
     [FENCE] = {"fence", "old replicas are listed while they hold the joint map", "replace", NULL},
-    [FENCE_BOTH] = {"fence-both", "all that are listed, not one of them", "replace", NULL},
-    [LIST_FENCED] = {"list-fenced", "those that hold it, not others beside two that do", "replace",
-                     NULL},
-    [COPY_FROM_TWO] = {"copy-from-two", "Q old replicas are copied from", "replace", NULL},
-    [FINISH_MAJORITY] = {"finish-majority", "a majority of the new layout has it all at the end",
-                         "replace", NULL},
-    [COUNT_IN_EPOCH] = {"count-in-epoch", "answers count in their own epoch only", "replace", NULL},
-    [LOWER_REFUSED] = {"lower-refused", "a node serves nothing below its epoch", "replace", NULL},
-    [HIGHER_REFUSED] = {"higher-refused", "nor above it", "replace", NULL},
+    [FENCE_BOTH] = {"fence-both", "every listed replica holds the joint map, not just one of them",
+                    "replace", NULL},
+    [LIST_FENCED] = {"list-fenced",
+                     "a replica without the joint map is not listed, even if two others hold it",
+                     "replace", NULL},
+    [COPY_FROM_TWO] = {"copy-from-two", "the copy reads from Q old replicas", "replace", NULL},
+    [FINISH_MAJORITY] =
+        {"finish-majority",
+         "the change ends only when a majority of the new placement has all the data", "replace",
+         NULL},
+    [COUNT_IN_EPOCH] = {"count-in-epoch", "responses count only in their own epoch", "replace",
+                        NULL},
+    [LOWER_REFUSED] = {"lower-refused", "a node refuses requests below its epoch", "replace", NULL},
+    [HIGHER_REFUSED] = {"higher-refused", "a node refuses requests above its epoch", "replace",
+                        NULL},
     [LATE_NOT_ACKED] = {"late-not-acked",
-                        "what was accepted under a lower epoch isn't acknowledged", "flight", NULL},
-    [DOMINATE_OLD] = {"dominate-old", "a damaged new replica dominates others of the old layout",
-                      "damage", NULL},
-    [ONE_PLACE] = {"one-place", "changes are decided at one place", "rivals", NULL},
-    [OLD_STAYS] = {"old-stays", "where the new layout becomes another, the old one stays beside it",
-                   "stays", NULL},
-    [SHOWN_FOR_IT] = {"shown-for-it", "a layout stands alone by what was shown for it, not another",
-                      "other", NULL},
-    [JOINED_ANEW] = {"joined-anew", "nor for the same replicas before they joined anew", "again",
-                     NULL},
+                        "a write that was accepted in a lower epoch is not acknowledged", "flight",
+                        NULL},
+    [DOMINATE_OLD] = {"dominate-old",
+                      "a damaged new replica must dominate replicas of the old placement", "damage",
+                      NULL},
+    [ONE_AUTHORITY] = {"one-authority", "a single authority commits all map changes", "rivals",
+                       NULL},
+    [OLD_STAYS] = {"old-stays",
+                   "if the new placement is replaced, the old one stays in the joint map", "stays",
+                   NULL},
+    [SAME_PLACEMENT] =
+        {"same-placement",
+         "a proof of completeness counts only for the placement that it was made for", "other",
+         NULL},
+    [SAME_JOIN] = {"same-join",
+                   "a proof of completeness does not count after the replicas have joined again",
+                   "again", NULL},
 };
 
 struct mapchange_bounds {
     uint8_t puts, gets, admins, deaths, damages;
-    bool disjoint; /* three new replicas; else one is replaced */
-    bool there;    /* version 2 was acknowledged before, by two old replicas */
-    bool flight;   /* accepting and becoming durable are two steps, for one commit at a time */
-    bool give_up;  /* the change may be given up */
-    bool anyone;   /* may be damaged; else new replicas alone */
-    bool joint;    /* the joint map is in force on all nodes */
-    bool copied;   /* so it is, and all copying done */
-    bool other;    /* the new layout may become another, after the change was given up, too */
-    bool back;     /* clients may go back to an older map */
-    bool again;    /* it was given up with all copied, and may begin anew, with the same replicas */
+    bool disjoint;  /* all three replicas are replaced, instead of one */
+    bool preloaded; /* two old replicas acknowledged version 2 before the start */
+    /* A write is accepted and becomes durable in two steps, for one commit at a time. */
+    bool flight;
+    bool cancel;     /* the change may be cancelled */
+    bool damage_any; /* any replica may be damaged, not only a new one */
+    bool joint;      /* all nodes start with the joint map */
+    bool copied;     /* as `joint`, and all copying is already done */
+    bool other;      /* OTHER may replace the new placement, also after a cancellation */
+    bool back;       /* clients may return to an older map */
+    /* The change was cancelled after all copying, and may restart with the same replicas. */
+    bool again;
 };
 
-static const struct world mapchange_worlds[] = {
+static const struct scenario mapchange_scenarios[] = {
     {"replace", "one replica is replaced: 1 put, 1 get, an admin dies",
      &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .deaths = 1}},
-    {"flight", "the same with a commit in flight",
+    {"flight", "one replica is replaced: 1 put, 1 get, a commit in flight",
      &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .flight = true}},
-    {"reads", "the same with 2 gets",
+    {"reads", "one replica is replaced: 1 put, 2 gets",
      &(struct mapchange_bounds){.puts = 1, .gets = 2, .admins = 1}},
-    {"stamps", "all are replaced: an acknowledged record, 1 put that stamps",
-     &(struct mapchange_bounds){.puts = 1, .admins = 1, .disjoint = true, .there = true}},
+    {"versions", "all are replaced: an acknowledged record, 1 put with a version query",
+     &(struct mapchange_bounds){.puts = 1, .admins = 1, .disjoint = true, .preloaded = true}},
     {"admins", "two admins: 1 put, 1 get",
      &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 2}},
-    {"give-up", "two admins, of whom one may die, the change may be given up: 1 put that stamps",
+    {"cancel",
+     "two admins, of whom one may die, the change may be cancelled: 1 put with a version query",
      &(struct mapchange_bounds){
-         .puts = 1, .admins = 2, .deaths = 1, .there = true, .give_up = true}},
+         .puts = 1, .admins = 2, .deaths = 1, .preloaded = true, .cancel = true}},
     {"disjoint", "all are replaced: an acknowledged record, 1 get, 2 admins",
-     &(struct mapchange_bounds){.gets = 1, .admins = 2, .disjoint = true, .there = true}},
-    {"damage", "the same, and a new replica loses it meanwhile",
+     &(struct mapchange_bounds){.gets = 1, .admins = 2, .disjoint = true, .preloaded = true}},
+    {"damage", "all are replaced, and a new replica loses the record: 1 get",
      &(struct mapchange_bounds){
-         .gets = 1, .admins = 1, .damages = 1, .disjoint = true, .there = true}},
-    {"hurt", "one replica is replaced, any may lose it: an acknowledged record, 2 gets",
+         .gets = 1, .admins = 1, .damages = 1, .disjoint = true, .preloaded = true}},
+    {"any-damage",
+     "one replica is replaced, any may lose the record: an acknowledged record, 2 gets",
      &(struct mapchange_bounds){
-         .gets = 2, .admins = 1, .damages = 1, .there = true, .anyone = true}},
-    {"rivals", "all is copied; one admin finishes, another gives up: 1 put, 1 get",
-     &(struct mapchange_bounds){
-         .puts = 1, .gets = 1, .admins = 1, .give_up = true, .copied = true}},
-    {"other", "all is copied, and who joins is replaced by another: 1 put, 1 get",
+         .gets = 2, .admins = 1, .damages = 1, .preloaded = true, .damage_any = true}},
+    {"rivals", "all is copied; one admin finishes, another cancels: 1 put, 1 get",
+     &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .cancel = true, .copied = true}},
+    {"other", "all is copied, and the joining node is replaced: 1 put, 1 get",
      &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .copied = true, .other = true}},
     {"stays",
-     "who joins is replaced, or the change given up and begun with another: a record, 1 get",
+     "the joining node is replaced, or the change is cancelled and restarted: a record, 1 get",
      &(struct mapchange_bounds){
-         .gets = 1, .admins = 1, .there = true, .joint = true, .give_up = true, .other = true}},
-    {"again", "all is copied, the change given up, and begun anew with the same: 1 put, 1 get",
+         .gets = 1, .admins = 1, .preloaded = true, .joint = true, .cancel = true, .other = true}},
+    {"again", "all is copied, and the change is cancelled and repeated: 1 put, 1 get",
      &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .again = true}},
     {"back", "one replica is replaced, clients go back to an older map, too: 1 put, 1 get",
      &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .back = true}},
 };
 
-enum { NOT_SENT, ON_ITS_WAY, IN_FLIGHT, ACKED };
-enum { IDLE, ASKING, WRITING, DONE };
+enum { NOT_SENT, IN_TRANSIT, IN_FLIGHT, ACKED };
+enum { IDLE, QUERYING, WRITING, DONE };
 
 struct node {
-    uint8_t part; /* in which layouts it is; 0: it is absent */
+    uint8_t member_of; /* bits of the placements that it is in; 0 if the scenario does not use it */
     uint8_t version;
     uint8_t map;
-    uint8_t hides;  /* damaged */
-    uint8_t listed; /* bit: by that admin */
-    uint8_t has;    /* bit: that admin knows that it has at least what was listed */
-    uint8_t told[OPS];
+    uint8_t damaged; /* it responds "unknown" */
+    uint8_t listed;  /* bit per admin that has listed it */
+    uint8_t has;     /* bit per admin that knows that it has at least the listed version */
+    uint8_t reported[OPS];
     uint8_t sent[OPS];
-    uint8_t late[PUTS]; /* the map, plus 1, under which an older copy is under way; LANDING: in
-                           flight, for nobody */
+    /* The map of an older message in flight, plus 1; or ORPHANED for a commit in flight that no
+     * client waits for. */
+    uint8_t late[PUTS];
 };
-enum { LANDING = MAPS + 1 };
+enum { ORPHANED = MAPS + 1 };
 
 struct op {
     uint8_t phase, version, needed, map;
@@ -172,26 +202,26 @@ struct state {
     struct node nodes[NODES];
     struct op ops[OPS];
     uint8_t copied[ADMINS]; /* the highest version that the admin listed */
-    uint8_t newest;         /* acknowledged or read */
-    uint8_t decided;        /* bit: the map is */
-    uint8_t deaths, damages, broken;
-    uint8_t strayed; /* the new layout took the place of the old one beside the other */
+    uint8_t newest;         /* the newest version that was acknowledged or read */
+    uint8_t committed;      /* bit per committed map */
+    uint8_t deaths, damages, violation;
+    uint8_t old_replaced; /* the joint map pairs OTHER with NEW instead of OLD */
     uint8_t names[NODES];
     uint8_t admins[ADMINS];
 };
 
-enum { NOTHING_BROKEN, STALE_READ, LOW_STAMP };
+enum { NO_VIOLATION, STALE_READ, VERSION_TOO_LOW };
 
 static const char *const op_names[OPS] = {"put X", "put Y", "get 1", "get 2"};
 static const char *const map_names[MAPS] = {
-    "old", "joint", "raised joint", "new", "given up", "other joint", "other", "other given up"};
+    "old", "joint", "raised joint", "new", "cancelled", "other joint", "other", "other cancelled"};
 static const uint8_t epochs[MAPS] = {0, 1, 2, 3, 3, 4, 5, 5};
 static const struct {
     uint8_t before, now;
-} layouts[MAPS] = {
-    [OLD_ALONE] = {OLD, OLD},       [JOINT] = {OLD, NEW},         [JOINT_RAISED] = {OLD, NEW},
-    [NEW_ALONE] = {NEW, NEW},       [GIVEN_UP] = {OLD, OLD},      [JOINT_OTHER] = {OLD, OTHER},
-    [OTHER_ALONE] = {OTHER, OTHER}, [OTHER_GIVEN_UP] = {OLD, OLD}};
+} placements[MAPS] = {
+    [OLD_ALONE] = {OLD, OLD},       [JOINT] = {OLD, NEW},          [JOINT_RAISED] = {OLD, NEW},
+    [NEW_ALONE] = {NEW, NEW},       [CANCELLED] = {OLD, OLD},      [JOINT_OTHER] = {OLD, OTHER},
+    [OTHER_ALONE] = {OTHER, OTHER}, [OTHER_CANCELLED] = {OLD, OLD}};
 
 static bool is_put(uint32_t op)
 {
@@ -199,157 +229,159 @@ static bool is_put(uint32_t op)
 }
 static bool is_joint(uint32_t map)
 {
-    return layouts[map].before != layouts[map].now;
+    return placements[map].before != placements[map].now;
 }
-static uint8_t layout_before(const struct state *s, uint32_t map)
+static uint8_t placement_before(const struct state *s, uint32_t map)
 {
-    return map == JOINT_OTHER && s->strayed ? NEW : layouts[map].before;
+    return map == JOINT_OTHER && s->old_replaced ? NEW : placements[map].before;
 }
 static bool is_member(const struct state *s, const struct node *node, uint32_t map)
 {
-    return (node->part & (layout_before(s, map) | layouts[map].now)) != 0;
+    return (node->member_of & (placement_before(s, map) | placements[map].now)) != 0;
 }
-static bool is_decided(const struct state *s, uint32_t map)
+static bool is_committed(const struct state *s, uint32_t map)
 {
-    return (s->decided >> map & 1) != 0;
+    return (s->committed >> map & 1) != 0;
 }
 
-/* Does a set of nodes have its majority under the map? */
+/* Returns true if the set of nodes has a majority in both placements of the map, or in either one
+ * if `in_both` is false. */
 static bool is_quorum(const struct state *s, uint32_t set, uint32_t map, bool in_both)
 {
     uint32_t before = 0, now = 0;
     for (uint32_t i = 0; i < NODES; i++) {
         if ((set >> i & 1) == 0)
             continue;
-        before += (s->nodes[i].part & layout_before(s, map)) != 0;
-        now += (s->nodes[i].part & layouts[map].now) != 0;
+        before += (s->nodes[i].member_of & placement_before(s, map)) != 0;
+        now += (s->nodes[i].member_of & placements[map].now) != 0;
     }
     return in_both ? before >= MAJORITY && now >= MAJORITY : before >= MAJORITY || now >= MAJORITY;
 }
 
-/* serve_check() of node/serve_frame.c. */
+/* Returns true if the node serves a request under this map (node/server/dispatch.c). */
 static bool serves(struct search *search, const struct node *node, uint32_t map)
 {
     if (node->map == map)
         return true;
     if (epochs[node->map] > epochs[map])
-        return !search_keeps(search, LOWER_REFUSED);
-    return epochs[node->map] < epochs[map] && !search_keeps(search, HIGHER_REFUSED);
+        return !search_enabled(search, LOWER_REFUSED);
+    return epochs[node->map] < epochs[map] && !search_enabled(search, HIGHER_REFUSED);
 }
 
 /* --- Operations ------------------------------------------------------------------------------- */
 
-static void unheard(struct state *s, uint32_t op)
+static void responses_reset(struct state *s, uint32_t op)
 {
     for (uint32_t i = 0; i < NODES; i++)
-        s->nodes[i].told[op] = 0;
+        s->nodes[i].reported[op] = 0;
 }
 
-static void sent_to_all(struct state *s, uint32_t op)
+static void send_to_all(struct state *s, uint32_t op)
 {
     for (uint32_t i = 0; i < NODES; i++)
-        s->nodes[i].sent[op] = is_member(s, &s->nodes[i], s->ops[op].map) ? ON_ITS_WAY : NOT_SENT;
+        s->nodes[i].sent[op] = is_member(s, &s->nodes[i], s->ops[op].map) ? IN_TRANSIT : NOT_SENT;
 }
 
-static void ends(struct state *s, uint32_t op, uint8_t version)
+static void op_complete(struct state *s, uint32_t op, uint8_t version)
 {
     s->ops[op].phase = DONE;
     if (!is_put(op) && version < s->ops[op].needed)
-        s->broken = STALE_READ;
+        s->violation = STALE_READ;
     s->newest = (uint8_t)kho_max(s->newest, version);
-    unheard(s, op);
+    responses_reset(s, op);
 }
 
-static void put_stamps(struct search *search, const struct state *s, uint32_t op, uint8_t highest)
+static void put_chooses_version(struct search *search, const struct state *s, uint32_t op,
+                                uint8_t highest)
 {
     const struct mapchange_bounds *bounds = search_bounds(search);
-    /* Clocks say what they like, which matters only where there is another put. */
+    /* A clock may yield any higher counter. That matters only if there is a second put. */
     for (uint32_t up = 1; up <= bounds->puts && highest / PUTS + up <= COUNTER_MAX; up++) {
         struct state next = *s;
         struct op *put = &next.ops[op];
         put->phase = WRITING;
         put->version = (uint8_t)((highest / PUTS + up) * PUTS + op);
         if (put->version <= put->needed)
-            next.broken = LOW_STAMP;
+            next.violation = VERSION_TOO_LOW;
         put->needed = 0;
-        unheard(&next, op);
-        sent_to_all(&next, op);
-        search_step(search, &next, "%s takes version %d under the %s map", op_names[op],
+        responses_reset(&next, op);
+        send_to_all(&next, op);
+        search_step(search, &next, "%s chooses version %d under the %s map", op_names[op],
                     put->version, map_names[put->map]);
     }
 }
 
-static void get_decides(struct search *search, const struct state *s, uint32_t op, uint8_t highest,
-                        uint32_t voters)
+static void get_chooses_version(struct search *search, const struct state *s, uint32_t op,
+                                uint8_t highest, uint32_t voters)
 {
     struct state next = *s;
     uint32_t agree = 0;
     next.ops[op].version = highest;
-    sent_to_all(&next, op);
+    send_to_all(&next, op);
     for (uint32_t i = 0; i < NODES; i++) {
-        if ((voters >> i & 1) == 0 || s->nodes[i].told[op] != highest + 1)
+        if ((voters >> i & 1) == 0 || s->nodes[i].reported[op] != highest + 1)
             continue;
         agree |= 1u << i;
         next.nodes[i].sent[op] = ACKED;
     }
     if (highest == 0 ||
-        is_quorum(s, agree, s->ops[op].map, search_keeps(search, JOINT_WRITE_BACK))) {
+        is_quorum(s, agree, s->ops[op].map, search_enabled(search, JOINT_WRITE_BACK))) {
         for (uint32_t i = 0; i < NODES; i++)
             next.nodes[i].sent[op] = NOT_SENT;
-        ends(&next, op, highest);
+        op_complete(&next, op, highest);
         search_step(search, &next,
-                    "%s returns version %d under the %s map; %d or newer was promised",
+                    "%s returns version %d under the %s map; it must return %d or newer",
                     op_names[op], highest, map_names[s->ops[op].map], s->ops[op].needed);
         return;
     }
     next.ops[op].phase = WRITING;
-    unheard(&next, op);
+    responses_reset(&next, op);
     search_step(search, &next, "%s writes version %d back", op_names[op], highest);
 }
 
-/* A set of answers decides if no smaller one does, or if it is all that was heard. */
-static void asking_decides(struct search *search, const struct state *s, uint32_t op)
+/* Ends the query phase with each minimal quorum of the responses, and with all responses. */
+static void query_completes(struct search *search, const struct state *s, uint32_t op)
 {
-    bool in_both = search_keeps(search, is_put(op) ? JOINT_STAMP : JOINT_READ);
+    bool in_both = search_enabled(search, is_put(op) ? JOINT_QUERY : JOINT_READ);
     uint32_t map = s->ops[op].map, heard = 0;
     for (uint32_t i = 0; i < NODES; i++)
-        heard |= (uint32_t)(s->nodes[i].told[op] != 0) << i;
+        heard |= (uint32_t)(s->nodes[i].reported[op] != 0) << i;
     for (uint32_t voters = heard; voters != 0; voters = (voters - 1) & heard) {
-        bool least = true;
+        bool minimal = true;
         uint8_t highest = 0;
         if (!is_quorum(s, voters, map, in_both))
             continue;
         for (uint32_t i = 0; i < NODES; i++) {
             if ((voters >> i & 1) == 0)
                 continue;
-            least &= !is_quorum(s, voters & ~(1u << i), map, in_both);
-            highest = (uint8_t)kho_max(highest, s->nodes[i].told[op]);
+            minimal &= !is_quorum(s, voters & ~(1u << i), map, in_both);
+            highest = (uint8_t)kho_max(highest, s->nodes[i].reported[op]);
         }
-        if (!least && voters != heard)
+        if (!minimal && voters != heard)
             continue;
         if (is_put(op))
-            put_stamps(search, s, op, highest - 1);
+            put_chooses_version(search, s, op, highest - 1);
         else
-            get_decides(search, s, op, highest - 1, voters);
+            get_chooses_version(search, s, op, highest - 1, voters);
     }
 }
 
-static void asking_steps(struct search *search, const struct state *s, uint32_t op)
+static void query_steps(struct search *search, const struct state *s, uint32_t op)
 {
     for (uint32_t i = 0; i < NODES; i++) {
         struct state next = *s;
         const struct node *node = &s->nodes[i];
-        if (node->told[op] != 0 || node->hides || !is_member(s, node, s->ops[op].map) ||
+        if (node->reported[op] != 0 || node->damaged || !is_member(s, node, s->ops[op].map) ||
             !serves(search, node, s->ops[op].map))
             continue;
-        next.nodes[i].told[op] = node->version + 1;
-        search_step(search, &next, "n%d tells %s version %d", s->names[i], op_names[op],
+        next.nodes[i].reported[op] = node->version + 1;
+        search_step(search, &next, "n%d responds to %s with version %d", s->names[i], op_names[op],
                     node->version);
     }
-    asking_decides(search, s, op);
+    query_completes(search, s, op);
 }
 
-static void stores(struct node *node, uint8_t version)
+static void node_store(struct node *node, uint8_t version)
 {
     node->version = (uint8_t)kho_max(node->version, version);
 }
@@ -359,45 +391,45 @@ static bool in_flight(const struct state *s)
     for (uint32_t i = 0; i < NODES; i++)
         for (uint32_t op = 0; op < OPS; op++)
             if (s->nodes[i].sent[op] == IN_FLIGHT ||
-                (is_put(op) && s->nodes[i].late[op] == LANDING))
+                (is_put(op) && s->nodes[i].late[op] == ORPHANED))
                 return true;
     return false;
 }
 
-/* A message of the operation's present epoch comes, or its commit becomes durable. */
+/* A write of the operation's current epoch arrives at node i, or its commit becomes durable. */
 static void message_steps(struct search *search, const struct state *s, uint32_t op, uint32_t i)
 {
     const struct mapchange_bounds *bounds = search_bounds(search);
     const struct op *now = &s->ops[op];
     struct state next = *s;
     struct node *node = &next.nodes[i];
-    if (node->sent[op] == ON_ITS_WAY && serves(search, node, now->map)) {
-        bool flies = bounds->flight && now->version > node->version && !in_flight(s);
-        node->sent[op] = flies ? IN_FLIGHT : ACKED;
-        if (!flies)
-            stores(node, now->version);
+    if (node->sent[op] == IN_TRANSIT && serves(search, node, now->map)) {
+        bool deferred = bounds->flight && now->version > node->version && !in_flight(s);
+        node->sent[op] = deferred ? IN_FLIGHT : ACKED;
+        if (!deferred)
+            node_store(node, now->version);
         search_step(search, &next, "n%d %s version %d of %s under the %s map", s->names[i],
-                    flies ? "accepts" : "stores and acknowledges", now->version, op_names[op],
+                    deferred ? "accepts" : "stores and acknowledges", now->version, op_names[op],
                     map_names[now->map]);
     } else if (node->sent[op] == IN_FLIGHT) {
-        bool late = epochs[node->map] > epochs[now->map] && search_keeps(search, LATE_NOT_ACKED);
-        stores(node, now->version);
+        bool late = epochs[node->map] > epochs[now->map] && search_enabled(search, LATE_NOT_ACKED);
+        node_store(node, now->version);
         node->sent[op] = late ? NOT_SENT : ACKED;
         search_step(search, &next, "n%d: version %d is durable, and %s", s->names[i], now->version,
-                    late ? "not acknowledged, since the map is another" : "acknowledged");
+                    late ? "not acknowledged, because the map has changed" : "acknowledged");
     }
 }
 
-/* A copy that was sent before the operation started again comes late. */
+/* A write that was sent before the operation restarted arrives late. */
 static void late_steps(struct search *search, const struct state *s, uint32_t op, uint32_t i)
 {
     struct state next = *s;
     struct node *node = &next.nodes[i];
     uint8_t late = node->late[op];
-    if (late == 0 || (late != LANDING && !serves(search, node, late - 1u)))
+    if (late == 0 || (late != ORPHANED && !serves(search, node, late - 1u)))
         return;
     node->late[op] = 0;
-    stores(node, s->ops[op].version);
+    node_store(node, s->ops[op].version);
     search_step(search, &next, "n%d stores version %d of %s from an older message", s->names[i],
                 s->ops[op].version, op_names[op]);
 }
@@ -412,25 +444,26 @@ static void writing_steps(struct search *search, const struct state *s, uint32_t
     }
     if (now->phase == WRITING &&
         is_quorum(s, acks, now->map,
-                  search_keeps(search, is_put(op) ? JOINT_WRITE : JOINT_WRITE_BACK))) {
+                  search_enabled(search, is_put(op) ? JOINT_WRITE : JOINT_WRITE_BACK))) {
         struct state next = *s;
-        ends(&next, op, now->version);
+        op_complete(&next, op, now->version);
         search_step(search, &next, "%s ends with version %d under the %s map", op_names[op],
                     now->version, map_names[now->map]);
     }
 }
 
-/* What was told and acknowledged is void, and a put goes on with its version. */
-static void op_starts_again(struct state *s, uint32_t op)
+/* Restarts an operation. Its responses and acknowledgements no longer count, but a put keeps its
+ * version. */
+static void op_reset(struct state *s, uint32_t op)
 {
     bool again = is_put(op) && s->ops[op].phase == WRITING;
-    unheard(s, op);
+    responses_reset(s, op);
     for (uint32_t i = 0; i < NODES; i++)
         s->nodes[i].sent[op] = NOT_SENT;
     if (again)
-        sent_to_all(s, op);
+        send_to_all(s, op);
     else
-        s->ops[op].phase = ASKING;
+        s->ops[op].phase = QUERYING;
 }
 
 static void op_restarts(struct search *search, const struct state *s, uint32_t op)
@@ -439,36 +472,37 @@ static void op_restarts(struct search *search, const struct state *s, uint32_t o
     const struct mapchange_bounds *bounds = search_bounds(search);
     for (uint32_t map = OLD_ALONE; map < MAPS; map++) {
         struct state next = *s;
-        if (!is_decided(s, map) || epochs[map] == epochs[now->map] ||
+        if (!is_committed(s, map) || epochs[map] == epochs[now->map] ||
             (epochs[map] < epochs[now->map] && !bounds->back))
             continue;
         for (uint32_t i = 0; is_put(op) && i < NODES; i++) {
             struct node *node = &next.nodes[i];
-            bool later = node->late[op] == 0 || node->late[op] == LANDING ||
+            bool later = node->late[op] == 0 || node->late[op] == ORPHANED ||
                          epochs[now->map] >= epochs[node->late[op] - 1];
             if (node->sent[op] == IN_FLIGHT)
-                node->late[op] = LANDING;
-            else if (node->sent[op] == ON_ITS_WAY && node->late[op] != LANDING && later)
+                node->late[op] = ORPHANED;
+            else if (node->sent[op] == IN_TRANSIT && node->late[op] != ORPHANED && later)
                 node->late[op] = now->map + 1;
         }
         next.ops[op].map = (uint8_t)map;
-        if (search_keeps(search, COUNT_IN_EPOCH))
-            op_starts_again(&next, op);
+        if (search_enabled(search, COUNT_IN_EPOCH))
+            op_reset(&next, op);
         else
             for (uint32_t i = 0; i < NODES && now->phase == WRITING; i++)
                 if (is_member(s, &s->nodes[i], map) && s->nodes[i].sent[op] == NOT_SENT)
-                    next.nodes[i].sent[op] = ON_ITS_WAY;
-        search_step(search, &next, "%s goes on under the %s map", op_names[op], map_names[map]);
+                    next.nodes[i].sent[op] = IN_TRANSIT;
+        search_step(search, &next, "%s restarts under the %s map", op_names[op], map_names[map]);
     }
 }
 
-/* The only put needs no stamp: it takes the version that it would take anyway. */
-static void begins_as_append(struct state *s, uint32_t op)
+/* Starts a put without a version query. If it is the only put, the query could not change its
+ * version. */
+static void op_begin_without_query(struct state *s, uint32_t op)
 {
     s->ops[op].phase = WRITING;
     s->ops[op].version = PUTS;
     s->ops[op].needed = 0;
-    sent_to_all(s, op);
+    send_to_all(s, op);
 }
 
 static void op_steps(struct search *search, const struct state *s, uint32_t op)
@@ -480,31 +514,32 @@ static void op_steps(struct search *search, const struct state *s, uint32_t op)
     bool waits = op == PUTS + 1 && s->ops[PUTS].phase != DONE;
     for (uint32_t map = 0; phase == IDLE && !waits && map < MAPS; map++) {
         struct state next = *s;
-        if (!is_decided(s, map))
+        if (!is_committed(s, map))
             continue;
-        next.ops[op] = (struct op){.phase = ASKING, .needed = s->newest, .map = (uint8_t)map};
-        if (is_put(op) && bounds->puts == 1 && !bounds->there)
-            begins_as_append(&next, op);
+        next.ops[op] = (struct op){.phase = QUERYING, .needed = s->newest, .map = (uint8_t)map};
+        if (is_put(op) && bounds->puts == 1 && !bounds->preloaded)
+            op_begin_without_query(&next, op);
         search_step(search, &next, "%s begins under the %s map", op_names[op], map_names[map]);
     }
-    if (phase == ASKING)
-        asking_steps(search, s, op);
+    if (phase == QUERYING)
+        query_steps(search, s, op);
     if (phase == WRITING || phase == DONE)
         writing_steps(search, s, op);
     for (uint32_t i = 0; is_put(op) && i < NODES; i++)
         late_steps(search, s, op, i);
-    if (phase == ASKING || phase == WRITING)
+    if (phase == QUERYING || phase == WRITING)
         op_restarts(search, s, op);
 }
 
 /* --- Nodes ------------------------------------------------------------------------------------ */
 
-/* It dominates two others of the layout in force, of the old one while the layouts are joint, under
- * a map later than that of the damage. */
-static void repairs(struct search *search, const struct state *s, uint32_t i)
+/* Repairs node i under a map that is newer than its damage. The node must dominate two other
+ * replicas of the current placement, or of the old placement if the map is joint. */
+static void repair_steps(struct search *search, const struct state *s, uint32_t i)
 {
     uint32_t holders = 0, map = s->nodes[i].map;
-    uint8_t layout = search_keeps(search, DOMINATE_OLD) ? layouts[map].before : layouts[map].now;
+    uint8_t placement =
+        search_enabled(search, DOMINATE_OLD) ? placements[map].before : placements[map].now;
     for (uint32_t k = 0; k < NODES; k++)
         holders |= (uint32_t)(k != i && s->nodes[k].map == map) << k;
     for (uint32_t set = holders; set != 0; set = (set - 1) & holders) {
@@ -514,14 +549,14 @@ static void repairs(struct search *search, const struct state *s, uint32_t i)
         for (uint32_t k = 0; k < NODES; k++) {
             if ((set >> k & 1) == 0)
                 continue;
-            others += (s->nodes[k].part & layout) != 0;
+            others += (s->nodes[k].member_of & placement) != 0;
             highest = (uint8_t)kho_max(highest, s->nodes[k].version);
         }
         if (others != MAJORITY)
             continue;
         next.nodes[i].version = highest;
-        next.nodes[i].hides = 0;
-        search_step(search, &next, "n%d is repaired, has version %d, and tells it again",
+        next.nodes[i].damaged = 0;
+        search_step(search, &next, "n%d is repaired, has version %d, and responds again",
                     s->names[i], highest);
     }
 }
@@ -530,110 +565,111 @@ static void node_steps(struct search *search, const struct state *s, uint32_t i)
 {
     const struct mapchange_bounds *bounds = search_bounds(search);
     const struct node *node = &s->nodes[i];
-    if (node->part == 0)
+    if (node->member_of == 0)
         return;
     for (uint32_t map = JOINT; map < MAPS; map++) {
         struct state next = *s;
-        if (!is_decided(s, map) || epochs[map] <= epochs[node->map])
+        if (!is_committed(s, map) || epochs[map] <= epochs[node->map])
             continue;
         next.nodes[i].map = (uint8_t)map;
-        /* What a replica has from before it joined anew is discarded. */
-        if (is_decided(s, GIVEN_UP) && (node->part & OLD) == 0 &&
+        /* A replica that joins again discards its earlier data. */
+        if (is_committed(s, CANCELLED) && (node->member_of & OLD) == 0 &&
             epochs[node->map] < epochs[JOINT_OTHER] && epochs[map] >= epochs[JOINT_OTHER])
             next.nodes[i].version = 0;
         search_step(search, &next, "n%d stores the %s map", s->names[i], map_names[map]);
     }
-    if ((node->part == NEW || bounds->anyone) && node->version != 0 && node->map == JOINT &&
-        s->damages < bounds->damages) {
+    if ((node->member_of == NEW || bounds->damage_any) && node->version != 0 &&
+        node->map == JOINT && s->damages < bounds->damages) {
         struct state next = *s;
         next.damages++;
         next.nodes[i].version = 0;
-        next.nodes[i].hides = true;
-        search_step(search, &next, "n%d loses version %d, and hides", s->names[i], node->version);
+        next.nodes[i].damaged = true;
+        search_step(search, &next, "n%d loses version %d, and is marked as damaged", s->names[i],
+                    node->version);
     }
-    if (node->hides && (node->map == JOINT_RAISED || node->map == NEW_ALONE))
-        repairs(search, s, i);
-    if (node->hides && s->decided == (1u << OLD_ALONE | 1u << JOINT)) {
+    if (node->damaged && (node->map == JOINT_RAISED || node->map == NEW_ALONE))
+        repair_steps(search, s, i);
+    if (node->damaged && s->committed == (1u << OLD_ALONE | 1u << JOINT)) {
         struct state next = *s;
-        next.decided |= 1u << JOINT_RAISED;
+        next.committed |= 1u << JOINT_RAISED;
         search_step(search, &next, "repair raises the epoch, and the map stays joint");
     }
 }
 
 /* --- Admins ----------------------------------------------------------------------------------- */
 
-/* The joint map in force, or the last one that was. */
+/* Returns the current joint map, or else the most recent one. */
 static uint32_t joint_now(const struct state *s)
 {
-    return is_decided(s, JOINT_OTHER) ? JOINT_OTHER : JOINT;
+    return is_committed(s, JOINT_OTHER) ? JOINT_OTHER : JOINT;
 }
 
-/* A map is decided in place of the one in force, by compare-and-swap. */
-static bool may_decide(struct search *search, const struct state *s, uint32_t map)
+/* Returns true if a compare-and-swap may replace the current map with this one. */
+static bool may_commit(struct search *search, const struct state *s, uint32_t map)
 {
-    uint32_t in_force = OLD_ALONE;
-    if (!is_decided(s, JOINT) || is_decided(s, map))
+    uint32_t current = OLD_ALONE;
+    if (!is_committed(s, JOINT) || is_committed(s, map))
         return false;
     for (uint32_t i = 0; i < MAPS; i++)
-        if (is_decided(s, i) && epochs[i] > epochs[in_force])
-            in_force = i;
+        if (is_committed(s, i) && epochs[i] > epochs[current])
+            current = i;
     if (map == JOINT_OTHER)
-        return is_joint(in_force) || in_force == GIVEN_UP;
-    return is_joint(in_force) || !search_keeps(search, ONE_PLACE);
+        return is_joint(current) || current == CANCELLED;
+    return is_joint(current) || !search_enabled(search, ONE_AUTHORITY);
 }
 
-/* A request of the joint map that is in force. */
+/* Returns true if node i serves a request under the current joint map. */
 static bool serves_joint(struct search *search, const struct state *s, uint32_t i)
 {
     return serves(search, &s->nodes[i], joint_now(s)) ||
-           (joint_now(s) == JOINT && is_decided(s, JOINT_RAISED) &&
+           (joint_now(s) == JOINT && is_committed(s, JOINT_RAISED) &&
             serves(search, &s->nodes[i], JOINT_RAISED));
 }
 
 static bool may_list(struct search *search, const struct state *s, uint32_t i)
 {
-    uint8_t layout = layout_before(s, joint_now(s)), epoch = epochs[joint_now(s)];
+    uint8_t placement = placement_before(s, joint_now(s)), epoch = epochs[joint_now(s)];
     uint32_t fenced = 0;
     for (uint32_t k = 0; k < NODES; k++)
-        fenced += (s->nodes[k].part & layout) != 0 && epochs[s->nodes[k].map] >= epoch;
-    if ((s->nodes[i].part & layout) == 0 || s->nodes[i].hides)
+        fenced += (s->nodes[k].member_of & placement) != 0 && epochs[s->nodes[k].map] >= epoch;
+    if ((s->nodes[i].member_of & placement) == 0 || s->nodes[i].damaged)
         return false;
-    if (serves_joint(search, s, i) || !search_keeps(search, FENCE))
+    if (serves_joint(search, s, i) || !search_enabled(search, FENCE))
         return true;
     if (epochs[s->nodes[i].map] >= epoch)
-        return false; /* the change is over there */
-    return (fenced >= 1 && !search_keeps(search, FENCE_BOTH)) ||
-           (fenced >= 2 && !search_keeps(search, LIST_FENCED));
+        return false; /* this node has seen the end of the change */
+    return (fenced >= 1 && !search_enabled(search, FENCE_BOTH)) ||
+           (fenced >= 2 && !search_enabled(search, LIST_FENCED));
 }
 
 static void admin_copies(struct search *search, const struct state *s, uint32_t admin)
 {
     uint8_t bit = (uint8_t)(1u << admin), version = s->copied[admin];
-    uint8_t layout = layouts[joint_now(s)].now;
-    uint32_t complete = 0, alone = layout == NEW ? NEW_ALONE : OTHER_ALONE;
+    uint8_t placement = placements[joint_now(s)].now;
+    uint32_t complete = 0, alone = placement == NEW ? NEW_ALONE : OTHER_ALONE;
     for (uint32_t i = 0; i < NODES; i++) {
         struct state next = *s;
         struct node *node = &next.nodes[i];
-        if ((node->part & layout) == 0)
+        if ((node->member_of & placement) == 0)
             continue;
         complete += (node->has & bit) != 0;
         if ((node->has & bit) != 0 || !serves_joint(search, s, i))
             continue;
         node->has |= bit;
-        stores(node, version);
+        node_store(node, version);
         search_step(search, &next, "admin %d copies version %d to n%d", s->admins[admin], version,
                     s->names[i]);
     }
-    if (complete >= (search_keeps(search, FINISH_MAJORITY) ? MAJORITY : 1) &&
-        may_decide(search, s, alone)) {
+    if (complete >= (search_enabled(search, FINISH_MAJORITY) ? MAJORITY : 1) &&
+        may_commit(search, s, alone)) {
         struct state next = *s;
-        next.decided |= (uint8_t)(1u << alone);
-        search_step(search, &next, "admin %d decides that the %s layout stands alone",
-                    s->admins[admin], map_names[alone]);
+        next.committed |= (uint8_t)(1u << alone);
+        search_step(search, &next, "admin %d commits the %s placement alone", s->admins[admin],
+                    map_names[alone]);
     }
 }
 
-static void admin_begins_anew(struct state *s, uint32_t admin)
+static void admin_restart(struct state *s, uint32_t admin)
 {
     uint8_t others = (uint8_t) ~(1u << admin);
     s->copied[admin] = 0;
@@ -647,8 +683,8 @@ static void admin_steps(struct search *search, const struct state *s, uint32_t a
 {
     const struct mapchange_bounds *bounds = search_bounds(search);
     uint8_t bit = (uint8_t)(1u << admin);
-    uint32_t listed = 0, wanted = search_keeps(search, COPY_FROM_TWO) ? MAJORITY : 1;
-    if (!may_decide(search, s, joint_now(s) == JOINT ? NEW_ALONE : OTHER_ALONE))
+    uint32_t listed = 0, wanted = search_enabled(search, COPY_FROM_TWO) ? MAJORITY : 1;
+    if (!may_commit(search, s, joint_now(s) == JOINT ? NEW_ALONE : OTHER_ALONE))
         return;
     for (uint32_t i = 0; i < NODES; i++)
         listed += (s->nodes[i].listed & bit) != 0;
@@ -666,28 +702,29 @@ static void admin_steps(struct search *search, const struct state *s, uint32_t a
     if (listed > 0 && s->deaths < bounds->deaths) {
         struct state next = *s;
         next.deaths++;
-        admin_begins_anew(&next, admin);
+        admin_restart(&next, admin);
         search_step(search, &next, "admin %d dies, and another begins from the start",
                     s->admins[admin]);
     }
 }
 
-/* A dead node that joins is replaced, or a change begins anew: admins see another layout. */
+/* A dead joining node is replaced, or a change restarts. In both cases the admins see another
+ * placement. */
 static void other_step(struct search *search, const struct state *s)
 {
     const struct mapchange_bounds *bounds = search_bounds(search);
     struct state next = *s;
-    bool after = is_decided(s, GIVEN_UP);
-    if (!(bounds->other || bounds->again) || !may_decide(search, s, JOINT_OTHER))
+    bool after = is_committed(s, CANCELLED);
+    if (!(bounds->other || bounds->again) || !may_commit(search, s, JOINT_OTHER))
         return;
-    next.decided |= 1u << JOINT_OTHER;
-    next.strayed = !after && !search_keeps(search, OLD_STAYS);
+    next.committed |= 1u << JOINT_OTHER;
+    next.old_replaced = !after && !search_enabled(search, OLD_STAYS);
     for (uint32_t admin = 0; admin < ADMINS; admin++)
-        if (search_keeps(search, bounds->again ? JOINED_ANEW : SHOWN_FOR_IT))
-            admin_begins_anew(&next, admin);
+        if (search_enabled(search, bounds->again ? SAME_JOIN : SAME_PLACEMENT))
+            admin_restart(&next, admin);
     search_step(search, &next,
-                after ? "the change begins anew: the %s map is decided"
-                      : "who joins is replaced: the %s map is decided",
+                after ? "the change restarts: the %s map is committed"
+                      : "the joining node is replaced: the %s map is committed",
                 map_names[JOINT_OTHER]);
 }
 
@@ -695,51 +732,51 @@ static void change_steps(struct search *search, const struct state *s)
 {
     const struct mapchange_bounds *bounds = search_bounds(search);
     struct state next = *s;
-    if (!is_decided(s, JOINT)) {
-        next.decided |= 1u << JOINT;
-        search_step(search, &next, "the joint map is decided");
+    if (!is_committed(s, JOINT)) {
+        next.committed |= 1u << JOINT;
+        search_step(search, &next, "the joint map is committed");
         return;
     }
     for (uint32_t admin = 0; admin < bounds->admins; admin++)
         admin_steps(search, s, admin);
     other_step(search, s);
-    uint32_t back = joint_now(s) == JOINT ? GIVEN_UP : OTHER_GIVEN_UP;
-    if (bounds->give_up && may_decide(search, s, back)) {
-        next.decided |= (uint8_t)(1u << back);
-        search_step(search, &next, "the change is given up: the old layout stands alone");
+    uint32_t back = joint_now(s) == JOINT ? CANCELLED : OTHER_CANCELLED;
+    if (bounds->cancel && may_commit(search, s, back)) {
+        next.committed |= (uint8_t)(1u << back);
+        search_step(search, &next, "the change is cancelled: only the old placement remains");
     }
 }
 
 /* --- The model -------------------------------------------------------------------------------- */
 
-static void mapchange_begin(void *state, const void *with)
+static void mapchange_begin(void *state, const void *arg)
 {
     static const uint8_t replace[NODES] = {OLD | NEW, OLD | NEW, OLD, NEW};
     static const uint8_t disjoint[NODES] = {OLD, OLD, OLD, NEW, NEW, NEW};
     static const uint8_t other[NODES] = {OLD | NEW | OTHER, OLD | NEW | OTHER, OLD, NEW, OTHER};
     static const uint8_t again[NODES] = {OLD | NEW | OTHER, OLD | NEW | OTHER, OLD, NEW | OTHER};
-    const struct mapchange_bounds *bounds = with;
-    const uint8_t *parts = bounds->disjoint ? disjoint
-                           : bounds->other  ? other
-                           : bounds->again  ? again
-                                            : replace;
+    const struct mapchange_bounds *bounds = arg;
+    const uint8_t *memberships = bounds->disjoint ? disjoint
+                                 : bounds->other  ? other
+                                 : bounds->again  ? again
+                                                  : replace;
     struct state *s = state;
     for (uint32_t i = 0; i < NODES; i++) {
-        s->nodes[i].part = parts[i];
+        s->nodes[i].member_of = memberships[i];
         s->names[i] = (uint8_t)i;
     }
     for (uint32_t admin = 0; admin < ADMINS; admin++)
         s->admins[admin] = (uint8_t)(admin + 1);
-    s->decided = 1u << OLD_ALONE;
+    s->committed = 1u << OLD_ALONE;
     bool copied = bounds->copied || bounds->again;
     for (uint32_t i = 0; i < NODES && (bounds->joint || copied); i++) {
         struct node *node = &s->nodes[i];
-        s->decided |= (uint8_t)(1u << JOINT | bounds->again << GIVEN_UP);
+        s->committed |= (uint8_t)(1u << JOINT | bounds->again << CANCELLED);
         node->map = JOINT;
-        node->listed = copied && (node->part & OLD) != 0;
-        node->has = copied && (node->part & NEW) != 0;
+        node->listed = copied && (node->member_of & OLD) != 0;
+        node->has = copied && (node->member_of & NEW) != 0;
     }
-    if (bounds->there)
+    if (bounds->preloaded)
         s->newest = s->nodes[0].version = s->nodes[bounds->other ? 2 : 1].version = PUTS;
 }
 
@@ -753,37 +790,38 @@ static void mapchange_expand(struct search *search, const void *state)
     change_steps(search, s);
 }
 
-/* An operation that is over, and whose messages no node takes any more, leaves nothing behind. */
-static void op_forget(struct state *s, uint32_t op)
+/* Resets a completed operation once no node accepts its messages, so that equivalent states
+ * merge. */
+static void op_normalize(struct state *s, uint32_t op)
 {
     struct op *now = &s->ops[op];
-    bool under_way = false;
+    bool pending = false;
     for (uint32_t i = 0; i < NODES; i++) {
         struct node *node = &s->nodes[i];
         uint8_t late = is_put(op) ? node->late[op] : 0;
-        if (late != 0 && late != LANDING && epochs[late - 1] < epochs[node->map])
+        if (late != 0 && late != ORPHANED && epochs[late - 1] < epochs[node->map])
             late = node->late[op] = 0;
         if (now->phase == DONE &&
             (node->sent[op] == ACKED ||
-             (node->sent[op] == ON_ITS_WAY && epochs[node->map] > epochs[now->map])))
+             (node->sent[op] == IN_TRANSIT && epochs[node->map] > epochs[now->map])))
             node->sent[op] = NOT_SENT;
-        under_way |= late != 0 || node->sent[op] != NOT_SENT;
+        pending |= late != 0 || node->sent[op] != NOT_SENT;
     }
-    if (now->phase == DONE && !under_way)
+    if (now->phase == DONE && !pending)
         *now = (struct op){.phase = DONE};
 }
 
-/* So does the work of admins, once the change is decided. */
-static void admins_forget(struct state *s)
+/* Resets the admins' progress once the change is complete, so that equivalent states merge. */
+static void admins_normalize(struct state *s)
 {
-    if (!is_decided(s, NEW_ALONE) && !is_decided(s, OTHER_ALONE))
+    if (!is_committed(s, NEW_ALONE) && !is_committed(s, OTHER_ALONE))
         return;
     memset(s->copied, 0, sizeof s->copied);
     for (uint32_t i = 0; i < NODES; i++)
         s->nodes[i].listed = s->nodes[i].has = 0;
 }
 
-/* How far an admin has come, roughly. */
+/* Returns a rough measure of an admin's progress, for sorting. */
 static uint32_t admin_progress(const struct state *s, uint32_t admin)
 {
     uint32_t progress = s->copied[admin];
@@ -798,7 +836,8 @@ static uint8_t bits_swapped(uint8_t bits)
     return (uint8_t)((bits >> 1 & 1) | (bits & 1) << 1);
 }
 
-/* Two admins are alike, too: the first one is who has come farther. */
+/* Puts the admin with more progress first, because the two are interchangeable. Returns true if
+ * they were swapped. */
 static bool admins_sort(struct state *s)
 {
     uint8_t first = s->admins[0], copied = s->copied[0];
@@ -819,27 +858,28 @@ static void mapchange_sort(void *state)
 {
     struct state *s = state;
     for (uint32_t op = 0; op < OPS; op++)
-        op_forget(s, op);
-    admins_forget(s);
-    /* `part` is in the column, so nodes of different layouts aren't taken for one another. */
-    columns_sort(s->nodes, sizeof s->nodes[0], s->names, NODES);
+        op_normalize(s, op);
+    admins_normalize(s);
+    /* A node's state includes `member_of`, so nodes of different placements are never confused. */
+    nodes_sort(s->nodes, sizeof s->nodes[0], s->names, NODES);
     if (admins_sort(s))
-        columns_sort(s->nodes, sizeof s->nodes[0], s->names, NODES);
+        nodes_sort(s->nodes, sizeof s->nodes[0], s->names, NODES);
 }
 
-static const char *mapchange_broken(const void *state)
+static const char *mapchange_violation(const void *state)
 {
-    static const char *const promises[] = {
-        [STALE_READ] = "a read missed what was acknowledged or read before it",
-        [LOW_STAMP] = "a write took a version that is not above what was acknowledged before it"};
-    return promises[((const struct state *)state)->broken];
+    static const char *const descriptions[] = {
+        [STALE_READ] = "a read missed a version that was acknowledged or read before it",
+        [VERSION_TOO_LOW] =
+            "a write chose a version that is not above an earlier acknowledged one"};
+    return descriptions[((const struct state *)state)->violation];
 }
 
 const struct model model_mapchange = {
     .name = "mapchange",
     .rules = "R5",
-    .worlds = mapchange_worlds,
-    .world_count = KHO_COUNT_OF(mapchange_worlds),
+    .scenarios = mapchange_scenarios,
+    .scenario_count = KHO_COUNT_OF(mapchange_scenarios),
     .clauses = mapchange_clauses,
     .clause_count = KHO_COUNT_OF(mapchange_clauses),
     .state_size = sizeof(struct state),
@@ -847,5 +887,5 @@ const struct model model_mapchange = {
     .begin = mapchange_begin,
     .expand = mapchange_expand,
     .sort = mapchange_sort,
-    .broken = mapchange_broken,
+    .violation = mapchange_violation,
 };

@@ -1,4 +1,5 @@
-/* models.h: the models, each the exact rules of a promise for one key with R = 3, W = Q = 2. */
+/* models.h: the models. Each has the exact rules behind one guarantee, for one key with R = 3 and W
+ * = Q = 2. */
 #ifndef KHO_TESTS_MODEL_MODELS_H
 #define KHO_TESTS_MODEL_MODELS_H
 
@@ -7,7 +8,7 @@
 extern const struct model model_register;
 extern const struct model model_limits;
 extern const struct model model_damage;
-extern const struct model model_floors;
+extern const struct model model_watermarks;
 extern const struct model model_mapchange;
 extern const struct model model_authority;
 

@@ -1,20 +1,32 @@
-/* register.c: R1 and the register of a key: a write that was acknowledged is seen by all that is
- * read later, whatever crashes, and reads never go back.
+/* register.c: models R1 and the register of one key. Every later read sees an acknowledged write,
+ * whatever crashes, and reads are monotonic.
  *
- * After Attiya, Bar-Noy and Dolev: a put asks a majority for the highest version, takes a higher
- * one and sends it to all; a get asks a majority, and writes back what not all of it have.
+ * The protocol follows Attiya, Bar-Noy and Dolev. A put queries a majority for the highest version,
+ * chooses a higher one, and sends it to all replicas. A get queries a majority, and writes the
+ * highest version back unless that whole majority has it.
  *
- * Modelled: a node's commits in flight, which end in any order and land in theirs; a process that
- * dies and starts again, with any first part of its commits in the log and what was read there
- * perhaps in the disk's cache only; power that fails, which takes that cache; messages that come
- * late, twice, or never; clients that die with a write half sent; clocks that say what they like
- * (a put takes any counter above what it was told). Not modelled: damage (damage.c), epochs
- * (mapchange.c), deletes (floors.c); values, since a version names one.
+ * Modelled:
  *
- * The rule in the code: node/log_land.c (commits land in order, then are in the index and
- * acknowledged), node/store_write.c judge() (what answers for a write that isn't stored),
- * node/serve_write.c (which sequence an answer waits for), node/recover.c (flushed before it is
- * served), client/item.c (stamp and write), client/read.c (votes and write-back). */
+ * - commits in flight, which complete in any order but are applied in log order;
+ * - a process that crashes and restarts with any prefix of its commits in the log, possibly only in
+ *   the disk's cache;
+ * - a power failure, which loses that cache;
+ * - messages that are delayed, duplicated or lost;
+ * - clients that die with a write half sent;
+ * - arbitrary clocks: a put may choose any counter above the highest one reported.
+ *
+ * Not modelled: damage (damage.c), epochs (mapchange.c), deletes (watermarks.c), and values,
+ * because a version identifies its value.
+ *
+ * The implementation is in:
+ *
+ * - node/store/log/log_apply.c: applies commits to the index in order, before they are
+ *   acknowledged;
+ * - node/store/store_write.c: decides when a write can be acknowledged without storing it;
+ * - node/server/handle_write.c: chooses the sequence that a response waits for;
+ * - node/store/recovery/recovery.c: flushes the log before the node serves;
+ * - client/kv/item.c: version query and write;
+ * - client/kv/read.c: votes and write-back. */
 #include "tests/model/models.h"
 
 #include <base/base.h>
@@ -25,10 +37,11 @@ enum {
     PUTS = 2,
     GETS = 2,
     OPS = PUTS + GETS,
-    FLYING = 2,
+    COMMITS_MAX = 2,
     COUNTER_MAX = 3
 };
-enum { NOBODY = OPS }; /* waits for the acknowledgement of a message that came twice */
+/* The owner of a duplicate message, whose acknowledgement no operation waits for. */
+enum { NOBODY = OPS };
 
 enum register_clause {
     DURABLE,
@@ -38,73 +51,79 @@ enum register_clause {
     WRITE_BACK,
     WRITE_MAJORITY,
     READ_MAJORITY,
-    STAMP_MAJORITY,
-    STAMP_ABOVE
+    QUERY_MAJORITY,
+    VERSION_ABOVE
 };
 
 static const struct clause register_clauses[] = {
-    [DURABLE] = {"visible-durable", "a record is told only once its commit is durable", "crash",
+    [DURABLE] = {"visible-durable", "a record is visible only once its commit is durable", "crash",
                  NULL},
-    [IN_ORDER] = {"in-order", "a commit lands after all before it", "puts", NULL},
-    [FLUSH] = {"flush", "a start flushes what it read before it serves", "crash", NULL},
-    [WAIT_HIGHER] = {"wait-higher", "a write below one in flight is acknowledged with that", "puts",
-                     NULL},
+    [IN_ORDER] = {"in-order", "a commit is applied after all earlier commits", "puts", NULL},
+    [FLUSH] = {"flush", "a restarted node flushes its log before it serves", "crash", NULL},
+    [WAIT_HIGHER] =
+        {"wait-higher",
+         "a write below a version in flight is acknowledged only when that version commits", "puts",
+         NULL},
     [WRITE_BACK] = {"write-back", "a get writes back what a majority may not have", "reads", NULL},
     [WRITE_MAJORITY] = {"write-majority", "a put is done with W acknowledgements", "reads", NULL},
-    [READ_MAJORITY] = {"read-majority", "a get asks Q", "reads", NULL},
-    [STAMP_MAJORITY] = {"stamp-majority", "a put asks Q for the highest version", "puts", NULL},
-    [STAMP_ABOVE] = {"stamp-above", "a put takes a version above what it was told", "puts", NULL},
+    [READ_MAJORITY] = {"read-majority", "a get queries Q replicas", "reads", NULL},
+    [QUERY_MAJORITY] = {"query-majority", "a put queries Q replicas for the highest version",
+                        "puts", NULL},
+    [VERSION_ABOVE] = {"version-above", "a put chooses a version above the highest one reported",
+                       "puts", NULL},
 };
 
 struct register_bounds {
-    uint8_t puts, gets, restarts, cuts, deaths;
-    bool twice; /* messages of a put may come twice */
+    uint8_t puts, gets, restarts, power_failures, deaths;
+    bool twice; /* messages of a put may be duplicated */
 };
 
-static const struct world register_worlds[] = {
-    {"reads", "1 put, 2 gets, a client dies, messages come twice",
+static const struct scenario register_scenarios[] = {
+    {"reads", "1 put, 2 gets, a client dies, messages are duplicated",
      &(struct register_bounds){.puts = 1, .gets = 2, .deaths = 1, .twice = true}},
-    {"crash", "1 put, 2 gets, 2 restarts, a power cut, a client dies, messages come twice",
+    {"crash", "1 put, 2 gets, 2 restarts, a power failure, a client dies, messages are duplicated",
      &(struct register_bounds){
-         .puts = 1, .gets = 2, .restarts = 2, .cuts = 1, .deaths = 1, .twice = true}},
-    {"puts", "2 puts, 1 get, a restart, a power cut",
-     &(struct register_bounds){.puts = 2, .gets = 1, .restarts = 1, .cuts = 1}},
+         .puts = 1, .gets = 2, .restarts = 2, .power_failures = 1, .deaths = 1, .twice = true}},
+    {"puts", "2 puts, 1 get, a restart, a power failure",
+     &(struct register_bounds){.puts = 2, .gets = 1, .restarts = 1, .power_failures = 1}},
     {"pairs", "2 puts, 2 gets", &(struct register_bounds){.puts = 2, .gets = 2}},
 };
 
-/* What became of an operation's request at a node. */
-enum { NOT_SENT, ON_ITS_WAY, IN_FLIGHT, ACKED };
-/* ENDS of an operation: DONE, or its client died and only its messages live on. */
-enum { IDLE, ASKING, WRITING, DONE, DEAD };
+/* The state of an operation's write at one node. */
+enum { NOT_SENT, IN_TRANSIT, IN_FLIGHT, ACKED };
+/* The phases of an operation. DEAD means that its client died, but its messages may still
+ * arrive. */
+enum { IDLE, QUERYING, WRITING, DONE, DEAD };
 
 struct commit {
     uint8_t version, op, written;
 };
 
 struct node {
-    uint8_t visible, durable; /* the highest version that is told, that outlives a power cut */
-    uint8_t flying;
-    struct commit commits[FLYING];
-    uint8_t told[OPS]; /* the version it told, plus 1; 0: it hasn't answered */
+    /* The highest version that reads see, and the highest that survives a power failure. */
+    uint8_t visible, durable;
+    uint8_t commit_count;
+    struct commit commits[COMMITS_MAX];
+    uint8_t reported[OPS]; /* the version that it reported, plus 1; 0 if it has not responded */
     uint8_t sent[OPS];
-    uint8_t twice; /* bit: the put came here twice */
+    uint8_t twice; /* bit per put that has arrived twice */
 };
 
 struct op {
     uint8_t phase;
     uint8_t version;
-    uint8_t needed; /* the newest that was acknowledged or read when it began */
+    uint8_t needed; /* the newest version that was acknowledged or read when the operation began */
 };
 
 struct state {
     struct node nodes[NODES];
     struct op ops[OPS];
-    uint8_t newest; /* acknowledged or read */
-    uint8_t restarts, cuts, deaths, broken;
+    uint8_t newest; /* the newest version that was acknowledged or read */
+    uint8_t restarts, power_failures, deaths, violation;
     uint8_t names[NODES];
 };
 
-enum { NOTHING_BROKEN, STALE_READ, LOW_STAMP };
+enum { NO_VIOLATION, STALE_READ, VERSION_TOO_LOW };
 
 static const char *const op_names[OPS] = {"put X", "put Y", "get 1", "get 2"};
 
@@ -121,62 +140,63 @@ static void acknowledge(struct node *node, uint8_t op)
         node->sent[op] = ACKED;
 }
 
-static void first_lands(struct node *node)
+static void apply_first_commit(struct node *node)
 {
     struct commit *first = &node->commits[0];
     node->visible = (uint8_t)kho_max(node->visible, first->version);
     node->durable = (uint8_t)kho_max(node->durable, first->version);
     acknowledge(node, first->op);
-    memmove(first, first + 1, sizeof *first * (FLYING - 1));
-    memset(&node->commits[--node->flying], 0, sizeof *first);
+    memmove(first, first + 1, sizeof *first * (COMMITS_MAX - 1));
+    memset(&node->commits[--node->commit_count], 0, sizeof *first);
 }
 
 static void commit_written(struct search *search, struct node *node, uint32_t at)
 {
     node->commits[at].written = true;
-    if (!search_keeps(search, IN_ORDER)) {
+    if (!search_enabled(search, IN_ORDER)) {
         node->visible = (uint8_t)kho_max(node->visible, node->commits[at].version);
         acknowledge(node, node->commits[at].op);
     }
-    while (node->flying > 0 && node->commits[0].written)
-        first_lands(node);
+    while (node->commit_count > 0 && node->commits[0].written)
+        apply_first_commit(node);
 }
 
-/* judge() of node/store_write.c. False: there is no room for another commit, so it waits. */
-static bool write_taken(struct search *search, struct node *node, uint8_t op, uint8_t version)
+/* Handles a write as node/store/store_write.c does. Returns false if the write must wait because
+ * too many commits are in flight. */
+static bool write_accepted(struct search *search, struct node *node, uint8_t op, uint8_t version)
 {
-    bool there = version <= node->visible;
-    for (uint32_t k = 0; k < node->flying && !search_keeps(search, WAIT_HIGHER); k++)
-        there |= node->commits[k].version >= version;
-    if (there) {
+    bool superseded = version <= node->visible;
+    for (uint32_t k = 0; k < node->commit_count && !search_enabled(search, WAIT_HIGHER); k++)
+        superseded |= node->commits[k].version >= version;
+    if (superseded) {
         if (op != NOBODY)
             node->sent[op] = ACKED;
         return true;
     }
-    if (node->flying == FLYING)
+    if (node->commit_count == COMMITS_MAX)
         return false;
-    node->commits[node->flying++] = (struct commit){.version = version, .op = op};
+    node->commits[node->commit_count++] = (struct commit){.version = version, .op = op};
     if (op != NOBODY)
         node->sent[op] = IN_FLIGHT;
-    if (!search_keeps(search, DURABLE))
+    if (!search_enabled(search, DURABLE))
         node->visible = (uint8_t)kho_max(node->visible, version);
     return true;
 }
 
-/* The process ended; the first `kept` of its commits are in the log. Connections break, so what
- * wasn't acknowledged is sent again. */
-static void node_starts(struct node *node, uint32_t kept, bool flushed)
+/* Restarts a node whose log contains the first `kept` of its commits in flight. Its connections
+ * break, so clients resend the writes that were not acknowledged. */
+static void node_restart(struct node *node, uint32_t kept, bool flushed)
 {
     uint8_t found = node->durable;
-    for (uint32_t k = 0; k < node->flying; k++) {
+    for (uint32_t k = 0; k < node->commit_count; k++) {
         const struct commit *commit = &node->commits[k];
         if (k < kept)
             found = (uint8_t)kho_max(found, commit->version);
         if (commit->op != NOBODY && node->sent[commit->op] == IN_FLIGHT)
-            node->sent[commit->op] = ON_ITS_WAY;
+            node->sent[commit->op] = IN_TRANSIT;
     }
     memset(node->commits, 0, sizeof node->commits);
-    node->flying = 0;
+    node->commit_count = 0;
     node->visible = found;
     if (flushed)
         node->durable = found;
@@ -187,7 +207,7 @@ static void node_steps(struct search *search, const struct state *s, uint32_t i)
     const struct register_bounds *bounds = search_bounds(search);
     const struct node *node = &s->nodes[i];
     int name = s->names[i];
-    for (uint32_t k = 0; k < node->flying; k++) {
+    for (uint32_t k = 0; k < node->commit_count; k++) {
         struct state next = *s;
         if (node->commits[k].written)
             continue;
@@ -195,21 +215,22 @@ static void node_steps(struct search *search, const struct state *s, uint32_t i)
         search_step(search, &next, "n%d: the commit of version %d is written", name,
                     node->commits[k].version);
     }
-    for (uint32_t kept = 0; kept <= node->flying; kept++) {
+    for (uint32_t kept = 0; kept <= node->commit_count; kept++) {
         struct state next = *s;
-        if (s->restarts == bounds->restarts || node->flying == 0)
+        if (s->restarts == bounds->restarts || node->commit_count == 0)
             break;
         next.restarts++;
-        node_starts(&next.nodes[i], kept, search_keeps(search, FLUSH));
+        node_restart(&next.nodes[i], kept, search_enabled(search, FLUSH));
         search_step(search, &next, "n%d: dies, starts again and reads version %d from its log",
                     name, next.nodes[i].visible);
     }
-    for (uint32_t kept = 0; kept <= node->flying; kept++) {
+    for (uint32_t kept = 0; kept <= node->commit_count; kept++) {
         struct state next = *s;
-        if (s->cuts == bounds->cuts || (node->flying == 0 && node->visible == node->durable))
+        if (s->power_failures == bounds->power_failures ||
+            (node->commit_count == 0 && node->visible == node->durable))
             break;
-        next.cuts++;
-        node_starts(&next.nodes[i], kept, true);
+        next.power_failures++;
+        node_restart(&next.nodes[i], kept, true);
         search_step(search, &next, "n%d: loses power, and comes back with version %d", name,
                     next.nodes[i].visible);
     }
@@ -217,21 +238,22 @@ static void node_steps(struct search *search, const struct state *s, uint32_t i)
 
 /* --- An operation ----------------------------------------------------------------------------- */
 
-static void ends(struct state *s, uint32_t op, uint8_t version)
+static void op_complete(struct state *s, uint32_t op, uint8_t version)
 {
     s->ops[op].phase = DONE;
     if (!is_put(op) && version < s->ops[op].needed)
-        s->broken = STALE_READ;
+        s->violation = STALE_READ;
     s->newest = (uint8_t)kho_max(s->newest, version);
     for (uint32_t i = 0; i < NODES; i++)
-        s->nodes[i].told[op] = 0;
+        s->nodes[i].reported[op] = 0;
 }
 
-static void put_stamps(struct search *search, const struct state *s, uint32_t op, uint8_t highest)
+static void put_chooses_version(struct search *search, const struct state *s, uint32_t op,
+                                uint8_t highest)
 {
     const struct register_bounds *bounds = search_bounds(search);
-    bool above = search_keeps(search, STAMP_ABOVE);
-    /* Clocks say what they like, which matters only where there is another put. */
+    bool above = search_enabled(search, VERSION_ABOVE);
+    /* A clock may yield any higher counter. That matters only if there is a second put. */
     uint32_t last = (uint32_t)kho_min(highest / PUTS + bounds->puts, COUNTER_MAX);
     for (uint32_t counter = above ? highest / PUTS + 1 : 1; counter <= last; counter++) {
         struct state next = *s;
@@ -239,51 +261,51 @@ static void put_stamps(struct search *search, const struct state *s, uint32_t op
         put->phase = WRITING;
         put->version = (uint8_t)(counter * PUTS + op);
         if (put->version <= put->needed)
-            next.broken = LOW_STAMP;
+            next.violation = VERSION_TOO_LOW;
         put->needed = 0;
         for (uint32_t i = 0; i < NODES; i++) {
-            next.nodes[i].told[op] = 0;
-            next.nodes[i].sent[op] = ON_ITS_WAY;
+            next.nodes[i].reported[op] = 0;
+            next.nodes[i].sent[op] = IN_TRANSIT;
         }
-        search_step(search, &next, "%s takes version %d", op_names[op], put->version);
+        search_step(search, &next, "%s chooses version %d", op_names[op], put->version);
     }
 }
 
-static void get_decides(struct search *search, const struct state *s, uint32_t op, uint8_t highest,
-                        uint32_t voters)
+static void get_chooses_version(struct search *search, const struct state *s, uint32_t op,
+                                uint8_t highest, uint32_t voters)
 {
     struct state next = *s;
     uint32_t agree = 0;
     next.ops[op].version = highest;
     for (uint32_t i = 0; i < NODES; i++) {
-        bool has = (voters >> i & 1) != 0 && s->nodes[i].told[op] == highest + 1;
-        next.nodes[i].sent[op] = has ? ACKED : ON_ITS_WAY;
+        bool has = (voters >> i & 1) != 0 && s->nodes[i].reported[op] == highest + 1;
+        next.nodes[i].sent[op] = has ? ACKED : IN_TRANSIT;
         agree += has;
     }
-    if (agree >= MAJORITY || highest == 0 || !search_keeps(search, WRITE_BACK)) {
+    if (agree >= MAJORITY || highest == 0 || !search_enabled(search, WRITE_BACK)) {
         for (uint32_t i = 0; i < NODES; i++)
             next.nodes[i].sent[op] = NOT_SENT;
-        ends(&next, op, highest);
-        search_step(search, &next, "%s returns version %d; %d or newer was promised", op_names[op],
-                    highest, s->ops[op].needed);
+        op_complete(&next, op, highest);
+        search_step(search, &next, "%s returns version %d; it must return %d or newer",
+                    op_names[op], highest, s->ops[op].needed);
         return;
     }
     next.ops[op].phase = WRITING;
     for (uint32_t i = 0; i < NODES; i++)
-        next.nodes[i].told[op] = 0;
+        next.nodes[i].reported[op] = 0;
     search_step(search, &next, "%s writes version %d back", op_names[op], highest);
 }
 
-/* Any majority of those that answered may be the one that is heard. */
-static void asking_steps(struct search *search, const struct state *s, uint32_t op)
+/* Nodes respond to the query, and the client may proceed with any majority of the responses. */
+static void query_steps(struct search *search, const struct state *s, uint32_t op)
 {
-    bool all = search_keeps(search, is_put(op) ? STAMP_MAJORITY : READ_MAJORITY);
+    bool all = search_enabled(search, is_put(op) ? QUERY_MAJORITY : READ_MAJORITY);
     for (uint32_t i = 0; i < NODES; i++) {
         struct state next = *s;
-        if (s->nodes[i].told[op] != 0)
+        if (s->nodes[i].reported[op] != 0)
             continue;
-        next.nodes[i].told[op] = s->nodes[i].visible + 1;
-        search_step(search, &next, "n%d tells %s version %d", s->names[i], op_names[op],
+        next.nodes[i].reported[op] = s->nodes[i].visible + 1;
+        search_step(search, &next, "n%d responds to %s with version %d", s->names[i], op_names[op],
                     s->nodes[i].visible);
     }
     for (uint32_t voters = 1; voters < 1u << NODES; voters++) {
@@ -292,36 +314,36 @@ static void asking_steps(struct search *search, const struct state *s, uint32_t 
         for (uint32_t i = 0; i < NODES; i++) {
             if ((voters >> i & 1) == 0)
                 continue;
-            heard &= s->nodes[i].told[op] != 0;
-            highest = (uint8_t)kho_max(highest, s->nodes[i].told[op]);
+            heard &= s->nodes[i].reported[op] != 0;
+            highest = (uint8_t)kho_max(highest, s->nodes[i].reported[op]);
         }
         if (!heard || __builtin_popcount(voters) < (all ? MAJORITY : 1))
             continue;
         if (is_put(op))
-            put_stamps(search, s, op, highest - 1);
+            put_chooses_version(search, s, op, highest - 1);
         else
-            get_decides(search, s, op, highest - 1, voters);
+            get_chooses_version(search, s, op, highest - 1, voters);
     }
 }
 
-/* Messages that are on their way arrive, whatever became of who sent them. */
+/* Messages in transit arrive, even if their sender has finished or died. */
 static void message_steps(struct search *search, const struct state *s, uint32_t op)
 {
     const struct register_bounds *bounds = search_bounds(search);
     for (uint32_t i = 0; i < NODES; i++) {
         const struct node *node = &s->nodes[i];
         struct state next = *s;
-        if (node->sent[op] == ON_ITS_WAY &&
-            write_taken(search, &next.nodes[i], (uint8_t)op, s->ops[op].version))
-            search_step(search, &next, "n%d takes version %d of %s", s->names[i],
+        if (node->sent[op] == IN_TRANSIT &&
+            write_accepted(search, &next.nodes[i], (uint8_t)op, s->ops[op].version))
+            search_step(search, &next, "n%d accepts version %d of %s", s->names[i],
                         s->ops[op].version, op_names[op]);
         next = *s;
         if (!bounds->twice || !is_put(op) || (node->twice >> op & 1) != 0 ||
             node->sent[op] < IN_FLIGHT)
             continue;
         next.nodes[i].twice |= (uint8_t)(1u << op);
-        if (write_taken(search, &next.nodes[i], NOBODY, s->ops[op].version))
-            search_step(search, &next, "n%d takes version %d of %s, come a second time",
+        if (write_accepted(search, &next.nodes[i], NOBODY, s->ops[op].version))
+            search_step(search, &next, "n%d accepts version %d of %s from a duplicate message",
                         s->names[i], s->ops[op].version, op_names[op]);
     }
 }
@@ -333,8 +355,8 @@ static void writing_steps(struct search *search, const struct state *s, uint32_t
     uint32_t acks = 0;
     for (uint32_t i = 0; i < NODES; i++)
         acks += s->nodes[i].sent[op] == ACKED;
-    if (acks >= (is_put(op) && !search_keeps(search, WRITE_MAJORITY) ? 1 : MAJORITY)) {
-        ends(&next, op, s->ops[op].version);
+    if (acks >= (is_put(op) && !search_enabled(search, WRITE_MAJORITY) ? 1 : MAJORITY)) {
+        op_complete(&next, op, s->ops[op].version);
         search_step(search, &next, "%s ends with version %d", op_names[op], s->ops[op].version);
     }
     next = *s;
@@ -351,16 +373,16 @@ static void op_steps(struct search *search, const struct state *s, uint32_t op)
     uint8_t phase = s->ops[op].phase;
     if (is_put(op) ? op >= bounds->puts : op - PUTS >= bounds->gets)
         return;
-    /* The second get comes after the first: what one saw the other must not miss. */
+    /* The second get starts after the first has ended, so it must see at least the same version. */
     bool waits = op == PUTS + 1 && s->ops[PUTS].phase != DONE;
     if (phase == IDLE && !waits) {
         struct state next = *s;
-        next.ops[op].phase = ASKING;
+        next.ops[op].phase = QUERYING;
         next.ops[op].needed = s->newest;
         search_step(search, &next, "%s begins", op_names[op]);
     }
-    if (phase == ASKING)
-        asking_steps(search, s, op);
+    if (phase == QUERYING)
+        query_steps(search, s, op);
     if (phase >= WRITING)
         message_steps(search, s, op);
     if (phase == WRITING)
@@ -389,22 +411,23 @@ static void register_expand(struct search *search, const void *state)
 static void register_sort(void *state)
 {
     struct state *s = state;
-    columns_sort(s->nodes, sizeof s->nodes[0], s->names, NODES);
+    nodes_sort(s->nodes, sizeof s->nodes[0], s->names, NODES);
 }
 
-static const char *register_broken(const void *state)
+static const char *register_violation(const void *state)
 {
-    static const char *const promises[] = {
-        [STALE_READ] = "a read missed what was acknowledged or read before it",
-        [LOW_STAMP] = "a write took a version that is not above what was acknowledged before it"};
-    return promises[((const struct state *)state)->broken];
+    static const char *const descriptions[] = {
+        [STALE_READ] = "a read missed a version that was acknowledged or read before it",
+        [VERSION_TOO_LOW] =
+            "a write chose a version that is not above an earlier acknowledged one"};
+    return descriptions[((const struct state *)state)->violation];
 }
 
 const struct model model_register = {
     .name = "register",
     .rules = "R1",
-    .worlds = register_worlds,
-    .world_count = KHO_COUNT_OF(register_worlds),
+    .scenarios = register_scenarios,
+    .scenario_count = KHO_COUNT_OF(register_scenarios),
     .clauses = register_clauses,
     .clause_count = KHO_COUNT_OF(register_clauses),
     .state_size = sizeof(struct state),
@@ -412,5 +435,5 @@ const struct model model_register = {
     .begin = register_begin,
     .expand = register_expand,
     .sort = register_sort,
-    .broken = register_broken,
+    .violation = register_violation,
 };

@@ -1,5 +1,5 @@
-"""bench/compare runs kho and Redis through all of its cases and writes a report that has a figure of
-each; it leaves nothing running and nothing behind. Skipped where there is no redis-server or gnuplot."""
+"""bench/compare runs all its cases on kho and Redis, and writes a report with a result for each. It
+leaves no processes or files behind. The test is skipped without redis-server or gnuplot."""
 
 import json
 import os
@@ -8,13 +8,13 @@ import shutil
 from harness import BIN, Program, check, done, path, say, skip
 
 if not shutil.which("redis-server") or not shutil.which("gnuplot"):
-    skip("no redis-server or no gnuplot (tests/lib/install-deps --compare installs them)")
+    skip("redis-server or gnuplot is missing; run tests/lib/install-deps --compare")
 
 root = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
 scratch, report = path("scratch"), path("report")
 os.mkdir(scratch)
 
-say("kho and Redis, for moments")
+say("a short run of kho and Redis")
 Program(os.path.join(root, "bench", "compare"), "--quick", "--only", "kho,redis", "--no-install",
         "--build", os.path.dirname(BIN), "--out", report,
         environment={"TMPDIR": scratch}).wait(within=280)
@@ -27,15 +27,15 @@ for entry in os.listdir("/proc"):
         except OSError:
             pass
 
-say("the report has all of them")
+say("the report covers all systems and cases")
 with open(os.path.join(report, "report.json")) as file:
-    figures = json.load(file)
-systems = {system["name"]: system["median"] for system in figures["systems"]}
+    results = json.load(file)
+systems = {system["name"]: system["median"] for system in results["systems"]}
 check(sorted(systems) == ["kho", "redis.wait1", "redis.wait2"], "systems: %s" % sorted(systems))
 for name, median in systems.items():
-    for case in figures["cases"]:
+    for case in results["cases"]:
         if name == "redis.wait2" and case.startswith("get"):
-            continue  # the reads of redis.wait1
+            continue  # its reads are the same as those of redis.wait1
         for row in ("rate", "p50", "p99", "cpu.nodes", "cpu.client", "memory", "disk"):
             check(median[case][row] > 0, "%s has %s of %s" % (name, row, case))
         if case.startswith("put"):
@@ -44,5 +44,5 @@ with open(os.path.join(report, "index.html")) as file:
     page = file.read()
 for name in os.listdir(report):
     check(not name.endswith(".svg") or '"%s"' % name in page, "the page shows %s" % name)
-check("http://" not in page and "https://" not in page, "the page needs nothing from elsewhere")
+check("http://" not in page and "https://" not in page, "the page loads no external resources")
 done()

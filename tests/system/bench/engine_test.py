@@ -1,5 +1,5 @@
-"""kho-bench engine at a tiny size: every row has a figure that makes sense, beside its floor, and
-nothing is left behind, not after a signal either."""
+"""`kho-bench engine`, run at a tiny size, reports a plausible value for every row, next to its
+baseline. It leaves no files behind, even after a signal."""
 
 import json
 import os
@@ -11,7 +11,7 @@ from harness import BIN, check, done, path, run, say
 
 BENCH = os.path.join(BIN, "kho-bench")
 
-# name: it has a floor
+# Maps the name of each row to whether the row has a baseline.
 ROWS = {
     "append.1m": True,
     "append.64k": True,
@@ -46,35 +46,37 @@ os.mkdir(path("data"))
 SMALL = ["--records", "5000", "--seconds", "0.05", "--folder", path("data")]
 
 say("all rows, two rounds")
-ended = run(BENCH, "engine", *SMALL, "--rounds", "2", "--json", path("report"), within=200)
+result = run(BENCH, "engine", *SMALL, "--rounds", "2", "--json", path("report"), within=200)
 with open(path("report")) as file:
     report = json.load(file)
 check(report["bench"] == "engine" and report["ok"] is True, "the report: %s" % report)
 rows = {row["name"]: row for row in report["rows"]}
 check(sorted(rows) == sorted(ROWS), "the rows: %s" % sorted(rows))
-for name, floored in ROWS.items():
+for name, has_baseline in ROWS.items():
     row = rows[name]
-    check((0 < row["value"] or name in MAY_BE_ZERO) and row["value"] < 1e12 and row["unit"] != "", "a figure: %s" % row)
-    check((row["floor"] is not None) == floored, "a floor, or none: %s" % row)
-    if floored:
-        check(row["floor"] > 0, "a floor: %s" % row)
+    check((0 < row["value"] or name in MAY_BE_ZERO) and row["value"] < 1e12 and row["unit"] != "",
+          "the value is plausible: %s" % row)
+    check((row["floor"] is not None) == has_baseline,
+          "the row has a baseline only if one is expected: %s" % row)
+    if has_baseline:
+        check(row["floor"] > 0, "the baseline is positive: %s" % row)
         check(abs(row["ratio"] - row["value"] / row["floor"]) < 1e-3 * row["ratio"],
-              "the one over the other: %s" % row)
-    check(name + " " in ended.text, "%s is in the table: %s" % (name, ended))
+              "the ratio is the value divided by the baseline: %s" % row)
+    check(name + " " in result.text, "%s is in the table: %s" % (name, result))
 check(os.listdir(path("data")) == [], "nothing is left: %s" % os.listdir(path("data")))
 
 check(rows["memory.per_record"]["value"] < 10000, "memory: %s" % rows["memory.per_record"])
 check(0.9 < rows["disk.over_lz4"]["ratio"] < 2, "disk: %s" % rows["disk.over_lz4"])
-check("restart.10m is left out" in ended.text, "what is left out is said: %s" % ended)
+check("restart.10m is left out" in result.text, "the skipped row is reported: %s" % result)
 
-say("some rows")
+say("selected rows")
 run(BENCH, "engine", *SMALL, "--rounds", "1", "--rows", "append.300.qd1,append.1k", "--json",
     path("some"), within=60)
 with open(path("some")) as file:
     names = [row["name"] for row in json.load(file)["rows"]]
-check(names == ["append.1k", "append.300.qd1"], "what was asked for: %s" % names)
+check(names == ["append.1k", "append.300.qd1"], "only the requested rows are reported: %s" % names)
 
-say("a signal ends it, and its data goes")
+say("a signal ends the run, and its data is removed")
 bench = subprocess.Popen([BENCH, "engine", "--folder", path("data"), "--seconds", "60",
                           "--rows", "append.300.qd1"], stdout=subprocess.DEVNULL,
                          stderr=subprocess.PIPE, text=True)
@@ -83,17 +85,18 @@ while time.monotonic() < deadline and not os.listdir(path("data")):
     time.sleep(0.05)
 time.sleep(0.5)
 bench.send_signal(signal.SIGINT)
-said = bench.communicate(timeout=120)[1]
-check(bench.returncode == 1, "it failed: %d, %s" % (bench.returncode, said))
-check("signal 2" in said, "it says why: %s" % said)
+output = bench.communicate(timeout=120)[1]
+check(bench.returncode == 1,
+      "the run fails with exit code 1, got %d: %s" % (bench.returncode, output))
+check("signal 2" in output, "the error names the signal: %s" % output)
 check(os.listdir(path("data")) == [], "nothing is left: %s" % os.listdir(path("data")))
 
-say("wrong use, and no room")
-for words, text in ((["--rows", "x"], "no row 'x'"), (["--rounds", "0"], "1 to 99"),
-                    (["--folder", path("nowhere")], "--folder")):
-    code = 1 if "--folder" in words else 2
-    ended = run(BENCH, "engine", *words, expect=code)
-    check(text in ended.text, "'%s' should stand in: %s" % (text, ended))
-check("append.300.qd1" in run(BENCH, "help", "engine").text, "the help")
+say("usage errors and a missing directory")
+for args, text in ((["--rows", "x"], "no row 'x'"), (["--rounds", "0"], "1 to 99"),
+                   (["--folder", path("nowhere")], "--folder")):
+    code = 1 if "--folder" in args else 2
+    result = run(BENCH, "engine", *args, expect=code)
+    check(text in result.text, "the output should contain '%s': %s" % (text, result))
+check("append.300.qd1" in run(BENCH, "help", "engine").text, "the help lists the rows")
 
 done()

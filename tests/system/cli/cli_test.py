@@ -1,5 +1,5 @@
-"""What people type: values from everywhere, keys of any bytes, results as tables and JSON, and exit
-codes that scripts can build on."""
+"""The `kho` command accepts values from all sources and keys of any bytes, prints results as tables
+and as JSON, and returns exit codes that scripts can rely on."""
 
 import json
 import os
@@ -11,8 +11,8 @@ import time
 
 from harness import KHO, Cluster, check, done, path, run, say, wait_for
 
-say("wrong use is said with the remedy, and needs no cluster")
-for words, text in (
+say("a usage error names the remedy, and needs no cluster")
+for args, text in (
         (("put", "c"), "kho put COLLECTION KEY"),
         (("frobnicate",), "kho help lists them"),
         (("local", "frobnicate"), "kho local up"),
@@ -40,9 +40,9 @@ for words, text in (
         (("import", "c", "x.bin"), "--format"),
         (("import", "c", "-", "--format", "xml"), "one of deb822"),
         (("import", "c", "-", "--format", "lines", "--key", "id"), "no fields")):
-    ended = run(KHO, *words, expect=2)
-    check(text in ended.text, "'%s' is missing: %s" % (text, ended))
-    check(not ended.out, "a refusal goes to stderr: %s" % ended)
+    result = run(KHO, *args, expect=2)
+    check(text in result.text, "'%s' is missing: %s" % (text, result))
+    check(not result.out, "errors go to stderr only: %s" % result)
 check(b"Exit codes" in run(KHO, "help").out, "help lists the exit codes")
 for line in run(KHO, "help").out.decode().split("\n\n")[1].splitlines()[1:-2]:
     command = line[2:20].split()
@@ -50,13 +50,14 @@ for line in run(KHO, "help").out.decode().split("\n\n")[1].splitlines()[1:-2]:
           "help of %s" % command)
 check(run(KHO, "help", "help").out == run(KHO, "help").out, "help of help")
 check(run(KHO, "version").out.startswith(b"kho "), "version")
-begun = time.monotonic()
-ended = run(KHO, "get", "c", "k", "--cluster", "127.0.0.1:1", "--deadline", "700ms", expect=3)
-check(time.monotonic() - begun < 3 and "are they running?" in ended.text, "no node: %s" % ended)
+started = time.monotonic()
+result = run(KHO, "get", "c", "k", "--cluster", "127.0.0.1:1", "--deadline", "700ms", expect=3)
+check(time.monotonic() - started < 3 and "are they running?" in result.text,
+      "an unreachable cluster is reported quickly: %s" % result)
 
 cluster = Cluster("notes")
 
-say("values come from the argument, standard input and files, and go back as they are")
+say("values from an argument, standard input or a file are returned unchanged")
 binary = bytes(range(256)) * 5
 with open(path("value"), "wb") as file:
     file.write(binary)
@@ -75,9 +76,9 @@ check(cluster.kho("get", "notes", "file", "--json").json()["value_hex"] == binar
       "get --json of bytes")
 cluster.kho("put", "notes", "zeros", "-", stdin=bytes(1000))
 check(cluster.kho("get", "notes", "zeros", "--json").json()["value_hex"] == "00" * 1000,
-      "control bytes make no text")
+      "a value with control bytes is printed as hex")
 
-say("an environment variable and an option name the cluster, too")
+say("an environment variable or an option selects the cluster")
 addresses = cluster.kho("local", "status", "--json").json()["cluster"]
 os.environ["KHO_CLUSTER"] = addresses
 check(run(KHO, "get", "notes", "argument").out == "xin chào".encode(), "KHO_CLUSTER")
@@ -96,15 +97,20 @@ for raw, printed in ((b"100%", b"100%25"), ("Hà Nội".encode(), "Hà Nội".en
     check(run(KHO, "--dir", cluster.dir, "get", "notes", os.fsdecode(raw)).out == b"odd",
           "the raw key %s" % raw)
 
-say("what isn't there is 1: a record, a collection, a node")
-check("no record" in cluster.kho("get", "notes", "nope", expect=1).text, "get of nothing")
-ended = cluster.kho("stat", "notes", "argument", "nope", expect=1)
-check(b"argument" in ended.out and b"nope" in ended.err, "stat tells both: %s" % ended)
-check("create it first" in cluster.kho("get", "nope", "k", expect=1).text, "no collection")
-for words in (("verify", "nope"), ("repair", "nope")):
-    ended = cluster.kho(*words, expect=1)
-    check("nope: the cluster has no such collection" in ended.text and not ended.out, "%s" % ended)
-check("no node nope" in cluster.kho("node", "zone", "nope", "x", expect=1).text, "no node")
+say("exit codes for a missing record, collection or node")
+check("no record" in cluster.kho("get", "notes", "nope", expect=1).text,
+      "a missing record is reported")
+result = cluster.kho("stat", "notes", "argument", "nope", expect=1)
+check(b"argument" in result.out and b"nope" in result.err,
+      "stat reports the existing and the missing key: %s" % result)
+check("create it first" in cluster.kho("get", "nope", "k", expect=1).text,
+      "a missing collection is reported")
+for args in (("verify", "nope"), ("repair", "nope")):
+    result = cluster.kho(*args, expect=1)
+    check("nope: the cluster has no such collection" in result.text and not result.out,
+          "%s" % result)
+check("no node nope" in cluster.kho("node", "zone", "nope", "x", expect=1).text,
+      "a missing node is reported")
 cluster.kho("del", "notes", "argument")
 cluster.kho("get", "notes", "argument", expect=1)
 cluster.kho("del", "notes", "argument")
@@ -112,8 +118,9 @@ cluster.kho("collection", "create", "notes", expect=6)
 cluster.kho("collection", "create", "notes", "--if-missing")
 cluster.kho("collection", "create", "Not Allowed", expect=2)
 cluster.kho("put", "Not Allowed", "k", "v", expect=2)
-check("--replicas 4" in cluster.kho("collection", "create", "four", "--replicas", "4", expect=2).text,
-      "more replicas than the map names")
+check("--replicas 4" in cluster.kho("collection", "create", "four", "--replicas", "4",
+                                    expect=2).text,
+      "more replicas than the map has are rejected")
 cluster.kho("put", "notes", "k" * 1025, "v", expect=2)
 cluster.kho("put", "notes", "", "v", expect=2)
 with open(path("large"), "wb") as file:
@@ -123,7 +130,7 @@ check(cluster.kho("get", "notes", "large").out == b"x" * (16 << 20), "the larges
 with open(path("large"), "ab") as file:
     file.write(b"x")
 check("16777216" in cluster.kho("put", "notes", "large", "@" + path("large"), expect=2).text,
-      "beyond the largest value")
+      "a value above the size limit is rejected")
 
 say("results as JSON")
 listed = [line for line in cluster.kho("ls", "notes", "--json").out.splitlines()]
@@ -139,115 +146,133 @@ check(verify["equal"] and verify["collections"][0]["collection"] == "notes", "ve
 check(cluster.kho("repair", "--json").json()["records_copied"] == 0, "nothing to repair")
 status = cluster.kho("status", "--json").json()
 check(len(status["nodes"]) == 3 and all(node["reachable"] for node in status["nodes"]), "status")
-check((status["zones"], status["collections"]) == (3, 1), "what they share: %s" % status)
+check((status["zones"], status["collections"]) == (3, 1),
+      "status counts the zones and collections: %s" % status)
 lines = cluster.kho("status").out.decode().splitlines()
-check(max(len(line) for line in lines) <= 100, "status fits: %s" % lines)
-work = lines.index("") + 5  # behind an empty line, titles and three nodes
-check(lines[work] == "" and len(lines) == work + 5, "status has two tables: %s" % lines)
-ends = [lines[work + 1].index(title) + len(title) for title in
+check(max(len(line) for line in lines) <= 100, "status fits in 100 columns: %s" % lines)
+second_table = lines.index("") + 5  # skip an empty line, the titles and three nodes
+check(lines[second_table] == "" and len(lines) == second_table + 5,
+      "status has two tables: %s" % lines)
+ends = [lines[second_table + 1].index(title) + len(title) for title in
         ("SEGMENTS", "LOG", "DEAD", "COMPACTED", "SCRUBBED", "WITHIN", "CACHE", "/RECORD")]
-for line in lines[work + 2:]:
+for line in lines[second_table + 2:]:
     check(line[0] in "abc" and len(line) == ends[-1] and all(line[at - 1] != " " for at in ends),
-          "what is told stands under its title: %s" % lines)
-for words in (("status",), ("verify",), ("repair",), ("collection", "ls"), ("stat", "notes", "j")):
-    lines = cluster.kho(*words).out.decode().splitlines()
-    check(len(lines) >= 2 and "\033" not in "".join(lines), "a plain table of %s" % (words,))
+          "each value is aligned with its column title: %s" % lines)
+for args in (("status",), ("verify",), ("repair",), ("collection", "ls"), ("stat", "notes", "j")):
+    lines = cluster.kho(*args).out.decode().splitlines()
+    check(len(lines) >= 2 and "\033" not in "".join(lines), "a plain table of %s" % (args,))
 
-say("the map, in words and as a file")
+say("the cluster map as text and as a file")
 text = cluster.kho("cluster", "map").out.decode()
-check("decided at node a" in text and text.count("up") == 3 and "notes" in text, "the map: %s" % text)
-told = cluster.kho("cluster", "map", "--json").json()
-check([node["name"] for node in told["nodes"]] == ["a", "b", "c"] and
-      len(told["partitions"]) == 4096 and all(len(set(row)) == 3 for row in told["partitions"]),
+check("decided at node a" in text and text.count("up") == 3 and "notes" in text,
+      "the map: %s" % text)
+report = cluster.kho("cluster", "map", "--json").json()
+check([node["name"] for node in report["nodes"]] == ["a", "b", "c"] and
+      len(report["partitions"]) == 4096 and all(len(set(row)) == 3 for row in report["partitions"]),
       "the map as JSON names the replicas of each partition")
 cluster.kho("cluster", "map", "--export", path("copy"))
-check(run(KHO, "cluster", "map", path("copy")).out.decode() == text, "a copy says the same")
-check("no kho map" in run(KHO, "cluster", "map", path("value"), expect=6).text, "another file")
-check("No such file" in run(KHO, "cluster", "map", path("nowhere"), expect=6).text, "no file")
+check(run(KHO, "cluster", "map", path("copy")).out.decode() == text,
+      "the exported map prints the same text")
+check("no kho map" in run(KHO, "cluster", "map", path("value"), expect=6).text,
+      "a file that is not a map is rejected")
+check("No such file" in run(KHO, "cluster", "map", path("nowhere"), expect=6).text,
+      "a missing file is reported")
 run(KHO, "cluster", "map", path("copy"), "--export", path("other"), expect=2)
 
-say("a collection is dropped when somebody says so, and then for good")
+say("dropping a collection needs confirmation, and is permanent")
 cluster.kho("collection", "create", "old")
 cluster.kho("put", "old", "k", "v")
-ended = cluster.kho("collection", "drop", "old", expect=2)
-check("1 records, deleted ones included" in ended.text and "--yes" in ended.text,
-      "nobody is there to ask: %s" % ended)
-check(cluster.kho("get", "old", "k").out == b"v", "so nothing went")
+result = cluster.kho("collection", "drop", "old", expect=2)
+check("1 records, deleted ones included" in result.text and "--yes" in result.text,
+      "without a terminal, --yes is required: %s" % result)
+check(cluster.kho("get", "old", "k").out == b"v", "the unconfirmed drop deleted nothing")
 planned = cluster.kho("collection", "drop", "old", "--plan", "--json").json()
 check(planned["records"] == 1 and planned["status"] == "planned", "a plan: %s" % planned)
-check(cluster.kho("get", "old", "k").out == b"v", "it changes nothing")
-for answer, code in ((b"\n", 2), (b"n\n", 2), (b"y\n", 0)):
-    ours, theirs = os.openpty()
+check(cluster.kho("get", "old", "k").out == b"v", "--plan changes nothing")
+for reply, code in ((b"\n", 2), (b"n\n", 2), (b"y\n", 0)):
+    master, terminal = os.openpty()
     process = subprocess.Popen([KHO, "--dir", cluster.dir, "collection", "drop", "old"],
-                               stdin=theirs, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-    os.write(ours, answer)
+                               stdin=terminal, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    os.write(master, reply)
     text = process.communicate(timeout=30)[0]
-    check(process.returncode == code and b"go for good" in text, "asked: %s" % text)
-    os.close(ours)
-    os.close(theirs)
-check("no such collection" in cluster.kho("get", "old", "k", expect=1).text, "it is gone")
-check("nothing to do" in cluster.kho("collection", "drop", "old", "--yes").text, "it is gone already")
+    check(process.returncode == code and b"go for good" in text,
+          "the command asks for confirmation: %s" % text)
+    os.close(master)
+    os.close(terminal)
+check("no such collection" in cluster.kho("get", "old", "k", expect=1).text,
+      "the collection no longer exists")
+check("nothing to do" in cluster.kho("collection", "drop", "old", "--yes").text,
+      "dropping it again does nothing")
 cluster.kho("collection", "drop", "old", "--yes", "--if-there")
 cluster.kho("collection", "create", "old")
 cluster.kho("get", "old", "k", expect=1)
-check(cluster.kho("collection", "drop", "old", "--yes", "--json").json()["records"] == 0, "none left")
+check(cluster.kho("collection", "drop", "old", "--yes", "--json").json()["records"] == 0,
+      "the recreated collection is empty")
 
-say("a collection takes the name of another")
+say("a collection takes over the name of another")
 cluster.kho("collection", "create", "city")
 cluster.kho("put", "city", "k", "old")
 cluster.kho("collection", "create", "city-2026")
 cluster.kho("put", "city-2026", "k", "new")
-check("--take-over" in cluster.kho("collection", "set", "city-2026", "--name", "city", expect=6).text,
+check("--take-over" in cluster.kho("collection", "set", "city-2026", "--name", "city",
+                                   expect=6).text,
       "the name is taken")
 cluster.kho("collection", "set", "city-2026", "--name", "city", "--take-over")
-check(cluster.kho("get", "city", "k").out == b"new", "the new one has the name")
+check(cluster.kho("get", "city", "k").out == b"new", "the name refers to the new collection")
 names = [row["name"] for row in cluster.kho("collection", "ls", "--json").json()]
 old = next(name for name in names if name.startswith("city."))
-check("city-2026" not in names and cluster.kho("get", old, "k").out == b"old", "the old one is there")
+check("city-2026" not in names and cluster.kho("get", old, "k").out == b"old",
+      "the old collection is kept under another name")
 cluster.kho("collection", "drop", old, "--yes")
 check("nothing to do" in cluster.kho("collection", "set", "city-2026", "--name", "city").text,
-      "it has the name already")
+      "repeating the rename does nothing")
 cluster.kho("collection", "set", "city-2026", "--name", "town", expect=1)
 check("Bad Name: " in cluster.kho("collection", "set", "city", "--name", "Bad Name", expect=2).text,
-      "the name that is no good")
+      "the error quotes the invalid name")
 for option in (("--replicas", "2"), ("--separator", ":"), ()):
-    check("city" in cluster.kho("collection", "set", "city", *option, expect=2).text, "said why not")
+    check("city" in cluster.kho("collection", "set", "city", *option, expect=2).text,
+          "the error names the collection")
 
-say("a reader that has seen enough is no failure to shout about")
+say("a closed pipe ends the command silently")
 process = subprocess.Popen([KHO, "--dir", cluster.dir, "get", "notes", "large"],
                            stdout=subprocess.PIPE, stderr=subprocess.PIPE)
 process.stdout.read(10)
 process.stdout.close()
-check(process.stderr.read() == b"", "silence on a broken pipe")
-check(process.wait(20) == -signal.SIGPIPE, "ends as by SIGPIPE")
-for words in (("help",), ("ls", "notes"), ("get", "notes", "large"),
-              ("export", "notes", "-", "--format", "records")):
+check(process.stderr.read() == b"", "a broken pipe prints no error")
+check(process.wait(20) == -signal.SIGPIPE, "SIGPIPE ends the command")
+for args in (("help",), ("ls", "notes"), ("get", "notes", "large"),
+             ("export", "notes", "-", "--format", "records")):
     with open("/dev/full", "wb") as full:
-        ended = subprocess.run([KHO, "--dir", cluster.dir, *words], stdout=full,
-                               stderr=subprocess.PIPE, timeout=30)
-    check(ended.returncode == 6 and b"can't write to standard output" in ended.stderr,
-          "a full disk behind standard output: %s" % ended)
+        result = subprocess.run([KHO, "--dir", cluster.dir, *args], stdout=full,
+                                stderr=subprocess.PIPE, timeout=30)
+    check(result.returncode == 6 and b"can't write to standard output" in result.stderr,
+          "a write error on standard output is reported: %s" % result)
 
-say("without a standard descriptor it works all the same")
+say("the command works with closed standard descriptors")
 for closed in ("<&-", ">&-", "2>&-", "<&- >&- 2>&-"):
-    ended = run("sh", "-c", '"$0" --dir "$1" put notes closed v ' + closed, KHO, cluster.dir)
-    check(not ended.text, "not a word: %s" % ended)
+    result = run("sh", "-c", '"$0" --dir "$1" put notes closed v ' + closed, KHO, cluster.dir)
+    check(not result.text, "nothing is printed: %s" % result)
 
-say("copies that share a zone are told")
+say("replicas that share a zone are reported")
 for name, zones in (("a", 3), ("b", 2), ("c", 1)):
-    ended = cluster.kho("node", "zone", name, "x")
-    check(("in %d zone" % zones in ended.text) == (zones < 3), "what is left: %s" % ended)
-check("zones: 1 for 3 copies" in cluster.kho("status").text, "status tells it, too")
-check(status["partitions_sharing_zone"] == 0, "none shared one before: %s" % status)
+    result = cluster.kho("node", "zone", name, "x")
+    check(("in %d zone" % zones in result.text) == (zones < 3),
+          "a warning appears if fewer than 3 zones remain: %s" % result)
+check("zones: 1 for 3 copies" in cluster.kho("status").text, "status reports the shared zone")
+check(status["partitions_sharing_zone"] == 0, "no partition shared a zone before: %s" % status)
 status = cluster.kho("status", "--json").json()
-check((status["zones"], status["partitions_sharing_zone"]) == (1, status["partitions"]), "and as JSON")
+check((status["zones"], status["partitions_sharing_zone"]) == (1, status["partitions"]),
+      "status --json reports the shared zone")
 for name in cluster.names:
     cluster.kho("node", "zone", name, name)
-check("zones:" not in cluster.kho("status").text, "each its own again")
+check("zones:" not in cluster.kho("status").text,
+      "the warning disappears when each node has its own zone")
 check("another node of the map" in cluster.kho(
-    "node", "move", "a", "127.0.0.1:%d" % cluster.port("b"), expect=6).text, "b is there")
+    "node", "move", "a", "127.0.0.1:%d" % cluster.port("b"), expect=6).text,
+      "the address of node b is rejected for node a")
 check("b is in the map" in cluster.kho(
-    "node", "replace", "a", "b", "127.0.0.1:%d" % cluster.port("b"), expect=6).text, "b has its own")
+    "node", "replace", "a", "b", "127.0.0.1:%d" % cluster.port("b"), expect=6).text,
+      "a member cannot replace another node")
 
 
 def catches_interrupt(process):
@@ -256,13 +281,13 @@ def catches_interrupt(process):
     return int(caught.split()[1], 16) >> (signal.SIGINT - 1) & 1
 
 
-say("a change that somebody interrupts says how it goes on")
+say("an interrupted change explains how to resume it")
 stopped = [cluster.pid("b"), cluster.pid("c")]
 for pid in stopped:
     os.kill(pid, signal.SIGSTOP)
 process = subprocess.Popen([KHO, "--dir", cluster.dir, "node", "reweight", "a", "50"],
                            stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-wait_for("it is at work", lambda: catches_interrupt(process))
+wait_for("the command is running", lambda: catches_interrupt(process))
 process.send_signal(signal.SIGINT)
 text = process.communicate(timeout=30)[1]
 check(b"interrupted: run it again" in text and process.returncode == -signal.SIGINT, "%s" % text)
@@ -271,16 +296,18 @@ for pid in stopped:
 cluster.kho("node", "reweight", "a", "100")
 cluster.kho("repair")
 
-say("one node away: slower, not different; two: unavailable, soon")
+say("with one node down calls succeed; with two down they fail quickly as unavailable")
 cluster.kill("b")
 cluster.kho("put", "notes", "one-away", "v", within=10)
-check(cluster.kho("get", "notes", "one-away", within=10).out == b"v", "get with one away")
-ended = cluster.kho("status", expect=3)
-check(b"unreachable" in ended.out, "status shows it: %s" % ended)
-check(cluster.status()["b"]["status"] == "unreachable", "as JSON, too")
+check(cluster.kho("get", "notes", "one-away", within=10).out == b"v",
+      "a get succeeds with one node down")
+result = cluster.kho("status", expect=3)
+check(b"unreachable" in result.out, "status shows the unreachable node: %s" % result)
+check(cluster.status()["b"]["status"] == "unreachable", "status --json shows the unreachable node")
 check("a replica was out of reach" in cluster.kho("repair", "--json", expect=3).json()["status"],
-      "and what a repair couldn't do")
-check(ended.out.count(b"\nb ") == 1 and ended.out.count(b"\na ") == 2, "b has one row: %s" % ended)
+      "repair reports the unreachable replica")
+check(result.out.count(b"\nb ") == 1 and result.out.count(b"\na ") == 2,
+      "b has one row: %s" % result)
 cluster.kho("verify", expect=3)
 cluster.kho("repair", expect=3)
 cluster.kill("c")
@@ -290,28 +317,28 @@ cluster.start("b", "c")
 cluster.kho("repair")
 cluster.kho("verify")
 
-say("a write in doubt goes on with its token")
+say("a write in doubt is resumed with its token")
 token = None
-value = random.randbytes(16 << 20)  # compressed it would be sent in a moment
+value = random.randbytes(16 << 20)  # a compressible value would be sent too quickly
 stopped = [cluster.pid("b"), cluster.pid("c")]
 
 
-def on_the_way(port):
-    """Bytes for that port that wait to be sent or to be read."""
+def queued_bytes(port):
+    """Returns the number of bytes for the port that wait in send or receive queues."""
     with open("/proc/net/tcp") as file:
         rows = [line.replace(":", " ").split() for line in file][1:]
-    return sum(int(sent, 16) * (int(there, 16) == port) + int(read, 16) * (int(here, 16) == port)
-               for _, _, here, _, there, _, sent, read, *_ in rows)
+    return sum(int(sent, 16) * (int(remote, 16) == port) + int(read, 16) * (int(local, 16) == port)
+               for _, _, local, _, remote, _, sent, read, *_ in rows)
 
 
 port = cluster.port("b")
-for _ in range(10):  # the nodes may have all of it before they are stopped
+for _ in range(10):  # retry if the nodes receive the whole value before they are paused
     process = subprocess.Popen(
         [KHO, "--dir", cluster.dir, "put", "notes", "doubt", "-", "--json", "--deadline", "4s"],
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     process.stdin.write(value)
     process.stdin.close()
-    while process.poll() is None and on_the_way(port) < 100000:
+    while process.poll() is None and queued_bytes(port) < 100000:
         pass
     for pid in stopped:
         os.kill(pid, signal.SIGSTOP)
@@ -320,19 +347,22 @@ for _ in range(10):  # the nodes may have all of it before they are stopped
     code = process.wait(20)
     for pid in stopped:
         os.kill(pid, signal.SIGCONT)
-    check(code in (0, 3, 4), "applied, not applied or in doubt, not %d: %s" % (code, err))
+    check(code in (0, 3, 4),
+          "the write is applied, not applied or in doubt, but the exit code is %d: %s"
+          % (code, err))
     if code == 4:
         token = json.loads(out)["token"]
         check(token.encode() in err, "the token is printed")
         break
-check(token is not None, "one of them was in doubt")
+check(token is not None, "at least one attempt ended in doubt")
 cluster.kho("put", "notes", "doubt", "-", "--token", token, stdin=value)
-check(cluster.kho("get", "notes", "doubt").out == value, "stored once and for all")
+check(cluster.kho("get", "notes", "doubt").out == value, "the resumed write is stored")
 cluster.kho("put", "notes", "doubt", "another", "--token", token, expect=2)
 
-say("of many deletes that fail ten are told, each one in doubt with a command that works")
+say("only ten failed deletes are printed, each with a working command to resume it")
 least, most = 0, 1
-for _ in range(20):  # the nodes are to be stopped between the question for versions and the writes
+# search for a delay that pauses the nodes between the version query and the writes
+for _ in range(20):
     delay = (least + most) / 2
     process = subprocess.Popen([KHO, "--dir", cluster.dir, "del", "notes", "--deadline", "1500ms",
                                 *["it's %d" % n for n in range(60000)]], stderr=subprocess.PIPE)
@@ -342,11 +372,12 @@ for _ in range(20):  # the nodes are to be stopped between the question for vers
     err = process.communicate(timeout=30)[1].decode()
     for pid in stopped:
         os.kill(pid, signal.SIGCONT)
-    check(process.returncode in (0, 3, 4) and err.count("\n") <= 11, "not thousands: %s" % err[:3000])
+    check(process.returncode in (0, 3, 4) and err.count("\n") <= 11,
+          "at most 11 lines are printed: %s" % err[:3000])
     if " --token " in err:
-        words = next(line for line in err.splitlines() if " --token " in line).split(": kho ")[1]
-        cluster.kho(*shlex.split(words))
+        args = next(line for line in err.splitlines() if " --token " in line).split(": kho ")[1]
+        cluster.kho(*shlex.split(args))
         break
     least, most = (delay, most + 0.1) if process.returncode == 3 else (max(least - 0.1, 0), delay)
-check(" --token " in err, "some were in doubt: %s" % err[:3000])
+check(" --token " in err, "some deletes ended in doubt: %s" % err[:3000])
 done()

@@ -1,5 +1,5 @@
-"""Large values that compress: put, read, listed, exported, missed by a node and repaired, they are
-what they were, and lie compressed on the disk of every node."""
+"""Large compressible values are unchanged by put, get, list, export and repair, and are stored
+compressed on every node."""
 
 import json
 import random
@@ -18,7 +18,7 @@ def text(size):
 SIZES = [7999, 8000, 65535, 65536, 65537, 700000, 1 << 20, (16 << 20) - 1, 16 << 20]
 VALUES = {"text-%d" % size: text(size) for size in SIZES}
 VALUES["noise"] = random.randbytes(300000)
-# Text first, then what doesn't compress: some of its pieces lie as they are.
+# Text with incompressible bytes in the middle, so that some chunks are stored uncompressed.
 VALUES["mixed"] = text(500000) + random.randbytes(300000) + text(200000)
 cluster = Cluster()
 
@@ -29,9 +29,9 @@ def put(key):
     cluster.kho("put", "records", key, "@" + path("value"))
 
 
-def all_read(when):
+def check_all_records(when):
     for key, value in VALUES.items():
-        check(cluster.kho("get", "records", key).out == value, "%s is whole %s" % (key, when))
+        check(cluster.kho("get", "records", key).out == value, "%s is intact %s" % (key, when))
         length = cluster.kho("stat", "records", key, "--json").json()["length"]
         check(length == len(value), "the length of %s %s: %d" % (key, when, length))
 
@@ -44,19 +44,22 @@ def holds(name, needle):
     return False
 
 
-say("what is put comes back")
+say("values are read back")
 for each in VALUES:
     put(each)
-all_read("as it was put")
+check_all_records("after the put")
 
-say("on every disk text lies compressed, and what doesn't compress lies as it is")
+say("every node stores text compressed and random bytes uncompressed")
 for node in cluster.names:
     for each in ("text-700000", "text-%d" % (16 << 20)):
-        check(not holds(node, VALUES[each][100000:100400]), "%s on node %s" % (each, node))
-    check(holds(node, VALUES["noise"][1000:1400]), "noise on node %s" % node)
-    check(holds(node, VALUES["mixed"][650000:650400]), "noise between text on node %s" % node)
+        check(not holds(node, VALUES[each][100000:100400]),
+              "%s is compressed on node %s" % (each, node))
+    check(holds(node, VALUES["noise"][1000:1400]),
+          "random bytes are uncompressed on node %s" % node)
+    check(holds(node, VALUES["mixed"][650000:650400]),
+          "random bytes between text are uncompressed on node %s" % node)
 
-say("a node that was away for some gets them in a repair, and gives them alone with any other")
+say("repair copies missed values to a node, which then serves them with either other node")
 cluster.kill("b")
 for size in (9000, 200000, 3 << 20):
     VALUES["new-%d" % size] = text(size)
@@ -64,12 +67,12 @@ for size in (9000, 200000, 3 << 20):
 cluster.start("b")
 cluster.kho("repair", within=120)
 cluster.kho("verify")
-for away in ("a", "c"):
-    cluster.kill(away)
-    all_read("without " + away)
-    cluster.start(away)
+for down in ("a", "c"):
+    cluster.kill(down)
+    check_all_records("without " + down)
+    cluster.start(down)
 
-say("a listing exports them, and what is imported again is the same")
+say("the values survive an export and an import")
 cluster.kho("collection", "create", "lines")
 cluster.kho("collection", "create", "again")
 LINES = {"line-%d" % size: json.dumps({"id": "line-%d" % size, "text": text(size).decode()},
@@ -81,11 +84,11 @@ cluster.kho("import", "lines", path("lines.jsonl"), "--create", within=120)
 cluster.kho("export", "lines", path("out.jsonl"), within=120)
 cluster.kho("import", "again", path("out.jsonl"), within=120)
 for key, line in LINES.items():
-    check(cluster.kho("get", "again", key).out == line.encode(), "%s came round" % key)
+    check(cluster.kho("get", "again", key).out == line.encode(), "%s is unchanged" % key)
 
 say("nothing is lost when all nodes are killed")
 cluster.kill(*cluster.names)
 cluster.start(*cluster.names)
-all_read("after a crash")
-cluster.sane_logs()
+check_all_records("after a crash")
+cluster.check_sanitizer_logs()
 done()

@@ -41,17 +41,17 @@ numbers = write("numbers.csv", b"name;id\n" + b"".join(b"x;%03d\n" % n for n in 
 got = run(KHO, "import", "c", numbers, "--key", "id", "--dry-run", "--json").json()
 same((got["keys"], got["records"], got["stored"], got["delimiter"], got["header"]),
      (["%03d" % n for n in range(10)], 12, 0, ";", "name;id"))
-ended = run(KHO, "import", "c", write("twice.csv", b"id,name\na,1\na,2\n"), "--dry-run", expect=6)
-same(ended.out, b"delimiter ',', key in column 1, header: id,name\nLINE  KEY\n   2  a\n   3  a\n"
+result = run(KHO, "import", "c", write("twice.csv", b"id,name\na,1\na,2\n"), "--dry-run", expect=6)
+same(result.out, b"delimiter ',', key in column 1, header: id,name\nLINE  KEY\n   2  a\n   3  a\n"
      b"dry run: 2 records, 1 repeated, 0 failed; nothing was written\n")
-check("twice.csv:3: duplicate key 'a'" in ended.text, "the duplicate is named: %s" % ended)
+check("twice.csv:3: duplicate key 'a'" in result.text, "the duplicate is named: %s" % result)
 
 for name, content, text in (
         ("joined.csv", b'id,d\na,"5 disk\nb,4 disk"\n', "joined.csv:2: note: in 1 row,"),
         ("both.csv", b"id,d\na,x\nid,d\nb,y\n", "skipped 1 repeated header row"),
         ("reply.json", b'{"id":"r","data":[{"id":1},{"id":2}]}', "the whole file is one record")):
-    ended = run(KHO, "import", "c", write(name, content), "--dry-run")
-    check(text in ended.text, "'%s' is missing: %s" % (text, ended))
+    result = run(KHO, "import", "c", write(name, content), "--dry-run")
+    check(text in result.text, "'%s' is missing: %s" % (text, result))
 same(run(KHO, "import", "c", write("names.csv", b"name\nAn Le\n"), "--dry-run").out,
      b"one column, header: name\nLINE  KEY\n   2  An Le\n"
      b"dry run: 1 record, 0 repeated, 0 failed; nothing was written\n")
@@ -66,25 +66,25 @@ for name, content, code, text in (
         ("cut.csv.gz", gzip.compress(rows)[:-100], 6, "truncated"),
         ("latin.csv", rows + b"x,Zo\xeb\n", 6, "legacy 8-bit encoding"),
         ("bare.csv", b"1,a\n2,b\n", 2, "--no-header")):
-    ended = cluster.kho("import", "refused", write(name, content), "--create", expect=code)
-    check(text in ended.text, "'%s' is missing: %s" % (text, ended))
+    result = cluster.kho("import", "refused", write(name, content), "--create", expect=code)
+    check(text in result.text, "'%s' is missing: %s" % (text, result))
 cluster.kho("import", "refused", numbers, "--key", "id", "--create", "--dry-run")
 same(collections(), [])
 
 say("only a file that is empty, or says so, may have no records")
 cluster.kho("import", "none", write("empty.csv", b""), "--create")
 cluster.kho("import", "none", write("empty.json", b"[]"))
-ended = cluster.kho("import", "none", write("one.csv", b"An,Hue\n"), expect=6)
-check("contains no records" in ended.text, "the lost row is reported: %s" % ended)
+result = cluster.kho("import", "none", write("one.csv", b"An,Hue\n"), expect=6)
+check("contains no records" in result.text, "the lost row is reported: %s" % result)
 cluster.kho("export", "none", path("none.json"))
 same(read("none.json"), b"[]\n")
 
 say("compressed UTF-16 from a pipe keeps its header, delimiter and key column across round trips")
 text = 'tên;"mã; số"\r"Bình\rAn";001\r'
 wide = text.encode("utf-16-be")
-ended = cluster.kho("import", "people", "-", "--format", "csv", "--key", "mã; số", "--create",
-                    stdin=gzip.compress(wide[:9]) + gzip.compress(wide[9:]))
-same((ended.err, records("people")), (b"", {"001": '"Bình\rAn";001'}))
+result = cluster.kho("import", "people", "-", "--format", "csv", "--key", "mã; số", "--create",
+                     stdin=gzip.compress(wide[:9]) + gzip.compress(wide[9:]))
+same((result.err, records("people")), (b"", {"001": '"Bình\rAn";001'}))
 cluster.kho("collection", "set", "people", "--name", "renamed")
 same(cluster.kho("export", "renamed", path("people.csv")).err, b"")
 same(read("people.csv").decode(), 'tên;"mã; số"\n"Bình\rAn";001\n')
@@ -92,15 +92,18 @@ cluster.kho("import", "again", path("people.csv"), "--key", "2", "--create")
 same(records("again"), records("renamed"))
 same(cluster.kho("export", "again", "--format", "csv", "--key", "mã; số").out, read("people.csv"))
 check("';'" in cluster.kho("export", "again", path("people.tsv"), expect=2).text, "it is not TSV")
-ended = cluster.kho("import", "again", write("other.csv", b"sep=|\na|b\n001|x\n"))
-check("another header" in ended.text, "a changed header is reported: %s" % ended)
+result = cluster.kho("import", "again", write("other.csv", b"sep=|\na|b\n001|x\n"))
+check("another header" in result.text, "a changed header is reported: %s" % result)
 cluster.kho("import", "again", path("other.csv"))
-ended = cluster.kho("export", "again", "--format", "csv")
-same(ended.out, b"sep=|\na|b\n001|x\n")
-check("different columns" in ended.text, "the export doubts its header: %s" % ended)
+result = cluster.kho("export", "again", "--format", "csv")
+same(result.out, b"sep=|\na|b\n001|x\n")
+check("different columns" in result.text,
+      "the export warns that its header may not fit all records: %s" % result)
 same(cluster.kho("export", "again", "--format", "csv", "--header", "c|d").err, b"")
-check("not compressed" in cluster.kho("export", "again", path("a.csv.gz"), expect=2).text, "no gzip")
-cluster.kho("import", "padded", write("padded.csv", b"id, name\n1, Bo\n"), "--key", "name", "--create")
+check("not compressed" in cluster.kho("export", "again", path("a.csv.gz"), expect=2).text,
+      "no gzip")
+cluster.kho("import", "padded", write("padded.csv", b"id, name\n1, Bo\n"), "--key", "name",
+            "--create")
 same(records("padded"), {"Bo": "1, Bo"})
 same(cluster.kho("export", "padded", "--format", "csv").err, b"")
 
@@ -115,15 +118,16 @@ cluster.kho("export", "docs", path("docs.jsonl"), "--key", "doc.code")
 same(read("docs.jsonl"), b'{"doc": {"code": "a b"},"n": 1e999, "big": 18446744073709551616}\n')
 
 say("a truncated stream stores whole records only")
-ended = cluster.kho("import", "cut", "-", "--format", "csv", "--create", expect=6,
-                    stdin=gzip.compress(b"id,name\n1,a\n2,b")[:-8])
+result = cluster.kho("import", "cut", "-", "--format", "csv", "--create", expect=6,
+                     stdin=gzip.compress(b"id,name\n1,a\n2,b")[:-8])
 same(records("cut"), {"1": "1,a"})
 
 say("an export that leaves out some records, or all, or cannot write, keeps the existing file")
 cluster.kho("put", "docs", "odd", "not\nanything")
-for suffix, words in (("jsonl", ()), ("jsonl", ("--key", "doc.code")), ("json", ("--key", "doc.code")),
-                      ("csv", ()), ("tsv", ()), ("txt", ()), ("deb822", ())):
-    cluster.kho("export", "docs", write("good." + suffix, b"yesterday"), *words, expect=6)
+for suffix, args in (("jsonl", ()), ("jsonl", ("--key", "doc.code")),
+                     ("json", ("--key", "doc.code")),
+                     ("csv", ()), ("tsv", ()), ("txt", ()), ("deb822", ())):
+    cluster.kho("export", "docs", write("good." + suffix, b"yesterday"), *args, expect=6)
     same(read("good." + suffix), b"yesterday")
 same(json.loads(read("good.jsonl.part"))["doc"], {"code": "a b"})
 check(not os.path.exists(path("good.txt.part")), "an export without records leaves nothing")
@@ -135,18 +139,19 @@ def limit_file_size():
     resource.setrlimit(resource.RLIMIT_FSIZE, (20, 20))
 
 
-for words in (("export", "docs"), ("cluster", "map", "--export")):
-    ended = subprocess.run([KHO, "--dir", cluster.dir, *words, path("good.kho")], check=False,
-                           capture_output=True, preexec_fn=limit_file_size)
-    same((ended.returncode, read("good.kho")), (6, b"yesterday"))
+for args in (("export", "docs"), ("cluster", "map", "--export")):
+    result = subprocess.run([KHO, "--dir", cluster.dir, *args, path("good.kho")], check=False,
+                            capture_output=True, preexec_fn=limit_file_size)
+    same((result.returncode, read("good.kho")), (6, b"yesterday"))
 os.symlink(path("good.csv"), path("good.kho.part"))
 cluster.kho("export", "docs", path("good.kho"), expect=6)
 same(read("good.csv"), b"yesterday")
 
 say("the first CSV import succeeds while the map authority is down")
-cluster = Cluster("rows", folder="second")
+cluster = Cluster("rows", directory="second")
 cluster.kill("a")
-ended = cluster.kho("import", "rows", write("rows.csv", b"id,name\n1,a\n"), "--deadline", "3s")
-check("warning: the records were imported" in ended.text, "the lost header is reported: %s" % ended)
+result = cluster.kho("import", "rows", write("rows.csv", b"id,name\n1,a\n"), "--deadline", "3s")
+check("warning: the records were imported" in result.text,
+      "the lost header is reported: %s" % result)
 same(records("rows"), {"1": "1,a"})
 done()

@@ -1,4 +1,5 @@
-"""Addresses as people write them, errors that name their cause, and a cluster whose nodes all move."""
+"""Addresses are accepted in their common forms, errors name their cause, and all nodes of a cluster
+can change their addresses."""
 
 import re
 import socket
@@ -9,16 +10,16 @@ from harness import KHO, OWN_NETWORK, check, done, path, run, say
 from members import Member, free_ports
 
 
-def lines(ended):
-    return ended.err.decode().splitlines()
+def lines(result):
+    return result.err.decode().splitlines()
 
 
-def expect_line(ended, line):
-    check("kho: " + line in lines(ended), "the line '%s' is missing: %s" % (line, ended))
+def expect_line(result, line):
+    check("kho: " + line in lines(result), "the line '%s' is missing: %s" % (line, result))
 
 
 def other_program():
-    """Starts a server that greets every connection as an SSH server does. Returns its address."""
+    """Starts a server that sends an SSH banner on every connection. Returns its address."""
     server = socket.create_server(("127.0.0.1", 0))
     connections = []
 
@@ -50,8 +51,8 @@ def loopback_name():
     return host if loopback and "localhost" not in host else None
 
 
-def kho(*words, **options):
-    return run(KHO, "--cluster", " , ".join(node.address for node in nodes), *words, **options)
+def kho(*args, **options):
+    return run(KHO, "--cluster", " , ".join(node.address for node in nodes), *args, **options)
 
 
 def listed():
@@ -62,34 +63,36 @@ ports = free_ports(8)
 nodes = [Member(name, "%s:%d" % ("[::1]" if name == "c" and has_ipv6() else "127.0.0.1", port),
                 options=("--insecure",)).start() for name, port in zip("abc", ports)]
 a, b, c = nodes
-nowhere, stranger = "127.0.0.1:%d" % ports[7], other_program()
+nowhere, not_a_node = "127.0.0.1:%d" % ports[7], other_program()
 REFUSED = "connection refused; nothing listens at this address"
 NOT_KHO = "the program at this address is not a kho node; check the port"
 
 say("a map whose addresses cannot work from other machines is rejected")
-ended = run(KHO, "cluster", "init", a.address, "10.9.9.9", expect=2)
-check("%s is a loopback address, but 10.9.9.9:7700 is not" % a.address in ended.text, str(ended))
-ended = run(KHO, "cluster", "init", "0.0.0.0:%d" % ports[0], expect=2)
-check("is a wildcard address" in ended.text, str(ended))
-ended = run(KHO, "cluster", "init", stranger, expect=6)
-check("node a (%s) sent an invalid HELLO: %s" % (stranger, NOT_KHO) in ended.text, str(ended))
+result = run(KHO, "cluster", "init", a.address, "10.9.9.9", expect=2)
+check("%s is a loopback address, but 10.9.9.9:7700 is not" % a.address in result.text, str(result))
+result = run(KHO, "cluster", "init", "0.0.0.0:%d" % ports[0], expect=2)
+check("is a wildcard address" in result.text, str(result))
+result = run(KHO, "cluster", "init", not_a_node, expect=6)
+check("node a (%s) sent an invalid HELLO: %s" % (not_a_node, NOT_KHO) in result.text, str(result))
 
 say("lists may contain spaces, and IPv6 addresses are printed in brackets")
-ended = run(KHO, "cluster", "init", a.address + ",", b.address + ", " + c.address, "--names",
-            "a, b, c", "--map", path("map"), "--partitions", "16", "--json")
-check(ended.json()["addresses"] == ",".join(node.address for node in nodes), str(ended))
+result = run(KHO, "cluster", "init", a.address + ",", b.address + ", " + c.address, "--names",
+             "a, b, c", "--map", path("map"), "--partitions", "16", "--json")
+check(result.json()["addresses"] == ",".join(node.address for node in nodes), str(result))
 kho("collection", "create", "t")
 kho("put", "t", "k", "v")
 check(listed() == {node.name: node.address for node in nodes}, "status prints the addresses")
 
 say("errors name the peer and the cause")
-ended = run(KHO, "--cluster", nowhere + " " + stranger, "--deadline", "1500ms", "status", expect=None)
-check(lines(ended)[1:] == ["kho: seed %s: %s" % (nowhere, REFUSED),
-                           "kho: seed %s: %s" % (stranger, NOT_KHO)], str(ended))
+result = run(KHO, "--cluster", nowhere + " " + not_a_node, "--deadline", "1500ms", "status",
+             expect=None)
+check(lines(result)[1:] == ["kho: seed %s: %s" % (nowhere, REFUSED),
+                            "kho: seed %s: %s" % (not_a_node, NOT_KHO)], str(result))
 expect_line(kho("node", "add", "d", nowhere, expect=3), "node d (%s): %s" % (nowhere, REFUSED))
 
-ended = run(KHO, "--cluster", "a,,b", "status", expect=2)
-expect_line(ended, "--cluster: invalid address '': it is empty; write HOST:PORT (the list is 'a,,b')")
+result = run(KHO, "--cluster", "a,,b", "status", expect=2)
+expect_line(result,
+            "--cluster: invalid address '': it is empty; write HOST:PORT (the list is 'a,,b')")
 
 
 def swap_and_restart():
@@ -102,7 +105,8 @@ def swap_and_restart():
 
 def expect_moved(moved):
     table = kho("status", expect=3).out.decode()
-    states = dict(re.findall(r"^([abc]) .* moved to (\S+): run 'kho node move'$", table, re.MULTILINE))
+    states = dict(re.findall(r"^([abc]) .* moved to (\S+): run 'kho node move'$", table,
+                             re.MULTILINE))
     check(states == {node.name: node.address for node in moved} and "readmit" not in table, table)
 
 
@@ -118,15 +122,17 @@ for node, port in zip(nodes, ports[3:]):
     node.address = "127.0.0.1:%d" % port
     node.start()
 expect_moved(nodes)
-ended = kho("status", "--json", expect=3)
-check([node["cause"]["code"] for node in ended.json()["nodes"]] == ["ECONNREFUSED"] * 3, str(ended))
+result = kho("status", "--json", expect=3)
+check([node["cause"]["code"] for node in result.json()["nodes"]] == ["ECONNREFUSED"] * 3,
+      str(result))
 for node in nodes:
-    expect_line(ended, "node %s has moved from %s to %s; record that with 'kho node move %s %s'" % (
+    expect_line(result,
+                "node %s has moved from %s to %s; record that with 'kho node move %s %s'" % (
         node.name, old[node.name], node.address, node.name, node.address))
-ended = kho("--deadline", "3s", "collection", "create", "u", expect=3)
-check("--force" not in ended.text and "node a has moved" in ended.text, str(ended))
-ended = kho("node", "home", "b", "--force", expect=6)
-check("the home node a is not lost: it is running at " + a.address in ended.text, str(ended))
+result = kho("--deadline", "3s", "collection", "create", "u", expect=3)
+check("--force" not in result.text and "node a has moved" in result.text, str(result))
+result = kho("node", "home", "b", "--force", expect=6)
+check("the home node a is not lost: it is running at " + a.address in result.text, str(result))
 kho("node", "move", "b", b.address)
 moved = kho("node", "move", "--all", "--json").json()["moved"]
 check(moved == {"a": a.address, "c": c.address}, "the other two were recorded: %s" % moved)
@@ -141,8 +147,8 @@ if OWN_NETWORK and subprocess.run("ip address add 10.9.9.1/32 dev lo", shell=Tru
         node.stop()
         node.address = "10.9.9.1:%d" % port
         node.start()
-        ended = kho("node", "move", node.name, node.address)
-        check(ended.text.count("is a loopback address") == warnings, str(ended))
+        result = kho("node", "move", node.name, node.address)
+        check(result.text.count("is a loopback address") == warnings, str(result))
     check("warning" not in kho("node", "add", "d", "10.9.9.1", "--plan").text, "no warning")
     host = loopback_name()
     if host is not None:
@@ -150,7 +156,7 @@ if OWN_NETWORK and subprocess.run("ip address add 10.9.9.1/32 dev lo", shell=Tru
         e = Member("e", "%s:%d" % (host, ports[6]), options=("--insecure",)).start()
         warning = "warning: %s resolves only to loopback" % host
         check(warning in kho("node", "add", "e", e.address, "--plan").text, "add warns")
-        ended = run(KHO, "cluster", "init", d.address, e.address, "--map", path("other-map"),
-                    "--partitions", "16")
-        check(ended.text.count(warning) == 1, "init warns: %s" % ended)
+        result = run(KHO, "cluster", "init", d.address, e.address, "--map", path("other-map"),
+                     "--partitions", "16")
+        check(result.text.count(warning) == 1, "init warns: %s" % result)
 done()

@@ -1,8 +1,10 @@
-"""Does a cluster whose map is decided in etcd go on reading and writing whatever happens to etcd, and
-does each change go through exactly once? One member of three is killed, then all; changes wait and go
-through; a map whose admin died right after the decision reaches the nodes; admins race for the same
-name; the decisions move to etcd and back, are interrupted on the way, and etcd loses what it held.
-While etcd is away no operation of the clients fails.
+"""A cluster whose map authority is etcd keeps serving whatever happens to etcd, and commits each
+map change exactly once.
+
+One of three etcd members is killed, and then all three. Changes wait and then complete. A map
+reaches the nodes although its admin died right after the commit. Admins race for the same name. The
+authority moves to etcd and back, with interruptions, and etcd loses its data. No client operation
+fails while etcd is down.
 
     etcd_test.py BIN [--races 20] [--seed N] [--rate N] [--json FILE]
 """
@@ -15,15 +17,15 @@ import struct
 import subprocess
 import time
 
-from etcd_cluster import Etcds, b64, certificate, missing
+from etcd_cluster import EtcdCluster, b64, certificate, missing
 from harness import KHO, check, cleanups, done, options, path, run, say, skip, wait_for
 from history import Story
 from members import Member, free_ports, loopback
 
-given = options(races=20, seed=1, rate=500, json="")
-random.seed(given.seed)
+opts = options(races=20, seed=1, rate=500, json="")
+random.seed(opts.seed)
 if missing():
-    skip("etcd isn't installed (Debian: etcd-server)")
+    skip("etcd is not installed (Debian package etcd-server)")
 
 xxhash = ctypes.CDLL("libxxhash.so.0")
 
@@ -38,54 +40,55 @@ xxhash.XXH3_128bits_withSeed.restype = Hash128
 xxhash.XXH3_128bits_withSeed.argtypes = [ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64]
 
 
-def raised(value):
-    """The map with the next epoch, as an admin decides it (include/proto/map.h)."""
+def with_next_epoch(value):
+    """Returns the map with its epoch incremented, as an admin would commit it, and the new epoch
+    (include/proto/map.h)."""
     epoch = struct.unpack_from("<Q", value, 24)[0] + 1
-    head = value[:24] + struct.pack("<Q", epoch)
-    digest = xxhash.XXH3_128bits_withSeed(value[48:], len(value) - 48, xxhash.XXH3_64bits(head, 32))
-    return head + struct.pack(">QQ", digest.high, digest.low) + value[48:], epoch
-
-
+    header = value[:24] + struct.pack("<Q", epoch)
+    digest = xxhash.XXH3_128bits_withSeed(value[48:], len(value) - 48,
+                                          xxhash.XXH3_64bits(header, 32))
+    return header + struct.pack(">QQ", digest.high, digest.low) + value[48:], epoch
 
 
 def local_etcd():
-    """One more process of the local cluster, gone with it."""
-    folder = path("local")
-    cleanups.append(lambda: subprocess.run([KHO, "--dir", folder, "local", "down", "--destroy"]))
-    run(KHO, "--dir", folder, "local", "up", "--nodes", "1", "--etcd")
-    run(KHO, "--dir", folder, "collection", "create", "local")
-    told = run(KHO, "--dir", folder, "status", "--json").json()
-    check(told["decided_in"] == "etcd", "its etcd decides: %s" % told)
-    run(KHO, "--dir", folder, "local", "down", "--destroy")
-    check(not os.path.exists(folder), "nothing of it is left")
+    """Checks that `kho local up --etcd` starts etcd, and that it is removed with the cluster."""
+    directory = path("local")
+    cleanups.append(lambda: subprocess.run([KHO, "--dir", directory, "local", "down", "--destroy"]))
+    run(KHO, "--dir", directory, "local", "up", "--nodes", "1", "--etcd")
+    run(KHO, "--dir", directory, "collection", "create", "local")
+    report = run(KHO, "--dir", directory, "status", "--json").json()
+    check(report["decided_in"] == "etcd", "the local etcd is the map authority: %s" % report)
+    run(KHO, "--dir", directory, "local", "down", "--destroy")
+    check(not os.path.exists(directory), "the cluster's directory is removed")
 
 
-def made_with_etcd():
-    """A new cluster whose changes are decided in etcd from the beginning."""
+def init_with_etcd():
+    """Checks that a new cluster can use etcd as its map authority from the start."""
     node = Member("first", "127.0.0.1:%d" % free_ports(1)[0]).start()
-    there = ("--cluster", node.address, "--etcd", etcds.urls)
-    run(KHO, "--etcd", etcds.urls, "cluster", "init", "--map", path("map-first"), node.address)
-    run(KHO, *there, "collection", "create", "begun")
-    told = run(KHO, *there, "status", "--json").json()
-    check(told["decided_in"] == "etcd", "etcd decides: %s" % told)
+    target = ("--cluster", node.address, "--etcd", etcd.urls)
+    run(KHO, "--etcd", etcd.urls, "cluster", "init", "--map", path("map-first"),
+        node.address)
+    run(KHO, *target, "collection", "create", "begun")
+    report = run(KHO, *target, "status", "--json").json()
+    check(report["decided_in"] == "etcd", "etcd is the map authority: %s" % report)
     node.stop()
 
 
-etcds = Etcds()
-x, y, z = etcds.members
-say("clusters that have it from the beginning")
+etcd = EtcdCluster()
+x, y, z = etcd.members
+say("clusters that use etcd from the start")
 local_etcd()
-made_with_etcd()
+init_with_etcd()
 members = loopback()
 KEY = "/kho/%s/map" % members.kho("status", "--json").json()["cluster"]
 
 
-def kho(*words, **given):
-    return members.kho("--etcd", etcds.urls, *words, **given)
+def kho(*args, **opts):
+    return members.kho("--etcd", etcd.urls, *args, **opts)
 
 
-def admin(*words):
-    return subprocess.Popen([KHO, "--cluster", members.cluster, "--etcd", etcds.urls, *words],
+def admin(*args):
+    return subprocess.Popen([KHO, "--cluster", members.cluster, "--etcd", etcd.urls, *args],
                             stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
 
@@ -102,147 +105,160 @@ def collections():
 
 
 def race_for(name):
-    """Two admins make the same collection at the same time: one does, the other is told."""
+    """Two admins create the same collection at once. One succeeds and the other gets an error."""
     both = [admin("collection", "create", name) for _ in range(2)]
     texts = [one.communicate(timeout=60)[0] for one in both]
     codes = sorted(one.returncode for one in both)
     check(codes == [0, 6] and any(b"already" in text for text in texts),
-          "exactly one wins %s: %s %s" % (name, codes, texts))
+          "exactly one admin creates %s: %s %s" % (name, codes, texts))
 
 
-say("the decisions move to etcd; a move that is interrupted goes on")
+say("the map authority moves to etcd; an interrupted move can be resumed")
 for _ in range(6):
     process = admin("cluster", "move")
     time.sleep(random.random() * 0.05)
     process.kill()
     process.communicate()
 kho("cluster", "move")
-check(state()["decided_in"] == "etcd", "etcd decides")
-check(kho("cluster", "move", "--json").json()["decided_in"] == "etcd", "again is no failure")
+check(state()["decided_in"] == "etcd", "etcd is the map authority")
+check(kho("cluster", "move", "--json").json()["decided_in"] == "etcd",
+      "repeating the move succeeds")
 refused = members.kho("collection", "create", "nowhere", expect=None)
-check(refused.code == 6 and "etcd" in refused.text, "who doesn't name it can't decide: %s" % refused)
+check(refused.code == 6 and "etcd" in refused.text,
+      "a change without --etcd is refused: %s" % refused)
 kho("collection", "create", "first")
 
-story = Story("etcd", members, given.seed, given.json)
+story = Story("etcd", members, opts.seed, opts.json)
 story.expect_faults("one_away", "all_away", "dead_admin", "race", "lost")
-load = story.load(rate=given.rate, environment=dict(os.environ, KHO_ETCD=etcds.urls))
-story.under_load(load)
+load = story.load(rate=opts.rate, environment=dict(os.environ, KHO_ETCD=etcd.urls))
+story.wait_for_progress(load)
 
 say("one member of three is killed")
-steady = story.load(rate=given.rate, patient=1, environment=dict(os.environ, KHO_ETCD=etcds.urls))
-story.under_load(steady)
+steady = story.load(rate=opts.rate, patient=1,
+                    environment=dict(os.environ, KHO_ETCD=etcd.urls))
+story.wait_for_progress(steady)
 x.kill()
 story.fired("one_away")
 kho("collection", "create", "second")
-story.under_load(load)
-story.under_load(steady)
+story.wait_for_progress(load)
+story.wait_for_progress(steady)
 
-say("all are killed; a change waits")
-etcds.kill()
+say("all etcd members are killed, and a change waits")
+etcd.kill()
 story.fired("all_away")
-ended = kho("collection", "create", "never", "--deadline", "500ms", expect=3)
-check("etcd" in ended.text, "it says what isn't there: %s" % ended)
+result = kho("collection", "create", "never", "--deadline", "500ms", expect=3)
+check("etcd" in result.text, "the error names etcd: %s" % result)
 waiting = admin("collection", "create", "waits", "--deadline", "60s")
-story.under_load(load, 500)
-story.under_load(steady, 500)
+story.wait_for_progress(load, 500)
+story.wait_for_progress(steady, 500)
 members.kho("put", "first", "while-away", "written")
-check(members.kho("get", "first", "while-away").out.startswith(b"written"), "read while etcd is away")
+check(members.kho("get", "first", "while-away").out.startswith(b"written"),
+      "reads succeed while etcd is down")
 check(members.kho("repair", within=120).code == 0, "repair needs no etcd")
 check(waiting.poll() is None, "the change waits")
-told = steady.stop()
-check(not told["statuses"], "nothing fails while etcd is away: %s" % told)
-etcds.start()
+report = steady.stop()
+check(not report["statuses"], "no operation fails while etcd is down: %s" % report)
+etcd.start()
 text = waiting.communicate(timeout=60)[0]
-check(waiting.returncode == 0, "the change goes through: %s" % text)
-check("waits" in collections() and "never" not in collections(), "once: %s" % collections())
+check(waiting.returncode == 0, "the change completes: %s" % text)
+check("waits" in collections() and "never" not in collections(),
+      "only the change that waited is applied: %s" % collections())
 
-say("an admin dies right after his decision: who watches brings it to the nodes")
+say("an admin dies right after the commit; clients that watch etcd deliver the map")
 for compacted in (False, True):
-    if compacted:  # and what they watched from is compacted away meanwhile
-        etcds.kill()
-        etcds.start()
-    value, epoch = raised(z.get(KEY)[0])
+    if compacted:  # the revision that the clients watch from is compacted meanwhile
+        etcd.kill()
+        etcd.start()
+    value, epoch = with_next_epoch(z.get(KEY)[0])
     revision = z.put(KEY, value)
     if compacted:
         z.call("kv/compaction", revision=str(revision), physical=True)
     wait_for("all nodes have epoch %d" % epoch, lambda: epochs() == {epoch}, 20)
     story.fired("dead_admin")
-story.under_load(load)
+story.wait_for_progress(load)
 
 say("two admins race")
 won = []
 before = state()["epoch"]
-for race in range(given.races):
+for race in range(opts.races):
     race_for("race-%d" % race)
     story.fired("race")
-check(set(collections()) >= {"race-%d" % race for race in range(given.races)}, "nothing is lost")
-check(state()["epoch"] == before + given.races, "and nothing was decided twice: %d, %d" % (
+check(set(collections()) >= {"race-%d" % race for race in range(opts.races)},
+      "every collection exists")
+check(state()["epoch"] == before + opts.races, "no change was committed twice: epochs %d and %d" % (
     before, state()["epoch"]))
-story.under_load(load)
+story.wait_for_progress(load)
 
-say("a node comes and goes; one's folder is lost, which would have lost the home its map")
+say("a node is added and removed; the former map authority loses its data directory")
 fresh = Member("d", "127.0.0.1:%d" % free_ports(1)[0])
 fresh.start()
 kho("node", "add", "d", fresh.address, within=120)
-check("d" in members.status(), "it is in")
-story.under_load(load)
+check("d" in members.status(), "node d is in the map")
+story.wait_for_progress(load)
 kho("node", "drain", "d", within=120)
 kho("node", "remove", "d")
-check("d" not in members.status(), "and out")
+check("d" not in members.status(), "node d is no longer in the map")
 a = members.members[0]
-check(state()["home"] == "a", "a was the home")
+check(state()["home"] == "a", "node a was the map authority")
 a.kill()
 shutil.rmtree(a.data)
-a.make()
+a.init_data_dir()
 a.start()
-story.under_load(load)
+story.wait_for_progress(load)
 kho("node", "readmit", "a")
 kho("repair", within=120)
 members.kho("status", expect=0)
 
-say("back to a node, and to etcd again")
+say("the map authority moves to a node and back to etcd")
 refused = kho("node", "home", "b", expect=6)
-check("kho cluster move --home b" in refused.text, "no node decides here: %s" % refused)
+check("kho cluster move --home b" in refused.text,
+      "the command is refused while etcd is the map authority: %s" % refused)
 kho("cluster", "move", "--home", "b")
-check(state()["decided_in"] == "home" and state()["home"] == "b", "b decides")
+check(state()["decided_in"] == "home" and state()["home"] == "b", "node b is the map authority")
 forced = members.kho("node", "home", "b", "--force")
-check("--force is ignored" in forced.text, "a home that responds is not forced: %s" % forced)
-members.kho("collection", "create", "at-home")
+check("--force is ignored" in forced.text,
+      "--force is ignored if the map authority responds: %s" % forced)
+members.kho("collection", "create", "at-node")
 kho("cluster", "move")
 kho("collection", "create", "in-etcd")
 
-say("etcd was restored from a copy, another is named, or all that it held is lost")
+say("etcd holds an invalid map, loses its data, or is the wrong etcd")
 value, revision = z.get(KEY)
 z.put(KEY, value[:-1] + b"?")
-check(kho("collection", "create", "bad", expect=None).code == 6, "what isn't a map is refused")
+check(kho("collection", "create", "bad", expect=None).code == 6,
+      "an invalid map in etcd is refused")
 kept = state()["epoch"]
 z.call("kv/deleterange", key=b64(KEY))
 lost = kho("collection", "create", "lost", expect=None)
-check(lost.code == 6 and state()["epoch"] == kept, "nothing is decided on an empty etcd: %s" % lost)
-check(kho("cluster", "move", expect=None).code == 6, "nor moved there again just so")
+check(lost.code == 6 and state()["epoch"] == kept,
+      "nothing is committed to an empty etcd: %s" % lost)
+check(kho("cluster", "move", expect=None).code == 6,
+      "moving the authority to the empty etcd needs --force")
 forced = kho("cluster", "move", "--force")
-check("must be lost for good" in forced.text, "it says what must be true: %s" % forced)
+check("must be lost for good" in forced.text,
+      "the command states the precondition of --force: %s" % forced)
 kho("collection", "create", "found")
 story.fired("lost")
 tls = certificate(path("tls"))
-other = Etcds("o", tls)
+other = EtcdCluster("o", tls)
 trusting = ("--etcd", other.urls, "--etcd-ca", tls + ".pem")
 secured = (*trusting, "--etcd-cert", tls + ".pem", "--etcd-key", tls + ".key")
 wrong = members.kho(*secured, "collection", "create", "wrong", expect=None)
 check(wrong.code == 6 and "isn't the etcd" in wrong.text, "another etcd is refused: %s" % wrong)
-story.under_load(load)
+story.wait_for_progress(load)
 
 say("over TLS, with a certificate and a user")
 untrusted = members.kho("--etcd", other.urls, "cluster", "move", "--force", expect=None)
-check(untrusted.code == 6 and "certificate" in untrusted.text, "who isn't trusted: %s" % untrusted)
+check(untrusted.code == 6 and "certificate" in untrusted.text,
+      "an untrusted server certificate is rejected: %s" % untrusted)
 unknown = members.kho(*trusting, "--deadline", "1s", "cluster", "move", "--force", expect=None)
-check(unknown.code != 0, "who has no certificate: %s" % unknown)
+check(unknown.code != 0, "a client without a certificate is rejected: %s" % unknown)
 members.kho(*secured, "cluster", "move", "--force")
 o = other.members[0]
 o.call("auth/user/add", name="root", password="secret")
 o.call("auth/role/add", name="root")
 o.call("auth/user/grant", user="root", role="root")
-check(o.call("auth/enable") is not None, "etcd asks for a user now")
+check(o.call("auth/enable") is not None, "etcd authentication is enabled")
 for name, password in (("good", "secret\n"), ("bad", "guess\n")):
     with open(path(name), "w") as file:
         file.write(password)
@@ -251,12 +267,13 @@ denied = members.kho(*secured, "--etcd-user", "root", "--etcd-password-file", pa
                      "collection", "create", "guessed", expect=6)
 members.kho(*secured, "--etcd-user", "root", "--etcd-password-file", path("good"),
             "collection", "create", "let-in")
-check("let-in" in collections() and "nobody" not in collections(), "only who is let in")
+check("let-in" in collections() and "nobody" not in collections(),
+      "only the authenticated user can commit a change")
 
 members.kho(*secured, "--etcd-user", "root", "--etcd-password-file", path("good"),
             "cluster", "move", "--home", "c")
 other.kill()
-etcds.kill()
+etcd.kill()
 load.stop()
-story.verdict()
+story.verify()
 done()

@@ -1,9 +1,10 @@
-"""Do reads stay linearizable and acknowledged records where they belong while the cluster grows,
-shrinks, and loses a node for good? Nodes are added, drained, removed and replaced under load; admins
-are killed in the middle of it and others go on; every operation of every client is judged, and every
-record read back.
+"""Reads stay linearizable and no acknowledged record is lost while the cluster grows, shrinks and
+permanently loses a node.
 
-    member_test.py BIN [--rounds 10] [--seed N] [--rate N] [--shards N] [--json FILE]
+Nodes are added, drained, removed and replaced under load. Admin commands are killed midway and are
+resumed by others. Every operation of every client is checked, and every record is read back.
+
+    membership_test.py BIN [--rounds 10] [--seed N] [--rate N] [--shards N] [--json FILE]
 """
 
 import random
@@ -14,51 +15,52 @@ from harness import KHO, check, done, options, say
 from history import Story
 from members import Member, free_ports, loopback
 
-given = options(rounds=1, seed=1, rate=2000, shards=2, json="")
-random.seed(given.seed)
-members = loopback(shards=given.shards)
-story = Story("member", members, given.seed, given.json)
-story.expect_faults("add", "drain", "remove", "replace_dead", "reweight", "kill_admin", "two_admins")
+opts = options(rounds=1, seed=1, rate=2000, shards=2, json="")
+random.seed(opts.seed)
+members = loopback(shards=opts.shards)
+story = Story("member", members, opts.seed, opts.json)
+story.expect_faults("add", "drain", "remove", "replace_dead", "reweight", "kill_admin",
+                    "two_admins")
 fresh = 0
 
 
-def newcomer():
-    """A running node that belongs to no cluster."""
+def new_node():
+    """Starts and returns a node that belongs to no cluster."""
     global fresh
     fresh += 1
-    member = Member("new%d" % fresh, "127.0.0.1:%d" % free_ports(1)[0], shards=given.shards)
+    member = Member("new%d" % fresh, "127.0.0.1:%d" % free_ports(1)[0], shards=opts.shards)
     member.start()
     return member
 
 
-def admin(*words):
-    return subprocess.Popen([KHO, "--cluster", members.cluster, *words],
+def admin(*args):
+    return subprocess.Popen([KHO, "--cluster", members.cluster, *args],
                             stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
 
-def through(*words):
-    """Until it is done: what is under way from before is brought to its end on the way."""
+def run_until_success(*args):
+    """Retries a command until it succeeds. The command also completes any earlier change."""
     for _ in range(20):
-        ended = members.kho(*words, expect=None, within=120)
-        if ended.code == 0:
-            return ended
+        result = members.kho(*args, expect=None, within=120)
+        if result.code == 0:
+            return result
         time.sleep(0.2)
-    check(False, "%s goes through: %s" % (words, ended))
+    check(False, "%s succeeds: %s" % (args, result))
 
 
-def interrupted(*words):
-    """Killed at a random moment, then run again."""
-    process = admin(*words)
+def interrupted(*args):
+    """Kills a command at a random moment, then runs it again until it succeeds."""
+    process = admin(*args)
     time.sleep(random.random() * 1.5)
     if process.poll() is None:
         process.kill()
         story.fired("kill_admin")
     process.communicate()
-    through(*words)
+    run_until_success(*args)
 
 
-def seeds():
-    """Where clients begin from now on: who was there first may be gone."""
+def update_seeds():
+    """Sets the seed addresses to the current nodes, because the original ones may be gone."""
     members.cluster = story.cluster = ",".join(member.address for member in members)
 
 
@@ -74,76 +76,80 @@ for race in range(10):
     check(codes == [0, 6] and any(b"already" in text for text in texts),
           "exactly one wins: %s %s" % (codes, texts))
 
-load = story.load(rate=given.rate)
-story.under_load(load)
-for round in range(given.rounds):
+load = story.load(rate=opts.rate)
+story.wait_for_progress(load)
+for round in range(opts.rounds):
     say("grow")
-    d, e = newcomer(), newcomer()
+    d, e = new_node(), new_node()
     plan = members.kho("node", "add", d.name, d.address, "--plan", "--json").json()
     check(plan["partitions"] > 0 and plan["replicas"] > 0 and plan["records"] > 0 and
           plan["bytes"] > 0 and abs(plan["seconds"] - plan["bytes"] / (64 << 20)) < 0.01 and
           plan["at_risk"] == 0,
-          "a plan says what it takes: %s" % plan)
+          "the plan estimates the work: %s" % plan)
     check(d.name not in names(), "a plan changes nothing")
     interrupted("node", "add", d.name, d.address)
     members.members.append(d)
     story.fired("add")
-    story.under_load(load, 50)
-    # Two at once, for different changes: each is done in the end.
+    story.wait_for_progress(load, 50)
+    # Two admins make different changes at the same time. Both changes complete eventually.
     other = admin("node", "add", e.name, e.address)
-    through("node", "reweight", d.name, "50")
+    run_until_success("node", "reweight", d.name, "50")
     other.communicate()
-    through("node", "add", e.name, e.address)
+    run_until_success("node", "add", e.name, e.address)
     members.members.append(e)
     story.fired("add")
     story.fired("reweight")
     story.fired("two_admins")
-    check({d.name, e.name} <= names(), "both are in: %s" % names())
-    seeds()
-    story.under_load(load, 50)
+    check({d.name, e.name} <= names(), "both nodes are in the map: %s" % names())
+    update_seeds()
+    story.wait_for_progress(load, 50)
 
     members.kho("node", "drain", e.name, within=120)
-    check(members.status()[e.name]["stats"]["records"] == 0, "drained")
+    check(members.status()[e.name]["stats"]["records"] == 0, "the drained node holds no records")
     members.kho("node", "undrain", e.name, within=120)
-    check(members.status()[e.name]["stats"]["records"] > 0, "and back")
+    check(members.status()[e.name]["stats"]["records"] > 0,
+          "the undrained node holds records again")
 
-    say("lose one for good")
+    say("lose a node permanently")
     dead = random.choice([m for m in members.members if m.name != "a"])
     dead.kill()
-    story.under_load(load, 50)
-    f = newcomer()
+    story.wait_for_progress(load, 50)
+    f = new_node()
     plan = members.kho("node", "replace", dead.name, f.name, f.address, "--plan", "--json").json()
-    check(plan["at_risk"] > 0, "a plan tells that copies are out of reach: %s" % plan)
+    check(plan["at_risk"] > 0, "the plan reports unreachable replicas: %s" % plan)
     interrupted("node", "replace", dead.name, f.name, f.address)
     members.members.remove(dead)
     members.members.append(f)
     story.fired("replace_dead")
-    check(dead.name not in names() and f.name in names(), "one for the other: %s" % names())
-    story.under_load(load, 50)
+    check(dead.name not in names() and f.name in names(),
+          "the new node has replaced the dead one: %s" % names())
+    story.wait_for_progress(load, 50)
 
     say("shrink")
-    seeds()
+    update_seeds()
     for _ in range(2):
         leaving = random.choice([m for m in members.members if m.name != "a"])
         before = {name: node["stats"]["records"] for name, node in members.status().items()}
-        ended = members.kho("node", "remove", leaving.name, expect=None)
-        check(ended.code != 0 and "drain" in ended.text, "who holds something isn't removed: %s" % ended)
+        result = members.kho("node", "remove", leaving.name, expect=None)
+        check(result.code != 0 and "drain" in result.text,
+              "a node that holds data cannot be removed: %s" % result)
         interrupted("node", "drain", leaving.name)
         story.fired("drain")
         check(members.status()[leaving.name]["stats"]["records"] == 0,
-              "it holds nothing any more: %s" % before)
+              "the drained node holds no records; before the drain: %s" % before)
         planned = members.kho("node", "remove", leaving.name, "--plan")
         check("nothing would be moved" in planned.text and leaving.name in names(),
               "a plan changes nothing: %s" % planned)
-        ended = through("node", "remove", leaving.name)
-        check("export KHO_CLUSTER=" in ended.text and leaving.address not in ended.text,
-              "it was named, so the list of addresses is a new one: %s" % ended)
+        result = run_until_success("node", "remove", leaving.name)
+        check("export KHO_CLUSTER=" in result.text and leaving.address not in result.text,
+              "the removed node was a seed, so a new seed list is printed: %s" % result)
         story.fired("remove")
         members.members.remove(leaving)
-        seeds()
+        update_seeds()
         leaving.kill()
-        story.under_load(load, 50)
-    check(names() == {member.name for member in members}, "who is there: %s" % names())
+        story.wait_for_progress(load, 50)
+    check(names() == {member.name for member in members},
+          "the map has the expected nodes: %s" % names())
 load.stop()
-story.verdict()
+story.verify()
 done()

@@ -1,5 +1,5 @@
-"""A node that missed a map change counts again without a repair, and admin commands go by the
-committed map."""
+"""A node that missed a map change counts for quorums again without a repair, and admin commands use
+the committed map."""
 
 from harness import KHO, check, done, path, run, say, wait_for
 from members import loopback
@@ -9,56 +9,58 @@ a, b, c = members
 members.kho("put", "records", "k", "v")
 
 
-def miss(*words):
+def miss(*args):
     """Node c is down during a change."""
     c.kill()
-    members.kho(*words)
+    members.kho(*args)
     c.start()
 
 
 say("a seed that missed a change does not mislead an admin")
 miss("collection", "create", "young")
-ended = run(KHO, "--cluster", c.address, "collection", "set", "young", "--name", "older")
-check("nothing to do" not in ended.text, "the collection is renamed: %s" % ended)
+result = run(KHO, "--cluster", c.address, "collection", "set", "young", "--name", "older")
+check("nothing to do" not in result.text, "the collection is renamed: %s" % result)
 miss("collection", "drop", "older", "--yes")
 run(KHO, "--cluster", c.address, "collection", "create", "older")
 run(KHO, "--cluster", c.address, "collection", "create", "older", expect=6)
 
 say("a change whose result is in the map says so")
 epoch = members.status()["a"]["epoch"]
-for words in (("node", "remove", "x"), ("node", "undrain", "b"), ("node", "reweight", "b", "100"),
-              ("node", "home", "a"), ("node", "move", "b", b.address), ("node", "balance"),
-              ("node", "add", "c", c.address), ("node", "replace", "x", "c", c.address),
-              ("collection", "drop", "x", "--yes"), ("collection", "set", "x", "--name", "older")):
-    ended = members.kho(*words)
-    check("nothing to do" in ended.text, "%s: %s" % (words, ended))
-check("nothing to do" in members.kho("cluster", "move", "--home", "a").text, "a is the home")
+for args in (("node", "remove", "x"), ("node", "undrain", "b"), ("node", "reweight", "b", "100"),
+             ("node", "home", "a"), ("node", "move", "b", b.address), ("node", "balance"),
+             ("node", "add", "c", c.address), ("node", "replace", "x", "c", c.address),
+             ("collection", "drop", "x", "--yes"), ("collection", "set", "x", "--name", "older")):
+    result = members.kho(*args)
+    check("nothing to do" in result.text, "%s: %s" % (args, result))
+check("nothing to do" in members.kho("cluster", "move", "--home", "a").text,
+      "node a is already the map authority")
 members.kho("node", "add", "c", c.address, "--weight", "100")
 
 say("a change whose result is not in the map fails and names the difference")
-for words, code, text in (
+for args, code, text in (
         (("node", "add", "c", c.address, "--zone", "other"), 6, "its zone is 'c', not 'other'"),
         (("node", "add", "c", c.address, "--weight", "7"), 6, "its weight is 100, not 7"),
         (("node", "replace", "x", "a", c.address), 1, "at %s, not %s" % (a.address, c.address)),
         (("collection", "set", "x", "--name", "older", "--take-over"), 1, "no such collection"),
         (("cluster", "move", "--home", "b"), 6, "'kho node home b'"),
         (("cluster", "move", "--home", "x"), 1, "no node x")):
-    ended = members.kho(*words, expect=code)
-    check(text in ended.text and "nothing to do" not in ended.text, "%s: %s" % (words, ended))
+    result = members.kho(*args, expect=code)
+    check(text in result.text and "nothing to do" not in result.text, "%s: %s" % (args, result))
 check(members.status()["a"]["epoch"] == epoch, "no map was committed")
 members.kho("node", "drain", "x", expect=1)
 
 say("a take-over can be repeated")
 members.kho("collection", "create", "newer")
 for repeated in (False, True):
-    ended = members.kho("collection", "set", "newer", "--name", "older", "--take-over")
-    check(("nothing to do" in ended.text) == repeated, str(ended))
+    result = members.kho("collection", "set", "newer", "--name", "older", "--take-over")
+    check(("nothing to do" in result.text) == repeated, str(result))
 
-say("a home node that responds hands over without force")
+say("a map authority that responds hands over without force")
 epoch = members.status()["a"]["epoch"]
 for step, name in enumerate("ba", 1):
-    ended = members.kho("node", "home", name, "--force")
-    check("--force is ignored" in ended.text and "epoch %d" % (epoch + step) in ended.text, str(ended))
+    result = members.kho("node", "home", name, "--force")
+    check("--force is ignored" in result.text and "epoch %d" % (epoch + step) in result.text,
+          str(result))
 
 say("a minority's map does not prove that a collection exists")
 c.kill()
@@ -67,28 +69,28 @@ a.kill()
 b.kill()
 c.start()
 for option in ((), ("--if-missing",)):
-    ended = run(KHO, "--cluster", c.address, "collection", "create", "older", *option, expect=3)
-    check("the home node" in ended.text, str(ended))
+    result = run(KHO, "--cluster", c.address, "collection", "create", "older", *option, expect=3)
+    check("the home node" in result.text, str(result))
 a.start()
 b.start()
 epoch = members.status()["a"]["epoch"]
 
-say("c misses a change, and then the home node dies")
+say("c misses a change, and then the map authority dies")
 miss("collection", "create", "last")
 a.kill()
-check(members.kho("get", "records", "k").out == b"v", "reads go on")
+check(members.kho("get", "records", "k").out == b"v", "reads still succeed")
 members.kho("put", "records", "k", "w")
 wait_for("c has the map", lambda: members.status()["c"]["epoch"] == epoch + 1)
 
 say("without the authority a command does not claim that a node is unknown")
-ended = members.kho("node", "remove", "x", expect=3)
-check("not in the cluster map" not in ended.text, "%s" % ended)
+result = members.kho("node", "remove", "x", expect=3)
+check("not in the cluster map" not in result.text, "%s" % result)
 
 say("a majority's map does prove that a collection exists")
 members.kho("collection", "create", "records", "--if-missing")
 with open(path("lines.txt"), "w") as lines:
     lines.write("one\n")
 members.kho("import", "records", path("lines.txt"), "--format", "lines", "--create")
-ended = members.kho("node", "home", "b", "--force")
-check("must be lost for good" in ended.text, "a lost home node is still replaced: %s" % ended)
+result = members.kho("node", "home", "b", "--force")
+check("must be lost for good" in result.text, "a lost map authority is still replaced: %s" % result)
 done()

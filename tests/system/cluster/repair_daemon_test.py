@@ -1,13 +1,13 @@
-"""The daemon of repairs: a node that was away is whole again soon after its return, though the daemon
-is killed in the middle of its work; of two daemons one works, and the other takes over; unreachable
-nodes are waited for, and SIGTERM ends it in order."""
+"""The repair daemon repairs a node soon after it returns, even if the daemon is killed midway. If
+two daemons run, one repairs and the other takes over when it dies. A daemon waits for unreachable
+nodes, and shuts down cleanly on SIGTERM."""
 
 import json
 import signal
 import subprocess
 import time
 
-from harness import FOLDER, KHO, Cluster, check, done, path, say, wait_for
+from harness import KHO, TEST_DIR, Cluster, check, done, path, say, wait_for
 
 cluster = Cluster(collection="records")
 COUNT = 60000
@@ -21,7 +21,7 @@ class Daemon:
         with open(self.log_path, "wb") as log:
             self.process = subprocess.Popen(
                 [KHO, "--dir", cluster.dir, "repair", "--watch", "--json", *options],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, cwd=FOLDER)
+                stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, cwd=TEST_DIR)
         self.daemons.append(self)
 
     def lines(self):
@@ -38,8 +38,8 @@ class Daemon:
 
     def stop(self):
         self.process.send_signal(signal.SIGTERM)
-        check(self.process.wait(10) == 0, "a daemon leaves in order: %s" % self.lines())
-        check(self.events()[-1] == "stopped", "and says so: %s" % self.lines())
+        check(self.process.wait(10) == 0, "the daemon shuts down cleanly: %s" % self.lines())
+        check(self.events()[-1] == "stopped", "the daemon logs that it stopped: %s" % self.lines())
 
 
 def write(generation):
@@ -49,9 +49,9 @@ def write(generation):
     cluster.kho("import", "records", "lines.txt")
 
 
-def whole():
-    ended = cluster.kho("verify", "--json", expect=None)
-    return ended.code == 0
+def replicas_equal():
+    event = cluster.kho("verify", "--json", expect=None)
+    return event.code == 0
 
 
 def end_daemons():
@@ -63,54 +63,59 @@ def end_daemons():
 try:
     say("two daemons: the second stands by")
     first = Daemon("--pace", "1M")
-    wait_for("the first one watches", lambda: "watching" in first.events())
+    wait_for("the first daemon is watching", lambda: "watching" in first.events())
     time.sleep(1)
     second = Daemon("--pace", "none")
-    wait_for("the second one stands by", lambda: "stands_by" in second.events())
+    wait_for("the second daemon stands by", lambda: "stands_by" in second.events())
 
-    say("a node was away; the daemon that brings it what it missed is killed")
+    say("a node was down, and the daemon that repairs it is killed")
     write(1)
     cluster.kill("b")
     write(2)
-    wait_for("it is noticed", lambda: "node_away" in first.events())
+    wait_for("the daemon reports the unreachable node", lambda: "node_away" in first.events())
     cluster.start("b")
     wait_for("a repair begins", lambda: "repair_begins" in first.events())
     wait_for("something is copied", lambda: cluster.status()["b"]["stats"]["written"] > 0)
-    check("repair_ended" not in first.events(), "it is still at work: %s" % first.lines())
+    check("repair_ended" not in first.events(), "the repair is still running: %s" % first.lines())
     first.kill()
     killed = time.monotonic()
-    wait_for("the second one takes over", lambda: "takes_over" in second.events())
+    wait_for("the second daemon takes over", lambda: "takes_over" in second.events())
     say("after %.1f s" % (time.monotonic() - killed))
-    wait_for("all replicas are equal", whole)
-    wait_for("it says so", lambda: "repair_ended" in second.events())
-    ended = [line for line in second.lines() if line["event"] == "repair_ended"][0]
-    check(0 < ended["records_copied"] < COUNT, "it went on where the first one was: %s" % ended)
+    wait_for("all replicas are equal", replicas_equal)
+    wait_for("the daemon logs the end of the repair", lambda: "repair_ended" in second.events())
+    event = [line for line in second.lines() if line["event"] == "repair_ended"][0]
+    check(0 < event["records_copied"] < COUNT,
+          "the second daemon copied only the remaining records: %s" % event)
 
-    say("one alone: whole again soon after its return")
+    say("a single daemon repairs a node soon after it returns")
     cluster.kill("c")
     write(3)
     cluster.start("c")
     returned = time.monotonic()
-    wait_for("all replicas are equal", whole, 60)  # a busy machine takes its time
+    wait_for("all replicas are equal", replicas_equal, 60)  # allow for a busy machine
     say("after %.1f s" % (time.monotonic() - returned))
 
-    say("nothing to do, nothing to say")
-    wait_for("the repair is at its end", lambda: second.events().count("repair_begins") <=
+    say("an idle daemon logs nothing")
+    wait_for("the repair has finished", lambda: second.events().count("repair_begins") <=
              second.events().count("repair_ended"))
     time.sleep(1)
-    said = len(second.lines())
+    line_count = len(second.lines())
     time.sleep(8)
-    check(len(second.lines()) == said, "no line without a reason: %s" % second.lines()[said:])
+    check(len(second.lines()) == line_count,
+          "no new line is logged: %s" % second.lines()[line_count:])
 
-    say("no node answers, then all do")
+    say("all nodes go down and return")
     cluster.kill("a", "b", "c")
-    wait_for("it is told", lambda: second.events().count("node_away") >= 3)
+    wait_for("the daemon reports the unreachable nodes",
+             lambda: second.events().count("node_away") >= 3)
     third = Daemon()
-    wait_for("a new one waits for the cluster", lambda: "no_cluster" in third.events())
+    wait_for("a new daemon waits for the cluster", lambda: "no_cluster" in third.events())
     cluster.start("a", "b", "c")
-    wait_for("it has found it", lambda: "watching" in third.events())
-    # The lease went with the nodes: whoever asks first works, and the other one stands by.
-    wait_for("who was there goes on", lambda: second.events().count("node_back") >= 3 or
+    wait_for("the new daemon has connected", lambda: "watching" in third.events())
+    # The lease was lost with the nodes. The first daemon to request it repairs, and the other
+    # stands by.
+    wait_for("the older daemon resumes or stands by",
+             lambda: second.events().count("node_back") >= 3 or
              second.events().count("stands_by") == 2)
     third.stop()
     second.stop()

@@ -1,6 +1,6 @@
-"""Nodes that die for good, and the daemon that was told to give them up after a while: the first one's
-share goes to the spare node, the second one's to those that are left; the third one can't be given up,
-since too few would be left. A daemon that was started anew begins to count anew."""
+"""With --auto-replace, the repair daemon replaces nodes that stay down. The replicas of the first
+node go to the standby node, and those of the second to the remaining nodes. The third cannot be
+removed, because too few nodes would remain. A restarted daemon restarts its timer."""
 
 import json
 import os
@@ -8,12 +8,12 @@ import signal
 import subprocess
 import time
 
-from harness import FOLDER, KHO, check, done, path, run, say, wait_for
+from harness import KHO, TEST_DIR, check, done, path, run, say, wait_for
 from members import Member, free_ports, loopback
 
-AFTER = 6
+REPLACE_AFTER_SECONDS = 6
 cluster = loopback("abcd")
-spare = Member("spare", "127.0.0.1:%d" % free_ports(1)[0]).start()
+standby = Member("standby", "127.0.0.1:%d" % free_ports(1)[0]).start()
 members = {member.name: member for member in cluster}
 with open(path("lines.txt"), "w") as file:
     for number in range(20000):
@@ -23,14 +23,14 @@ cluster.kho("repair")
 
 
 class Daemon:
-    def __init__(self, name, of=cluster, spares=(spare,), pace="none"):
+    def __init__(self, name, target=cluster, standbys=(standby,), max_rate="none"):
         self.log_path = path(name)
         with open(self.log_path, "wb") as log:
             self.process = subprocess.Popen(
-                [KHO, "--cluster", of.cluster, "repair", "--watch", "--json", "--pace", pace,
-                 "--every", "1s", "--auto-replace", "%ds" % AFTER,
-                 "--spare", ",".join(spare.address for spare in spares)],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, cwd=FOLDER)
+                [KHO, "--cluster", target.cluster, "repair", "--watch", "--json", "--pace",
+                 max_rate, "--every", "1s", "--auto-replace", "%ds" % REPLACE_AFTER_SECONDS,
+                 "--spare", ",".join(standby.address for standby in standbys)],
+                stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, cwd=TEST_DIR)
 
     def lines(self, event=None):
         with open(self.log_path) as log:
@@ -39,86 +39,95 @@ class Daemon:
         return [line for line in lines if event in (None, line["event"])]
 
 
-def whole(*names):
-    """The map has these nodes, and all their replicas are equal."""
+def check_healthy(*names):
+    """Checks that the map has exactly these nodes, and that all replicas are equal."""
     check(sorted(cluster.status(expect=0)) == sorted(names), "the nodes are %s" % (names,))
     cluster.kho("verify")
 
 
 daemon = Daemon("first.log")
 try:
-    say("one dies: the spare node takes its place, not before its time")
-    wait_for("the daemon watches", lambda: daemon.lines("watching"))
-    check(not daemon.lines("spare_away") and not daemon.lines("spare_taken"), "the spare is one")
+    say("a node dies, and the standby replaces it after the timeout")
+    wait_for("the daemon is watching", lambda: daemon.lines("watching"))
+    check(not daemon.lines("spare_away") and not daemon.lines("spare_taken"),
+          "the standby is usable")
     members["d"].kill()
     died = time.monotonic()
-    wait_for("it is given up", lambda: daemon.lines("gives_up"))
+    wait_for("the daemon starts to replace the node", lambda: daemon.lines("gives_up"))
     took = time.monotonic() - died
-    check(took >= AFTER - 2.5, "not at once: %.1f s" % took)
-    ended = wait_for("it is replaced", lambda: daemon.lines("given_up"), 60)[0]
-    check(ended["status"] == "ok" and ended["by"] == "d-2", "by the spare: %s" % ended)
-    whole("a", "b", "c", "d-2")
+    check(took >= REPLACE_AFTER_SECONDS - 2.5, "the daemon waited for the timeout: %.1f s" % took)
+    event = wait_for("the node is replaced", lambda: daemon.lines("given_up"), 60)[0]
+    check(event["status"] == "ok" and event["by"] == "d-2",
+          "the standby replaced the node: %s" % event)
+    check_healthy("a", "b", "c", "d-2")
 
-    say("another dies, and the daemon leaves: the next one begins to count anew")
-    spare.kill()
-    wait_for("it is noticed", lambda: len(daemon.lines("node_away")) == 2)
-    daemon.process.send_signal(signal.SIGTERM)  # killed, it would keep the next one waiting
-    check(daemon.process.wait(10) == 0, "the daemon leaves in order")
-    check(len(daemon.lines("gives_up")) == 1, "not yet: %s" % daemon.lines())
-    begun = time.monotonic()
-    daemon = Daemon("second.log")
-    wait_for("its spare is no use", lambda: daemon.lines("spare_away"))
-    wait_for("it is given up", lambda: daemon.lines("gives_up"), 60)
-    took = time.monotonic() - begun
-    check(took >= AFTER, "its own time: %.1f s" % took)
-    ended = wait_for("its share is moved", lambda: daemon.lines("given_up"), 60)[0]
-    check(ended["status"] == "ok" and ended["by"] == "", "to the others: %s" % ended)
-    whole("a", "b", "c")
-
-    say("a third one: three replicas need three nodes")
-    members["c"].kill()
-    ended = wait_for("it is tried", lambda: len(daemon.lines("given_up")) == 2, 60)
-    ended = daemon.lines("given_up")[1]
-    check(ended["status"] != "ok" and "--spare" in ended["text"], "it says what to do: %s" % ended)
-    members["c"].start()
-    wait_for("it is back", lambda: daemon.lines("node_back"))
-    cluster.kho("repair")
-    whole("a", "b", "c")
+    say("another node dies and the daemon is restarted, which restarts the timer")
+    standby.kill()
+    wait_for("the daemon reports the unreachable node", lambda: len(daemon.lines("node_away")) == 2)
+    # after SIGKILL, the next daemon would wait for the lease
     daemon.process.send_signal(signal.SIGTERM)
-    check(daemon.process.wait(10) == 0, "the daemon leaves in order")
+    check(daemon.process.wait(10) == 0, "the daemon shuts down cleanly")
+    check(len(daemon.lines("gives_up")) == 1,
+          "the second node is not replaced yet: %s" % daemon.lines())
+    started = time.monotonic()
+    daemon = Daemon("second.log")
+    wait_for("the daemon reports that its standby is unreachable",
+             lambda: daemon.lines("spare_away"))
+    wait_for("the daemon starts to replace the node", lambda: daemon.lines("gives_up"), 60)
+    took = time.monotonic() - started
+    check(took >= REPLACE_AFTER_SECONDS,
+          "the new daemon waited for the full timeout: %.1f s" % took)
+    event = wait_for("the node's replicas are moved", lambda: daemon.lines("given_up"), 60)[0]
+    check(event["status"] == "ok" and event["by"] == "",
+          "the remaining nodes took the replicas: %s" % event)
+    check_healthy("a", "b", "c")
 
-    say("a node that has left gives out its old map, and what came since is found")
+    say("a third node dies, but three replicas need three nodes")
+    members["c"].kill()
+    event = wait_for("the daemon tries to replace the node",
+                     lambda: len(daemon.lines("given_up")) == 2, 60)
+    event = daemon.lines("given_up")[1]
+    check(event["status"] != "ok" and "--spare" in event["text"],
+          "the error names the remedy: %s" % event)
+    members["c"].start()
+    wait_for("the daemon reports that the node is back", lambda: daemon.lines("node_back"))
+    cluster.kho("repair")
+    check_healthy("a", "b", "c")
+    daemon.process.send_signal(signal.SIGTERM)
+    check(daemon.process.wait(10) == 0, "the daemon shuts down cleanly")
+
+    say("a removed node works as a seed, although its map is outdated")
     fresh = [Member(name, "127.0.0.1:%d" % free_ports(1)[0]).start() for name in ("x", "y")]
     cluster.kho("node", "replace", "c", "x", fresh[0].address)
     cluster.kho("node", "add", "y", fresh[1].address)
     cluster.kho("collection", "create", "later")
     cluster.kho("put", "later", "k", "v")
-    for words in (("node", "reweight", "y", "50"), ("verify", "later"), ("repair", "later"),
-                  ("ls", "later", "--keys"), ("export", "later", "--format", "lines"),
-                  ("import", "later", path("map"), "--format", "lines", "--encoding", "binary"),
-                  ("collection", "drop", "later", "--yes")):
-        run(KHO, "--cluster", members["c"].address, *words)
+    for args in (("node", "reweight", "y", "50"), ("verify", "later"), ("repair", "later"),
+                 ("ls", "later", "--keys"), ("export", "later", "--format", "lines"),
+                 ("import", "later", path("map"), "--format", "lines", "--encoding", "binary"),
+                 ("collection", "drop", "later", "--yes")):
+        run(KHO, "--cluster", members["c"].address, *args)
 
-    say("a spare that dies while it is filled gives its place to the next one")
+    say("a standby that dies during its backfill is replaced by the next standby")
     other = loopback("klmn")
-    spares = [Member(name, "127.0.0.1:%d" % free_ports(1)[0]).start() for name in ("s1", "s2")]
+    standbys = [Member(name, "127.0.0.1:%d" % free_ports(1)[0]).start() for name in ("s1", "s2")]
     with open(path("noise"), "w") as file:
         for number in range(4000):
             file.write("%d %s\n" % (number, os.urandom(100).hex()))
     other.kho("import", "records", "noise", "--format", "lines")
     other.kho("repair")
-    daemon = Daemon("third.log", other, spares, "50K")
-    wait_for("the daemon watches", lambda: daemon.lines("watching"))
+    daemon = Daemon("third.log", other, standbys, "50K")
+    wait_for("the daemon is watching", lambda: daemon.lines("watching"))
     other.members[3].kill()
-    wait_for("the spare is in the map", lambda: "n-2" in other.status(), 60)
-    spares[0].kill()
-    dead = {other.members[3].address, spares[0].address}
-    wait_for("both have left", lambda: not dead & {
+    wait_for("the standby is in the map", lambda: "n-2" in other.status(), 60)
+    standbys[0].kill()
+    dead = {other.members[3].address, standbys[0].address}
+    wait_for("both dead nodes have left the map", lambda: not dead & {
         "%s:%d" % (node["address"], node["port"]) for node in other.status().values()}, 120)
-    wait_for("all is whole", lambda: other.kho("verify", expect=None).code == 0, 60)
-    check(len(other.status(expect=0)) == 4, "the second spare is there: %s" % daemon.lines())
+    wait_for("all replicas are equal", lambda: other.kho("verify", expect=None).code == 0, 60)
+    check(len(other.status(expect=0)) == 4, "the second standby is in the map: %s" % daemon.lines())
     daemon.process.send_signal(signal.SIGTERM)
-    check(daemon.process.wait(10) == 0, "the daemon leaves in order")
+    check(daemon.process.wait(10) == 0, "the daemon shuts down cleanly")
 finally:
     if daemon.process.poll() is None:
         daemon.process.kill()

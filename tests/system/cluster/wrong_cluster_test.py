@@ -1,5 +1,6 @@
-"""Nodes of one cluster under the addresses of another: each side refuses the other by name, nothing
-is served or stored across, and all is well when the nodes are back at their places."""
+"""Nodes of one cluster listen on the addresses of another. Clients and nodes reject each other with
+a clear error, no data crosses between the clusters, and both recover when the nodes return to their
+own addresses."""
 
 import re
 import subprocess
@@ -11,66 +12,73 @@ for cluster, text in ((ours, "ours"), (theirs, "theirs")):
     for number in range(20):
         cluster.kho("put", "records", "key-%d" % number, text)
 digests = [cluster.kho("verify", "--json").json() for cluster in (ours, theirs)]
-strangers = []
+foreign_nodes = []
 
 
 def replace(name):
-    """Node `name` of their cluster takes the port of ours of that name."""
+    """Starts node `name` of their cluster on the port of our node with the same name."""
     port = ours.port(name)
     ours.stop(name)
     theirs.stop(name)
     log = path("stranger-%s.log" % name)
     with open(log, "wb") as file:
-        strangers.append((log, subprocess.Popen(
+        foreign_nodes.append((log, subprocess.Popen(
             [NODE, "run", theirs.data(name), "--listen", "127.0.0.1:%d" % port],
             stdin=subprocess.DEVNULL, stdout=file, stderr=file)))
-    wait_for("the stranger serves", lambda: re.search("serving on", open(log).read()))
+    wait_for("the foreign node serves", lambda: re.search("serving on", open(log).read()))
 
 
 def puts_and_gets(expect):
     for number in range(20):
-        ended = ours.kho("put", "records", "key-%d" % number, "ours again", expect=expect, within=20)
-        check(expect == 0 or "out of reach" in ended.text or "another cluster" in ended.text,
-              "the cause is named: %s" % ended)
-        ended = ours.kho("get", "records", "key-%d" % number, expect=expect, within=20)
-        check(expect != 0 or ended.out == b"ours again", "what is read is ours: %s" % ended)
+        result = ours.kho("put", "records", "key-%d" % number, "ours again", expect=expect,
+                          within=20)
+        check(expect == 0 or "out of reach" in result.text or "another cluster" in result.text,
+              "the error names the cause: %s" % result)
+        result = ours.kho("get", "records", "key-%d" % number, expect=expect, within=20)
+        check(expect != 0 or result.out == b"ours again",
+              "the value comes from our cluster: %s" % result)
         if expect != 0:
             break
 
 
-say("one stranger: the other two serve, status names the cause")
+say("one foreign node: the other two serve, and status names the cause")
 replace("b")
 puts_and_gets(0)
-ended = ours.kho("status", expect=3)
-check("belongs to another cluster" in ended.text, "status tells: %s" % ended)
-check("another cluster" in ours.kho("status", "--json", expect=3).json()["nodes"][1]["status"], "JSON")
+result = ours.kho("status", expect=3)
+check("belongs to another cluster" in result.text, "status reports the foreign node: %s" % result)
+check("another cluster" in ours.kho("status", "--json", expect=3).json()["nodes"][1]["status"],
+      "status --json reports the foreign node")
 ours.kho("repair", expect=3, within=60)
 ours.kho("verify", expect=3)
 ours.kho("collection", "create", "later")
-check("no such collection" in theirs.kho("get", "later", "k", expect=1).text, "their map is theirs")
+check("no such collection" in theirs.kho("get", "later", "k", expect=1).text,
+      "their map is unchanged")
 
-say("two strangers: unavailable, in time, and nothing of theirs is read as ours")
+say("two foreign nodes: calls fail in time as unavailable, and return no foreign data")
 replace("c")
 puts_and_gets(3)
 
-say("seeds of both clusters: whichever answers first, never a mixture")
+say("with seeds of both clusters, a client uses the first that responds and never mixes them")
 for _ in range(5):
     seeds = "127.0.0.1:%d,127.0.0.1:%d" % (ours.port("a"), theirs.port("a"))
-    ended = run(KHO, "--cluster", seeds, "--deadline", "3s", "get", "records", "key-1", expect=3)
-    check(ended.out == b"", "two of three are away in either cluster: %s" % ended)
+    result = run(KHO, "--cluster", seeds, "--deadline", "3s", "get", "records", "key-1", expect=3)
+    check(result.out == b"", "neither cluster has a quorum: %s" % result)
 
-say("back at their places")
-for log, process in strangers:
+say("the nodes return to their own addresses")
+for log, process in foreign_nodes:
     process.terminate()
-    check(process.wait(20) == 0, "the stranger leaves in order")
+    check(process.wait(20) == 0, "the foreign node shuts down cleanly")
     text = open(log).read()
-    check("Sanitizer" not in text and "runtime error:" not in text, "a sanitizer's word: " + text)
+    check("Sanitizer" not in text and "runtime error:" not in text,
+          "a sanitizer reported an error: " + text)
 ours.start("b", "c")
 theirs.start("b", "c")
 ours.kho("repair", within=60)
 ours.kho("verify")
 for number in range(20):
-    check(ours.kho("get", "records", "key-%d" % number).out == b"ours again", "ours is whole")
-    check(theirs.kho("get", "records", "key-%d" % number).out == b"theirs", "theirs is whole")
-check(theirs.kho("verify", "--json").json() == digests[1], "not a record came to them")
+    check(ours.kho("get", "records", "key-%d" % number).out == b"ours again",
+          "our records are intact")
+    check(theirs.kho("get", "records", "key-%d" % number).out == b"theirs",
+          "their records are intact")
+check(theirs.kho("verify", "--json").json() == digests[1], "no record was written to their cluster")
 done()

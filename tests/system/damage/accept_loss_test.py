@@ -1,5 +1,6 @@
-"""Two of three folders are lost at once: no repair can say whether all that was acknowledged is still
-there. It says so, and goes on only by an admin's word: `yes` on a terminal, --yes elsewhere."""
+"""If two of three data directories are lost at once, repair cannot prove that all acknowledged
+writes survived. It reports that, and continues only if an admin confirms, by typing `yes` on a
+terminal or by passing --yes."""
 
 import os
 import pty
@@ -16,51 +17,56 @@ cluster.kho("import", "records", "lines.txt", "--create")
 cluster.kho("repair")
 
 
-def asked(answer):
-    """`kho repair --accept-loss` on a terminal, where a person answers."""
-    ours, theirs = pty.openpty()
-    process = subprocess.Popen([KHO, "--dir", cluster.dir, "repair", "--accept-loss"], stdin=theirs,
+def accept_loss_on_terminal(reply):
+    """Runs `kho repair --accept-loss` on a terminal and types `reply`. Returns the exit code and
+    the output."""
+    master, terminal = pty.openpty()
+    process = subprocess.Popen([KHO, "--dir", cluster.dir, "repair", "--accept-loss"],
+                               stdin=terminal,
                                stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-    os.write(ours, answer.encode() + b"\n")
+    os.write(master, reply.encode() + b"\n")
     out, _ = process.communicate(timeout=200)
-    os.close(ours)
-    os.close(theirs)
+    os.close(master)
+    os.close(terminal)
     return process.returncode, out.decode()
 
 
-say("nothing is lost, nothing is asked")
-ended = cluster.kho("repair", "--accept-loss", "--json")
-check("accepted" not in ended.json(), "there is nothing to accept: %s" % ended)
+say("without a loss, no confirmation is needed")
+result = cluster.kho("repair", "--accept-loss", "--json")
+check("accepted" not in result.json(), "there is nothing to accept: %s" % result)
 
-say("b and c are made anew")
+say("b and c are reinitialised")
 for name in "bc":
     cluster.stop(name)
     shutil.rmtree(cluster.data(name))
     run(NODE, "init", cluster.data(name), "--segment-size", "32M")
     cluster.kho("local", "start", name, expect=None)
     cluster.kho("node", "readmit", name)
-ended = cluster.kho("repair", expect=5, within=200)
-check("--accept-loss" in ended.text, "it names the remedy: %s" % ended)
+result = cluster.kho("repair", expect=5, within=200)
+check("--accept-loss" in result.text, "the error names the remedy: %s" % result)
 
-say("not without a word")
-ended = cluster.kho("repair", "--accept-loss", "--json", expect=5, within=200)
-told = ended.json()
-check(not told["accepted"] and len(told["losses"]) == 4096, "it lists them: %s" % told["status"])
-check(sum(loss["records"] for loss in told["losses"]) == 3000, "and what is left")
-check([node["node"] for node in told["damaged_nodes"]] == ["b", "c"], "and who is damaged")
-code, text = asked("no")
+say("the loss is not accepted without confirmation")
+result = cluster.kho("repair", "--accept-loss", "--json", expect=5, within=200)
+report = result.json()
+check(not report["accepted"] and len(report["losses"]) == 4096,
+      "the affected partitions are listed: %s" % report["status"])
+check(sum(loss["records"] for loss in report["losses"]) == 3000,
+      "the surviving records are counted")
+check([node["node"] for node in report["damaged_nodes"]] == ["b", "c"],
+      "the damaged nodes are named")
+code, text = accept_loss_on_terminal("no")
 check(code == 5 and "nothing was accepted" in text, text)
-cluster.kho("status", expect=5)  # the episodes are open still
+cluster.kho("status", expect=5)  # the damage markers are still set
 
-say("yes")
-code, text = asked("yes")
+say("the admin confirms")
+code, text = accept_loss_on_terminal("yes")
 check(code == 0 and "accepted: " in text, text)
 cluster.kho("verify")
 cluster.kho("status", expect=0)
-check("an admin accepted" in cluster.log("b"), "the node's log keeps it")
+check("an admin accepted" in cluster.log("b"), "the node logs the accepted loss")
 cluster.kill("a")
 cluster.kho("export", "records", path("out.txt"), within=60)
 with open(path("lines.txt"), "rb") as before, open(path("out.txt"), "rb") as after:
     check(sorted(before.read().splitlines()) == sorted(after.read().splitlines()),
-          "what was left is on all")
+          "the surviving records are on b and c")
 done()

@@ -1,5 +1,6 @@
 """A node that has lost all files of its shard must not get an outdated map from a relay. It would
-vote without its records, and as the home node it would commit a second map of the same epoch."""
+vote without its records, and as the map authority it would commit a second map of the same
+epoch."""
 
 import glob
 import os
@@ -21,7 +22,7 @@ c.start()
 
 ALONE = (KHO, "--cluster", c.address, "--deadline", "2s")
 run(*ALONE, "get", "records", "k", expect=3)
-check("is in force" not in a.log().split("serving on")[-1], "node a has got no map")
+check("is in force" not in a.log().split("serving on")[-1], "node a has received no map")
 run(*ALONE, "collection", "create", "rival", expect=3)
 
 b.start()

@@ -1,8 +1,9 @@
-"""A full disk refuses writes before any acknowledgement and says so; what is stored is read on,
-deletes go on out of the reserve, and with room writes are taken again.
+"""A node with a full disk refuses writes before acknowledging them, and reports the cause. Reads
+still succeed, deletes use the reserve, and writes resume when space is freed.
 
-The disk is a small file system in a file, mounted for this test alone: where that isn't allowed (no
-root, no loop device) the test is skipped."""
+The disk is a small file system image that is mounted only for this test. The test is skipped
+without root or a loop device.
+"""
 
 import ctypes
 import os
@@ -15,18 +16,19 @@ SIZE = 1400 * MIB  # a node keeps 1 GiB free by default
 
 
 def mount():
-    """In a mount namespace of our own: nobody else sees it, and it goes with the last of us."""
+    """Mounts the image in a private mount namespace, which disappears with the test's last process.
+    Returns False if that is not possible."""
     clone_newns = 0x20000
     if os.geteuid() != 0 or ctypes.CDLL(None).unshare(clone_newns) != 0:
         return False
     os.mkdir(path("disk"))
     with open(path("image"), "wb") as image:
         image.truncate(SIZE)
-    for words in (("mount", "--make-rprivate", "/"),
-                  ("mkfs.ext4", "-q", "-m", "0", "-E", "nodiscard", path("image")),
-                  ("mount", "-o", "loop", path("image"), path("disk"))):
+    for args in (("mount", "--make-rprivate", "/"),
+                 ("mkfs.ext4", "-q", "-m", "0", "-E", "nodiscard", path("image")),
+                 ("mount", "-o", "loop", path("image"), path("disk"))):
         try:
-            if subprocess.run(words, stderr=subprocess.PIPE).returncode != 0:
+            if subprocess.run(args, stderr=subprocess.PIPE).returncode != 0:
                 return False
         except FileNotFoundError:
             return False
@@ -39,12 +41,12 @@ def free():
 
 
 def fill(leave):
-    """Something else takes all of the disk but `leave` bytes."""
+    """Grows a ballast file until only `leave` bytes of the disk are free."""
     with open(path("disk", "ballast"), "ab") as ballast:
         os.posix_fallocate(ballast.fileno(), 0, os.path.getsize(ballast.name) + free() - leave)
 
 
-def make_room():
+def free_space():
     os.unlink(path("disk", "ballast"))
 
 
@@ -52,69 +54,74 @@ def put(key, value="v", expect=0):
     return cluster.kho("put", "records", key, value, expect=expect, within=20)
 
 
-def wait_refused(what, *words):
-    # A node looks at its disk once a second: until all have, some take what others refuse.
+def wait_refused(what, *args):
+    # Each node checks its free space once per second. Until all have done so, some accept writes
+    # that others refuse.
     def refused():
-        ended = cluster.kho(*words, expect=None, within=20)
-        check(ended.code in (0, 4, 6), "taken, in doubt or refused: %s" % ended)
-        return ended if ended.code == 6 else None
-    ended = wait_for(what, refused)
-    check("disk is full" in ended.text, "the cause is named: %s" % ended)
+        result = cluster.kho(*args, expect=None, within=20)
+        check(result.code in (0, 4, 6), "the write is accepted, in doubt or refused: %s" % result)
+        return result if result.code == 6 else None
+    result = wait_for(what, refused)
+    check("disk is full" in result.text, "the error names the cause: %s" % result)
 
 
-def wait_taken(what, *words):
-    wait_for(what, lambda: cluster.kho(*words, expect=None, within=20).code == 0)
+def wait_accepted(what, *args):
+    wait_for(what, lambda: cluster.kho(*args, expect=None, within=20).code == 0)
 
 
 if not mount():
-    skip("no disk of our own can be mounted here (root, a loop device)")
+    skip("mounting a file system image requires root and a loop device")
 
-cluster = Cluster(folder="disk/cluster")
+cluster = Cluster(directory="disk/cluster")
 try:
     for number in range(20):
         put("key-%d" % number, "value %d" % number)
 
-    say("full to the reserve: writes are refused, deletes and reads go on")
+    say("only the reserve is free: puts are refused, but deletes and reads succeed")
     fill(700 * MIB)
     wait_refused("a put is refused", "put", "records", "more", "v")
     for number in range(20):
-        check(cluster.kho("get", "records", "key-%d" % number).out == b"value %d" % number, "read")
+        check(cluster.kho("get", "records", "key-%d" % number).out == b"value %d" % number,
+              "reads still succeed")
     cluster.kho("get", "records", "more", expect=None)
     cluster.kho("del", "records", "key-19")
     cluster.kho("get", "records", "key-19", expect=1)
-    ended = cluster.kho("import", "records", "-", "--format", "lines", stdin=b"x\n" * 5, expect=6)
-    check("disk is full" in ended.text, "an import tells it: %s" % ended)
+    result = cluster.kho("import", "records", "-", "--format", "lines", stdin=b"x\n" * 5, expect=6)
+    check("disk is full" in result.text, "an import reports the full disk: %s" % result)
     for name in cluster.names:
-        wait_for("node %s says it" % name,
+        wait_for("node %s logs the change in free space" % name,
                  lambda: "the disk is full to its reserve" in cluster.log(name))
-    check("full to its reserve" in cluster.kho("status", expect=6).text, "so does kho status")
+    check("full to its reserve" in cluster.kho("status", expect=6).text,
+          "kho status reports the full disk")
 
-    say("full to half of the reserve: deletes are refused, too")
+    say("less than half of the reserve is free: deletes are refused too")
     fill(300 * MIB)
     wait_refused("a del is refused", "del", "records", "key-18")
-    check(cluster.kho("get", "records", "key-17").out == b"value 17", "reads go on")
+    check(cluster.kho("get", "records", "key-17").out == b"value 17", "reads still succeed")
 
-    say("not a byte left: nodes start, and serve what they have")
+    say("no space is free: nodes start and serve reads")
     fill(0)
     for name in cluster.names:
         cluster.stop(name)
         cluster.start(name)
-    check(cluster.kho("get", "records", "key-17").out == b"value 17", "reads go on")
+    check(cluster.kho("get", "records", "key-17").out == b"value 17", "reads still succeed")
     wait_refused("a put is refused", "put", "records", "more", "v")
-    check("full" in cluster.kho("status", expect=6).text, "kho status tells why")
+    check("full" in cluster.kho("status", expect=6).text, "kho status reports the full disk")
 
-    say("with room all goes on")
-    make_room()
-    wait_taken("a put is taken", "put", "records", "more", "after")
-    check(cluster.kho("get", "records", "more").out == b"after", "and read")
+    say("writes resume when space is freed")
+    free_space()
+    wait_accepted("a put is accepted", "put", "records", "more", "after")
+    check(cluster.kho("get", "records", "more").out == b"after", "the new value is read back")
     for name in cluster.names:
-        wait_for("node %s says it" % name, lambda: "the disk has room again" in cluster.log(name))
-        check(cluster.log(name).count("the disk is full to its reserve") == 2, "once, and at its start")
+        wait_for("node %s logs the change in free space" % name,
+                 lambda: "the disk has room again" in cluster.log(name))
+        check(cluster.log(name).count("the disk is full to its reserve") == 2,
+              "the full disk is logged once, and again after the restart")
     cluster.kho("repair", within=60)
     cluster.kho("verify")
     cluster.kho("local", "down")
 
-    say("no reserve at all: the disk ends in the middle of writes, and what was taken is there")
+    say("without a reserve, the disk fills during writes, and accepted writes survive")
     for name in cluster.names:
         log = open(path(name + ".log"), "ab")
         port = cluster.local_status()[name]["port"]
@@ -122,29 +129,29 @@ try:
             [NODE, "run", cluster.data(name), "--listen", "127.0.0.1:%d" % port, "--reserve", "0"],
             stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         with open(os.path.join(cluster.dir, name, "pid"), "w", encoding="ascii") as file:
-            file.write("%d\n" % process.pid)  # so that it is the cluster's
-    wait_taken("the cluster serves", "status")
-    fill(40 * MIB)  # a segment has 32: one node gets one more
+            file.write("%d\n" % process.pid)  # lets `kho local` manage the process
+    wait_accepted("the cluster serves", "status")
+    fill(40 * MIB)  # a segment is 32 MiB, so only one node can create another
     with open(path("blob"), "wb") as blob:
         blob.write(os.urandom(4 * MIB))
     stored = 0
     while True:
-        ended = cluster.kho("put", "records", "blob-%d" % stored, "@" + path("blob"), expect=None,
-                            within=30)
-        if ended.code != 0:
+        result = cluster.kho("put", "records", "blob-%d" % stored, "@" + path("blob"), expect=None,
+                             within=30)
+        if result.code != 0:
             break
         stored += 1
-        check(stored < 100, "the disk has an end")
-    check(ended.code in (4, 6), "refused or in doubt, not: %s" % ended)
-    check(stored > 0, "something was stored before")
+        check(stored < 100, "the disk fills within 100 writes")
+    check(result.code in (4, 6), "the write is refused or in doubt: %s" % result)
+    check(stored > 0, "some writes succeeded before the disk filled")
     cluster.kho("get", "records", "key-3")
     with open(path("blob"), "rb") as blob:
         want = blob.read()
     for number in range(stored):
         check(cluster.kho("get", "records", "blob-%d" % number).out == want, "blob %d" % number)
-    make_room()
-    wait_taken("writes go on", "put", "records", "last", "v")
-    wait_taken("replicas are repaired", "repair")
+    free_space()
+    wait_accepted("writes are accepted again", "put", "records", "last", "v")
+    wait_accepted("replicas are repaired", "repair")
     cluster.kho("verify")
     for number in range(stored):
         check(cluster.kho("get", "records", "blob-%d" % number).out == want, "blob %d" % number)

@@ -1,11 +1,13 @@
-"""Is all that was acknowledged there when a disk fills up to its last block under load? Each node has a
-small ext4 of its own. One disk fills, then all; writes are refused as no space; there is room again,
-and all goes on. Every operation is judged.
+"""No acknowledged write is lost when a disk fills to its last block under load.
+
+Each node has its own small ext4 file system. One disk fills, and then all. Writes fail with
+ENOSPACE, and resume when space is freed. Every operation is checked.
 
     full_image_test.py BIN [--rounds N] [--seed N] [--json FILE]
 
-The nodes keep no reserve, so that the file system itself says no, in the middle of what they do;
-full_disk_test looks at the reserve and at what a caller sees."""
+The nodes keep no reserve, so the file system itself fails their operations. full_disk_test.py
+covers the reserve and the errors that a caller sees.
+"""
 
 import ctypes
 import os
@@ -13,35 +15,35 @@ import random
 import subprocess
 
 from harness import check, cleanups, done, options, path, run, say, skip, wait_for
-from history import ABSENCES, Story
+from history import OUTAGE_ERRORS, Story
 from members import Member, Members, free_ports
 
 MIB = 1 << 20
-given = options(rounds=1, seed=1, json="")
-random.seed(given.seed)
+opts = options(rounds=1, seed=1, json="")
+random.seed(opts.seed)
 
 
-def mounts_of_our_own():
-    """Nobody else sees what is mounted here, and it goes with the last of us."""
+def enter_mount_namespace():
+    """Enters a private mount namespace, which disappears with the test's last process."""
     clone_newns = 0x20000
     if os.geteuid() != 0 or ctypes.CDLL(None, use_errno=True).unshare(clone_newns) != 0:
-        skip("no right to mount (root, CAP_SYS_ADMIN)")
+        skip("mounting requires root (CAP_SYS_ADMIN)")
     if subprocess.run(("mount", "--make-rprivate", "/"), check=False).returncode != 0:
-        skip("mounts can't be made private")
+        skip("cannot make the mounts private")
 
 
 def disk(name, size):
-    """An ext4 in a file, mounted."""
-    folder, image = path("disk-" + name), path("image-" + name)
-    os.mkdir(folder)
+    """Creates and mounts an ext4 image. Returns the mount point."""
+    directory, image = path("disk-" + name), path("image-" + name)
+    os.mkdir(directory)
     with open(image, "wb") as file:
         file.truncate(size)
     run("mkfs.ext4", "-q", "-m", "0", "-E", "nodiscard", image)
-    ended = run("mount", "-o", "loop", image, folder, expect=None)
-    if ended.code != 0:
-        skip("no file can be mounted here: %s" % ended.text.strip())
-    cleanups.append(lambda: subprocess.run(("umount", folder), check=False))
-    return folder
+    result = run("mount", "-o", "loop", image, directory, expect=None)
+    if result.code != 0:
+        skip("cannot mount a file system image: %s" % result.text.strip())
+    cleanups.append(lambda: subprocess.run(("umount", directory), check=False))
+    return directory
 
 
 def free(member):
@@ -54,7 +56,7 @@ def ballast(member):
 
 
 def fill(member):
-    """Something else takes all that is left of the disk."""
+    """Grows a ballast file until the node's disk is full."""
     with open(ballast(member), "ab") as file:
         size = os.path.getsize(file.name)
         for unit in (MIB, 4096):
@@ -66,7 +68,7 @@ def fill(member):
                 size += unit
 
 
-def make_room(member):
+def free_space(member):
     os.unlink(ballast(member))
 
 
@@ -75,30 +77,33 @@ def put():
 
 
 def full(member):
-    """By its own word: it has no room for a segment, whether it tried or saw that before."""
-    said = member.log()[told.get(member, 0):]
-    return "no room for " in said or "too few for another segment" in said
+    """Returns True if the node has logged that it has no space for a segment, whether the
+    allocation failed or the node foresaw that."""
+    output = member.log()[log_length_when_full.get(member, 0):]
+    return "no room for " in output or "too few for another segment" in output
 
 
 def kill_on_full_disk(member):
-    """It serves what it has, unless it has to write down first what it found: then it says that."""
+    """Kills and restarts a node. The node serves again, unless it must first persist what its
+    recovery found. In that case it exits with an error."""
     member.kill()
     member.start(serving=False)
-    begun = member.begun
-    wait_for("node %s serves or ends" % member.name,
-             lambda: b"serving on" in member.log().encode()[begun:] or not member.running())
+    log_offset = member.log_offset
+    wait_for("node %s serves or exits" % member.name,
+             lambda: b"serving on" in member.log().encode()[log_offset:] or not member.running())
     story.fired("kill_while_full")
     if not member.running():
-        check("can't start before the disk has some" in member.log(), "it says why")
+        check("can't start before the disk has some" in member.log(),
+              "the node logs why it cannot start")
         story.fired("start_refused")
 
 
 def refused(load):
-    check(load.process.poll() is None, "the load goes on")
+    check(load.process.poll() is None, "the load is still running")
     return put().code == 6
 
 
-mounts_of_our_own()
+enter_mount_namespace()
 ports = free_ports(3)
 members = Members([
     Member(name, "127.0.0.1:%d" % port, options=("--reserve", "0"),
@@ -106,50 +111,52 @@ members = Members([
     for name, port in zip("abc", ports)])
 members.kho("collection", "create", "others")
 members.kho("put", "others", "known", "before")
-# A write to a disk that is full may fail as any other, after which a shard takes no more (R4).
-story = Story("full_image", members, given.seed, given.json, value_max=4000000,
-              allowed=ABSENCES | {"ENOSPACE", "EREADONLY"})
-story.expect_faults("one_full", "all_full", "refused", "room_again", "kill_while_full")
-told = {}  # how long a node's log was when its disk became full
-for number in range(given.rounds):
+# A write to a full disk may fail like any other write, after which the shard is read-only (R4).
+story = Story("full_image", members, opts.seed, opts.json, value_max=4000000,
+              allowed=OUTAGE_ERRORS | {"ENOSPACE", "EREADONLY"})
+story.expect_faults("one_full", "all_full", "refused", "space_freed", "kill_while_full")
+log_length_when_full = {}  # for each node, the length of its log when its disk became full
+for number in range(opts.rounds):
     load = story.load(rate=4000, deadline=3000)
-    story.under_load(load, 1000)
+    story.wait_for_progress(load, 1000)
     one = random.choice(members.members)
     say("the disk of %s is full" % one.name)
-    told[one] = len(one.log())
+    log_length_when_full[one] = len(one.log())
     fill(one)
-    wait_for("it can't take any more", lambda: full(one), 90)
+    wait_for("the node reports that its disk is full", lambda: full(one), 90)
     story.fired("one_full")
-    story.under_load(load, 1000)
-    check(free(one) < MIB, "the disk is full, not just short: %d" % free(one))
+    story.wait_for_progress(load, 1000)
+    check(free(one) < MIB, "the disk is completely full: %d bytes are free" % free(one))
 
     say("a node dies and starts on a full disk")
     kill_on_full_disk(one)
-    story.under_load(load, 1000)
+    story.wait_for_progress(load, 1000)
 
-    say("the others' are full, too")
+    say("the other disks are full too")
     for member in members:
         if member is not one:
             fill(member)
     wait_for("writes are refused", lambda: refused(load), 90)
     story.fired("all_full")
     load.stop()
-    check(story.statuses.get("ENOSPACE", 0) > 0, "clients were told so: %s" % story.statuses)
+    check(story.statuses.get("ENOSPACE", 0) > 0, "clients got ENOSPACE: %s" % story.statuses)
     story.fired("refused", story.statuses["ENOSPACE"])
-    # Reads go on, but for those that have to bring a replica what it misses (write-back).
+    # Reads succeed, except those that need a write-back (read repair).
     reads = story.load(rate=2000, operations=4000).wait()
-    check(reads["read"] + reads["absent"] > 300, "reads go on while the disks are full: %s" % reads)
-    check(members.kho("get", "others", "known").out == b"before", "and bring what all have")
+    check(reads["read"] + reads["absent"] > 300,
+          "reads succeed while the disks are full: %s" % reads)
+    check(members.kho("get", "others", "known").out == b"before",
+          "a record that all replicas have is readable")
 
-    say("there is room again")
+    say("space is freed")
     for member in members:
-        make_room(member)
+        free_space(member)
         if not member.running():
             member.start()
-    wait_for("writes are taken", lambda: put().code == 0, 60)
-    story.fired("room_again")
+    wait_for("writes are accepted", lambda: put().code == 0, 60)
+    story.fired("space_freed")
     load = story.load(rate=1000, deadline=3000)
-    story.under_load(load, 3000)
+    story.wait_for_progress(load, 3000)
     load.stop()
-story.verdict(away=False)
+story.verify(with_each_node_down=False)
 done()

@@ -1,5 +1,5 @@
-"""A node whose data folder was lost and made anew is refused, with a message that names `node
-readmit`; readmitted and repaired it carries the records again."""
+"""A node whose data directory was lost and reinitialised is refused, with a message that names
+`node readmit`. After it is readmitted and repaired, it holds the records again."""
 
 import shutil
 
@@ -13,37 +13,37 @@ cluster.kho("import", "records", "lines.txt", "--create")
 cluster.kho("repair")
 incarnation = cluster.status(expect=0)["b"]["incarnation"]
 
-say("an empty folder in place of b's")
+say("b's data directory is replaced by an empty one")
 cluster.stop("b")
 shutil.move(cluster.data("b"), path("old"))
-made = run(NODE, "init", cluster.data("b"), "--segment-size", "32M", "--json").json()
-check(made["incarnation"] != incarnation, "a new folder is another incarnation")
+created = run(NODE, "init", cluster.data("b"), "--segment-size", "32M", "--json").json()
+check(created["incarnation"] != incarnation, "a new data directory has a new incarnation")
 cluster.kho("local", "start", "b", expect=None)
-ended = cluster.kho("status", expect=3)
-check("node readmit" in ended.text, "status names the remedy: %s" % ended)
-ended = cluster.kho("repair", expect=None)
-check(ended.code != 0, "repair doesn't take it for the old one: %s" % ended)
+result = cluster.kho("status", expect=3)
+check("node readmit" in result.text, "status names the remedy: %s" % result)
+result = cluster.kho("repair", expect=None)
+check(result.code != 0, "repair does not mistake the node for its old incarnation: %s" % result)
 check(cluster.kho("get", "records", "lines.txt:7").out == b"line 6 of what must survive",
       "the other two serve")
 
-say("it counts for no majority")
+say("the reinitialised node does not count for a quorum")
 cluster.kill("a")
 for key in ("lines.txt:1", "no such key"):
-    ended = cluster.kho("get", "records", key, expect=3, within=20)
+    result = cluster.kho("get", "records", key, expect=3, within=20)
 cluster.start("a")
 
-say("readmitted, and empty: still no vote")
+say("a readmitted node does not vote while it is empty")
 cluster.kho("node", "readmit", "nobody", expect=1)
 cluster.kho("node", "readmit", "b")
-check(cluster.status(expect=5)["b"]["incarnation"] == made["incarnation"],
+check(cluster.status(expect=5)["b"]["incarnation"] == created["incarnation"],
       "the map names the new incarnation")
 cluster.kill("a")
-ended = cluster.kho("--deadline", "4s", "get", "records", "lines.txt:1", expect=None, within=20)
-check(ended.code != 1 and (ended.code != 0 or ended.out == b"line 0 of what must survive"),
-      "the empty replica never makes a record unfound: %s" % ended)
+result = cluster.kho("--deadline", "4s", "get", "records", "lines.txt:1", expect=None, within=20)
+check(result.code != 1 and (result.code != 0 or result.out == b"line 0 of what must survive"),
+      "the empty replica never causes a false 'not found': %s" % result)
 cluster.start("a")
 
-say("repaired")
+say("the node is repaired")
 cluster.kho("repair", within=120)
 cluster.kho("verify")
 cluster.kho("status")
@@ -54,13 +54,13 @@ with open(path("lines.txt"), "rb") as before, open(path("out.txt"), "rb") as aft
           "b and c together hold every record")
 cluster.start("a")
 
-say("the old folder turns up again, and isn't let in: what it has may have been deleted since")
+say("the old data directory is not readmitted, because it may hold deleted records")
 cluster.stop("b")
 shutil.move(cluster.data("b"), path("new"))
 shutil.move(path("old"), cluster.data("b"))
 cluster.kho("local", "start", "b", expect=None)
-ended = cluster.kho("node", "readmit", "b", expect=None)
-check(ended.code != 0 and "kho-node init" in ended.text, "readmit says what to do: %s" % ended)
+result = cluster.kho("node", "readmit", "b", expect=None)
+check(result.code != 0 and "kho-node init" in result.text, "readmit names the remedy: %s" % result)
 cluster.stop("b")
 shutil.rmtree(cluster.data("b"))
 shutil.move(path("new"), cluster.data("b"))

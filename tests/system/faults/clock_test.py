@@ -1,10 +1,13 @@
-"""Does the order of writes survive the clocks of nodes? The wall clocks of nodes, one, two or all, jump
-ahead by an hour or ten years and back, while they run and between their runs; those of clients, too.
-Every operation is judged: versions rise, deletes stay deleted, whatever the clocks say.
+"""The order of writes does not depend on the clocks of nodes or clients.
+
+The wall clocks of one, two or all nodes jump forward and back by an hour or by ten years, while the
+nodes run and while they are down. The clients' clocks jump too. Every operation is checked:
+versions must increase, and deletes must stay deleted.
 
     clock_test.py BIN [--jumps 200] [--seed N] [--json FILE]
 
-The clocks are moved by a library (clock_shift.c) that answers the programs in place of the C library."""
+A preloaded library (clock_shift.c) shifts the clocks by replacing the C library's time functions.
+"""
 
 import os
 import random
@@ -12,51 +15,53 @@ import struct
 import time
 
 from harness import BIN, check, connect, done, hello, options, path, receive, say
-from history import ABSENCES, Story
+from history import OUTAGE_ERRORS, Story
 from members import Member, Members, free_ports
 
-given = options(jumps=20, seed=1, json="")
-random.seed(given.seed)
+opts = options(jumps=20, seed=1, json="")
+random.seed(opts.seed)
 SECOND = 10 ** 9
 HOUR = 3600 * SECOND
 YEARS = 3652 * 24 * HOUR
 LIBRARY = os.path.join(os.path.dirname(BIN), "lib", "libclock_shift.so")
-check(os.path.exists(LIBRARY), "the library that moves clocks is built")
+check(os.path.exists(LIBRARY), "libclock_shift.so is built")
 
 
 class Clock:
-    """The wall clock of one process, moved by what its file says."""
+    """The wall clock of one process, shifted by the offset that is stored in a file."""
 
     def __init__(self, name):
         self.file = path("clock-" + name)
-        self.by = 0
+        self.offset_ns = 0
         self.move(0)
-        # AddressSanitizer's library otherwise insists on being the first.
+        # Without this option, AddressSanitizer requires its library to be loaded first.
         asan = ":".join(filter(None, (os.environ.get("ASAN_OPTIONS"), "verify_asan_link_order=0")))
-        self.environment = {"LD_PRELOAD": LIBRARY, "KHO_CLOCK_SHIFT": self.file, "ASAN_OPTIONS": asan}
+        self.environment = {"LD_PRELOAD": LIBRARY, "KHO_CLOCK_SHIFT": self.file,
+                            "ASAN_OPTIONS": asan}
 
-    def move(self, by):
-        self.by = by
+    def move(self, offset_ns):
+        self.offset_ns = offset_ns
         flags = os.O_WRONLY | os.O_CREAT
         file = os.open(self.file, flags, 0o644)
-        os.pwrite(file, struct.pack("=q", by), 0)
+        os.pwrite(file, struct.pack("=q", offset_ns), 0)
         os.close(file)
 
 
-def wall_of(member):
-    """What a node's HELLO says of its clock (wire.h), in ms."""
+def node_time_ms(member):
+    """Returns the wall time in the node's HELLO (wire.h), in milliseconds."""
     connection = connect(int(member.address.split(":")[1]))
     connection.sendall(hello())
-    answer = receive(connection, 128)
+    response = receive(connection, 128)
     connection.close()
-    check(answer is not None and len(answer) == 128, "node %s says hello" % member.name)
-    return struct.unpack_from("<Q", answer, 88)[0]
+    check(response is not None and len(response) == 128, "node %s responds to HELLO" % member.name)
+    return struct.unpack_from("<Q", response, 88)[0]
 
 
-def clock_shows(member):
-    """The jump is no fault unless the node goes by it."""
-    off = wall_of(member) - time.time() * 1000 - clocks[member.name].by / 1e6
-    check(abs(off) < 60000, "node %s is %d ms off its clock" % (member.name, off))
+def check_node_clock(member):
+    """Checks that the node uses the shifted clock. Otherwise the jump would test nothing."""
+    error_ms = node_time_ms(member) - time.time() * 1000 - clocks[member.name].offset_ns / 1e6
+    check(abs(error_ms) < 60000,
+          "node %s follows the shifted clock, but differs by %d ms" % (member.name, error_ms))
 
 
 clocks = {name: Clock(name) for name in "abc"}
@@ -65,45 +70,48 @@ members = Members([
     for name, port in zip("abc", free_ports(3))])
 members.kho("collection", "create", "others")
 client_clock = Clock("client")
-# A node whose clock is more than a day behind the others refuses what they stamped (R6).
-story = Story("clock", members, given.seed, given.json, allowed=ABSENCES | {"ETOOFAR"})
+# A node whose clock is more than a day behind the others refuses versions that are based on their
+# time (R6).
+story = Story("clock", members, opts.seed, opts.json, allowed=OUTAGE_ERRORS | {"ETOOFAR"})
 JUMPS = {"hour_ahead": HOUR, "hour_back": -HOUR, "years_ahead": YEARS, "years_back": -YEARS,
          "to_now": 0}
 story.expect_faults("one_node", "two_nodes", "all_nodes", "while_running", "while_away",
                     "client_jump", *JUMPS)
 load = story.load(rate=1500, deadline=3000, environment=client_clock.environment)
 
-for jump in range(given.jumps):
-    # Each kind comes up in the first of them, and each number of nodes.
+for jump in range(opts.jumps):
+    # The first jumps cover every kind of jump and every number of nodes.
     kind = list(JUMPS)[jump % len(JUMPS)]
     count = (1, 1, 2, 3)[jump % 4]
     moved = random.sample(members.members, count)
-    story.under_load(load, 100)
-    away = random.random() < 0.4 or jump == 3
+    story.wait_for_progress(load, 100)
+    while_down = random.random() < 0.4 or jump == 3
     for member in moved:
-        if away:
+        if while_down:
             member.kill()
         clocks[member.name].move(JUMPS[kind])
-        if away:
+        if while_down:
             member.start(serving=False)
     for member in moved:
-        if away:
+        if while_down:
             member.wait_serving()
-        clock_shows(member)
+        check_node_clock(member)
     story.fired(kind, count)
     story.fired(("one_node", "two_nodes", "all_nodes")[count - 1])
-    story.fired("while_away" if away else "while_running")
+    story.fired("while_away" if while_down else "while_running")
     if jump % 5 == 2:
         client_clock.move(random.choice(list(JUMPS.values())))
         story.fired("client_jump")
     time.sleep(random.random() * 0.5)
 
-say("all ten years ahead, then back: new records are of their time, old ones are overwritten")
+say("all clocks jump ten years ahead and back: new keys get the current time, and existing keys "
+    "can be overwritten")
 for name, clock in clocks.items():
     clock.move(YEARS)
 time.sleep(0.2)
 written = members.kho("--json", "put", "others", "of the future", "v").json()["written_ms"]
-check(abs(written - time.time() * 1000 - YEARS / 1e6) < 60000, "written at %d" % written)
+check(abs(written - time.time() * 1000 - YEARS / 1e6) < 60000,
+      "the version has the shifted time: %d" % written)
 for name, clock in clocks.items():
     clock.move(0)
 time.sleep(0.2)
@@ -111,11 +119,11 @@ later = members.kho("--json", "put", "others", "of the future", "w").json()["wri
 check(later >= written, "a version never goes back: %d after %d" % (later, written))
 check(members.kho("get", "others", "of the future").out == b"w", "the later write is read")
 now = members.kho("--json", "put", "others", "of now", "v").json()["written_ms"]
-check(abs(now - time.time() * 1000) < 60000, "another key is of now: %d" % now)
+check(abs(now - time.time() * 1000) < 60000, "a new key gets the current time: %d" % now)
 members.kho("del", "others", "of the future")
 members.kho("get", "others", "of the future", expect=1)
 
-# Clients go on without a fault once the clocks are right.
-story.under_load(load, 500)
-story.verdict()
+# The clients continue normally once the clocks are correct.
+story.wait_for_progress(load, 500)
+story.verify()
 done()

@@ -1,6 +1,7 @@
-"""Does an acknowledged record survive kill -9 of nodes at any moment? One node, two or all three at
-once die under load and come back, cycle after cycle, and clients die, too; every operation of every
-client is judged, and every record read back.
+"""An acknowledged record survives a SIGKILL of nodes at any moment.
+
+In each cycle, one, two or all three nodes are killed under load and restarted. Clients are killed
+too. Every operation of every client is checked, and every record is read back.
 
     kill_cycles_test.py BIN [--cycles 1000] [--seed N] [--rate N] [--shards N] [--json FILE]
 """
@@ -12,19 +13,19 @@ from harness import done, options, say
 from history import Story
 from members import loopback
 
-given = options(cycles=12, seed=1, rate=3000, shards=2, json="")
-random.seed(given.seed)
-members = loopback(shards=given.shards)
-story = Story("kill_cycles", members, given.seed, given.json)
+opts = options(cycles=12, seed=1, rate=3000, shards=2, json="")
+random.seed(opts.seed)
+members = loopback(shards=opts.shards)
+story = Story("kill_cycles", members, opts.seed, opts.json)
 story.expect_faults("kill_one", "kill_two", "kill_all", "kill_restarting", "kill_client")
 
-load = story.load(rate=given.rate)
-story.under_load(load)
-for cycle in range(given.cycles):
-    # The first cycles see to it that each kind comes up.
-    dice = random.random()
-    count = cycle % 3 + 1 if cycle < 6 else 1 if dice < 0.6 else 2 if dice < 0.8 else 3
-    story.under_load(load, 20)
+load = story.load(rate=opts.rate)
+story.wait_for_progress(load)
+for cycle in range(opts.cycles):
+    # The first cycles cover every number of nodes.
+    roll = random.random()
+    count = cycle % 3 + 1 if cycle < 6 else 1 if roll < 0.6 else 2 if roll < 0.8 else 3
+    story.wait_for_progress(load, 20)
     time.sleep(random.random() * 0.4)
     dying = random.sample(members.members, count)
     for member in dying:
@@ -35,12 +36,12 @@ for cycle in range(given.cycles):
     if cycle % 5 == 4:
         load.kill()
         story.fired("kill_client")
-        load = story.load(rate=given.rate)
+        load = story.load(rate=opts.rate)
     if random.random() < 0.3:
-        time.sleep(random.random() * 0.5)  # others go on without it
+        time.sleep(random.random() * 0.5)  # let the other nodes run without them
     for member in dying:
         member.start(serving=False)
-    # Some die once more while they read what they have.
+    # Sometimes a node is killed again during its recovery.
     if cycle % 4 == 3:
         time.sleep(random.random() * 0.03)
         dying[0].kill()
@@ -50,8 +51,8 @@ for cycle in range(given.cycles):
         member.wait_serving()
     if cycle % 100 == 99:
         say("%d cycles" % (cycle + 1))
-story.under_load(load)
+story.wait_for_progress(load)
 load.stop()
-story.fired("cycles", given.cycles)
-story.verdict()
+story.fired("cycles", opts.cycles)
+story.verify()
 done()

@@ -1,5 +1,5 @@
-"""Under mixed load each node in turn is killed, comes back, leaves in order, hangs: no operation
-fails and no answer is wrong, some are only slower."""
+"""Under mixed load, each node in turn is killed, stopped cleanly or paused, and then returns. No
+operation fails or returns a wrong result; some are only slower."""
 
 import os
 import signal
@@ -12,22 +12,22 @@ seeds = ",".join("127.0.0.1:%d" % cluster.port(name) for name in cluster.names)
 SLOWEST = 9.5  # every call has the default deadline of ten seconds
 
 
-def under_load(text, trouble, seconds):
+def run_with_fault(text, fault, seconds):
     say(text)
-    collection = trouble.__name__
+    collection = fault.__name__
     cluster.kho("collection", "create", collection)
     load = Program(os.path.join(BIN, "system_load"), "--cluster", seeds, "--collection", collection)
     end = time.monotonic() + seconds - 1
     time.sleep(0.5)
     rounds = 0
     while time.monotonic() < end or rounds < 3:
-        trouble(cluster.names[rounds % 3])
+        fault(cluster.names[rounds % 3])
         rounds += 1
         time.sleep(0.3)
     result = load.stop(within=90).json()
     say("  %s, %d rounds" % (result, rounds))
-    check(result["operations"] > 100, "each node had its trouble under load: %s" % result)
-    check(result["slowest"] < SLOWEST, "all ended in time: %s" % result)
+    check(result["operations"] > 100, "the load made progress during the faults: %s" % result)
+    check(result["slowest"] < SLOWEST, "all calls completed before their deadline: %s" % result)
 
 
 def kill(name):
@@ -36,7 +36,7 @@ def kill(name):
     cluster.start(name)
 
 
-def leave(name):
+def restart(name):
     cluster.stop(name)
     cluster.start(name)
 
@@ -47,9 +47,9 @@ def hang(name):
     cluster.signal(name, signal.SIGCONT)
 
 
-under_load("each node is killed and comes back", kill, 12)
-under_load("each node leaves in order and comes back", leave, 8)
-under_load("each node hangs for a second", hang, 8)
+run_with_fault("each node is killed and comes back", kill, 12)
+run_with_fault("each node is stopped cleanly and comes back", restart, 8)
+run_with_fault("each node hangs for a second", hang, 8)
 cluster.kho("repair", within=120)
 cluster.kho("verify")
 done()

@@ -1,9 +1,11 @@
-"""Is a record that was acknowledged found by clients who see another part of the cluster? Three nodes
-and two processes of clients, each in a network namespace of its own; cuts between some of them, most
-in one direction only, so that requests arrive and answers don't, or the other way round; lost
-packets. Both write the same keys; every operation is judged.
+"""Clients find an acknowledged record even if they can reach a different part of the cluster than
+its writer.
 
-    cut_test.py BIN [--cuts 200] [--longest 20] [--seed N] [--json FILE]
+Three nodes and two client processes run in separate network namespaces. The test partitions some of
+them, mostly in one direction, so that either requests or responses are lost. It also drops random
+packets. Both client processes write the same keys. Every operation is checked.
+
+    network_partition_test.py BIN [--cuts 200] [--longest 20] [--seed N] [--json FILE]
 """
 
 import random
@@ -14,8 +16,8 @@ from history import Load, Story
 from members import Member, Members
 import network
 
-given = options(cuts=12, longest=2, seed=1, json="")
-random.seed(given.seed)
+opts = options(cuts=12, longest=2, seed=1, json="")
+random.seed(opts.seed)
 network.need()
 
 machines = {name: network.Machine(name) for name in ("a", "b", "c", "x", "y")}
@@ -23,7 +25,7 @@ nodes, clients = [machines[name] for name in "abc"], [machines[name] for name in
 members = Members([
     Member(machine.name, machine.host + ":7700", prefix=machine.prefix, options=("--insecure",),
            shards=2) for machine in nodes])
-story = Story("cut", members, given.seed, given.json)
+story = Story("cut", members, opts.seed, opts.json)
 loads = [Load(story, prefix=machine.prefix, rate=700, deadline=2500) for machine in clients]
 
 
@@ -31,51 +33,51 @@ def requests_lost(node, client):
     node.cut("in", client)
 
 
-def answers_lost(node, client):
+def responses_lost(node, client):
     node.cut("out", client)
 
 
-# What each cuts: (node, client) pairs that begin at some node and client.
-def one_pair(way):
-    way(random.choice(nodes), random.choice(clients))
+# Each of these functions chooses (node, client) pairs at random and applies `drop` to them.
+def one_pair(drop):
+    drop(random.choice(nodes), random.choice(clients))
 
 
-def two_nodes(way):
+def two_nodes(drop):
     client = random.choice(clients)
     for node in random.sample(nodes, 2):
-        way(node, client)
+        drop(node, client)
 
 
-def crossed(way):
-    """Each client has another majority."""
+def crossed(drop):
+    """Gives each client a different majority."""
     first, second = random.sample(nodes, 2)
-    way(first, clients[0])
-    way(second, clients[1])
+    drop(first, clients[0])
+    drop(second, clients[1])
 
 
 CUTS = {
     "requests_lost": lambda: one_pair(requests_lost),
-    "answers_lost": lambda: one_pair(answers_lost),
+    "responses_lost": lambda: one_pair(responses_lost),
     "requests_lost_of_two": lambda: two_nodes(requests_lost),
-    "answers_lost_of_two": lambda: two_nodes(answers_lost),
+    "responses_lost_of_two": lambda: two_nodes(responses_lost),
     "requests_lost_crossed": lambda: crossed(requests_lost),
-    "answers_lost_crossed": lambda: crossed(answers_lost),
-    "node_deaf": lambda: random.choice(nodes).cut("in"),
-    "node_mute": lambda: random.choice(nodes).cut("out"),
-    "client_deaf": lambda: random.choice(clients).cut("in"),
-    "client_mute": lambda: random.choice(clients).cut("out"),
-    "all_answers_lost": lambda: [node.cut("out") for node in nodes],
+    "responses_lost_crossed": lambda: crossed(responses_lost),
+    "node_cannot_receive": lambda: random.choice(nodes).cut("in"),
+    "node_cannot_send": lambda: random.choice(nodes).cut("out"),
+    "client_cannot_receive": lambda: random.choice(clients).cut("in"),
+    "client_cannot_send": lambda: random.choice(clients).cut("out"),
+    "all_responses_lost": lambda: [node.cut("out") for node in nodes],
     "packets_lost": lambda: [machine.cut("in", percent=20) for machine in nodes],
 }
 story.expect_faults("packets", *CUTS)
 
-for number in range(given.cuts):
+for number in range(opts.cuts):
     for load in loads:
-        story.under_load(load, 100)
+        story.wait_for_progress(load, 100)
     name = list(CUTS)[number % len(CUTS)]
     CUTS[name]()
-    time.sleep(0.3 + random.random() * (given.longest - 0.3))
-    if random.random() < 0.3:  # one dies behind the cut
+    time.sleep(0.3 + random.random() * (opts.longest - 0.3))
+    if random.random() < 0.3:  # a node restarts during the partition
         dying = random.choice(members.members)
         dying.kill()
         dying.start()
@@ -85,6 +87,6 @@ for number in range(given.cuts):
     if dropped > 0:
         story.fired(name)
     if number % 50 == 49:
-        say("%d cuts" % (number + 1))
-story.verdict()
+        say("%d network partitions" % (number + 1))
+story.verify()
 done()

@@ -1,10 +1,13 @@
-"""Does a node that hangs for long, and wakes up with requests of long ago before it, undo anything?
-Nodes are stopped (SIGSTOP) under load, one at a time, two at once, and a process of clients, and go on
-later; every operation is judged.
+"""A node that hangs for a long time and then processes old requests does not undo newer writes.
+
+Under load, SIGSTOP pauses one node, two nodes, or a client process, which later continue. Every
+operation is checked.
 
     pause_test.py BIN [--seconds 65] [--rounds N] [--seed N] [--json FILE]
 
-`seconds` is how long one node stays stopped; stopped_test looks at what a caller sees meanwhile."""
+--seconds sets how long a single node stays paused. stopped_test.py covers what a caller sees
+meanwhile.
+"""
 
 import random
 import signal
@@ -14,50 +17,51 @@ from harness import check, done, options, say
 from history import Story
 from members import loopback
 
-given = options(seconds=6, rounds=1, seed=1, json="")
-random.seed(given.seed)
+opts = options(seconds=6, rounds=1, seed=1, json="")
+random.seed(opts.seed)
 members = loopback(shards=2)
-story = Story("pause", members, given.seed, given.json)
+story = Story("pause", members, opts.seed, opts.json)
 story.expect_faults("stop_one", "stop_two", "stop_client", "stop_and_kill")
 loads = [story.load(rate=1000, deadline=3000) for _ in range(2)]
 
 
-def stopped(processes, seconds):
-    """Stopped for so long, then waking up one after the other."""
+def pause(processes, seconds):
+    """Pauses the processes for `seconds`, then resumes them one by one. Returns the number of
+    history lines that the first load added during the pause."""
     for process in processes:
         process.send_signal(signal.SIGSTOP)
     before = loads[0].lines()
     time.sleep(seconds)
-    went_on = loads[0].lines() - before
+    progress = loads[0].lines() - before
     for process in processes:
         with open("/proc/%d/stat" % process.pid) as stat:
-            check(stat.read().rsplit(") ", 1)[1].startswith("T"), "it was stopped to the end")
+            check(stat.read().rsplit(") ", 1)[1].startswith("T"), "the process stayed paused")
         process.send_signal(signal.SIGCONT)
         time.sleep(random.random() * 0.2)
-    return went_on
+    return progress
 
 
-for _ in range(given.rounds):
+for _ in range(opts.rounds):
     for load in loads:
-        story.under_load(load)
+        story.wait_for_progress(load)
     one = random.choice(members.members)
-    say("node %s hangs for %d s" % (one.name, given.seconds))
-    check(stopped([one.process], given.seconds) > 100 * given.seconds, "the others carry the load")
+    say("node %s hangs for %d s" % (one.name, opts.seconds))
+    check(pause([one.process], opts.seconds) > 100 * opts.seconds, "the other nodes serve the load")
     story.fired("stop_one")
-    story.fired("stopped_seconds", given.seconds)
-    story.under_load(loads[0])
+    story.fired("stopped_seconds", opts.seconds)
+    story.wait_for_progress(loads[0])
 
-    say("two hang")
-    stopped([member.process for member in random.sample(members.members, 2)], 5)
+    say("two nodes hang")
+    pause([member.process for member in random.sample(members.members, 2)], 5)
     story.fired("stop_two")
-    story.under_load(loads[0])
+    story.wait_for_progress(loads[0])
 
-    say("a process of clients hangs beyond its deadlines")
-    check(stopped([loads[1].process], 4) > 100, "the other one goes on")
+    say("a client process hangs beyond its deadlines")
+    check(pause([loads[1].process], 4) > 100, "the other client process makes progress")
     story.fired("stop_client")
-    story.under_load(loads[1])
+    story.wait_for_progress(loads[1])
 
-    say("one hangs, the others die meanwhile")
+    say("one node hangs while the others are killed and restarted")
     one = random.choice(members.members)
     one.signal(signal.SIGSTOP)
     time.sleep(1)
@@ -68,6 +72,6 @@ for _ in range(given.rounds):
             time.sleep(0.3)
     one.signal(signal.SIGCONT)
     story.fired("stop_and_kill")
-    story.under_load(loads[0])
-story.verdict()
+    story.wait_for_progress(loads[0])
+story.verify()
 done()

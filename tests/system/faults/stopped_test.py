@@ -1,5 +1,5 @@
-"""A node that hangs (SIGSTOP) slows nobody beyond a deadline; with two of them gone calls end as
-unavailable before their deadline, and nothing is lost when they go on."""
+"""One node that hangs (SIGSTOP) makes no call miss its deadline. If two nodes hang or die, calls
+fail as unavailable in time. Nothing is lost when the nodes return."""
 
 import signal
 
@@ -22,35 +22,35 @@ for number in range(5):
 say("each node hangs in turn")
 for name in cluster.names:
     cluster.signal(name, signal.SIGSTOP)
-    ended = put("during-" + name, "stopped " + name)
-    check(ended.seconds < 8, "a put goes on without node %s: %s" % (name, ended))
+    result = put("during-" + name, "stopped " + name)
+    check(result.seconds < 8, "a put succeeds in time without node %s: %s" % (name, result))
     for number in range(5):
-        ended = get("before-%d" % number)
-        check(ended.out == b"value %d" % number, "a get goes on without node " + name)
-        check(ended.seconds < 8, "and in time: %s" % ended)
-    check(get("during-" + name).out == b"stopped " + name.encode(), "and reads the new record")
+        result = get("before-%d" % number)
+        check(result.out == b"value %d" % number, "a get succeeds without node " + name)
+        check(result.seconds < 8, "the get completes in time: %s" % result)
+    check(get("during-" + name).out == b"stopped " + name.encode(), "a get returns the new record")
     cluster.signal(name, signal.SIGCONT)
 
-say("two hang: unavailable or in doubt, in time")
+say("two nodes hang: calls end in time, as unavailable or in doubt")
 cluster.signal("a", signal.SIGSTOP)
 cluster.signal("b", signal.SIGSTOP)
-ended = get("before-0", expect=3)
-check(ended.seconds < 12, "a get ends: %s" % ended)
-ended = put("doubt", "value", expect=None)
-check(ended.code in (3, 4) and ended.seconds < 12, "a put ends: %s" % ended)
+result = get("before-0", expect=3)
+check(result.seconds < 12, "a get ends: %s" % result)
+result = put("doubt", "value", expect=None)
+check(result.code in (3, 4) and result.seconds < 12, "a put ends: %s" % result)
 cluster.signal("a", signal.SIGCONT)
 cluster.signal("b", signal.SIGCONT)
 
-say("two dead: unavailable quickly")
+say("two nodes are dead: calls fail quickly as unavailable")
 cluster.kill("a", "b")
-ended = get("before-0", expect=3)
-check(ended.seconds < 8, "a get ends before its deadline of 10 s: %s" % ended)
-ended = put("never", "value", expect=3)
-check(ended.seconds < 8, "a put ends before its deadline of 10 s: %s" % ended)
+result = get("before-0", expect=3)
+check(result.seconds < 8, "a get ends before its deadline of 10 s: %s" % result)
+result = put("never", "value", expect=3)
+check(result.seconds < 8, "a put ends before its deadline of 10 s: %s" % result)
 cluster.kho("local", "status", expect=3)
 cluster.start("a", "b")
 
-say("all back")
+say("all nodes are back")
 for number in range(5):
     check(get("before-%d" % number).out == b"value %d" % number, "the records are there")
 cluster.kho("repair", within=60)

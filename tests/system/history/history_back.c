@@ -1,52 +1,54 @@
-/* history_back.c: reads back every key that histories name, and lists the collection, as one more
- * history: by a client that knows of the records from the files alone.
+/* history_back.c: reads back every key that appears in the given histories, lists the collection,
+ * and records these operations as one more history. The client knows the keys only from the files.
  *
- *   history_back --cluster HOST:PORT,… --collection NAME --out FILE --number N [--value-max BYTES]
- *                HISTORY…
+ *    history_back --cluster HOST:PORT,… --collection NAME --out FILE --number N [--value-max BYTES]
+ *                 HISTORY…
  *
- * Nobody else may write meanwhile. A get that has no answer is tried again, some times. A listing
- * is no snapshot, but of a collection at rest it must tell each record once, as get does, and no
- * other: so each key that it doesn't tell counts as read as absent. Prints one JSON object. Exit
- * code 0: each key had an answer, and none was listed twice. */
+ * No other client may write meanwhile. A get that fails is retried up to TRIES times. A listing is
+ * not a snapshot, but without concurrent writes it must return exactly the records that get
+ * returns, each once. A key that is not listed is therefore recorded as a read that found nothing.
+ *
+ * The program prints one JSON object. The exit code is 0 if every key was read and none was listed
+ * twice. */
 #include <kho/blocking.h>
 
 #include "tests/system/history/history_call.h"
 
-enum { TRIES = 30, AGAIN_MS = 250, PAGE = 500, DEADLINE_MS = 10000 };
+enum { TRIES = 30, RETRY_MS = 250, PAGE = 500, DEADLINE_MS = 10000 };
 
 struct known_key {
     uint8_t key[HISTORY_KEY_MAX];
     uint8_t len;
-    bool answered;
+    bool was_read;
     uint32_t listed;
 };
 
 struct keys {
     struct known_key *keys;
-    size_t count, room;
-    uint32_t *table; /* by hash, 1 above the place; 0: free */
-    size_t table_room;
+    size_t count, capacity;
+    uint32_t *table; /* hash table: index in `keys` plus 1, or 0 if free */
+    size_t table_capacity;
 };
 
-static uint64_t key_print(const uint8_t *key, size_t len)
+static uint64_t key_hash(const uint8_t *key, size_t len)
 {
     return history_value_hash(key, len);
 }
 
 static void table_put(struct keys *keys, size_t at)
 {
-    size_t i = key_print(keys->keys[at].key, keys->keys[at].len) & (keys->table_room - 1);
+    size_t i = key_hash(keys->keys[at].key, keys->keys[at].len) & (keys->table_capacity - 1);
     while (keys->table[i] != 0)
-        i = (i + 1) & (keys->table_room - 1);
+        i = (i + 1) & (keys->table_capacity - 1);
     keys->table[i] = (uint32_t)at + 1;
 }
 
 static struct known_key *keys_find(struct keys *keys, const uint8_t *key, size_t len)
 {
-    if (keys->table_room == 0)
+    if (keys->table_capacity == 0)
         return NULL;
-    size_t i = key_print(key, len) & (keys->table_room - 1);
-    for (; keys->table[i] != 0; i = (i + 1) & (keys->table_room - 1)) {
+    size_t i = key_hash(key, len) & (keys->table_capacity - 1);
+    for (; keys->table[i] != 0; i = (i + 1) & (keys->table_capacity - 1)) {
         struct known_key *known = &keys->keys[keys->table[i] - 1];
         if (known->len == len && memcmp(known->key, key, len) == 0)
             return known;
@@ -58,14 +60,14 @@ static void keys_add(struct keys *keys, const uint8_t *key, size_t len)
 {
     if (len == 0 || keys_find(keys, key, len) != NULL)
         return;
-    if (keys->count == keys->room) {
-        keys->room = keys->room * 2 + 1024;
-        keys->keys = realloc(keys->keys, keys->room * sizeof *keys->keys);
+    if (keys->count == keys->capacity) {
+        keys->capacity = keys->capacity * 2 + 1024;
+        keys->keys = realloc(keys->keys, keys->capacity * sizeof *keys->keys);
         free(keys->table);
-        keys->table_room = 2048;
-        while (keys->table_room < keys->room * 2)
-            keys->table_room *= 2;
-        keys->table = calloc(keys->table_room, sizeof *keys->table);
+        keys->table_capacity = 2048;
+        while (keys->table_capacity < keys->capacity * 2)
+            keys->table_capacity *= 2;
+        keys->table = calloc(keys->table_capacity, sizeof *keys->table);
         KHO_ASSERT(keys->keys != NULL && keys->table != NULL);
         for (size_t i = 0; i < keys->count; i++)
             table_put(keys, i);
@@ -75,36 +77,37 @@ static void keys_add(struct keys *keys, const uint8_t *key, size_t len)
     table_put(keys, keys->count++);
 }
 
-/* All keys that had no answer yet, once. Returns how many have none now. */
+/* Tries once to read each key that has not been read yet. Returns the number of keys that remain
+ * unread. */
 static size_t read_pass(struct caller *caller, struct keys *keys)
 {
     size_t left = 0;
     for (size_t at = 0; at < keys->count;) {
         struct call call = {.verb = HISTORY_GET};
-        struct known_key *asked[CALL_ITEMS_MAX];
+        struct known_key *requested[CALL_ITEMS_MAX];
         for (; at < keys->count && call.count < CALL_ITEMS_MAX; at++) {
             struct known_key *known = &keys->keys[at];
-            if (known->answered)
+            if (known->was_read)
                 continue;
             struct call_item *item = &call.items[call.count];
             memcpy(item->key, known->key, known->len);
             item->key_len = known->len;
-            item->status = KHO_EUNAVAILABLE; /* where the call is refused */
-            asked[call.count++] = known;
+            item->status = KHO_EUNAVAILABLE; /* stays if the whole call is refused */
+            requested[call.count++] = known;
         }
         if (call.count == 0)
             break;
         call_run(caller, &call);
         for (size_t i = 0; i < call.count; i++) {
             int status = call.items[i].status;
-            asked[i]->answered = status == 0 || status == KHO_ENOTFOUND;
-            left += !asked[i]->answered;
+            requested[i]->was_read = status == 0 || status == KHO_ENOTFOUND;
+            left += !requested[i]->was_read;
         }
     }
     return left;
 }
 
-/* The whole collection. 0, or the error of the page that had no answer. */
+/* Lists the whole collection. Returns 0, or the error of the page that could not be read. */
 static int list_all(struct caller *caller, struct keys *keys, uint64_t *ret_listed)
 {
     struct kho_cursor cursor = {{0}};
@@ -117,7 +120,7 @@ static int list_all(struct caller *caller, struct keys *keys, uint64_t *ret_list
         if (error != 0) {
             if (++tries > TRIES)
                 return error;
-            call_sleep_ms(AGAIN_MS);
+            call_sleep_ms(RETRY_MS);
             continue;
         }
         for (size_t i = 0; i < results->count; i++) {
@@ -126,7 +129,7 @@ static int list_all(struct caller *caller, struct keys *keys, uint64_t *ret_list
                 kho_results_free(results);
                 return r->status != 0 ? KHO_EDAMAGED : KHO_EKEYSIZE;
             }
-            keys_add(keys, r->key, r->key_len); /* an append whose key nobody was told */
+            keys_add(keys, r->key, r->key_len); /* the key is new if its append never returned it */
             keys_find(keys, r->key, r->key_len)->listed++;
             call_listed(caller, begun, r->key, r->key_len, r);
             (*ret_listed)++;
@@ -147,7 +150,7 @@ static int run(struct caller *caller, struct keys *keys)
     size_t left = keys->count;
     for (int tries = 0; left > 0 && tries < TRIES; tries++) {
         if (tries > 0)
-            call_sleep_ms(AGAIN_MS);
+            call_sleep_ms(RETRY_MS);
         left = read_pass(caller, keys);
     }
     int error = left == 0 ? list_all(caller, keys, &listed) : 0;
@@ -160,7 +163,7 @@ static int run(struct caller *caller, struct keys *keys)
     tally_print(&caller->tally);
     printf("}\n");
     return left == 0 && error == 0 && twice == 0 && caller->tally.wrong == 0 &&
-                   caller->tally.odd == 0
+                   caller->tally.unexpected == 0
                ? 0
                : 1;
 }

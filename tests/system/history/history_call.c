@@ -1,12 +1,13 @@
-/* history_call.c: what a call is told must fit what kho.h promises of an answer; what doesn't is
- * counted as odd and said. Whether answers fit each other is the checker's to find. */
+/* history_call.c: makes and records calls. Each result must satisfy the contract in kho.h; a
+ * violation is printed and counted as unexpected. kho-history-check checks whether the results are
+ * consistent with each other. */
 #include "tests/system/history/history_call.h"
 
 #include <time.h>
 
 #include <kho/blocking.h>
 
-enum { AGAIN_MAX = 6, AGAIN_MS = 300, COMPLAINTS = 20 };
+enum { RETRIES_MAX = 6, RETRY_MS = 300, REPORTS_MAX = 20 };
 
 uint64_t call_clock_ns(void)
 {
@@ -32,7 +33,7 @@ static void count_status(struct tally *tally, int status, uint64_t times)
         tally->times[i] += times;
         return;
     }
-    KHO_ASSERT(!"there are more statuses than a tally has room for");
+    KHO_ASSERT(!"more than STATUSES_MAX distinct statuses");
 }
 
 void tally_add(struct tally *to, const struct tally *from)
@@ -41,13 +42,13 @@ void tally_add(struct tally *to, const struct tally *from)
     to->operations += from->operations;
     to->acknowledged += from->acknowledged;
     to->refused += from->refused;
-    to->doubtful += from->doubtful;
+    to->in_doubt += from->in_doubt;
     to->resolved += from->resolved;
     to->read += from->read;
     to->absent += from->absent;
-    to->unanswered += from->unanswered;
+    to->failed_reads += from->failed_reads;
     to->wrong += from->wrong;
-    to->odd += from->odd;
+    to->unexpected += from->unexpected;
     to->slowest = from->slowest > to->slowest ? from->slowest : to->slowest;
     for (size_t i = 0; i < STATUSES_MAX && from->times[i] != 0; i++)
         count_status(to, from->statuses[i], from->times[i]);
@@ -59,12 +60,17 @@ void tally_print(const struct tally *t)
         const char *name;
         uint64_t count;
     } rows[] = {
-        {"calls", t->calls},       {"operations", t->operations},
-        {"refused", t->refused},   {"acknowledged", t->acknowledged},
-        {"doubtful", t->doubtful}, {"resolved", t->resolved},
-        {"read", t->read},         {"absent", t->absent},
-        {"wrong", t->wrong},       {"unanswered", t->unanswered},
-        {"odd", t->odd},
+        {"calls", t->calls},
+        {"operations", t->operations},
+        {"refused", t->refused},
+        {"acknowledged", t->acknowledged},
+        {"in_doubt", t->in_doubt},
+        {"resolved", t->resolved},
+        {"read", t->read},
+        {"absent", t->absent},
+        {"wrong", t->wrong},
+        {"failed_reads", t->failed_reads},
+        {"unexpected", t->unexpected},
     };
     for (size_t i = 0; i < KHO_COUNT_OF(rows); i++)
         printf("\"%s\": %llu, ", rows[i].name, (unsigned long long)rows[i].count);
@@ -77,15 +83,15 @@ void tally_print(const struct tally *t)
     printf("}");
 }
 
-static void complain(struct caller *caller, const struct call_item *item, const char *what,
-                     int status)
+static void report_failure(struct caller *caller, const struct call_item *item, const char *what,
+                           int status)
 {
-    if (caller->tally.odd++ < COMPLAINTS)
+    if (caller->tally.unexpected++ < REPORTS_MAX)
         fprintf(stderr, "client %u, op %llu: %s: %s\n", caller->number,
                 (unsigned long long)item->op, what, kho_strerror(status));
 }
 
-/* --- Lines ------------------------------------------------------------------------------------ */
+/* --- History lines ---------------------------------------------------------------------------- */
 
 static bool is_read(enum history_verb verb)
 {
@@ -115,7 +121,7 @@ static void begin(struct caller *caller, struct call *call)
         item->op = atomic_fetch_add(caller->next_op, 1);
         item->value_id = item->hash = 0;
         item->value = NULL;
-        item->again = false;
+        item->retry = false;
         if (call->verb == HISTORY_PUT || call->verb == HISTORY_APPEND) {
             item->value_id = atomic_fetch_add(caller->next_value, 1);
             item->value = history_value_make(item->value_id, caller->value_max, &item->value_len);
@@ -127,24 +133,24 @@ static void begin(struct caller *caller, struct call *call)
     caller->tally.operations += call->count;
 }
 
-/* --- What was told ---------------------------------------------------------------------------- */
+/* --- Results ---------------------------------------------------------------------------------- */
 
-static void told(struct history_line *line, const struct kho_result *r)
+static void copy_result(struct history_line *line, const struct kho_result *r)
 {
     line->status = r->status;
     line->counter = r->version.counter;
     line->writer = r->version.writer;
 }
 
-static void read_told(struct caller *caller, struct history_line *line, struct call_item *item,
-                      const struct kho_result *r)
+static void record_read(struct caller *caller, struct history_line *line, struct call_item *item,
+                        const struct kho_result *r)
 {
     struct tally *tally = &caller->tally;
-    told(line, r);
+    copy_result(line, r);
     item->status = r->status;
     if (r->status != 0 && r->status != KHO_ENOTFOUND) {
         line->outcome = HISTORY_REFUSED;
-        tally->unanswered++;
+        tally->failed_reads++;
         count_status(tally, r->status, 1);
         return;
     }
@@ -160,59 +166,59 @@ static void read_told(struct caller *caller, struct history_line *line, struct c
     if (line->value == 0 || line->hash != history_value_hash(r->value, r->value_len)) {
         line->outcome = HISTORY_WRONG;
         tally->wrong++;
-        fprintf(stderr, "client %u, op %llu: bytes that nobody wrote\n", caller->number,
+        fprintf(stderr, "client %u, op %llu: read bytes that no client wrote\n", caller->number,
                 (unsigned long long)line->op);
     }
 }
 
-static void write_told(struct caller *caller, struct history_line *line, struct call_item *item,
-                       const struct kho_result *r)
+static void record_write(struct caller *caller, struct history_line *line, struct call_item *item,
+                         const struct kho_result *r)
 {
     struct tally *tally = &caller->tally;
-    bool before = item->again;
-    told(line, r);
+    bool before = item->retry;
+    copy_result(line, r);
     item->status = r->status;
-    item->again = r->outcome == KHO_IN_DOUBT;
+    item->retry = r->outcome == KHO_IN_DOUBT;
     line->outcome = r->outcome == KHO_APPLIED       ? HISTORY_DONE
                     : r->outcome == KHO_NOT_APPLIED ? HISTORY_REFUSED
-                                                    : HISTORY_DOUBTFUL;
+                                                    : HISTORY_UNRESOLVED;
     if ((r->outcome == KHO_APPLIED) != (r->status == 0) ||
         (r->outcome == KHO_IN_DOUBT && r->status != KHO_EINDOUBT &&
          !(r->status == KHO_ESTALE && before)))
-        complain(caller, item, "a status that doesn't fit its outcome", r->status);
+        report_failure(caller, item, "the status contradicts the outcome", r->status);
     if (line->verb == HISTORY_APPEND && item->key_len == 0 && r->key != NULL && r->key_len == 16) {
         memcpy(item->key, r->key, 16);
         memcpy(line->key, r->key, 16);
         item->key_len = line->key_len = 16;
     }
     if (r->outcome == KHO_APPLIED && item->key_len == 0)
-        complain(caller, item, "an append that was acknowledged without a key", r->status);
+        report_failure(caller, item, "an append was acknowledged without a key", r->status);
     if (r->outcome == KHO_APPLIED && line->counter == 0)
-        complain(caller, item, "a write that was acknowledged without a version", r->status);
-    if (item->again)
+        report_failure(caller, item, "a write was acknowledged without a version", r->status);
+    if (item->retry)
         item->token = r->token;
     tally->acknowledged += r->outcome == KHO_APPLIED;
     tally->refused += r->outcome == KHO_NOT_APPLIED;
-    tally->doubtful += item->again && !before;
-    tally->doubtful -= !item->again && before;
-    tally->resolved += !item->again && before;
+    tally->in_doubt += item->retry && !before;
+    tally->in_doubt -= !item->retry && before;
+    tally->resolved += !item->retry && before;
     if (r->status != 0)
         count_status(tally, r->status, 1);
 }
 
-/* The call itself was refused: nothing of it was done now. */
+/* Records that the whole call was refused, so this attempt had no effect. */
 static void call_refused(struct caller *caller, const struct call *call, int error)
 {
     struct history_line lines[CALL_ITEMS_MAX];
     size_t count = 0;
     for (size_t i = 0; i < call->count; i++) {
-        if (call->items[i].again)
-            continue; /* as doubtful as it was */
+        if (call->items[i].retry)
+            continue; /* the write remains in doubt */
         lines[count] = line_of(caller, call->verb, &call->items[i], call_clock_ns());
         lines[count].outcome = HISTORY_REFUSED;
         lines[count++].status = error;
         caller->tally.refused += !is_read(call->verb);
-        caller->tally.unanswered += is_read(call->verb);
+        caller->tally.failed_reads += is_read(call->verb);
     }
     count_status(&caller->tally, error, 1);
     if (count > 0)
@@ -238,13 +244,13 @@ static int call_make(struct caller *caller, const struct call *call, struct kho_
                                      .key_len = item->key_len,
                                      .value = item->value,
                                      .value_len = item->value != NULL ? item->value_len : 0,
-                                     .token = item->again ? &item->token : NULL};
+                                     .token = item->retry ? &item->token : NULL};
     }
     return verbs[call->verb](caller->client, caller->collection, items, call->count,
                              caller->deadline_ms, results);
 }
 
-/* One attempt. False: the call was refused. */
+/* Makes one attempt and records its results. Returns false if the whole call was refused. */
 static bool attempt(struct caller *caller, struct call *call)
 {
     struct history_line lines[CALL_ITEMS_MAX];
@@ -256,7 +262,8 @@ static bool attempt(struct caller *caller, struct call *call)
     caller->tally.calls++;
     caller->tally.slowest = took > caller->tally.slowest ? took : caller->tally.slowest;
     if (error == 0 && results->count != call->count) {
-        complain(caller, &call->items[0], "another count of results than of items", 0);
+        report_failure(caller, &call->items[0],
+                       "the number of results differs from the number of items", 0);
         error = KHO_EINTERNAL;
     }
     if (error != 0) {
@@ -267,23 +274,23 @@ static bool attempt(struct caller *caller, struct call *call)
     for (size_t i = 0; i < call->count; i++) {
         lines[i] = line_of(caller, call->verb, &call->items[i], ended);
         if (is_read(call->verb))
-            read_told(caller, &lines[i], &call->items[i], &results->records[i]);
+            record_read(caller, &lines[i], &call->items[i], &results->records[i]);
         else
-            write_told(caller, &lines[i], &call->items[i], &results->records[i]);
+            record_write(caller, &lines[i], &call->items[i], &results->records[i]);
     }
     kho_results_free(results);
     history_file_append(caller->file, lines, call->count);
     return true;
 }
 
-/* Keeps what is in doubt and shall be gone on with. */
-static void keep_doubtful(struct caller *caller, struct call *call)
+/* Keeps about two thirds of the writes in doubt for a retry, and frees the other items. */
+static void keep_in_doubt(struct caller *caller, struct call *call)
 {
     size_t kept = 0;
     for (size_t i = 0; i < call->count; i++) {
         struct call_item *item = &call->items[i];
-        bool again = item->again && item->key_len > 0 && kho_random_below(&caller->random, 3) > 0;
-        if (again)
+        bool retry = item->retry && item->key_len > 0 && kho_random_below(&caller->random, 3) > 0;
+        if (retry)
             call->items[kept++] = *item;
         else
             free(item->value);
@@ -293,19 +300,19 @@ static void keep_doubtful(struct caller *caller, struct call *call)
 
 void call_run(struct caller *caller, struct call *call)
 {
-    struct call again;
+    struct call retry;
     begin(caller, call);
-    bool went = attempt(caller, call);
-    again = *call;
-    for (int tries = 0; went && tries < AGAIN_MAX; tries++) {
-        keep_doubtful(caller, &again);
-        if (again.count == 0)
+    bool accepted = attempt(caller, call);
+    retry = *call;
+    for (int tries = 0; accepted && tries < RETRIES_MAX; tries++) {
+        keep_in_doubt(caller, &retry);
+        if (retry.count == 0)
             break;
-        call_sleep_ms(kho_random_below(&caller->random, AGAIN_MS));
-        went = attempt(caller, &again);
+        call_sleep_ms(kho_random_below(&caller->random, RETRY_MS));
+        accepted = attempt(caller, &retry);
     }
-    for (size_t i = 0; i < again.count; i++)
-        free(again.items[i].value);
+    for (size_t i = 0; i < retry.count; i++)
+        free(retry.items[i].value);
 }
 
 void call_listed(struct caller *caller, uint64_t begun_ns, const uint8_t *key, size_t key_len,
@@ -317,7 +324,7 @@ void call_listed(struct caller *caller, uint64_t begun_ns, const uint8_t *key, s
     memcpy(item.key, key, key_len);
     lines[0] = line_of(caller, HISTORY_LIST, &item, begun_ns);
     lines[1] = line_of(caller, HISTORY_LIST, &item, call_clock_ns());
-    read_told(caller, &lines[1], &item, r != NULL ? r : &none);
+    record_read(caller, &lines[1], &item, r != NULL ? r : &none);
     history_file_append(caller->file, lines, 2);
     caller->tally.operations++;
 }

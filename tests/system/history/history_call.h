@@ -1,7 +1,7 @@
-/* history_call.h: a call of libkho for several records, written down as it begins and ends
- * (history_file.h), and what is counted of it. */
-#ifndef KHO_SYSTEM_HISTORY_CALL_H
-#define KHO_SYSTEM_HISTORY_CALL_H
+/* history_call.h: makes a libkho call for several records, records its start and its end in a
+ * history file (history_file.h), and counts the results. */
+#ifndef KHO_TESTS_SYSTEM_HISTORY_HISTORY_CALL_H
+#define KHO_TESTS_SYSTEM_HISTORY_HISTORY_CALL_H
 
 #include "tests/system/history/history_file.h"
 
@@ -12,22 +12,23 @@
 
 enum { CALL_ITEMS_MAX = 64, STATUSES_MAX = 24 };
 
-/* What a thread was told. */
+/* The counts of one thread's results. */
 struct tally {
     uint64_t calls, operations;
-    uint64_t acknowledged, refused, doubtful; /* writes; doubtful in the end */
-    uint64_t resolved;                        /* of doubtful ones, by their token: either way */
-    uint64_t read, absent, unanswered, wrong;
-    uint64_t odd; /* answers that contradict kho.h */
+    uint64_t acknowledged, refused, in_doubt; /* writes, by their final outcome */
+    /* Writes in doubt whose outcome a retry with the token settled. */
+    uint64_t resolved;
+    uint64_t read, absent, failed_reads, wrong;
+    uint64_t unexpected; /* results that violate the contract in kho.h */
     double slowest;
     int statuses[STATUSES_MAX]; /* other than 0 and KHO_ENOTFOUND */
     uint64_t times[STATUSES_MAX];
 };
 void tally_add(struct tally *to, const struct tally *from);
-/* A JSON object without its braces. */
+/* Prints the members of a JSON object, without the braces. */
 void tally_print(const struct tally *tally);
 
-/* What calls of one thread share. */
+/* The state that all calls of one thread share. */
 struct caller {
     struct kho_blocking *client;
     const char *collection;
@@ -41,13 +42,13 @@ struct caller {
 
 struct call_item {
     uint8_t key[HISTORY_KEY_MAX];
-    size_t key_len; /* 0: an append to come */
+    size_t key_len; /* 0 for an append that has no key yet */
     uint64_t op, value_id, hash;
     uint8_t *value;
     size_t value_len;
     struct kho_token token;
-    bool again; /* goes on with the token */
-    int status; /* at the end */
+    bool retry; /* the write is in doubt, and a retry passes the token */
+    int status; /* set when the call has completed */
 };
 
 struct call {
@@ -58,10 +59,12 @@ struct call {
 
 uint64_t call_clock_ns(void);
 void call_sleep_ms(uint64_t ms);
-/* Makes the call and writes it down; of writes in doubt it goes on with some. The items' keys (of
- * appends, too) and statuses are there afterwards. */
+/* Makes the call and records it in the history. A random subset of the writes in doubt is retried
+ * with their tokens. On return, the items hold their statuses and keys, including the keys of
+ * appends. */
 void call_run(struct caller *caller, struct call *call);
-/* The lines of one record of a listing: begun then, read now; `r` NULL: it wasn't listed. */
+/* Records one record of a listing as a read that started at `begun_ns` and ends now. `r` is NULL if
+ * the key was not listed. */
 void call_listed(struct caller *caller, uint64_t begun_ns, const uint8_t *key, size_t key_len,
                  const struct kho_result *r);
 

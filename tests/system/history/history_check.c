@@ -1,20 +1,25 @@
-/* history_check.c: kho-history-check, the simulator's checker (tests/sim/check.c) over histories of
- * real clients.
+/* history_check.c: kho-history-check, which runs the simulator's linearizability checker
+ * (tests/sim/check/) on the histories of real clients.
  *
- *   kho-history-check [--json] [--read-back] HISTORY…
+ *    kho-history-check [--json] [--read-back] HISTORY…
  *
- * Each key is a register of its own: is there an order of its operations that respects their
- * moments and explains each read, are versions never older than what was acknowledged or read
- * before, and does a version name one value? Besides: every value that was read is one that a write
- * of that very key began to write; a read that found damage has a write of the key beside it whose
- * end nobody had been told; with --read-back each key with an acknowledged write was read after all
- * its writes had ended or been left in doubt, by a get that had an answer.
+ * Each key is a separate register. For each key, the program checks that:
  *
- * An append whose end was never written down has no key; it is found by its value, where a listing
- * told that.
+ * - some order of the operations respects their start and end times and explains every read;
+ * - no version is older than one that was acknowledged or read before;
+ * - each version identifies one value;
+ * - every value that was read comes from a write of the same key;
+ * - every read that failed with KHO_EDAMAGED overlaps a write of the key whose outcome was unknown;
+ * - with --read-back: if the key has an acknowledged write, a get succeeded after all writes of the
+ *   key had completed or been left in doubt.
  *
- * Prints how much was judged. Exit code 0: all keys, no violation; 1: violations, the first of them
- * said to stderr; 2: wrong use, or no history; 3: some searches gave up, which judges nothing. */
+ * An append whose end was never recorded has no key. If a listing returned its value, the key is
+ * taken from there.
+ *
+ * The program prints how much it checked. The exit code is 0 if all keys were checked without a
+ * violation, 1 for violations (the first few are printed to stderr), 2 for a usage error or an
+ * invalid file, and 3 if the search exceeded its limit for some keys, which then remain
+ * unchecked. */
 #include "tests/system/history/history_file.h"
 
 #include <base/hash.h>
@@ -22,11 +27,11 @@
 
 #include "tests/sim/check/history.h"
 
-enum { COMPLAINTS = 10 };
+enum { REPORTS_MAX = 10 };
 
 struct op {
-    struct history_line begin, end; /* end.outcome HISTORY_BEGUN: none */
-    uint32_t key;                   /* UINT32_MAX: not known */
+    struct history_line begin, end; /* end.outcome is HISTORY_BEGUN if no end was recorded */
+    uint32_t key;                   /* index in `keys`, or UINT32_MAX if unknown */
 };
 
 struct file {
@@ -38,22 +43,22 @@ struct file {
 struct key {
     uint8_t bytes[HISTORY_KEY_MAX];
     uint8_t len;
-    size_t first, count; /* of `sorted` */
+    size_t first, count; /* the key's range in `sorted` */
 };
 
 struct totals {
-    uint64_t ops, writes, acknowledged, refused, doubtful, reads, absent, unanswered;
+    uint64_t ops, writes, acknowledged, refused, in_doubt, reads, absent, failed_reads;
     uint64_t damaged, largest, judged, gave_up, violations, read_back;
 };
 
-struct judge {
+struct checker {
     struct file *files;
     size_t file_count;
     struct key *keys;
-    size_t key_count, key_room;
-    uint32_t *table; /* of keys by hash, 1 above the place; 0: free */
-    size_t table_room;
-    struct op **sorted; /* by key */
+    size_t key_count, key_capacity;
+    uint32_t *table; /* hash table: index in `keys` plus 1, or 0 if free */
+    size_t table_capacity;
+    struct op **sorted; /* operations, grouped by key */
     struct totals totals;
 };
 
@@ -64,32 +69,32 @@ static bool is_write(const struct op *op)
 
 /* --- Keys ------------------------------------------------------------------------------------- */
 
-static size_t table_place(const struct judge *j, const uint8_t *bytes, size_t len)
+static size_t table_slot(const struct checker *j, const uint8_t *bytes, size_t len)
 {
-    size_t at = XXH3_64bits(bytes, len) & (j->table_room - 1);
+    size_t at = XXH3_64bits(bytes, len) & (j->table_capacity - 1);
     while (j->table[at] != 0) {
         const struct key *key = &j->keys[j->table[at] - 1];
         if (key->len == len && memcmp(key->bytes, bytes, len) == 0)
             break;
-        at = (at + 1) & (j->table_room - 1);
+        at = (at + 1) & (j->table_capacity - 1);
     }
     return at;
 }
 
-static uint32_t key_number(struct judge *j, const uint8_t *bytes, size_t len)
+static uint32_t key_number(struct checker *j, const uint8_t *bytes, size_t len)
 {
-    if (j->key_count == j->key_room) {
-        j->key_room = j->key_room * 2 + 1024;
-        j->keys = realloc(j->keys, j->key_room * sizeof *j->keys);
+    if (j->key_count == j->key_capacity) {
+        j->key_capacity = j->key_capacity * 2 + 1024;
+        j->keys = realloc(j->keys, j->key_capacity * sizeof *j->keys);
         free(j->table);
-        for (j->table_room = 2048; j->table_room < 2 * j->key_room;)
-            j->table_room *= 2;
-        j->table = calloc(j->table_room, sizeof *j->table);
+        for (j->table_capacity = 2048; j->table_capacity < 2 * j->key_capacity;)
+            j->table_capacity *= 2;
+        j->table = calloc(j->table_capacity, sizeof *j->table);
         KHO_ASSERT(j->keys != NULL && j->table != NULL);
         for (size_t i = 0; i < j->key_count; i++)
-            j->table[table_place(j, j->keys[i].bytes, j->keys[i].len)] = (uint32_t)i + 1;
+            j->table[table_slot(j, j->keys[i].bytes, j->keys[i].len)] = (uint32_t)i + 1;
     }
-    size_t at = table_place(j, bytes, len);
+    size_t at = table_slot(j, bytes, len);
     if (j->table[at] == 0) {
         j->keys[j->key_count] = (struct key){.len = (uint8_t)len};
         memcpy(j->keys[j->key_count].bytes, bytes, len);
@@ -108,18 +113,19 @@ static void key_text(const struct key *key, char *text)
     *text = '\0';
 }
 
-static void violation(struct judge *j, const struct key *key, const char *what)
+static void violation(struct checker *j, const struct key *key, const char *what)
 {
     char text[HISTORY_KEY_MAX * 2 + 1] = "?";
     if (key != NULL)
         key_text(key, text);
-    if (j->totals.violations++ < COMPLAINTS)
+    if (j->totals.violations++ < REPORTS_MAX)
         fprintf(stderr, "VIOLATION: key %s: %s\n", text, what);
 }
 
 /* --- Files ------------------------------------------------------------------------------------ */
 
-/* Lines of one op, put together. False: they aren't those of a history. */
+/* Reads a history file and pairs the start and end lines of each operation. Returns false if the
+ * file is not a valid history. */
 static bool file_open(struct file *file, const char *path)
 {
     size_t count;
@@ -138,25 +144,25 @@ static bool file_open(struct file *file, const char *path)
     for (size_t i = 0; i < count && good; i++) {
         const struct history_line *line = &lines[i];
         struct op *op = &file->ops[line->op];
-        bool begins = line->outcome == HISTORY_BEGUN, again = op->end.outcome == HISTORY_DOUBTFUL;
+        bool begins = line->outcome == HISTORY_BEGUN, retry = op->end.outcome == HISTORY_UNRESOLVED;
         good =
             line->verb >= HISTORY_PUT && line->verb <= HISTORY_LIST &&
             line->outcome <= HISTORY_WRONG && line->key_len <= HISTORY_KEY_MAX &&
             (begins ? op->begin.verb == 0
-                    : op->begin.verb == line->verb && (op->end.outcome == HISTORY_BEGUN || again));
+                    : op->begin.verb == line->verb && (op->end.outcome == HISTORY_BEGUN || retry));
         if (begins)
             op->begin = *line;
         else
             op->end = *line;
     }
     if (!good)
-        fprintf(stderr, "%s: its lines are no history\n", path);
+        fprintf(stderr, "%s: invalid history: a line is malformed or out of order\n", path);
     free(lines);
     return good;
 }
 
-/* Gives each op its key; those of appends that never ended by their value. */
-static void find_keys(struct judge *j)
+/* Assigns each operation its key. find_appends() later handles the appends that have none. */
+static void find_keys(struct checker *j)
 {
     for (size_t f = 0; f < j->file_count; f++)
         for (size_t i = 0; i < j->files[f].count; i++) {
@@ -194,8 +200,8 @@ static void find_appends(struct op **ops, size_t count)
     free(lost);
 }
 
-/* All ops that have a key, sorted by it, in j->sorted. */
-static void sort_ops(struct judge *j)
+/* Fills j->sorted with all operations that have a key, grouped by key. */
+static void sort_ops(struct checker *j)
 {
     size_t count = 0;
     for (size_t f = 0; f < j->file_count; f++)
@@ -223,7 +229,7 @@ static void sort_ops(struct judge *j)
         struct key *key = &j->keys[ops[i]->key];
         j->sorted[key->first + key->count++] = ops[i];
     }
-    /* An acknowledged append always has one. */
+    /* An acknowledged append must have a key. */
     for (size_t i = 0; i < count; i++)
         if (ops[i]->key == UINT32_MAX && ops[i]->end.outcome == HISTORY_DONE)
             violation(j, NULL, "an operation that was acknowledged has no key");
@@ -239,15 +245,16 @@ static void count_op(struct totals *t, const struct op *op)
         t->writes++;
         t->acknowledged += done;
         t->refused += refused;
-        t->doubtful += !done && !refused;
+        t->in_doubt += !done && !refused;
     } else {
         t->reads += done;
         t->absent += done && op->end.status != 0;
-        t->unanswered += !done;
+        t->failed_reads += !done;
     }
 }
 
-/* The value that a read told, as the id of the write of this key that wrote it. */
+/* Finds the write of this key whose value the read returned, and stores its value id, or 0 if the
+ * read found no record. Returns false if there is no such write. */
 static bool value_of(const struct op *read, struct op *const *ops, size_t count,
                      uint64_t *ret_value)
 {
@@ -265,8 +272,9 @@ static bool value_of(const struct op *read, struct op *const *ops, size_t count,
     return false;
 }
 
-/* Fills the ops of the register. False: a value that was read fits no write. */
-static bool history_of(struct judge *j, const struct key *key, struct history *history)
+/* Converts the key's operations for the simulator's checker. Returns false if a read returned a
+ * value that no write of the key wrote. */
+static bool history_of(struct checker *j, const struct key *key, struct history *history)
 {
     struct op *const *ops = &j->sorted[key->first];
     for (size_t i = 0; i < key->count; i++) {
@@ -278,7 +286,7 @@ static bool history_of(struct judge *j, const struct key *key, struct history *h
                                                                     : HISTORY_NOT;
         count_op(&j->totals, op);
         if (op->end.outcome == HISTORY_WRONG) {
-            violation(j, key, "bytes were read that nobody wrote");
+            violation(j, key, "a read returned bytes that no client wrote");
             return false;
         }
         if (!is_write(op) && end == HISTORY_OK && !value_of(op, ops, key->count, &value)) {
@@ -297,8 +305,9 @@ static bool history_of(struct judge *j, const struct key *key, struct history *h
     return true;
 }
 
-/* Acknowledged, and never looked at again: nothing would show its loss. */
-static void check_read_back(struct judge *j, const struct key *key)
+/* Checks that a key with an acknowledged write was read after its last write. Otherwise a loss
+ * would go unnoticed. */
+static void check_read_back(struct checker *j, const struct key *key)
 {
     struct op *const *ops = &j->sorted[key->first];
     uint64_t last = 0;
@@ -317,9 +326,10 @@ static void check_read_back(struct judge *j, const struct key *key)
         violation(j, key, "it has an acknowledged write and was not read back");
 }
 
-/* While one disk rots, the only value that its readers can miss is one that reached no other
- * replica: that of a write which hadn't ended when the read began, or never did. */
-static void check_damaged(struct judge *j, const struct key *key)
+/* Checks the reads that failed with KHO_EDAMAGED. With corruption on only one disk, a value can be
+ * unreadable only if it reached no other replica. Its write therefore cannot have completed before
+ * the read started. */
+static void check_damaged(struct checker *j, const struct key *key)
 {
     struct op *const *ops = &j->sorted[key->first];
     for (size_t i = 0; i < key->count; i++) {
@@ -339,7 +349,7 @@ static void check_damaged(struct judge *j, const struct key *key)
     }
 }
 
-static void judge_key(struct judge *j, const struct key *key, bool read_back)
+static void check_key(struct checker *j, const struct key *key, bool read_back)
 {
     struct sim sim;
     sim_init(&sim, 0, false);
@@ -358,8 +368,8 @@ static void judge_key(struct judge *j, const struct key *key, bool read_back)
     if (history.unjudged > 0) {
         char text[HISTORY_KEY_MAX * 2 + 1];
         key_text(key, text);
-        fprintf(stderr, "the search for an order of key %s gave up: %zu operations\n", text,
-                key->count);
+        fprintf(stderr, "key %s is unchecked: the search exceeded its limit (%zu operations)\n",
+                text, key->count);
     }
     j->totals.gave_up += history.unjudged > 0;
     j->totals.judged += history.unjudged == 0;
@@ -367,7 +377,7 @@ static void judge_key(struct judge *j, const struct key *key, bool read_back)
     sim_fini(&sim);
 }
 
-static void print_totals(const struct judge *j, bool json)
+static void print_totals(const struct checker *j, bool json)
 {
     const struct totals *t = &j->totals;
     const struct {
@@ -381,11 +391,11 @@ static void print_totals(const struct judge *j, bool json)
         {"largest", t->largest},
         {"writes", t->writes},
         {"refused", t->refused},
-        {"doubtful", t->doubtful},
+        {"in_doubt", t->in_doubt},
         {"acknowledged", t->acknowledged},
         {"reads", t->reads},
         {"absent", t->absent},
-        {"unanswered", t->unanswered},
+        {"failed_reads", t->failed_reads},
         {"damaged", t->damaged},
         {"read_back", t->read_back},
         {"gave_up", t->gave_up},
@@ -399,7 +409,7 @@ static void print_totals(const struct judge *j, bool json)
 
 int main(int argc, char **argv)
 {
-    struct judge j = {0};
+    struct checker j = {0};
     bool json = false, read_back = false, good = true;
     int i = 1;
     for (; i < argc && strncmp(argv[i], "--", 2) == 0; i++) {
@@ -422,7 +432,7 @@ int main(int argc, char **argv)
         find_keys(&j);
         sort_ops(&j);
         for (size_t k = 0; k < j.key_count; k++)
-            judge_key(&j, &j.keys[k], read_back);
+            check_key(&j, &j.keys[k], read_back);
         print_totals(&j, json);
     }
     for (size_t f = 0; f < j.file_count; f++)

@@ -1,5 +1,6 @@
-/* history_file.c: lines are written with one call each time, so that what was written before a kill
- * is whole in the page cache, and appended, so that threads don't mix theirs. */
+/* history_file.c: reads and writes history files. Each group of lines is written with one system
+ * call, so it is complete in the page cache if the process is killed afterwards. Append mode keeps
+ * the lines of different threads from overlapping. */
 #include "tests/system/history/history_file.h"
 
 #include <errno.h>
@@ -10,18 +11,18 @@
 #include <base/base.h>
 #include <base/hash.h>
 
-struct file_head {
+struct file_header {
     char magic[4];
     uint32_t format;
 };
 
 int history_file_create(const char *path)
 {
-    struct file_head head = {.magic = {'k', 'h', 'o', 'H'}, .format = HISTORY_FORMAT};
+    struct file_header header = {.magic = {'k', 'h', 'o', 'H'}, .format = HISTORY_FORMAT};
     int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_APPEND | O_CLOEXEC, 0644);
     if (fd < 0)
         return -errno;
-    if (write(fd, &head, sizeof head) == (ssize_t)sizeof head)
+    if (write(fd, &header, sizeof header) == (ssize_t)sizeof header)
         return fd;
     int error = errno;
     close(fd);
@@ -32,14 +33,14 @@ void history_file_append(int fd, const struct history_line *lines, size_t count)
 {
     if (write(fd, lines, count * sizeof *lines) == (ssize_t)(count * sizeof *lines))
         return;
-    /* Without its lines nothing that follows could be judged. */
-    perror("the history can't be written");
+    /* With lines missing, the rest of the history could not be checked. */
+    perror("cannot write the history file");
     _exit(70);
 }
 
 struct history_line *history_file_read(const char *path, size_t *ret_count)
 {
-    struct file_head head;
+    struct file_header header;
     struct stat stat;
     struct history_line *lines = NULL;
     int fd = open(path, O_RDONLY | O_CLOEXEC);
@@ -47,18 +48,18 @@ struct history_line *history_file_read(const char *path, size_t *ret_count)
         perror(path);
         goto out;
     }
-    if (read(fd, &head, sizeof head) != (ssize_t)sizeof head ||
-        memcmp(head.magic, "khoH", 4) != 0 || head.format != HISTORY_FORMAT) {
-        fprintf(stderr, "%s: no history of format %d\n", path, HISTORY_FORMAT);
+    if (read(fd, &header, sizeof header) != (ssize_t)sizeof header ||
+        memcmp(header.magic, "khoH", 4) != 0 || header.format != HISTORY_FORMAT) {
+        fprintf(stderr, "%s: not a history file of format %d\n", path, HISTORY_FORMAT);
         goto out;
     }
-    size_t count = ((size_t)stat.st_size - sizeof head) / sizeof *lines, at = 0;
+    size_t count = ((size_t)stat.st_size - sizeof header) / sizeof *lines, at = 0;
     lines = malloc(count * sizeof *lines + 1);
     KHO_ASSERT(lines != NULL);
     while (at < count * sizeof *lines) {
         ssize_t got = read(fd, (uint8_t *)lines + at, count * sizeof *lines - at);
         if (got <= 0) {
-            fprintf(stderr, "%s: can't be read to its end\n", path);
+            fprintf(stderr, "%s: cannot read the whole file\n", path);
             free(lines);
             lines = NULL;
             goto out;
@@ -76,14 +77,14 @@ out:
 
 uint8_t *history_value_make(uint64_t id, size_t value_max, size_t *ret_len)
 {
-    uint64_t state = id, dice = kho_splitmix(&state);
-    uint64_t max = dice % 100 < 85 ? 400 : dice % 100 < 98 ? 4000 : value_max;
-    size_t len = 8 + (size_t)((dice >> 8) % kho_max(kho_min(max, value_max), 1));
+    uint64_t state = id, roll = kho_splitmix(&state);
+    uint64_t max = roll % 100 < 85 ? 400 : roll % 100 < 98 ? 4000 : value_max;
+    size_t len = 8 + (size_t)((roll >> 8) % kho_max(kho_min(max, value_max), 1));
     uint8_t *bytes = malloc(len + 8);
     KHO_ASSERT(bytes != NULL);
     kho_store64(bytes, id);
-    /* Of 128 bytes so many are noise: all (what doesn't compress), half, none. */
-    size_t noise = (dice & 128) == 0 ? 0 : (dice & 64) != 0 ? 128 : 64;
+    /* The number of random bytes in every 128: all (incompressible), half, or none. */
+    size_t noise = (roll & 128) == 0 ? 0 : (roll & 64) != 0 ? 128 : 64;
     for (size_t i = 8; i < len; i += 8) {
         uint64_t random = kho_splitmix(&state);
         kho_store64(bytes + i, i % 128 < noise ? random : 0x206F686B206F686Bu + (id & 1));

@@ -1,16 +1,19 @@
-/* history_file.h: what real clients asked and were told, in a file of lines of fixed length.
+/* history_file.h: the history file, which records the operations of real clients and their results
+ * as binary entries of fixed length, called lines.
  *
- * An operation on one record has a line when it begins, written before the call is made, and one
- * when it has ended; a write in doubt that is gone on with by its token ends again. So a client
- * that is killed leaves the beginnings of all that it may have done. Several processes write a file
- * each; the moments are of the machine's monotonic clock, which they share, and value ids are
- * unique over all of them (the process's number stands in the high bits). Files are read on the
- * machine that wrote them: integers are as it has them.
+ * An operation on one record has a start line, which is written before the call is made, and an end
+ * line. A write in doubt gets another end line each time it is retried with its token. A client
+ * that is killed therefore leaves a start line for everything that it may have done.
  *
- *   head    "khoH", format 1 (uint32_t)
- *   lines   struct history_line; a part of one at the end is what a kill cut off */
-#ifndef KHO_SYSTEM_HISTORY_FILE_H
-#define KHO_SYSTEM_HISTORY_FILE_H
+ * Each process writes its own file. Times come from the machine's monotonic clock, which all
+ * processes share. Value ids are unique across processes, because their high bits hold the
+ * process's number. Integers are in native byte order, so a file must be read on the machine that
+ * wrote it.
+ *
+ *    header  "khoH", format 1 (uint32_t)
+ *    lines   struct history_line; a killed client may leave a partial line at the end */
+#ifndef KHO_TESTS_SYSTEM_HISTORY_HISTORY_FILE_H
+#define KHO_TESTS_SYSTEM_HISTORY_HISTORY_FILE_H
 
 #include <assert.h>
 #include <stdbool.h>
@@ -22,53 +25,53 @@ enum { HISTORY_FORMAT = 1, HISTORY_KEY_MAX = 24 };
 enum history_verb {
     HISTORY_PUT = 1,
     HISTORY_DEL,
-    HISTORY_APPEND, /* its key may be known at the end only */
+    HISTORY_APPEND, /* the key may be known only at the end */
     HISTORY_GET,
-    HISTORY_STAT, /* `hash` tells which value; `value` is 0 */
-    HISTORY_LIST  /* a record of a listing, or its absence there; read as get */
+    HISTORY_STAT, /* `hash` identifies the value; `value` is 0 */
+    HISTORY_LIST  /* a key's presence or absence in a listing; checked like a get */
 };
 
 enum history_outcome {
-    HISTORY_BEGUN,    /* a line of a beginning */
-    HISTORY_DONE,     /* acknowledged, or read */
-    HISTORY_REFUSED,  /* a write that is certainly not applied, or a read without an answer */
-    HISTORY_DOUBTFUL, /* a write */
-    HISTORY_WRONG     /* a read of bytes that no write of any client has */
+    HISTORY_BEGUN,      /* a start line */
+    HISTORY_DONE,       /* an acknowledged write or a successful read */
+    HISTORY_REFUSED,    /* a write that was certainly not applied, or a failed read */
+    HISTORY_UNRESOLVED, /* a write whose outcome is unknown */
+    HISTORY_WRONG       /* a read that returned bytes that no client wrote */
 };
 
 struct history_line {
-    uint64_t op; /* its number in this file */
+    uint64_t op; /* the operation's number in this file */
     uint64_t at_ns;
-    uint64_t value;   /* its id; 0: no record */
-    uint64_t hash;    /* of the value: the first bytes of its content hash */
-    uint64_t counter; /* version, where it is known */
+    uint64_t value;   /* the value's id, or 0 for no record */
+    uint64_t hash;    /* the first 8 bytes of the value's content hash */
+    uint64_t counter; /* with `writer`, the version, if known */
     uint32_t writer;
     int32_t status;
     uint32_t client;
     uint8_t verb;
     uint8_t outcome;
-    uint8_t key_len; /* 0: not known */
+    uint8_t key_len; /* 0 if the key is unknown */
     uint8_t unused;
     uint8_t key[HISTORY_KEY_MAX];
 };
-static_assert(sizeof(struct history_line) == 80, "no holes");
+static_assert(sizeof(struct history_line) == 80, "a line has no padding");
 
-/* Makes the file with its head. A descriptor that appends, or -errno. */
+/* Creates the file and writes its header. Returns a descriptor in append mode, or -errno. */
 int history_file_create(const char *path);
-/* Writes lines in one piece; the program ends where that fails. */
+/* Appends the lines with a single write. Terminates the program if that fails. */
 void history_file_append(int fd, const struct history_line *lines, size_t count);
-/* Reads a whole file: its lines, owned by the caller. NULL: it can't be read or isn't one; said to
- * stderr. */
+/* Reads a whole file and returns its lines, which the caller frees. Prints an error and returns
+ * NULL if the file is unreadable or is not a history file. */
 struct history_line *history_file_read(const char *path, size_t *ret_count);
 
 /* --- Values ----------------------------------------------------------------------------------- */
 
-/* A value follows from its id: its length, below `value_max`, and its bytes, the first eight of
- * which are the id. */
+/* Generates the value for an id; the caller frees it. The value consists of the id (8 bytes) and
+ * fewer than `value_max` further bytes. The id determines the length and the content. */
 uint8_t *history_value_make(uint64_t id, size_t value_max, size_t *ret_len);
-/* The id of a value; 0: no id has such bytes. */
+/* Returns the id of a value, or 0 if no id generates these bytes. */
 uint64_t history_value_id(const uint8_t *bytes, size_t len, size_t value_max);
-/* The first bytes of the content hash of a value. */
+/* Returns the first 8 bytes of a value's content hash. */
 uint64_t history_value_hash(const uint8_t *bytes, size_t len);
 
 #endif

@@ -1,19 +1,19 @@
-/* history_load.c: clients that put, delete, append, get and stat, one record or many a call, and
- * write down what they were told, for kho-history-check.
+/* history_load.c: runs clients that put, delete, append, get and stat one or several records per
+ * call, and records their history for kho-history-check.
  *
- *   history_load --cluster HOST:PORT,… --collection NAME --out FILE --number N [--seconds S]
- *                [--operations N] [--clients N] [--threads N] [--rate N] [--deadline MS]
- *                [--hot N] [--base NS] [--value-max BYTES] [--seed N]
- *                [--patient 1]
+ *    history_load --cluster HOST:PORT,… --collection NAME --out FILE --number N [--seconds S]
+ *                 [--operations N] [--clients N] [--threads N] [--rate N] [--deadline MS]
+ *                 [--hot N] [--base NS] [--value-max BYTES] [--seed N]
+ *                 [--patient 1]
  *
- * It ends after S seconds or so many operations, or at SIGTERM, when all calls have ended, and
- * prints one JSON object: what it counted. Each client is one of libkho's, shared by its threads.
+ * The program stops after S seconds, after the given number of operations, or on SIGTERM. It waits
+ * for its calls in flight and prints its counts as one JSON object. Each client is a libkho client
+ * that several threads share.
  *
- * Keys. A few hot keys are fought for, by all processes with the same --base (a moment of the
- * monotonic clock): they are replaced by new ones every other second and left alone after some
- * hundred operations, so that each has a history that can be judged. Each process has keys of its
- * own, of which it makes new ones all the time. Now and then an older key of any kind is looked at
- * or written. */
+ * All processes with the same --base (a time on the monotonic clock) contend for a few hot keys.
+ * The hot keys are replaced every two seconds, and a process stops using one after HOT_OPS_MAX
+ * operations, so that each history is short enough to check. Each process also keeps creating cold
+ * keys of its own. Occasionally it reads or writes an older key of any kind. */
 #include "tests/system/history/history_call.h"
 
 #include <pthread.h>
@@ -26,7 +26,7 @@ enum {
     CLIENTS_MAX = 8,
     THREADS_MAX = 64,
     HOT_MAX = 64,
-    HOT_OPS_MAX = 500, /* on one hot key by one process while it is new */
+    HOT_OPS_MAX = 500, /* operations per process on one current hot key */
     APPENDED_MAX = 1024,
     BATCH_MAX = 16,
 };
@@ -36,11 +36,11 @@ struct load {
     struct kho_options options;
     const char *collection, *out;
     uint64_t number, seconds, operations, clients, threads, rate, hot, base_ns, value_max, seed;
-    uint64_t patient; /* 1: every call has the whole deadline */
+    uint64_t patient; /* if 1, no call gets a shortened deadline */
     uint64_t end_ns;
-    _Atomic uint64_t next_op, next_value, cold, used; /* used: operations so far */
+    _Atomic uint64_t next_op, next_value, cold, used; /* `used` counts the operations so far */
     _Atomic uint64_t hot_ops[HOT_MAX];                /* generation << 32 | operations */
-    pthread_mutex_t mutex;                            /* of what follows */
+    pthread_mutex_t mutex;                            /* protects the fields below */
     uint8_t appended[APPENDED_MAX][16];
     uint64_t appended_count;
 };
@@ -48,7 +48,7 @@ struct load {
 struct worker {
     struct load *load;
     struct caller caller;
-    uint64_t pace_ns; /* when the next operation may begin, with --rate */
+    uint64_t next_call_ns; /* with --rate, the earliest start of the next call */
 };
 
 static volatile sig_atomic_t stopped;
@@ -71,7 +71,8 @@ static void cold_key(struct call_item *item, uint64_t process, uint64_t number)
                                      (unsigned long long)process, (unsigned long long)number);
 }
 
-/* True: the process may use the hot key once more. */
+/* Counts an operation on a hot key. Returns false if the process has reached its limit for the
+ * key. */
 static bool hot_count(struct load *load, uint64_t slot, uint64_t generation)
 {
     uint64_t was = load->hot_ops[slot], is;
@@ -107,65 +108,65 @@ static void key_draw(struct worker *w, struct call_item *item, enum history_verb
 {
     struct load *load = w->load;
     struct kho_random *random = &w->caller.random;
-    uint64_t dice = kho_random_below(random, 100), slot = kho_random_below(random, load->hot);
-    uint64_t generation = (call_clock_ns() - load->base_ns) / HOT_NS, made = load->cold;
-    bool hot = dice < 50 && hot_count(load, slot, generation);
-    if (dice < 50 && !hot)
-        dice = 70; /* it has had its share */
+    uint64_t roll = kho_random_below(random, 100), slot = kho_random_below(random, load->hot);
+    uint64_t generation = (call_clock_ns() - load->base_ns) / HOT_NS, cold_count = load->cold;
+    bool hot = roll < 50 && hot_count(load, slot, generation);
+    if (roll < 50 && !hot)
+        roll = 70; /* the hot key has reached its limit, so use a cold key */
     if (hot)
         hot_key(item, slot, generation);
-    else if (dice < 60 && generation > 0)
+    else if (roll < 60 && generation > 0)
         hot_key(item, slot, kho_random_below(random, generation));
-    else if (dice < 65 && verb != HISTORY_PUT && appended_draw(w, item))
+    else if (roll < 65 && verb != HISTORY_PUT && appended_draw(w, item))
         return;
-    else if (made > 0 && (dice < 75 || verb != HISTORY_PUT))
-        cold_key(item, load->number, kho_random_below(random, made));
+    else if (cold_count > 0 && (roll < 75 || verb != HISTORY_PUT))
+        cold_key(item, load->number, kho_random_below(random, cold_count));
     else
         cold_key(item, load->number, atomic_fetch_add(&load->cold, 1));
 }
 
 /* --- Threads ---------------------------------------------------------------------------------- */
 
-static bool over(const struct load *load)
+static bool stopping(const struct load *load)
 {
     return stopped || call_clock_ns() >= load->end_ns ||
            (load->operations > 0 && load->used >= load->operations);
 }
 
-/* With a rate, each thread waits until its share of it allows the next call. */
-static void pace(struct worker *w, size_t count)
+/* With --rate, sleeps until the thread's part of the rate allows the next call. */
+static void throttle(struct worker *w, size_t count)
 {
     struct load *load = w->load;
     if (load->rate == 0)
         return;
     uint64_t now = call_clock_ns();
-    if (w->pace_ns > now)
-        call_sleep_ms((w->pace_ns - now) / 1000000);
-    else if (now - w->pace_ns > 1000000000u)
-        w->pace_ns = now; /* what a hang held up isn't made up for */
-    w->pace_ns += count * load->clients * load->threads * 1000000000u / load->rate;
+    if (w->next_call_ns > now)
+        call_sleep_ms((w->next_call_ns - now) / 1000000);
+    else if (now - w->next_call_ns > 1000000000u)
+        w->next_call_ns = now; /* do not catch up after a stall */
+    w->next_call_ns += count * load->clients * load->threads * 1000000000u / load->rate;
 }
 
 static void *work(void *arg)
 {
     struct worker *w = arg;
     struct kho_random *random = &w->caller.random;
-    while (!over(w->load)) {
+    while (!stopping(w->load)) {
         struct call call = {.count = 1};
-        uint64_t dice = kho_random_below(random, 100);
-        call.verb = dice < 42   ? HISTORY_PUT
-                    : dice < 76 ? HISTORY_GET
-                    : dice < 84 ? HISTORY_STAT
-                    : dice < 91 ? HISTORY_DEL
+        uint64_t roll = kho_random_below(random, 100);
+        call.verb = roll < 42   ? HISTORY_PUT
+                    : roll < 76 ? HISTORY_GET
+                    : roll < 84 ? HISTORY_STAT
+                    : roll < 91 ? HISTORY_DEL
                                 : HISTORY_APPEND;
-        /* Some calls have so little time that they end in doubt while a node is away. */
-        bool hurry = kho_random_below(random, 4) == 0 && w->load->patient == 0;
-        w->caller.deadline_ms = hurry ? 10 + (uint32_t)kho_random_below(random, 200) : 0;
+        /* Some calls get a deadline so short that they end in doubt while a node is down. */
+        bool short_deadline = kho_random_below(random, 4) == 0 && w->load->patient == 0;
+        w->caller.deadline_ms = short_deadline ? 10 + (uint32_t)kho_random_below(random, 200) : 0;
         if (kho_random_below(random, 3) == 0)
             call.count = 2 + kho_random_below(random, BATCH_MAX - 1);
         for (size_t i = 0; i < call.count && call.verb != HISTORY_APPEND; i++)
             key_draw(w, &call.items[i], call.verb);
-        pace(w, call.count);
+        throttle(w, call.count);
         atomic_fetch_add(&w->load->used, call.count);
         call_run(&w->caller, &call);
         for (size_t i = 0; i < call.count && call.verb == HISTORY_APPEND; i++)
@@ -204,7 +205,7 @@ static int run(struct load *load)
                                                 .file = file,
                                                 .next_op = &load->next_op,
                                                 .next_value = &load->next_value},
-                                     .pace_ns = begun};
+                                     .next_call_ns = begun};
         kho_random_init(&workers[i].caller.random, load->seed << 32 | load->number << 16 | i);
         if (pthread_create(&threads[i], NULL, work, &workers[i]) != 0)
             abort();
@@ -218,7 +219,7 @@ static int run(struct load *load)
     printf("{");
     tally_print(&tally);
     printf(", \"seconds\": %.3f}\n", (double)(call_clock_ns() - begun) / 1e9);
-    return tally.odd == 0 && tally.wrong == 0 ? 0 : 1;
+    return tally.unexpected == 0 && tally.wrong == 0 ? 0 : 1;
 }
 
 int main(int argc, char **argv)
@@ -233,7 +234,7 @@ int main(int argc, char **argv)
     const char *cluster = NULL;
     struct {
         const char *name;
-        uint64_t *number; /* or text */
+        uint64_t *number; /* NULL for a text option */
         const char **text;
         uint64_t min, max;
     } const options[] = {
@@ -267,23 +268,24 @@ int main(int argc, char **argv)
             good = *options[at].number >= options[at].min && *options[at].number <= options[at].max;
         }
         if (!good) {
-            fprintf(stderr, "history_load: %s: no such option, or not in its range\n", argv[i]);
+            fprintf(stderr, "history_load: %s: unknown option, or value missing or out of range\n",
+                    argv[i]);
             return 2;
         }
     }
     if (cluster == NULL || load.collection == NULL || load.out == NULL || load.number == 0) {
-        fprintf(stderr, "history_load: --cluster, --collection, --out and --number are needed\n");
+        fprintf(stderr, "history_load: --cluster, --collection, --out and --number are required\n");
         return 2;
     }
     kho_options_init(&load.options);
     load.options.cluster = cluster;
-    load.options.etcd = getenv("KHO_ETCD"); /* it follows what is decided there */
+    load.options.etcd = getenv("KHO_ETCD"); /* if set, the clients watch the map in etcd */
     load.options.deadline_ms = (uint32_t)deadline_ms;
     load.next_op = 1;
     load.next_value = load.number << 40 | 1;
     struct sigaction action = {.sa_handler = stop};
     sigaction(SIGTERM, &action, NULL);
     sigaction(SIGINT, &action, NULL);
-    prctl(PR_SET_PDEATHSIG, SIGTERM); /* a test that is killed leaves no load behind */
+    prctl(PR_SET_PDEATHSIG, SIGTERM); /* stop the load if the test is killed */
     return run(&load);
 }

@@ -1,8 +1,8 @@
-/* clock_shift.c: a library for LD_PRELOAD that moves the wall clock of one program, while it runs.
+/* clock_shift.c: an LD_PRELOAD library that shifts the wall clock of a running program.
  *
- * The file that KHO_CLOCK_SHIFT names holds a count of nanoseconds (int64_t, as the machine has it)
- * by which the clocks of CLOCK_REALTIME and its like are moved; a test writes to it at any moment.
- * The monotonic clocks stay. Without the file nothing is moved. */
+ * The file named by KHO_CLOCK_SHIFT holds an offset in nanoseconds (an int64_t in native byte
+ * order), which a test may change at any time. The offset is added to CLOCK_REALTIME and the
+ * related clocks, but not to the monotonic clocks. Without the file, no clock is shifted. */
 #include <fcntl.h>
 #include <stdint.h>
 #include <stdlib.h>
@@ -29,7 +29,8 @@ __attribute__((constructor)) static void shift_map(void)
     close(fd);
 }
 
-/* The kernel is asked directly: no look-up of the C library's own function can fail or recurse. */
+/* Reads a clock with a direct system call, because looking up the C library's own function could
+ * fail or recurse. */
 static int read_clock(clockid_t clock, struct timespec *now)
 {
     int rc = (int)syscall(SYS_clock_gettime, clock, now);

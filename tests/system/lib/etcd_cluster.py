@@ -1,5 +1,5 @@
-"""Members of etcd on loopback, as the tests want them: each started and killed alone, with users, with
-TLS; and its JSON gateway, for what a test wants to look at or to put there itself."""
+"""An etcd cluster on loopback whose members can be started and killed individually, optionally with
+TLS. Tests read and write keys and create users through its JSON gateway."""
 
 import base64
 import json
@@ -24,8 +24,8 @@ def b64(data):
 
 
 class Etcd:
-    """One member; `cluster` names all of them, as etcd's --initial-cluster does. With `tls` it has that
-    certificate, and asks for one that is signed by it."""
+    """One etcd member. `cluster` is the value of etcd's --initial-cluster. If `tls` names a
+    certificate, the member presents it and requires client certificates that are signed by it."""
 
     def __init__(self, name, ports, cluster, tls=None):
         self.name, self.ports, self.cluster, self.tls = name, ports, cluster, tls
@@ -35,15 +35,15 @@ class Etcd:
 
     def start(self):
         peer = "http://127.0.0.1:%d" % self.ports[1]
-        words = ["etcd", "--name", self.name, "--data-dir", path("etcd-" + self.name),
-                 "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
-                 "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-                 "--initial-cluster", self.cluster, "--initial-cluster-token", "kho-test"]
+        args = ["etcd", "--name", self.name, "--data-dir", path("etcd-" + self.name),
+                "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
+                "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+                "--initial-cluster", self.cluster, "--initial-cluster-token", "kho-test"]
         if self.tls:
-            words += ["--cert-file", self.tls + ".pem", "--key-file", self.tls + ".key",
-                      "--client-cert-auth", "--trusted-ca-file", self.tls + ".pem"]
+            args += ["--cert-file", self.tls + ".pem", "--key-file", self.tls + ".key",
+                     "--client-cert-auth", "--trusted-ca-file", self.tls + ".pem"]
         with open(path("etcd-%s.log" % self.name), "ab") as log:
-            self.process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.process = subprocess.Popen(args, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         return self
 
     def kill(self):
@@ -51,27 +51,28 @@ class Etcd:
             self.process.send_signal(signal.SIGKILL)
             self.process.wait()
 
-    def call(self, where, token=None, **body):
-        """A call of the gateway; None: nobody answers, or etcd says no."""
+    def call(self, endpoint, token=None, **body):
+        """Calls the JSON gateway. Returns None if etcd is unreachable or rejects the request."""
         headers = {"Content-Type": "application/json"}
         if token:
             headers["Authorization"] = token
-        request = urllib.request.Request(self.url + "/v3/" + where, json.dumps(body).encode(), headers)
+        request = urllib.request.Request(self.url + "/v3/" + endpoint, json.dumps(body).encode(),
+                                         headers)
         context = ssl._create_unverified_context() if self.tls else None
         if self.tls:
             context.load_cert_chain(self.tls + ".pem", self.tls + ".key")
         try:
-            with urllib.request.urlopen(request, timeout=5, context=context) as answer:
-                return json.loads(answer.read())
+            with urllib.request.urlopen(request, timeout=5, context=context) as response:
+                return json.loads(response.read())
         except (OSError, urllib.error.HTTPError):
             return None
 
     def ready(self):
-        """It answers, and has a leader."""
+        """Returns True if the member responds and has a leader."""
         return self.call("kv/range", key=b64("?")) is not None
 
     def get(self, key):
-        """(value, mod revision) or None."""
+        """Returns (value, modification revision), or None if the key does not exist."""
         kvs = self.call("kv/range", key=b64(key)).get("kvs", [])
         return (base64.b64decode(kvs[0]["value"]), int(kvs[0]["mod_revision"])) if kvs else None
 
@@ -79,7 +80,7 @@ class Etcd:
         return int(self.call("kv/put", key=b64(key), value=b64(value))["header"]["revision"])
 
 
-class Etcds:
+class EtcdCluster:
     def __init__(self, names="xyz", tls=None):
         ports = free_ports(2 * len(names))
         pairs = list(zip(ports[::2], ports[1::2]))
@@ -93,7 +94,7 @@ class Etcds:
         for member in self.members:
             if member.process is None or member.process.poll() is not None:
                 member.start()
-        wait_for("etcd answers", lambda: all(member.ready() for member in self.members))
+        wait_for("etcd responds", lambda: all(member.ready() for member in self.members))
 
     def kill(self):
         for member in self.members:
@@ -101,10 +102,10 @@ class Etcds:
 
 
 def certificate(name):
-    """A certificate for 127.0.0.1 that signs itself: NAME.pem and NAME.key. It has no common name: etcd's
-    gateway refuses clients with one as soon as users are asked for."""
+    """Creates a self-signed certificate for 127.0.0.1 in NAME.pem and NAME.key. It has no common
+    name, because etcd's gateway rejects such clients once authentication is enabled."""
     run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1",
         "-nodes", "-keyout", name + ".key", "-out", name + ".pem", "-days", "2", "-subj",
         "/O=kho", "-addext", "subjectAltName=IP:127.0.0.1")
-    check(os.path.exists(name + ".pem"), "openssl made a certificate")
+    check(os.path.exists(name + ".pem"), "openssl created a certificate")
     return name

@@ -1,9 +1,10 @@
-"""What the system tests share: a folder on a real disk, processes with a bound on their time, nodes
-and local clusters that are gone afterwards whatever happens.
+"""Shared code of the system tests: a test directory on a real disk, processes with timeouts, and
+nodes and local clusters that are always cleaned up.
 
-Only processes started here are signalled, by their number. A test is a script that takes the folder
-of the built programs, calls check() and ends through done(); the first failure ends it with the
-logs of the nodes.
+Only processes that were started here are signalled, by pid. A test is a script that takes the
+directory of the built programs as its argument, calls check(), and finishes with done(). The first
+failure ends the test and prints the logs of the nodes. The description given to check() or
+wait_for() states what is expected.
 """
 
 import atexit
@@ -24,18 +25,18 @@ import traceback
 import types
 
 if len(sys.argv) < 2 or not os.access(os.path.join(sys.argv[1], "kho-node"), os.X_OK):
-    sys.exit("usage: %s BIN [--NAME VALUE…], BIN the folder with the built programs kho and "
-             "kho-node; a test that has options says so" % sys.argv[0])
+    sys.exit("usage: %s BIN [--NAME VALUE…], where BIN is the directory with the programs kho and "
+             "kho-node; a test's docstring lists its options" % sys.argv[0])
 
 BIN = os.path.abspath(sys.argv[1])
 KHO = os.path.join(BIN, "kho")
 NODE = os.path.join(BIN, "kho-node")
 
-FOLDER = tempfile.mkdtemp(prefix="kho-test-", dir=os.environ.get("KHO_TEST_DIR", "/var/tmp"))
+TEST_DIR = tempfile.mkdtemp(prefix="kho-test-", dir=os.environ.get("KHO_TEST_DIR", "/var/tmp"))
 _programs = []
 _nodes = []
 _clusters = []
-cleanups = []  # called at the end, once nothing runs any more
+cleanups = []  # called at exit, after all processes have ended
 
 
 def _clean():
@@ -48,7 +49,7 @@ def _clean():
         node.end()
     for cleanup in reversed(cleanups):
         cleanup()
-    shutil.rmtree(FOLDER, ignore_errors=True)
+    shutil.rmtree(TEST_DIR, ignore_errors=True)
 
 
 atexit.register(_clean)
@@ -56,19 +57,20 @@ signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(1))
 
 
 def _too_long(number, frame):
-    fail("the test has to end now; it was at\n" + "".join(traceback.format_stack(frame)))
+    fail("the test timed out at\n" + "".join(traceback.format_stack(frame)))
 
 
-# ctest kills a test that takes longer than this: no logs, and nodes that go on for ever. Before that
-# it fails by itself.
+# ctest kills a test that exceeds this time, which prints no logs and leaves the nodes running. To
+# avoid that, the test fails by itself shortly before.
 if "KHO_TEST_SECONDS" in os.environ:
     signal.signal(signal.SIGALRM, _too_long)
     signal.alarm(int(os.environ["KHO_TEST_SECONDS"]) - 20)
 
 
 def _own_network():
-    """A network of its own for this test and all it starts, so that ports of other programs on the
-    machine are no matter. Where that isn't allowed (no root) the machine's loopback has to do."""
+    """Moves the test and its children to a new network namespace, so that ports of other programs
+    cannot interfere. Returns False if that is not allowed (it needs root); the test then uses the
+    machine's loopback interface."""
     libc = ctypes.CDLL(None, use_errno=True)
     clone_newnet = 0x40000000
     if libc.unshare(clone_newnet) != 0:
@@ -87,26 +89,26 @@ OWN_NETWORK = _own_network()
 
 
 def options(**defaults):
-    """The test's options, `--seconds 60`: an object with what was given, and the defaults."""
-    given = types.SimpleNamespace(**defaults)
+    """Parses options such as `--seconds 60`. Returns an object with one attribute per option."""
+    opts = types.SimpleNamespace(**defaults)
     for at in range(2, len(sys.argv), 2):
         name = sys.argv[at][2:].replace("-", "_")
         if not sys.argv[at].startswith("--") or name not in defaults or at + 1 == len(sys.argv):
-            sys.exit("%s: %s is none of --%s, each with a value" % (
+            sys.exit("%s: invalid option %s; the options are --%s, and each takes a value" % (
                 sys.argv[0], sys.argv[at], ", --".join(defaults)))
         default = defaults[name]
-        setattr(given, name, type(default)(sys.argv[at + 1]))
-    return given
+        setattr(opts, name, type(default)(sys.argv[at + 1]))
+    return opts
 
 
 def skip(reason):
-    """For what the machine doesn't allow: ctest tells it as skipped."""
+    """Ends a test that this machine cannot run. ctest reports it as skipped."""
     say("SKIPPED: " + reason)
     sys.exit(77)
 
 
 def path(*names):
-    return os.path.join(FOLDER, *names)
+    return os.path.join(TEST_DIR, *names)
 
 
 def fail(text):
@@ -129,29 +131,29 @@ def say(text):
     print(text, flush=True)
 
 
-class Ended:
-    """What a program said and how it ended."""
+class Result:
+    """The output, exit code and run time of a program that has exited."""
 
-    def __init__(self, words, code, out, err, seconds):
-        self.words, self.code, self.out, self.err, self.seconds = words, code, out, err, seconds
+    def __init__(self, args, code, out, err, seconds):
+        self.args, self.code, self.out, self.err, self.seconds = args, code, out, err, seconds
         self.text = out.decode(errors="replace") + err.decode(errors="replace")
 
     def __str__(self):
-        return "%s ended with %d after %.1f s:\n%s" % (
-            " ".join(self.words), self.code, self.seconds, self.text)
+        return "%s exited with code %d after %.1f s:\n%s" % (
+            " ".join(self.args), self.code, self.seconds, self.text)
 
     def json(self):
         return json.loads(self.out)
 
 
 class Program:
-    """One that runs beside the test, at most as long. It says little before it is waited for: nobody
-    reads it."""
+    """A background process that does not outlive the test. Its output is not read before wait(), so
+    it must fit in a pipe buffer until then."""
 
-    def __init__(self, *words, environment=None):
-        self.words, self.begun = words, time.monotonic()
+    def __init__(self, *args, environment=None):
+        self.args, self.started = args, time.monotonic()
         self.process = subprocess.Popen(
-            words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, cwd=FOLDER,
+            args, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, cwd=TEST_DIR,
             env=dict(os.environ, **(environment or {})))
         _programs.append(self)
 
@@ -159,27 +161,28 @@ class Program:
         return self.process.poll() is None
 
     def wait(self, expect=0, within=60, stdin=b""):
-        """Its end; `expect` None: any exit code."""
+        """Waits for the exit and returns a Result. If `expect` is None, any exit code passes."""
         try:
             out, err = self.process.communicate(stdin, timeout=within)
         except subprocess.TimeoutExpired:
             out, err = self.end()
-            fail("%s has not ended within %d s:\n%s" % (
-                " ".join(self.words), within, (out + err).decode(errors="replace")))
+            fail("%s did not exit within %d s:\n%s" % (
+                " ".join(self.args), within, (out + err).decode(errors="replace")))
         _programs.remove(self)
-        ended = Ended(self.words, self.process.returncode, out, err, time.monotonic() - self.begun)
-        check("Sanitizer" not in ended.text and "runtime error:" not in ended.text,
-              "a sanitizer found something: %s" % ended)
-        check(expect is None or ended.code == expect,
-              "expected exit code %s, but %s" % (expect, ended))
-        return ended
+        result = Result(self.args, self.process.returncode, out, err,
+                        time.monotonic() - self.started)
+        check("Sanitizer" not in result.text and "runtime error:" not in result.text,
+              "a sanitizer reported an error: %s" % result)
+        check(expect is None or result.code == expect,
+              "expected exit code %s, but %s" % (expect, result))
+        return result
 
     def stop(self, **options):
         self.process.send_signal(signal.SIGTERM)
         return self.wait(**options)
 
     def end(self):
-        """Asked first: it may have nodes of its own to end."""
+        """Sends SIGTERM before SIGKILL, because the program may have nodes of its own to stop."""
         self.process.terminate()
         try:
             return self.process.communicate(timeout=5)
@@ -188,9 +191,9 @@ class Program:
             return self.process.communicate()
 
 
-def run(*words, **options):
-    """Runs a program to its end."""
-    return Program(*words).wait(**options)
+def run(*args, **options):
+    """Runs a program until it exits, and returns its Result."""
+    return Program(*args).wait(**options)
 
 
 def wait_for(what, condition, within=30):
@@ -200,11 +203,11 @@ def wait_for(what, condition, within=30):
         if result:
             return result
         time.sleep(0.02)
-    fail("waited %d s in vain: %s" % (within, what))
+    fail("timed out after %d s waiting for: %s" % (within, what))
 
 
 class Node:
-    """One kho-node of its own, outside a cluster."""
+    """A standalone kho-node process that is not part of a local cluster."""
 
     def __init__(self, name, *options, init=True, environment=None, shards=1):
         self.data = path(name)
@@ -218,16 +221,17 @@ class Node:
         _nodes.append(self)
 
     def start(self, serving=True):
-        begun = len(self.log())
+        log_offset = len(self.log())
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(
                 [NODE, "run", self.data, "--listen", "127.0.0.1:0", *self.options],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment)
         if serving:
             wait_for("'serving on' in the log of " + self.data,
-                     lambda: "serving on" in self.log()[begun:] or self.process.poll() is not None)
-            found = re.search(r"serving on 127\.0\.0\.1:(\d+)", self.log()[begun:])
-            check(found, "the node ended instead of serving")
+                     lambda: "serving on" in self.log()[log_offset:] or
+                     self.process.poll() is not None)
+            found = re.search(r"serving on 127\.0\.0\.1:(\d+)", self.log()[log_offset:])
+            check(found, "the node exited before it log_offset serving")
             self.port = int(found.group(1))
         return self
 
@@ -245,7 +249,7 @@ class Node:
         try:
             return self.process.wait(within)
         except subprocess.TimeoutExpired:
-            fail("node %s has not ended within %d s" % (self.data, within))
+            fail("node %s did not exit within %d s" % (self.data, within))
 
     def end(self):
         if self.process is not None and self.process.poll() is None:
@@ -254,22 +258,22 @@ class Node:
 
 
 class Cluster:
-    """Three nodes by `kho local up`, in a folder of their own."""
+    """A three-node cluster that `kho local up` creates in its own directory."""
 
     names = ("a", "b", "c")
 
-    def __init__(self, collection="records", folder="cluster", shards=1):
-        self.dir = path(folder)
+    def __init__(self, collection="records", directory="cluster", shards=1):
+        self.dir = path(directory)
         _clusters.append(self)
         self.kho("local", "up", "--shards", str(shards))
         if collection:
             self.kho("collection", "create", collection)
 
-    def kho(self, *words, **options):
-        return run(KHO, "--dir", self.dir, *words, **options)
+    def kho(self, *args, **options):
+        return run(KHO, "--dir", self.dir, *args, **options)
 
-    def kho_beside(self, *words):
-        return Program(KHO, "--dir", self.dir, *words)
+    def kho_background(self, *args):
+        return Program(KHO, "--dir", self.dir, *args)
 
     def data(self, name):
         return os.path.join(self.dir, name, "data")
@@ -286,9 +290,9 @@ class Cluster:
                 for node in self.kho("local", "status", "--json", expect=None).json()["nodes"]}
 
     def status(self, expect=None):
-        """Rows of `kho status` by node name."""
-        ended = self.kho("status", "--json", expect=expect)
-        return {node["name"]: node for node in ended.json()["nodes"]}
+        """Returns the rows of `kho status`, keyed by node name."""
+        result = self.kho("status", "--json", expect=expect)
+        return {node["name"]: node for node in result.json()["nodes"]}
 
     def pid(self, name):
         return self.local_status()[name]["pid"]
@@ -312,27 +316,28 @@ class Cluster:
             self.kho("local", "start", name)
 
     def segments(self, name):
-        folder = os.path.join(self.data(name), "shard-000")
-        return [os.path.join(folder, file) for file in sorted(os.listdir(folder))
+        directory = os.path.join(self.data(name), "shard-000")
+        return [os.path.join(directory, file) for file in sorted(os.listdir(directory))
                 if re.fullmatch(r"segment-[0-9a-f]{16}", file)]
 
-    def sane_logs(self):
+    def check_sanitizer_logs(self):
         for name in self.names:
             text = self.log(name)
             check("Sanitizer" not in text and "runtime error:" not in text,
-                  "a sanitizer found something in node " + name)
+                  "a sanitizer reported an error in node " + name)
 
     def end(self):
-        """Ends the nodes, those that are stopped (SIGSTOP), too."""
+        """Terminates all nodes, including those that are paused by SIGSTOP."""
         try:
             subprocess.run([KHO, "--dir", self.dir, "local", "down", "--destroy"], timeout=60,
                            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         except subprocess.TimeoutExpired:
-            print("the cluster in %s can't be ended" % self.dir)
+            print("timed out while stopping the cluster in %s" % self.dir)
 
 
 def flip_bit(files, needle):
-    """Flips one bit in the middle of `needle`, wherever the files hold it; returns how often."""
+    """Flips one bit in the middle of each occurrence of `needle` in the files. Returns the number
+    of occurrences."""
     count = 0
     for file in files:
         with open(file, "r+b") as segment:
@@ -353,15 +358,15 @@ _xxhash = None
 
 
 def hello(shard=0, protocol=(1, 1)):
-    """The 64 bytes of a client's HELLO (include/proto/wire.h)."""
+    """Returns the 64 bytes of a client's HELLO (include/proto/wire.h)."""
     global _xxhash
     if _xxhash is None:
         _xxhash = ctypes.CDLL("libxxhash.so.0")
         _xxhash.XXH3_64bits.restype = ctypes.c_uint64
         _xxhash.XXH3_64bits.argtypes = [ctypes.c_char_p, ctypes.c_size_t]
-    head = struct.pack("<IHH16sIIQ16s", 0x486F686B, protocol[0], protocol[1], bytes(16), shard, 0,
-                       0, bytes(16))
-    return head + struct.pack("<Q", _xxhash.XXH3_64bits(head, len(head)))
+    header = struct.pack("<IHH16sIIQ16s", 0x486F686B, protocol[0], protocol[1], bytes(16), shard, 0,
+                         0, bytes(16))
+    return header + struct.pack("<Q", _xxhash.XXH3_64bits(header, len(header)))
 
 
 def connect(port):
@@ -371,7 +376,7 @@ def connect(port):
 
 
 def receive(connection, count):
-    """Up to `count` bytes, fewer when the other side ends; None: reset."""
+    """Returns `count` bytes, fewer if the peer closes the connection, or None if it resets it."""
     data = b""
     try:
         while len(data) < count:
@@ -385,15 +390,15 @@ def receive(connection, count):
 
 
 def done():
-    """All that still runs leaves in order, which is when LeakSanitizer speaks."""
+    """Finishes a test. All nodes are shut down cleanly, because LeakSanitizer reports only then."""
     for cluster in _clusters:
         if os.path.isdir(cluster.dir):
             cluster.kho("local", "down", expect=None)
-        cluster.sane_logs()
+        cluster.check_sanitizer_logs()
     for node in _nodes:
         if node.process is not None and node.process.poll() is None:
             node.signal(signal.SIGTERM)
-            check(node.wait() == 0, "the node in %s leaves in order" % node.data)
+            check(node.wait() == 0, "the node in %s shuts down cleanly" % node.data)
         check("Sanitizer" not in node.log() and "runtime error:" not in node.log(),
-              "a sanitizer found something in " + node.data)
+              "a sanitizer reported an error in " + node.data)
     say("passed")

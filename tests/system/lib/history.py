@@ -1,9 +1,10 @@
-"""Clients that write down what they are told, and the verdict over it.
+"""Runs clients that record the history of their operations, and checks that history.
 
-A test makes a Story, starts loads, does things to nodes and counts each with fired(), ends the loads
-and asks for the verdict: every key is read back and listed by a fresh client, before and after a
-repair and with each node away in turn; then kho-history-check judges every operation of every
-client. What the story counted is printed, and written to --json FILE."""
+A test creates a Story, starts loads, injects faults and counts each one with fired(), and then
+calls verify(). A new client reads back and lists every key, before and after a repair and with each
+node down in turn. kho-history-check then checks every operation of every client. The counts are
+printed, and are written to the file given with --json.
+"""
 
 import json
 import os
@@ -14,27 +15,28 @@ import time
 from harness import BIN, check, cleanups, fail, path, run, say
 
 LOAD = os.path.join(BIN, "history_load")
-BACK = os.path.join(BIN, "history_back")
+READ_BACK = os.path.join(BIN, "history_back")
 CHECK = os.path.join(BIN, "kho-history-check")
 
-# What a client may be told while nodes die, hang and are cut off.
-ABSENCES = {"EUNAVAILABLE", "EDEADLINE", "EINDOUBT"}
+# The errors that a client may get while nodes are killed, paused or partitioned.
+OUTAGE_ERRORS = {"EUNAVAILABLE", "EDEADLINE", "EINDOUBT"}
 
 
 class Load:
-    """A process of clients. With `prefix` it runs elsewhere (a namespace)."""
+    """A history_load process with several clients. `prefix` is a command that wraps it, for example
+    to enter a network namespace."""
 
     def __init__(self, story, prefix=(), environment=None, **options):
         self.story = story
         story.number += 1
         self.file = path("history-%d" % story.number)
         story.files.append(self.file)
-        words = [*prefix, LOAD, "--cluster", story.cluster, "--collection", story.collection,
-                 "--out", self.file, "--number", str(story.number), "--base", str(story.base),
-                 "--seed", str(story.seed), "--value-max", str(story.value_max)]
+        args = [*prefix, LOAD, "--cluster", story.cluster, "--collection", story.collection,
+                "--out", self.file, "--number", str(story.number), "--base", str(story.base),
+                "--seed", str(story.seed), "--value-max", str(story.value_max)]
         for name, value in dict(seconds=3600, **options).items():
-            words += ["--" + name.replace("_", "-"), str(value)]
-        self.process = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+            args += ["--" + name.replace("_", "-"), str(value)]
+        self.process = subprocess.Popen(args, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
                                         env=dict(os.environ, **(environment or {})))
         story.loads.append(self)
         cleanups.append(self.end)
@@ -45,7 +47,7 @@ class Load:
             self.process.communicate()
 
     def lines(self):
-        """Lines in the file so far: how far it has come."""
+        """Returns the number of lines in the history file, as a measure of progress."""
         try:
             return os.path.getsize(self.file) // 80
         except FileNotFoundError:
@@ -57,40 +59,40 @@ class Load:
         except subprocess.TimeoutExpired:
             self.process.kill()
             out, err = self.process.communicate()
-            fail("a load doesn't end: %s" % err.decode(errors="replace")[-2000:])
+            fail("a load did not exit: %s" % err.decode(errors="replace")[-2000:])
         text = err.decode(errors="replace")
         self.story.loads.remove(self)
         check(self.process.returncode == 0 and "Sanitizer" not in text,
-              "a load ended with %d: %s" % (self.process.returncode, text[-4000:]))
+              "a load exited with code %d: %s" % (self.process.returncode, text[-4000:]))
         self.counts = json.loads(out)
-        self.story.told(self.counts)
+        self.story.add_counts(self.counts)
         return self.counts
 
     def stop(self, within=60):
-        """No new calls; those under way end."""
+        """Stops the load after its calls in flight have completed."""
         self.process.send_signal(signal.SIGTERM)
         return self.wait(within)
 
     def kill(self):
-        """As a crash would: what it has begun stays in doubt."""
+        """Simulates a client crash. The writes in flight remain in doubt."""
         self.process.kill()
         self.process.communicate()
         self.story.loads.remove(self)
 
 
 class Story:
-    def __init__(self, name, members, seed=1, json_file="", allowed=ABSENCES, load_prefix=(),
+    def __init__(self, name, members, seed=1, json_file="", allowed=OUTAGE_ERRORS, load_prefix=(),
                  value_max=20000):
         self.name, self.members, self.seed, self.json_file = name, members, seed, json_file
         self.cluster, self.collection = members.cluster, "records"
         self.allowed = set(allowed)
         self.load_prefix, self.value_max = list(load_prefix), value_max
         self.number, self.base = 0, time.monotonic_ns()
-        self.begun = time.monotonic()
+        self.started = time.monotonic()
         self.files, self.loads = [], []
         self.counts, self.faults, self.statuses = {}, {}, {}
 
-    def told(self, counts):
+    def add_counts(self, counts):
         for name, count in counts.items():
             if name == "statuses":
                 for status, times in count.items():
@@ -101,7 +103,7 @@ class Story:
                 self.counts[name] = self.counts.get(name, 0) + count
 
     def expect_faults(self, *names):
-        """Each of these must have fired in the end."""
+        """Declares faults that must have been injected at least once when verify() runs."""
         for name in names:
             self.faults.setdefault(name, 0)
 
@@ -111,43 +113,46 @@ class Story:
     def load(self, **options):
         return Load(self, prefix=self.load_prefix, **options)
 
-    def under_load(self, load, lines=200, within=60):
-        """Waits until the load has come on by so many lines."""
+    def wait_for_progress(self, load, lines=200, within=60):
+        """Waits until the load has added `lines` lines to its history."""
         target = load.lines() + lines
         end = time.monotonic() + within
         while load.lines() < target:
-            check(load.process.poll() is None, "the load goes on: %s" % load.process.returncode)
-            check(time.monotonic() < end, "the load comes on within %d s" % within)
+            check(load.process.poll() is None,
+                  "the load is still running, but its exit code is %s" % load.process.returncode)
+            check(time.monotonic() < end, "the load makes progress within %d s" % within)
             time.sleep(0.01)
 
     def read_back(self, within=180):
-        """All keys so far, by a client that knows them from the files; one more history."""
+        """Reads back all keys in the history files with a new client, which adds one more
+        history."""
         self.number += 1
         file = path("history-%d" % self.number)
-        ended = run(*self.load_prefix, BACK, "--cluster", self.cluster, "--collection",
-                    self.collection, "--out", file, "--number", str(self.number), "--value-max",
-                    str(self.value_max), *self.files, expect=None, within=within)
-        check(ended.code == 0, "every key can be read and listed: %s" % ended)
+        result = run(*self.load_prefix, READ_BACK, "--cluster", self.cluster, "--collection",
+                     self.collection, "--out", file, "--number", str(self.number), "--value-max",
+                     str(self.value_max), *self.files, expect=None, within=within)
+        check(result.code == 0, "every key can be read and listed: %s" % result)
         self.files.append(file)
-        counts = ended.json()
+        counts = result.json()
         for status, times in counts["statuses"].items():
             self.statuses[status] = self.statuses.get(status, 0) + times
         return counts
 
-    def judge(self, expect=0, read_back=True):
-        words = ["--json"] + (["--read-back"] if read_back else [])
-        ended = run(CHECK, *words, *self.files, expect=None, within=600)
-        check(ended.code == expect, "the history is that of registers: %s" % ended.text[-8000:])
-        return ended.json()
+    def check_history(self, expect=0, read_back=True):
+        args = ["--json"] + (["--read-back"] if read_back else [])
+        result = run(CHECK, *args, *self.files, expect=None, within=600)
+        check(result.code == expect, "the history is linearizable: %s" % result.text[-8000:])
+        return result.json()
 
-    def verdict(self, away=True):
-        """Judged before the repair, too, which might hide what went before it."""
+    def verify(self, with_each_node_down=True):
+        """Reads everything back and checks the history. The first check runs before the repair,
+        because a repair could hide an earlier loss."""
         for load in list(self.loads):
             load.stop()
-        back = self.read_back()
-        self.judge()
+        read_back_counts = self.read_back()
+        self.check_history()
         self.members.repair()
-        if away:
+        if with_each_node_down:
             for member in self.members:
                 member.kill()
                 self.read_back()
@@ -155,29 +160,30 @@ class Story:
             self.members.repair()
         else:
             self.read_back()
-        judged = self.judge()
-        odd = set(self.statuses) - self.allowed
-        check(not odd, "no other answers than %s: %s" % (sorted(self.allowed), self.statuses))
+        totals = self.check_history()
+        unexpected = set(self.statuses) - self.allowed
+        check(not unexpected, "the only errors are %s: %s" % (sorted(self.allowed), self.statuses))
         for fault, times in self.faults.items():
-            check(times > 0, "the fault %s fired" % fault)
-        check(judged["acknowledged"] > 0 and judged["reads"] > 0, "something was judged")
-        check(judged["keys_judged"] == judged["keys"], "all keys were judged: %s" % judged)
-        self.report(judged, back)
+            check(times > 0, "the fault %s was injected" % fault)
+        check(totals["acknowledged"] > 0 and totals["reads"] > 0,
+              "the history has writes and reads")
+        check(totals["keys_judged"] == totals["keys"], "all keys were checked: %s" % totals)
+        self.report(totals, read_back_counts)
 
-    def report(self, judged, back):
-        seconds = time.monotonic() - self.begun
-        rows = dict(judged, test=self.name, seed=self.seed, seconds=round(seconds, 1),
-                    listed=back["listed"], resolved=self.counts.get("resolved", 0),
+    def report(self, totals, read_back_counts):
+        seconds = time.monotonic() - self.started
+        rows = dict(totals, test=self.name, seed=self.seed, seconds=round(seconds, 1),
+                    listed=read_back_counts["listed"], resolved=self.counts.get("resolved", 0),
                     slowest=self.counts.get("slowest", 0))
         rows.update(("fault." + name, times) for name, times in self.faults.items())
         rows.update(("status." + name, times) for name, times in self.statuses.items())
-        say("%s: %d operations of %d keys judged, %d writes acknowledged, %d refused, %d in doubt "
-            "(%d more resolved by token), %d reads; keys read back %d, listed %d; %.0f s" % (
-                self.name, judged["operations"], judged["keys"], judged["acknowledged"],
-                judged["refused"], judged["doubtful"], rows["resolved"], judged["reads"],
-                judged["read_back"], back["listed"], seconds))
+        say("%s: checked %d operations on %d keys, %d writes acknowledged, %d refused, %d in "
+            "doubt (%d more resolved by token), %d reads; keys read back %d, listed %d; %.0f s" % (
+                self.name, totals["operations"], totals["keys"], totals["acknowledged"],
+                totals["refused"], totals["in_doubt"], rows["resolved"], totals["reads"],
+                totals["read_back"], read_back_counts["listed"], seconds))
         say("faults: " + ", ".join("%s %d" % pair for pair in sorted(self.faults.items())))
-        say("answers other than done: " + (", ".join(
+        say("errors: " + (", ".join(
             "%s %d" % pair for pair in sorted(self.statuses.items())) or "none"))
         if self.json_file:
             with open(self.json_file, "w", encoding="ascii") as file:

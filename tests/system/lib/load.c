@@ -1,13 +1,16 @@
-/* load.c: mixed load whose every answer is known beforehand; system tests do things to the nodes
- * meanwhile.
+/* load.c: a mixed load in which the correct result of every read is known. System tests inject
+ * faults into the nodes while it runs.
  *
- *   system_load --cluster HOST:PORT[,HOST:PORT…] --collection NAME [--threads N]
+ *    system_load --cluster HOST:PORT[,HOST:PORT…] --collection NAME [--threads N]
  *
- * It ends with SIGTERM, so that what is done to the nodes takes as long as it takes.
- * Each thread owns some keys of the collection, which is empty at first, and puts, gets, stats and
- * deletes them in batches, appends and lists. It remembers what each key holds, so that a get must
- * return the very bytes of the last put. It prints one JSON line: how many operations, how many of
- * them failed or answered wrongly, and how long the slowest took. Exit code 0: none failed. */
+ * The program runs until SIGTERM, so the faults may take any time. The collection must be empty at
+ * the start. Each thread owns some keys, and puts, gets, stats and deletes them in batches. It also
+ * appends and lists. It remembers the value of each key, so a get must return exactly the bytes of
+ * the last put.
+ *
+ * The program prints one JSON line with the number of operations, the number of failed or wrong
+ * results, and the duration of the slowest operation. The exit code is 0 if there were no
+ * failures. */
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -21,15 +24,15 @@
 
 enum {
     THREADS_MAX = 16,
-    KEYS = 150, /* a thread */
+    KEYS = 150, /* per thread */
     BATCH = 20,
     VALUE_MAX = 1 << 20,
-    COMPLAINTS = 10, /* a thread; the rest is counted only */
+    REPORTS_MAX = 10, /* per thread; further failures are only counted */
 };
 
 struct known {
-    uint32_t generation; /* of the value; 0: never put */
-    bool there;
+    uint32_t generation; /* the number of puts of the key so far */
+    bool exists;
 };
 
 struct worker {
@@ -49,12 +52,12 @@ struct batch {
     size_t count;
 };
 
-static atomic_bool over;
+static atomic_bool stopping;
 
 static void on_term(int number)
 {
     (void)number;
-    over = true;
+    stopping = true;
 }
 
 static double now(void)
@@ -70,13 +73,14 @@ static uint32_t draw(struct worker *w, uint32_t below)
     return (uint32_t)((w->random >> 33) % below);
 }
 
-static void complain(struct worker *w, const char *what, const char *key, int status)
+static void report_failure(struct worker *w, const char *what, const char *key, int status)
 {
-    if (w->failures++ < COMPLAINTS)
+    if (w->failures++ < REPORTS_MAX)
         fprintf(stderr, "%s %s: %s\n", what, key, kho_strerror(status));
 }
 
-/* The bytes of a generation of a key; most are short, one in sixty takes several frames. */
+/* Returns the length of a key's value in a generation. Most values are short, but one in sixty
+ * needs several frames. */
 static size_t value_len(int number, int key, uint32_t generation)
 {
     uint32_t mixed =
@@ -93,7 +97,7 @@ static void value_fill(int number, int key, uint32_t generation, char *to, size_
         memcpy(to + at, unit, len - at < unit_len ? len - at : unit_len);
 }
 
-/* Some different keys of the thread's. */
+/* Fills the batch with distinct random keys of this thread. */
 static void batch_draw(struct worker *w, struct batch *batch)
 {
     uint32_t key = draw(w, KEYS);
@@ -122,13 +126,13 @@ static void put(struct worker *w, struct batch *batch)
     }
     int error = kho_blocking_put(w->client, w->collection, batch->items, batch->count, 0, &results);
     if (error != 0)
-        complain(w, "put", batch->names[0], error);
+        report_failure(w, "put", batch->names[0], error);
     for (size_t i = 0; i < batch->count; i++) {
         struct known *known = &w->known[batch->keys[i]];
         known->generation++;
-        known->there = true;
+        known->exists = true;
         if (error == 0 && results->records[i].status != 0)
-            complain(w, "put", batch->names[i], results->records[i].status);
+            report_failure(w, "put", batch->names[i], results->records[i].status);
         free((void *)batch->items[i].value);
     }
     if (error == 0)
@@ -140,48 +144,48 @@ static void del(struct worker *w, struct batch *batch)
     struct kho_results *results;
     int error = kho_blocking_del(w->client, w->collection, batch->items, batch->count, 0, &results);
     if (error != 0) {
-        complain(w, "del", batch->names[0], error);
+        report_failure(w, "del", batch->names[0], error);
         return;
     }
     for (size_t i = 0; i < batch->count; i++) {
-        w->known[batch->keys[i]].there = false;
+        w->known[batch->keys[i]].exists = false;
         if (results->records[i].status != 0)
-            complain(w, "del", batch->names[i], results->records[i].status);
+            report_failure(w, "del", batch->names[i], results->records[i].status);
     }
     kho_results_free(results);
 }
 
-static void judge(struct worker *w, const struct batch *batch, size_t i, const struct kho_result *r,
-                  bool with_value)
+static void check_result(struct worker *w, const struct batch *batch, size_t i,
+                         const struct kho_result *r, bool with_value)
 {
     const struct known *known = &w->known[batch->keys[i]];
     size_t len = value_len(w->number, batch->keys[i], known->generation);
-    if (r->status != (known->there ? 0 : KHO_ENOTFOUND)) {
-        complain(w, with_value ? "get" : "stat", batch->names[i], r->status);
-    } else if (known->there && r->value_len != len) {
-        complain(w, "another length of", batch->names[i], KHO_EDAMAGED);
-    } else if (known->there && with_value) {
+    if (r->status != (known->exists ? 0 : KHO_ENOTFOUND)) {
+        report_failure(w, with_value ? "get" : "stat", batch->names[i], r->status);
+    } else if (known->exists && r->value_len != len) {
+        report_failure(w, "wrong length of", batch->names[i], KHO_EDAMAGED);
+    } else if (known->exists && with_value) {
         char *want = malloc(len + 1);
         if (want == NULL)
             abort();
         value_fill(w->number, batch->keys[i], known->generation, want, len);
         if (memcmp(want, r->value, len) != 0)
-            complain(w, "another value of", batch->names[i], KHO_EDAMAGED);
+            report_failure(w, "wrong value of", batch->names[i], KHO_EDAMAGED);
         free(want);
     }
 }
 
-static void look(struct worker *w, struct batch *batch, bool with_value)
+static void read_batch(struct worker *w, struct batch *batch, bool with_value)
 {
     struct kho_results *results;
     int error = (with_value ? kho_blocking_get : kho_blocking_stat)(
         w->client, w->collection, batch->items, batch->count, 0, &results);
     if (error != 0) {
-        complain(w, with_value ? "get" : "stat", batch->names[0], error);
+        report_failure(w, with_value ? "get" : "stat", batch->names[0], error);
         return;
     }
     for (size_t i = 0; i < batch->count; i++)
-        judge(w, batch, i, &results->records[i], with_value);
+        check_result(w, batch, i, &results->records[i], with_value);
     kho_results_free(results);
 }
 
@@ -191,13 +195,14 @@ static void append(struct worker *w)
     struct kho_item item = {.value = "an event", .value_len = 8};
     int error = kho_blocking_append(w->client, w->collection, &item, 1, 0, &stored);
     if (error != 0 || stored->records[0].status != 0) {
-        complain(w, "append", "", error != 0 ? error : stored->records[0].status);
+        report_failure(w, "append", "", error != 0 ? error : stored->records[0].status);
     } else {
         struct kho_item key = {.key = stored->records[0].key,
                                .key_len = stored->records[0].key_len};
         error = kho_blocking_get(w->client, w->collection, &key, 1, 0, &read);
         if (error != 0 || read->records[0].status != 0)
-            complain(w, "get", "what was appended", error != 0 ? error : read->records[0].status);
+            report_failure(w, "get", "the appended record",
+                           error != 0 ? error : read->records[0].status);
         if (error == 0)
             kho_results_free(read);
     }
@@ -213,13 +218,13 @@ static int scanned(const struct kho_result *results, size_t count, void *arg)
     return results[0].status != 0 ? results[0].status : *left == 0 ? SCAN_ENOUGH : 0;
 }
 
-/* Some are broken off. */
+/* Scans the collection. Threads with an even number stop the scan early. */
 static void scan(struct worker *w)
 {
     size_t left = w->number % 2 == 0 ? 1 : SIZE_MAX;
     int status = kho_blocking_scan(w->client, w->collection, 0, 0, scanned, &left);
     if (status != (left == 0 ? SCAN_ENOUGH : 0))
-        complain(w, "scan", "", status);
+        report_failure(w, "scan", "", status);
 }
 
 static void list(struct worker *w)
@@ -227,7 +232,7 @@ static void list(struct worker *w)
     struct kho_results *results;
     int error = kho_blocking_list(w->client, w->collection, NULL, 50, 0, 0, &results);
     if (error != 0)
-        complain(w, "list", "", error);
+        report_failure(w, "list", "", error);
     else
         kho_results_free(results);
 }
@@ -236,16 +241,16 @@ static void *work(void *arg)
 {
     struct worker *w = arg;
     struct batch batch;
-    while (!over) {
+    while (!stopping) {
         uint32_t kind = draw(w, 100);
         double begun = now();
         batch_draw(w, &batch);
         if (kind < 40)
             put(w, &batch);
         else if (kind < 75)
-            look(w, &batch, true);
+            read_batch(w, &batch, true);
         else if (kind < 83)
-            look(w, &batch, false);
+            read_batch(w, &batch, false);
         else if (kind < 90)
             del(w, &batch);
         else if (kind < 97)
@@ -256,12 +261,12 @@ static void *work(void *arg)
         w->slowest = took > w->slowest ? took : w->slowest;
         w->operations++;
     }
-    for (int key = 0; key < KEYS; key++) { /* all of it once more */
+    for (int key = 0; key < KEYS; key++) { /* finally, check every key */
         batch.count = 1;
         batch.keys[0] = key;
         int len = snprintf(batch.names[0], sizeof batch.names[0], "key-%d-%d", w->number, key);
         batch.items[0] = (struct kho_item){.key = batch.names[0], .key_len = (size_t)len};
-        look(w, &batch, true);
+        read_batch(w, &batch, true);
     }
     scan(w);
     return NULL;

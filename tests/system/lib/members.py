@@ -1,5 +1,5 @@
-"""Nodes that make a cluster, each started as the test wants it: with a prefix (a namespace), an
-environment, options; and what was done to them, counted."""
+"""Clusters whose nodes are started individually, each with its own command prefix (for example to
+enter a network namespace), environment and options."""
 
 import os
 import re
@@ -13,7 +13,8 @@ import harness
 
 
 def free_ports(count):
-    """Ports that nobody has now; the test has a network of its own where that is allowed."""
+    """Returns ports that are free now. Other programs cannot take them if the test has its own
+    network namespace."""
     sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
     ports = [one.getsockname()[1] for one in sockets]
     for one in sockets:
@@ -22,26 +23,26 @@ def free_ports(count):
 
 
 class Member(harness.Node):
-    """One node at a fixed address. It ends with the test, as all that harness starts."""
+    """A node at a fixed address. The harness terminates it when the test ends."""
 
     def __init__(self, name, address, prefix=(), environment=None, options=(), data=None, shards=1):
         self.name, self.address, self.prefix = name, address, list(prefix)
         super().__init__(name, *options, init=False, environment=environment)
         self.data = data or self.data
         self.shards = shards
-        self.make()
+        self.init_data_dir()
 
-    def make(self):
-        """A data folder, new."""
+    def init_data_dir(self):
+        """Initialises a new data directory."""
         run(NODE, "init", self.data, "--segment-size", "32M", "--shards", str(self.shards))
 
     def start(self, serving=True):
-        begun = os.path.getsize(self.log_path) if os.path.exists(self.log_path) else 0
+        log_offset = os.path.getsize(self.log_path) if os.path.exists(self.log_path) else 0
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(
                 [*self.prefix, NODE, "run", self.data, "--listen", self.address, *self.options],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment)
-        self.begun = begun
+        self.log_offset = log_offset
         if serving:
             self.wait_serving()
         return self
@@ -50,12 +51,12 @@ class Member(harness.Node):
         end = time.monotonic() + within
         while time.monotonic() < end:
             with open(self.log_path, "rb") as log:
-                log.seek(self.begun)
+                log.seek(self.log_offset)
                 if b"serving on " in log.read():
                     return
-            check(self.process.poll() is None, "node %s serves" % self.name)
+            check(self.process.poll() is None, "node %s keeps running until it serves" % self.name)
             time.sleep(0.003)
-        fail("node %s doesn't serve within %d s" % (self.name, within))
+        fail("node %s did not start serving within %d s" % (self.name, within))
 
     def running(self):
         return self.process is not None and self.process.poll() is None
@@ -66,7 +67,7 @@ class Member(harness.Node):
 
     def stop(self):
         self.signal(signal.SIGTERM)
-        check(self.wait() == 0, "node %s leaves in order" % self.name)
+        check(self.wait() == 0, "node %s shuts down cleanly" % self.name)
 
     def end(self):
         if self.running():
@@ -75,14 +76,14 @@ class Member(harness.Node):
 
     def segments(self):
         found = []
-        for folder, _, files in os.walk(self.data):
-            found += [os.path.join(folder, file) for file in files
+        for directory, _, files in os.walk(self.data):
+            found += [os.path.join(directory, file) for file in files
                       if re.fullmatch(r"segment-[0-9a-f]{16}", file)]
         return sorted(found)
 
 
 class Members:
-    """A cluster of them with one collection."""
+    """A cluster of Member nodes with one collection."""
 
     def __init__(self, members, collection="records", prefix=(), zones=()):
         self.members = members
@@ -99,22 +100,23 @@ class Members:
     def __iter__(self):
         return iter(self.members)
 
-    def kho(self, *words, **options):
-        return run(*self.prefix, KHO, "--cluster", self.cluster, *words, **options)
+    def kho(self, *args, **options):
+        return run(*self.prefix, KHO, "--cluster", self.cluster, *args, **options)
 
     def status(self, expect=None):
         return {node["name"]: node
                 for node in self.kho("status", "--json", expect=expect).json()["nodes"]}
 
     def repair(self):
-        """Until it is done: what clients still hold back for nodes may be in its way."""
+        """Retries `kho repair` until it succeeds, then verifies the cluster. Writes that clients
+        still retain for lagging replicas can make an attempt fail."""
         wait_for("a repair", lambda: self.kho("repair", expect=None, within=120).code == 0, 120)
         self.kho("verify", within=60)
         self.kho("status", expect=0)
 
 
 def loopback(names="abc", **options):
-    """A cluster on loopback."""
+    """Starts a cluster on loopback and returns it."""
     ports = free_ports(len(names))
     return Members([Member(name, "127.0.0.1:%d" % port, **options)
                     for name, port in zip(names, ports)])

@@ -1,8 +1,9 @@
-"""Machines of a network, as far as a test needs them: network namespaces on a bridge, and cuts between
-them made by nftables, in one direction or both.
+"""Simulates machines as network namespaces on a bridge. nftables rules partition them in one
+direction or in both.
 
-All of it is inside the network namespace that the test has for itself (harness): it goes with the
-test, whatever happens. Where the kernel or the rights for it are missing the test is skipped."""
+Everything is inside the test's own network namespace (see harness.py), so it always disappears with
+the test. If the kernel features or the privileges are missing, the test is skipped.
+"""
 
 import os
 import shutil
@@ -16,30 +17,31 @@ BRIDGE = "kho0"
 
 
 def need():
-    """Skips the test, with the reason, unless there can be such a network."""
+    """Creates the bridge, or skips the test with the reason if that is not possible."""
     for program in ("ip", "nft", "nsenter", "unshare"):
         if not shutil.which(program):
-            skip("no program '%s' here (tests/lib/install-deps --tests installs it)" % program)
+            skip("'%s' is not installed; run tests/lib/install-deps --tests" % program)
     if not harness.OWN_NETWORK:
-        skip("no right to make a network namespace (CAP_SYS_ADMIN)")
-    for words in (("ip", "link", "add", BRIDGE, "type", "bridge"),
-                  ("ip", "address", "add", "10.77.0.254/24", "dev", BRIDGE),
-                  ("ip", "link", "set", BRIDGE, "up"),
-                  ("nft", "add", "table", "inet", "kho_probe"),
-                  ("unshare", "--net", "true")):
-        ended = run(*words, expect=None)
-        if ended.code != 0:
-            skip("the kernel refuses '%s': %s" % (" ".join(words), ended.text.strip()))
+        skip("creating a network namespace requires CAP_SYS_ADMIN")
+    for args in (("ip", "link", "add", BRIDGE, "type", "bridge"),
+                 ("ip", "address", "add", "10.77.0.254/24", "dev", BRIDGE),
+                 ("ip", "link", "set", BRIDGE, "up"),
+                 ("nft", "add", "table", "inet", "kho_probe"),
+                 ("unshare", "--net", "true")):
+        result = run(*args, expect=None)
+        if result.code != 0:
+            skip("'%s' failed: %s" % (" ".join(args), result.text.strip()))
 
 
 class Machine:
-    """One namespace with an address on the bridge. `prefix` runs a program in it."""
+    """A network namespace with an address on the bridge. A command that starts with `prefix` runs
+    in it."""
 
-    made = 0
+    count = 0
 
     def __init__(self, name):
-        Machine.made += 1
-        self.name, self.host = name, "10.77.0.%d" % Machine.made
+        Machine.count += 1
+        self.name, self.host = name, "10.77.0.%d" % Machine.count
         self.holder = subprocess.Popen(["unshare", "--net", "sleep", "infinity"],
                                        stdin=subprocess.DEVNULL)
         harness.cleanups.append(self.end)
@@ -53,31 +55,32 @@ class Machine:
         run("ip", "link", "add", outside, "type", "veth", "peer", "name", "eth0", "netns",
             str(self.holder.pid))
         run("ip", "link", "set", outside, "master", BRIDGE, "up")
-        for words in (("ip", "address", "add", self.host + "/24", "dev", "eth0"),
-                      ("ip", "link", "set", "eth0", "up"), ("ip", "link", "set", "lo", "up"),
-                      ("nft", "add", "table", "inet", "cut"),
-                      ("nft", "add", "chain", "inet", "cut", "in",
-                       "{ type filter hook input priority 0; }"),
-                      ("nft", "add", "chain", "inet", "cut", "out",
-                       "{ type filter hook output priority 0; }")):
-            self.run(*words)
+        for args in (("ip", "address", "add", self.host + "/24", "dev", "eth0"),
+                     ("ip", "link", "set", "eth0", "up"), ("ip", "link", "set", "lo", "up"),
+                     ("nft", "add", "table", "inet", "cut"),
+                     ("nft", "add", "chain", "inet", "cut", "in",
+                      "{ type filter hook input priority 0; }"),
+                     ("nft", "add", "chain", "inet", "cut", "out",
+                      "{ type filter hook output priority 0; }")):
+            self.run(*args)
 
-    def run(self, *words, **options):
-        return run(*self.prefix, *words, **options)
+    def run(self, *args, **options):
+        return run(*self.prefix, *args, **options)
 
     def cut(self, direction, other=None, percent=100):
-        """Drops what comes `in` from another machine or goes `out` to it; None: whichever."""
-        words = ["nft", "add", "rule", "inet", "cut", direction]
+        """Drops packets that come from `other` (direction "in") or go to it ("out"). If `other` is
+        None, the rule applies to all TCP packets."""
+        args = ["nft", "add", "rule", "inet", "cut", direction]
         if other is not None:
-            words += ["ip", "saddr" if direction == "in" else "daddr", other.host]
+            args += ["ip", "saddr" if direction == "in" else "daddr", other.host]
         else:
-            words += ["ip", "protocol", "tcp"]
+            args += ["ip", "protocol", "tcp"]
         if percent < 100:
-            words += ["numgen", "random", "mod", "100", "<", str(percent)]
-        self.run(*words, "counter", "drop")
+            args += ["numgen", "random", "mod", "100", "<", str(percent)]
+        self.run(*args, "counter", "drop")
 
     def heal(self):
-        """Ends its cuts. Returns how many packets they dropped."""
+        """Removes the machine's drop rules. Returns the number of packets that they dropped."""
         listed = self.run("nft", "--json", "list", "table", "inet", "cut").json()["nftables"]
         dropped = sum(expression["counter"]["packets"]
                       for entry in listed for expression in entry.get("rule", {}).get("expr", ())

@@ -1,22 +1,23 @@
-"""Records that are written over and over take no more of the disk than what is there in the end, a
-little apart, and a node that is killed in the middle of giving it back has lost nothing."""
+"""Repeatedly overwritten records use little more disk space than their latest values. A node that
+is killed during compaction loses nothing."""
 
 import glob
 import os
 import signal
 
-from harness import KHO, Node, check, done, path, run, say, wait_for
+from harness import KHO, Node, check, done, run, say, wait_for
 
 MIB = 1 << 20
 KEYS, ROUNDS = 12, 16
 
 node = Node("one", "--compact-rate", "1G", "--reserve", "64M").start()
-node.options += ("--listen", "127.0.0.1:%d" % node.port)  # the map names it from now on
+# keep the port, because the map will contain it
+node.options += ("--listen", "127.0.0.1:%d" % node.port)
 values = {}
 
 
-def kho(*words, **options):
-    return run(KHO, *words, "--cluster", "127.0.0.1:%d" % node.port, **options)
+def kho(*args, **options):
+    return run(KHO, *args, "--cluster", "127.0.0.1:%d" % node.port, **options)
 
 
 def put(number):
@@ -30,7 +31,7 @@ def files():
 
 def check_all():
     for number, value in values.items():
-        check(kho("get", "records", "key-%d" % number).out == value, "key %d is whole" % number)
+        check(kho("get", "records", "key-%d" % number).out == value, "key %d is intact" % number)
 
 
 def stats():
@@ -43,24 +44,25 @@ kho("collection", "create", "records")
 say("%d MiB of %d MiB are overwritten" % (KEYS * (ROUNDS - 1), KEYS * ROUNDS))
 for number in range(KEYS):
     put(number)
-for turn in range(1, ROUNDS):
+for round_number in range(1, ROUNDS):
     for number in range(1, KEYS):  # key 0 is written once
         put(number)
-    if turn == ROUNDS // 2:
+    if round_number == ROUNDS // 2:
         node.signal(signal.SIGKILL)
         node.wait()
         node.start()
         check_all()
-wait_for("the files shrink to a few", lambda: files() <= 3)
-wait_for("the numbers tell it", lambda: stats()["compacted_segments"] > 0)
-check(stats()["zeroed_bytes"] > 0 and stats()["commit_bytes"] > 0, "what was written is told")
+wait_for("only a few segment files remain", lambda: files() <= 3)
+wait_for("the statistics count compacted segments", lambda: stats()["compacted_segments"] > 0)
+check(stats()["zeroed_bytes"] > 0 and stats()["commit_bytes"] > 0,
+      "the statistics count the written bytes")
 check_all()
 
-say("a start finds the same")
+say("the data is the same after a restart")
 node.signal(signal.SIGTERM)
-check(node.wait() == 0, "it leaves in order")
+check(node.wait() == 0, "the node shuts down cleanly")
 node.start()
 check_all()
-check(stats()["episodes"] == 0, "no damage is told")
-check(files() <= 3, "the files are still few")
+check(stats()["episodes"] == 0, "no damage is reported")
+check(files() <= 3, "there are still only a few segment files")
 done()

@@ -6,9 +6,9 @@ import resource
 
 from harness import BIN, KHO, Node, Program, check, done, options, run, say, skip
 
-given = options(clients=2000, large_clients=12, large_bytes=4 << 20)
+opts = options(clients=2000, large_clients=12, large_bytes=4 << 20)
 hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-if hard < given.clients + 8192:
+if hard < opts.clients + 8192:
     skip("the limit of open files is only %d" % hard)
 resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
@@ -26,21 +26,21 @@ def crowd(node, clients, size):
     return status.get("stats", status)
 
 
-say("%d clients" % given.clients)
+say("%d clients" % opts.clients)
 node = Node("default").start()
-stats = crowd(node, given.clients, 300)
-check(stats["records"] == given.clients, "each client stored its record: %s" % stats)
-check(stats["connections"] > given.clients, "all are connected, and so is the admin: %s" % stats)
+stats = crowd(node, opts.clients, 300)
+check(stats["records"] == opts.clients, "each client stored its record: %s" % stats)
+check(stats["connections"] > opts.clients, "all are connected, and so is the admin: %s" % stats)
 check("connections are in use" not in node.log(), "nobody was evicted or refused")
 node.end()
 
-say("the default limit leaves room for records on a small node")
+say("the default limit leaves memory for records on a small node")
 node = Node("least", "--memory", "72M").start()
 check(crowd(node, 3, 300)["records"] == 3, "each client stored its record")
 node.end()
 
-say("%d large values on a small node" % given.large_clients)
-node = Node("small", "--memory", "72M", "--connections", str(given.large_clients * 2 // 3)).start()
-stats = crowd(node, given.large_clients, given.large_bytes)
-check(stats["records"] == given.large_clients, "each client stored its record: %s" % stats)
+say("%d large values on a small node" % opts.large_clients)
+node = Node("small", "--memory", "72M", "--connections", str(opts.large_clients * 2 // 3)).start()
+stats = crowd(node, opts.large_clients, opts.large_bytes)
+check(stats["records"] == opts.large_clients, "each client stored its record: %s" % stats)
 done()

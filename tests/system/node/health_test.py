@@ -1,5 +1,6 @@
-"""A node with a wrong clock shows in `kho status`, in its own log and in the repair daemon's. No signal
-ends a node or the daemon silently. A node warns about memory and disk that it does not have."""
+"""A node with a wrong clock shows in `kho status`, in its own log and in the repair daemon's. No
+signal ends a node or the daemon silently. A node warns if it is configured with more memory or disk
+than the machine has."""
 
 import atexit
 import ctypes
@@ -56,7 +57,7 @@ if ptrace(PTRACE_SEIZE, traced):
     atexit.register(ptrace, PTRACE_DETACH, traced)  # after a failure, before the nodes are killed
     check(ptrace(PTRACE_INTERRUPT, traced), "the thread is stopped")
 else:
-    say("  left out: this machine does not allow ptrace")
+    say("  skipped: this machine does not allow ptrace")
     traced = None
 
 say("a node starts with a clock that is two days behind")
@@ -74,10 +75,12 @@ with open(path("daemon.log"), "wb") as output:
 cleanups.append(daemon.kill)
 UP = ("up", [])
 found = conditions(expect=6)
-check(found == {"a": UP, "b": UP, "c": ("clock behind: synchronise it", ["clock_behind"])}, str(found))
+check(found == {"a": UP, "b": UP, "c": ("clock behind: synchronise it", ["clock_behind"])},
+      str(found))
 text = members.kho("status", expect=6).text
 check("node c: clock behind: synchronise it (" in text, "the text has the skew: " + text)
-wait_for("the node logs it", lambda: "warning the clock is behind the cluster's time by 48 h" in c.log())
+wait_for("the node logs it",
+         lambda: "warning the clock is behind the cluster's time by 48 h" in c.log())
 wait_for("the daemon logs it", lambda: events("condition_started", "condition") == ["clock_behind"])
 
 say("the clock is corrected")
@@ -85,14 +88,16 @@ shift_clock(0)
 check(conditions(expect=0) == {"a": UP, "b": UP, "c": UP}, "all nodes are up")
 wait_for("the node logs it", lambda: "info the clock is no longer behind" in c.log())
 wait_for("the daemon logs it", lambda: events("condition_ended", "condition") == ["clock_behind"])
-check(c.log().count("the clock is") == 2 and "the clock is" not in a.log() + b.log(), "one line each")
+check(c.log().count("the clock is") == 2 and "the clock is" not in a.log() + b.log(),
+      "one line each")
 
 say("signals that a node and the daemon survive")
 for number in IGNORED + SILENT + (signal.SIGRTMIN + 1,):
     a.signal(number)
     daemon.send_signal(number)
 names = sorted([number.name for number in IGNORED] + ["signal %d" % (signal.SIGRTMIN + 1)])
-wait_for("the node logs them", lambda: all("warning %s ignored" % name in a.log() for name in names))
+wait_for("the node logs them",
+         lambda: all("warning %s ignored" % name in a.log() for name in names))
 wait_for("the daemon logs them", lambda: sorted(events("signal_ignored", "signal")) == names)
 members.kho("status", expect=0)
 daemon.terminate()
@@ -110,7 +115,8 @@ check("warning --memory is 16777216 MiB, but " in log, "the node warns about mem
 check("is too small" in log and "16777312 MiB are needed" in log, "the node warns about the volume")
 
 if traced:
-    wait_for("the node logs the blocked thread", lambda: "warning shard 0 is stalled" in blocked.log())
+    wait_for("the node logs the blocked thread",
+             lambda: "warning shard 0 is stalled" in blocked.log())
     check(ptrace(PTRACE_DETACH, traced), "the thread continues")
     wait_for("the node logs the end", lambda: "info shard 0 is no longer stalled" in blocked.log())
 done()

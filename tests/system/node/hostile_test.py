@@ -1,5 +1,5 @@
-"""Random bytes, half HELLOs, wrong versions and floods of silent sockets cost the strangers their
-connection and nobody else anything."""
+"""A peer that sends random bytes, partial HELLOs or wrong versions, or opens many idle sockets,
+loses its connections and does not affect other clients."""
 
 import os
 import random
@@ -15,81 +15,83 @@ cluster = Cluster()
 port = cluster.port("a")
 
 
-def served(text):
-    """The cluster serves others, node a included, since a majority alone isn't all."""
+def check_served(text):
+    """Checks that the cluster serves other clients. Node a is checked separately, because a quorum
+    could succeed without it."""
     cluster.kho("put", "records", "key-" + text, "value-" + text, within=20)
     check(cluster.kho("get", "records", "key-" + text, within=20).out ==
           ("value-" + text).encode(), "the record is read back " + text)
-    check(cluster.status(expect=0)["a"]["status"] == "ok", "node a answers " + text)
+    check(cluster.status(expect=0)["a"]["status"] == "ok", "node a responds " + text)
 
 
-def status_of(answer):
-    check(answer is not None and len(answer) == 128, "a whole HELLO came back: %r" % answer)
-    return struct.unpack("<i", answer[8:12])[0]
+def status_of(response):
+    check(response is not None and len(response) == 128,
+          "the node sent a complete HELLO: %r" % response)
+    return struct.unpack("<i", response[8:12])[0]
 
 
 say("random bytes")
 for size in (1, 63, 64, 65, 1000, 300000):
     for _ in range(10):
-        stranger = connect(port)
+        peer = connect(port)
         try:
-            stranger.sendall(random.randbytes(size))
+            peer.sendall(random.randbytes(size))
         except (ConnectionResetError, BrokenPipeError):
-            pass  # the node saw enough
-        stranger.close()
-served("after random bytes")
+            pass  # the node has already closed the connection
+        peer.close()
+check_served("after random bytes")
 
-say("HELLOs that can be answered")
-answers = {}
+say("invalid HELLOs that get an error response")
+refusals = {}
 for name, bytes_sent in (("version", hello(protocol=(7, 9))), ("shard", hello(shard=5)),
                          ("malformed", hello()[:-1] + bytes([hello()[-1] ^ 1]))):
-    stranger = connect(port)
-    stranger.sendall(bytes_sent)
-    answers[name] = status_of(receive(stranger, 128))
-    check(receive(stranger, 1) in (b"", None), "the node closes after its refusal: " + name)
-    stranger.close()
-check(answers == ECODES, "each refusal says its reason: %s" % answers)
+    peer = connect(port)
+    peer.sendall(bytes_sent)
+    refusals[name] = status_of(receive(peer, 128))
+    check(receive(peer, 1) in (b"", None), "the node closes after its refusal: " + name)
+    peer.close()
+check(refusals == ECODES, "each refusal has the right error code: %s" % refusals)
 
-say("random bytes behind a good HELLO")
+say("random bytes after a valid HELLO")
 for size in (1, 64, 5000, 400000):
-    stranger = connect(port)
-    stranger.sendall(hello())
-    check(status_of(receive(stranger, 128)) == 0, "the HELLO is accepted")
+    peer = connect(port)
+    peer.sendall(hello())
+    check(status_of(receive(peer, 128)) == 0, "the HELLO is accepted")
     try:
-        stranger.sendall(random.randbytes(size))
+        peer.sendall(random.randbytes(size))
         if size >= 64:
-            receive(stranger, 1 << 20)  # answered or not, the connection ends
+            receive(peer, 1 << 20)  # the connection closes, with or without a response
     except (ConnectionResetError, BrokenPipeError, ConnectionAbortedError):
         pass
-    stranger.close()
-served("after random frames")
+    peer.close()
+check_served("after random frames")
 
-say("silent and half sockets, more than the node keeps")
+say("more idle sockets and partial HELLOs than the node keeps")
 resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
 silent = [connect(port) for _ in range(1200)]
 half = hello()
-for number, stranger in enumerate(silent):
+for number, peer in enumerate(silent):
     try:
-        stranger.sendall(half[:number % 64])
+        peer.sendall(half[:number % 64])
     except (ConnectionResetError, BrokenPipeError):
-        pass  # driven out by those that came later
-served("beside 1,200 silent sockets")
-begun = time.monotonic()
-check(receive(silent[-1], 1) in (b"", None), "the last silent socket is closed in the end")
-check(time.monotonic() - begun < 15, "after ten seconds")
-for stranger in silent:
-    stranger.close()
+        pass  # evicted by later connections
+check_served("with 1,200 idle sockets")
+started = time.monotonic()
+check(receive(silent[-1], 1) in (b"", None), "the last idle socket is eventually closed")
+check(time.monotonic() - started < 15, "the socket is closed after about ten seconds")
+for peer in silent:
+    peer.close()
 
 say("a HELLO one byte at a time")
 slow = connect(port)
 for byte in hello():
     slow.sendall(bytes([byte]))
     time.sleep(0.005)
-check(status_of(receive(slow, 128)) == 0, "is accepted like any")
+check(status_of(receive(slow, 128)) == 0, "the slow HELLO is accepted")
 slow.close()
 descriptors = "/proc/%d/fd" % cluster.pid("a")
 wait_for("no socket is left behind", lambda: len(os.listdir(descriptors)) < 60)
-served("at the end")
+check_served("at the end")
 
 say("more clients than --connections")
 node = Node("few", "--connections", "4").start()
@@ -97,15 +99,16 @@ clients = [connect(node.port) for _ in range(6)]
 for client in clients:
     client.sendall(hello())
 statuses = [status_of(receive(client, 128)) for client in clients]
-check(sorted(statuses) == [-1059, -1059, 0, 0, 0, 0], "two too many are refused: %s" % statuses)
+check(sorted(statuses) == [-1059, -1059, 0, 0, 0, 0],
+      "the two excess connections are refused: %s" % statuses)
 clients[statuses.index(0)].close()
 
 
-def taken():
+def accepted():
     late = connect(node.port)
     late.sendall(hello())
     return status_of(receive(late, 128)) == 0
 
 
-wait_for("a place that became free is given away", taken)
+wait_for("a new client is accepted after another has disconnected", accepted)
 done()

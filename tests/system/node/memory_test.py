@@ -1,6 +1,6 @@
-"""--memory bounds a node whatever clients do: hundreds that begin the largest values and stop, that
-ask for everything and read nothing, that leave frames half sent, and those who store keys until
-no more are taken. Others are served meanwhile."""
+"""--memory bounds a node whatever its clients do. Hundreds of clients start the largest values and
+stall, request everything and read nothing, or leave frames half sent. Another stores keys until the
+node refuses more. The node keeps serving other clients meanwhile."""
 
 import ctypes
 import os
@@ -12,12 +12,12 @@ from harness import KHO, NODE, Node, check, connect, done, hello, path, receive,
 
 MIB = 1 << 20
 MEMORY = 192 * MIB
-STRANGERS = 200
+CLIENTS = 200
 WRITE, WRITE_LARGE, DATA, LIST, MORE = 2, 3, 4, 6, 1
 with open(NODE, "rb") as program:
     SANITIZED = b"__asan_init" in program.read()
-# Sanitizers keep shadows of memory and what was freed; what an unbounded node would take here
-# (200 clients, 16 MiB each) is far beyond that, too.
+# Sanitizers add shadow memory and keep freed memory, so the bound is higher. An unbounded node
+# would still far exceed it (200 clients with 16 MiB each).
 BOUND = MEMORY * 2 + 200 * MIB if SANITIZED else MEMORY + 8 * MIB
 
 xxhash = ctypes.CDLL("libxxhash.so.0")
@@ -27,35 +27,38 @@ xxhash.XXH3_64bits_withSeed.argtypes = [ctypes.c_char_p, ctypes.c_size_t, ctypes
 xxhash.XXH3_64bits.argtypes = [ctypes.c_char_p, ctypes.c_size_t]
 
 
-class Stranger:
-    """A client that follows the protocol (include/proto/wire.h) as far as it likes."""
+class RawClient:
+    """A client that sends raw frames (include/proto/wire.h) and may stop at any point."""
 
     def __init__(self):
-        for _ in range(500):  # until the places of those before are free
+        for _ in range(500):  # retry until earlier connections have been released
             self.socket = connect(node.port)
             self.socket.sendall(hello())
-            answer = receive(self.socket, 128)
-            if answer is not None and answer[8:12] == bytes(4):
+            response = receive(self.socket, 128)
+            if response is not None and response[8:12] == bytes(4):
                 break
             self.socket.close()
             time.sleep(0.02)
-        check(answer is not None and len(answer) == 128 and answer[8:12] == bytes(4),
-              "the HELLO is taken: %r" % answer)
-        self.cluster, self.epoch = answer[16:32], answer[64:80]
+        check(response is not None and len(response) == 128 and response[8:12] == bytes(4),
+              "the HELLO is accepted: %r" % response)
+        self.cluster, self.epoch = response[16:32], response[64:80]
         self.socket.setblocking(False)
 
     def frame(self, kind, flags, count, request, body):
-        head = struct.pack("<IBBH", 64 + len(body), kind, flags, count)
+        header = struct.pack("<IBBH", 64 + len(body), kind, flags, count)
         tail = struct.pack("<Q16s16sii", request, self.epoch, self.cluster, 0, 0)
-        seed = xxhash.XXH3_64bits(head + tail, 56)
-        return head + struct.pack("<Q", xxhash.XXH3_64bits_withSeed(body, len(body), seed)) + tail + body
+        seed = xxhash.XXH3_64bits(header + tail, 56)
+        return header + struct.pack("<Q",
+                                    xxhash.XXH3_64bits_withSeed(body, len(body),
+                                                                seed)) + tail + body
 
-    def send(self, data, patience=0.5):
-        """As much as the node takes; returns how much. It may close the connection."""
+    def send(self, data, timeout=0.5):
+        """Sends as much as the node accepts, and returns the number of bytes sent. The node may
+        close the connection."""
         sent = 0
         try:
             while sent < len(data):
-                if not select.select([], [self.socket], [], patience)[1]:
+                if not select.select([], [self.socket], [], timeout)[1]:
                     break
                 sent += self.socket.send(data[sent:])
         except (ConnectionResetError, BrokenPipeError):
@@ -66,31 +69,31 @@ class Stranger:
         self.socket.close()
 
 
-def record_head(key, value_len):
+def record_header(key, value_len):
     return struct.pack("<IHBBQIIII16s", 1, len(key), 0, 0, 1 << 60, 7, value_len, value_len, 0,
                        bytes(16)) + key
 
 
-def resident():
+def peak_rss():
     with open("/proc/%d/status" % node.process.pid) as file:
         lines = dict(line.split(":", 1) for line in file)
     return int(lines["VmHWM"].split()[0]) * 1024
 
 
-def bounded(text):
-    peak = resident()
+def check_memory(text):
+    peak = peak_rss()
     say("  at most %d MiB of memory %s" % (peak // MIB, text))
     check(peak <= BOUND, "%d bytes are resident %s, more than %d" % (peak, text, BOUND))
 
 
-def kho(*words, **options):
-    return run(KHO, "--cluster", "127.0.0.1:%d" % node.port, *words, **options)
+def kho(*args, **options):
+    return run(KHO, "--cluster", "127.0.0.1:%d" % node.port, *args, **options)
 
 
-def served(text):
+def check_served(text):
     kho("put", "records", text, text, within=30)
     check(kho("get", "records", text, within=30).out == text.encode(), "served " + text)
-    bounded(text)
+    check_memory(text)
 
 
 node = Node("one", "--memory", "192M", "--connections", "256").start()
@@ -100,77 +103,81 @@ with open(path("value"), "wb") as file:
     file.write(os.urandom(60000))
 for number in range(100):
     kho("put", "records", "record-%d" % number, "@" + path("value"))
-served("at first")
+check_served("at first")
 
-say("%d clients begin a value of 16 MiB, send a part, and stop" % STRANGERS)
-strangers = [Stranger() for _ in range(STRANGERS)]
-for number, stranger in enumerate(strangers):
+say("%d clients begin a value of 16 MiB, send a part, and stop" % CLIENTS)
+clients = [RawClient() for _ in range(CLIENTS)]
+for number, client in enumerate(clients):
     key = b"large-%d" % number
-    stranger.send(stranger.frame(WRITE_LARGE, 0, 1, 1, record_head(key, 16 * MIB)) +
-                  b"".join(stranger.frame(DATA, MORE, 0, 1, bytes(200000)) for _ in range(5)), 0.02)
-served("beside values half sent")
-for stranger in strangers:
-    stranger.end()
+    client.send(client.frame(WRITE_LARGE, 0, 1, 1, record_header(key, 16 * MIB)) +
+                b"".join(client.frame(DATA, MORE, 0, 1, bytes(200000)) for _ in range(5)), 0.02)
+check_served("with values half sent")
+for client in clients:
+    client.end()
 
-say("%d clients ask for everything and read nothing" % STRANGERS)
-strangers = [Stranger() for _ in range(STRANGERS)]
-ask = struct.pack("<IIIBBHQII", 1, 0, 4096, 0, 1, 0, 0, 4096, 0)
-for stranger in strangers:
-    stranger.send(b"".join(stranger.frame(LIST, 0, 1, request, ask) for request in range(1, 50)), 0.02)
+say("%d clients request everything and read nothing" % CLIENTS)
+clients = [RawClient() for _ in range(CLIENTS)]
+list_request = struct.pack("<IIIBBHQII", 1, 0, 4096, 0, 1, 0, 0, 4096, 0)
+for client in clients:
+    client.send(b"".join(client.frame(LIST, 0, 1, request,
+                                      list_request) for request in range(1, 50)), 0.02)
 time.sleep(1)
-served("beside answers that nobody reads")
-for stranger in strangers:
-    stranger.end()
+check_served("with responses that nobody reads")
+for client in clients:
+    client.end()
 
-say("%d clients stop one byte before the end of the largest frame" % STRANGERS)
-strangers = [Stranger() for _ in range(STRANGERS)]
-for stranger in strangers:
-    frame = stranger.frame(WRITE, 0, 1, 1, record_head(b"k", 262144 - 64 - 49) + bytes(262144 - 64 - 49))
+say("%d clients stop one byte before the end of the largest frame" % CLIENTS)
+clients = [RawClient() for _ in range(CLIENTS)]
+for client in clients:
+    frame = client.frame(WRITE, 0, 1, 1,
+                         record_header(b"k", 262144 - 64 - 49) + bytes(262144 - 64 - 49))
     check(len(frame) == 262144, "the largest frame")
-    stranger.send(frame[:-1], 0.02)
-served("beside frames half sent")
-for stranger in strangers:
-    stranger.end()
+    client.send(frame[:-1], 0.02)
+check_served("with frames half sent")
+for client in clients:
+    client.end()
 
-say("as many as --connections say their HELLO and nothing more")
-strangers = [Stranger() for _ in range(256)]
-served("beside silent clients in all places")
-for stranger in strangers:
-    stranger.end()
+say("as many clients as --connections allows send a HELLO and stay idle")
+clients = [RawClient() for _ in range(256)]
+check_served("with all connections used by idle clients")
+for client in clients:
+    client.end()
 
 say("values of 16 MiB, several at once")
 with open(path("lines"), "wb") as file:
     for number in range(12):
         file.write(os.urandom(1 << 20).hex().encode() * 8 + b"\n")
 kho("import", "records", path("lines"), "--format", "lines", within=120)
-served("after values of 16 MiB")
+check_served("after values of 16 MiB")
 
 if not SANITIZED:
-    say("keys until the memory is full")
+    say("keys are stored until the memory is full")
 
     def fill():
         with open(path("keys"), "w") as file:
             for number in range(3000000):
                 file.write("%d\n" % number)
-        ended = kho("import", "records", path("keys"), "--format", "lines", "--all", "--json",
-                    expect=6, within=200)
-        check("memory limit" in ended.text, "new keys are refused as full: %s" % ended)
-        check("full: no memory for new keys" in kho("status", expect=6).text, "kho status says so")
-        return ended.json()["stored"]
+        result = kho("import", "records", path("keys"), "--format", "lines", "--all", "--json",
+                     expect=6, within=200)
+        check("memory limit" in result.text, "new keys are refused as full: %s" % result)
+        check("full: no memory for new keys" in kho("status", expect=6).text,
+              "kho status reports the full memory")
+        return result.json()["stored"]
 
     stored = fill()
     say("  %d keys" % stored)
-    check(stored > 500000, "a good part went in")
-    bounded("when full")
+    check(stored > 500000, "more than 500,000 keys were stored")
+    check_memory("when full")
     kho("put", "records", "at first", "an update passes")
-    check(kho("get", "records", "at first").out == b"an update passes", "reads go on")
+    check(kho("get", "records", "at first").out == b"an update passes", "reads still succeed")
     kho("del", "records", "record-1")
     node.signal(15)
-    check(node.wait() == 0, "it leaves in order")
+    check(node.wait() == 0, "the node shuts down cleanly")
     port = node.port
     node.options = (*node.options, "--listen", "127.0.0.1:%d" % port)
     node.start()
-    check(kho("get", "records", "at first").out == b"an update passes", "it serves again")
+    check(kho("get", "records", "at first").out == b"an update passes",
+          "the node serves after the restart")
     say("  %d keys after a restart" % fill())
-    bounded("after the restart")
+    check_memory("after the restart")
 done()

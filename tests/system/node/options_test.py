@@ -1,5 +1,5 @@
-"""Every wrong option and every folder that can't be used is refused with a sentence that names it,
-and with the documented exit code."""
+"""kho-node rejects every invalid option and every unusable data directory with an error that names
+it, and with the documented exit code."""
 
 import os
 import pty
@@ -9,7 +9,7 @@ import subprocess
 from harness import NODE, Node, check, done, path, run, say, wait_for
 
 
-def answers(port):
+def accepts_connections(port):
     try:
         with socket.create_connection(("127.0.0.1", port), timeout=1):
             return True
@@ -17,39 +17,41 @@ def answers(port):
         return False
 
 
-def refused(code, *words, naming):
-    ended = run(NODE, *words, expect=code, within=10)
-    for text in naming:
-        check(text in ended.text, "'%s' should stand in: %s" % (text, ended))
+def refused(code, *args, expected_texts):
+    result = run(NODE, *args, expect=code, within=10)
+    for text in expected_texts:
+        check(text in result.text, "the output should contain '%s': %s" % (text, result))
 
 
-say("wrong commands and options")
-refused(2, naming=["no command"])
-refused(2, "frobnicate", naming=["frobnicate", "init, run"])
-refused(2, "run", naming=["data folder"])
-refused(2, "run", "x", "--memory", "1", naming=["--memory", '"1"', "64.0 MiB"])
-refused(2, "run", "x", "--memory", "12Q", naming=["--memory", "12Q"])
-refused(2, "run", "x", "--memory", "64M", naming=["--memory 64.0 MiB", "1 shard", "72 MiB"])
-refused(2, "run", "x", "--connections", "0", naming=["--connections", "1 to 16384"])
-refused(2, "run", "x", "--commits", "17", naming=["--commits", "1 to 16"])
-refused(2, "run", "x", "--idle-mark-ms", "-1", naming=["--idle-mark-ms", "60000"])
-refused(2, "run", "x", "--log-level", "loud", naming=["--log-level", "loud", "warning"])
-refused(2, "run", "x", "--listen", "7700", naming=["--listen", "7700", "HOST:PORT"])
-refused(2, "run", "x", "--listen", "::1:7700", naming=["--listen", "[IPV6]:PORT"])
-refused(2, "run", "x", "--listen", "127.0.0.1:65536", naming=["--listen", "65535"])
-refused(2, "run", "x", "--listen", "0.0.0.0:0", naming=["0.0.0.0:0", "TLS", "--insecure"])
-refused(2, "run", "x", "--listen", naming=["--listen needs a value"])
-refused(2, "run", "x", "--nonsense", naming=["--nonsense"])
-refused(2, "run", "x", "y", naming=['"y"', '"x"'])
-refused(2, "init", naming=["data folder"])
-refused(2, "init", "x", "--segment-size", "31M", naming=["--segment-size", "32.0 MiB", "256 MiB"])
-refused(2, "init", "x", "--segment-size", "33554433", naming=["--segment-size", "multiple of 1M"])
-refused(2, "init", "x", "--shards", "257", naming=["--shards", "257", "1 to 256"])
-check(not os.path.exists(path("x")), "a refused init made its folder")
+say("invalid commands and options")
+refused(2, expected_texts=["no command"])
+refused(2, "frobnicate", expected_texts=["frobnicate", "init, run"])
+refused(2, "run", expected_texts=["data folder"])
+refused(2, "run", "x", "--memory", "1", expected_texts=["--memory", '"1"', "64.0 MiB"])
+refused(2, "run", "x", "--memory", "12Q", expected_texts=["--memory", "12Q"])
+refused(2, "run", "x", "--memory", "64M", expected_texts=["--memory 64.0 MiB", "1 shard", "72 MiB"])
+refused(2, "run", "x", "--connections", "0", expected_texts=["--connections", "1 to 16384"])
+refused(2, "run", "x", "--commits", "17", expected_texts=["--commits", "1 to 16"])
+refused(2, "run", "x", "--idle-mark-ms", "-1", expected_texts=["--idle-mark-ms", "60000"])
+refused(2, "run", "x", "--log-level", "loud", expected_texts=["--log-level", "loud", "warning"])
+refused(2, "run", "x", "--listen", "7700", expected_texts=["--listen", "7700", "HOST:PORT"])
+refused(2, "run", "x", "--listen", "::1:7700", expected_texts=["--listen", "[IPV6]:PORT"])
+refused(2, "run", "x", "--listen", "127.0.0.1:65536", expected_texts=["--listen", "65535"])
+refused(2, "run", "x", "--listen", "0.0.0.0:0", expected_texts=["0.0.0.0:0", "TLS", "--insecure"])
+refused(2, "run", "x", "--listen", expected_texts=["--listen needs a value"])
+refused(2, "run", "x", "--nonsense", expected_texts=["--nonsense"])
+refused(2, "run", "x", "y", expected_texts=['"y"', '"x"'])
+refused(2, "init", expected_texts=["data folder"])
+refused(2, "init", "x", "--segment-size", "31M",
+        expected_texts=["--segment-size", "32.0 MiB", "256 MiB"])
+refused(2, "init", "x", "--segment-size", "33554433",
+        expected_texts=["--segment-size", "multiple of 1M"])
+refused(2, "init", "x", "--shards", "257", expected_texts=["--shards", "257", "1 to 256"])
+check(not os.path.exists(path("x")), "a refused init creates no directory")
 
 say("help and version")
-for words in (["help"], ["--help"], ["run", "--help"], ["init", "-h"]):
-    check("EXIT STATUS" in run(NODE, *words).text, "%s explains the exit codes" % words)
+for args in (["help"], ["--help"], ["run", "--help"], ["init", "-h"]):
+    check("EXIT STATUS" in run(NODE, *args).text, "%s explains the exit codes" % args)
 check("kho-node 0." in run(NODE, "--version").text, "--version names the version")
 
 say("configuration files")
@@ -63,62 +65,66 @@ with open(path("value.conf"), "w") as file:
 with open(path("comment.conf"), "w") as file:
     file.write("[node]\n\nlisten = 127.0.0.1:7999   # my address\n")
 refused(2, "run", "x", "--config", path("comment.conf"),
-        naming=["comment.conf, line 3", "listen", "# my address", "HOST:PORT"])
-refused(2, "run", "x", "--config", path("none.conf"), naming=["none.conf", "No such file"])
-refused(2, "run", "x", "--config", path("bad.conf"), naming=["bad.conf, line 3", "memroy"])
-refused(2, "run", "x", "--config", path("value.conf"), naming=["line 2", "connections", "many"])
-refused(2, "run", "--config", path("good.conf"), naming=["0.0.0.0:0", "--insecure"])
-# The harness gives --listen 127.0.0.1:0 as a flag, which wins over the file.
+        expected_texts=["comment.conf, line 3", "listen", "# my address", "HOST:PORT"])
+refused(2, "run", "x", "--config", path("none.conf"), expected_texts=["none.conf", "No such file"])
+refused(2, "run", "x", "--config", path("bad.conf"), expected_texts=["bad.conf, line 3", "memroy"])
+refused(2, "run", "x", "--config", path("value.conf"),
+        expected_texts=["line 2", "connections", "many"])
+refused(2, "run", "--config", path("good.conf"), expected_texts=["0.0.0.0:0", "--insecure"])
+# The harness passes --listen 127.0.0.1:0 on the command line, which overrides the file.
 configured = Node("configured", "--config", path("good.conf")).start()
-check("memory 200 MiB" in configured.log(), "the file's memory is in force")
+check("memory 200 MiB" in configured.log(), "the memory setting of the file is used")
 refused(1, "run", path("configured"), "--listen", "127.0.0.1:0",
-        naming=["configured", "served by another process", "pid %d" % configured.process.pid])
+        expected_texts=["configured", "served by another process",
+                        "pid %d" % configured.process.pid])
 configured.signal(15)
-check(configured.wait() == 0, "SIGTERM ends it with 0")
+check(configured.wait() == 0, "the node exits with code 0 on SIGTERM")
 
-say("a log that nobody reads holds up nothing")
+say("a log that nobody reads does not block the node")
 for reader, log in (os.pipe(), pty.openpty()):
     os.set_blocking(log, False)
-    for piece in (b"x" * 100, b"x"):
+    for chunk in (b"x" * 100, b"x"):
         while True:
             try:
-                os.write(log, piece)
+                os.write(log, chunk)
             except BlockingIOError:
                 break
     os.set_blocking(log, True)
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = free.getsockname()[1]
-    unheard = subprocess.Popen([NODE, "run", path("configured"), "--memory", "128M",
+    process = subprocess.Popen([NODE, "run", path("configured"), "--memory", "128M",
                                 "--listen", "127.0.0.1:%d" % port], stderr=log)
-    wait_for("the node to serve", lambda: answers(port))
-    unheard.terminate()
-    check(unheard.wait(10) == 0, "it ends in order")
+    wait_for("the node to serve", lambda: accepts_connections(port))
+    process.terminate()
+    check(process.wait(10) == 0, "the node shuts down cleanly")
     os.close(log)
     os.close(reader)
 
-say("folders")
-refused(1, "run", path("nowhere"), naming=["nowhere", "kho-node init"])
-refused(1, "init", path("nowhere", "deep"), naming=["make the folder above it first"])
+say("data directories")
+refused(1, "run", path("nowhere"), expected_texts=["nowhere", "kho-node init"])
+refused(1, "init", path("nowhere", "deep"), expected_texts=["make the folder above it first"])
 os.mkdir(path("full"))
 open(path("full", "precious"), "w").close()
-refused(1, "init", path("full"), naming=["full", "not empty", "precious"])
-refused(1, "run", path("full"), naming=["full/node", "no data folder"])
-os.makedirs(path("empty", "shard-000"))  # an init was cut off there
+refused(1, "init", path("full"), expected_texts=["full", "not empty", "precious"])
+refused(1, "run", path("full"), expected_texts=["full/node", "no data folder"])
+os.makedirs(path("empty", "shard-000"))  # as an interrupted init leaves it
 open(path("empty", "node.new"), "w").close()
-made = run(NODE, "init", path("empty"), "--json").json()
-check(len(made["incarnation"]) == 32 and made["shards"] == 1, "init --json says what was made")
-check(os.stat(path("empty")).st_mode & 0o777 == 0o700, "the folder is its owner's alone")
-refused(1, "init", path("empty"), naming=["is a data folder already"])
+created = run(NODE, "init", path("empty"), "--json").json()
+check(len(created["incarnation"]) == 32 and created["shards"] == 1,
+      "init --json describes the new data directory")
+check(os.stat(path("empty")).st_mode & 0o777 == 0o700, "only the owner can access the directory")
+refused(1, "init", path("empty"), expected_texts=["is a data folder already"])
 if os.geteuid() == 0:
     os.chown(path("empty", "node"), 12345, 12345)
-    refused(1, "run", path("empty"), "--listen", "127.0.0.1:0", naming=["another user", "#12345"])
-    check(os.listdir(path("empty")).count("lock") == 0, "nothing of root's is in it")
+    refused(1, "run", path("empty"), "--listen", "127.0.0.1:0",
+            expected_texts=["another user", "#12345"])
+    check(os.listdir(path("empty")).count("lock") == 0, "root has created no file in the directory")
     os.chown(path("empty", "node"), 0, 0)
 with open(path("empty", "node"), "r+b") as file:
     content = file.read()
     file.seek(content.index(b"incarnation ") + 12)
     file.write(b"0" if content[content.index(b"incarnation ") + 12:][:1] != b"0" else b"1")
 refused(1, "run", path("empty"), "--listen", "127.0.0.1:0",
-        naming=["empty/node", "checksum", "node readmit"])
+        expected_texts=["empty/node", "checksum", "node readmit"])
 done()

@@ -1,5 +1,5 @@
-"""Where a machine refuses io_uring, or the data folder can't be written, the node says which, with
-the remedy, and ends with the documented exit code."""
+"""If io_uring is not allowed or the data directory is not writable, the node reports the cause and
+the remedy, and exits with the documented code."""
 
 import ctypes
 import errno
@@ -9,15 +9,15 @@ import subprocess
 
 from harness import NODE, check, done, path, run, say
 
-IO_URING_SETUP = 425  # on every architecture that Linux numbers alike (x86-64, arm64, riscv64)
+IO_URING_SETUP = 425  # the same on x86-64, arm64 and riscv64
 
 
 def forbid_io_uring(code):
-    """Runs between fork and exec: a seccomp filter as container runtimes bring it."""
-    load, jump_equal, give = 0x20, 0x15, 0x06
+    """Installs a seccomp filter like that of a container runtime. Runs between fork and exec."""
+    load, jump_equal, ret = 0x20, 0x15, 0x06
     allow, fail_with = 0x7FFF0000, 0x00050000
-    steps = [(load, 0, 0, 0), (jump_equal, 0, 1, IO_URING_SETUP), (give, 0, 0, fail_with | code),
-             (give, 0, 0, allow)]
+    steps = [(load, 0, 0, 0), (jump_equal, 0, 1, IO_URING_SETUP), (ret, 0, 0, fail_with | code),
+             (ret, 0, 0, allow)]
     filters = ctypes.create_string_buffer(b"".join(struct.pack("<HBBI", *s) for s in steps))
     program = struct.pack("@HP", len(steps), ctypes.addressof(filters))
     libc = ctypes.CDLL(None, use_errno=True)
@@ -27,27 +27,30 @@ def forbid_io_uring(code):
         os._exit(99)
 
 
-def refused(text, *words, code, naming, before=None):
+def refused(text, *args, code, expected_texts, before=None):
     say(text)
-    ended = subprocess.run(words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                           stderr=subprocess.STDOUT, timeout=20, preexec_fn=before)
-    said = ended.stdout.decode(errors="replace")
-    check(ended.returncode == code, "exit code %d, not %d: %s" % (code, ended.returncode, said))
-    for name in naming:
-        check(name in said, "'%s' should stand in: %s" % (name, said))
+    result = subprocess.run(args, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+                            stderr=subprocess.STDOUT, timeout=20, preexec_fn=before)
+    output = result.stdout.decode(errors="replace")
+    check(result.returncode == code,
+          "expected exit code %d, got %d: %s" % (code, result.returncode, output))
+    for name in expected_texts:
+        check(name in output, "the output should contain '%s': %s" % (name, output))
 
 
 run(NODE, "init", path("data"))
 serve = (NODE, "run", path("data"), "--listen", "127.0.0.1:0")
-refused("a seccomp filter says EPERM", *serve, code=3,
-        before=lambda: forbid_io_uring(errno.EPERM), naming=["io_uring", "seccomp", "allow"])
-refused("a kernel says ENOSYS", *serve, code=3,
-        before=lambda: forbid_io_uring(errno.ENOSYS), naming=["io_uring", "Linux 5.15"])
+refused("a seccomp filter returns EPERM", *serve, code=3,
+        before=lambda: forbid_io_uring(errno.EPERM),
+        expected_texts=["io_uring", "seccomp", "allow"])
+refused("the kernel returns ENOSYS", *serve, code=3,
+        before=lambda: forbid_io_uring(errno.ENOSYS), expected_texts=["io_uring", "Linux 5.15"])
 if os.geteuid() == 0:
     unshared = ["unshare", "--mount", "sh", "-c"]
     mount = "mount --bind '%s' '%s' && mount -o remount,bind,ro '%s' && exec " % ((path("data"),) * 3)
-    able = subprocess.run([*unshared, mount + "true"], stderr=subprocess.DEVNULL)
-    if able.returncode == 0:
+    probe = subprocess.run([*unshared, mount + "true"], stderr=subprocess.DEVNULL)
+    if probe.returncode == 0:
         refused("a read-only file system", *unshared, mount + "'%s' run '%s' --listen 127.0.0.1:0" %
-                (NODE, path("data")), code=1, naming=[path("data"), "Read-only", "writable"])
+                (NODE, path("data")), code=1,
+                expected_texts=[path("data"), "Read-only", "writable"])
 done()
