@@ -10,3 +10,5 @@ foreach(model register limits damage watermarks mapchange authority)
   add_test(NAME model.${model} COMMAND kho-models --model ${model})
   set_tests_properties(model.${model} PROPERTIES LABELS model TIMEOUT 600)
 endforeach()
+# These two take one to two minutes each, so only tests/run --full runs them.
+set_tests_properties(model.watermarks model.mapchange PROPERTIES LABELS "model;long")

@@ -106,7 +106,7 @@ static void test_heartbeats(void **state)
         serving_expect_nothing(s, c);
     serving_sleep(s, 1500);
     assert_true(s->conns[1].closed);
-    assert_true(s->conns[2].receiving);
+    assert_true(s->conns[4].receiving); /* After a stall, the newest sender goes first. */
     serving_destroy(s);
 }
 
