@@ -2,24 +2,24 @@
 #
 #   cmake -S . -B build && cmake --build build -j
 #
-# Programs land in build/bin, libraries in build/lib. Options:
-#   KHO_SANITIZE  address,undefined or thread: what tests/run builds with
-#   KHO_FUZZ      ON: the libFuzzer targets of tests/fuzz (clang only)
-#   KHO_COVERAGE  ON: counts lines and branches (gcc only): what tests/coverage builds with
-#   KHO_TESTS     ON: the tests as well, several times as much: what tests/run builds with
-#   KHO_WERROR    ON: warnings are errors; the default is ON with KHO_TESTS and OFF otherwise, so that
-#                 a new warning of another compiler does not stop a user's build
-#   KHO_LTO       ON: the node is compiled once more and optimised across its files, 2 to 3 % off what a
-#                 put costs: for what is installed, and for what kho-bench measures of it
+# Programs are written to build/bin, and libraries to build/lib. Options:
+#   KHO_SANITIZE  the sanitizers to use: address,undefined or thread
+#   KHO_FUZZ      ON builds the libFuzzer targets of tests/fuzz (clang only)
+#   KHO_COVERAGE  ON measures line and branch coverage (gcc only); tests/coverage uses it
+#   KHO_TESTS     ON also builds the tests, which takes several times as long
+#   KHO_WERROR    ON treats warnings as errors. It is ON by default only with KHO_TESTS, so that a
+#                 new warning from another compiler does not stop a user's build
+#   KHO_LTO       ON compiles the node a second time with link-time optimisation, which makes a put
+#                 2 to 3 % cheaper. It applies to the installed node and to kho-bench
 cmake_minimum_required(VERSION 3.20)
 project(kho VERSION 0.1.0 LANGUAGES C DESCRIPTION "Replicated record storage of a data centre")
 
 set(KHO_SANITIZE "" CACHE STRING "Sanitizers to build with, comma-separated")
 option(KHO_FUZZ "Build the fuzzers (clang)" OFF)
-option(KHO_COVERAGE "Count what is run (gcc)" OFF)
+option(KHO_COVERAGE "Measure code coverage (gcc)" OFF)
 option(KHO_TESTS "Build the tests" OFF)
 option(KHO_WERROR "Treat warnings as errors" ${KHO_TESTS})
-option(KHO_LTO "Optimise the node across its files (Release)" OFF)
+option(KHO_LTO "Build the node with link-time optimisation (Release)" OFF)
 
 if(NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYPES)
   set(CMAKE_BUILD_TYPE Release CACHE STRING "" FORCE)
@@ -49,12 +49,12 @@ pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson)
 pkg_check_modules(ZLIB REQUIRED IMPORTED_TARGET zlib)
 pkg_check_modules(INIH REQUIRED IMPORTED_TARGET inih)
 
-# libxxhash may carry a dispatcher that hashes with the processor's widest vectors (base/hash.h).
+# libxxhash may include a dispatcher that uses the CPU's widest vectors (base/hash.h).
 set(CMAKE_REQUIRED_LIBRARIES PkgConfig::XXHASH)
 check_symbol_exists(XXH3_64bits_dispatch xxh_x86dispatch.h KHO_XXH_DISPATCH)
 unset(CMAKE_REQUIRED_LIBRARIES)
 
-# What all of kho is compiled with: kho_flags; without sanitizers, kho_flags_plain.
+# kho_flags has the compiler options for all of kho. kho_flags_plain omits the instrumentation.
 add_library(kho_flags_plain INTERFACE)
 target_compile_options(kho_flags_plain INTERFACE
   -Wall -Wextra $<$<BOOL:${KHO_WERROR}>:-Werror> -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith
@@ -73,23 +73,23 @@ if(KHO_SANITIZE)
   target_link_options(kho_flags INTERFACE -fsanitize=${KHO_SANITIZE})
 endif()
 if(KHO_COVERAGE)
-  # -O0: a branch of the source stays a branch. Threads count the same branches: atomically.
+  # -O0 preserves the branches of the source. Threads share the counters, so updates are atomic.
   target_compile_options(kho_flags INTERFACE --coverage -O0 -fprofile-update=atomic)
   target_compile_definitions(kho_flags INTERFACE KHO_COVERAGE)
   target_link_options(kho_flags INTERFACE --coverage)
 endif()
 
 if(KHO_FUZZ)
-  # Comparisons are traced in the targets and in what is compiled with them (tests/fuzz): in the
-  # libraries that would take nearly half of the time.
+  # Only the fuzz targets and the sources compiled with them trace comparisons (tests/fuzz).
+  # Tracing them in the libraries would take nearly half of the run time.
   target_compile_options(kho_flags INTERFACE -fsanitize=address,undefined
     -fsanitize-coverage=inline-8bit-counters,pc-table -fno-omit-frame-pointer
     -fno-sanitize-recover=all)
   target_link_options(kho_flags INTERFACE -fsanitize=address,undefined)
 endif()
 
-# A configuration that is there stays: it is the administrator's. With the prefix /usr it is in /etc,
-# elsewhere it moves with `cmake --install --prefix`.
+# Installation never overwrites an existing configuration file. With the prefix /usr, the files go to
+# /etc. With any other prefix, they follow `cmake --install --prefix`.
 set(KHO_CONF_DIR ${CMAKE_INSTALL_FULL_SYSCONFDIR}/kho)
 if(CMAKE_INSTALL_FULL_SYSCONFDIR STREQUAL "${CMAKE_INSTALL_PREFIX}/${CMAKE_INSTALL_SYSCONFDIR}")
   set(KHO_CONF_DIR "\${CMAKE_INSTALL_PREFIX}/${CMAKE_INSTALL_SYSCONFDIR}/kho")
@@ -108,7 +108,7 @@ function(kho_sources variable)
   set(${variable} ${sources} PARENT_SCOPE)
 endfunction()
 
-# Only what ships or is measured gains by it, and only that pays for the link.
+# Link-time optimisation makes linking slow, so only uninstrumented Release builds use it.
 set(KHO_NODE_WHOLE OFF)
 if(KHO_LTO AND CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT KHO_SANITIZE AND NOT KHO_COVERAGE)
   check_ipo_supported(RESULT KHO_NODE_WHOLE OUTPUT KHO_LTO_ERROR LANGUAGES C)

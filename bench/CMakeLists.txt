@@ -1,7 +1,7 @@
 # kho-bench uses the library only through its installed headers. The exception is the 'engine'
 # command (engine/ and rig/), which drives the node's core and driver directly.
 
-# The simulator's hunt writes its report in the same format.
+# The simulator's seed search writes its report in the same format.
 add_library(kho_report STATIC util/report.c)
 target_link_libraries(kho_report PRIVATE kho_flags PUBLIC PkgConfig::JANSSON m)
 

@@ -1,5 +1,5 @@
-/* main.c: kho-bench's commands. Exit codes: 0 all compared equal, 1 something
- * failed or differed, 2 wrong use. */
+/* main.c: dispatches the commands of kho-bench. The exit code is 0 on success, 1 if an operation
+ * failed or a record differed, and 2 for a usage error. */
 #include <stdio.h>
 #include <string.h>
 
@@ -12,26 +12,34 @@
 #include "bench/scenarios/hanoi.h"
 
 static const char usage[] =
-    "usage: kho-bench COMMAND [OPTION…]\n"
+    "usage: kho-bench COMMAND [OPTION...]\n"
     "\n"
-    "  hanoi     loads a population like Hà Nội's into three local nodes of its own, updates one\n"
-    "            citizen in a hundred, reads every record back and compares it with what the\n"
-    "            generator says, verifies all replicas, and reports rates, latencies, CPU, memory\n"
-    "            and disk a record\n"
-    "  put       writes records by key, as fast as it goes\n"
-    "  append    writes records under new keys, which the library gives\n"
-    "  get       reads records by key\n"
-    "  mixed     reads and writes records as a workload of YCSB has them\n"
-    "  churn     what services feel while nodes are drained, replaced and repaired\n"
-    "  engine    measures one shard without sockets, beside what its disk and core can do at best\n"
-    "  help [COMMAND]\n"
-    "            this text, or the options of a command (the same as COMMAND --help)\n"
-    "  version   the program's version\n"
+    "Throughput and latency of a cluster\n"
+    "  put       Write records by key.\n"
+    "  append    Write records under keys that the library generates.\n"
+    "  get       Read records by key.\n"
+    "  mixed     Read and write records according to a YCSB workload.\n"
     "\n"
-    "A benchmark starts its own local nodes, unless --cluster names a running cluster. There it\n"
-    "uses only collections named bench.*, and drops them at the end unless --keep is given.\n"
+    "Scenarios\n"
+    "  hanoi     Load a city's population, update it and check every record.\n"
+    "  churn     Measure latency while nodes are drained, replaced and repaired.\n"
     "\n"
-    "Exit codes: 0 everything compared equal, 1 something failed or differed, 2 wrong use.\n";
+    "Storage engine\n"
+    "  engine    Compare one shard with the limits of its disk and CPU.\n"
+    "\n"
+    "Other\n"
+    "  help      Print this text. 'help COMMAND' prints a command's options.\n"
+    "  version   Print the program's version.\n"
+    "\n"
+    "Examples\n"
+    "  kho-bench put --batch 256 --inflight 8\n"
+    "  kho-bench mixed --workload b --json result.json\n"
+    "\n"
+    "A benchmark starts its own local nodes, unless --cluster names a running\n"
+    "cluster. There it uses only collections named bench.*, and drops them at the\n"
+    "end unless --keep is given.\n"
+    "\n"
+    "Exit codes: 0 success; 1 a failure or a wrong record; 2 usage error.\n";
 
 static int load_run_main(int argc, char **argv)
 {
@@ -70,7 +78,7 @@ int main(int argc, char **argv)
 {
     const char *command = argc > 1 ? argv[1] : "";
     bool help = has_help_option(argc, argv);
-    kho_standard_open();
+    kho_std_fds_open();
     if (strcmp(command, "help") == 0) {
         help = true;
         command = argc > 2 ? argv[2] : "";

@@ -1,5 +1,5 @@
-# libkho: the pure core (kho_client_core), the libuv driver with the public API, and the command
-# line, which stands on the public API alone.
+# libkho consists of the core (kho_client_core), which does no I/O, and the libuv driver with the
+# public API. The command line uses only the public API.
 kho_sources(KHO_CLIENT_DRIVER api io)
 kho_sources(KHO_CLIENT_CORE repair admin scan kv reconcile map rpc placement base)
 list(APPEND KHO_CLIENT_CORE ${CMAKE_CURRENT_SOURCE_DIR}/client.c ${CMAKE_CURRENT_SOURCE_DIR}/send.c)
@@ -8,7 +8,7 @@ add_library(kho_client_core STATIC ${KHO_CLIENT_CORE})
 set_target_properties(kho_client_core PROPERTIES C_VISIBILITY_PRESET hidden LINKER_LANGUAGE C)
 target_link_libraries(kho_client_core PRIVATE kho_flags PUBLIC PkgConfig::LZ4 PkgConfig::XXHASH)
 
-# The driver's objects serve both libraries; only what kho.h marks KHO_API leaves either.
+# The shared and static libraries use the same objects. Both export only the KHO_API functions.
 add_library(kho_driver OBJECT ${KHO_CLIENT_DRIVER})
 set_target_properties(kho_driver PROPERTIES C_VISIBILITY_PRESET hidden)
 target_link_libraries(kho_driver PRIVATE kho_flags PkgConfig::UV PkgConfig::CURL PkgConfig::JANSSON
@@ -30,8 +30,8 @@ if(NOT KHO_SANITIZE AND NOT KHO_FUZZ)
   target_link_options(kho PRIVATE LINKER:--no-undefined)
 endif()
 
-# The archive holds one object whose inner names are local, so that a program's own client_create()
-# doesn't clash with ours. Make has no rule for the objects of another target, so the command also
+# The archive holds one object with local internal symbols, so that a program's own client_create()
+# cannot clash with ours. Make has no rule for the objects of another target, so the command also
 # depends on the targets that build them.
 set(KHO_OBJECT ${CMAKE_CURRENT_BINARY_DIR}/libkho$<CONFIG>.o)
 add_custom_command(OUTPUT ${KHO_OBJECT}
@@ -43,8 +43,8 @@ set_target_properties(kho_static PROPERTIES OUTPUT_NAME kho LINKER_LANGUAGE C)
 target_link_libraries(kho_static PRIVATE $<BUILD_INTERFACE:kho_flags> ${KHO_LIBRARIES})
 target_include_directories(kho_static PUBLIC ${KHO_INCLUDES})
 
-# The command line. Static, so that build/bin/kho runs from anywhere. Its record formats are pure
-# and a library of their own, for their tests and fuzzers.
+# The command line links libkho statically, so that build/bin/kho runs from anywhere. Its record
+# formats do no I/O, and form a separate library that the tests and fuzzers link.
 kho_sources(KHO_CLI cli)
 file(GLOB KHO_CLI_FORMATS CONFIGURE_DEPENDS cli/transfer/format*.c)
 if(KHO_CLI)
@@ -59,13 +59,13 @@ if(KHO_CLI)
   install(TARGETS kho_cli RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
   install(FILES dist/kho.bash-completion RENAME kho
     DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
-  # For systemd: the daemon of repairs.
+  # The systemd unit of the repair daemon.
   configure_file(dist/kho-repair.service.in kho-repair.service @ONLY)
   install(FILES ${CMAKE_CURRENT_BINARY_DIR}/kho-repair.service DESTINATION lib/systemd/system)
   kho_install_conf(kho-repair.conf)
 endif()
 
-# What a service looks like; built and run by the tests.
+# Example services, which the tests run.
 file(GLOB KHO_EXAMPLES RELATIVE ${CMAKE_CURRENT_SOURCE_DIR}/examples CONFIGURE_DEPENDS examples/*.c)
 foreach(source ${KHO_EXAMPLES})
   string(REPLACE ".c" "" name ${source})
@@ -73,7 +73,7 @@ foreach(source ${KHO_EXAMPLES})
   target_link_libraries(example_${name} PRIVATE kho_flags kho PkgConfig::UV Threads::Threads)
 endforeach()
 
-# Installing: headers, both libraries, pkg-config file, CMake package (kho::kho, kho::kho_static).
+# Install the headers, both libraries, the pkg-config file and the CMake package.
 set(KHO_CMAKE_DIR ${CMAKE_INSTALL_LIBDIR}/cmake/kho)
 install(DIRECTORY ${PROJECT_SOURCE_DIR}/include/kho DESTINATION ${CMAKE_INSTALL_INCLUDEDIR}
   FILES_MATCHING PATTERN *.h)

@@ -1,14 +1,14 @@
-/* client.c: the door of the client's core (client.h): its life, the order of work in a step, and
- * the calls that are no records: opened, room, close.
+/* client.c: owns the lifetime of a client, the order of work in a step, and the open, capacity and
+ * close notifications (client.h).
  *
- * A step takes inputs, each of which moves items and requests on at once, and ends with
- * client_step_end: writes whose turn came are started, what waits is packed into sends, held-back
- * values are bounded. Nothing here fails but client_create and submissions. */
+ * Each input advances key ops and requests immediately. client_step_end() then starts the writes
+ * that have reached the front of their key queue, limits the retained values, and packs waiting
+ * work into sends. Only creating a client and submitting a call can fail. */
 #include "client/client.h"
 
 #include "client/kv/flush.h"
 #include "client/kv/hedge.h"
-#include "client/kv/item.h"
+#include "client/kv/key_op.h"
 #include "client/kv/kv_call.h"
 #include "client/kv/read.h"
 #include "client/kv/types.h"
@@ -26,16 +26,16 @@
 #define CLIENT_HEDGE_MS       50u
 #define CLIENT_BYTES_MAX      (64u << 20)
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Creation and destruction ----------------------------------------------------------------- */
 
 static const struct rpc_hooks client_hooks = {
     .session_sent = hedge_sent,
     .session_broke = hedge_session_broke,
-    .session_given_up = items_session_given_up,
+    .session_given_up = key_ops_session_given_up,
     .session_tick = hedge_session,
     .session_deadline = hedge_deadline,
-    .map_changing = records_detach_all,
-    .map_changed = records_map_changed,
+    .map_changing = kv_calls_detach_all,
+    .map_changed = kv_calls_map_changed,
     .epochs_differ = relay_schedule,
 };
 
@@ -58,7 +58,7 @@ static void client_options_take(struct client *client, const struct kho_options 
         options->holdback_bytes_max != 0 ? options->holdback_bytes_max : CLIENT_BYTES_MAX;
     if (options->zone != NULL)
         memcpy(client->zone, options->zone, strlen(options->zone));
-    client->has_provider = options->etcd != NULL;
+    client->has_etcd = options->etcd != NULL;
     client->compress_min = options->compress_min != 0 ? options->compress_min : CLIENT_COMPRESS_MIN;
 }
 
@@ -75,26 +75,26 @@ int client_create_unseeded(const struct kho_options *options, uint64_t seed, str
     client_options_take(client, options);
     kho_random_init(&client->random, seed);
     client->writer = (uint32_t)kho_random_next(&client->random);
-    client->stamp_serial = kho_random_next(&client->random);
-    client->serial = (uint32_t)kho_random_next(&client->random);
+    client->version_serial = kho_random_next(&client->random);
+    client->read_rotation = (uint32_t)kho_random_next(&client->random);
     queue_init(&client->outbox);
-    queue_init(&client->provider_outbox);
-    queue_init(&client->provided);
+    queue_init(&client->etcd_outbox);
+    queue_init(&client->etcd_ops);
     queue_init(&client->sessions);
     queue_init(&client->calls);
     queue_init(&client->timers.run);
     queue_init(&client->ended);
-    queue_init(&client->told);
+    queue_init(&client->deliverable);
     queue_init(&client->ready);
     queue_init(&client->scans);
-    queue_init(&client->held);
+    queue_init(&client->retained);
     queue_init(&client->flushes);
-    queue_init(&client->room.link);
+    queue_init(&client->capacity_call.link);
     queue_init(&client->closing_call.link);
-    client->piece = (uint8_t *)client_allocate(client, KHO_PIECE_MAX);
-    if (client->has_provider)
-        client->watch = watch_create(client, now);
-    if (client->piece == NULL || (client->has_provider && client->watch == NULL)) {
+    client->chunk = (uint8_t *)client_allocate(client, KHO_CHUNK_MAX);
+    if (client->has_etcd)
+        client->etcd_watch = etcd_watch_create(client, now);
+    if (client->chunk == NULL || (client->has_etcd && client->etcd_watch == NULL)) {
         client_destroy(client);
         return -ENOMEM;
     }
@@ -108,7 +108,7 @@ int client_create(const struct kho_options *options, uint64_t seed, struct kho_n
     struct client *client = NULL;
     int status = client_create_unseeded(options, seed, now, &client);
     if (status == 0)
-        status = route_open(client, options->cluster, now);
+        status = routing_open(client, options->cluster, now);
     if (status != 0) {
         client_destroy(client);
         return status;
@@ -117,27 +117,27 @@ int client_create(const struct kho_options *options, uint64_t seed, struct kho_n
     return 0;
 }
 
-/* Frees the calls of a list; records are left where they are held and were delivered. */
+/* Frees the kv calls of a list if `records` is true, and its other calls otherwise. */
 static void client_destroy_calls(struct client *client, struct queue *list, bool records)
 {
     QUEUE_FOREACH_SAFE (link, list) {
         struct call *call = KHO_CONTAINER_OF(link, struct call, link);
-        if (call->kind == NULL || (records_of(call) != NULL) != records)
+        if (call->kind == NULL || (kv_call_of(call) != NULL) != records)
             continue;
         queue_remove(link);
         if (records)
-            records_destroy(client, call);
+            kv_call_destroy(client, call);
         else
             call->kind->release(client, call);
     }
 }
 
-static void client_destroy_held(struct client *client)
+static void client_destroy_retained(struct client *client)
 {
-    QUEUE_FOREACH_SAFE (link, &client->held) {
-        struct records *call = KHO_CONTAINER_OF(link, struct records, held_link);
+    QUEUE_FOREACH_SAFE (link, &client->retained) {
+        struct kv_call *call = KHO_CONTAINER_OF(link, struct kv_call, retained_link);
         if (call->delivered)
-            records_destroy(client, &call->call);
+            kv_call_destroy(client, &call->call);
     }
 }
 
@@ -145,23 +145,23 @@ void client_destroy(struct client *client)
 {
     if (client == NULL)
         return;
-    if (client->lent != NULL)
-        queue_push(&client->ended, &client->lent->link);
-    queue_append_all(&client->ended, &client->told);
-    watch_destroy(client);
+    if (client->borrowed != NULL)
+        queue_push(&client->ended, &client->borrowed->link);
+    queue_append_all(&client->ended, &client->deliverable);
+    etcd_watch_destroy(client);
     relay_destroy(client);
     client_destroy_calls(client, &client->calls, false);
     client_destroy_calls(client, &client->ended, false);
     scans_destroy(client);
-    route_destroy(client);
-    client_destroy_held(client);
+    routing_destroy(client);
+    client_destroy_retained(client);
     client_destroy_calls(client, &client->calls, true);
     client_destroy_calls(client, &client->ended, true);
-    provider_destroy(client);
-    spares_free(client);
-    send_blocks_free(client);
-    client_release(client, client->piece);
-    client_release(client, client->lines.buckets);
+    etcd_ops_destroy(client);
+    call_pool_free(client);
+    send_buffers_free(client);
+    client_release(client, client->chunk);
+    client_release(client, client->key_queues.buckets);
     client_release(client, client->timers.heap);
     client_release(client, client->table.slots);
     client_release(client, client->table.serials);
@@ -201,36 +201,37 @@ void client_disconnected(struct client *client, int32_t conn, int error, struct 
 
 void client_tick(struct client *client, struct kho_now now)
 {
-    epoch_tick(client, now); /* first: calls that want the newest map begin with it */
+    epoch_tick(client, now); /* first, so that calls that need the newest map start with it */
     call_timers_run(client, now);
-    watch_tick(client, now);
+    etcd_watch_tick(client, now);
     relay_tick(client, now);
     QUEUE_FOREACH (link, &client->sessions) {
         session_tick(client, KHO_CONTAINER_OF(link, struct session, link), now);
     }
-    route_tick(client, now);
+    routing_tick(client, now);
 }
 
-static void client_room_check(struct client *client)
+static void client_capacity_check(struct client *client)
 {
     uint64_t used = client->inflight_bytes, max = client->inflight_bytes_max;
-    if (!client->room_wanted || used > max / 2 || (used > 0 && used + client->refused_bytes > max))
+    if (!client->capacity_wanted || used > max / 2 ||
+        (used > 0 && used + client->refused_bytes > max))
         return;
     client->refused_bytes = 0;
-    client->room_wanted = false;
-    queue_push(&client->ended, &client->room.link);
+    client->capacity_wanted = false;
+    queue_push(&client->ended, &client->capacity_call.link);
 }
 
 static void client_close_check(struct client *client, struct kho_now now)
 {
     if (!client->closing || client->closed)
         return;
-    if (!client->drained && queue_empty(&client->calls) && queue_empty(&client->held) &&
+    if (!client->drained && queue_empty(&client->calls) && queue_empty(&client->retained) &&
         relay_drain(client, now)) {
         client->drained = true;
-        watch_destroy(client);
+        etcd_watch_destroy(client);
         relay_destroy(client);
-        route_close(client, now);
+        routing_close(client, now);
     }
     session_sweep(client);
     if (!client->drained || !queue_empty(&client->sessions))
@@ -242,25 +243,25 @@ static void client_close_check(struct client *client, struct kho_now now)
 void client_step_end(struct client *client, struct kho_now now)
 {
     if (client->refresh_waited && client->refreshing == 0)
-        records_refreshed(client, now);
+        kv_calls_refreshed(client, now);
     do {
-        items_run_ready(client, now);
-        records_bound_held(client);
+        key_ops_run_ready(client, now);
+        kv_calls_limit_retained(client);
         QUEUE_FOREACH (link, &client->sessions) {
             session_flush(client, KHO_CONTAINER_OF(link, struct session, link), now);
         }
     } while (!queue_empty(&client->ready));
     readers_rotate(client);
     flushes_end(client);
-    client_room_check(client);
+    client_capacity_check(client);
     client_close_check(client, now);
     session_sweep(client);
-    queue_append_all(&client->told, &client->ended);
+    queue_append_all(&client->deliverable, &client->ended);
 }
 
 uint64_t client_deadline(const struct client *client)
 {
-    uint64_t at = kho_min(call_timers_next(client), watch_deadline(client));
+    uint64_t at = kho_min(call_timers_next(client), etcd_watch_deadline(client));
     at = kho_min(at, kho_min(epoch_deadline(client), relay_deadline(client)));
     QUEUE_FOREACH (link, &client->sessions) {
         const struct session *session = KHO_CONTAINER_OF(link, struct session, link);
@@ -290,33 +291,33 @@ const struct map *client_map(const struct client *client)
     return client_has_map(client) ? &client->map : NULL;
 }
 
-/* --- What ended ------------------------------------------------------------------------------- */
+/* --- Results ---------------------------------------------------------------------------------- */
 
-static void client_return_lent(struct client *client)
+static void client_release_borrowed(struct client *client)
 {
-    struct call *call = client->lent;
-    client->lent = NULL;
+    struct call *call = client->borrowed;
+    client->borrowed = NULL;
     if (call == NULL || call->kind == NULL)
         return;
-    if (!call->lasting)
+    if (!call->outlives_result)
         call_forget(client, call);
     call->kind->release(client, call);
 }
 
-/* A call that ends while it is submitted, from within a callback, waits for the end of the next
- * step: who tries again at once would else never come back to the network and to timers. */
+/* If a callback submits a call that ends immediately, its result waits for the end of the next
+ * step. Otherwise a caller that retries at once would starve the network and the timers. */
 bool client_next_done(struct client *client, struct client_done *ret_done)
 {
-    client_return_lent(client);
-    struct queue *link = queue_pop(&client->told);
+    client_release_borrowed(client);
+    struct queue *link = queue_pop(&client->deliverable);
     if (link == NULL)
         return false;
-    client->lent = KHO_CONTAINER_OF(link, struct call, link);
-    *ret_done = client->lent->done;
+    client->borrowed = KHO_CONTAINER_OF(link, struct call, link);
+    *ret_done = client->borrowed->done;
     return true;
 }
 
-/* --- opened ----------------------------------------------------------------------------------- */
+/* --- Waiting for the first map ---------------------------------------------------------------- */
 
 static void opened_timer(struct client *client, struct call *call, struct kho_now now)
 {
@@ -340,7 +341,7 @@ static const struct call_kind opened_kind = {
     .timer = opened_timer,
     .cancel = opened_cancel,
     .map_changed = opened_map_changed,
-    .older_will_do = true,
+    .accepts_older_map = true,
     .release = call_free,
 };
 
@@ -357,14 +358,14 @@ int client_opened(struct client *client, void *context, struct kho_now now, kho_
     return 0;
 }
 
-/* --- room and close --------------------------------------------------------------------------- */
+/* --- Capacity and close notifications --------------------------------------------------------- */
 
-void client_on_room(struct client *client, void *context)
+void client_on_capacity(struct client *client, void *context)
 {
-    struct call *room = &client->room;
-    room->done = (struct client_done){.verb = CLIENT_ROOM, .context = context, .last = true};
-    /* One that waits to be delivered is replaced, too. */
-    client->room_wanted = client->lent == room || queue_empty(&room->link);
+    struct call *call = &client->capacity_call;
+    call->done = (struct client_done){.verb = CLIENT_CAPACITY, .context = context, .last = true};
+    /* This also replaces a notification that is waiting to be delivered. */
+    client->capacity_wanted = client->borrowed == call || queue_empty(&call->link);
 }
 
 void client_close(struct client *client, void *context, struct kho_now now)

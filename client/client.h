@@ -1,11 +1,15 @@
-/* client.h: the door of the client's core: replication, quorums, sessions, repair, as a state
- * machine without I/O, clock or threads. uv.c drives it over libuv; the simulator drives the same
- * code.
+/* client.h: the interface of the client core. The core implements replication, quorums, sessions
+ * and repair as a state machine without I/O, clocks or threads. api/async.c drives it with libuv,
+ * and the simulator drives the same code.
  *
- * A step: any inputs (client_completed … client_tick, and new calls), then client_step_end(), then
- *     while ((op = client_next_op()))          carry it out
- *     while (client_next_done(&done))          run the caller's callback; results are lent till
- * then No callback runs inside a step; what a callback asks for belongs to the next one.
+ * In one step, the driver passes in any inputs and new calls, calls client_step_end(), and then
+ * runs:
+ *
+ *     while ((op = client_next_op()))      perform the op
+ *     while (client_next_done(&done))      run the caller's callback
+ *
+ * A result is valid until the next client_next_done(). No callback runs inside a step. Calls that a
+ * callback submits belong to the next step.
  *
  * The headers included below declare the calls that read, write and administer. These mirror the
  * public API, which documents them. base/result.h has the conventions that they share. */
@@ -36,49 +40,53 @@
 #include "client/scan/list.h"
 #include "client/scan/scan.h"
 
-/* `seed` feeds the only generator: writer id, append keys, jitter. The driver draws it from the
- * kernel (and anew after fork); the simulator from its own stream. */
+/* Creates a client and starts to look for the cluster map. `seed` initialises the only random
+ * generator, which supplies the writer id, generated keys and jitter. The real driver gets the seed
+ * from the kernel, and gets a new one after fork(). The simulator derives it from its own seed. */
 int client_create(const struct kho_options *options, uint64_t seed, struct kho_now now,
                   struct client **ret_client);
 /* Creates a client for client_cluster_init(). It ignores options.cluster and looks for no map. */
 int client_create_unseeded(const struct kho_options *options, uint64_t seed, struct kho_now now,
                            struct client **ret_client);
-/* When client_closed(), or to drop it as a crash does. Takes NULL. */
+/* Frees the client, either after client_closed() or abruptly, as in a crash. NULL is allowed. */
 void client_destroy(struct client *client);
 
-/* --- Inputs of the world ---------------------------------------------------------------------- */
+/* --- Inputs from the driver ------------------------------------------------------------------- */
 
 void client_completed(struct client *client, struct client_op *op, struct kho_now now);
-/* Bytes from a connection, lent for the call. */
+/* Passes in bytes from a connection. They are borrowed for the duration of the call. */
 void client_received(struct client *client, int32_t conn, const uint8_t *bytes, size_t len,
                      struct kho_now now);
-/* The peer closed or the connection broke: the core answers with CLIENT_OP_CLOSE. */
+/* Reports that the peer closed the connection or that it broke. The core then queues
+ * CLIENT_OP_CLOSE. */
 void client_disconnected(struct client *client, int32_t conn, int error, struct kho_now now);
 void client_tick(struct client *client, struct kho_now now);
 void client_step_end(struct client *client, struct kho_now now);
-/* Monotonic ns; UINT64_MAX: none. */
+/* Returns when client_tick() is next due, in monotonic nanoseconds, or UINT64_MAX if it is not. */
 uint64_t client_deadline(const struct client *client);
 struct client_op *client_next_op(struct client *client);
 
 /* --- Calls ------------------------------------------------------------------------------------ */
 
-/* Done once the map is there, or with KHO_EDEADLINE or the last cause. */
+/* Starts a call that ends when the client has a map. At its deadline, it ends with the latest
+ * reason why there is none, or with KHO_EDEADLINE. */
 int client_opened(struct client *client, void *context, struct kho_now now, kho_call_id *ret_call);
 void client_cancel(struct client *client, kho_call_id call, struct kho_now now);
-/* Asks for one CLIENT_ROOM done when the bytes under way fall to half of the bound. */
-void client_on_room(struct client *client, void *context);
-/* Begins to drain; ends with a CLIENT_CLOSED done, the last one. */
+/* Requests one CLIENT_CAPACITY result for when the bytes in flight have fallen to half of the
+ * limit. */
+void client_on_capacity(struct client *client, void *context);
+/* Starts to close the client, which first finishes its calls. The last result is CLIENT_CLOSED. */
 void client_close(struct client *client, void *context, struct kho_now now);
 bool client_closed(const struct client *client);
 
 uint64_t client_inflight_bytes(const struct client *client);
-/* The map in force, or NULL. */
+/* Returns the current map, or NULL if there is none yet. */
 const struct map *client_map(const struct client *client);
 
-/* --- What ended ------------------------------------------------------------------------------- */
+/* --- Results ---------------------------------------------------------------------------------- */
 
-/* The next ended call. What it points to is freed by the next client_next_done() or
- * client_destroy(). */
+/* Takes the next result, and returns false if there is none. The memory that the result points to
+ * is freed by the next client_next_done() or by client_destroy(). */
 bool client_next_done(struct client *client, struct client_done *ret_done);
 
 #endif

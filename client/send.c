@@ -1,13 +1,13 @@
-/* pack.c: fills sends with frames at the end of a step.
+/* send.c: fills send buffers (send_buffer.h) with frames at the end of a step.
  *
- * It owns what goes into the blocks (send_buffer.h). A block of 256 KiB takes, in this order: a
- * DATA frame of the large value that is being streamed, whole-frame requests, then items, many to a
- * frame, kind by kind. Two sends are in flight at most, so what gathers meanwhile goes out in
- * larger frames: batching without a timer. Frames under way are bounded by number and bytes; the
- * rest waits. A stride of bundles (bundle.h) ends the block, and what the step sends on its
- * session.
+ * A buffer of 256 KiB takes, in this order: a DATA frame of the large value being streamed,
+ * whole-frame requests, and then key ops, many per frame and grouped by kind. At most two sends per
+ * session are in flight. Work that accumulates meanwhile goes out in larger frames, which gives
+ * batching without a timer. The frames in flight are limited in number and in bytes, and the rest
+ * waits. After one compression batch (write_block.h), the session sends nothing more in this step.
  *
- * How it fails: only memory can run out; then the session breaks and what waits goes on waiting. */
+ * The only possible failure is lack of memory. The session then breaks, and queued work stays
+ * queued. */
 #include "client/send.h"
 
 #include "client/kv/hedge.h"
@@ -17,82 +17,86 @@
 #include "client/rpc/send_buffer.h"
 #include "client/rpc/session.h"
 
-/* Of a block, where other frames wait beside a large value. */
-#define PACK_STREAM_SHARE (64u << 10)
-/* What a large value counts for among the bytes under way, at most: small ones go on beside it. */
-#define PACK_LARGE_BYTES (SESSION_BYTES_MAX / 4)
-#define PACK_READS_MAX   1024u /* in a frame: answers are larger than asks */
+/* The bytes of a buffer that a large value may use while other frames are waiting. */
+#define SEND_STREAM_BYTES (64u << 10)
+/* A large value counts for at most this many bytes in flight, so that small requests can
+ * proceed. */
+#define SEND_LARGE_BYTES (SESSION_BYTES_MAX / 4)
+#define SEND_READS_MAX   1024u /* per frame; responses are larger than requests */
 
-static uint32_t pack_room(const struct send_block *block)
+static uint32_t send_free_bytes(const struct send_buffer *block)
 {
     return KHO_FRAME_MAX - block->len;
 }
 
-/* Heads and hashes the frame whose body lies behind the block's used bytes, and takes it in. */
-static void pack_seal(const struct client *client, struct send_block *block, uint8_t type,
+/* Completes the frame whose body has been written after the buffer's used bytes: writes its header
+ * and hash, and adds it to the buffer's length. */
+static void send_seal(const struct client *client, struct send_buffer *block, uint8_t type,
                       uint8_t flags, uint16_t count, uint64_t id, uint32_t body_len)
 {
-    struct wire_head head = {
-        .length = KHO_FRAME_HEAD + body_len,
+    struct wire_header header = {
+        .length = KHO_FRAME_HEADER + body_len,
         .type = type,
         .flags = flags,
         .count = count,
         .request = id,
     };
     if (client_has_map(client)) {
-        head.epoch = client->map.epoch;
-        head.map_hash = client->map.hash;
-        head.cluster = client->map.cluster;
+        header.epoch = client->map.epoch;
+        header.map_hash = client->map.hash;
+        header.cluster = client->map.cluster;
     }
-    wire_frame_seal(block->bytes + block->len, &head, false);
-    block->len += head.length;
+    wire_frame_seal(block->bytes + block->len, &header, false);
+    block->len += header.length;
 }
 
 /* --- Large values ----------------------------------------------------------------------------- */
 
-/* One DATA frame, of at most `room`. Where the owner dropped the request the rest is filled with
- * zeros: the node waits for it, and refuses a value without its content hash. */
-static void pack_stream(struct client *client, struct session *session, struct send_block *block,
-                        uint32_t room)
+/* Adds one DATA frame of at most `capacity` bytes. If the owner has dropped the request, the rest
+ * of the value is sent as zeros. The node expects those bytes, and refuses the value because its
+ * content hash does not match. */
+static void send_stream(struct client *client, struct session *session, struct send_buffer *block,
+                        uint32_t capacity)
 {
-    struct way *way = &session->ways[session->stream_way];
-    if (!session->streaming || room <= KHO_FRAME_HEAD)
+    struct inflight *inflight = &session->inflights[session->stream_inflight];
+    if (!session->streaming || capacity <= KHO_FRAME_HEADER)
         return;
     uint32_t left = session->stream_len - session->stream_sent;
-    uint32_t len = (uint32_t)kho_min(room - KHO_FRAME_HEAD, left);
-    uint8_t *to = block->bytes + block->len + KHO_FRAME_HEAD;
-    if (way->request == NULL)
+    uint32_t len = (uint32_t)kho_min(capacity - KHO_FRAME_HEADER, left);
+    uint8_t *to = block->bytes + block->len + KHO_FRAME_HEADER;
+    if (inflight->request == NULL)
         memset(to, 0, len);
     else
-        memcpy(to, way->request->data + session->stream_sent, len);
+        memcpy(to, inflight->request->data + session->stream_sent, len);
     block->streams = true;
     session->stream_sent += len;
     session->streaming = session->stream_sent < session->stream_len;
-    pack_seal(client, block, WIRE_DATA, session->streaming ? KHO_FRAME_MORE : 0, 0, way->id, len);
+    send_seal(client, block, WIRE_DATA, session->streaming ? KHO_FRAME_MORE : 0, 0, inflight->id,
+              len);
 }
 
-static bool pack_large(struct client *client, struct session *session, struct send_block *block,
+static bool send_large(struct client *client, struct session *session, struct send_buffer *block,
                        struct kho_now now)
 {
-    if (session->streaming || queue_empty(&session->larges))
+    if (session->streaming || queue_empty(&session->large_writes))
         return false;
-    struct request *request = KHO_CONTAINER_OF(session->larges.next, struct request, link);
-    if (pack_room(block) < KHO_FRAME_HEAD + request->body_len)
+    struct request *request = KHO_CONTAINER_OF(session->large_writes.next, struct request, link);
+    if (send_free_bytes(block) < KHO_FRAME_HEADER + request->body_len)
         return false;
-    if (session->bytes_under_way >= SESSION_BYTES_MAX)
+    if (session->inflight_bytes >= SESSION_BYTES_MAX)
         return false;
-    uint32_t bytes = (uint32_t)kho_min(request->data_len, PACK_LARGE_BYTES);
-    struct way *way = request_way(session, request, bytes, false, now);
-    if (way == NULL)
+    uint32_t bytes = (uint32_t)kho_min(request->data_len, SEND_LARGE_BYTES);
+    struct inflight *inflight = request_inflight_take(session, request, bytes, false, now);
+    if (inflight == NULL)
         return false;
     queue_remove(&request->link);
-    item_large_sent(request);
-    memcpy(block->bytes + block->len + KHO_FRAME_HEAD, request->body, request->body_len);
+    key_op_large_sent(request);
+    memcpy(block->bytes + block->len + KHO_FRAME_HEADER, request->body, request->body_len);
     uint8_t more = request->data_len > 0 ? KHO_FRAME_MORE : 0;
-    pack_seal(client, block, request->type, (uint8_t)(request->flags | more), request->count,
-              way->id, request->body_len);
+    send_seal(client, block, request->type, (uint8_t)(request->flags | more), request->count,
+              inflight->id, request->body_len);
     session->streaming = request->data_len > 0;
-    session->stream_way = request->way;
+    session->stream_inflight = request->inflight_index;
     session->stream_len = request->data_len;
     session->stream_sent = 0;
     return true;
@@ -100,194 +104,210 @@ static bool pack_large(struct client *client, struct session *session, struct se
 
 /* --- Whole-frame requests --------------------------------------------------------------------- */
 
-static void pack_requests(struct client *client, struct session *session, struct send_block *block,
+static void send_requests(struct client *client, struct session *session, struct send_buffer *block,
                           struct kho_now now)
 {
     QUEUE_FOREACH_SAFE (link, &session->pending) {
         struct request *request = KHO_CONTAINER_OF(link, struct request, link);
-        /* A node that isn't the map's is asked for its map only; it waits alone there. */
+        /* A node that does not match the current map gets only the request for its map. */
         if (session->foreign && request->type != WIRE_MAP)
             continue;
-        if (pack_room(block) < KHO_FRAME_HEAD + request->body_len)
+        if (send_free_bytes(block) < KHO_FRAME_HEADER + request->body_len)
             return;
-        struct way *way =
-            request_way(session, request, KHO_FRAME_HEAD + request->body_len, false, now);
-        if (way == NULL)
+        struct inflight *inflight = request_inflight_take(
+            session, request, KHO_FRAME_HEADER + request->body_len, false, now);
+        if (inflight == NULL)
             return;
         queue_remove(link);
         if (request->body_len > 0)
-            memcpy(block->bytes + block->len + KHO_FRAME_HEAD, request->body, request->body_len);
-        pack_seal(client, block, request->type, request->flags, request->count, way->id,
+            memcpy(block->bytes + block->len + KHO_FRAME_HEADER, request->body, request->body_len);
+        send_seal(client, block, request->type, request->flags, request->count, inflight->id,
                   request->body_len);
     }
 }
 
-/* --- Items ------------------------------------------------------------------------------------ */
+/* --- Key ops ---------------------------------------------------------------------------------- */
 
-static uint32_t pack_entry_size(const struct slot *slot)
+static uint32_t send_entry_size(const struct replica_op *replica_op)
 {
-    const struct item *item = slot->item;
-    switch (slot->kind) {
-    case SLOT_PROBE:
-        return WIRE_PROBE_ASK;
-    case SLOT_READ:
-        return (uint32_t)WIRE_READ_ASK + item->key_len;
-    case SLOT_COPY:
-        return WIRE_DROPS + KHO_RECORD_HEAD + item->key_len + item->stored_len;
+    const struct key_op *key_op = replica_op->key_op;
+    switch (replica_op->kind) {
+    case REPLICA_OP_PROBE:
+        return WIRE_PROBE_REQUEST;
+    case REPLICA_OP_READ:
+        return (uint32_t)WIRE_READ_REQUEST + key_op->key_len;
+    case REPLICA_OP_WRITE_BACK:
+        return WIRE_PURGE_GENERATION + KHO_RECORD_HEADER + key_op->key_len + key_op->stored_len;
     default:
-        return KHO_RECORD_HEAD + item->key_len + item->stored_len;
+        return KHO_RECORD_HEADER + key_op->key_len + key_op->stored_len;
     }
 }
 
-static void pack_entry(const struct slot *slot, uint8_t *to)
+static void send_entry(const struct replica_op *replica_op, uint8_t *to)
 {
-    const struct item *item = slot->item;
-    if (slot->kind == SLOT_PROBE) {
-        struct wire_probe_ask ask = {item->call->collection, item->partition, item->hash};
-        wire_probe_ask_encode(&ask, to);
-    } else if (slot->kind == SLOT_READ) {
-        struct wire_read_ask ask = {
-            .collection = item->call->collection,
-            .key_len = item->key_len,
-            .ask = item->want_value ? KHO_READ_RECORD : KHO_READ_HEAD,
-            .partition = item->partition,
-            .hash = item->hash,
-            .key = item->key,
+    const struct key_op *key_op = replica_op->key_op;
+    if (replica_op->kind == REPLICA_OP_PROBE) {
+        struct wire_probe_request query = {key_op->call->collection, key_op->partition,
+                                           key_op->hash};
+        wire_probe_request_encode(&query, to);
+    } else if (replica_op->kind == REPLICA_OP_READ) {
+        struct wire_read_request query = {
+            .collection = key_op->call->collection,
+            .key_len = key_op->key_len,
+            .mode = key_op->want_value ? KHO_READ_RECORD : KHO_READ_HEADER,
+            .partition = key_op->partition,
+            .hash = key_op->hash,
+            .key = key_op->key,
         };
-        wire_read_ask_encode(&ask, to);
+        wire_read_request_encode(&query, to);
     } else {
-        struct record record = item_record(item);
-        if (slot->kind == SLOT_COPY) {
-            kho_store64(to, slot->drops);
-            to += WIRE_DROPS;
+        struct record record = key_op_record(key_op);
+        if (replica_op->kind == REPLICA_OP_WRITE_BACK) {
+            kho_store64(to, replica_op->purge_generation);
+            to += WIRE_PURGE_GENERATION;
         }
         record_encode(&record, to);
     }
 }
 
-static const uint8_t pack_types[SLOT_KINDS] = {
-    [SLOT_PROBE] = WIRE_PROBE,
-    [SLOT_WRITE] = WIRE_WRITE,
-    [SLOT_COPY] = WIRE_WRITE,
-    [SLOT_READ] = WIRE_READ,
+static const uint8_t send_types[REPLICA_OP_KINDS] = {
+    [REPLICA_OP_PROBE] = WIRE_PROBE,
+    [REPLICA_OP_WRITE] = WIRE_WRITE,
+    [REPLICA_OP_WRITE_BACK] = WIRE_WRITE,
+    [REPLICA_OP_READ] = WIRE_READ,
 };
 
-/* `tried`: as bundle_make() said. Once a frame is enough, since it walks all that waits. */
-static uint32_t pack_entries(struct client *client, struct session *session, struct batch *batch,
-                             bool tried, uint32_t max, uint8_t *to, uint32_t room)
+/* Encodes waiting replica ops into a frame, and returns the bytes written. `tried` is the result of
+ * write_block_make(). One attempt per frame is enough, because it walks the whole queue. */
+static uint32_t send_entries(struct client *client, struct session *session,
+                             struct request_frame *frame, bool tried, uint32_t max, uint8_t *to,
+                             uint32_t capacity)
 {
-    bool write = batch->kind == SLOT_WRITE || batch->kind == SLOT_COPY;
+    bool write = frame->kind == REPLICA_OP_WRITE || frame->kind == REPLICA_OP_WRITE_BACK;
     uint32_t used = 0, values = 0;
-    while (batch->count < max && !queue_empty(&session->waiting[batch->kind])) {
-        struct slot *slot = KHO_CONTAINER_OF(session->waiting[batch->kind].next, struct slot, link);
-        uint32_t size = pack_entry_size(slot);
-        if (size > room - used)
+    while (frame->count < max && !queue_empty(&session->waiting[frame->kind])) {
+        struct replica_op *replica_op =
+            KHO_CONTAINER_OF(session->waiting[frame->kind].next, struct replica_op, link);
+        uint32_t size = send_entry_size(replica_op);
+        if (size > capacity - used)
             break;
-        if (write && slot->item->value_len > KHO_FRAME_VALUES_MAX - values)
+        if (write && replica_op->key_op->value_len > KHO_FRAME_VALUES_MAX - values)
             break;
-        if (batch->kind == SLOT_WRITE && !tried)
-            tried = bundle_make(client, session);
-        /* One of a bundle that is whole here begins a frame of its own. */
-        if (batch->kind == SLOT_WRITE && batch->count > 0 && bundle_waits(session))
+        if (frame->kind == REPLICA_OP_WRITE && !tried)
+            tried = write_block_make(client, session);
+        /* A write block whose records all wait on this session starts a new frame. */
+        if (frame->kind == REPLICA_OP_WRITE && frame->count > 0 && write_block_waits(session))
             break;
-        values += write ? slot->item->value_len : 0;
-        queue_remove(&slot->link);
-        session->waiting_count[batch->kind]--;
-        if (batch->kind == SLOT_WRITE && slot->item->bundle == NULL)
-            slot->item->single = true;
-        pack_entry(slot, to + used);
+        values += write ? replica_op->key_op->value_len : 0;
+        queue_remove(&replica_op->link);
+        session->waiting_count[frame->kind]--;
+        if (frame->kind == REPLICA_OP_WRITE && replica_op->key_op->write_block == NULL)
+            replica_op->key_op->standalone = true;
+        send_entry(replica_op, to + used);
         used += size;
-        slot_sent(slot, batch, batch->count);
-        batch->slots[batch->count++] = slot;
+        replica_op_sent(replica_op, frame, frame->count);
+        frame->replica_ops[frame->count++] = replica_op;
     }
     return used;
 }
 
-/* The block has the better part of a stride (bundle.h): it leaves before more is compressed. */
-static bool pack_has_stride(const struct client *client, const struct send_block *block)
+/* Returns true if the buffer holds more than half a compression batch (write_block.h). It is then
+ * sent before more is compressed. */
+static bool send_has_compression_batch(const struct client *client, const struct send_buffer *block)
 {
-    return block->bundled > bundle_stride(client) / 2;
+    return block->raw_bytes > write_block_batch_bytes(client) / 2;
 }
 
-/* One frame of one kind: 1, 0 where none fits now, -ENOMEM. */
-static int pack_batch(struct client *client, struct session *session, struct send_block *block,
-                      enum slot_kind kind, struct kho_now now)
+/* Adds one frame of replica ops of one kind. Returns 1, 0 if no frame can be added now, or
+ * -ENOMEM. */
+static int send_key_op_frame(struct client *client, struct session *session,
+                             struct send_buffer *block, enum replica_op_kind kind,
+                             struct kho_now now)
 {
-    if (session->waiting_count[kind] == 0 || session->batch_count >= SESSION_BATCHES_MAX ||
-        session->bytes_under_way >= SESSION_BYTES_MAX || session->way_count == SESSION_WAYS)
+    if (session->waiting_count[kind] == 0 ||
+        session->key_op_frame_count >= SESSION_KEY_OP_FRAMES_MAX ||
+        session->inflight_bytes >= SESSION_BYTES_MAX ||
+        session->inflight_count == SESSION_INFLIGHT_MAX)
         return 0;
-    if (kind == SLOT_WRITE && pack_has_stride(client, block))
+    if (kind == REPLICA_OP_WRITE && send_has_compression_batch(client, block))
         return 0;
-    bool tried = kind == SLOT_WRITE && bundle_make(client, session);
-    const struct slot *first = KHO_CONTAINER_OF(session->waiting[kind].next, struct slot, link);
-    uint32_t room = pack_room(block);
-    if (room < KHO_FRAME_HEAD || pack_entry_size(first) > room - KHO_FRAME_HEAD)
+    bool tried = kind == REPLICA_OP_WRITE && write_block_make(client, session);
+    const struct replica_op *first =
+        KHO_CONTAINER_OF(session->waiting[kind].next, struct replica_op, link);
+    uint32_t capacity = send_free_bytes(block);
+    if (capacity < KHO_FRAME_HEADER || send_entry_size(first) > capacity - KHO_FRAME_HEADER)
         return 0;
-    room -= KHO_FRAME_HEAD;
-    bool bundles = kind == SLOT_WRITE && bundle_waits(session);
-    uint32_t max = kind == SLOT_READ ? PACK_READS_MAX : KHO_FRAME_ENTRIES_MAX;
+    capacity -= KHO_FRAME_HEADER;
+    bool blocks_ready = kind == REPLICA_OP_WRITE && write_block_waits(session);
+    uint32_t max = kind == REPLICA_OP_READ ? SEND_READS_MAX : KHO_FRAME_ENTRIES_MAX;
     max = (uint32_t)kho_min(max, session->waiting_count[kind]);
-    if (bundles && first->item->bundle->stored_len + WIRE_BLOCK_HEAD > room)
+    if (blocks_ready && first->key_op->write_block->stored_len + WIRE_BLOCK_HEADER > capacity)
         return 0;
-    if (!bundles)
-        max = (uint32_t)kho_min(max, room / WIRE_PROBE_ASK);
-    struct batch *batch = (struct batch *)client_allocate(
-        client, sizeof *batch + (size_t)max * sizeof(struct slot *));
-    if (batch == NULL)
+    if (!blocks_ready)
+        max = (uint32_t)kho_min(max, capacity / WIRE_PROBE_REQUEST);
+    struct request_frame *frame = (struct request_frame *)client_allocate(
+        client, sizeof *frame + (size_t)max * sizeof(struct replica_op *));
+    if (frame == NULL)
         return -ENOMEM;
-    memset(batch, 0, sizeof *batch);
-    queue_init(&batch->request.link);
-    batch->session = session;
-    batch->kind = (uint8_t)kind;
-    hedge_batch_packed(session, batch, now);
-    batch->request.type = bundles ? WIRE_WRITE_BLOCKS : pack_types[kind];
-    batch->request.key_ops = true;
-    batch->request.deadline_ns = CLIENT_NEVER;
-    batch->request.frame = batch_frame;
-    batch->request.end = batch_end;
-    uint8_t *to = block->bytes + block->len + KHO_FRAME_HEAD;
-    uint32_t used = bundles ? bundle_pack(session, batch, max, to, room, &block->bundled)
-                            : pack_entries(client, session, batch, tried, max, to, room);
-    KHO_ASSERT(batch->count > 0);
-    struct way *way = request_way(session, &batch->request, KHO_FRAME_HEAD + used, true, now);
-    KHO_ASSERT(way != NULL);
-    pack_seal(client, block, batch->request.type, kind == SLOT_COPY ? KHO_FRAME_COPY : 0,
-              (uint16_t)batch->count, way->id, used);
+    memset(frame, 0, sizeof *frame);
+    queue_init(&frame->request.link);
+    frame->session = session;
+    frame->kind = (uint8_t)kind;
+    hedge_frame_packed(session, frame, now);
+    frame->request.type = blocks_ready ? WIRE_WRITE_BLOCKS : send_types[kind];
+    frame->request.key_ops = true;
+    frame->request.deadline_ns = CLIENT_NEVER;
+    frame->request.frame = request_frame_response;
+    frame->request.end = request_frame_end;
+    uint8_t *to = block->bytes + block->len + KHO_FRAME_HEADER;
+    uint32_t used = blocks_ready
+                        ? write_block_pack(session, frame, max, to, capacity, &block->raw_bytes)
+                        : send_entries(client, session, frame, tried, max, to, capacity);
+    KHO_ASSERT(frame->count > 0);
+    struct inflight *inflight =
+        request_inflight_take(session, &frame->request, KHO_FRAME_HEADER + used, true, now);
+    KHO_ASSERT(inflight != NULL);
+    send_seal(client, block, frame->request.type,
+              kind == REPLICA_OP_WRITE_BACK ? KHO_FRAME_COPY : 0, (uint16_t)frame->count,
+              inflight->id, used);
     return 1;
 }
 
-static int pack_items(struct client *client, struct session *session, struct send_block *block,
-                      struct kho_now now)
+static int send_key_ops(struct client *client, struct session *session, struct send_buffer *block,
+                        struct kho_now now)
 {
-    static const enum slot_kind order[SLOT_KINDS] = {SLOT_PROBE, SLOT_READ, SLOT_WRITE, SLOT_COPY};
+    static const enum replica_op_kind order[REPLICA_OP_KINDS] = {
+        REPLICA_OP_PROBE, REPLICA_OP_READ, REPLICA_OP_WRITE, REPLICA_OP_WRITE_BACK};
     int status = 1;
-    for (int i = 0; i < SLOT_KINDS; i++) {
+    for (int i = 0; i < REPLICA_OP_KINDS; i++) {
         do
-            status = pack_batch(client, session, block, order[i], now);
+            status = send_key_op_frame(client, session, block, order[i], now);
         while (status > 0);
         if (status < 0)
             return status;
     }
-    pack_large(client, session, block, now);
+    send_large(client, session, block, now);
     return 0;
 }
 
-static bool pack_slots_wait(const struct session *session)
+static bool send_replica_ops_wait(const struct session *session)
 {
-    for (int kind = 0; kind < SLOT_KINDS; kind++)
+    for (int kind = 0; kind < REPLICA_OP_KINDS; kind++)
         if (session->waiting_count[kind] > 0)
             return true;
     return false;
 }
 
-static void pack_emit(struct client *client, struct session *session, struct send_block *block)
+static void send_emit(struct client *client, struct session *session, struct send_buffer *block)
 {
     for (uint32_t i = 0; i < SESSION_SENDS_MAX; i++) {
-        if (session->flying[i] == NULL) {
-            session->flying[i] = block;
+        if (session->send_buffers[i] == NULL) {
+            session->send_buffers[i] = block;
             break;
         }
     }
+    KHO_ASSERT(session->sends < SESSION_SENDS_MAX);
+    KHO_ASSERT(block->len > 0 && block->len <= KHO_FRAME_MAX);
     session->sends++;
     session->ops++;
     block->serial = ++session->send_serial;
@@ -301,10 +321,10 @@ static void pack_emit(struct client *client, struct session *session, struct sen
 
 void session_flush(struct client *client, struct session *session, struct kho_now now)
 {
-    if (session->remote == NULL)
+    if (session->endpoint == NULL)
         return;
     if (session->given_up && !session->foreign && !queue_empty(&session->pending) &&
-        session_mute(session))
+        session_unusable(session))
         request_end_pending(client, session, session_cause(session), now);
     if (session->parked && session_has_work(session))
         session_wake(session, now);
@@ -314,33 +334,33 @@ void session_flush(struct client *client, struct session *session, struct kho_no
         session->hold_until_ns = 0;
     bool open = !session->foreign && session->hold_until_ns == 0;
     while (session->sends < SESSION_SENDS_MAX) {
-        bool small = open && pack_slots_wait(session);
-        bool items = small || (open && !queue_empty(&session->larges));
-        if (!items && !session->streaming && queue_empty(&session->pending))
+        bool small = open && send_replica_ops_wait(session);
+        bool key_ops = small || (open && !queue_empty(&session->large_writes));
+        if (!key_ops && !session->streaming && queue_empty(&session->pending))
             return;
-        struct send_block *block = send_block_take(client);
+        struct send_buffer *block = send_buffer_take(client);
         if (block == NULL) {
             session_break(client, session, -ENOMEM, now);
             return;
         }
         bool last = small && session->stream_last;
         if (!last)
-            pack_stream(client, session, block, small ? PACK_STREAM_SHARE : KHO_FRAME_MAX);
-        pack_requests(client, session, block, now);
-        int status = items ? pack_items(client, session, block, now) : 0;
-        /* What didn't fit beside the large value comes first in the next block. */
-        session->stream_last = small && !last && pack_slots_wait(session);
+            send_stream(client, session, block, small ? SEND_STREAM_BYTES : KHO_FRAME_MAX);
+        send_requests(client, session, block, now);
+        int status = key_ops ? send_key_ops(client, session, block, now) : 0;
+        /* Ops that did not fit beside the large value go first in the next buffer. */
+        session->stream_last = small && !last && send_replica_ops_wait(session);
         if (last)
-            pack_stream(client, session, block,
-                        (uint32_t)kho_min(pack_room(block), PACK_STREAM_SHARE));
+            send_stream(client, session, block,
+                        (uint32_t)kho_min(send_free_bytes(block), SEND_STREAM_BYTES));
         if (block->len == 0) {
-            send_block_give(client, block);
+            send_buffer_give(client, block);
             if (status < 0)
                 session_break(client, session, status, now);
             return;
         }
-        pack_emit(client, session, block);
-        if (pack_has_stride(client, block))
-            return; /* the end of its send brings the next step */
+        send_emit(client, session, block);
+        if (send_has_compression_batch(client, block))
+            return; /* the completion of this send starts the next step */
     }
 }

@@ -1,6 +1,6 @@
-# The core is pure (no I/O, time, threads: tests/lib/purity checks it with nm); the driver adds
-# io_uring, sockets, the data folder, options, the log. Both are libraries, since kho-bench measures
-# the engine without the program around it.
+# The core uses no I/O, clock or threads; tests/lib/purity checks that with nm. The driver adds
+# io_uring, sockets, the data directory, options and logging. Both are libraries, so that kho-bench
+# can measure the storage engine without the program.
 kho_sources(KHO_NODE_DRIVER daemon io)
 list(FILTER KHO_NODE_DRIVER EXCLUDE REGEX "/daemon/main\\.c$")
 kho_sources(KHO_NODE_CORE server rpc store base)
@@ -13,8 +13,8 @@ add_library(kho_node_driver STATIC ${KHO_NODE_DRIVER})
 target_link_libraries(kho_node_driver PRIVATE kho_flags
   PUBLIC kho_node_core PkgConfig::URING PkgConfig::INIH Threads::Threads)
 
-# What ships is compiled once more and optimised across its files, which takes 2 to 3 % off what a put
-# costs; the tests link the libraries, whose objects need no such link.
+# The program is compiled separately with link-time optimisation, which makes a put 2 to 3 % cheaper.
+# The tests use the ordinary libraries, which link faster.
 if(KHO_NODE_WHOLE)
   add_library(kho_node_whole STATIC ${KHO_NODE_CORE} ${KHO_NODE_DRIVER})
   set_target_properties(kho_node_whole PROPERTIES INTERPROCEDURAL_OPTIMIZATION ON)
@@ -30,7 +30,7 @@ target_link_libraries(kho-node PRIVATE kho_flags kho_node_whole)
 set_target_properties(kho-node PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${KHO_NODE_WHOLE})
 install(TARGETS kho-node RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
 
-# For systemd: the unit, its user, and a configuration to begin with.
+# Install the systemd unit, its user and an initial configuration.
 configure_file(dist/kho-node.service.in kho-node.service @ONLY)
 install(FILES ${CMAKE_CURRENT_BINARY_DIR}/kho-node.service DESTINATION lib/systemd/system)
 install(FILES dist/kho-node.sysusers DESTINATION lib/sysusers.d RENAME kho.conf)

@@ -1,17 +1,18 @@
-/* shard.h: the door of the node's core: one shard as a state machine.
+/* shard.h: the interface of the node's core, which implements one shard as a state machine.
  *
- * No system call, clock, thread or I/O happens inside. The driver feeds inputs (all shard_* calls
- * that take `now`), then calls shard_turn_end(), drains the outbox (ops) and the events, and sleeps
- * until something completes or shard_deadline() passes. A turn:
+ * The core makes no system calls, reads no clock, starts no threads and does no I/O. The driver
+ * passes in the inputs (the shard_* calls that take `now`), calls shard_step_end(), and drains the
+ * ops and the log events. It then sleeps until an op completes or shard_deadline() passes. One step
+ * is:
  *
- *     shard_completed(…), shard_accepted(…), shard_received(…), shard_disconnected(…)
- *     shard_tick(…)                        if the deadline passed
- *     shard_turn_end(…)                    commits seal, replies are gathered into sends
- *     while ((op = shard_next_op(…)))      carry it out
- *     while (shard_next_event(…, &event))  log it
+ *      shard_completed(), shard_accepted(), shard_received(), shard_disconnected()
+ *      shard_tick()                      if the deadline has passed
+ *      shard_step_end()                  seals commits and gathers responses into sends
+ *      while ((op = shard_next_op()))    execute the op
+ *      while (shard_next_event(&event))  log the event
  *
- * Inputs may be called from inside no other input. The shard allocates from the heap within
- * options.memory_max; buffers for file I/O are aligned to options.alignment. */
+ * Input calls must not be nested. The shard allocates at most options.memory_max from the heap.
+ * Buffers for file I/O are aligned to options.alignment. */
 #ifndef KHO_NODE_SHARD_H
 #define KHO_NODE_SHARD_H
 
@@ -25,69 +26,73 @@
 struct shard;
 
 enum shard_phase {
-    SHARD_STARTING, /* recovery reads the folder; no connection is taken yet */
+    SHARD_STARTING, /* recovery is running; connections are refused */
     SHARD_SERVING,
     SHARD_STOPPING,
-    SHARD_STOPPED, /* all ops ended: destroy it */
-    SHARD_FAILED   /* it can't start: the events say why */
+    SHARD_STOPPED, /* all ops have completed; the shard may be destroyed */
+    SHARD_FAILED   /* the shard cannot start; its log events give the reason */
 };
 
-/* -ENOMEM, -EINVAL (an option out of its range). */
+/* Returns 0, -ENOMEM, or -EINVAL if an option is out of range. */
 int shard_create(const struct shard_options *options, struct shard **ret_shard);
-/* Only in SHARD_STOPPED or SHARD_FAILED, or to drop it as a crash does: then the caller sees to it
- * that no op's buffer is touched any more. Takes NULL. */
+/* Frees the shard. NULL is allowed. Call it in SHARD_STOPPED or SHARD_FAILED. A call in another
+ * phase acts like a crash, and the caller must ensure that no op's buffer is accessed
+ * afterwards. */
 void shard_destroy(struct shard *shard);
 
-/* The areas that most reads and writes of files lie in, at most IO_AREAS_MAX: a driver may make
- * them known to the kernel. Returns how many. */
+/* Stores the buffers that most file reads and writes use in `ret_areas`, so that a driver can
+ * register them with the kernel. Returns their number, at most IO_AREAS_MAX. */
 uint32_t shard_areas(const struct shard *shard, struct io_area *ret_areas);
 
-/* Begins recovery. `files` is what the folder holds (temporary files too); read within the call. */
+/* Starts recovery. `files` lists the shard's directory, including temporary files. It is borrowed
+ * for the call. */
 void shard_start(struct shard *shard, const struct file_found *files, size_t count,
                  struct kho_now now);
 enum shard_phase shard_phase(const struct shard *shard);
-/* Recovery for a progress line: bytes read and to read. */
+/* Reports the progress of recovery: the bytes read so far, and the total to read. */
 void shard_progress(const struct shard *shard, uint64_t *ret_done, uint64_t *ret_total);
 
-/* A connection whose HELLO the driver has received exactly and wire_hello_client_decode()d for this
- * shard; `conn` is below options.connections_max. The shard answers it (a refusal too, then
- * closes). */
+/* Passes in a new connection. The driver has received exactly its HELLO and decoded it with
+ * wire_hello_client_decode(). `conn` is below options.connections_max. The shard always responds to
+ * the HELLO, and closes the connection if it refuses it. */
 void shard_accepted(struct shard *shard, int32_t conn, const struct wire_hello_client *hello,
                     struct kho_now now);
 /* Returns how many bytes the driver should read from the connection at most: 256 KiB, or less while
  * memory is short. A driver that reads more wastes memory, but does no other harm. */
 size_t shard_receive_max(struct shard *shard, int32_t conn);
-/* Bytes that came in, lent for the call. At most 256 KiB at once. */
+/* Passes in at most 256 KiB of received bytes, which are borrowed for the call. */
 void shard_received(struct shard *shard, int32_t conn, const uint8_t *bytes, size_t len,
                     struct kho_now now);
-/* The peer closed or the connection broke. The shard answers with OP_CLOSE. */
+/* Reports that the client closed the connection or that it failed. The shard then issues
+ * OP_CLOSE. */
 void shard_disconnected(struct shard *shard, int32_t conn, struct kho_now now);
 void shard_completed(struct shard *shard, struct op *op, struct kho_now now);
 void shard_tick(struct shard *shard, struct kho_now now);
-void shard_turn_end(struct shard *shard, struct kho_now now);
-/* Takes no new requests, finishes what is in flight, marks the end of the log, closes everything.
- */
+void shard_step_end(struct shard *shard, struct kho_now now);
+/* Starts a clean shutdown. The shard refuses new requests, completes those in flight, ends the log
+ * with an empty commit, and closes its files and connections. */
 void shard_stop(struct shard *shard, struct kho_now now);
 
-/* The map that another shard of this node has in force: it is checked, persisted and put in force
- * as a pushed one is. Copied. 0: begun, or in force already; else as store_map_set(), and nothing
- * happened. */
+/* Adopts the current map of another shard of this node. The bytes are copied, then checked,
+ * persisted and installed like a pushed map. Returns 0 if that has started or the map is already
+ * current. Otherwise it returns an error of store_map_set() and changes nothing. */
 int shard_map_set(struct shard *shard, const uint8_t *bytes, size_t length, struct kho_now now);
-/* All shards of this node go by the map of `epoch` now, or aren't waited for: who pushed it, and
- * those before it, is answered. A folder of one shard needs no telling. */
-void shard_map_spread(struct shard *shard, uint64_t epoch, struct kho_now now);
-/* The map in force, or NULL; valid until the next input. */
+/* Reports that all shards of the node use the map of `epoch`, or that the wait for them has timed
+ * out. The shard then responds to the MAP_PUSH requests up to that epoch. A node with one shard
+ * need not call this. */
+void shard_map_propagated(struct shard *shard, uint64_t epoch, struct kho_now now);
+/* Returns the current map, or NULL. It is valid until the next input. */
 const struct map *shard_map(const struct shard *shard);
-/* Its epoch, or 0. */
+/* Returns the epoch of the current map, or 0. */
 uint64_t shard_epoch(const struct shard *shard);
 
-/* The next op to carry out, removed from the outbox, or NULL. */
+/* Removes the next op from the outbox and returns it, or returns NULL. */
 struct op *shard_next_op(struct shard *shard);
 bool shard_next_event(struct shard *shard, struct event *ret_event);
-/* When shard_tick() is wanted, monotonic ns; UINT64_MAX: not at all. */
+/* Returns the monotonic time in ns at which shard_tick() is due, or UINT64_MAX. */
 uint64_t shard_deadline(const struct shard *shard);
 
-/* For HELLO refusals made by the driver, and for tests. */
+/* Fills in the node's HELLO. The driver uses it to refuse a socket, and tests use it too. */
 void shard_hello(const struct shard *shard, struct kho_now now, struct wire_hello_node *ret_hello);
 uint64_t shard_stat(const struct shard *shard, enum wire_stat stat);
 

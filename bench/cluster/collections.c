@@ -14,12 +14,12 @@
 enum { INDEX_BYTES_PER_RECORD = 32, BUFFER_BYTES = 72 << 20, DROP_DEADLINE_MS = 10000 };
 
 struct status_call {
-    struct session *session;
+    struct connection *connection;
     struct capacity capacity;
 };
 
 struct count_call {
-    struct session *session;
+    struct connection *connection;
     uint64_t records;
 };
 
@@ -70,22 +70,22 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
         if (nodes[i].status != 0)
             continue;
         responded++;
-        disk += (double)session_stat(&nodes[i], "disk_free");
+        disk += (double)connection_stat(&nodes[i], "disk_free");
         /* An estimate: the cache takes an eighth of the limit, and the buffers a fixed amount. */
-        index += (double)session_stat(&nodes[i], "memory_max") * 7 / 8 - BUFFER_BYTES -
-                 (double)session_stat(&nodes[i], "index_bytes");
+        index += (double)connection_stat(&nodes[i], "memory_max") * 7 / 8 - BUFFER_BYTES -
+                 (double)connection_stat(&nodes[i], "index_bytes");
     }
     if (responded > 0)
         call->capacity = (struct capacity){.disk_bytes = disk / responded * (double)count,
                                            .index_bytes = index / responded * (double)count};
-    session_done(client, responded > 0 ? status : KHO_EUNAVAILABLE, call->session);
+    connection_done(client, responded > 0 ? status : KHO_EUNAVAILABLE, call->connection);
 }
 
-static int capacity_read(struct session *session, struct capacity *ret_capacity)
+static int capacity_read(struct connection *connection, struct capacity *ret_capacity)
 {
-    struct status_call call = {.session = session};
-    int error =
-        session_wait(session, kho_status(session->client, COLLECTIONS_CHECK_MS, on_status, &call));
+    struct status_call call = {.connection = connection};
+    int error = connection_wait(
+        connection, kho_status(connection->client, COLLECTIONS_CHECK_MS, on_status, &call));
     if (error == 0)
         *ret_capacity = call.capacity;
     return error;
@@ -109,10 +109,10 @@ static int check_half(const struct collections *collections, struct capacity nee
     return -1;
 }
 
-static int check_capacity(struct collections *collections, struct session *session,
+static int check_capacity(struct collections *collections, struct connection *connection,
                           unsigned replicas)
 {
-    int error = capacity_read(session, &collections->initial);
+    int error = capacity_read(connection, &collections->initial);
     if (error != 0)
         return fail("cannot read the status of the nodes", error);
     if (collections->existing)
@@ -125,12 +125,12 @@ static int check_capacity(struct collections *collections, struct session *sessi
 
 int collections_check_usage(const struct collections *collections)
 {
-    struct session session;
+    struct connection connection;
     struct capacity now;
-    int error = session_open(&session, collections->seeds, false);
+    int error = connection_open(&connection, collections->seeds, false);
     if (error == 0)
-        error = capacity_read(&session, &now);
-    session_close(&session);
+        error = capacity_read(&connection, &now);
+    connection_close(&connection);
     if (error != 0)
         return 0;
     const struct capacity used = {.disk_bytes = collections->initial.disk_bytes - now.disk_bytes,
@@ -144,16 +144,16 @@ static void on_verified(struct kho *client, int status, const struct kho_verify_
 {
     struct count_call *call = arg;
     call->records = count > 0 ? results[0].records : 0;
-    session_done(client, status, call->session);
+    connection_done(client, status, call->connection);
 }
 
 /* Checks that an earlier run has left enough records in the collection. */
-static int check_loaded(const struct collections *collections, struct session *session)
+static int check_loaded(const struct collections *collections, struct connection *connection)
 {
-    struct count_call call = {.session = session};
+    struct count_call call = {.connection = connection};
     const char *name = collections->names[0];
-    int error = session_wait(
-        session, kho_verify(session->client, name, SESSION_DEADLINE_MS, on_verified, &call));
+    int error = connection_wait(connection, kho_verify(connection->client, name,
+                                                       CONNECTION_DEADLINE_MS, on_verified, &call));
     if (error != 0)
         return fail(name, error);
     if (call.records >= collections->records)
@@ -165,11 +165,11 @@ static int check_loaded(const struct collections *collections, struct session *s
     return -1;
 }
 
-static int create_all(struct collections *collections, struct session *session)
+static int create_all(struct collections *collections, struct connection *connection)
 {
     while (!collections->existing && collections->created < collections->count) {
         const char *name = collections->names[collections->created];
-        int error = session_collection(session, name);
+        int error = connection_create_collection(connection, name);
         /* After any other error, the change may have been committed nevertheless. */
         if (error != KHO_ECOLLECTIONEXISTS)
             collections->created++;
@@ -181,33 +181,34 @@ static int create_all(struct collections *collections, struct session *session)
 
 int collections_prepare(struct collections *collections)
 {
-    struct session session;
+    struct connection connection;
     struct kho_cluster_info cluster;
-    int error = session_open(&session, collections->seeds, false);
+    int error = connection_open(&connection, collections->seeds, false);
     if (error == 0)
-        error = kho_cluster(session.client, &cluster);
+        error = kho_cluster(connection.client, &cluster);
     if (error != 0)
         error = fail(collections->seeds, error);
     if (error == 0)
         error = check_names(collections, &cluster);
     if (error == 0)
-        error = check_capacity(collections, &session, cluster.replicas);
+        error = check_capacity(collections, &connection, cluster.replicas);
     if (error == 0 && collections->existing)
-        error = check_loaded(collections, &session);
+        error = check_loaded(collections, &connection);
     if (error == 0)
-        error = create_all(collections, &session);
-    session_close(&session);
+        error = create_all(collections, &connection);
+    connection_close(&connection);
     return error;
 }
 
 static int drop(const char *seeds, const char *name)
 {
-    struct session session;
-    int error = session_open(&session, seeds, false);
+    struct connection connection;
+    int error = connection_open(&connection, seeds, false);
     if (error == 0)
-        error = session_wait(&session, kho_collection_drop(session.client, name, DROP_DEADLINE_MS,
-                                                           session_done, &session));
-    session_close(&session);
+        error = connection_wait(&connection,
+                                kho_collection_drop(connection.client, name, DROP_DEADLINE_MS,
+                                                    connection_done, &connection));
+    connection_close(&connection);
     if (error == 0 || error == KHO_ENOCOLLECTION)
         return 0;
     fprintf(stderr,

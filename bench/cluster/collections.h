@@ -3,8 +3,8 @@
  *
  * A benchmark may run on a cluster that holds real data. It therefore uses only collections whose
  * names start with COLLECTIONS_PREFIX, and it drops only those that it has created itself. */
-#ifndef KHO_BENCH_COLLECTIONS_H
-#define KHO_BENCH_COLLECTIONS_H
+#ifndef KHO_BENCH_CLUSTER_COLLECTIONS_H
+#define KHO_BENCH_CLUSTER_COLLECTIONS_H
 
 #include <stdbool.h>
 #include <stddef.h>

@@ -1,4 +1,5 @@
-/* session.c: runs the loop until the call's callback has run. */
+/* connection.c: makes a library call synchronous by running the event loop until its callback has
+ * run. */
 #include "bench/cluster/connection.h"
 
 #include <errno.h>
@@ -7,22 +8,22 @@
 
 #include <string.h>
 
-void session_done(struct kho *client, int status, void *arg)
+void connection_done(struct kho *client, int status, void *arg)
 {
-    struct session *session = arg;
+    struct connection *connection = arg;
     (void)client;
-    session->ended = true;
-    session->status = status;
+    connection->ended = true;
+    connection->status = status;
 }
 
-int session_wait(struct session *session, int error)
+int connection_wait(struct connection *connection, int error)
 {
     if (error != 0)
         return error;
-    while (!session->ended)
-        uv_run(&session->loop, UV_RUN_ONCE);
-    session->ended = false;
-    return session->status;
+    while (!connection->ended)
+        uv_run(&connection->loop, UV_RUN_ONCE);
+    connection->ended = false;
+    return connection->status;
 }
 
 /* Prints why each seed failed. */
@@ -35,58 +36,59 @@ static void print_peer_errors(struct kho *client)
                 kho_strerror(errors[i].cause));
 }
 
-int session_open(struct session *session, const char *seeds, bool plain)
+int connection_open(struct connection *connection, const char *seeds, bool plain)
 {
     struct kho_options options;
-    *session = (struct session){.client = NULL};
+    *connection = (struct connection){.client = NULL};
     char message[ADDRESS_MESSAGE_SIZE];
     if (!address_list_check(seeds, message, sizeof message)) {
         fprintf(stderr, "kho-bench: --cluster: %s\n", message);
         return -EINVAL;
     }
-    int error = uv_loop_init(&session->loop);
+    int error = uv_loop_init(&connection->loop);
     if (error != 0)
         return error;
     kho_options_init(&options);
     options.cluster = seeds;
     if (plain)
         options.compress_min = UINT32_MAX;
-    error = kho_open(&session->loop, &options, session_done, session, &session->client);
+    error = kho_open(&connection->loop, &options, connection_done, connection, &connection->client);
     if (error != 0) {
-        uv_loop_close(&session->loop);
+        uv_loop_close(&connection->loop);
         return error;
     }
-    error = session_wait(session, 0);
+    error = connection_wait(connection, 0);
     if (error != 0) {
-        print_peer_errors(session->client);
-        session_close(session);
+        print_peer_errors(connection->client);
+        connection_close(connection);
     }
     return error;
 }
 
-void session_close(struct session *session)
+void connection_close(struct connection *connection)
 {
-    if (session->client == NULL)
+    if (connection->client == NULL)
         return;
-    kho_close(session->client, NULL, NULL);
-    uv_run(&session->loop, UV_RUN_DEFAULT);
-    uv_loop_close(&session->loop);
-    session->client = NULL;
+    kho_close(connection->client, NULL, NULL);
+    uv_run(&connection->loop, UV_RUN_DEFAULT);
+    uv_loop_close(&connection->loop);
+    connection->client = NULL;
 }
 
-int session_collection(struct session *session, const char *name)
+int connection_create_collection(struct connection *connection, const char *name)
 {
-    return session_wait(session, kho_collection_create(session->client, name, -1, 0,
-                                                       SESSION_DEADLINE_MS, session_done, session));
+    return connection_wait(connection, kho_collection_create(connection->client, name, -1, 0,
+                                                             CONNECTION_DEADLINE_MS,
+                                                             connection_done, connection));
 }
 
-int session_flush(struct session *session)
+int connection_flush(struct connection *connection)
 {
-    return session_wait(session,
-                        kho_flush(session->client, SESSION_DEADLINE_MS, session_done, session));
+    return connection_wait(connection, kho_flush(connection->client, CONNECTION_DEADLINE_MS,
+                                                 connection_done, connection));
 }
 
-uint64_t session_stat(const struct kho_node_status *node, const char *name)
+uint64_t connection_stat(const struct kho_node_status *node, const char *name)
 {
     for (size_t i = 0; i < node->stat_count; i++)
         if (strcmp(node->stat_names[i], name) == 0)

@@ -1,38 +1,40 @@
-/* session.h: one client of the library on a loop of its own, whose admin calls are waited for. */
-#ifndef KHO_BENCH_SESSION_H
-#define KHO_BENCH_SESSION_H
+/* connection.h: a libkho client with its own event loop, and helpers that wait for its admin
+ * calls. */
+#ifndef KHO_BENCH_CLUSTER_CONNECTION_H
+#define KHO_BENCH_CLUSTER_CONNECTION_H
 
 #include <stdbool.h>
 #include <uv.h>
 
 #include <kho/admin.h>
 
-enum { SESSION_DEADLINE_MS = 120000 };
+enum { CONNECTION_DEADLINE_MS = 120000 };
 
-struct session {
+struct connection {
     uv_loop_t loop;
     struct kho *client;
     bool ended;
     int status;
 };
 
-/* Opens a client of the cluster at `seeds`. `plain`: it compresses no values. 0, or what went
- * wrong.
- */
-int session_open(struct session *session, const char *seeds, bool plain);
-/* Waits until all is on all replicas or given up. Takes a zeroed struct. */
-void session_close(struct session *session);
+/* Opens a client of the cluster at `seeds`. If `plain` is set, the client does not compress values.
+ * Returns 0 or a negative error code. */
+int connection_open(struct connection *connection, const char *seeds, bool plain);
+/* Waits until each write has reached all replicas or has timed out, then closes the client. A
+ * zeroed struct is allowed. */
+void connection_close(struct connection *connection);
 
-/* For calls with a callback of done: hand in session_done and the session, then wait; `error` is
- * what the call returned. The status of either. */
-void session_done(struct kho *client, int status, void *session);
-int session_wait(struct session *session, int error);
+/* To wait for a call, pass connection_done() and the connection as its callback and argument. Then
+ * pass the call's return value to connection_wait(), which returns that error, or else the status
+ * given to the callback. */
+void connection_done(struct kho *client, int status, void *connection);
+int connection_wait(struct connection *connection, int error);
 
-/* Makes a collection: KHO_ECOLLECTIONEXISTS where there is one of that name. */
-int session_collection(struct session *session, const char *name);
-int session_flush(struct session *session);
+/* Creates a collection. Returns KHO_ECOLLECTIONEXISTS if the name is already in use. */
+int connection_create_collection(struct connection *connection, const char *name);
+int connection_flush(struct connection *connection);
 
 /* Returns the node's statistic of that name, or 0 if the node has not reported it. */
-uint64_t session_stat(const struct kho_node_status *node, const char *name);
+uint64_t connection_stat(const struct kho_node_status *node, const char *name);
 
 #endif

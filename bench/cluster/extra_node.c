@@ -1,5 +1,5 @@
-/* churn_node.c: 'kho-node init', then 'kho-node run' on a port that was free a moment ago. What it
- * says goes to a file beside its data. */
+/* extra_node.c: runs 'kho-node init', then 'kho-node run' on a port that was free a moment earlier.
+ * The node's output goes to a log file next to its data. */
 #include "bench/cluster/extra_node.h"
 
 #include <arpa/inet.h>
@@ -29,7 +29,7 @@ static void program_find(char *path, size_t size)
         snprintf(path, size, "kho-node");
 }
 
-static pid_t begin(char *const *argv, const char *log)
+static pid_t spawn(char *const *argv, const char *log)
 {
     pid_t parent = getpid(), pid = fork();
     if (pid != 0)
@@ -43,7 +43,7 @@ static pid_t begin(char *const *argv, const char *log)
     _exit(127);
 }
 
-/* On loopback, as text. */
+/* Finds a free loopback port and formats its address into `to`. */
 static int address_choose(char *to, size_t size)
 {
     struct sockaddr_in in = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
@@ -59,25 +59,25 @@ static int address_choose(char *to, size_t size)
     return rc;
 }
 
-int churn_node_start(struct churn_node *node, const char *dir, const char *name, unsigned shards,
+int extra_node_start(struct extra_node *node, const char *dir, const char *name, unsigned shards,
                      const char *memory)
 {
-    char program[4096], log[4300], data[4300], room[32], count[16];
+    char program[4096], log[4300], data[4300], memory_text[32], count[16];
     char words[5][12] = {"init", "run", "--shards", "--listen", "--memory"};
     int status = -1;
-    *node = (struct churn_node){.pid = 0};
+    *node = (struct extra_node){.pid = 0};
     program_find(program, sizeof program);
-    snprintf(node->folder, sizeof node->folder, "%s/%s", dir, name);
-    snprintf(log, sizeof log, "%s/log", node->folder);
-    snprintf(data, sizeof data, "%s/data", node->folder);
-    snprintf(room, sizeof room, "%s", memory);
+    snprintf(node->dir, sizeof node->dir, "%s/%s", dir, name);
+    snprintf(log, sizeof log, "%s/log", node->dir);
+    snprintf(data, sizeof data, "%s/data", node->dir);
+    snprintf(memory_text, sizeof memory_text, "%s", memory);
     snprintf(count, sizeof count, "%u", shards);
-    if (mkdir(node->folder, 0755) != 0 ||
-        address_choose(node->address, sizeof node->address) != 0) {
-        fprintf(stderr, "kho-bench: a further node in %s: %s\n", node->folder, strerror(errno));
+    if (mkdir(node->dir, 0755) != 0 || address_choose(node->address, sizeof node->address) != 0) {
+        fprintf(stderr, "kho-bench: cannot set up a standby node in %s: %s\n", node->dir,
+                strerror(errno));
         return -1;
     }
-    pid_t pid = begin((char *[]){program, words[0], data, words[2], count, NULL}, log);
+    pid_t pid = spawn((char *[]){program, words[0], data, words[2], count, NULL}, log);
     if (pid > 0)
         while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
             continue;
@@ -85,10 +85,11 @@ int churn_node_start(struct churn_node *node, const char *dir, const char *name,
         fprintf(stderr, "kho-bench: '%s init %s' failed\n", program, data);
         return -1;
     }
-    node->pid = begin(
-        (char *[]){program, words[1], data, words[3], node->address, words[4], room, NULL}, log);
+    node->pid = spawn(
+        (char *[]){program, words[1], data, words[3], node->address, words[4], memory_text, NULL},
+        log);
     if (node->pid < 0) {
-        fprintf(stderr, "kho-bench: can't start a node: %s\n", strerror(errno));
+        fprintf(stderr, "kho-bench: cannot start a node: %s\n", strerror(errno));
         node->pid = 0;
         return -1;
     }
@@ -103,14 +104,14 @@ static int entry_remove(const char *path, const struct stat *stat, int type, str
     return remove(path);
 }
 
-void churn_node_stop(struct churn_node *node, bool keep)
+void extra_node_stop(struct extra_node *node, bool keep)
 {
     if (node->pid > 0) {
         kill(node->pid, SIGKILL);
         waitpid(node->pid, NULL, 0);
     }
     node->pid = 0;
-    if (node->folder[0] != '\0' && !keep)
-        nftw(node->folder, entry_remove, 16, FTW_DEPTH | FTW_PHYS);
-    node->folder[0] = '\0';
+    if (node->dir[0] != '\0' && !keep)
+        nftw(node->dir, entry_remove, 16, FTW_DEPTH | FTW_PHYS);
+    node->dir[0] = '\0';
 }

@@ -1,7 +1,6 @@
-/* local.c: runs 'kho local up', 'status' and 'down' as child processes, and reads from the JSON of
- * 'status' where the nodes listen and which processes they are. It fails when the program isn't
- * found, ends with another code than 0 (its own sentence is on stderr by then), or prints what
- * isn't understood. */
+/* local_cluster.c: runs 'kho local up', 'status' and 'down' as child processes. The JSON output of
+ * 'status' gives the nodes' addresses and process IDs. A call fails if kho is not found, exits with
+ * an error (which it prints itself), or prints unexpected output. */
 #include "bench/cluster/local_cluster.h"
 
 #include <errno.h>
@@ -15,12 +14,12 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-/* What a node may use: buffers and cache, and the index of its records with room to grow. Its cache
- * takes an eighth. */
+/* A node's memory limit covers its buffers, its cache and its index, with a margin for growth. The
+ * cache takes an eighth of the limit. */
 enum { MEMORY_MB = 384, MEMORY_PER_RECORD = 64, MEMORY_MAX_MB = 4096, CACHE_PART = 8 };
 enum { LOCAL_OPTIONS_MAX = 6 };
 
-/* Beside our own program, else whatever PATH has. */
+/* Looks for kho in this program's directory, and falls back to PATH. */
 static void kho_find(char *path, size_t size)
 {
     ssize_t len = readlink("/proc/self/exe", path, size - sizeof "/kho");
@@ -34,8 +33,8 @@ static void kho_find(char *path, size_t size)
     snprintf(path, size, "kho");
 }
 
-/* Runs a program; its standard output goes to `out`, or nowhere where that is -1. Its exit code, or
- * -1. */
+/* Runs a program with its standard output redirected to `out`, or discarded if `out` is -1. Returns
+ * its exit code, or -1. */
 static int run(char *const *argv, int out)
 {
     int status;
@@ -43,7 +42,7 @@ static int run(char *const *argv, int out)
     if (pid < 0)
         return -1;
     if (pid == 0) {
-        /* What ends the nodes isn't ended by the signal that asked for it. */
+        /* A signal that stops the benchmark must not interrupt the shutdown of the nodes. */
         if (strcmp(argv[2], "down") == 0) {
             signal(SIGINT, SIG_IGN);
             signal(SIGTERM, SIG_IGN);
@@ -51,7 +50,7 @@ static int run(char *const *argv, int out)
         }
         dup2(out >= 0 ? out : open("/dev/null", O_WRONLY | O_CLOEXEC), STDOUT_FILENO);
         execvp(argv[0], argv);
-        fprintf(stderr, "kho-bench: can't run %s: %s\n", argv[0], strerror(errno));
+        fprintf(stderr, "kho-bench: cannot run %s: %s\n", argv[0], strerror(errno));
         _exit(127);
     }
     while (waitpid(pid, &status, 0) < 0)
@@ -60,8 +59,8 @@ static int run(char *const *argv, int out)
     return WIFEXITED(status) ? WEXITSTATUS(status) : -1;
 }
 
-/* kho local VERB --dir DIR [OPTION…]; `options` ends with NULL. */
-static int local_run(struct local *local, char *verb, char *const *options, int out)
+/* Runs 'kho local VERB --dir DIR [OPTION...]'. `options` ends with NULL. */
+static int local_run(struct local_cluster *local, char *verb, char *const *options, int out)
 {
     char words[2][8] = {"local", "--dir"};
     char *argv[5 + LOCAL_OPTIONS_MAX + 1] = {local->kho, words[0], verb, words[1], local->dir};
@@ -70,7 +69,7 @@ static int local_run(struct local *local, char *verb, char *const *options, int 
     return run(argv, out);
 }
 
-static int node_take(struct local *local, const json_t *node)
+static int node_take(struct local_cluster *local, const json_t *node)
 {
     const char *name = json_string_value(json_object_get(node, "name"));
     const json_t *pid = json_object_get(node, "pid");
@@ -81,7 +80,7 @@ static int node_take(struct local *local, const json_t *node)
     return 0;
 }
 
-static int status_take(struct local *local, const json_t *root)
+static int status_take(struct local_cluster *local, const json_t *root)
 {
     const char *cluster = json_string_value(json_object_get(root, "cluster"));
     const json_t *nodes = json_object_get(root, "nodes");
@@ -94,8 +93,9 @@ static int status_take(struct local *local, const json_t *root)
     return 0;
 }
 
-/* The status goes through a file without a name rather than a pipe: it can be of any length. */
-static int local_inquire(struct local *local)
+/* Reads the status of the nodes. It uses a temporary file instead of a pipe, because the output can
+ * have any length. */
+static int local_inquire(struct local_cluster *local)
 {
     json_error_t error;
     int rc = -1;
@@ -111,13 +111,13 @@ static int local_inquire(struct local *local)
     }
     fclose(file);
     if (rc != 0)
-        fprintf(stderr, "kho-bench: '%s local status --dir %s --json' didn't tell the nodes\n",
+        fprintf(stderr, "kho-bench: '%s local status --dir %s --json' did not list the nodes\n",
                 local->kho, local->dir);
     return rc;
 }
 
-/* /var/tmp lies on a disk where /tmp may lie in memory, which direct I/O refuses. */
-static int dir_make(struct local *local, const char *parent)
+/* The default is /var/tmp because /tmp may be in memory, where direct I/O does not work. */
+static int dir_make(struct local_cluster *local, const char *parent)
 {
     if (parent != NULL)
         (void)mkdir(parent, 0777); /* If this fails, mkdtemp() reports why. */
@@ -134,7 +134,7 @@ static int dir_make(struct local *local, const char *parent)
     return 0;
 }
 
-char *local_memory(char *to, uint64_t records, uint64_t cached_bytes)
+char *local_cluster_memory(char *to, uint64_t records, uint64_t cached_bytes)
 {
     uint64_t mb = MEMORY_MB + records * MEMORY_PER_RECORD / 1000000;
     uint64_t cache = cached_bytes * CACHE_PART / 1000000;
@@ -144,11 +144,11 @@ char *local_memory(char *to, uint64_t records, uint64_t cached_bytes)
     return to;
 }
 
-int local_up(struct local *local, const char *parent, unsigned nodes, unsigned shards,
-             const char *memory)
+int local_cluster_up(struct local_cluster *local, const char *parent, unsigned nodes,
+                     unsigned shards, const char *memory)
 {
     char verb[] = "up", words[6][16] = {"--memory", "", "--nodes", "", "--shards", ""};
-    *local = (struct local){.node_count = 0};
+    *local = (struct local_cluster){.node_count = 0};
     kho_find(local->kho, sizeof local->kho);
     if (dir_make(local, parent) != 0)
         return -1;
@@ -160,16 +160,16 @@ int local_up(struct local *local, const char *parent, unsigned nodes, unsigned s
         local_run(local, verb,
                   (char *[]){words[0], words[1], words[2], words[3], words[4], words[5], NULL}, -1);
     if (rc != 0)
-        fprintf(stderr, "kho-bench: '%s local up --dir %s' ended with code %d\n", local->kho,
+        fprintf(stderr, "kho-bench: '%s local up --dir %s' exited with code %d\n", local->kho,
                 local->dir, rc);
     if (rc == 0)
         rc = local_inquire(local);
     if (rc != 0)
-        local_down(local, false);
+        local_cluster_down(local, false);
     return rc == 0 ? 0 : -1;
 }
 
-struct process_usage local_usage(const struct local *local)
+struct process_usage local_cluster_usage(const struct local_cluster *local)
 {
     struct process_usage sum = {.cpu_seconds = 0};
     for (size_t i = 0; i < local->node_count; i++) {
@@ -182,14 +182,16 @@ struct process_usage local_usage(const struct local *local)
     return sum;
 }
 
-void local_down(struct local *local, bool keep)
+void local_cluster_down(struct local_cluster *local, bool keep)
 {
     if (!local->up)
         return;
     char verb[] = "down", destroy[] = "--destroy";
     local->up = false;
     if (local_run(local, verb, (char *[]){keep ? NULL : destroy, NULL}, -1) != 0)
-        fprintf(stderr, "kho-bench: the nodes in %s may still run: 'kho local down --dir %s'\n",
+        fprintf(stderr,
+                "kho-bench: the nodes in %s may still be running; stop them with 'kho local down "
+                "--dir %s'\n",
                 local->dir, local->dir);
     else if (keep)
         fprintf(stderr, "kho-bench: kept the nodes' data; 'kho local up --dir %s' starts them\n",

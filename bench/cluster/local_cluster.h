@@ -1,7 +1,7 @@
-/* local.h: a cluster of some nodes on this machine, of the bench's own: started and stopped by the
- * command line ('kho local') that lies beside the bench's own program, or in PATH. */
-#ifndef KHO_BENCH_LOCAL_H
-#define KHO_BENCH_LOCAL_H
+/* local_cluster.h: a private cluster on this machine. It is started and stopped with 'kho local',
+ * using the kho program in kho-bench's own directory or else in PATH. */
+#ifndef KHO_BENCH_CLUSTER_LOCAL_CLUSTER_H
+#define KHO_BENCH_CLUSTER_LOCAL_CLUSTER_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -12,11 +12,11 @@
 
 enum { LOCAL_NODES_MAX = 16 };
 
-struct local {
-    char kho[4096]; /* the program */
-    char dir[4096]; /* the nodes' folders */
+struct local_cluster {
+    char kho[4096]; /* path of the kho program */
+    char dir[4096]; /* parent of the nodes' data directories */
     bool up;
-    char cluster[2048]; /* HOST:PORT,… */
+    char cluster[2048]; /* the nodes' addresses, as HOST:PORT,… */
     size_t node_count;
     struct {
         char name[64];
@@ -24,17 +24,19 @@ struct local {
     } nodes[LOCAL_NODES_MAX];
 };
 
-/* So many nodes, 1 to 9, of that much memory each ("2G"). Their data goes into a new directory
- * inside `parent`, so an existing cluster is never touched. If `parent` is NULL, it is $TMPDIR or
- * /var/tmp. 0, or -1 with a sentence on stderr; then nothing is left running. */
-int local_up(struct local *local, const char *parent, unsigned nodes, unsigned shards,
-             const char *memory);
-/* Memory for that many records, whose values the cache holds up to `cached_bytes`: text for
- * local_up in `to`, of at least 32 bytes. Returns `to`. */
-char *local_memory(char *to, uint64_t records, uint64_t cached_bytes);
-/* What the nodes have used together. */
-struct process_usage local_usage(const struct local *local);
+/* Starts 1 to 9 nodes, each with the limit `memory` (such as "2G"). Their data goes into a new
+ * directory inside `parent`, so an existing cluster is never touched. If `parent` is NULL, it is
+ * $TMPDIR or /var/tmp. Returns 0, or -1 after a message on stderr. After a failure, no node is left
+ * running. */
+int local_cluster_up(struct local_cluster *local, const char *parent, unsigned nodes,
+                     unsigned shards, const char *memory);
+/* Computes a memory limit that fits the index of `records` records and a cache of up to
+ * `cached_bytes`. Formats it for local_cluster_up() into `to`, which has at least 32 bytes, and
+ * returns `to`. */
+char *local_cluster_memory(char *to, uint64_t records, uint64_t cached_bytes);
+/* Returns the total CPU time and resident memory of the nodes. */
+struct process_usage local_cluster_usage(const struct local_cluster *local);
 /* Stops the nodes and removes their data. With `keep`, it prints where the data is instead. */
-void local_down(struct local *local, bool keep);
+void local_cluster_down(struct local_cluster *local, bool keep);
 
 #endif

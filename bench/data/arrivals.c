@@ -1,18 +1,20 @@
-/* schedule.c: sums of distances. A double holds nanoseconds of a month to better than one. */
+/* arrivals.c: adds up intervals in a double, which keeps nanosecond precision for a month. */
 #include "bench/data/arrivals.h"
 
 #include <math.h>
 
-void schedule_init(struct schedule *schedule, uint64_t begin_ns, double rate, bool poisson,
+void arrivals_init(struct arrivals *arrivals, uint64_t begin_ns, double rate, bool poisson,
                    uint64_t seed)
 {
-    *schedule = (struct schedule){
-        .at_ns = (double)begin_ns, .gap_ns = 1e9 / rate, .poisson = poisson, .dice = dice_of(seed)};
+    *arrivals = (struct arrivals){.at_ns = (double)begin_ns,
+                                  .gap_ns = 1e9 / rate,
+                                  .poisson = poisson,
+                                  .rng = rng_from_seed(seed)};
 }
 
-uint64_t schedule_next(struct schedule *schedule)
+uint64_t arrivals_next(struct arrivals *arrivals)
 {
-    double gaps = schedule->poisson ? -log(1 - dice_real(&schedule->dice)) : 1;
-    schedule->at_ns += gaps * schedule->gap_ns;
-    return (uint64_t)schedule->at_ns;
+    double gaps = arrivals->poisson ? -log(1 - rng_real(&arrivals->rng)) : 1;
+    arrivals->at_ns += gaps * arrivals->gap_ns;
+    return (uint64_t)arrivals->at_ns;
 }

@@ -1,24 +1,24 @@
-/* schedule.h: when the calls of an open loop are to start, however long the ones before them take.
- */
-#ifndef KHO_BENCH_SCHEDULE_H
-#define KHO_BENCH_SCHEDULE_H
+/* arrivals.h: the start times of the calls in an open loop. They do not depend on how long earlier
+ * calls take. */
+#ifndef KHO_BENCH_DATA_ARRIVALS_H
+#define KHO_BENCH_DATA_ARRIVALS_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
 #include "bench/util/rng.h"
 
-struct schedule {
-    double at_ns, gap_ns; /* the last start; the mean distance */
+struct arrivals {
+    double at_ns, gap_ns; /* the last start time; the mean interval */
     bool poisson;
-    struct dice dice;
+    struct rng rng;
 };
 
-/* `rate` calls a second from begin_ns on: at equal distances, or, `poisson`, as independent users
- * would make them, at exponentially distributed ones. */
-void schedule_init(struct schedule *schedule, uint64_t begin_ns, double rate, bool poisson,
+/* Schedules `rate` calls per second from `begin_ns`. The intervals are equal or, with `poisson`,
+ * exponentially distributed like those of independent users. */
+void arrivals_init(struct arrivals *arrivals, uint64_t begin_ns, double rate, bool poisson,
                    uint64_t seed);
-/* The next start, never before the last one. */
-uint64_t schedule_next(struct schedule *schedule);
+/* Returns the next start time, which is never earlier than the previous one. */
+uint64_t arrivals_next(struct arrivals *arrivals);
 
 #endif

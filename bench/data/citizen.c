@@ -1,16 +1,17 @@
-/* citizen.c: makes up citizens, identity files and activation events.
+/* citizen.c: generates citizens, identity files and activation events.
  *
- * A citizen number (Decree 137/2015/ND-CP, article 13, and Circular 07/2016/TT-BCA) is 12 digits:
- * 3 of the province where the birth was registered, 1 of sex and century (20th: 0 male, 1 female;
- * 21st: 2, 3), 2 of the year of birth, 6 random ones. Numbers must be unique, look random, follow
- * the frequencies of places and ages, and number i must be known without the others. So: all
- * numbers in use are laid out in a row, cell by cell (a province, a year, a sex), each cell as long
- * as it weighs and at most 10^6; a seeded permutation takes i to a place in that row; the place
- * gives cell and serial, and a second permutation, of the cell's own, takes the serial to the six
- * digits.
+ * A citizen number (Decree 137/2015/ND-CP, article 13, and Circular 07/2016/TT-BCA) has 12 digits:
+ * 3 for the province where the birth was registered, 1 for sex and century (20th: 0 male, 1 female;
+ * 21st: 2, 3), 2 for the year of birth, and 6 random ones. The numbers must be unique, look random,
+ * follow the distribution of provinces and ages, and be computable independently of each other.
  *
- * All else of record i is drawn from a generator seeded with seed, kind and i. It fails only at the
- * start: by a scale out of range, or for want of memory. */
+ * To achieve this, all possible numbers are laid out in one sequence, cohort by cohort (province,
+ * year, sex). A cohort's size is proportional to its weight, and at most 10^6. A seeded permutation
+ * maps index i to a position in the sequence, which gives a cohort and a serial number. A second
+ * permutation, specific to the cohort, maps the serial number to the last six digits.
+ *
+ * The rest of record i comes from a generator that is seeded with the seed, the kind of record and
+ * i. Only initialisation can fail, if the scale is out of range or memory runs out. */
 #include "bench/data/citizen.h"
 
 #include <errno.h>
@@ -21,12 +22,12 @@
 #include "bench/data/name_tables.h"
 
 enum {
-    YEAR_FIRST = 1922, /* a hundred years old */
+    YEAR_FIRST = 1922, /* the oldest citizens are 100 years old */
     YEAR_LAST = 2007,  /* cards are issued from the age of 14 */
     YEARS = YEAR_LAST - YEAR_FIRST + 1,
     SERIALS = 1000000,
     SERIAL_BITS = 20,
-    CELL_UNIT = 8, /* numbers a unit of weight; the heaviest cell keeps below SERIALS */
+    SLAB_UNIT = 8, /* numbers per unit of weight; the largest cohort stays below SERIALS */
     YEAR_WEIGHT_MAX = 16,
     GUIDE_SHIFT = 12,
     NUMBER_BITS = 27,
@@ -44,11 +45,11 @@ enum table {
     TABLE_DISTRICT
 };
 
-enum kind { KIND_CITIZEN = 1, KIND_MOVE, KIND_EID, KIND_ACTIVATION, KIND_CELL };
+enum kind { KIND_CITIZEN = 1, KIND_MOVE, KIND_EID, KIND_ACTIVATION, KIND_COHORT };
 
 /* --- Randomness ------------------------------------------------------------------------------ */
 
-/* The finaliser of splitmix64 (Steele, Lea and Flood, 2014): a bijection of 64 bits. */
+/* The finaliser of splitmix64 (Steele, Lea and Flood, 2014), a bijection on 64-bit integers. */
 static uint64_t mix(uint64_t z)
 {
     z = (z ^ (z >> 30)) * 0xBF58476D1CE4E5B9u;
@@ -56,7 +57,7 @@ static uint64_t mix(uint64_t z)
     return z ^ (z >> 31);
 }
 
-/* A stream of bits. */
+/* A stream of random bits. */
 struct draw {
     uint64_t state, pool;
     unsigned bits;
@@ -80,14 +81,15 @@ static unsigned draw_bits(struct draw *draw, unsigned n)
     return value;
 }
 
-/* In [0, bound), bound at most 2^10; the bias is below bound / 2^20. */
+/* Returns a random number in [0, bound), where bound is at most 2^10. The bias is below bound /
+ * 2^20. */
 static unsigned draw_below(struct draw *draw, unsigned bound)
 {
     return (unsigned)(((uint64_t)draw_bits(draw, 20) * bound) >> 20);
 }
 
-/* A keyed bijection of n bits: odd multiplications, additions and folds of the upper half are each
- * invertible. */
+/* A keyed permutation of n-bit integers. Each step is invertible: multiplication by an odd number,
+ * addition, and XOR with the upper half. */
 static uint32_t permute_bits(uint32_t x, unsigned n, uint64_t key)
 {
     uint32_t mask = (1u << n) - 1;
@@ -99,7 +101,8 @@ static uint32_t permute_bits(uint32_t x, unsigned n, uint64_t key)
     return x;
 }
 
-/* The same of [0, bound), bound above half of 2^n: what leaves the range goes round again. */
+/* A keyed permutation of [0, bound), where bound is above 2^n / 2. A result outside the range is
+ * permuted again. */
 static uint32_t permute(uint32_t x, uint32_t bound, unsigned n, uint64_t key)
 {
     do
@@ -110,7 +113,8 @@ static uint32_t permute(uint32_t x, uint32_t bound, unsigned n, uint64_t key)
 
 /* --- Tables ---------------------------------------------------------------------------------- */
 
-/* The weight of a year of birth: a pyramid with a broad middle, in steps. */
+/* Returns the weight of a year of birth. The steps approximate a population pyramid with a broad
+ * middle. */
 static unsigned year_weight(int year)
 {
     static const struct {
@@ -160,31 +164,31 @@ static unsigned pick(const struct census *census, enum table table, struct draw 
     return census->picks[table][draw_bits(draw, 12)];
 }
 
-static int cells_make(struct census *census)
+static int cohorts_make(struct census *census)
 {
-    census->cell_count = (uint32_t)province_count * YEARS * 2;
-    census->cell_base = calloc(census->cell_count + 1, sizeof *census->cell_base);
-    if (census->cell_base == NULL)
+    census->cohort_count = (uint32_t)province_count * YEARS * 2;
+    census->cohort_base = calloc(census->cohort_count + 1, sizeof *census->cohort_base);
+    if (census->cohort_base == NULL)
         return -ENOMEM;
-    uint32_t base = 0, cell = 0;
+    uint32_t base = 0, cohort = 0;
     for (size_t p = 0; p < province_count; p++) {
         for (int y = 0; y < YEARS; y++) {
             for (int sex = 0; sex < 2; sex++) {
-                census->cell_base[cell++] = base;
-                base += provinces[p].weight * year_weight(YEAR_FIRST + y) * CELL_UNIT;
+                census->cohort_base[cohort++] = base;
+                base += provinces[p].weight * year_weight(YEAR_FIRST + y) * SLAB_UNIT;
             }
         }
     }
-    census->cell_base[cell] = base;
+    census->cohort_base[cohort] = base;
     census->number_count = base;
     size_t guides = (base >> GUIDE_SHIFT) + 2;
-    census->cell_guide = calloc(guides, sizeof *census->cell_guide);
-    if (census->cell_guide == NULL)
+    census->cohort_guide = calloc(guides, sizeof *census->cohort_guide);
+    if (census->cohort_guide == NULL)
         return -ENOMEM;
     for (size_t g = 0, c = 0; g < guides; g++) {
-        while (c + 1 < census->cell_count && census->cell_base[c + 1] <= g << GUIDE_SHIFT)
+        while (c + 1 < census->cohort_count && census->cohort_base[c + 1] <= g << GUIDE_SHIFT)
             c++;
-        census->cell_guide[g] = (uint16_t)c;
+        census->cohort_guide[g] = (uint16_t)c;
     }
     return 0;
 }
@@ -206,7 +210,7 @@ int census_init(struct census *census, uint64_t seed, double scale)
     census->activations_1 = scaled(HANOI_ACTIVATIONS_1, scale);
     census->activations_2 = scaled(HANOI_ACTIVATIONS_2, scale);
     census->updates = census->citizens / MOVES_ONE_IN;
-    error = cells_make(census);
+    error = cohorts_make(census);
     if (error == 0 && (census->citizens > census->number_count ||
                        census->number_count <= 1u << (NUMBER_BITS - 1)))
         error = -EINVAL;
@@ -227,10 +231,10 @@ int census_init(struct census *census, uint64_t seed, double scale)
 
 void census_fini(struct census *census)
 {
-    free(census->cell_base);
-    free(census->cell_guide);
-    census->cell_base = NULL;
-    census->cell_guide = NULL;
+    free(census->cohort_base);
+    free(census->cohort_guide);
+    census->cohort_base = NULL;
+    census->cohort_guide = NULL;
 }
 
 /* --- Writing --------------------------------------------------------------------------------- */
@@ -305,7 +309,7 @@ static char *put_date(char *to, struct date date)
     return put_digits(to, date.day, 2);
 }
 
-/* A moment of that day in office hours, Hà Nội time. */
+/* Writes a random time on that date, during office hours in Hà Nội's time zone. */
 static char *put_moment(char *to, struct draw *draw, struct date date)
 {
     to = put_date(to, date);
@@ -328,13 +332,13 @@ struct citizen {
     uint32_t digits;
 };
 
-static uint32_t cell_of(const struct census *census, uint32_t place)
+static uint32_t cohort_of(const struct census *census, uint32_t position)
 {
-    uint32_t low = census->cell_guide[place >> GUIDE_SHIFT];
-    uint32_t high = census->cell_guide[(place >> GUIDE_SHIFT) + 1];
+    uint32_t low = census->cohort_guide[position >> GUIDE_SHIFT];
+    uint32_t high = census->cohort_guide[(position >> GUIDE_SHIFT) + 1];
     while (low < high) {
         uint32_t middle = (low + high + 1) / 2;
-        if (census->cell_base[middle] <= place)
+        if (census->cohort_base[middle] <= position)
             low = middle;
         else
             high = middle - 1;
@@ -344,14 +348,14 @@ static uint32_t cell_of(const struct census *census, uint32_t place)
 
 static struct citizen citizen_at(const struct census *census, uint64_t i)
 {
-    uint32_t place = permute((uint32_t)i, census->number_count, NUMBER_BITS, census->seed);
-    uint32_t cell = cell_of(census, place);
-    uint64_t key = mix(census->seed + KIND_CELL) ^ mix(cell);
+    uint32_t position = permute((uint32_t)i, census->number_count, NUMBER_BITS, census->seed);
+    uint32_t cohort = cohort_of(census, position);
+    uint64_t key = mix(census->seed + KIND_COHORT) ^ mix(cohort);
     return (struct citizen){
-        .province = cell / (YEARS * 2),
-        .female = cell % 2 == 1,
-        .year = YEAR_FIRST + (int)(cell / 2 % YEARS),
-        .digits = permute(place - census->cell_base[cell], SERIALS, SERIAL_BITS, key)};
+        .province = cohort / (YEARS * 2),
+        .female = cohort % 2 == 1,
+        .year = YEAR_FIRST + (int)(cohort / 2 % YEARS),
+        .digits = permute(position - census->cohort_base[cohort], SERIALS, SERIAL_BITS, key)};
 }
 
 static char *put_citizen_number(char *to, const struct citizen *citizen)
@@ -405,7 +409,7 @@ static char *put_address(const struct census *census, char *to, struct draw *dra
     return to;
 }
 
-/* By the age in 2022. */
+/* Chooses an occupation that fits the citizen's age in 2022. */
 static const char *occupation_of(const struct census *census, struct draw *draw, int year)
 {
     const char *drawn = occupations[pick(census, TABLE_OCCUPATION, draw)].text;
@@ -416,8 +420,9 @@ static const char *occupation_of(const struct census *census, struct draw *draw,
     return year <= 1960 ? "hưu trí" : drawn;
 }
 
-/* A card ends on the birthday of 25, 40 or 60 years; one issued within two years before such a
- * birthday holds until the next; after 60 for life (Law 59/2014/QH13, article 21). */
+/* A card expires on the holder's 25th, 40th or 60th birthday. If it was issued within two years
+ * before that birthday, it is valid until the next of them. After 60 it never expires (Law
+ * 59/2014/QH13, article 21). */
 static char *put_card(char *to, struct draw *draw, struct date born)
 {
     static const int ages[] = {25, 40, 60};
@@ -465,8 +470,8 @@ size_t citizen_record(const struct census *census, uint64_t i, unsigned revision
     PUT(p, "\",\"residence\":\"");
     p = put_address(census, p, revision == 0 ? &draw : &move);
     PUT(p, "\"");
-    /* Of a stream of its own, so that a move changes the residence alone. */
-    draw = draw_begin(census->seed ^ KIND_CELL, KIND_CITIZEN, i);
+    /* The card uses a separate random stream, so that a move changes only the residence. */
+    draw = draw_begin(census->seed ^ KIND_COHORT, KIND_CITIZEN, i);
     p = put_card(p, &draw, born);
     PUT(p, ",\"revision\":");
     p = put_number(p, revision);
@@ -474,7 +479,7 @@ size_t citizen_record(const struct census *census, uint64_t i, unsigned revision
     return (size_t)(p - to);
 }
 
-uint64_t citizen_moving(const struct census *census, uint64_t k)
+uint64_t citizen_mover(const struct census *census, uint64_t k)
 {
     struct draw draw = draw_begin(census->seed, KIND_MOVE, ~k);
     return k * MOVES_ONE_IN + draw_below(&draw, MOVES_ONE_IN);
@@ -483,7 +488,7 @@ uint64_t citizen_moving(const struct census *census, uint64_t k)
 bool citizen_moves(const struct census *census, uint64_t i)
 {
     uint64_t k = i / MOVES_ONE_IN;
-    return k < census->updates && citizen_moving(census, k) == i;
+    return k < census->updates && citizen_mover(census, k) == i;
 }
 
 /* --- Electronic identity --------------------------------------------------------------------- */

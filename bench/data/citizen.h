@@ -1,24 +1,23 @@
-/* citizen.h: a population like Hà Nội's, made up from a seed: citizens, their electronic-identity
- * files, and the events of activating those.
+/* citizen.h: generates a synthetic population like Hà Nội's from a seed: citizens, their electronic
+ * identity files, and the events that activate those identities.
  *
- * Record i of a seed is computed alone, without the ones before it, so that what is read back can
- * be compared with what the generator says, and nothing has to be kept. The same seed gives the
- * same bytes on every machine. */
-#ifndef KHO_BENCH_CITIZEN_H
-#define KHO_BENCH_CITIZEN_H
+ * Each record is computed from the seed and its index alone. A benchmark can therefore check what
+ * it reads by generating the record again. The same seed gives the same bytes on every machine. */
+#ifndef KHO_BENCH_DATA_CITIZEN_H
+#define KHO_BENCH_DATA_CITIZEN_H
 
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
 enum {
-    CITIZEN_NUMBER = 12,       /* digits of a citizen number: the key */
-    CITIZEN_RECORD_MAX = 1024, /* bytes of any record made here */
-    CITIZEN_PICKS = 4096,      /* entries of a table for weighted choice */
+    CITIZEN_NUMBER = 12,       /* digits in a citizen number, which is the key */
+    CITIZEN_RECORD_MAX = 1024, /* maximum size of a generated record, in bytes */
+    CITIZEN_PICKS = 4096,      /* entries in a lookup table for weighted random choice */
     CITIZEN_TABLES = 8,
 };
 
-/* Hà Nội's figures of 2022, at scale 1. */
+/* Hà Nội's numbers in 2022, which correspond to scale 1. */
 enum {
     HANOI_CITIZENS = 6018769,
     HANOI_EIDS = 4026354,
@@ -29,29 +28,32 @@ enum {
 struct census {
     uint64_t seed;
     uint64_t citizens, eids, activations_1, activations_2, updates;
-    /* Citizen numbers: one cell for each province, sex and year of birth, of as many numbers as it
-     * weighs. */
-    uint32_t cell_count;
-    uint32_t *cell_base;   /* cell_count + 1 */
-    uint16_t *cell_guide;  /* the cell of every 4,096th number, to begin the search at */
-    uint32_t number_count; /* in all cells */
+    /* Citizen numbers are grouped into cohorts, one per province, sex and year of birth. A cohort's
+     * size is proportional to its weight. */
+    uint32_t cohort_count;
+    uint32_t *cohort_base;  /* first position of each cohort; cohort_count + 1 entries */
+    uint16_t *cohort_guide; /* cohort of every 4,096th position, to narrow a search */
+    uint32_t number_count;  /* total size of all cohorts */
     uint16_t picks[CITIZEN_TABLES][CITIZEN_PICKS];
 };
 
-/* -EINVAL: the scale makes more citizens than there are numbers for (some 126 million), or none. */
+/* Returns 0, -ENOMEM, or -EINVAL if the scale is not positive or needs more than the approximately
+ * 126 million available citizen numbers. */
 int census_init(struct census *census, uint64_t seed, double scale);
 void census_fini(struct census *census);
 
-/* The number of citizen i, without a NUL. Two citizens never share one. */
+/* Writes the unique number of citizen `i`, without a terminating NUL. */
 void citizen_number(const struct census *census, uint64_t i, char *to);
-/* Each writes one JSON text without a NUL, at most CITIZEN_RECORD_MAX bytes, and returns its
- * length. Revision 0 is the first; 1 after a move. */
+/* Each of these functions writes one JSON record of at most CITIZEN_RECORD_MAX bytes, without a
+ * terminating NUL, and returns its length. `revision` is 0 at first, and 1 after a change of
+ * address. */
 size_t citizen_record(const struct census *census, uint64_t i, unsigned revision, char *to);
 size_t eid_record(const struct census *census, uint64_t i, char *to);
 size_t activation_record(const struct census *census, uint64_t i, char *to);
 
-/* The citizens who move: the k-th of `updates`, in rising order, and whether i is one. */
-uint64_t citizen_moving(const struct census *census, uint64_t k);
+/* citizen_mover() returns the index of the k-th citizen who changes address. It increases with `k`,
+ * which is below `updates`. citizen_moves() returns true if citizen `i` is one of them. */
+uint64_t citizen_mover(const struct census *census, uint64_t k);
 bool citizen_moves(const struct census *census, uint64_t i);
 
 #endif

@@ -1,34 +1,34 @@
-/* pick.c: the distributions of YCSB. */
+/* key_choice.c: implements the request distributions of YCSB. */
 #include "bench/data/key_choice.h"
 
-void pick_init(struct pick *pick, enum pick_kind kind, uint64_t count)
+void key_choice_init(struct key_choice *choice, enum key_choice_kind kind, uint64_t count)
 {
-    *pick = (struct pick){.kind = kind, .count = count};
-    if (kind == PICK_LATEST)
-        zipf_init(&pick->zipf, count < 2 ? 2 : count);
-    else if (kind == PICK_ZIPFIAN)
-        zipf_init_scrambled(&pick->zipf);
+    *choice = (struct key_choice){.kind = kind, .count = count};
+    if (kind == KEY_CHOICE_LATEST)
+        zipf_init(&choice->zipf, count < 2 ? 2 : count);
+    else if (kind == KEY_CHOICE_ZIPFIAN)
+        zipf_init_scrambled(&choice->zipf);
 }
 
-void pick_grow(struct pick *pick, uint64_t count)
+void key_choice_grow(struct key_choice *choice, uint64_t count)
 {
-    pick->count = count;
-    if (pick->kind == PICK_LATEST)
-        zipf_grow(&pick->zipf, count);
+    choice->count = count;
+    if (choice->kind == KEY_CHOICE_LATEST)
+        zipf_grow(&choice->zipf, count);
 }
 
-uint64_t pick_draw(struct pick *pick, struct dice *dice)
+uint64_t key_choice_draw(struct key_choice *choice, struct rng *rng)
 {
-    switch (pick->kind) {
-    case PICK_UNIFORM:
-        return dice_below(dice, pick->count);
-    case PICK_ZIPFIAN:
-        return zipf_draw_scrambled(&pick->zipf, dice, pick->count);
-    case PICK_LATEST:
-        return pick->count - 1 - zipf_draw(&pick->zipf, dice) % pick->count;
-    case PICK_TURN:
-    case PICK_KINDS:
+    switch (choice->kind) {
+    case KEY_CHOICE_UNIFORM:
+        return rng_below(rng, choice->count);
+    case KEY_CHOICE_ZIPFIAN:
+        return zipf_draw_scrambled(&choice->zipf, rng, choice->count);
+    case KEY_CHOICE_LATEST:
+        return choice->count - 1 - zipf_draw(&choice->zipf, rng) % choice->count;
+    case KEY_CHOICE_SEQUENTIAL:
+    case KEY_CHOICE_KINDS:
         break;
     }
-    return pick->turn++ % pick->count;
+    return choice->next++ % choice->count;
 }

@@ -1,31 +1,31 @@
-/* pick.h: which of the records that are there an operation is about. */
-#ifndef KHO_BENCH_PICK_H
-#define KHO_BENCH_PICK_H
+/* key_choice.h: chooses which existing record an operation uses. */
+#ifndef KHO_BENCH_DATA_KEY_CHOICE_H
+#define KHO_BENCH_DATA_KEY_CHOICE_H
 
 #include <stdint.h>
 
 #include "bench/data/zipf.h"
 #include "bench/util/rng.h"
 
-enum pick_kind {
-    PICK_TURN,    /* one after another */
-    PICK_UNIFORM, /* each as often as any other */
-    PICK_ZIPFIAN, /* few of them often, anywhere (scrambled) */
-    PICK_LATEST,  /* the newest most often, by Zipf */
-    PICK_KINDS
+enum key_choice_kind {
+    KEY_CHOICE_SEQUENTIAL, /* each record in order */
+    KEY_CHOICE_UNIFORM,    /* all records with equal probability */
+    KEY_CHOICE_ZIPFIAN,    /* a few popular records, scattered over the key space */
+    KEY_CHOICE_LATEST,     /* a Zipfian distribution that favours the newest records */
+    KEY_CHOICE_KINDS
 };
 
-struct pick {
-    enum pick_kind kind;
-    uint64_t count; /* of records */
-    uint64_t turn;
+struct key_choice {
+    enum key_choice_kind kind;
+    uint64_t count; /* number of records */
+    uint64_t next;
     struct zipf zipf;
 };
 
-void pick_init(struct pick *pick, enum pick_kind kind, uint64_t count);
-/* There are more records now. */
-void pick_grow(struct pick *pick, uint64_t count);
-/* In [0, count). */
-uint64_t pick_draw(struct pick *pick, struct dice *dice);
+void key_choice_init(struct key_choice *choice, enum key_choice_kind kind, uint64_t count);
+/* Raises the number of records to `count`. */
+void key_choice_grow(struct key_choice *choice, uint64_t count);
+/* Returns the index of a record, in [0, count). */
+uint64_t key_choice_draw(struct key_choice *choice, struct rng *rng);
 
 #endif

@@ -1,15 +1,15 @@
-/* tables.c: names of people and places, with rough frequencies.
+/* name_tables.c: names of people and places, with approximate frequencies.
  *
- * Province codes: Circular 07/2016/TT-BCA of the Ministry of Public Security, appendix I, as they
- * stood in 2022 (63 provinces). Their weights are a guess: most of Hà Nội's people were registered
- * there, the others mostly in the north.
+ * The codes of the 63 provinces of 2022 are from Circular 07/2016/TT-BCA of the Ministry of Public
+ * Security, appendix I. Their weights are estimates: most of Hà Nội's residents were registered
+ * there, and most others in the north.
  *
- * Districts and a choice of their wards: the list of administrative units of the General Statistics
- * Office (danhmuchanhchinh.gso.gov.vn) as of 2022: 12 urban districts, 1 town, 17 rural districts.
- * Their weights are inhabitants in thousands after the census of 2019, rounded.
+ * The districts (12 urban, 1 town, 17 rural) and a selection of their wards are from the General
+ * Statistics Office's list of administrative units of 2022 (danhmuchanhchinh.gso.gov.vn). Their
+ * weights are inhabitants in thousands, rounded from the 2019 census.
  *
- * Family names: shares after Lê Trung Hoa, "Họ và tên người Việt Nam" (2005), in tenths of a
- * percent. Middle and given names: common ones, weights estimated. */
+ * The frequencies of family names, in tenths of a percent, follow Lê Trung Hoa, "Họ và tên người
+ * Việt Nam" (2005). The middle and given names are common ones with estimated weights. */
 #include "bench/data/name_tables.h"
 
 #define COUNT_OF(array) (sizeof(array) / sizeof((array)[0]))
@@ -251,7 +251,8 @@ const struct weighted givens_female[] = {
 };
 const size_t given_female_count = COUNT_OF(givens_female);
 
-/* Shares in Hà Nội, census of 2019, in tenths of a percent; the smaller ones rounded up. */
+/* The weights are tenths of a percent of Hà Nội's population in the 2019 census. Small values are
+ * rounded up. */
 const struct weighted ethnicities[] = {
     {"Kinh", 978}, {"Mường", 10}, {"Tày", 4}, {"Thái", 2},
     {"Nùng", 2},   {"Dao", 2},    {"Hoa", 1}, {"Mông", 1},

@@ -1,20 +1,20 @@
-/* tables.h: the real names that generated people and places are put together from. */
-#ifndef KHO_BENCH_TABLES_H
-#define KHO_BENCH_TABLES_H
+/* name_tables.h: real names of people and places, from which the synthetic records are built. */
+#ifndef KHO_BENCH_DATA_NAME_TABLES_H
+#define KHO_BENCH_DATA_NAME_TABLES_H
 
 #include <stddef.h>
 #include <stdint.h>
 
-/* A text and how often it comes, in any unit of its table. */
+/* A text and its frequency relative to the other entries of its table. */
 struct weighted {
     const char *text;
     unsigned weight;
 };
 
 struct province {
-    const char code[4]; /* of the citizen number */
+    const char code[4]; /* first three digits of a citizen number */
     const char *name;
-    unsigned weight; /* where the people who live in Hà Nội were registered at birth */
+    unsigned weight; /* relative number of Hà Nội's residents who were registered here at birth */
 };
 
 enum { DISTRICT_WARDS = 6 };

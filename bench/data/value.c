@@ -1,5 +1,5 @@
-/* value.c: one text, made at the start, and pieces of it. Records that follow each other take
- * pieces that follow each other, as they would in a file of them. */
+/* value.c: generates one text at startup and takes the values from it. Consecutive records use
+ * consecutive slices, as they would in a file of real records. */
 #include "bench/data/value.h"
 
 #include <errno.h>
@@ -10,16 +10,16 @@
 #include "bench/util/rng.h"
 
 enum {
-    TEXT_BYTES = 6 << 20, /* larger than what a core's own caches hold */
+    TEXT_BYTES = 6 << 20, /* larger than the private caches of a CPU core */
     NUMBER_AT = 6,
     NUMBER_DIGITS = 12,
     REVISION_AT = 25,
     REVISION_DIGITS = 8,
-    REVISION_STRIDE = 7919 /* pieces between two revisions of a record */
+    REVISION_DISTANCE = 7919 /* slices between two revisions of a record */
 };
-#define CENSUS_SCALE 0.01 /* 60,188 citizens: more than the text takes */
+#define CENSUS_SCALE 0.01 /* 60,188 citizens, which is more than the text needs */
 
-static const char stamp[VALUE_STAMP + 1] = "{\"n\":\"............\",\"r\":\"........\",";
+static const char prefix[VALUE_PREFIX + 1] = "{\"n\":\"............\",\"r\":\"........\",";
 
 static void digits_write(char *to, int count, uint64_t number)
 {
@@ -39,31 +39,33 @@ static bool digits_read(const char *from, int count, uint64_t *ret)
     return true;
 }
 
-/* Pieces that follow each other don't overlap: else a block of values would compress too well. */
-static void piece_add(struct values *values, size_t at)
+/* Adds a start offset for slices. Consecutive slices must not overlap, or a block of values would
+ * compress unrealistically well. */
+static void slice_add(struct values *values, size_t at)
 {
     size_t count = values->start_count;
-    if (count == 0 || at - values->starts[count - 1] >= values->max - VALUE_STAMP)
+    if (count == 0 || at - values->starts[count - 1] >= values->max - VALUE_PREFIX)
         values->starts[values->start_count++] = (uint32_t)at;
 }
 
-/* Citizens and their files one after another; a piece may start at any of them. */
+/* Fills the text with alternating citizens and identity files. A slice may start at any of these
+ * records. */
 static int text_of_citizens(struct values *values, size_t bytes, uint64_t seed)
 {
     struct census census;
     int error = census_init(&census, seed, CENSUS_SCALE);
     if (error != 0)
         return error;
-    size_t at = 0, room = bytes + values->max;
-    for (uint64_t i = 0; at < room; i++) {
+    size_t at = 0, capacity = bytes + values->max;
+    for (uint64_t i = 0; at < capacity; i++) {
         char record[CITIZEN_RECORD_MAX];
-        uint64_t who = i / 2;
-        size_t len = i % 2 == 0 ? citizen_record(&census, who % census.citizens, 0, record)
-                                : eid_record(&census, who % census.eids, record);
+        uint64_t citizen = i / 2;
+        size_t len = i % 2 == 0 ? citizen_record(&census, citizen % census.citizens, 0, record)
+                                : eid_record(&census, citizen % census.eids, record);
         if (at < bytes)
-            piece_add(values, at);
-        if (len > room - at)
-            len = room - at;
+            slice_add(values, at);
+        if (len > capacity - at)
+            len = capacity - at;
         memcpy(values->text + at, record, len);
         at += len;
     }
@@ -71,15 +73,15 @@ static int text_of_citizens(struct values *values, size_t bytes, uint64_t seed)
     return 0;
 }
 
-static void text_of_dice(struct values *values, size_t bytes, uint64_t seed)
+static void text_of_random_bytes(struct values *values, size_t bytes, uint64_t seed)
 {
-    struct dice dice = dice_of(seed);
+    struct rng rng = rng_from_seed(seed);
     for (size_t at = 0; at < bytes + values->max; at += sizeof(uint64_t)) {
-        uint64_t word = dice_next(&dice);
+        uint64_t word = rng_next(&rng);
         memcpy(values->text + at, &word, sizeof word);
     }
     for (size_t at = 0; at < bytes; at += sizeof(uint64_t))
-        piece_add(values, at);
+        slice_add(values, at);
 }
 
 int values_init(struct values *values, size_t min, size_t max, bool compressible, uint64_t seed)
@@ -88,12 +90,12 @@ int values_init(struct values *values, size_t min, size_t max, bool compressible
     if (min < VALUE_MIN || max < min)
         return -EINVAL;
     values->text = malloc(TEXT_BYTES + max + sizeof(uint64_t));
-    values->starts = malloc((TEXT_BYTES / (VALUE_MIN - VALUE_STAMP) + 1) * sizeof *values->starts);
+    values->starts = malloc((TEXT_BYTES / (VALUE_MIN - VALUE_PREFIX) + 1) * sizeof *values->starts);
     int error = values->text == NULL || values->starts == NULL ? -ENOMEM : 0;
     if (error == 0 && compressible)
         error = text_of_citizens(values, TEXT_BYTES, seed);
     else if (error == 0)
-        text_of_dice(values, TEXT_BYTES, seed);
+        text_of_random_bytes(values, TEXT_BYTES, seed);
     if (error != 0)
         values_fini(values);
     return error;
@@ -123,23 +125,23 @@ static size_t value_length(const struct values *values, uint64_t number, uint32_
     size_t more = values->max - values->min;
     return more == 0 ? values->min
                      : values->min +
-                           (size_t)(dice_mix(number * VALUE_REVISIONS + revision + 1) % (more + 1));
+                           (size_t)(rng_mix(number * VALUE_REVISIONS + revision + 1) % (more + 1));
 }
 
-/* What follows the stamp. */
-static const char *value_piece(const struct values *values, uint64_t number, uint32_t revision)
+/* Returns the bytes that follow the prefix in a value. */
+static const char *value_slice(const struct values *values, uint64_t number, uint32_t revision)
 {
-    uint64_t piece = number + (uint64_t)revision * REVISION_STRIDE;
-    return values->text + values->starts[piece % values->start_count];
+    uint64_t slice = number + (uint64_t)revision * REVISION_DISTANCE;
+    return values->text + values->starts[slice % values->start_count];
 }
 
 size_t value_make(const struct values *values, uint64_t number, uint32_t revision, char *to)
 {
     size_t len = value_length(values, number, revision);
-    memcpy(to, stamp, VALUE_STAMP);
+    memcpy(to, prefix, VALUE_PREFIX);
     digits_write(to + NUMBER_AT, NUMBER_DIGITS, number);
     digits_write(to + REVISION_AT, REVISION_DIGITS, revision);
-    memcpy(to + VALUE_STAMP, value_piece(values, number, revision), len - VALUE_STAMP);
+    memcpy(to + VALUE_PREFIX, value_slice(values, number, revision), len - VALUE_PREFIX);
     return len;
 }
 
@@ -147,17 +149,17 @@ bool value_check(const struct values *values, uint64_t number, const void *value
                  uint32_t *ret_revision)
 {
     const char *bytes = value;
-    char head[VALUE_STAMP];
+    char expected[VALUE_PREFIX];
     uint64_t revision;
     if (len < VALUE_MIN || !digits_read(bytes + REVISION_AT, REVISION_DIGITS, &revision))
         return false;
-    memcpy(head, stamp, VALUE_STAMP);
-    digits_write(head + NUMBER_AT, NUMBER_DIGITS, number);
-    digits_write(head + REVISION_AT, REVISION_DIGITS, revision);
-    if (memcmp(bytes, head, VALUE_STAMP) != 0 ||
+    memcpy(expected, prefix, VALUE_PREFIX);
+    digits_write(expected + NUMBER_AT, NUMBER_DIGITS, number);
+    digits_write(expected + REVISION_AT, REVISION_DIGITS, revision);
+    if (memcmp(bytes, expected, VALUE_PREFIX) != 0 ||
         len != value_length(values, number, (uint32_t)revision) ||
-        memcmp(bytes + VALUE_STAMP, value_piece(values, number, (uint32_t)revision),
-               len - VALUE_STAMP) != 0)
+        memcmp(bytes + VALUE_PREFIX, value_slice(values, number, (uint32_t)revision),
+               len - VALUE_PREFIX) != 0)
         return false;
     *ret_revision = (uint32_t)revision;
     return true;

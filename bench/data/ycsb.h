@@ -1,18 +1,18 @@
-/* mix.h: the core workloads of YCSB (Cooper et al., "Benchmarking cloud serving systems with YCSB",
- * SoCC 2010), by their letters. */
-#ifndef KHO_BENCH_MIX_H
-#define KHO_BENCH_MIX_H
+/* ycsb.h: the core workloads A to F of YCSB (Cooper et al., "Benchmarking cloud serving systems
+ * with YCSB", SoCC 2010). */
+#ifndef KHO_BENCH_DATA_YCSB_H
+#define KHO_BENCH_DATA_YCSB_H
 
 #include "bench/data/key_choice.h"
 
-/* Shares of the operations, in per cent. */
-struct mix {
+/* The percentage of each type of operation in a workload. */
+struct ycsb_mix {
     char letter;
     unsigned read, update, insert, scan, modify;
-    enum pick_kind pick; /* which records */
+    enum key_choice_kind pick; /* distribution of the keys */
 };
 
-/* NULL: there is none of that letter. */
-const struct mix *mix_find(const char *letter);
+/* Returns the workload with that letter, or NULL if there is none. */
+const struct ycsb_mix *ycsb_find(const char *letter);
 
 #endif

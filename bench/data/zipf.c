@@ -1,5 +1,6 @@
-/* zipf.c: an inversion of the distribution function that is exact for the first two ranks and close
- * for the others; only the sum needs all ranks, and for ten billion of them YCSB gives it. */
+/* zipf.c: inverts the cumulative distribution function, exactly for the first two ranks and
+ * approximately for the others. Only the normalising sum needs a pass over all ranks. For ten
+ * billion ranks, it is a constant taken from YCSB. */
 #include "bench/data/zipf.h"
 
 #include <math.h>
@@ -28,9 +29,9 @@ void zipf_grow(struct zipf *zipf, uint64_t count)
     derive(zipf);
 }
 
-uint64_t zipf_draw(const struct zipf *zipf, struct dice *dice)
+uint64_t zipf_draw(const struct zipf *zipf, struct rng *rng)
 {
-    double u = dice_real(dice), at = u * zipf->sum;
+    double u = rng_real(rng), at = u * zipf->sum;
     if (at < 1)
         return 0;
     if (at < 1 + pow(0.5, THETA))
@@ -46,7 +47,7 @@ void zipf_init_scrambled(struct zipf *zipf)
     derive(zipf);
 }
 
-/* FNV-1a over the eight bytes, the lowest first. */
+/* Returns the FNV-1a hash of the value's eight bytes in little-endian order. */
 static uint64_t fnv(uint64_t value)
 {
     uint64_t hash = 0xCBF29CE484222325u;
@@ -55,7 +56,7 @@ static uint64_t fnv(uint64_t value)
     return hash;
 }
 
-uint64_t zipf_draw_scrambled(const struct zipf *zipf, struct dice *dice, uint64_t count)
+uint64_t zipf_draw_scrambled(const struct zipf *zipf, struct rng *rng, uint64_t count)
 {
-    return fnv(zipf_draw(zipf, dice)) % count;
+    return fnv(zipf_draw(zipf, rng)) % count;
 }

@@ -1,204 +1,210 @@
-/* engine_append.c: rows 'append': what the engine takes durably, beside what disk and core could
- * do.
+/* append.c: the 'append' and 'overwrite' rows, which compare durable writes with the limits of the
+ * disk and the CPU.
  *
- * Each row has a data folder and a floor's file of its own; every round writes for so long into
- * both, one after the other. The floor writes as much at once as the engine's mean commit of that
- * round, with as many in flight as the engine may have commits. */
+ * Each row has its own data directory and baseline file. A round writes to one and then to the
+ * other for the same time. The baseline's writes have the mean size of the engine's commits in that
+ * round, and at most as many are in flight as the engine allows commits. */
 #include "bench/engine/engine.h"
 #include "bench/rig/baseline_cpu.h"
 #include "bench/rig/baseline_disk.h"
 #include "bench/rig/writer.h"
 #include "bench/util/clock.h"
 
-enum { MIB = 1 << 20, CITIZENS_MIN = 5000, CITIZENS_MAX = 2000000, FLOOR_MIN = 64 * MIB };
+enum { MIB = 1 << 20, CITIZENS_MIN = 5000, CITIZENS_MAX = 2000000, BASELINE_MIN = 64 * MIB };
 static const uint64_t NODE_MEMORY = (uint64_t)1 << 30;
-static const uint64_t ROUND_BYTES = (uint64_t)1 << 30; /* of values, at most */
+static const uint64_t ROUND_BYTES = (uint64_t)1 << 30; /* maximum bytes of values per round */
 
-struct place {
+struct testbed {
     struct engine *engine;
-    char node_path[ENGINE_PATH_MAX], floor_path[ENGINE_PATH_MAX];
-    uint64_t new_files; /* made */
-    uint64_t floor_bytes;
-    struct node node;
-    struct floor *floor;
+    char node_path[ENGINE_PATH_MAX], baseline_path[ENGINE_PATH_MAX];
+    uint64_t new_files; /* number of new baseline files created */
+    uint64_t baseline_bytes;
+    struct shard_rig node;
+    struct baseline *baseline;
 };
 
-static double share_of_second(const struct engine *engine)
+static double round_scale(const struct engine *engine)
 {
     return engine->options->seconds < 1 ? engine->options->seconds : 1;
 }
 
-static int place_open(struct place *place, struct engine *engine)
+static int testbed_open(struct testbed *testbed, struct engine *engine)
 {
-    uint64_t bytes = (uint64_t)(share_of_second(engine) * 1024) * MIB;
-    place->engine = engine;
-    place->floor = NULL;
-    place->floor_bytes = kho_max(bytes, FLOOR_MIN);
-    place->new_files = 0;
-    engine_path(engine, "node", place->node_path);
-    engine_path(engine, "floor", place->floor_path);
-    if (floor_make(place->floor_path, place->floor_bytes, &place->floor) != 0)
+    uint64_t bytes = (uint64_t)(round_scale(engine) * 1024) * MIB;
+    testbed->engine = engine;
+    testbed->baseline = NULL;
+    testbed->baseline_bytes = kho_max(bytes, BASELINE_MIN);
+    testbed->new_files = 0;
+    engine_path(engine, "node", testbed->node_path);
+    engine_path(engine, "baseline", testbed->baseline_path);
+    if (baseline_make(testbed->baseline_path, testbed->baseline_bytes, &testbed->baseline) != 0)
         return -1;
-    if (node_init(place->node_path, 256) != 0 ||
-        node_open(&place->node, place->node_path, NODE_MEMORY, NULL) != 0) {
-        floor_close(place->floor);
+    if (shard_rig_init(testbed->node_path, 256) != 0 ||
+        shard_rig_open(&testbed->node, testbed->node_path, NODE_MEMORY, NULL) != 0) {
+        baseline_close(testbed->baseline);
         return -1;
     }
     return 0;
 }
 
-/* The files of all rounds stay to the end, as the log's do: what was unlinked a moment ago isn't
- * new to the disk. */
-static void new_file_path(const struct place *place, uint64_t number, char *to)
+/* Like the log's segments, the files of all rounds are kept until the end. Otherwise a new file
+ * could reuse disk blocks that were just written. */
+static void new_file_path(const struct testbed *testbed, uint64_t number, char *to)
 {
     char name[32];
     snprintf(name, sizeof name, "new-%llu", (unsigned long long)number);
-    engine_path(place->engine, name, to);
+    engine_path(testbed->engine, name, to);
 }
 
-static int place_close(struct place *place)
+static int testbed_close(struct testbed *testbed)
 {
     char path[ENGINE_PATH_MAX];
-    int error = node_close(&place->node);
-    floor_close(place->floor);
-    engine_remove(place->node_path);
-    engine_remove(place->floor_path);
-    while (place->new_files > 0) {
-        new_file_path(place, --place->new_files, path);
+    int error = shard_rig_close(&testbed->node);
+    baseline_close(testbed->baseline);
+    engine_remove(testbed->node_path);
+    engine_remove(testbed->baseline_path);
+    while (testbed->new_files > 0) {
+        new_file_path(testbed, --testbed->new_files, path);
         engine_remove(path);
     }
     return error;
 }
 
-static double records_a_commit(const struct intake_figures *intake)
+static double records_per_commit(const struct writer_figures *writer)
 {
-    return (double)intake->records / (double)kho_max(intake->commits, 1);
+    return (double)writer->records / (double)kho_max(writer->commits, 1);
 }
 
-/* The floor of a round in which `in_flight` records were: synced writes like the engine's commits,
- * as many of them. `once`: to where nothing was written before. */
-static int commits_floor(const struct place *place, struct floor *at,
-                         const struct intake_figures *intake, uint32_t in_flight, bool once,
-                         struct floor_figures *ret_floor)
+/* Measures the baseline of a round that had `in_flight` records in flight: synced writes with the
+ * size and concurrency of the engine's commits. With `once`, no part of the file is written
+ * twice. */
+static int commits_baseline(const struct testbed *testbed, struct baseline *at,
+                            const struct writer_figures *writer, uint32_t in_flight, bool once,
+                            struct baseline_figures *ret_baseline)
 {
-    uint64_t mean = intake->commit_bytes / kho_max(intake->commits, 1);
-    uint64_t depth = (uint64_t)((double)in_flight / records_a_commit(intake) + 0.5);
-    struct floor_plan plan = {
+    uint64_t mean = writer->commit_bytes / kho_max(writer->commits, 1);
+    uint64_t depth = (uint64_t)((double)in_flight / records_per_commit(writer) + 0.5);
+    struct baseline_plan plan = {
         .write = true,
         .once = once,
-        .bytes = (uint32_t)kho_round_up(mean, FLOOR_ALIGNMENT),
-        .depth = (uint32_t)kho_min(kho_max(depth, 1), place->node.options.commits_max),
+        .bytes = (uint32_t)kho_round_up(mean, BASELINE_ALIGNMENT),
+        .depth = (uint32_t)kho_min(kho_max(depth, 1), testbed->node.options.commits_max),
         .seed = 2,
-        .seconds = place->engine->options->seconds};
-    return floor_run(at, &plan, ret_floor);
+        .seconds = testbed->engine->options->seconds};
+    return baseline_run(at, &plan, ret_baseline);
 }
 
-/* --- Values that don't compress --------------------------------------------------------------- */
+/* --- Incompressible values -------------------------------------------------------------------- */
 
-/* The rows of one size of values: over writes to where was written before, and to new files.
- * `again`: each round writes the keys of the one before, so that the log's files are used again. */
+/* The rows for one value size. One baseline rewrites an existing file, and the other writes new
+ * files. With `overwrite`, each round writes the same keys, so the log reuses its segment files. */
 struct values {
-    bool again;
+    bool overwrite;
     struct engine_row old_files, new_files;
 };
 
-static double floor_rate(const struct intake_figures *intake, const struct floor_figures *floor)
+static double baseline_rate(const struct writer_figures *writer,
+                            const struct baseline_figures *baseline)
 {
     uint64_t mean =
-        kho_round_up(intake->commit_bytes / kho_max(intake->commits, 1), FLOOR_ALIGNMENT);
-    return (double)(floor->requests * mean) / floor->seconds / 1e6;
+        kho_round_up(writer->commit_bytes / kho_max(writer->commits, 1), BASELINE_ALIGNMENT);
+    return (double)(baseline->requests * mean) / baseline->seconds / 1e6;
 }
 
-static int new_files_round(struct place *place, const struct intake_figures *intake, uint32_t depth,
-                           struct values *values)
+static int new_files_round(struct testbed *testbed, const struct writer_figures *writer,
+                           uint32_t depth, struct values *values)
 {
-    struct floor *floor;
-    struct floor_figures figures;
+    struct baseline *baseline;
+    struct baseline_figures figures;
     char path[ENGINE_PATH_MAX];
-    new_file_path(place, place->new_files++, path);
-    if (floor_make_new(path, place->floor_bytes, &floor) != 0)
+    new_file_path(testbed, testbed->new_files++, path);
+    if (baseline_make_new(path, testbed->baseline_bytes, &baseline) != 0)
         return -1;
-    int error = commits_floor(place, floor, intake, depth, true, &figures);
-    floor_close(floor);
+    int error = commits_baseline(testbed, baseline, writer, depth, true, &figures);
+    baseline_close(baseline);
     if (error == 0)
-        row_add_floored(&values->new_files, (double)intake->value_bytes / intake->seconds / 1e6,
-                        floor_rate(intake, &figures));
+        row_add_with_baseline(&values->new_files,
+                              (double)writer->value_bytes / writer->seconds / 1e6,
+                              baseline_rate(writer, &figures));
     return error;
 }
 
-static int values_round(struct place *place, struct herd *herd, struct values *values)
+static int values_round(struct testbed *testbed, struct record_set *record_set,
+                        struct values *values)
 {
-    struct intake_figures intake;
-    struct floor_figures floor;
+    struct writer_figures writer;
+    struct baseline_figures baseline;
     struct engine_row *row = &values->old_files;
     size_t next = 0;
-    double seconds = place->engine->options->seconds;
-    uint32_t depth = (uint32_t)kho_min(INTAKE_DEPTH_MAX, kho_max(8 * MIB / herd->value_bytes, 8));
-    if (values->again)
-        herd->next = 0;
-    herd_fill(herd, herd->room, clock_wall_ms());
-    if (intake_run(&place->node, herd, &next, depth, seconds, &intake) != 0 ||
-        commits_floor(place, place->floor, &intake, depth, false, &floor) != 0)
+    double seconds = testbed->engine->options->seconds;
+    uint32_t depth =
+        (uint32_t)kho_min(WRITER_DEPTH_MAX, kho_max(8 * MIB / record_set->value_bytes, 8));
+    if (values->overwrite)
+        record_set->next = 0;
+    record_set_fill(record_set, record_set->capacity, clock_wall_ms());
+    if (writer_run(&testbed->node, record_set, &next, depth, seconds, &writer) != 0 ||
+        commits_baseline(testbed, testbed->baseline, &writer, depth, false, &baseline) != 0)
         return -1;
-    row_add_floored(row, (double)intake.value_bytes / intake.seconds / 1e6,
-                    floor_rate(&intake, &floor));
+    row_add_with_baseline(row, (double)writer.value_bytes / writer.seconds / 1e6,
+                          baseline_rate(&writer, &baseline));
     int len = snprintf(row->note, sizeof row->note, "commits of %llu KiB, CPU %.0f %%",
-                       (unsigned long long)(intake.commit_bytes / kho_max(intake.commits, 1)) >> 10,
-                       intake.cpu_seconds / intake.seconds * 100);
-    if (!values->again)
-        return new_files_round(place, &intake, depth, values);
-    snprintf(row->note + len, sizeof row->note - (size_t)len, ", %llu of %llu files used again",
-             (unsigned long long)node_stat(&place->node, STAT_recycled_segments),
-             (unsigned long long)node_stat(&place->node, STAT_compacted_segments));
+                       (unsigned long long)(writer.commit_bytes / kho_max(writer.commits, 1)) >> 10,
+                       writer.cpu_seconds / writer.seconds * 100);
+    if (!values->overwrite)
+        return new_files_round(testbed, &writer, depth, values);
+    snprintf(row->note + len, sizeof row->note - (size_t)len, ", %llu of %llu files reused",
+             (unsigned long long)shard_rig_stat(&testbed->node, STAT_recycled_segments),
+             (unsigned long long)shard_rig_stat(&testbed->node, STAT_compacted_segments));
     return 0;
 }
 
-static int values_run(struct engine *engine, struct place *place, struct herd *herd,
+static int values_run(struct engine *engine, struct testbed *testbed, struct record_set *record_set,
                       struct values *values)
 {
     int error = 0;
-    if (values->again) { /* what the first round overwrites */
-        struct values unseen = *values;
-        error = values_round(place, herd, &unseen);
+    if (values->overwrite) { /* Write the keys that the first round overwrites. */
+        struct values discarded = *values;
+        error = values_round(testbed, record_set, &discarded);
     }
     for (uint64_t i = 0; error == 0 && i < engine->options->rounds; i++) {
         engine_progress(engine, "%s: round %llu", values->old_files.name,
                         (unsigned long long)i + 1);
-        error = values_round(place, herd, values);
+        error = values_round(testbed, record_set, values);
     }
     return error;
 }
 
-/* `new_name`: NULL where the keys are written again. */
+/* Measures one value size. If `new_name` is NULL, each round overwrites the same keys. */
 static int values_rows(struct engine *engine, const char *name, const char *new_name,
                        uint32_t value_bytes)
 {
-    bool again = new_name == NULL;
-    static struct place place;
+    bool overwrite = new_name == NULL;
+    static struct testbed testbed;
     struct values values = {
-        .again = again, .old_files = {.unit = "MB/s"}, .new_files = {.unit = "MB/s"}};
-    struct herd herd;
-    size_t room = (size_t)((double)ROUND_BYTES / value_bytes * share_of_second(engine));
+        .overwrite = overwrite, .old_files = {.unit = "MB/s"}, .new_files = {.unit = "MB/s"}};
+    struct record_set record_set;
+    size_t capacity = (size_t)((double)ROUND_BYTES / value_bytes * round_scale(engine));
     snprintf(values.old_files.name, sizeof values.old_files.name, "%s", name);
-    snprintf(values.new_files.name, sizeof values.new_files.name, "%s", again ? "" : new_name);
+    snprintf(values.new_files.name, sizeof values.new_files.name, "%s", overwrite ? "" : new_name);
     if (!engine_options_want(engine->options, values.old_files.name) &&
-        (again || !engine_options_want(engine->options, values.new_files.name)))
+        (overwrite || !engine_options_want(engine->options, values.new_files.name)))
         return 0;
-    if (herd_init_random(&herd, 1, value_bytes, 64 * MIB / value_bytes, kho_max(room, 16)) != 0) {
-        fprintf(stderr, "kho-bench: %s: no memory for its values\n", name);
+    if (record_set_init_random(&record_set, 1, value_bytes, 64 * MIB / value_bytes,
+                               kho_max(capacity, 16)) != 0) {
+        fprintf(stderr, "kho-bench: %s: out of memory for its values\n", name);
         return -1;
     }
-    int error = place_open(&place, engine);
+    int error = testbed_open(&testbed, engine);
     if (error == 0) {
-        error = values_run(engine, &place, &herd, &values);
-        if (place_close(&place) != 0)
+        error = values_run(engine, &testbed, &record_set, &values);
+        if (testbed_close(&testbed) != 0)
             error = -1;
     }
-    herd_fini(&herd);
+    record_set_fini(&record_set);
     if (error != 0)
         return error;
     engine_row_done(engine, &values.old_files);
-    if (!again)
+    if (!overwrite)
         engine_row_done(engine, &values.new_files);
     return 0;
 }
@@ -222,93 +228,97 @@ static int values_all(struct engine *engine)
 
 /* --- Citizens --------------------------------------------------------------------------------- */
 
-/* The rows of one depth; those that it doesn't have are not wanted. */
+/* The rows for one queue depth. `core` has an empty name if it is not measured at that depth. */
 struct citizens {
     uint32_t depth;
     struct engine_row rate, core;
 };
 
-static int one_round(struct place *place, const struct intake_figures *intake, struct citizens *c)
+static int latency_round(struct testbed *testbed, const struct writer_figures *writer,
+                         struct citizens *c)
 {
-    struct floor_figures floor;
-    struct floor_plan plan = {.write = true,
-                              .bytes = FLOOR_ALIGNMENT,
-                              .depth = 1,
-                              .seed = 3,
-                              .seconds = place->engine->options->seconds};
-    if (floor_run(place->floor, &plan, &floor) != 0)
+    struct baseline_figures baseline;
+    struct baseline_plan plan = {.write = true,
+                                 .bytes = BASELINE_ALIGNMENT,
+                                 .depth = 1,
+                                 .seed = 3,
+                                 .seconds = testbed->engine->options->seconds};
+    if (baseline_run(testbed->baseline, &plan, &baseline) != 0)
         return -1;
-    row_add_floored(&c->rate, (double)intake->p50_ns / 1e3, (double)floor.p50_ns / 1e3);
+    row_add_with_baseline(&c->rate, (double)writer->p50_ns / 1e3, (double)baseline.p50_ns / 1e3);
     return 0;
 }
 
-static int some_round(struct place *place, const struct intake_figures *intake, struct citizens *c)
+static int disk_bound_round(struct testbed *testbed, const struct writer_figures *writer,
+                            struct citizens *c)
 {
-    struct floor_figures floor;
-    if (commits_floor(place, place->floor, intake, c->depth, false, &floor) != 0)
+    struct baseline_figures baseline;
+    if (commits_baseline(testbed, testbed->baseline, writer, c->depth, false, &baseline) != 0)
         return -1;
-    double each = records_a_commit(intake);
-    row_add_floored(&c->rate, (double)intake->records / intake->seconds,
-                    (double)floor.requests / floor.seconds * each);
-    snprintf(c->rate.note, sizeof c->rate.note, "%.1f records a commit, p50 %.0f µs, CPU %.0f %%",
-             each, (double)intake->p50_ns / 1e3, intake->cpu_seconds / intake->seconds * 100);
+    double each = records_per_commit(writer);
+    row_add_with_baseline(&c->rate, (double)writer->records / writer->seconds,
+                          (double)baseline.requests / baseline.seconds * each);
+    snprintf(c->rate.note, sizeof c->rate.note, "%.1f records per commit, p50 %.0f µs, CPU %.0f %%",
+             each, (double)writer->p50_ns / 1e3, writer->cpu_seconds / writer->seconds * 100);
     return 0;
 }
 
-static int many_round(const struct herd *herd, const struct intake_figures *intake,
-                      struct citizens *c)
+static int cpu_bound_round(const struct record_set *record_set, const struct writer_figures *writer,
+                           struct citizens *c)
 {
     struct pack_figures pack;
-    if (!floor_pack(herd, &pack)) {
-        fprintf(stderr, "kho-bench: a record isn't as it was made\n");
+    if (!baseline_cpu_run(record_set, &pack)) {
+        fprintf(stderr, "kho-bench: a generated record does not match its hash\n");
         return -1;
     }
-    double floor = (double)herd->count / pack.seconds;
-    row_add_floored(&c->rate, (double)intake->records / intake->seconds, floor);
-    row_add_floored(&c->core, (double)intake->records / intake->cpu_seconds, floor);
+    double baseline = (double)record_set->count / pack.seconds;
+    row_add_with_baseline(&c->rate, (double)writer->records / writer->seconds, baseline);
+    row_add_with_baseline(&c->core, (double)writer->records / writer->cpu_seconds, baseline);
     snprintf(c->rate.note, sizeof c->rate.note, "commits of %.0f KiB, p50 %.0f µs, CPU %.0f %%",
-             (double)intake->commit_bytes / 1024 / (double)kho_max(intake->commits, 1),
-             (double)intake->p50_ns / 1e3, intake->cpu_seconds / intake->seconds * 100);
+             (double)writer->commit_bytes / 1024 / (double)kho_max(writer->commits, 1),
+             (double)writer->p50_ns / 1e3, writer->cpu_seconds / writer->seconds * 100);
     return 0;
 }
 
-static int citizens_round(struct place *place, struct herd *herd, struct citizens *c)
+static int citizens_round(struct testbed *testbed, struct record_set *record_set,
+                          struct citizens *c)
 {
-    struct intake_figures intake;
+    struct writer_figures writer;
     size_t next = 0;
-    herd_fill(herd, herd->room, clock_wall_ms());
-    if (intake_run(&place->node, herd, &next, c->depth, place->engine->options->seconds, &intake) !=
-        0)
+    record_set_fill(record_set, record_set->capacity, clock_wall_ms());
+    if (writer_run(&testbed->node, record_set, &next, c->depth, testbed->engine->options->seconds,
+                   &writer) != 0)
         return -1;
-    return c->depth == 1    ? one_round(place, &intake, c)
-           : c->depth == 64 ? some_round(place, &intake, c)
-                            : many_round(herd, &intake, c);
+    return c->depth == 1    ? latency_round(testbed, &writer, c)
+           : c->depth == 64 ? disk_bound_round(testbed, &writer, c)
+                            : cpu_bound_round(record_set, &writer, c);
 }
 
 static int citizens_rows(struct engine *engine, struct citizens *c)
 {
-    static struct place place;
-    struct herd herd;
-    /* More than any disk or core takes; where one does, the round ends with its records. */
-    double pace = c->depth == 1 ? 5e4 : 1e6;
-    uint64_t room = kho_max((uint64_t)(pace * engine->options->seconds), CITIZENS_MIN);
+    static struct testbed testbed;
+    struct record_set record_set;
+    /* This rate should exceed what the machine can do. Otherwise the round ends early, when its
+     * records run out. */
+    double rate_max = c->depth == 1 ? 5e4 : 1e6;
+    uint64_t capacity = kho_max((uint64_t)(rate_max * engine->options->seconds), CITIZENS_MIN);
     if (!engine_options_want(engine->options, c->rate.name) &&
         (c->core.name[0] == '\0' || !engine_options_want(engine->options, c->core.name)))
         return 0;
-    if (herd_init_citizens(&herd, 1, kho_min(room, CITIZENS_MAX)) != 0) {
-        fprintf(stderr, "kho-bench: %s: no memory for its records\n", c->rate.name);
+    if (record_set_init_citizens(&record_set, 1, kho_min(capacity, CITIZENS_MAX)) != 0) {
+        fprintf(stderr, "kho-bench: %s: out of memory for its records\n", c->rate.name);
         return -1;
     }
-    int error = place_open(&place, engine);
+    int error = testbed_open(&testbed, engine);
     if (error == 0) {
         for (uint64_t i = 0; error == 0 && i < engine->options->rounds; i++) {
             engine_progress(engine, "%s: round %llu", c->rate.name, (unsigned long long)i + 1);
-            error = citizens_round(&place, &herd, c);
+            error = citizens_round(&testbed, &record_set, c);
         }
-        if (place_close(&place) != 0)
+        if (testbed_close(&testbed) != 0)
             error = -1;
     }
-    herd_fini(&herd);
+    record_set_fini(&record_set);
     if (error != 0)
         return error;
     engine_row_done(engine, &c->rate);

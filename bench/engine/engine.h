@@ -1,6 +1,7 @@
-/* engine.h: the bench 'engine': what its groups of rows share. */
-#ifndef KHO_BENCH_ENGINE_H
-#define KHO_BENCH_ENGINE_H
+/* engine.h: the 'engine' benchmark, and the helpers shared by its groups of rows. A row is one
+ * named measurement. */
+#ifndef KHO_BENCH_ENGINE_ENGINE_H
+#define KHO_BENCH_ENGINE_ENGINE_H
 
 #include "bench/engine/options.h"
 #include "bench/engine/rows.h"
@@ -10,25 +11,27 @@ enum { ENGINE_PATH_MAX = 4096 };
 
 struct engine {
     const struct engine_options *options;
-    char folder[ENGINE_PATH_MAX]; /* all data lies in it */
+    char dir[ENGINE_PATH_MAX]; /* temporary directory that holds all data */
     struct report report;
-    bool terminal; /* standard error is one: progress is shown */
+    bool terminal; /* stderr is a terminal, so progress is shown */
 };
 
-/* 0: done. 1: something failed, said on stderr. 2: wrong use. argv[0] is the command. */
+/* Runs the command; argv[0] is its name. Returns the exit code: 0 on success, 1 after a failure,
+ * which is reported on stderr, and 2 for a usage error. */
 int engine_main(int argc, char **argv);
 
-/* The path of `name` in the bench's folder. */
+/* Writes the path of `name` in the temporary directory into `to`. */
 void engine_path(const struct engine *engine, const char *name, char *to);
-/* A file or a folder with all in it is removed, where it is there. */
+/* Removes a file or a directory tree, if it exists. */
 void engine_remove(const char *path);
-/* A line on a terminal that says what goes on; "" clears it. */
+/* Shows a progress line if stderr is a terminal. An empty text clears the line. */
 void engine_progress(const struct engine *engine, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-/* A finished row: into the table and the report, if it was asked for. */
+/* Prints a finished row and adds it to the report, if the row was selected. */
 void engine_row_done(struct engine *engine, const struct engine_row *row);
 
-/* The groups: 0, or -1 with a sentence on stderr. Each measures only what is asked for. */
+/* Each of these functions measures the selected rows of one group. It returns 0, or -1 after a
+ * message on stderr. */
 int engine_append(struct engine *engine);
 int engine_stored(struct engine *engine);
 int engine_compact(struct engine *engine);

@@ -1,5 +1,5 @@
-/* engine_options.c: the options of 'engine' and its help. Every refusal names the option, the value
- * and what is allowed. */
+/* options.c: the options and help of 'kho-bench engine'. An error message names the option, the
+ * value and what is allowed. */
 #include "bench/engine/options.h"
 
 #include <stdio.h>
@@ -12,7 +12,7 @@
 #define AT(member) offsetof(struct engine_options, member)
 
 static const struct arg option_table[] = {
-    {"folder", "DIR", ARG_TEXT, AT(folder),
+    {"dir", "DIR", ARG_TEXT, AT(dir),
      .help = "Parent of the temporary data directory, which is removed at the end. Default: "
              "$TMPDIR or /var/tmp."},
     {"rows", "LIST", ARG_TEXT, AT(rows),
@@ -30,60 +30,68 @@ static const struct arg option_table[] = {
 };
 
 static const char notes[] =
-    "Rows\n"
-    "  append.1m .64k .16k .1k  values of that size that don't compress, over synced writes of "
-    "the\n"
-    "                           engine's mean commit, as many in flight, to a file that was "
-    "written\n"
-    "                           before\n"
-    "  append.new.1m .64k …     the same, over such writes to a new file\n"
-    "  overwrite.1m .64k        the same with keys that were there already, so that the log's "
-    "files\n"
-    "                           are used again\n"
-    "  append.300.qd1           one citizen (some 300 bytes) after another: the median time until\n"
-    "                           it is durable, over that of a synced write of 4 KiB\n"
-    "  append.300.qd64          64 citizens in flight, over bare writes of the same commits\n"
-    "  append.300.qd4096        4,096 in flight, over the same records hashed, copied and\n"
-    "                           compressed in a bare loop\n"
-    "  append.300.core          the same rounds, per second of CPU\n"
-    "  memory.per_record        resident memory with all --records, over the empty node\n"
-    "  disk.over_lz4            bytes of blocks with their heads and padding, over LZ4 of the "
-    "same\n"
-    "                           entries in bare blocks of 16 KiB\n"
-    "  disk.footers             bytes of segment footers\n"
-    "  restart.10m              seconds from a crash until the shard serves again; with another\n"
-    "                           number of --records its name follows it\n"
-    "  read.cold.qd32           random records that aren't cached, 32 in flight, over random "
-    "direct\n"
-    "                           reads of 4 KiB\n"
-    "  read.cached              random records of cached blocks, per second of CPU\n"
-    "  multiget.neighbours      requests for 256 records that were written one after another, 8 "
-    "in\n"
-    "                           flight: uncompressed bytes, over sequential reads of 1 MiB\n"
-    "  scan                     the collection listed with its records, likewise\n"
-    "  scan.sweep               its records in the order of the disk, as kho_scan takes them "
-    "where\n"
-    "                           nothing was overwritten: checked, handed on, and unpacked\n"
-    "  scan.log                 its records in the order of the disk, as a repair takes them:\n"
-    "                           unpacked, looked up, and handed on as they are stored\n"
-    "  scan.regrouped           scan, once the node has put them in the order of partitions, as\n"
-    "                           it does when it has little else to do\n"
-    "  compact.overwrite        at most 2,000,000 of --records overwritten at random, half of the "
-    "log\n"
-    "                           dead: bytes of blocks and footers that the disk gets a record, "
-    "over\n"
-    "                           the blocks alone of a node that never compacts\n"
-    "  compact.foreground       records taken a second meanwhile, over that node's\n"
+    "Rows (a citizen is a JSON record of about 300 bytes)\n"
+    "  append.1m .64k .16k .1k\n"
+    "      Writes incompressible values of that size. Baseline: synced writes of\n"
+    "      the same size and depth as the commits, to a prewritten file.\n"
+    "  append.new.1m .64k .16k .1k\n"
+    "      The same, but the baseline writes to a new file.\n"
+    "  overwrite.1m .64k\n"
+    "      Like append, but with existing keys, so the log reuses its files.\n"
+    "  append.300.qd1\n"
+    "      Median time until one citizen is durable. Baseline: a synced 4 KiB write.\n"
+    "  append.300.qd64\n"
+    "      64 citizens in flight. Baseline: raw writes of the same commits.\n"
+    "  append.300.qd4096, append.300.core\n"
+    "      4,096 citizens in flight, per second and per CPU second. Baseline: a\n"
+    "      loop that only hashes, copies and compresses them.\n"
+    "  memory.per_record\n"
+    "      Resident memory per record of the data set, beyond an empty node's.\n"
+    "  disk.over_lz4\n"
+    "      Block bytes per record, with headers and padding. Baseline: the same\n"
+    "      entries in plain 16 KiB LZ4 blocks.\n"
+    "  disk.footers\n"
+    "      Bytes of segment footers per record.\n"
+    "  restart.10m\n"
+    "      Seconds of recovery after a crash. The name follows --records.\n"
+    "  read.cold.qd32\n"
+    "      Random uncached reads, 32 in flight. Baseline: direct 4 KiB reads.\n"
+    "  read.cached\n"
+    "      Random cached reads per CPU second.\n"
     "\n"
-    "Exit codes: 0 done, 1 something failed, 2 wrong use.\n";
+    "  The next rows count uncompressed bytes. Baseline: sequential 1 MiB reads.\n"
+    "  multiget.neighbours\n"
+    "      Requests for 256 consecutively written records, 8 in flight.\n"
+    "  scan, scan.reclustered\n"
+    "      Lists the collection with its values, before and after compaction has\n"
+    "      sorted the records by partition, which an idle node does.\n"
+    "  scan.sweep\n"
+    "      Streams, verifies and decompresses blocks in disk order, as kho_scan\n"
+    "      does if nothing was overwritten.\n"
+    "  scan.log\n"
+    "      Streams blocks in disk order as a repair does: the node decompresses\n"
+    "      them, looks up their records and sends them in their stored form.\n"
+    "\n"
+    "  The next rows randomly overwrite up to 2,000,000 records while half of the\n"
+    "  log is dead. Baseline: a node that never compacts.\n"
+    "  compact.overwrite\n"
+    "      Block and footer bytes written per record (baseline: blocks only).\n"
+    "  compact.foreground\n"
+    "      Records accepted per second.\n"
+    "\n"
+    "Examples\n"
+    "  kho-bench engine --rows append.300 --rounds 3\n"
+    "  kho-bench engine --records 1000000 --json engine.json\n"
+    "\n"
+    "Exit codes: 0 success; 1 failure; 2 usage error.\n";
 
 const struct args_command engine_command = {
     .name = "engine",
     .summary =
         "Measures one shard without sockets: the node's core, ring and disk driver on a data "
-        "directory. The same rounds measure a baseline, the floor: plain io_uring requests of the "
+        "directory. The same rounds measure a baseline: plain io_uring requests of the "
         "same size, depth and sync mode on the same disk, or the same computation in a plain loop. "
-        "Prints kho's result, the floor and their ratio, each as the median of all rounds.",
+        "Prints kho's result, the baseline and their ratio, each as the median of all rounds.",
     .options = option_table,
     .notes = notes};
 
@@ -100,11 +108,11 @@ static const char *const known_rows[] = {
     "read.cold.qd32",      "read.cached",
     "multiget.neighbours", "scan",
     "scan.sweep",          "scan.log",
-    "scan.regrouped",      "compact.overwrite",
+    "scan.reclustered",    "compact.overwrite",
     "compact.foreground",
 };
 
-/* True if one of the names in `rows` is `row`, or what `row` begins with before a dot. */
+/* Returns true if a name in `rows` equals `row`, or is a prefix of `row` that ends before a dot. */
 static bool list_has(const char *rows, const char *row)
 {
     for (const char *at = rows; *at != '\0'; at += strcspn(at, ","), at += *at == ',') {
@@ -120,7 +128,8 @@ bool engine_options_want(const struct engine_options *options, const char *row)
     return options->rows == NULL || list_has(options->rows, row);
 }
 
-/* The first name of the list that no row has, with its length; NULL: each has one. */
+/* Returns the first name in the list that matches no row and stores its length. Returns NULL if all
+ * names match. */
 static const char *rows_unknown(const char *rows, size_t *ret_len)
 {
     char name[64];

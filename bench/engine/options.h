@@ -1,4 +1,4 @@
-/* engine_options.h: what 'engine' is told. */
+/* options.h: the options of 'kho-bench engine'. */
 #ifndef KHO_BENCH_ENGINE_OPTIONS_H
 #define KHO_BENCH_ENGINE_OPTIONS_H
 
@@ -9,20 +9,20 @@
 #include "bench/util/args.h"
 
 struct engine_options {
-    const char *folder; /* where data goes; NULL: a temporary folder */
-    const char *rows;   /* names, or what they begin with before a dot, with commas; NULL: all */
-    const char *json;   /* where the report goes; NULL: nowhere */
+    const char *dir;  /* parent of the temporary directory; NULL selects the default */
+    const char *rows; /* comma-separated row names or prefixes; NULL selects all rows */
+    const char *json; /* path of the JSON report, or NULL */
     uint64_t rounds;
-    uint64_t records; /* of the data set that reads, restart, memory and disk are measured on */
-    double seconds;   /* of each measurement in a round */
+    uint64_t records; /* size of the data set for the read, restart, memory and disk rows */
+    double seconds;   /* length of each measurement in a round */
 };
 
 extern const struct args_command engine_command;
 
-/* Reads the words behind the command, argv[0]. 0, or -1 with the reason in `error`, which has
+/* Parses the arguments after argv[0]. Returns 0, or -1 with a message in `error`, which has
  * ARGS_ERROR_MAX bytes. */
 int engine_options_read(int argc, char **argv, struct engine_options *ret_options, char *error);
-/* Whether that row is to be measured. */
+/* Returns true if the options select that row. */
 bool engine_options_want(const struct engine_options *options, const char *row);
 
 #endif

@@ -1,6 +1,6 @@
-/* engine_fill.c: writes the data set, in a process of its own: so its resident memory is the node's
- * but for what was there before, and its end is a crash's. What it found out comes back through
- * memory that both processes share. */
+/* preload.c: writes the data set in a child process. The growth of the child's resident memory is
+ * then due to the node alone, and its exit simulates a crash. The child returns its measurements
+ * through shared memory. */
 #include <errno.h>
 #include <malloc.h>
 #include <sys/mman.h>
@@ -16,73 +16,75 @@
 
 enum { BATCH = 65536, PACKED_MAX = 1000000 };
 
-static uint64_t resident(void)
+static uint64_t resident_bytes(void)
 {
     struct process_usage usage = {0};
     return process_usage(getpid(), &usage) == 0 ? usage.rss_bytes : 0;
 }
 
-struct fill {
+struct preload {
     struct engine *engine;
     uint64_t records, written;
-    struct node node;
-    struct herd herd;
-    struct pack_figures packed; /* of the first PACKED_MAX */
+    struct shard_rig node;
+    struct record_set record_set;
+    struct pack_figures packed; /* measured on the first PACKED_MAX records */
     uint64_t packed_records;
     double seconds;
 };
 
-static int batch_write(struct fill *fill)
+static int batch_write(struct preload *preload)
 {
-    struct intake_figures intake;
+    struct writer_figures writer;
     struct pack_figures pack;
     size_t next = 0;
-    size_t count = (size_t)kho_min(BATCH, fill->records - fill->written);
-    herd_fill(&fill->herd, count, clock_wall_ms());
-    if (intake_run(&fill->node, &fill->herd, &next, INTAKE_DEPTH_MAX, 1e6, &intake) != 0)
+    size_t count = (size_t)kho_min(BATCH, preload->records - preload->written);
+    record_set_fill(&preload->record_set, count, clock_wall_ms());
+    if (writer_run(&preload->node, &preload->record_set, &next, WRITER_DEPTH_MAX, 1e6, &writer) !=
+        0)
         return -1;
-    fill->seconds += intake.seconds;
-    fill->written += count;
-    if (fill->packed_records < PACKED_MAX && floor_pack(&fill->herd, &pack)) {
-        fill->packed_records += count;
-        fill->packed.packed_bytes += pack.packed_bytes;
+    preload->seconds += writer.seconds;
+    preload->written += count;
+    if (preload->packed_records < PACKED_MAX && baseline_cpu_run(&preload->record_set, &pack)) {
+        preload->packed_records += count;
+        preload->packed.packed_bytes += pack.packed_bytes;
     }
-    engine_progress(fill->engine, "the data set: %llu of %llu thousand records",
-                    (unsigned long long)fill->written / 1000,
-                    (unsigned long long)fill->records / 1000);
+    engine_progress(preload->engine, "writing the data set: %llu of %llu thousand records",
+                    (unsigned long long)preload->written / 1000,
+                    (unsigned long long)preload->records / 1000);
     return 0;
 }
 
-static int fill_run(struct fill *fill, const char *path, uint64_t memory,
-                    struct stored_figures *ret_figures)
+static int preload_run(struct preload *preload, const char *path, uint64_t memory,
+                       struct stored_figures *ret_figures)
 {
-    if (herd_init_citizens(&fill->herd, 1, BATCH) != 0) {
-        fprintf(stderr, "kho-bench: no memory for the records\n");
+    if (record_set_init_citizens(&preload->record_set, 1, BATCH) != 0) {
+        fprintf(stderr, "kho-bench: out of memory for the records\n");
         return -1;
     }
-    /* The herd's own memory is resident before the node's is counted. */
-    memset(fill->herd.bytes, 1, (size_t)BATCH * CITIZEN_RECORD_MAX);
-    memset(fill->herd.records, 1, BATCH * sizeof *fill->herd.records);
-    if (node_open(&fill->node, path, memory, NULL) != 0)
+    /* Touch the record set's memory now, so that it is not counted as the node's. */
+    memset(preload->record_set.bytes, 1, (size_t)BATCH * CITIZEN_RECORD_MAX);
+    memset(preload->record_set.records, 1, BATCH * sizeof *preload->record_set.records);
+    if (shard_rig_open(&preload->node, path, memory, NULL) != 0)
         return -1;
-    /* What earlier rows freed is resident, too, and would hide what the node takes of it. */
+    /* Memory freed by earlier rows is still resident. If the node reused it, that would not be
+     * counted. */
     malloc_trim(0);
-    uint64_t empty = resident();
-    while (fill->written < fill->records)
-        if (batch_write(fill) != 0)
+    uint64_t empty = resident_bytes();
+    while (preload->written < preload->records)
+        if (batch_write(preload) != 0)
             return -1;
-    double records = (double)fill->records;
+    double records = (double)preload->records;
     *ret_figures = (struct stored_figures){
-        .memory_bytes = ((double)resident() - (double)empty) / records,
-        .block_bytes = (double)node_stat(&fill->node, STAT_commit_bytes) / records,
-        .footer_bytes = (double)node_stat(&fill->node, STAT_footer_bytes) / records,
-        .lz4_bytes = (double)fill->packed.packed_bytes / (double)fill->packed_records,
-        .records_second = records / fill->seconds,
+        .memory_bytes = ((double)resident_bytes() - (double)empty) / records,
+        .block_bytes = (double)shard_rig_stat(&preload->node, STAT_commit_bytes) / records,
+        .footer_bytes = (double)shard_rig_stat(&preload->node, STAT_footer_bytes) / records,
+        .lz4_bytes = (double)preload->packed.packed_bytes / (double)preload->packed_records,
+        .records_second = records / preload->seconds,
     };
     return 0;
 }
 
-/* Waits for the writer; a signal to this process ends it, too. */
+/* Waits for the child process, and kills it if this process is interrupted. */
 static int writer_await(pid_t writer)
 {
     int status;
@@ -95,25 +97,25 @@ static int writer_await(pid_t writer)
     return WIFEXITED(status) && WEXITSTATUS(status) == 0 ? 0 : -1;
 }
 
-int stored_fill(struct engine *engine, const char *path, uint64_t records, uint64_t memory,
-                struct stored_figures *ret_figures)
+int stored_preload(struct engine *engine, const char *path, uint64_t records, uint64_t memory,
+                   struct stored_figures *ret_figures)
 {
-    static struct fill fill;
+    static struct preload preload;
     struct stored_figures *shared =
         mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (shared == MAP_FAILED) {
-        fprintf(stderr, "kho-bench: no shared memory: %s\n", strerror(errno));
+        fprintf(stderr, "kho-bench: cannot allocate shared memory: %s\n", strerror(errno));
         return -1;
     }
     fflush(NULL);
     pid_t writer = fork();
     if (writer == 0) {
-        fill = (struct fill){.engine = engine, .records = records};
-        _exit(fill_run(&fill, path, memory, shared) == 0 ? 0 : 1);
+        preload = (struct preload){.engine = engine, .records = records};
+        _exit(preload_run(&preload, path, memory, shared) == 0 ? 0 : 1);
     }
     int error = writer > 0 ? writer_await(writer) : -1;
     if (error != 0)
-        fprintf(stderr, "kho-bench: the data set wasn't written\n");
+        fprintf(stderr, "kho-bench: failed to write the data set\n");
     *ret_figures = *shared;
     munmap(shared, sizeof *shared);
     return error;

@@ -1,9 +1,9 @@
-/* engine_read.c: rows 'read': single records from the disk and from the cache, by the store's own
- * door; what asks and answers cost is the serving side's (engine_serve.c).
+/* read.c: the 'read' rows, which read single records from the disk and from the cache through the
+ * store's interface. The cost of requests and responses is measured in serve.c.
  *
- * Cold reads that a cached block answers are not counted, nor their time's worth given back. Cached
- * reads do what a request would: the key is hashed, the index fetched ahead in groups, the record
- * copied into an answer. */
+ * In the cold row, cache hits are not counted as reads, but their time is included. A cached read
+ * does the same work as a request: it hashes the key, prefetches the index in groups, and copies
+ * the record into a response. */
 #include "bench/engine/stored.h"
 #include "bench/util/clock.h"
 #include "bench/util/interrupt.h"
@@ -14,8 +14,8 @@ enum {
     DEPTH = 32,
     GROUP = STORE_GROUP,
     HOT_RECORDS = 32768,
-    TURN_READS = 4096,
-    ANSWER_BYTES = 64 << 10
+    STEP_READS = 4096,
+    RESPONSE_BYTES = 64 << 10
 };
 
 struct reads {
@@ -24,28 +24,28 @@ struct reads {
     struct store_read slots[DEPTH];
     uint32_t in_flight;
     uint64_t begun, ended;
-    int status; /* of the first read that failed */
-    uint8_t answer[ANSWER_BYTES];
-    size_t answer_len;
+    int status; /* status of the first read that failed */
+    uint8_t response[RESPONSE_BYTES];
+    size_t response_len;
 };
 
 static int complain(const char *row, int status)
 {
-    fprintf(stderr, "kho-bench: %s: a record can't be read: %s\n", row,
-            status > 0 ? "it isn't there" : kho_strerror(status));
+    fprintf(stderr, "kho-bench: %s: cannot read a record: %s\n", row,
+            status > 0 ? "not found" : kho_strerror(status));
     return -1;
 }
 
 static void read_prepare(struct store_read *read, const uint8_t *bytes)
 {
-    struct wire_read_ask ask;
-    int used = wire_read_ask_decode(bytes, STORED_ASK, &ask);
-    KHO_ASSERT(used == STORED_ASK);
-    *read = (struct store_read){.collection = ask.collection,
-                                .partition = ask.partition,
-                                .hash = ask.hash,
-                                .key = ask.key,
-                                .key_len = ask.key_len};
+    struct wire_read_request request;
+    int used = wire_read_request_decode(bytes, STORED_REQUEST_SIZE, &request);
+    KHO_ASSERT(used == STORED_REQUEST_SIZE);
+    *read = (struct store_read){.collection = request.collection,
+                                .partition = request.partition,
+                                .hash = request.hash,
+                                .key = request.key,
+                                .key_len = request.key_len};
 }
 
 static void read_ended(struct reads *reads, struct store_read *read)
@@ -59,12 +59,13 @@ static void read_ended(struct reads *reads, struct store_read *read)
 
 /* --- Cold ------------------------------------------------------------------------------------- */
 
-/* Starts a read of a random record; true: it is under way. */
+/* Starts a read of a random record. Returns true if it is in flight, or false if it has already
+ * completed. */
 static bool cold_begin(struct reads *reads, struct store_read *read)
 {
     const struct stored *stored = reads->stored;
-    uint64_t which = kho_random_below(&reads->random, stored->ask_count);
-    read_prepare(read, stored->asks + which * STORED_ASK);
+    uint64_t which = kho_random_below(&reads->random, stored->request_count);
+    read_prepare(read, stored->read_requests + which * STORED_REQUEST_SIZE);
     reads->begun++;
     if (!store_read(stored->node.store, read, stored->node.now))
         return true;
@@ -72,34 +73,35 @@ static bool cold_begin(struct reads *reads, struct store_read *read)
     return false;
 }
 
-/* Keeps a slot busy; reads that end at once are many where the cache holds all. */
+/* Starts reads in a slot until one stays in flight. The attempts are limited because every read may
+ * be a cache hit. */
 static void cold_refill(struct reads *reads, struct store_read *slot, bool open)
 {
-    for (uint32_t i = 0; open && i < TURN_READS; i++)
+    for (uint32_t i = 0; open && i < STEP_READS; i++)
         if (cold_begin(reads, slot)) {
             reads->in_flight++;
             return;
         }
 }
 
-static int cold_turns(struct reads *reads, double seconds)
+static int cold_steps(struct reads *reads, double seconds)
 {
-    struct node *node = &reads->stored->node;
+    struct shard_rig *node = &reads->stored->node;
     uint64_t end_ns = clock_ns() + (uint64_t)(seconds * 1e9);
     for (uint32_t i = 0; i < DEPTH; i++)
         cold_refill(reads, &reads->slots[i], true);
     while (reads->in_flight > 0) {
         struct store_done done;
-        if (node_turn_end(node, true) != 0)
+        if (shard_rig_step_end(node, true) != 0)
             return -1;
-        node_turn_begin(node);
+        shard_rig_step_begin(node);
         bool open = node->now.mono_ns < end_ns && !interrupt_requested();
         while (store_next_done(node->store, &done)) {
             if (done.kind != STORE_DONE_READ)
                 continue;
             reads->in_flight--;
             read_ended(reads, done.read);
-            cold_refill(reads, done.read, open && reads->begun < reads->stored->ask_count);
+            cold_refill(reads, done.read, open && reads->begun < reads->stored->request_count);
         }
     }
     return interrupt_requested() ? -1 : 0;
@@ -108,27 +110,27 @@ static int cold_turns(struct reads *reads, double seconds)
 static int cold_round(struct reads *reads, struct engine_row *row)
 {
     struct stored *stored = reads->stored;
-    struct floor_figures floor;
-    struct floor_plan plan = {.random = true,
-                              .bytes = FLOOR_ALIGNMENT,
-                              .depth = DEPTH,
-                              .seed = kho_random_next(&reads->random),
-                              .seconds = stored->engine->options->seconds};
-    uint64_t hits = node_stat(&stored->node, STAT_cache_hits);
+    struct baseline_figures baseline;
+    struct baseline_plan plan = {.random = true,
+                                 .bytes = BASELINE_ALIGNMENT,
+                                 .depth = DEPTH,
+                                 .seed = kho_random_next(&reads->random),
+                                 .seconds = stored->engine->options->seconds};
+    uint64_t hits = shard_rig_stat(&stored->node, STAT_cache_hits);
     uint64_t cpu_ns = clock_cpu_ns(), began_ns = clock_ns();
     reads->begun = reads->ended = 0;
-    node_turn_begin(&stored->node);
-    if (cold_turns(reads, plan.seconds) != 0)
+    shard_rig_step_begin(&stored->node);
+    if (cold_steps(reads, plan.seconds) != 0)
         return -1;
     double elapsed = (double)(clock_ns() - began_ns);
     double cpu = (double)(clock_cpu_ns() - cpu_ns);
     if (reads->status != 0)
         return complain(row->name, reads->status);
-    hits = node_stat(&stored->node, STAT_cache_hits) - hits;
-    if (floor_run(stored->floor, &plan, &floor) != 0)
+    hits = shard_rig_stat(&stored->node, STAT_cache_hits) - hits;
+    if (baseline_run(stored->baseline, &plan, &baseline) != 0)
         return -1;
-    row_add_floored(row, (double)(reads->ended - hits) / elapsed * 1e9,
-                    (double)floor.requests / floor.seconds);
+    row_add_with_baseline(row, (double)(reads->ended - hits) / elapsed * 1e9,
+                          (double)baseline.requests / baseline.seconds);
     snprintf(row->note, sizeof row->note, "%.1f %% cached, CPU %.0f %%",
              (double)hits / (double)reads->ended * 100, cpu / elapsed * 100);
     return 0;
@@ -136,24 +138,26 @@ static int cold_round(struct reads *reads, struct engine_row *row)
 
 /* --- Cached ----------------------------------------------------------------------------------- */
 
-static void answer_copy(struct reads *reads, const struct record *record)
+static void response_copy(struct reads *reads, const struct record *record)
 {
-    if (reads->answer_len + record_size(record) > ANSWER_BYTES)
-        reads->answer_len = 0;
-    reads->answer_len += record_encode(record, reads->answer + reads->answer_len);
+    if (reads->response_len + record_size(record) > RESPONSE_BYTES)
+        reads->response_len = 0;
+    reads->response_len += record_encode(record, reads->response + reads->response_len);
 }
 
-/* A group of random hot records. False: one wasn't in the cache; its read goes on. */
+/* Reads a group of random hot records. Returns false if one missed the cache and is still in
+ * flight. */
 static bool hot_group(struct reads *reads, uint64_t hot)
 {
     const struct stored *stored = reads->stored;
     struct store *store = stored->node.store;
     for (uint32_t i = 0; i < GROUP; i++) {
         struct store_read *read = &reads->slots[i];
-        read_prepare(read, stored->asks + kho_random_below(&reads->random, hot) * STORED_ASK);
+        read_prepare(read, stored->read_requests +
+                               kho_random_below(&reads->random, hot) * STORED_REQUEST_SIZE);
         struct record named = {
             .collection = read->collection, .key = read->key, .key_len = read->key_len};
-        read->partition = node_place(&named, &read->hash);
+        read->partition = shard_rig_partition(&named, &read->hash);
     }
     uint32_t done = store_read_cached(store, reads->slots, GROUP);
     for (uint32_t i = 0; i < GROUP; i++) {
@@ -163,21 +167,21 @@ static bool hot_group(struct reads *reads, uint64_t hot)
             continue;
         }
         if (read->status == 0 && read->state == WIRE_PRESENT)
-            answer_copy(reads, &read->record);
+            response_copy(reads, &read->record);
         read_ended(reads, read);
     }
     return reads->in_flight == 0;
 }
 
-/* Until those that went to the disk are there. */
+/* Waits for the reads that missed the cache. */
 static int hot_await(struct reads *reads)
 {
-    struct node *node = &reads->stored->node;
+    struct shard_rig *node = &reads->stored->node;
     struct store_done done;
     while (reads->in_flight > 0) {
-        if (node_turn_end(node, true) != 0)
+        if (shard_rig_step_end(node, true) != 0)
             return -1;
-        node_turn_begin(node);
+        shard_rig_step_begin(node);
         while (store_next_done(node->store, &done))
             if (done.kind == STORE_DONE_READ) {
                 reads->in_flight--;
@@ -187,17 +191,17 @@ static int hot_await(struct reads *reads)
     return 0;
 }
 
-static int hot_turns(struct reads *reads, uint64_t hot, double seconds)
+static int hot_steps(struct reads *reads, uint64_t hot, double seconds)
 {
-    struct node *node = &reads->stored->node;
+    struct shard_rig *node = &reads->stored->node;
     uint64_t end_ns = clock_ns() + (uint64_t)(seconds * 1e9);
     do {
-        for (uint32_t i = 0; i < TURN_READS / GROUP; i++)
+        for (uint32_t i = 0; i < STEP_READS / GROUP; i++)
             if (!hot_group(reads, hot) && hot_await(reads) != 0)
                 return -1;
-        if (node_turn_end(node, false) != 0)
+        if (shard_rig_step_end(node, false) != 0)
             return -1;
-        node_turn_begin(node);
+        shard_rig_step_begin(node);
     } while (node->now.mono_ns < end_ns && !interrupt_requested());
     return interrupt_requested() ? -1 : 0;
 }
@@ -206,27 +210,27 @@ static int hot_round(struct reads *reads, struct engine_row *row)
 {
     struct stored *stored = reads->stored;
     double seconds = stored->engine->options->seconds;
-    uint64_t hot = kho_min(HOT_RECORDS, stored->ask_count);
-    node_turn_begin(&stored->node);
-    /* What is asked for again and again has come into the cache by then. */
-    if (hot_turns(reads, hot, seconds / 4) != 0)
+    uint64_t hot = kho_min(HOT_RECORDS, stored->request_count);
+    shard_rig_step_begin(&stored->node);
+    /* Warm the cache with the hot records. */
+    if (hot_steps(reads, hot, seconds / 4) != 0)
         return -1;
-    uint64_t hits = node_stat(&stored->node, STAT_cache_hits);
+    uint64_t hits = shard_rig_stat(&stored->node, STAT_cache_hits);
     uint64_t cpu_ns = clock_cpu_ns();
     reads->ended = 0;
-    if (hot_turns(reads, hot, seconds) != 0)
+    if (hot_steps(reads, hot, seconds) != 0)
         return -1;
     if (reads->status != 0)
         return complain(row->name, reads->status);
     double cpu = (double)(clock_cpu_ns() - cpu_ns);
-    hits = node_stat(&stored->node, STAT_cache_hits) - hits;
+    hits = shard_rig_stat(&stored->node, STAT_cache_hits) - hits;
     row_add(row, (double)reads->ended / cpu * 1e9);
     snprintf(row->note, sizeof row->note, "%.2f %% cached",
              (double)hits / (double)reads->ended * 100);
     return 0;
 }
 
-/* --- The group -------------------------------------------------------------------------------- */
+/* --- Rounds ----------------------------------------------------------------------------------- */
 
 static int row_rounds(struct reads *reads, struct engine_row *row,
                       int (*round)(struct reads *, struct engine_row *))
@@ -234,19 +238,19 @@ static int row_rounds(struct reads *reads, struct engine_row *row,
     struct stored *stored = reads->stored;
     if (!engine_options_want(stored->engine->options, row->name))
         return 0;
-    int error = node_open(&stored->node, stored->path, stored->memory, NULL);
+    int error = shard_rig_open(&stored->node, stored->path, stored->memory, NULL);
     if (error != 0)
         return error;
     for (uint64_t i = 0; error == 0 && i < stored->engine->options->rounds; i++) {
         engine_progress(stored->engine, "%s: round %llu", row->name, (unsigned long long)i + 1);
         if (i > 0 && stored->small) {
-            node_drop(&stored->node);
-            error = node_open(&stored->node, stored->path, stored->memory, NULL);
+            shard_rig_crash(&stored->node);
+            error = shard_rig_open(&stored->node, stored->path, stored->memory, NULL);
         }
         if (error == 0)
             error = round(reads, row);
     }
-    node_drop(&stored->node);
+    shard_rig_crash(&stored->node);
     if (error == 0)
         engine_row_done(stored->engine, row);
     return error;

@@ -1,4 +1,4 @@
-/* engine_rows.c: medians and the table. */
+/* rows.c: computes medians and prints the table of results. */
 #include "bench/engine/rows.h"
 
 #include <assert.h>
@@ -28,10 +28,10 @@ void row_add(struct engine_row *row, double value)
     row->values[row->rounds++] = value;
 }
 
-void row_add_floored(struct engine_row *row, double value, double floor)
+void row_add_with_baseline(struct engine_row *row, double value, double baseline)
 {
     row_add(row, value);
-    row->floors[row->floored++] = floor;
+    row->baselines[row->baseline_count++] = baseline;
 }
 
 double row_value(const struct engine_row *row)
@@ -39,15 +39,15 @@ double row_value(const struct engine_row *row)
     return median(row->values, row->rounds);
 }
 
-double row_floor(const struct engine_row *row)
+double row_baseline(const struct engine_row *row)
 {
-    return row->floored > 0 ? median(row->floors, row->floored) : 0;
+    return row->baseline_count > 0 ? median(row->baselines, row->baseline_count) : 0;
 }
 
 double row_ratio(const struct engine_row *row)
 {
-    double floor = row_floor(row);
-    return floor > 0 ? row_value(row) / floor : 0;
+    double baseline = row_baseline(row);
+    return baseline > 0 ? row_value(row) / baseline : 0;
 }
 
 const char *count_name(uint64_t count, char *to)
@@ -61,7 +61,7 @@ const char *count_name(uint64_t count, char *to)
     return to;
 }
 
-/* Four digits that count, and no more than that of a fraction. */
+/* Formats a number with about four significant digits. Larger integers are not shortened. */
 static const char *number_text(double number, char *to)
 {
     if (number >= 1000)
@@ -70,28 +70,28 @@ static const char *number_text(double number, char *to)
     return to;
 }
 
-void rows_print_head(void)
+void rows_print_header(void)
 {
-    printf("%-22s %12s  %-14s %12s %7s\n", "row", "kho", "", "floor", "ratio");
+    printf("%-22s %12s  %-14s %12s %7s\n", "row", "kho", "", "baseline", "ratio");
 }
 
 void row_print(const struct engine_row *row)
 {
-    char value[32], floor[32] = "", ratio[32] = "";
-    if (row->floored > 0) {
-        number_text(row_floor(row), floor);
+    char value[32], baseline[32] = "", ratio[32] = "";
+    if (row->baseline_count > 0) {
+        number_text(row_baseline(row), baseline);
         snprintf(ratio, sizeof ratio, "%.2f", row_ratio(row));
     }
     int printed = printf("%-22s %12s  %-14s %12s %7s", row->name,
-                         number_text(row_value(row), value), row->unit, floor, ratio);
+                         number_text(row_value(row), value), row->unit, baseline, ratio);
     printf("%s%s\n", printed > 0 && row->note[0] != '\0' ? "  " : "", row->note);
     fflush(stdout);
 }
 
 void row_report(const struct engine_row *row, struct report *report)
 {
-    if (row->floored > 0)
-        report_row_floor(report, row->name, row_value(row), row->unit, row_floor(row));
+    if (row->baseline_count > 0)
+        report_row_baseline(report, row->name, row_value(row), row->unit, row_baseline(row));
     else
         report_row(report, row->name, row_value(row), row->unit);
 }

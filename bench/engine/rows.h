@@ -1,5 +1,5 @@
-/* engine_rows.h: the rows that 'engine' prints: kho's figure, the floor's, and the one over the
- * other, each the median of its rounds. */
+/* rows.h: the result rows of 'engine'. A row shows the medians of kho's value and of the baseline
+ * over all rounds, and the ratio of the two. */
 #ifndef KHO_BENCH_ENGINE_ROWS_H
 #define KHO_BENCH_ENGINE_ROWS_H
 
@@ -13,27 +13,28 @@ enum { ROUNDS_MAX = 99 };
 struct engine_row {
     char name[40];
     char unit[24];
-    double values[ROUNDS_MAX], floors[ROUNDS_MAX];
-    size_t rounds;  /* of values */
-    size_t floored; /* of floors; 0: the row has none */
-    char note[96];  /* what else is to be said, or "" */
+    double values[ROUNDS_MAX], baselines[ROUNDS_MAX];
+    size_t rounds;         /* entries in `values` */
+    size_t baseline_count; /* entries in `baselines`; 0 if the row has no baseline */
+    char note[96];         /* additional details, or "" */
 };
 
-/* Adds a round's figure; the floor of the same round. */
+/* These functions add the value of one round, without or with the baseline of that round. */
 void row_add(struct engine_row *row, double value);
-void row_add_floored(struct engine_row *row, double value, double floor);
+void row_add_with_baseline(struct engine_row *row, double value, double baseline);
 double row_value(const struct engine_row *row);
-double row_floor(const struct engine_row *row);
-/* The medians' ratio; 0 where there is no floor. */
+double row_baseline(const struct engine_row *row);
+/* Returns the ratio of the two medians, or 0 if the row has no baseline. */
 double row_ratio(const struct engine_row *row);
 
-/* The middle of `count` values, or the mean of the two in the middle; at least one. */
+/* Returns the median of `count` values. `count` must be at least 1. */
 double median(const double *values, size_t count);
-/* "10m", "250k", "1234": a number of records in a row's name, in `to`, of at least 24 bytes. */
+/* Formats a record count for a row name, such as "10m", "250k" or "1234". `to` has at least 24
+ * bytes. */
 const char *count_name(uint64_t count, char *to);
 
-/* The head of the table, and a row of it, on standard output. */
-void rows_print_head(void);
+/* These functions print the table's header and one row on stdout. */
+void rows_print_header(void);
 void row_print(const struct engine_row *row);
 void row_report(const struct engine_row *row, struct report *report);
 

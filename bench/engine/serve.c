@@ -1,10 +1,10 @@
-/* engine_serve.c: rows 'multiget.neighbours' and 'scan…': requests to a whole shard, and the bytes
- * of records that come back, uncompressed, beside what the disk reads one after the other.
+/* serve.c: the 'multiget.neighbours' and 'scan' rows. They send requests to a complete shard, and
+ * compare the uncompressed bytes returned with sequential disk reads.
  *
- * A multi-get asks for records that were written one after another, from a random one on; the scan
- * lists the collection with its records, several ranges of partitions at a time, page after page.
- * 'scan.log' takes the records in the order of the disk, as a repair does that fills a replica;
- * 'scan.sweep' as kho_scan does, and unpacks them on the same core. */
+ * A multi-get requests records that were written consecutively, starting at a random one. 'scan'
+ * lists the collection with its values page by page, in several partition ranges at once.
+ * 'scan.log' streams the records in disk order, as a backfill does. 'scan.sweep' streams them as
+ * kho_scan does, and decompresses them on the same core. */
 #include "bench/engine/stored.h"
 #include "bench/rig/memory_conn.h"
 #include "bench/util/clock.h"
@@ -13,87 +13,89 @@
 #include <lz4.h>
 
 enum {
-    REQUESTS = 8, /* under way at once */
+    REQUESTS = 8, /* requests in flight */
     NEIGHBOURS = 256,
     PAGE_ENTRIES = 4096,
-    PULL_PAGE_BYTES = 8 << 20,
-    FLOOR_BYTES = 1 << 20,
-    FLOOR_DEPTH = 8
+    STREAM_PAGE_BYTES = 8 << 20,
+    BASELINE_BYTES = 1 << 20,
+    BASELINE_DEPTH = 8
 };
 
 struct range {
-    struct wire_list_ask ask;
+    struct wire_list_request list;
     bool done;
 };
 
 struct requests {
     struct stored *stored;
-    struct conn_client client;
+    struct memory_conn client;
     struct kho_random random;
     uint64_t end_ns, now_ns;
-    uint32_t under_way;
+    uint32_t in_flight;
     uint64_t records, bytes, missing;
-    uint64_t asked, asked_max; /* multi-get: records of this round */
+    /* Records requested by multi-gets in this round, and the limit. */
+    uint64_t requested, requested_max;
     struct range ranges[REQUESTS];
-    struct wire_pull_place pulled; /* where the pass over the log goes on */
-    bool sweeps;                   /* it is that of a scan */
+    struct wire_stream_position stream_position; /* where the stream continues in the log */
+    bool sweeps;                                 /* the stream is for a scan, not for a repair */
 };
 
-static bool open_still(const struct requests *requests)
+static bool round_is_open(const struct requests *requests)
 {
     return requests->now_ns < requests->end_ns && !interrupt_requested();
 }
 
 /* --- Multi-get -------------------------------------------------------------------------------- */
 
-static void neighbours_ask(struct requests *requests, uint64_t request)
+static void multiget_send(struct requests *requests, uint64_t request)
 {
     const struct stored *stored = requests->stored;
-    uint64_t count = kho_min(NEIGHBOURS, stored->ask_count);
-    uint64_t first = kho_random_below(&requests->random, stored->ask_count - count + 1);
-    size_t len = (size_t)count * STORED_ASK;
-    memcpy(conn_client_body(&requests->client, len), stored->asks + first * STORED_ASK, len);
-    conn_client_send(&requests->client, WIRE_READ, request, (uint16_t)count, len);
-    requests->under_way++;
-    requests->asked += count;
+    uint64_t count = kho_min(NEIGHBOURS, stored->request_count);
+    uint64_t first = kho_random_below(&requests->random, stored->request_count - count + 1);
+    size_t len = (size_t)count * STORED_REQUEST_SIZE;
+    memcpy(memory_conn_body(&requests->client, len),
+           stored->read_requests + first * STORED_REQUEST_SIZE, len);
+    memory_conn_send(&requests->client, WIRE_READ, request, (uint16_t)count, len);
+    requests->in_flight++;
+    requests->requested += count;
 }
 
-static void neighbours_answered(void *owner, const struct wire_head *head, const uint8_t *body)
+static void on_multiget_response(void *owner, const struct wire_header *header, const uint8_t *body)
 {
     struct requests *requests = owner;
-    for (uint16_t i = 0; i < head->count; i++) {
-        struct wire_read_answer answer;
-        wire_read_answer_decode(body, &answer);
-        body += WIRE_READ_ANSWER + answer.record_len;
-        requests->missing += answer.status != 0 || answer.state != WIRE_PRESENT;
+    for (uint16_t i = 0; i < header->count; i++) {
+        struct wire_read_response response;
+        wire_read_response_decode(body, &response);
+        body += WIRE_READ_RESPONSE + response.record_len;
+        requests->missing += response.status != 0 || response.state != WIRE_PRESENT;
         requests->records++;
-        requests->bytes += answer.record_len;
+        requests->bytes += response.record_len;
     }
-    if ((head->flags & KHO_FRAME_MORE) != 0)
+    if ((header->flags & KHO_FRAME_MORE) != 0)
         return;
-    requests->under_way--;
-    if (open_still(requests) && requests->asked < requests->asked_max)
-        neighbours_ask(requests, head->request);
+    requests->in_flight--;
+    if (round_is_open(requests) && requests->requested < requests->requested_max)
+        multiget_send(requests, header->request);
 }
 
 /* --- Scan ------------------------------------------------------------------------------------- */
 
-static void page_ask(struct requests *requests, uint64_t request)
+static void list_send(struct requests *requests, uint64_t request)
 {
     const struct range *range = &requests->ranges[request];
-    wire_list_ask_encode(&range->ask, conn_client_body(&requests->client, WIRE_LIST_ASK));
-    conn_client_send(&requests->client, WIRE_LIST, request, 1, WIRE_LIST_ASK);
-    requests->under_way++;
+    wire_list_request_encode(&range->list, memory_conn_body(&requests->client, WIRE_LIST_REQUEST));
+    memory_conn_send(&requests->client, WIRE_LIST, request, 1, WIRE_LIST_REQUEST);
+    requests->in_flight++;
 }
 
-static void page_answered(void *owner, const struct wire_head *head, const uint8_t *body)
+static void on_list_response(void *owner, const struct wire_header *header, const uint8_t *body)
 {
     struct requests *requests = owner;
-    struct range *range = &requests->ranges[head->request];
-    struct wire_list_head next;
-    wire_list_head_decode(body, &next);
-    body += WIRE_LIST_HEAD;
-    for (uint16_t i = 0; i < head->count; i++) {
+    struct range *range = &requests->ranges[header->request];
+    struct wire_list_header next;
+    wire_list_header_decode(body, &next);
+    body += WIRE_LIST_HEADER;
+    for (uint16_t i = 0; i < header->count; i++) {
         struct wire_list_entry entry;
         wire_list_entry_decode(body, &entry);
         body += WIRE_LIST_ENTRY + entry.record_len;
@@ -101,117 +103,120 @@ static void page_answered(void *owner, const struct wire_head *head, const uint8
         requests->records++;
         requests->bytes += entry.record_len;
     }
-    if ((head->flags & KHO_FRAME_MORE) != 0)
+    if ((header->flags & KHO_FRAME_MORE) != 0)
         return;
-    requests->under_way--;
-    range->ask.partition_from = next.next_partition;
-    range->ask.tag = next.next_tag;
+    requests->in_flight--;
+    range->list.partition_from = next.next_partition;
+    range->list.fingerprint = next.next_fingerprint;
     range->done = next.done;
-    if (!range->done && open_still(requests))
-        page_ask(requests, head->request);
+    if (!range->done && round_is_open(requests))
+        list_send(requests, header->request);
 }
 
-/* A round goes on where the one before it stopped, since the cache has what that one read. */
+/* Restarts the finished ranges, or all of them. The others continue from the previous round,
+ * because what that round read is now cached. */
 static void ranges_begin(struct requests *requests, bool all)
 {
     uint32_t each = NODE_PARTITIONS / REQUESTS;
     for (uint32_t i = 0; i < REQUESTS; i++)
         if (all || requests->ranges[i].done)
-            requests->ranges[i] = (struct range){.ask = {.collection = HERD_COLLECTION,
-                                                         .partition_from = i * each,
-                                                         .partition_to = (i + 1) * each,
-                                                         .ask = KHO_LIST_RECORDS,
-                                                         .limit = PAGE_ENTRIES}};
+            requests->ranges[i] = (struct range){.list = {.collection = RECORD_SET_COLLECTION,
+                                                          .partition_from = i * each,
+                                                          .partition_to = (i + 1) * each,
+                                                          .mode = KHO_LIST_RECORDS,
+                                                          .limit = PAGE_ENTRIES}};
 }
 
-/* --- The log ---------------------------------------------------------------------------------- */
+/* --- Streaming the log ------------------------------------------------------------------------ */
 
-static void pull_ask(struct requests *requests, uint64_t request)
+static void stream_send(struct requests *requests, uint64_t request)
 {
-    struct wire_pull_ask ask = {
-        .from = requests->pulled, .limit = PULL_PAGE_BYTES, .frame = KHO_FRAME_RAW_MAX};
-    size_t len = WIRE_PULL_ASK + NODE_PARTITIONS + WIRE_PULL_COLLECTION;
-    uint8_t *body = conn_client_body(&requests->client, len);
-    wire_pull_ask_encode(&ask, body);
-    memset(body + WIRE_PULL_ASK, 0, NODE_PARTITIONS); /* all are wanted */
-    kho_store32(body + WIRE_PULL_ASK + NODE_PARTITIONS, requests->sweeps ? HERD_COLLECTION : 0);
-    conn_client_send(&requests->client, WIRE_PULL, request, 1, len);
-    requests->under_way++;
+    struct wire_stream_request stream = {
+        .from = requests->stream_position, .limit = STREAM_PAGE_BYTES, .frame = KHO_FRAME_RAW_MAX};
+    size_t len = WIRE_STREAM_REQUEST + NODE_PARTITIONS + WIRE_STREAM_COLLECTION;
+    uint8_t *body = memory_conn_body(&requests->client, len);
+    wire_stream_request_encode(&stream, body);
+    memset(body + WIRE_STREAM_REQUEST, 0, NODE_PARTITIONS); /* select all partitions */
+    kho_store32(body + WIRE_STREAM_REQUEST + NODE_PARTITIONS,
+                requests->sweeps ? RECORD_SET_COLLECTION : 0);
+    memory_conn_send(&requests->client, WIRE_STREAM, request, 1, len);
+    requests->in_flight++;
 }
 
-static bool block_unpacks(const struct wire_block_head *block, const uint8_t *stored)
+static bool block_unpacks(const struct wire_block_header *block, const uint8_t *stored)
 {
     static char raw[KHO_BLOCK_RAW_MAX];
     return LZ4_decompress_safe((const char *)stored, raw, (int)block->stored_len, sizeof raw) ==
            (int)block->raw_len;
 }
 
-/* Blocks come as they are stored. For a repair the shard has unpacked each and looked up its
- * records; for a scan, who takes them unpacks them. */
-static void pull_answered(void *owner, const struct wire_head *head, const uint8_t *body)
+/* Blocks arrive in their stored form. For a repair, the shard has already decompressed each block
+ * and looked up its records. For a scan, the receiver decompresses them. */
+static void on_stream_response(void *owner, const struct wire_header *header, const uint8_t *body)
 {
     struct requests *requests = owner;
-    struct wire_pull_head next;
-    uint32_t len = head->length - KHO_FRAME_HEAD;
-    for (uint32_t at = WIRE_PULL_HEAD; at < len;) {
-        struct wire_block_head block;
-        int used = wire_block_head_decode(body + at, len - at, &block);
+    struct wire_stream_header next;
+    uint32_t len = header->length - KHO_FRAME_HEADER;
+    for (uint32_t at = WIRE_STREAM_HEADER; at < len;) {
+        struct wire_block_header block;
+        int used = wire_block_header_decode(body + at, len - at, &block);
         KHO_ASSERT(used > 0);
-        if (requests->sweeps && !block_unpacks(&block, body + at + WIRE_BLOCK_HEAD))
+        if (requests->sweeps && !block_unpacks(&block, body + at + WIRE_BLOCK_HEADER))
             requests->missing += block.records;
         at += (uint32_t)used;
         requests->records += block.records;
         requests->bytes += block.raw_len;
     }
-    if ((head->flags & KHO_FRAME_MORE) != 0)
+    if ((header->flags & KHO_FRAME_MORE) != 0)
         return;
-    requests->under_way--;
-    wire_pull_head_decode(body, &next);
-    requests->pulled = next.done ? (struct wire_pull_place){0} : next.next;
-    if (open_still(requests))
-        pull_ask(requests, head->request);
+    requests->in_flight--;
+    wire_stream_header_decode(body, &next);
+    requests->stream_position = next.done ? (struct wire_stream_position){0} : next.next;
+    if (round_is_open(requests))
+        stream_send(requests, header->request);
 }
 
 /* --- Rounds ----------------------------------------------------------------------------------- */
 
-/* A kind of request: what asks, and what takes the answers. */
+/* A type of request, with the functions that send it and handle its responses. */
 struct kind {
     struct engine_row row;
-    bool alone; /* a shard takes one at a time */
+    bool serial; /* a shard accepts only one such request at a time */
     bool sweeps;
-    void (*ask)(struct requests *requests, uint64_t request);
-    void (*answered)(void *owner, const struct wire_head *head, const uint8_t *body);
+    void (*send)(struct requests *requests, uint64_t request);
+    void (*on_response)(void *owner, const struct wire_header *header, const uint8_t *body);
 };
 
 static int requests_run(struct requests *requests, const struct kind *kind)
 {
-    for (uint64_t i = 0; i < (kind->alone ? 1 : REQUESTS); i++)
-        kind->ask(requests, i);
-    while (requests->under_way > 0) {
+    for (uint64_t i = 0; i < (kind->serial ? 1 : REQUESTS); i++)
+        kind->send(requests, i);
+    while (requests->in_flight > 0) {
         requests->now_ns = clock_ns();
-        if (conn_client_turn(&requests->client) != 0)
+        if (memory_conn_step(&requests->client) != 0)
             return -1;
     }
     if (requests->missing == 0)
         return interrupt_requested() ? -1 : 0;
-    fprintf(stderr, "kho-bench: %s: %llu of %llu records didn't come\n", kind->row.name,
-            (unsigned long long)requests->missing, (unsigned long long)requests->records);
+    fprintf(stderr, "kho-bench: %s: %llu of %llu records were missing from the responses\n",
+            kind->row.name, (unsigned long long)requests->missing,
+            (unsigned long long)requests->records);
     return -1;
 }
 
 static int round_run(struct requests *requests, struct kind *kind)
 {
     struct stored *stored = requests->stored;
-    struct floor_figures floor;
-    struct floor_plan plan = {.bytes = FLOOR_BYTES,
-                              .depth = FLOOR_DEPTH,
-                              .seed = 6,
-                              .seconds = stored->engine->options->seconds};
+    struct baseline_figures baseline;
+    struct baseline_plan plan = {.bytes = BASELINE_BYTES,
+                                 .depth = BASELINE_DEPTH,
+                                 .seed = 6,
+                                 .seconds = stored->engine->options->seconds};
     requests->sweeps = kind->sweeps;
     requests->client.owner = requests;
-    requests->client.on_frame = kind->answered;
-    requests->records = requests->bytes = requests->asked = 0;
-    requests->asked_max = stored->ask_count;
+    requests->client.on_frame = kind->on_response;
+    requests->records = requests->bytes = requests->requested = 0;
+    requests->requested_max = stored->request_count;
     ranges_begin(requests, false);
     uint64_t cpu_ns = clock_cpu_ns(), began_ns = clock_ns();
     requests->now_ns = began_ns;
@@ -219,33 +224,33 @@ static int round_run(struct requests *requests, struct kind *kind)
     if (requests_run(requests, kind) != 0)
         return -1;
     double elapsed = (double)(clock_ns() - began_ns), cpu = (double)(clock_cpu_ns() - cpu_ns);
-    if (floor_run(stored->floor, &plan, &floor) != 0)
+    if (baseline_run(stored->baseline, &plan, &baseline) != 0)
         return -1;
-    row_add_floored(&kind->row, (double)requests->bytes / elapsed * 1e3,
-                    (double)floor.requests * FLOOR_BYTES / floor.seconds / 1e6);
+    row_add_with_baseline(&kind->row, (double)requests->bytes / elapsed * 1e3,
+                          (double)baseline.requests * BASELINE_BYTES / baseline.seconds / 1e6);
     snprintf(kind->row.note, sizeof kind->row.note, "%.0f records/s, CPU %.0f %%",
              (double)requests->records / elapsed * 1e9, cpu / elapsed * 100);
     return 0;
 }
 
-/* A round on a shard that was opened for it, or on one that stays open. */
+/* Opens the shard and a connection to it, for one or more rounds. */
 static int requests_open(struct requests *requests)
 {
     struct stored *stored = requests->stored;
     ranges_begin(requests, true);
-    requests->pulled = (struct wire_pull_place){0};
-    if (node_open_shard(&stored->node, stored->path, stored->memory) != 0)
+    requests->stream_position = (struct wire_stream_position){0};
+    if (shard_rig_open_shard(&stored->node, stored->path, stored->memory) != 0)
         return -1;
-    if (conn_client_open(&requests->client, &stored->node) == 0)
+    if (memory_conn_open(&requests->client, &stored->node) == 0)
         return 0;
-    node_drop(&stored->node);
+    shard_rig_crash(&stored->node);
     return -1;
 }
 
 static void requests_close(struct requests *requests)
 {
-    conn_client_close(&requests->client);
-    node_drop(&requests->stored->node);
+    memory_conn_close(&requests->client);
+    shard_rig_crash(&requests->stored->node);
 }
 
 static int kind_rounds(struct requests *requests, struct kind *kind)
@@ -272,29 +277,30 @@ static int kind_rounds(struct requests *requests, struct kind *kind)
     return error;
 }
 
-/* Lets the node put all records of full segments in the order of partitions. */
-static int regroup(struct stored *stored)
+/* Runs the node until compaction has sorted the records of all full segments by partition. */
+static int recluster(struct stored *stored)
 {
-    struct node *node = &stored->node;
-    if (node_open_eager(node, stored->path, stored->memory) != 0)
+    struct shard_rig *node = &stored->node;
+    if (shard_rig_open_eager(node, stored->path, stored->memory) != 0)
         return -1;
-    uint64_t began_ns = clock_ns(), bytes = node_stat(node, STAT_as_written), left = bytes;
+    uint64_t began_ns = clock_ns(), bytes = shard_rig_stat(node, STAT_unclustered_bytes),
+             left = bytes;
     int error = 0;
     while (error == 0 && left > 0 && !interrupt_requested()) {
-        engine_progress(stored->engine, "scan.regrouped: %llu MB to be regrouped",
+        engine_progress(stored->engine, "scan.reclustered: %llu MB left to recluster",
                         (unsigned long long)left / 1000000);
         for (int i = 0; error == 0 && i < 1000; i++) {
-            node_turn_begin(node);
-            error = node_turn_end(node, true);
+            shard_rig_step_begin(node);
+            error = shard_rig_step_end(node, true);
         }
-        left = node_stat(node, STAT_as_written);
+        left = shard_rig_stat(node, STAT_unclustered_bytes);
     }
     double seconds = (double)(clock_ns() - began_ns) / 1e9;
     if (error == 0)
-        fprintf(stderr, "regrouped: %.0f MB in %.1f s\n", (double)bytes / 1e6, seconds);
+        fprintf(stderr, "reclustered %.0f MB in %.1f s\n", (double)bytes / 1e6, seconds);
     if (error == 0 && !interrupt_requested())
-        return node_close(node);
-    node_drop(node);
+        return shard_rig_close(node);
+    shard_rig_crash(node);
     return -1;
 }
 
@@ -302,24 +308,25 @@ int engine_serve(struct stored *stored)
 {
     static struct requests requests;
     struct kind neighbours = {.row = {.name = "multiget.neighbours", .unit = "MB/s"},
-                              .ask = neighbours_ask,
-                              .answered = neighbours_answered};
-    struct kind scan = {
-        .row = {.name = "scan", .unit = "MB/s"}, .ask = page_ask, .answered = page_answered};
+                              .send = multiget_send,
+                              .on_response = on_multiget_response};
+    struct kind scan = {.row = {.name = "scan", .unit = "MB/s"},
+                        .send = list_send,
+                        .on_response = on_list_response};
     struct kind log = {.row = {.name = "scan.log", .unit = "MB/s"},
-                       .alone = true,
-                       .ask = pull_ask,
-                       .answered = pull_answered};
+                       .serial = true,
+                       .send = stream_send,
+                       .on_response = on_stream_response};
     struct kind sweep = {.row = {.name = "scan.sweep", .unit = "MB/s"},
-                         .alone = true,
+                         .serial = true,
                          .sweeps = true,
-                         .ask = pull_ask,
-                         .answered = pull_answered};
+                         .send = stream_send,
+                         .on_response = on_stream_response};
     requests = (struct requests){.stored = stored};
     kho_random_init(&requests.random, 7);
-    struct kind regrouped = {.row = {.name = "scan.regrouped", .unit = "MB/s"},
-                             .ask = page_ask,
-                             .answered = page_answered};
+    struct kind reclustered = {.row = {.name = "scan.reclustered", .unit = "MB/s"},
+                               .send = list_send,
+                               .on_response = on_list_response};
     int error = kind_rounds(&requests, &neighbours);
     if (error == 0)
         error = kind_rounds(&requests, &scan);
@@ -327,7 +334,7 @@ int engine_serve(struct stored *stored)
         error = kind_rounds(&requests, &sweep);
     if (error == 0)
         error = kind_rounds(&requests, &log);
-    if (error != 0 || !engine_options_want(stored->engine->options, regrouped.row.name))
+    if (error != 0 || !engine_options_want(stored->engine->options, reclustered.row.name))
         return error;
-    return regroup(stored) == 0 ? kind_rounds(&requests, &regrouped) : -1;
+    return recluster(stored) == 0 ? kind_rounds(&requests, &reclustered) : -1;
 }

@@ -1,13 +1,14 @@
-/* engine_stored.c: rows on what is stored: what it takes on the disk and in memory, how soon it
- * serves after a crash; and it hands the data set to the rows that read it. */
+/* stored.c: measures the disk space, memory and crash recovery time of the data set, and then runs
+ * the rows that read it. */
 #include "bench/engine/stored.h"
 #include "bench/util/interrupt.h"
 
 #include <errno.h>
 
-enum { RESTART_NAMED = 10000000, ASKS_MAX = 10000000, FLOOR_BYTES_MIN = 16 << 20 };
+enum { RESTART_NAMED = 10000000, REQUESTS_MAX = 10000000, BASELINE_BYTES_MIN = 16 << 20 };
 
-/* The node's memory: index and buffers, with a cache that is small beside a large data set. */
+/* Returns a memory limit that fits the index and buffers, but leaves a cache much smaller than a
+ * large data set. */
 static uint64_t memory_for(uint64_t records)
 {
     return ((uint64_t)384 << 20) + records * 64;
@@ -22,10 +23,10 @@ static void row_one(struct engine *engine, const char *name, const char *unit, d
     engine_row_done(engine, &row);
 }
 
-static void fill_report(struct engine *engine, const struct stored_figures *figures)
+static void preload_report(struct engine *engine, const struct stored_figures *figures)
 {
     struct engine_row disk = {.name = "disk.over_lz4", .unit = "bytes/record"};
-    row_add_floored(&disk, figures->block_bytes, figures->lz4_bytes);
+    row_add_with_baseline(&disk, figures->block_bytes, figures->lz4_bytes);
     snprintf(disk.note, sizeof disk.note, "written at %.0f records/s", figures->records_second);
     row_one(engine, "memory.per_record", "bytes/record", figures->memory_bytes);
     engine_row_done(engine, &disk);
@@ -43,18 +44,18 @@ static int restart_rounds(struct stored *stored)
     if (!engine_options_want(engine->options, row.name))
         return 0;
     if (stored->records < RESTART_NAMED)
-        fprintf(stderr, "kho-bench: restart.10m is left out: it takes --records 10000000\n");
+        fprintf(stderr, "kho-bench: restart.10m is skipped because it needs --records 10000000\n");
     for (uint64_t i = 0; i < engine->options->rounds && !interrupt_requested(); i++) {
         double seconds;
         engine_progress(engine, "%s: round %llu", row.name, (unsigned long long)i + 1);
-        if (node_open(&stored->node, stored->path, stored->memory, &seconds) != 0)
+        if (shard_rig_open(&stored->node, stored->path, stored->memory, &seconds) != 0)
             return -1;
-        uint64_t found = node_stat(&stored->node, STAT_records);
-        node_drop(&stored->node);
+        uint64_t found = shard_rig_stat(&stored->node, STAT_records);
+        shard_rig_crash(&stored->node);
         row_add(&row, seconds);
         if (found == stored->records)
             continue;
-        fprintf(stderr, "kho-bench: after a crash %llu of %llu records were there\n",
+        fprintf(stderr, "kho-bench: recovery found %llu records instead of %llu\n",
                 (unsigned long long)found, (unsigned long long)stored->records);
         return -1;
     }
@@ -66,44 +67,48 @@ static int restart_rounds(struct stored *stored)
 
 /* --- The data set ----------------------------------------------------------------------------- */
 
-static int asks_make(struct stored *stored)
+static int read_requests_make(struct stored *stored)
 {
     static struct census census;
-    stored->ask_count = kho_min(stored->records, ASKS_MAX);
-    stored->asks = malloc(stored->ask_count * STORED_ASK);
-    if (stored->asks == NULL || census_init(&census, 1, HERD_SCALE) != 0) {
-        fprintf(stderr, "kho-bench: no memory for the keys\n");
+    stored->request_count = kho_min(stored->records, REQUESTS_MAX);
+    stored->read_requests = malloc(stored->request_count * STORED_REQUEST_SIZE);
+    if (stored->read_requests == NULL || census_init(&census, 1, RECORD_SET_SCALE) != 0) {
+        fprintf(stderr, "kho-bench: out of memory for the keys\n");
         return -1;
     }
-    for (uint64_t i = 0; i < stored->ask_count; i++) {
-        uint8_t key[HERD_KEY];
-        struct record record = {.collection = HERD_COLLECTION, .key_len = HERD_KEY, .key = key};
-        struct wire_read_ask ask = {
-            .collection = HERD_COLLECTION, .key_len = HERD_KEY, .ask = KHO_READ_RECORD, .key = key};
+    for (uint64_t i = 0; i < stored->request_count; i++) {
+        uint8_t key[RECORD_SET_KEY];
+        struct record record = {
+            .collection = RECORD_SET_COLLECTION, .key_len = RECORD_SET_KEY, .key = key};
+        struct wire_read_request request = {.collection = RECORD_SET_COLLECTION,
+                                            .key_len = RECORD_SET_KEY,
+                                            .mode = KHO_READ_RECORD,
+                                            .key = key};
         citizen_number(&census, i, (char *)key);
-        ask.partition = node_place(&record, &ask.hash);
-        wire_read_ask_encode(&ask, stored->asks + i * STORED_ASK);
+        request.partition = shard_rig_partition(&record, &request.hash);
+        wire_read_request_encode(&request, stored->read_requests + i * STORED_REQUEST_SIZE);
     }
     census_fini(&census);
     return 0;
 }
 
-/* The floor reads a file of its own, as large as the `bytes` of all blocks. Parts of the node's
- * files were never written, and the kernel answers for those with zeros, without the disk. */
+/* The baseline reads a separate file of `bytes`, the total size of the blocks. It cannot use the
+ * node's files, because the kernel returns their unwritten parts as zeros without reading the
+ * disk. */
 static int reads_run(struct stored *stored, uint64_t bytes)
 {
     char path[ENGINE_PATH_MAX];
-    int error = asks_make(stored);
-    engine_path(stored->engine, "floor", path);
+    int error = read_requests_make(stored);
+    engine_path(stored->engine, "baseline", path);
     if (error == 0)
-        error = floor_make(path, kho_max(bytes, FLOOR_BYTES_MIN), &stored->floor);
+        error = baseline_make(path, kho_max(bytes, BASELINE_BYTES_MIN), &stored->baseline);
     if (error == 0)
         error = engine_read(stored);
     if (error == 0)
         error = engine_serve(stored);
-    floor_close(stored->floor);
+    baseline_close(stored->baseline);
     engine_remove(path);
-    free(stored->asks);
+    free(stored->read_requests);
     return error;
 }
 
@@ -118,7 +123,7 @@ int engine_stored(struct engine *engine)
                  engine_options_want(engine->options, "scan") ||
                  engine_options_want(engine->options, "scan.sweep") ||
                  engine_options_want(engine->options, "scan.log") ||
-                 engine_options_want(engine->options, "scan.regrouped");
+                 engine_options_want(engine->options, "scan.reclustered");
     char count[24], restart[48];
     snprintf(restart, sizeof restart, "restart.%s", count_name(stored.records, count));
     if (!reads && !engine_options_want(engine->options, restart) &&
@@ -129,11 +134,11 @@ int engine_stored(struct engine *engine)
     stored.memory = memory_for(stored.records);
     stored.small = stored.records * 300 < stored.memory;
     engine_path(engine, "stored", stored.path);
-    int error = node_init(stored.path, 256);
+    int error = shard_rig_init(stored.path, 256);
     if (error == 0)
-        error = stored_fill(engine, stored.path, stored.records, stored.memory, &figures);
+        error = stored_preload(engine, stored.path, stored.records, stored.memory, &figures);
     if (error == 0) {
-        fill_report(engine, &figures);
+        preload_report(engine, &figures);
         error = restart_rounds(&stored);
     }
     if (error == 0 && reads)

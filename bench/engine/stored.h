@@ -1,5 +1,5 @@
-/* engine_stored.h: the data set of the rows on what is stored: citizens 0 to `records` - 1, in a
- * data folder that its writer left as a crash leaves it. */
+/* stored.h: the data set for the rows that measure stored data. It holds citizens 0 to `records` -
+ * 1, in a data directory that was not shut down cleanly. */
 #ifndef KHO_BENCH_ENGINE_STORED_H
 #define KHO_BENCH_ENGINE_STORED_H
 
@@ -13,30 +13,32 @@ struct stored {
     struct engine *engine;
     char path[ENGINE_PATH_MAX];
     uint64_t records, memory;
-    /* Of the first records, as READ asks for them: STORED_ASK bytes each. */
-    uint8_t *asks;
-    uint64_t ask_count;
-    bool small;          /* the node's cache could hold it: it is opened anew for each round */
-    struct floor *floor; /* the segments as they lie there */
-    struct node node;
+    /* Encoded READ requests for the first records, of STORED_REQUEST_SIZE bytes each. */
+    uint8_t *read_requests;
+    uint64_t request_count;
+    /* The data could fit in the cache, so the node is reopened for each round. */
+    bool small;
+    struct baseline *baseline; /* the file that the read baselines use */
+    struct shard_rig node;
 };
 
-enum { STORED_ASK = WIRE_READ_ASK + HERD_KEY };
+enum { STORED_REQUEST_SIZE = WIRE_READ_REQUEST + RECORD_SET_KEY };
 
-/* What the writer found out. */
+/* Measurements taken while the data set is written. */
 struct stored_figures {
-    double memory_bytes;   /* resident, a record, over the empty node */
-    double block_bytes;    /* of blocks and commits with their padding, a record */
-    double footer_bytes;   /* of footers, a record */
-    double lz4_bytes;      /* of the same entries in bare blocks, a record */
-    double records_second; /* while it wrote */
+    double memory_bytes;   /* resident bytes per record, beyond those of an empty node */
+    double block_bytes;    /* bytes of blocks, commit headers and padding per record */
+    double footer_bytes;   /* bytes of footers per record */
+    double lz4_bytes;      /* bytes per record of the same entries in plain LZ4 blocks */
+    double records_second; /* records written per second */
 };
 
-/* Writes the data set in a process of its own, which ends without stopping the node. */
-int stored_fill(struct engine *engine, const char *path, uint64_t records, uint64_t memory,
-                struct stored_figures *ret_figures);
+/* Writes the data set in a child process, which exits without stopping the node. */
+int stored_preload(struct engine *engine, const char *path, uint64_t records, uint64_t memory,
+                   struct stored_figures *ret_figures);
 
-/* Groups over an open data set: the store's reads, and a whole shard's. */
+/* These functions measure reads of the data set: from the store directly, and through a complete
+ * shard. */
 int engine_read(struct stored *stored);
 int engine_serve(struct stored *stored);
 

@@ -24,7 +24,7 @@ struct load {
     struct load_figures *figures;
     const struct load_plan *plan;
     struct call *calls;
-    /* Of all calls: a call's items are copied by the library before it returns. */
+    /* All calls use these buffers, because the library copies a call's items before it returns. */
     struct kho_item *items;
     char *bytes;
 };
@@ -37,7 +37,7 @@ void load_figures_merge(struct load_figures *sum, const struct load_figures *f)
         sum->ops[op].bytes += f->ops[op].bytes;
         histogram_merge(&sum->ops[op].latency, &f->ops[op].latency);
     }
-    histogram_merge(&sum->never_begun, &f->never_begun);
+    histogram_merge(&sum->never_started, &f->never_started);
     sum->delayed += f->delayed;
     sum->failed += f->failed;
     sum->missing += f->missing;
@@ -49,7 +49,7 @@ void load_figures_merge(struct load_figures *sum, const struct load_figures *f)
         sum->call_error = f->call_error;
 }
 
-/* --- What comes back -------------------------------------------------------------------------- */
+/* --- Completions ------------------------------------------------------------------------------ */
 
 static void note_verdict(struct load_figures *f, enum work_verdict verdict, int status)
 {
@@ -65,7 +65,8 @@ static bool within(const struct load_window *window, uint64_t at_ns)
     return window != NULL && at_ns >= window->begin_ns && at_ns < window->end_ns;
 }
 
-/* A page of a listing counts as one record, as a scan is one operation. */
+/* Records a completed call. A page of a listing counts as one record, because YCSB counts a scan as
+ * one operation. */
 static void note_ended(struct load *load, const struct call *call, uint64_t bytes, uint64_t now_ns)
 {
     const struct load_plan *plan = load->plan;
@@ -88,12 +89,12 @@ static void on_records(struct kho *client, const struct kho_result *results, siz
     uint64_t now_ns = uv_hrtime(), bytes = call->sent_bytes;
     (void)client;
     for (size_t i = 0; i < count; i++) {
-        enum work_verdict verdict = workload_take(load->workload, &call->work, i, &results[i]);
+        enum work_verdict verdict = workload_check(load->workload, &call->work, i, &results[i]);
         if (verdict != WORK_RIGHT)
             note_verdict(load->figures, verdict, results[i].status);
         bytes += results[i].value != NULL ? results[i].value_len : 0;
     }
-    if (workload_goes_on(load->workload, &call->work)) {
+    if (workload_continue(load->workload, &call->work)) {
         pipeline_resubmit(&call->slot);
         return;
     }
@@ -109,20 +110,20 @@ static void on_page(struct kho *client, int status, const struct kho_result *res
     uint64_t now_ns = uv_hrtime(), bytes = 0;
     (void)client;
     for (size_t i = 0; i < count; i++) {
-        enum work_verdict verdict = workload_take_scanned(load->workload, &results[i]);
+        enum work_verdict verdict = workload_check_scanned(load->workload, &results[i]);
         if (verdict != WORK_RIGHT)
             note_verdict(load->figures, verdict, results[i].status);
         bytes += results[i].key_len + results[i].value_len;
     }
     if (status == 0)
-        workload_take_page(load->workload, next, done != 0);
+        workload_note_page(load->workload, next, done != 0);
     else
         load->figures->call_error = status;
     note_ended(load, call, bytes, now_ns);
     pipeline_complete(&call->slot, now_ns);
 }
 
-/* --- What goes out ---------------------------------------------------------------------------- */
+/* --- Submission ------------------------------------------------------------------------------- */
 
 static int call_submit(struct pipeline_call *slot)
 {
@@ -170,7 +171,7 @@ static void call_missed(struct pipeline *pipeline, uint64_t due_ns, uint64_t now
 {
     struct load *load = pipeline->owner;
     if (within(load->plan->window, due_ns))
-        histogram_add(&load->figures->never_begun, now_ns - due_ns, 1);
+        histogram_add(&load->figures->never_started, now_ns - due_ns, 1);
 }
 
 /* --- The run ---------------------------------------------------------------------------------- */
@@ -180,7 +181,7 @@ static int calls_init(struct load *load)
     const struct load_plan *plan = load->plan;
     load->calls = calloc(plan->inflight, sizeof *load->calls);
     load->items = calloc(plan->batch, sizeof *load->items);
-    load->bytes = malloc(workload_room(load->workload, plan->batch));
+    load->bytes = malloc(workload_buffer_size(load->workload, plan->batch));
     if (load->calls == NULL || load->items == NULL || load->bytes == NULL)
         return -ENOMEM;
     for (size_t i = 0; i < plan->inflight; i++) {

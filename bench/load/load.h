@@ -1,7 +1,7 @@
-/* load.h: drives one client of the library through a workload: keeps so many calls under way, or
- * starts them at set moments, and notes what came back and when. */
-#ifndef KHO_BENCH_LOAD_H
-#define KHO_BENCH_LOAD_H
+/* load.h: runs a workload on one client and records outcomes and latencies. It either keeps a fixed
+ * number of calls in flight (closed loop) or starts calls on a schedule (open loop). */
+#ifndef KHO_BENCH_LOAD_LOAD_H
+#define KHO_BENCH_LOAD_LOAD_H
 
 #include <stdint.h>
 #include <uv.h>
@@ -11,41 +11,43 @@
 #include "bench/load/workload.h"
 #include "bench/util/histogram.h"
 
-/* What a client found out while it was measured; plain, so that it may lie in shared memory. */
+/* The measurements of one client. The struct has no pointers, so it can be in shared memory. */
 struct load_figures {
     struct {
-        uint64_t calls, records, bytes; /* that ended in the window; bytes of keys and values */
-        /* ns, of the calls that ended in the window; open loop: that were to start in it, from that
-         * moment on, whenever they ended. */
+        /* Completed in the window; `bytes` counts keys and values. */
+        uint64_t calls, records, bytes;
+        /* Latencies in ns of the calls that completed in the window. An open loop instead counts
+         * all calls that were scheduled in the window, from their scheduled start. */
         struct histogram latency;
     } ops[OPS];
-    /* Open loop: calls that found too many under way at their moment; and those of them that
-     * hadn't begun when the window ended, by how long they had waited then. */
+    /* In an open loop, `delayed` counts how often a due call had to wait for a free slot.
+     * `never_started` holds the waiting times of the calls that had not started when the window
+     * ended. */
     uint64_t delayed;
-    struct histogram never_begun;
-    /* Records, of all phases and times. */
+    struct histogram never_started;
+    /* Numbers of records over all phases, including those outside the window. */
     uint64_t failed, missing, wrong, read_back;
-    int first_error; /* of a record that failed */
-    int call_error;  /* why no more calls were made */
+    int first_error; /* status of the first failed record */
+    int call_error;  /* the error that stopped further calls, or 0 */
 };
 
 void load_figures_merge(struct load_figures *sum, const struct load_figures *figures);
 
-/* Between these times, of uv_hrtime, is measured; after the end no call begins. */
+/* The measurement window, in uv_hrtime() nanoseconds. No call starts after its end. */
 struct load_window {
     uint64_t begin_ns, end_ns;
 };
 
 struct load_plan {
     size_t batch, inflight;
-    const struct load_window *window; /* NULL: until the phase is done; only failures are noted */
-    double calls_per_second;          /* 0: closed loop; else there is a window */
-    bool fixed;                       /* open loop, at equal distances */
-    uint64_t seed;                    /* of the moments */
+    const struct load_window *window; /* if NULL, the phase runs to its end and nothing is timed */
+    double calls_per_second;          /* 0 selects a closed loop; an open loop needs a window */
+    bool fixed;                       /* an open loop uses equal intervals */
+    uint64_t seed;                    /* seed of the start times */
 };
 
-/* Runs the workload's phase until it is done, or the window is over, and all calls have ended. 0,
- * or -errno where it can't begin. */
+/* Runs the workload's current phase until the phase or the window ends, and waits for all calls.
+ * Returns 0, or -errno if the run cannot start. */
 int load_run(struct kho *client, uv_loop_t *loop, struct workload *workload,
              const struct load_plan *plan, struct load_figures *figures);
 

@@ -1,9 +1,10 @@
-/* load_main.c: the whole of a load: nodes are started, client processes load what is to be there
- * before, and then all work between the same two moments, at which the CPU times of all processes
- * are read. Afterwards each client reads back and compares some of what was acknowledged to it.
+/* load_main.c: runs a load benchmark. It starts the nodes, and client processes preload the records
+ * that the workload needs. All clients are then measured in the same time window, and the CPU time
+ * of every process is read at both ends of it. Finally each client reads back and checks a sample
+ * of its acknowledged writes.
  *
- * The parent only waits meanwhile, so that nothing but clients and nodes runs. Any record that
- * failed, was missing or differed, any client that ended early, makes it fail. */
+ * The parent only waits during the window, so that it takes no CPU time from clients and nodes. The
+ * benchmark fails if a record fails, is missing or differs, or if a client exits early. */
 #include "bench/load/load_main.h"
 
 #include <signal.h>
@@ -22,17 +23,17 @@
 #include "bench/util/signals.h"
 
 enum { LEAD_NS = 20000000, PHASE_BATCH = 256, PHASE_CALLS = 8, PHASE_BYTES = 32 << 20 };
-#define NEW_RECORDS 24000000 /* for how many a node's memory is set where they are always new */
+#define NEW_RECORDS 24000000 /* records to size a node's memory for, if a run writes new keys */
 
 struct bench {
     const struct load_options *options;
     struct values values;
-    struct local local;
+    struct local_cluster local;
     const char *seeds;
     struct collections collection;
-    struct clients clients;
+    struct workers workers;
     struct report report;
-    struct load_figures *sum; /* of all clients */
+    struct load_figures *sum; /* totals of all clients */
     struct load_costs costs;
     int failures;
 };
@@ -54,13 +55,13 @@ static void complain(struct bench *b, const char *what, int status)
 
 struct client {
     const struct load_options *options;
-    struct session session;
+    struct connection connection;
     struct workload workload;
     struct load_figures *figures;
 };
 
-/* A phase that isn't measured. Large values go in smaller batches, so that what the library holds
- * for the slowest replica stays within its bound (kho.h). */
+/* Runs an unmeasured phase. Large values use smaller batches, so that the writes retained for a
+ * lagging replica stay within the library's limit (see kho.h). */
 static int phase_run(struct client *c, enum work_phase phase)
 {
     static const struct load_plan one_by_one = {.batch = 1, .inflight = 1};
@@ -70,64 +71,65 @@ static int phase_run(struct client *c, enum work_phase phase)
                                                                     : PHASE_BATCH,
                                    .inflight = PHASE_CALLS};
     workload_begin(&c->workload, phase);
-    return load_run(c->session.client, &c->session.loop, &c->workload,
-                    phase == PHASE_WALK ? &one_by_one : &plan, c->figures);
+    return load_run(c->connection.client, &c->connection.loop, &c->workload,
+                    phase == PHASE_LIST ? &one_by_one : &plan, c->figures);
 }
 
-static int client_preload(struct client *c, struct client_share *share)
+static int client_preload(struct client *c, struct worker_result *result)
 {
     uint64_t began_ns = uv_hrtime();
     int error = phase_run(c, PHASE_PRELOAD);
-    share->preloaded = c->workload.next;
-    share->preload_seconds = (double)(uv_hrtime() - began_ns) / 1e9;
-    return error == 0 ? session_flush(&c->session) : error;
+    result->preloaded = c->workload.next;
+    result->preload_seconds = (double)(uv_hrtime() - began_ns) / 1e9;
+    return error == 0 ? connection_flush(&c->connection) : error;
 }
 
-static int client_prepare(struct client *c, struct client_share *share)
+static int client_prepare(struct client *c, struct worker_result *result)
 {
     const struct load_options *o = c->options;
     bool reads = o->command == LOAD_GET || o->command == LOAD_MIXED;
     int error = 0;
     if (reads && !o->loaded)
-        error = client_preload(c, share);
+        error = client_preload(c, result);
     if (error == 0 && reads)
-        error = phase_run(c, PHASE_TOUCH);
+        error = phase_run(c, PHASE_WARM);
     if (error == 0 && o->command == LOAD_MIXED && o->mix->scan > 0)
-        error = phase_run(c, PHASE_WALK);
+        error = phase_run(c, PHASE_LIST);
     return error;
 }
 
-static int client_work(struct client *c, struct clients *clients)
+static int client_work(struct client *c, struct workers *workers)
 {
     const struct load_options *o = c->options;
-    if (clients_wait_go(clients) != 0)
+    if (workers_wait_go(workers) != 0)
         return UV_EPIPE;
     const struct load_plan plan = {.batch = o->batch,
                                    .inflight = o->inflight,
-                                   .window = clients->window,
+                                   .window = workers->window,
                                    .calls_per_second =
                                        o->rate / (double)o->batch / (double)o->clients,
                                    .fixed = o->fixed,
                                    .seed = o->seed + c->workload.client};
     workload_begin(&c->workload, PHASE_RUN);
-    int error = load_run(c->session.client, &c->session.loop, &c->workload, &plan, c->figures);
+    int error =
+        load_run(c->connection.client, &c->connection.loop, &c->workload, &plan, c->figures);
     return error == 0 ? phase_run(c, PHASE_READBACK) : error;
 }
 
-static int client_main(struct clients *clients, size_t index, void *arg)
+static int client_main(struct workers *workers, size_t index, void *arg)
 {
     struct bench *b = arg;
-    struct client_share *share = &clients->shares[index];
-    struct client c = {.options = b->options, .figures = &share->figures};
-    int error = session_open(&c.session, b->seeds, b->options->plain);
+    struct worker_result *result = &workers->results[index];
+    struct client c = {.options = b->options, .figures = &result->figures};
+    int error = connection_open(&c.connection, b->seeds, b->options->plain);
     if (error == 0) {
-        error = workload_init(&c.workload, b->options, &b->values, index, clients->count);
+        error = workload_init(&c.workload, b->options, &b->values, index, workers->count);
         if (error == 0)
-            error = client_prepare(&c, share);
+            error = client_prepare(&c, result);
         if (error == 0)
-            error = client_work(&c, clients);
+            error = client_work(&c, workers);
         workload_fini(&c.workload);
-        session_close(&c.session);
+        connection_close(&c.connection);
     }
     if (error != 0)
         complain(b, "client", error);
@@ -162,9 +164,9 @@ static void wait_guarded(struct bench *b, uint64_t at_ns)
 static double cpu_of_clients(const struct bench *b)
 {
     double sum = 0;
-    for (size_t i = 0; i < b->clients.count; i++) {
+    for (size_t i = 0; i < b->workers.count; i++) {
         struct process_usage usage;
-        if (process_usage(b->clients.pids[i], &usage) == 0)
+        if (process_usage(b->workers.pids[i], &usage) == 0)
             sum += usage.cpu_seconds;
     }
     return sum;
@@ -174,10 +176,10 @@ static void window_wait(struct bench *b, struct load_window window)
 {
     struct load_costs *c = &b->costs;
     wait_guarded(b, window.begin_ns);
-    c->nodes_seconds = -local_usage(&b->local).cpu_seconds;
+    c->nodes_seconds = -local_cluster_usage(&b->local).cpu_seconds;
     c->client_seconds = -cpu_of_clients(b);
     wait_guarded(b, window.end_ns);
-    struct process_usage usage = local_usage(&b->local);
+    struct process_usage usage = local_cluster_usage(&b->local);
     c->nodes_seconds += usage.cpu_seconds;
     c->client_seconds += cpu_of_clients(b);
     c->rss_bytes = (double)usage.rss_bytes;
@@ -185,15 +187,15 @@ static void window_wait(struct bench *b, struct load_window window)
         c->nodes_seconds = -1;
 }
 
-static void shares_take(struct bench *b)
+static void results_collect(struct bench *b)
 {
     double preloaded = 0, seconds = 0;
-    for (size_t i = 0; i < b->clients.count; i++) {
-        const struct client_share *share = &b->clients.shares[i];
-        load_figures_merge(b->sum, &share->figures);
-        preloaded += (double)share->preloaded;
-        if (share->preload_seconds > seconds)
-            seconds = share->preload_seconds;
+    for (size_t i = 0; i < b->workers.count; i++) {
+        const struct worker_result *result = &b->workers.results[i];
+        load_figures_merge(b->sum, &result->figures);
+        preloaded += (double)result->preloaded;
+        if (result->preload_seconds > seconds)
+            seconds = result->preload_seconds;
     }
     if (preloaded > 0)
         b->costs.preload_rate = preloaded / seconds;
@@ -202,23 +204,23 @@ static void shares_take(struct bench *b)
 static void clients_measure(struct bench *b)
 {
     const struct load_options *o = b->options;
-    int error = clients_start(&b->clients, o->clients, client_main, b);
+    int error = workers_start(&b->workers, o->clients, client_main, b);
     if (error != 0) {
         complain(b, "client processes", error);
         return;
     }
-    if (clients_wait_ready(&b->clients) != 0) {
-        fprintf(stderr, "kho-bench: a client ended before it was prepared\n");
+    if (workers_wait_ready(&b->workers) != 0) {
+        fprintf(stderr, "kho-bench: a client process exited before it was ready\n");
         b->failures++;
         return;
     }
     struct load_window window = {.begin_ns = uv_hrtime() + LEAD_NS + (uint64_t)(o->warmup * 1e9)};
     window.end_ns = window.begin_ns + (uint64_t)(o->seconds * 1e9);
-    clients_go(&b->clients, window);
+    workers_go(&b->workers, window);
     window_wait(b, window);
     if (interrupted == 0 && b->failures == 0)
-        b->failures += (int)clients_wait(&b->clients);
-    shares_take(b);
+        b->failures += (int)workers_wait(&b->workers);
+    results_collect(b);
 }
 
 static void generator_measure(struct bench *b)
@@ -226,7 +228,7 @@ static void generator_measure(struct bench *b)
     struct workload w;
     int error = workload_init(&w, b->options, &b->values, 0, 1);
     if (error == 0) {
-        b->costs.generator_seconds = dry_run(&w, b->options->batch);
+        b->costs.generator_seconds = overhead_measure(&w, b->options->batch);
         error = b->costs.generator_seconds < 0 ? UV_ENOMEM : 0;
         workload_fini(&w);
     }
@@ -234,22 +236,22 @@ static void generator_measure(struct bench *b)
         complain(b, "generator", error);
 }
 
-/* --- Figures ---------------------------------------------------------------------------------- */
+/* --- Results ---------------------------------------------------------------------------------- */
 
-struct bench_session {
-    struct session session;
+struct status_call {
+    struct connection connection;
     struct bench *bench;
 };
 
 static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,
                       size_t count, void *arg)
 {
-    struct bench_session *s = arg;
+    struct status_call *s = arg;
     double records = 0, disk = 0, index = 0;
     for (size_t i = 0; i < count; i++) {
-        records += (double)session_stat(&nodes[i], "records");
-        disk += (double)session_stat(&nodes[i], "segment_bytes");
-        index += (double)session_stat(&nodes[i], "index_bytes");
+        records += (double)connection_stat(&nodes[i], "records");
+        disk += (double)connection_stat(&nodes[i], "segment_bytes");
+        index += (double)connection_stat(&nodes[i], "index_bytes");
         if (nodes[i].status != 0 && s->bench->local.up) {
             fprintf(stderr, "kho-bench: node %s: %s\n", nodes[i].name,
                     kho_strerror(nodes[i].status));
@@ -261,32 +263,33 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
         report_row(&s->bench->report, "memory.per_record", index / records, "bytes");
         report_row(&s->bench->report, "stored", records / (double)count, "records");
     }
-    session_done(client, status, &s->session);
+    connection_done(client, status, &s->connection);
 }
 
-/* What a record costs on a node: of the log in use, overwritten versions included, and the index;
- * and how many a node has. */
+/* Reports the number of records per node, and the log and index bytes per record. The log bytes
+ * include overwritten versions. */
 static void report_nodes(struct bench *b)
 {
-    struct bench_session s = {.bench = b};
-    int error = session_open(&s.session, b->seeds, false);
+    struct status_call s = {.bench = b};
+    int error = connection_open(&s.connection, b->seeds, false);
     if (error == 0)
-        error = session_wait(&s.session,
-                             kho_status(s.session.client, SESSION_DEADLINE_MS, on_status, &s));
-    session_close(&s.session);
+        error = connection_wait(
+            &s.connection, kho_status(s.connection.client, CONNECTION_DEADLINE_MS, on_status, &s));
+    connection_close(&s.connection);
     if (error != 0)
         complain(b, "status", error);
 }
 
-static void judge(struct bench *b)
+static void report_failures(struct bench *b)
 {
     const struct load_figures *f = b->sum;
     if (f->call_error != 0)
-        complain(b, "a call was refused", f->call_error);
+        complain(b, "the library rejected a call", f->call_error);
     if (f->failed > 0)
         complain(b, "a record failed", f->first_error);
     if (f->missing + f->wrong > 0) {
-        fprintf(stderr, "kho-bench: %llu records weren't found, %llu weren't as written\n",
+        fprintf(stderr,
+                "kho-bench: %llu records were not found, and %llu differed from what was written\n",
                 (unsigned long long)f->missing, (unsigned long long)f->wrong);
         b->failures++;
     }
@@ -316,10 +319,10 @@ static int nodes_start(struct bench *b)
         b->seeds = o->cluster;
         return 0;
     }
-    local_memory(memory, o->command != LOAD_GET ? NEW_RECORDS : o->records,
-                 o->records * (VALUE_KEY + o->value_max));
-    if (local_up(&b->local, o->dir, (unsigned)o->local, (unsigned)o->shards,
-                 o->memory != NULL ? o->memory : memory) != 0)
+    local_cluster_memory(memory, o->command != LOAD_GET ? NEW_RECORDS : o->records,
+                         o->records * (VALUE_KEY + o->value_max));
+    if (local_cluster_up(&b->local, o->dir, (unsigned)o->local, (unsigned)o->shards,
+                         o->memory != NULL ? o->memory : memory) != 0)
         return -1;
     b->seeds = b->local.cluster;
     return 0;
@@ -346,7 +349,7 @@ static void run(struct bench *b)
         b->failures++;
     else
         clients_measure(b);
-    judge(b);
+    report_failures(b);
     if (b->failures == 0)
         report_all(b);
 }
@@ -368,12 +371,12 @@ int load_main(const struct load_options *options)
     load_report_settings(&b.report, options);
     signals_catch(on_signal);
     run(&b);
-    clients_stop(&b.clients);
+    workers_stop(&b.workers);
     if (options->cluster != NULL && collections_cleanup(&b.collection, options->keep) != 0)
         b.failures++;
     if (options->json != NULL && report_write(&b.report, b.failures == 0, options->json) != 0)
         b.failures++;
-    local_down(&b.local, options->keep);
+    local_cluster_down(&b.local, options->keep);
     report_fini(&b.report);
     values_fini(&b.values);
     free(b.sum);

@@ -20,11 +20,11 @@ enum {
     OF_KEYED = OF_PUT | OF_LOADED
 };
 
-static const char *const pick_names[PICK_KINDS] = {
-    [PICK_TURN] = "turn",
-    [PICK_UNIFORM] = "uniform",
-    [PICK_ZIPFIAN] = "zipfian",
-    [PICK_LATEST] = "latest",
+static const char *const pick_names[KEY_CHOICE_KINDS] = {
+    [KEY_CHOICE_SEQUENTIAL] = "sequential",
+    [KEY_CHOICE_UNIFORM] = "uniform",
+    [KEY_CHOICE_ZIPFIAN] = "zipfian",
+    [KEY_CHOICE_LATEST] = "latest",
 };
 
 /* Parses "300" or "100..4K" into value_min and value_max. Its member is the whole struct. */
@@ -45,15 +45,15 @@ static bool parse_value_sizes(const char *text, void *ret_options)
 static bool parse_pick(const char *text, void *ret_pick)
 {
     unsigned kind = 0;
-    while (kind < PICK_KINDS && strcmp(text, pick_names[kind]) != 0)
+    while (kind < KEY_CHOICE_KINDS && strcmp(text, pick_names[kind]) != 0)
         kind++;
-    *(enum pick_kind *)ret_pick = kind;
-    return kind < PICK_KINDS;
+    *(enum key_choice_kind *)ret_pick = kind;
+    return kind < KEY_CHOICE_KINDS;
 }
 
 static bool parse_mix(const char *text, void *ret_mix)
 {
-    return (*(const struct mix **)ret_mix = mix_find(text)) != NULL;
+    return (*(const struct ycsb_mix **)ret_mix = ycsb_find(text)) != NULL;
 }
 
 #define AT(member) offsetof(struct load_options, member)
@@ -102,7 +102,7 @@ static const struct arg option_table[] = {
      .help = "With --cluster, use the records that an earlier run loaded with --keep and the same "
              "values and seed. Their collection is kept."},
     {"distribution", "D", ARG_CUSTOM, AT(pick), .parse = parse_pick, .variants = OF_KEYED,
-     .help = "Key distribution: turn (sequential, the default of put), uniform (the default of "
+     .help = "Key distribution: sequential (the default of put), uniform (the default of "
              "get), zipfian or latest. For mixed, the workload sets the default."},
     {"value", "SIZE", ARG_CUSTOM, 0, .initial = "300", .parse = parse_value_sizes,
      .help = "Value size from 40 B to 16 MiB, or a uniformly distributed range such as 100..4K."},
@@ -128,17 +128,29 @@ static const char workload_notes[] =
     "  d  95 % reads of the latest records, 5 % inserts\n"
     "  e  95 % scans of 1 to 100 records, 5 % inserts\n"
     "  f  50 % reads, 50 % read-modify-writes\n"
-    "A scan reads one page of a listing, in key hash order, from a random position.\n";
+    "A scan reads one page of a listing, in key hash order, from a random position.\n"
+    "\nExamples\n"
+    "  kho-bench mixed --workload b\n"
+    "  kho-bench mixed --workload a --rate 5000 --seconds 30s\n";
+
+static const char put_notes[] = "Examples\n"
+                                "  kho-bench put --batch 256 --inflight 8\n"
+                                "  kho-bench put --batch 1 --inflight 64 --value 4K\n";
+static const char append_notes[] = "Example\n"
+                                   "  kho-bench append --batch 256 --inflight 8\n";
+static const char get_notes[] = "Examples\n"
+                                "  kho-bench get --batch 256 --inflight 8\n"
+                                "  kho-bench get --records 1000000 --distribution zipfian\n";
 
 const struct args_command load_commands[LOAD_COMMANDS] = {
     [LOAD_PUT] = {"put",
                   "Writes records by key. A record is acknowledged when a majority of its replicas "
                   "has it on stable storage.",
-                  option_table, NULL, OF_PUT},
+                  option_table, put_notes, OF_PUT},
     [LOAD_APPEND] = {"append", "Writes records under keys that the library generates.",
-                     option_table, NULL, OF_APPEND},
+                     option_table, append_notes, OF_APPEND},
     [LOAD_GET] = {"get", "Reads records by key from a majority of their replicas.", option_table,
-                  NULL, OF_GET},
+                  get_notes, OF_GET},
     [LOAD_MIXED] = {"mixed", "Reads and writes records according to a YCSB workload.", option_table,
                     workload_notes, OF_MIXED},
 };
@@ -159,50 +171,53 @@ static void options_complete(struct load_options *o)
         o->inflight = 65536 / o->batch;
     else if (o->inflight == 0)
         o->inflight = mixed ? 64 : 8;
-    if (o->pick == PICK_KINDS)
-        o->pick = mixed ? o->mix->pick : o->command == LOAD_GET ? PICK_UNIFORM : PICK_TURN;
+    if (o->pick == KEY_CHOICE_KINDS)
+        o->pick = mixed                    ? o->mix->pick
+                  : o->command == LOAD_GET ? KEY_CHOICE_UNIFORM
+                                           : KEY_CHOICE_SEQUENTIAL;
 }
 
-/* Rules that span options. */
-static int options_check(const struct load_options *o, char *why, size_t room)
+/* Checks the rules that involve several options. */
+static int options_check(const struct load_options *o, char *why, size_t why_size)
 {
     if (strncmp(o->collection, COLLECTIONS_PREFIX, strlen(COLLECTIONS_PREFIX)) != 0)
         return args_fail(
-            why, room,
+            why, why_size,
             "--collection '%s' is not allowed: to protect real data, benchmarks use only "
             "collections whose names start with '" COLLECTIONS_PREFIX "'",
             o->collection);
     if (o->cluster != NULL && o->local != 0)
         return args_fail(
-            why, room, "--cluster uses a running cluster and --local starts one: only one of them");
+            why, why_size,
+            "--cluster uses a running cluster and --local starts a new one; give only one of them");
     if (o->cluster != NULL && o->shards != 1)
-        return args_fail(why, room,
-                         "--shards is of new local nodes: a running cluster has its own");
+        return args_fail(why, why_size,
+                         "--shards applies only to local nodes; remove it or --cluster");
     if (o->loaded && o->cluster == NULL)
-        return args_fail(why, room,
-                         "--loaded: new local nodes have no records; with --cluster only");
+        return args_fail(why, why_size,
+                         "--loaded needs --cluster, because new local nodes have no records");
     if ((OF_LOADED & 1u << o->command) != 0 && o->records == 0)
-        return args_fail(why, room, "%s reads what is there: --records 1 or more",
+        return args_fail(why, why_size, "%s needs records to read; --records must be at least 1",
                          load_command_name(o->command));
     if (o->records > 0 && o->records < o->clients)
-        return args_fail(why, room, "--records: at least one for each of --clients");
-    if (o->command == LOAD_PUT && o->records == 0 && o->pick != PICK_KINDS)
-        return args_fail(why, room,
-                         "--distribution is of the keys of --records, which isn't given");
+        return args_fail(why, why_size, "--records must be at least as large as --clients");
+    if (o->command == LOAD_PUT && o->records == 0 && o->pick != KEY_CHOICE_KINDS)
+        return args_fail(why, why_size,
+                         "--distribution chooses among existing keys, so put needs --records");
     if (o->fixed && o->rate == 0)
-        return args_fail(why, room, "--fixed is of --rate, which isn't given");
+        return args_fail(why, why_size, "--fixed needs --rate");
     return 0;
 }
 
 int load_options_parse(enum load_command command, int count, char *const *words,
-                       struct load_options *ret_options, char *why, size_t room)
+                       struct load_options *ret_options, char *why, size_t why_size)
 {
-    /* 0 and PICK_KINDS mark the options that options_complete() sets if the user does not. */
+    /* 0 and KEY_CHOICE_KINDS mark the options that options_complete() sets if the user does not. */
     struct load_options options = {.command = command,
                                    .records = (OF_LOADED & 1u << command) != 0 ? 100000 : 0,
-                                   .pick = PICK_KINDS};
-    if (args_parse(&load_commands[command], count, words, &options, why, room) != 0 ||
-        options_check(&options, why, room) != 0)
+                                   .pick = KEY_CHOICE_KINDS};
+    if (args_parse(&load_commands[command], count, words, &options, why, why_size) != 0 ||
+        options_check(&options, why, why_size) != 0)
         return -1;
     options_complete(&options);
     *ret_options = options;

@@ -1,6 +1,6 @@
-/* load_options.h: what the user asks of kho-bench put, append, get and mixed. */
-#ifndef KHO_BENCH_LOAD_OPTIONS_H
-#define KHO_BENCH_LOAD_OPTIONS_H
+/* load_options.h: the options of kho-bench put, append, get and mixed. */
+#ifndef KHO_BENCH_LOAD_LOAD_OPTIONS_H
+#define KHO_BENCH_LOAD_LOAD_OPTIONS_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -13,40 +13,42 @@ enum load_command { LOAD_PUT, LOAD_APPEND, LOAD_GET, LOAD_MIXED, LOAD_COMMANDS }
 
 struct load_options {
     enum load_command command;
-    double seconds, warmup; /* what is measured, and what goes before it */
-    uint64_t local;         /* nodes to start on this machine; 0: none */
-    uint64_t shards;        /* of each local node */
-    const char *cluster;    /* "HOST:PORT,…" instead */
-    const char *collection; /* where the records go */
+    double seconds, warmup; /* lengths of the measurement and the warm-up, in seconds */
+    uint64_t local;         /* number of local nodes to start, or 0 */
+    uint64_t shards;        /* shards per local node */
+    const char *cluster;    /* addresses of a running cluster, or NULL */
+    const char *collection; /* the collection to use */
     const char *dir;        /* the parent of the local nodes' directory, or NULL */
-    const char *memory;     /* of each local node; NULL: by the number of records */
-    uint64_t clients;       /* processes */
-    /* Records a call, and calls that each client has under way. */
+    const char *memory;     /* limit per local node; NULL derives it from the record count */
+    uint64_t clients;       /* number of client processes */
+    /* Records per call, and calls in flight per client. */
     uint64_t batch, inflight;
-    double rate; /* records a second, of all clients, open loop; 0: closed loop */
-    bool fixed;  /* open loop: at equal distances; else as Poisson has them */
-    /* put: as many keys, written over and over, 0: always new ones; get, mixed: there before. */
+    double rate; /* total records per second in an open loop; 0 selects a closed loop */
+    bool fixed;  /* an open loop uses equal intervals instead of Poisson arrivals */
+    /* For put, the number of keys to overwrite repeatedly, or 0 to always write new keys. For get
+     * and mixed, the number of records to preload. */
     uint64_t records;
-    bool loaded;                   /* by an earlier run with the same seed and values */
-    enum pick_kind pick;           /* which of them */
-    const struct mix *mix;         /* mixed; of the others not looked at */
-    uint64_t value_min, value_max; /* bytes */
+    /* An earlier run with the same seed and values has loaded the records. */
+    bool loaded;
+    enum key_choice_kind pick;     /* distribution of the keys */
+    const struct ycsb_mix *mix;    /* the YCSB workload; only mixed uses it */
+    uint64_t value_min, value_max; /* range of value sizes, in bytes */
     bool incompressible;
-    bool plain; /* the client compresses no values */
+    bool plain; /* the client does not compress values */
     bool keep;  /* The collection, or the data of local nodes, is not removed at the end. */
     uint64_t seed;
-    const char *json;      /* where the report goes; NULL: nowhere */
-    const char *histogram; /* where the distribution of latencies goes; NULL: nowhere */
+    const char *json;      /* path of the JSON report, or NULL */
+    const char *histogram; /* path of the latency distribution, or NULL */
 };
 
 extern const struct args_command load_commands[LOAD_COMMANDS];
 
-/* "put", … */
+/* Returns the command's name, such as "put". */
 const char *load_command_name(enum load_command command);
 
-/* Reads the options that follow the command. 0, or -1 with a sentence in `why`, of `room` bytes.
- * Texts stay the caller's. */
+/* Parses the options that follow the command. Returns 0, or -1 with a message in `why`. The strings
+ * in the result are borrowed from `words`. */
 int load_options_parse(enum load_command command, int count, char *const *words,
-                       struct load_options *ret_options, char *why, size_t room);
+                       struct load_options *ret_options, char *why, size_t why_size);
 
 #endif

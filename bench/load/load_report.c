@@ -1,5 +1,5 @@
-/* load_report.c: rates, latencies, costs a record. In a mix each operation has rows of its own
- * behind those of all. */
+/* load_report.c: reports rates, latencies and costs per record. For a mixed workload, rows for each
+ * type of operation follow the totals. */
 #include "bench/load/load_report.h"
 
 #include <errno.h>
@@ -8,7 +8,8 @@
 
 static const char *pick_name(const struct load_options *o)
 {
-    static const char *const names[PICK_KINDS] = {"turn", "uniform", "zipfian", "latest"};
+    static const char *const names[KEY_CHOICE_KINDS] = {"sequential", "uniform", "zipfian",
+                                                        "latest"};
     return names[o->pick];
 }
 
@@ -49,10 +50,10 @@ static void report_latency(struct report *report, const char *prefix, const stru
     row(report, prefix, "mean", h->count > 0 ? h->sum / (double)h->count / 1e3 : 0, "us");
 }
 
-/* Of all operations, those that never began included. */
+/* Merges the latencies of all operations, including those that never started. */
 static void latency_of_all(const struct load_figures *f, struct histogram *ret_all)
 {
-    *ret_all = f->never_begun;
+    *ret_all = f->never_started;
     for (size_t op = 0; op < OPS; op++)
         histogram_merge(ret_all, &f->ops[op].latency);
 }
@@ -75,7 +76,7 @@ static void report_open_loop(struct report *report, const struct load_options *o
 {
     report_row(report, "rate.intended", o->rate, "records/s");
     report_row(report, "delayed", (double)f->delayed, "calls");
-    report_row(report, "never_begun", (double)f->never_begun.count, "calls");
+    report_row(report, "never_started", (double)f->never_started.count, "calls");
 }
 
 static void report_costs(struct report *report, const struct load_costs *c, uint64_t records)
@@ -129,6 +130,6 @@ int load_report_histogram(const struct load_options *o, const struct load_figure
         error |= fclose(file) != 0;
     }
     if (error)
-        fprintf(stderr, "kho-bench: can't write %s: %s\n", o->histogram, strerror(errno));
+        fprintf(stderr, "kho-bench: cannot write %s: %s\n", o->histogram, strerror(errno));
     return error ? -1 : 0;
 }

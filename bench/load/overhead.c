@@ -1,5 +1,5 @@
-/* dry.c: calls are made in groups of some hundred records, so that the clock is read seldom, and
- * answered right; what the answers cost isn't counted. */
+/* overhead.c: processes calls in groups of a few hundred records, so that the clock is rarely read.
+ * Each call gets a simulated correct response. The time to build the responses is not counted. */
 #include "bench/load/overhead.h"
 
 #include <stdlib.h>
@@ -9,16 +9,16 @@
 
 #include "bench/util/histogram.h"
 
-enum { GROUP_RECORDS = 256, GROUP_BYTES = 64 << 20, DRY_RECORDS = 100000 };
-#define DRY_SECONDS 0.2 /* at most, of CPU */
+enum { GROUP_RECORDS = 256, GROUP_BYTES = 64 << 20, OVERHEAD_RECORDS = 100000 };
+#define OVERHEAD_SECONDS 0.2 /* maximum CPU time of the measurement */
 
-struct dry {
+struct overhead {
     struct workload *w;
-    size_t batch, group; /* records a call, calls a group */
+    size_t batch, group; /* records per call; calls per group */
     struct work *works;
     struct kho_item *items;
-    struct kho_result *results; /* of a group */
-    char *sent, *answers;
+    struct kho_result *results; /* results of one group */
+    char *sent, *responses;
     struct histogram *latency;
     double seconds;
 };
@@ -30,110 +30,114 @@ static double cpu_now(void)
     return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
 }
 
-/* The answer that record i of a call should get. */
-static size_t answer(const struct dry *dry, const struct work *work, size_t i, char *bytes,
-                     struct kho_result *result)
+/* Builds the correct result for record `i` of a call, and returns the size of its value. */
+static size_t respond(const struct overhead *overhead, const struct work *work, size_t i,
+                      char *bytes, struct kho_result *result)
 {
     static const char key[] = "0123456789abcdef";
     *result = (struct kho_result){.key = key, .key_len = VALUE_KEY};
     if (work->op != OP_READ && work->op != OP_MODIFY)
         return 0;
     result->value = bytes;
-    result->value_len = value_make(dry->w->values, work->numbers[i], work->revisions[i], bytes);
+    result->value_len =
+        value_make(overhead->w->values, work->numbers[i], work->revisions[i], bytes);
     return result->value_len;
 }
 
-static void answer_group(struct dry *dry)
+static void respond_to_group(struct overhead *overhead)
 {
-    char *at = dry->answers;
-    for (size_t k = 0; k < dry->group; k++)
-        for (size_t i = 0; i < dry->works[k].count && dry->works[k].op != OP_SCAN; i++)
-            at += answer(dry, &dry->works[k], i, at, &dry->results[k * dry->batch + i]);
+    char *at = overhead->responses;
+    for (size_t k = 0; k < overhead->group; k++)
+        for (size_t i = 0; i < overhead->works[k].count && overhead->works[k].op != OP_SCAN; i++)
+            at += respond(overhead, &overhead->works[k], i, at,
+                          &overhead->results[k * overhead->batch + i]);
 }
 
-static void take_call(struct dry *dry, size_t k)
+static void take_call(struct overhead *overhead, size_t k)
 {
-    struct work *work = &dry->works[k];
-    struct kho_result *results = &dry->results[k * dry->batch];
+    struct work *work = &overhead->works[k];
+    struct kho_result *results = &overhead->results[k * overhead->batch];
     if (work->op == OP_SCAN)
         return;
     do {
         for (size_t i = 0; i < work->count; i++)
-            workload_take(dry->w, work, i, &results[i]);
-        if (!workload_goes_on(dry->w, work))
+            workload_check(overhead->w, work, i, &results[i]);
+        if (!workload_continue(overhead->w, work))
             break;
-        workload_make(dry->w, work, dry->items, dry->sent);
+        workload_make(overhead->w, work, overhead->items, overhead->sent);
     } while (true);
-    histogram_add(dry->latency, uv_hrtime() % 1000000, 1);
+    histogram_add(overhead->latency, uv_hrtime() % 1000000, 1);
 }
 
-static void run_group(struct dry *dry)
+static void run_group(struct overhead *overhead)
 {
     double began = cpu_now();
-    for (size_t k = 0; k < dry->group; k++) {
-        workload_draw(dry->w, dry->batch, &dry->works[k]);
-        workload_make(dry->w, &dry->works[k], dry->items, dry->sent);
+    for (size_t k = 0; k < overhead->group; k++) {
+        workload_draw(overhead->w, overhead->batch, &overhead->works[k]);
+        workload_make(overhead->w, &overhead->works[k], overhead->items, overhead->sent);
     }
     double drawn = cpu_now();
-    answer_group(dry);
-    double answered = cpu_now();
-    for (size_t k = 0; k < dry->group; k++)
-        take_call(dry, k);
-    dry->seconds += cpu_now() - answered + drawn - began;
+    respond_to_group(overhead);
+    double responded = cpu_now();
+    for (size_t k = 0; k < overhead->group; k++)
+        take_call(overhead, k);
+    overhead->seconds += cpu_now() - responded + drawn - began;
 }
 
-static bool dry_init(struct dry *dry)
+static bool overhead_init(struct overhead *overhead)
 {
-    size_t records = dry->group * dry->batch;
-    dry->works = calloc(dry->group, sizeof *dry->works);
-    dry->items = calloc(dry->batch, sizeof *dry->items);
-    dry->results = calloc(records, sizeof *dry->results);
-    dry->sent = malloc(workload_room(dry->w, dry->batch));
-    dry->answers = malloc(records * dry->w->values->max);
-    dry->latency = calloc(1, sizeof *dry->latency);
-    if (dry->works == NULL || dry->items == NULL || dry->results == NULL || dry->sent == NULL ||
-        dry->answers == NULL || dry->latency == NULL)
+    size_t records = overhead->group * overhead->batch;
+    overhead->works = calloc(overhead->group, sizeof *overhead->works);
+    overhead->items = calloc(overhead->batch, sizeof *overhead->items);
+    overhead->results = calloc(records, sizeof *overhead->results);
+    overhead->sent = malloc(workload_buffer_size(overhead->w, overhead->batch));
+    overhead->responses = malloc(records * overhead->w->values->max);
+    overhead->latency = calloc(1, sizeof *overhead->latency);
+    if (overhead->works == NULL || overhead->items == NULL || overhead->results == NULL ||
+        overhead->sent == NULL || overhead->responses == NULL || overhead->latency == NULL)
         return false;
-    for (size_t k = 0; k < dry->group; k++) {
-        dry->works[k].numbers = calloc(dry->batch, sizeof *dry->works[k].numbers);
-        dry->works[k].revisions = calloc(dry->batch, sizeof *dry->works[k].revisions);
-        if (dry->works[k].numbers == NULL || dry->works[k].revisions == NULL)
+    for (size_t k = 0; k < overhead->group; k++) {
+        overhead->works[k].numbers = calloc(overhead->batch, sizeof *overhead->works[k].numbers);
+        overhead->works[k].revisions =
+            calloc(overhead->batch, sizeof *overhead->works[k].revisions);
+        if (overhead->works[k].numbers == NULL || overhead->works[k].revisions == NULL)
             return false;
     }
     return true;
 }
 
-static void dry_fini(struct dry *dry)
+static void overhead_fini(struct overhead *overhead)
 {
-    for (size_t k = 0; dry->works != NULL && k < dry->group; k++) {
-        free(dry->works[k].numbers);
-        free(dry->works[k].revisions);
+    for (size_t k = 0; overhead->works != NULL && k < overhead->group; k++) {
+        free(overhead->works[k].numbers);
+        free(overhead->works[k].revisions);
     }
-    free(dry->works);
-    free(dry->items);
-    free(dry->results);
-    free(dry->sent);
-    free(dry->answers);
-    free(dry->latency);
+    free(overhead->works);
+    free(overhead->items);
+    free(overhead->results);
+    free(overhead->sent);
+    free(overhead->responses);
+    free(overhead->latency);
 }
 
-double dry_run(struct workload *w, size_t batch)
+double overhead_measure(struct workload *w, size_t batch)
 {
-    struct dry dry = {
+    struct overhead overhead = {
         .w = w, .batch = batch, .group = batch < GROUP_RECORDS ? GROUP_RECORDS / batch : 1};
     double each = -1;
-    while (dry.group > 1 && dry.group * workload_room(w, batch) > GROUP_BYTES)
-        dry.group /= 2;
-    if (dry_init(&dry)) {
+    while (overhead.group > 1 && overhead.group * workload_buffer_size(w, batch) > GROUP_BYTES)
+        overhead.group /= 2;
+    if (overhead_init(&overhead)) {
         size_t done = 0;
         workload_begin(w, PHASE_RUN);
         /* The first group warms the caches. */
-        run_group(&dry);
-        dry.seconds = 0;
-        for (; done < DRY_RECORDS && dry.seconds < DRY_SECONDS; done += dry.group * batch)
-            run_group(&dry);
-        each = dry.seconds / (double)done;
+        run_group(&overhead);
+        overhead.seconds = 0;
+        for (; done < OVERHEAD_RECORDS && overhead.seconds < OVERHEAD_SECONDS;
+             done += overhead.group * batch)
+            run_group(&overhead);
+        each = overhead.seconds / (double)done;
     }
-    dry_fini(&dry);
+    overhead_fini(&overhead);
     return each;
 }

@@ -45,7 +45,7 @@ static void on_capacity(struct kho *client, int status, void *arg)
     while (p->waiting != NULL) {
         struct pipeline_call *next = p->waiting->next;
         if (!try_submit(p, p->waiting)) {
-            kho_on_room(client, on_capacity, p);
+            kho_on_capacity(client, on_capacity, p);
             return;
         }
         p->waiting = next;
@@ -62,7 +62,7 @@ static void submit_or_wait(struct pipeline *p, struct pipeline_call *call)
     *p->waiting_end = call;
     p->waiting_end = &call->next;
     if (first)
-        kho_on_room(p->client, on_capacity, p);
+        kho_on_capacity(p->client, on_capacity, p);
 }
 
 /* Starts a call in an idle slot. */
@@ -81,7 +81,7 @@ static void start(struct pipeline *p, uint64_t began_ns)
 static void start_due(struct pipeline *p, uint64_t now_ns)
 {
     if (!p->over && now_ns >= p->end_ns) {
-        for (; p->due_ns < p->end_ns; p->due_ns = schedule_next(&p->schedule))
+        for (; p->due_ns < p->end_ns; p->due_ns = arrivals_next(&p->arrivals))
             p->missed(p, p->due_ns, now_ns);
         p->over = true;
     }
@@ -91,7 +91,7 @@ static void start_due(struct pipeline *p, uint64_t now_ns)
             return; /* The next completion starts the call. */
         }
         start(p, p->due_ns);
-        p->due_ns = schedule_next(&p->schedule);
+        p->due_ns = arrivals_next(&p->arrivals);
         p->armed = false;
     }
     if (p->over || p->armed)
@@ -149,8 +149,8 @@ static void on_timer_closed(uv_handle_t *handle)
 
 static int run_open_loop(struct pipeline *p, uv_loop_t *loop)
 {
-    schedule_init(&p->schedule, uv_hrtime(), p->calls_per_second, !p->fixed, p->seed);
-    p->due_ns = schedule_next(&p->schedule);
+    arrivals_init(&p->arrivals, uv_hrtime(), p->calls_per_second, !p->fixed, p->seed);
+    p->due_ns = arrivals_next(&p->arrivals);
     p->timer = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC);
     if (p->timer < 0)
         return -errno;

@@ -3,8 +3,8 @@
  * In a closed loop, each call that completes starts the next one. In an open loop, calls start on a
  * schedule, however long earlier calls take. The owner decides what a call does and records its
  * outcome. It measures latency from `began_ns`. */
-#ifndef KHO_BENCH_PIPELINE_H
-#define KHO_BENCH_PIPELINE_H
+#ifndef KHO_BENCH_LOAD_PIPELINE_H
+#define KHO_BENCH_LOAD_PIPELINE_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -39,7 +39,7 @@ struct pipeline {
     uint64_t end_ns;         /* no call starts after this uv_hrtime(); 0 means no limit */
     double calls_per_second; /* 0 selects a closed loop */
     bool fixed;              /* an open loop uses equal intervals instead of Poisson arrivals */
-    uint64_t seed;           /* of the Poisson arrivals */
+    uint64_t seed;           /* seed of the Poisson arrivals */
 
     /* Results. */
     int call_error;   /* the error of `submit` that ended the run, or 0 */
@@ -49,8 +49,8 @@ struct pipeline {
     size_t in_flight;
     bool over;
     struct pipeline_call *idle, *waiting, **waiting_end;
-    struct schedule schedule;
-    uint64_t due_ns; /* of the next call */
+    struct arrivals arrivals;
+    uint64_t due_ns; /* scheduled start of the next call */
     bool armed;      /* the timer is set for the next call */
     int timer;
 };

@@ -1,42 +1,43 @@
-/* clients.h: client processes that start together: each prepares, says so, waits for the word, and
- * works. What they find out lies in memory that all of them share. */
-#ifndef KHO_BENCH_CLIENTS_H
-#define KHO_BENCH_CLIENTS_H
+/* workers.h: client processes that start their work at the same time. Each worker prepares, reports
+ * that it is ready, and waits for the parent's start signal. The results are in shared memory. */
+#ifndef KHO_BENCH_LOAD_WORKERS_H
+#define KHO_BENCH_LOAD_WORKERS_H
 
 #include <stddef.h>
 #include <sys/types.h>
 
 #include "bench/load/load.h"
 
-enum { CLIENTS_MAX = 64 };
+enum { WORKERS_MAX = 64 };
 
-struct client_share {
-    uint64_t preloaded; /* records */
+struct worker_result {
+    uint64_t preloaded; /* number of records preloaded */
     double preload_seconds;
     struct load_figures figures;
 };
 
-struct clients {
+struct workers {
     size_t count;
-    pid_t pids[CLIENTS_MAX];
-    int ready[2], go[2]; /* pipes: a byte a client */
+    pid_t pids[WORKERS_MAX];
+    int ready[2], go[2]; /* pipes that carry one byte per worker */
     struct load_window *window;
-    struct client_share *shares; /* one a client */
+    struct worker_result *results; /* one per worker */
 };
 
-/* Starts `count` processes that run `work` with their number and end with its exit code. The parent
- * may have no thread and no client of the library. 0, or -errno. */
-int clients_start(struct clients *clients, size_t count,
-                  int (*work)(struct clients *clients, size_t index, void *arg), void *arg);
-/* In a client: it is prepared. Returns once the window is set; -1: it never will be. */
-int clients_wait_go(struct clients *clients);
-/* In the parent: 0 once all are prepared; -1: one of them has ended. */
-int clients_wait_ready(struct clients *clients);
-/* Sets the window and gives the word. */
-void clients_go(struct clients *clients, struct load_window window);
-/* Waits for their ends. How many failed. */
-size_t clients_wait(struct clients *clients);
-/* Ends those that are left and frees all. Takes a zeroed struct. */
-void clients_stop(struct clients *clients);
+/* Starts `count` processes. Each calls `work` with its index and exits with the result. The parent
+ * must not have other threads or an open client. Returns 0 or -errno. */
+int workers_start(struct workers *workers, size_t count,
+                  int (*work)(struct workers *workers, size_t index, void *arg), void *arg);
+/* A worker calls this when it is ready. Returns 0 when the window has been set, or -1 if the parent
+ * has given up. */
+int workers_wait_go(struct workers *workers);
+/* The parent calls this to wait until all workers are ready. Returns 0, or -1 if one has exited. */
+int workers_wait_ready(struct workers *workers);
+/* Sets the measurement window and tells the workers to start. */
+void workers_go(struct workers *workers, struct load_window window);
+/* Waits for all workers to exit. Returns the number that failed. */
+size_t workers_wait(struct workers *workers);
+/* Kills the remaining workers and frees all resources. A zeroed struct is allowed. */
+void workers_stop(struct workers *workers);
 
 #endif

@@ -1,6 +1,6 @@
-/* workload.c: calls are drawn first (numbers and revisions), and made into items when they are
- * sent, so that a call that must wait costs no memory, and all items are made in one buffer that
- * stays in the cache. */
+/* workload.c: first chooses the record numbers and revisions of a call, and builds its items only
+ * when it is sent. A waiting call therefore needs no buffer, and all items are built in one buffer
+ * that stays in the CPU cache. */
 #include "bench/load/workload.h"
 
 #include <errno.h>
@@ -21,22 +21,23 @@ static uint64_t smaller(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
-/* This client's share of the records that are there before. */
-static uint64_t share_of(const struct workload *w)
+/* Returns how many of the initial records belong to this client. */
+static uint64_t own_record_count(const struct workload *w)
 {
     return (w->options->records + w->clients - 1 - w->client) / w->clients;
 }
 
-static bool writes_over(const struct load_options *o)
+static bool overwrites(const struct load_options *o)
 {
     return o->records > 0 && (o->command == LOAD_PUT ||
                               (o->command == LOAD_MIXED && o->mix->update + o->mix->modify > 0));
 }
 
-/* Keys in turn are written by one client each; others by any. */
+/* Returns true if no other client writes this client's keys. With sequential keys, each key has a
+ * single writer. */
 static bool writes_alone(const struct workload *w)
 {
-    return w->clients == 1 || w->pick.kind == PICK_TURN;
+    return w->clients == 1 || w->pick.kind == KEY_CHOICE_SEQUENTIAL;
 }
 
 int workload_init(struct workload *w, const struct load_options *options,
@@ -46,14 +47,16 @@ int workload_init(struct workload *w, const struct load_options *options,
                            .values = values,
                            .client = client,
                            .clients = clients,
-                           .dice = dice_of(options->seed * 1000003 + client)};
-    pick_init(&w->pick, options->pick, options->pick == PICK_TURN ? share_of(w) : options->records);
+                           .rng = rng_from_seed(options->seed * 1000003 + client)};
+    key_choice_init(&w->pick, options->pick,
+                    options->pick == KEY_CHOICE_SEQUENTIAL ? own_record_count(w)
+                                                           : options->records);
     w->kept = calloc(WORK_KEEPS, sizeof *w->kept);
     w->insert_ended = calloc(WORK_INSERTS, sizeof *w->insert_ended);
     w->cursors = calloc(WORK_CURSORS, sizeof *w->cursors);
     if (w->kept == NULL || w->insert_ended == NULL || w->cursors == NULL)
         goto out;
-    if (writes_over(options)) {
+    if (overwrites(options)) {
         w->sent = calloc(options->records, sizeof *w->sent);
         w->acknowledged = calloc(options->records, sizeof *w->acknowledged);
         if (w->sent == NULL || w->acknowledged == NULL)
@@ -79,24 +82,25 @@ void workload_begin(struct workload *w, enum work_phase phase)
 {
     w->phase = phase;
     w->next = 0;
-    w->walked = false;
-    if (phase == PHASE_WALK)
-        w->cursor_count = 1; /* the start, of zeros */
+    w->listed = false;
+    if (phase == PHASE_LIST)
+        /* The first cursor is all zeros, which is the start of the collection. */
+        w->cursor_count = 1;
 }
 
-/* --- Drawing ---------------------------------------------------------------------------------- */
+/* --- Choosing calls --------------------------------------------------------------------------- */
 
-/* The number of this client's k-th new record. */
+/* Returns the number of this client's k-th new record. */
 static uint64_t number_new(const struct workload *w, uint64_t k)
 {
-    bool dealt_before = w->phase != PHASE_PRELOAD && w->phase != PHASE_TOUCH;
-    return (dealt_before ? w->options->records : 0) + w->client + w->clients * k;
+    bool after_preload = w->phase != PHASE_PRELOAD && w->phase != PHASE_WARM;
+    return (after_preload ? w->options->records : 0) + w->client + w->clients * k;
 }
 
 static uint64_t number_picked(struct workload *w)
 {
-    uint64_t at = pick_draw(&w->pick, &w->dice);
-    if (w->pick.kind == PICK_TURN)
+    uint64_t at = key_choice_draw(&w->pick, &w->rng);
+    if (w->pick.kind == KEY_CHOICE_SEQUENTIAL)
         return w->client + w->clients * at;
     return at < w->options->records ? at : number_new(w, at - w->options->records);
 }
@@ -108,7 +112,8 @@ static uint32_t oldest_of(const struct workload *w, uint64_t number)
                : 0;
 }
 
-/* Clients that write the same keys tell their revisions apart by the remainder. */
+/* Returns the next revision of a record. Revisions of different clients differ modulo the number of
+ * clients. */
 static uint32_t revision_next(struct workload *w, uint64_t number)
 {
     w->sent[number] += 1;
@@ -143,12 +148,12 @@ static void draw_readback(struct workload *w, struct work *work)
 
 static void draw_scan(struct workload *w, struct work *work)
 {
-    work->count = 1 + (size_t)dice_below(&w->dice, WORK_SCAN_MAX);
-    work->from = w->cursors[dice_below(&w->dice, w->cursor_count)];
+    work->count = 1 + (size_t)rng_below(&w->rng, WORK_SCAN_MAX);
+    work->from = w->cursors[rng_below(&w->rng, w->cursor_count)];
 }
 
-/* So many pages that there is a place for each scan to start from. */
-static void draw_walk(struct workload *w, struct work *work)
+/* Sizes the pages so that the listing yields at most about WORK_CURSORS cursors. */
+static void draw_list(struct workload *w, struct work *work)
 {
     work->count = (size_t)(w->options->records / WORK_CURSORS) + WORK_SCAN_MAX;
     work->from = w->cursors[w->cursor_count - 1];
@@ -156,8 +161,8 @@ static void draw_walk(struct workload *w, struct work *work)
 
 static enum work_op op_mixed(struct workload *w)
 {
-    const struct mix *mix = w->options->mix;
-    unsigned at = (unsigned)dice_below(&w->dice, 100);
+    const struct ycsb_mix *mix = w->options->mix;
+    unsigned at = (unsigned)rng_below(&w->rng, 100);
     if (at < mix->read)
         return OP_READ;
     at -= mix->read;
@@ -169,7 +174,7 @@ static enum work_op op_mixed(struct workload *w)
     at -= mix->scan;
     if (at < mix->modify)
         return OP_MODIFY;
-    /* An insert that hasn't ended for so long holds up new ones: they become reads. */
+    /* If the oldest incomplete insert is too far behind, new inserts are replaced by reads. */
     return w->next - w->inserted < WORK_INSERTS / 2 ? OP_INSERT : OP_READ;
 }
 
@@ -177,9 +182,9 @@ static enum work_op op_next(struct workload *w)
 {
     if (w->phase == PHASE_PRELOAD)
         return OP_INSERT;
-    if (w->phase == PHASE_TOUCH)
+    if (w->phase == PHASE_WARM)
         return OP_READ;
-    if (w->phase == PHASE_WALK)
+    if (w->phase == PHASE_LIST)
         return OP_SCAN;
     if (w->phase == PHASE_READBACK)
         return OP_READBACK;
@@ -201,10 +206,10 @@ static uint64_t left_of(const struct workload *w)
 {
     switch (w->phase) {
     case PHASE_PRELOAD:
-    case PHASE_TOUCH:
-        return share_of(w) - w->next;
-    case PHASE_WALK:
-        return w->walked ? 0 : 1;
+    case PHASE_WARM:
+        return own_record_count(w) - w->next;
+    case PHASE_LIST:
+        return w->listed ? 0 : 1;
     case PHASE_READBACK:
         return smaller(w->kept_count, WORK_KEEPS) - w->next;
     case PHASE_RUN:
@@ -221,20 +226,20 @@ bool workload_draw(struct workload *w, size_t batch, struct work *ret_work)
     ret_work->op = op_next(w);
     ret_work->writing = false;
     ret_work->count = count;
-    if (w->phase == PHASE_WALK)
-        draw_walk(w, ret_work);
+    if (w->phase == PHASE_LIST)
+        draw_list(w, ret_work);
     else if (ret_work->op == OP_SCAN)
         draw_scan(w, ret_work);
     else if (ret_work->op == OP_READBACK)
         draw_readback(w, ret_work);
-    else if (ret_work->op == OP_INSERT || ret_work->op == OP_APPEND || w->phase == PHASE_TOUCH)
+    else if (ret_work->op == OP_INSERT || ret_work->op == OP_APPEND || w->phase == PHASE_WARM)
         draw_new(w, ret_work);
     else
         draw_picked(w, ret_work);
     return true;
 }
 
-bool workload_goes_on(struct workload *w, struct work *work)
+bool workload_continue(struct workload *w, struct work *work)
 {
     if (work->op != OP_MODIFY || work->writing)
         return false;
@@ -251,7 +256,7 @@ static bool work_writes(const struct work *work)
     return work->op == OP_UPDATE || work->op == OP_INSERT || work->op == OP_APPEND || work->writing;
 }
 
-size_t workload_room(const struct workload *w, size_t batch)
+size_t workload_buffer_size(const struct workload *w, size_t batch)
 {
     return batch * (VALUE_KEY + w->values->max);
 }
@@ -284,7 +289,7 @@ size_t workload_make(const struct workload *w, const struct work *work, struct k
     return sum;
 }
 
-/* --- Taking ----------------------------------------------------------------------------------- */
+/* --- Checking results ------------------------------------------------------------------------- */
 
 static enum work_verdict take_read(const struct workload *w, uint64_t number, uint32_t oldest,
                                    const struct kho_result *result)
@@ -307,19 +312,20 @@ static void keep(struct workload *w, uint64_t number, const struct kho_result *r
     memcpy(kept->key, result->key, VALUE_KEY);
 }
 
-/* Records that are picked from grow without gaps: up to the first insert that hasn't ended. */
+/* Records a completed insert. Reads may choose a new record only when all earlier inserts have
+ * completed too. */
 static void take_inserted(struct workload *w, uint64_t number)
 {
     uint64_t before = w->inserted;
     w->insert_ended[(number - w->options->records) / w->clients % WORK_INSERTS] = true;
     while (w->insert_ended[w->inserted % WORK_INSERTS])
         w->insert_ended[w->inserted++ % WORK_INSERTS] = false;
-    if (w->inserted > before && w->pick.kind == PICK_LATEST)
-        pick_grow(&w->pick, w->options->records + w->inserted);
+    if (w->inserted > before && w->pick.kind == KEY_CHOICE_LATEST)
+        key_choice_grow(&w->pick, w->options->records + w->inserted);
 }
 
-enum work_verdict workload_take(struct workload *w, const struct work *work, size_t i,
-                                const struct kho_result *result)
+enum work_verdict workload_check(struct workload *w, const struct work *work, size_t i,
+                                 const struct kho_result *result)
 {
     uint64_t number = work->numbers[i];
     if (work->op == OP_READBACK)
@@ -338,7 +344,7 @@ enum work_verdict workload_take(struct workload *w, const struct work *work, siz
     return WORK_RIGHT;
 }
 
-enum work_verdict workload_take_scanned(struct workload *w, const struct kho_result *result)
+enum work_verdict workload_check_scanned(struct workload *w, const struct kho_result *result)
 {
     uint64_t number;
     if (result->status != 0)
@@ -348,12 +354,12 @@ enum work_verdict workload_take_scanned(struct workload *w, const struct kho_res
     return take_read(w, number, 0, result);
 }
 
-void workload_take_page(struct workload *w, const struct kho_cursor *next, bool done)
+void workload_note_page(struct workload *w, const struct kho_cursor *next, bool done)
 {
-    if (w->phase != PHASE_WALK)
+    if (w->phase != PHASE_LIST)
         return;
     if (done || w->cursor_count == WORK_CURSORS)
-        w->walked = true;
+        w->listed = true;
     else
         w->cursors[w->cursor_count++] = *next;
 }

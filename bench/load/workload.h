@@ -1,10 +1,10 @@
-/* workload.h: what one client process does: which records each call is about, the items of the
- * call, and whether what came back is right. Pure; nothing here waits or knows the time.
+/* workload.h: the operations of one client process. It chooses the records of each call, builds the
+ * items and checks the results. It does no I/O and reads no clock.
  *
- * Numbers of records are dealt out to `clients` processes in turn: what client c writes anew has
- * the numbers c, c + clients, c + 2 clients, … behind those that are there before. */
-#ifndef KHO_BENCH_WORKLOAD_H
-#define KHO_BENCH_WORKLOAD_H
+ * New record numbers are assigned to the clients round-robin. Client c uses c, c + clients, c + 2 *
+ * clients and so on, counted from the end of the preloaded records. */
+#ifndef KHO_BENCH_LOAD_WORKLOAD_H
+#define KHO_BENCH_LOAD_WORKLOAD_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -21,92 +21,94 @@ enum work_op {
     OP_READ,
     OP_UPDATE,
     OP_INSERT,
-    OP_SCAN,   /* one page of a listing, from a place that an earlier listing came by */
-    OP_MODIFY, /* a read, and a write of the same records when it has ended */
+    OP_SCAN,   /* one page of a listing, from a cursor saved in PHASE_LIST */
+    OP_MODIFY, /* a read, followed by a write of the same records */
     OP_APPEND,
     OP_READBACK,
     OPS
 };
-/* "read", … */
+/* The name of each operation, such as "read". */
 extern const char *const work_op_names[OPS];
 
-/* What a client does, one after another. */
+/* The phases of a client, in order. */
 enum work_phase {
-    PHASE_PRELOAD,  /* its share of the records that are there before */
-    PHASE_TOUCH,    /* each of them is read once */
-    PHASE_WALK,     /* the whole collection is listed, and places in it noted for scans */
-    PHASE_RUN,      /* the command; without an end */
-    PHASE_READBACK, /* some of what was acknowledged last is read and compared */
+    PHASE_PRELOAD,  /* writes this client's part of the initial records */
+    PHASE_WARM,     /* reads each of those records once */
+    PHASE_LIST,     /* lists the whole collection and saves cursors for scans */
+    PHASE_RUN,      /* runs the measured workload until it is stopped */
+    PHASE_READBACK, /* reads and checks the most recently acknowledged writes */
 };
 
-/* One call. A read-back's numbers are places in the workload's list of what was acknowledged. */
+/* One call. In a read-back, `numbers` holds indexes into the workload's `kept` array. */
 struct work {
     enum work_op op;
-    bool writing;           /* OP_MODIFY: the second half */
-    size_t count;           /* of records; OP_SCAN: of a page, at most */
-    uint64_t *numbers;      /* room for a whole batch, the caller's */
-    uint32_t *revisions;    /* likewise: what is written; the oldest that a read may bring */
-    struct kho_cursor from; /* OP_SCAN */
+    bool writing;      /* OP_MODIFY has reached its write */
+    size_t count;      /* number of records; for OP_SCAN, the page limit */
+    uint64_t *numbers; /* record numbers; the caller allocates one batch */
+    /* Revision to write, or oldest valid revision of a read; allocated like `numbers`. */
+    uint32_t *revisions;
+    struct kho_cursor from; /* where an OP_SCAN starts */
 };
 
 enum work_verdict {
     WORK_RIGHT,
-    WORK_FAILED,  /* an error, or a write that wasn't applied */
-    WORK_MISSING, /* what was stored wasn't found */
-    WORK_WRONG,   /* not the bytes that were written, or an older revision than acknowledged */
+    WORK_FAILED,  /* an error, or a write that was not applied */
+    WORK_MISSING, /* a stored record was not found */
+    WORK_WRONG,   /* wrong bytes, or a revision older than the acknowledged one */
 };
 
 enum {
-    WORK_KEEPS = 10000,   /* what was acknowledged last, for the read-back */
-    WORK_CURSORS = 1000,  /* places that scans start from */
-    WORK_SCAN_MAX = 100,  /* records of a scan */
-    WORK_INSERTS = 65536, /* inserts under way, from the oldest one on */
+    WORK_KEEPS = 10000,   /* latest acknowledged writes kept for the read-back */
+    WORK_CURSORS = 1000,  /* saved start positions for scans */
+    WORK_SCAN_MAX = 100,  /* maximum records per scan */
+    WORK_INSERTS = 65536, /* size of the window that starts at the oldest incomplete insert */
 };
 
 struct workload {
     const struct load_options *options;
     const struct values *values;
     uint64_t client, clients;
-    struct dice dice;
+    struct rng rng;
     enum work_phase phase;
-    uint64_t next;      /* how many of the phase's own were dealt out */
-    struct pick pick;   /* among the records that are there */
-    uint64_t inserted;  /* of this client's own: all up to here are acknowledged */
-    bool *insert_ended; /* a ring, from `inserted` on */
-    /* Where records are written over, for each: the last revision sent, and acknowledged. A client
-     * knows of its own writes only: read bounds hold where it is the only one that writes them. */
+    uint64_t next;          /* records issued so far in this phase */
+    struct key_choice pick; /* chooses among the existing records */
+    uint64_t inserted;      /* this client's inserts below this index are all acknowledged */
+    bool *insert_ended;     /* ring of completion flags, starting at `inserted` */
+    /* If the workload overwrites records, these hold the last revision sent and acknowledged per
+     * record. A client knows only its own writes, so it checks the revision of a read only if it is
+     * the record's sole writer. */
     uint32_t *sent, *acknowledged;
     struct kho_cursor *cursors;
     size_t cursor_count;
-    bool walked;
+    bool listed;
     struct work_kept {
         uint64_t number;
         char key[VALUE_KEY];
-    } * kept; /* a ring */
+    } * kept; /* ring of the latest acknowledged writes */
     uint64_t kept_count;
 };
 
-/* Options and values stay the caller's, and as they are. -ENOMEM. */
+/* `options` and `values` are borrowed and must not change. Returns 0 or -ENOMEM. */
 int workload_init(struct workload *w, const struct load_options *options,
                   const struct values *values, uint64_t client, uint64_t clients);
 void workload_fini(struct workload *w);
 void workload_begin(struct workload *w, enum work_phase phase);
 
-/* The next call, of at most `batch` records. False: the phase is done. */
+/* Chooses the next call, of at most `batch` records. Returns false if the phase is complete. */
 bool workload_draw(struct workload *w, size_t batch, struct work *ret_work);
-/* Bytes that the items of a call may take. */
-size_t workload_room(const struct workload *w, size_t batch);
-/* The items of a call; keys and values lie in `bytes`, or belong to the workload. Returns how many
- * bytes keys and values have. */
+/* Returns the size of the buffer that workload_make() needs for `batch` records. */
+size_t workload_buffer_size(const struct workload *w, size_t batch);
+/* Builds the items of a call. Their keys and values point into `bytes` or into the workload.
+ * Returns the total size of the keys and values. */
 size_t workload_make(const struct workload *w, const struct work *work, struct kho_item *items,
                      char *bytes);
-enum work_verdict workload_take(struct workload *w, const struct work *work, size_t i,
-                                const struct kho_result *result);
-/* A scan's record; and its end. */
-enum work_verdict workload_take_scanned(struct workload *w, const struct kho_result *result);
-void workload_take_page(struct workload *w, const struct kho_cursor *next, bool done);
-/* After all results of a call were taken: whether it goes on with a second half, which `work` is
- * then. */
-bool workload_goes_on(struct workload *w, struct work *work);
+enum work_verdict workload_check(struct workload *w, const struct work *work, size_t i,
+                                 const struct kho_result *result);
+/* These functions check one record of a scan, and record the end of a page. */
+enum work_verdict workload_check_scanned(struct workload *w, const struct kho_result *result);
+void workload_note_page(struct workload *w, const struct kho_cursor *next, bool done);
+/* Call this after checking all results of a call. If the call was the read of a read-modify-write,
+ * it turns `work` into the write and returns true. */
+bool workload_continue(struct workload *w, struct work *work);
 
 #endif

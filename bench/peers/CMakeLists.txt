@@ -1,6 +1,6 @@
-# The load generators of the systems that bench/compare compares with. It alone builds them
-# (compare_loads): nothing else needs their libraries, and a generator whose library isn't there is
-# left out.
+# The load generators for the other systems in bench/compare. Only the target compare_loads builds
+# them, so a normal build does not need their libraries. A generator whose library is missing is
+# skipped.
 pkg_check_modules(NGHTTP2 QUIET IMPORTED_TARGET libnghttp2)
 find_library(KHO_ROCKSDB rocksdb)
 find_library(KHO_RADOS rados)

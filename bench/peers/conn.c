@@ -1,5 +1,5 @@
-/* lane.c: epoll with level-triggered reading; writing is asked for only where the socket was full.
- * A server that hangs up ends the program. */
+/* conn.c: uses level-triggered epoll, and polls for writing only while a socket is full. The
+ * program exits if a server closes a connection. */
 #include "bench/peers/conn.h"
 
 #include <errno.h>
@@ -12,7 +12,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { READ_ROOM = 1 << 16, EVENTS = 64 };
+enum { READ_BYTES = 1 << 16, EVENTS = 64 };
 
 static int connect_to(const struct peer *peer)
 {
@@ -21,11 +21,11 @@ static int connect_to(const struct peer *peer)
     int one = 1;
     const char *colon = strrchr(peer->at, ':');
     if (colon == NULL || (size_t)(colon - peer->at) >= sizeof host)
-        peer_die(peer, "--at wants HOST:PORT");
+        peer_die(peer, "--at must have the form HOST:PORT");
     memcpy(host, peer->at, (size_t)(colon - peer->at));
     host[colon - peer->at] = '\0';
     if (getaddrinfo(host, colon + 1, &hints, &found) != 0)
-        peer_die(peer, "no such address");
+        peer_die(peer, "cannot resolve the address in --at");
     int fd = socket(found->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (fd < 0 || connect(fd, found->ai_addr, found->ai_addrlen) != 0 ||
         setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one) != 0 ||
@@ -35,111 +35,111 @@ static int connect_to(const struct peer *peer)
     return fd;
 }
 
-void lane_open(struct lane *lane, struct peer *peer, void *owner)
+void conn_open(struct conn *conn, struct peer *peer, void *owner)
 {
-    *lane =
-        (struct lane){.peer = peer, .fd = connect_to(peer), .in_room = READ_ROOM, .owner = owner};
-    lane->in = peer_alloc(peer, 1, lane->in_room);
+    *conn = (struct conn){
+        .peer = peer, .fd = connect_to(peer), .in_capacity = READ_BYTES, .owner = owner};
+    conn->in = peer_alloc(peer, 1, conn->in_capacity);
 }
 
-void lane_close(struct lane *lane)
+void conn_close(struct conn *conn)
 {
-    close(lane->fd);
-    free(lane->in);
-    free(lane->out);
+    close(conn->fd);
+    free(conn->in);
+    free(conn->out);
 }
 
-static char *grow(const struct peer *peer, char *bytes, size_t room)
+static char *grow(const struct peer *peer, char *bytes, size_t capacity)
 {
-    char *grown = realloc(bytes, room);
+    char *grown = realloc(bytes, capacity);
     if (grown == NULL)
-        peer_die(peer, "no memory");
+        peer_die(peer, "out of memory");
     return grown;
 }
 
-char *lane_room(struct lane *lane, size_t len)
+char *conn_reserve(struct conn *conn, size_t len)
 {
-    if (lane->out_room - lane->out_len < len) {
-        lane->out_room = 2 * lane->out_room + len;
-        lane->out = grow(lane->peer, lane->out, lane->out_room);
+    if (conn->out_capacity - conn->out_len < len) {
+        conn->out_capacity = 2 * conn->out_capacity + len;
+        conn->out = grow(conn->peer, conn->out, conn->out_capacity);
     }
-    return lane->out + lane->out_len;
+    return conn->out + conn->out_len;
 }
 
-void lane_put(struct lane *lane, const void *bytes, size_t len)
+void conn_put(struct conn *conn, const void *bytes, size_t len)
 {
-    memcpy(lane_room(lane, len), bytes, len);
-    lane->out_len += len;
+    memcpy(conn_reserve(conn, len), bytes, len);
+    conn->out_len += len;
 }
 
-static void lane_flush(struct lane *lane)
+static void conn_flush(struct conn *conn)
 {
     size_t sent = 0;
-    while (sent < lane->out_len && !lane->blocked) {
-        ssize_t n = send(lane->fd, lane->out + sent, lane->out_len - sent, MSG_NOSIGNAL);
+    while (sent < conn->out_len && !conn->blocked) {
+        ssize_t n = send(conn->fd, conn->out + sent, conn->out_len - sent, MSG_NOSIGNAL);
         if (n >= 0)
             sent += (size_t)n;
         else if (errno == EAGAIN)
-            lane->blocked = true;
+            conn->blocked = true;
         else if (errno != EINTR)
-            peer_die(lane->peer, strerror(errno));
+            peer_die(conn->peer, strerror(errno));
     }
     if (sent > 0)
-        memmove(lane->out, lane->out + sent, lane->out_len - sent);
-    lane->out_len -= sent;
+        memmove(conn->out, conn->out + sent, conn->out_len - sent);
+    conn->out_len -= sent;
 }
 
-static void lane_receive(struct lane *lane, size_t (*take)(struct lane *lane))
+static void conn_receive(struct conn *conn, size_t (*take)(struct conn *conn))
 {
-    if (lane->in_len == lane->in_room) {
-        lane->in_room *= 2;
-        lane->in = grow(lane->peer, lane->in, lane->in_room);
+    if (conn->in_len == conn->in_capacity) {
+        conn->in_capacity *= 2;
+        conn->in = grow(conn->peer, conn->in, conn->in_capacity);
     }
-    ssize_t n = recv(lane->fd, lane->in + lane->in_len, lane->in_room - lane->in_len, 0);
+    ssize_t n = recv(conn->fd, conn->in + conn->in_len, conn->in_capacity - conn->in_len, 0);
     if (n < 0 && (errno == EAGAIN || errno == EINTR))
         return;
     if (n <= 0)
-        peer_die(lane->peer, n == 0 ? "the server has hung up" : strerror(errno));
-    lane->in_len += (size_t)n;
-    size_t taken = take(lane);
-    memmove(lane->in, lane->in + taken, lane->in_len - taken);
-    lane->in_len -= taken;
+        peer_die(conn->peer, n == 0 ? "the server closed the connection" : strerror(errno));
+    conn->in_len += (size_t)n;
+    size_t taken = take(conn);
+    memmove(conn->in, conn->in + taken, conn->in_len - taken);
+    conn->in_len -= taken;
 }
 
-static void lane_watch(int epoll, struct lane *lane, int how)
+static void conn_watch(int epoll, struct conn *conn, int how)
 {
-    struct epoll_event event = {.events = EPOLLIN | (lane->blocked ? EPOLLOUT : 0),
-                                .data.ptr = lane};
-    if (epoll_ctl(epoll, how, lane->fd, &event) != 0)
-        peer_die(lane->peer, strerror(errno));
+    struct epoll_event event = {.events = EPOLLIN | (conn->blocked ? EPOLLOUT : 0),
+                                .data.ptr = conn};
+    if (epoll_ctl(epoll, how, conn->fd, &event) != 0)
+        peer_die(conn->peer, strerror(errno));
 }
 
-static void lane_serve(int epoll, struct lane *lane, uint32_t events,
-                       size_t (*take)(struct lane *lane))
+static void conn_serve(int epoll, struct conn *conn, uint32_t events,
+                       size_t (*take)(struct conn *conn))
 {
-    bool blocked = lane->blocked;
+    bool blocked = conn->blocked;
     if ((events & EPOLLOUT) != 0)
-        lane->blocked = false;
+        conn->blocked = false;
     if ((events & ~(uint32_t)EPOLLOUT) != 0)
-        lane_receive(lane, take);
-    lane_flush(lane);
-    if (lane->blocked != blocked)
-        lane_watch(epoll, lane, EPOLL_CTL_MOD);
+        conn_receive(conn, take);
+    conn_flush(conn);
+    if (conn->blocked != blocked)
+        conn_watch(epoll, conn, EPOLL_CTL_MOD);
 }
 
-void lanes_run(struct lane *lanes, size_t count, size_t (*take)(struct lane *lane),
+void conns_run(struct conn *conns, size_t count, size_t (*take)(struct conn *conn),
                bool (*busy)(const void *owner))
 {
     struct epoll_event events[EVENTS];
     int epoll = epoll_create1(EPOLL_CLOEXEC);
     for (size_t i = 0; i < count; i++) {
-        lane_flush(&lanes[i]);
-        lane_watch(epoll, &lanes[i], EPOLL_CTL_ADD);
+        conn_flush(&conns[i]);
+        conn_watch(epoll, &conns[i], EPOLL_CTL_ADD);
     }
-    while (busy(lanes[0].owner)) {
+    while (busy(conns[0].owner)) {
         int n = epoll_wait(epoll, events, EVENTS, -1);
         for (int i = 0; i < n; i++)
-            lane_serve(epoll, events[i].data.ptr, events[i].events, take);
+            conn_serve(epoll, events[i].data.ptr, events[i].events, take);
     }
     close(epoll);
 }

@@ -1,28 +1,29 @@
-/* lane.h: the connections of a generator: bytes to be sent and bytes received, on epoll. */
-#ifndef KHO_BENCH_LANE_H
-#define KHO_BENCH_LANE_H
+/* conn.h: the buffered TCP connections of a load generator, driven by epoll. */
+#ifndef KHO_BENCH_PEERS_CONN_H
+#define KHO_BENCH_PEERS_CONN_H
 
 #include "bench/peers/peer.h"
 
-struct lane {
+struct conn {
     struct peer *peer;
     int fd;
-    char *out, *in; /* from the first byte to be sent, or not yet read */
-    size_t out_len, out_room, in_len, in_room;
-    bool blocked; /* the socket takes no more for now */
+    char *out, *in; /* bytes not yet sent; bytes received but not yet parsed */
+    size_t out_len, out_capacity, in_len, in_capacity;
+    bool blocked; /* the socket's send buffer is full */
     void *owner;
 };
 
 /* Connects to peer->at. */
-void lane_open(struct lane *lane, struct peer *peer, void *owner);
-void lane_close(struct lane *lane);
-/* Room for `len` bytes behind what is to be sent; the caller adds what it wrote to out_len. */
-char *lane_room(struct lane *lane, size_t len);
-void lane_put(struct lane *lane, const void *bytes, size_t len);
+void conn_open(struct conn *conn, struct peer *peer, void *owner);
+void conn_close(struct conn *conn);
+/* Returns space for `len` bytes at the end of the send buffer. The caller adds the bytes it writes
+ * to `out_len`. */
+char *conn_reserve(struct conn *conn, size_t len);
+void conn_put(struct conn *conn, const void *bytes, size_t len);
 
-/* Runs all lanes until `busy` of the owner says no. `take` is handed the bytes received, and
- * returns how many of them it has read. */
-void lanes_run(struct lane *lanes, size_t count, size_t (*take)(struct lane *lane),
+/* Serves all connections until `busy` returns false. `take` parses a connection's received bytes
+ * and returns how many it has consumed. */
+void conns_run(struct conn *conns, size_t count, size_t (*take)(struct conn *conn),
                bool (*busy)(const void *owner));
 
 #endif

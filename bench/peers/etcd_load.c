@@ -1,13 +1,13 @@
-/* etcd_load.c: etcd's own protocol, gRPC: one HTTP/2 stream a call, through libcurl, so that no
- * JSON gateway stands between. A unit of writes is one put, or one transaction of B puts; a unit of
- * reads is one linearizable range of one key. A call has ended well when grpc-status is 0, and of a
- * transaction only when its puts have run; anything else ends the program.
+/* etcd_load.c: the load generator for etcd. It speaks gRPC through nghttp2, with one HTTP/2 stream
+ * per call, to avoid the JSON gateway. A write request is one put, or one transaction of --batch
+ * puts. A read request is a linearizable range query for one key. A call succeeds if grpc-status is
+ * 0 and, for a transaction, all puts have run. Any other result ends the program.
  *
- * A gRPC message is a byte 0, its length in 32 bits, big-endian, and a protocol buffer. Of those
- * only fields with a length (wire type 2) and varints (0) occur in what is used here:
+ * A gRPC message is a zero byte, a 32-bit big-endian length and a protocol buffer. The messages
+ * used here have only length-delimited fields (wire type 2) and varints (wire type 0):
  *
  *   PutRequest    1 key, 2 value
- *   TxnRequest    2 success: RequestOp { 2 PutRequest }, repeated; without conditions they run
+ *   TxnRequest    2 success: RequestOp { 2 PutRequest }, repeated; no conditions, so all run
  *   RangeRequest  1 key
  *   TxnResponse   2 succeeded (varint), 3 responses, repeated
  *   RangeResponse 2 kvs: KeyValue { 1 key, 5 value } */
@@ -20,33 +20,33 @@
 #include "bench/util/clock.h"
 
 enum {
-    HEAD = 5,           /* bytes before a gRPC message */
-    PUT_MAX = 512,      /* bytes of a put in a request, all of its heads included */
-    ANSWER_MAX = 65536, /* bytes of an answer */
+    GRPC_HEADER = 5,      /* bytes in the header of a gRPC message */
+    PUT_MAX = 512,        /* maximum bytes of an encoded put, including all headers */
+    RESPONSE_MAX = 65536, /* maximum bytes of a response */
     WIRE_VARINT = 0,
     WIRE_BYTES = 2,
 };
 
 struct link {
-    struct lane *lane;
+    struct conn *conn;
     nghttp2_session *session;
 };
 
 struct call {
     struct etcd *etcd;
     struct link *link;
-    struct peer_unit unit;
-    unsigned char *request, *answer;
-    size_t request_len, sent, answer_len;
-    bool granted; /* grpc-status was 0 */
+    struct peer_request unit;
+    unsigned char *request, *response;
+    size_t request_len, sent, response_len;
+    bool ok; /* grpc-status was 0 */
 };
 
 struct etcd {
     struct peer peer;
-    struct lane *lanes;
-    struct link *links; /* one a lane */
-    struct call *calls; /* flight of them a lane */
-    size_t under_way;
+    struct conn *conns;
+    struct link *links; /* one per connection */
+    struct call *calls; /* --inflight calls per connection */
+    size_t in_flight;
 };
 
 /* --- Protocol buffers ------------------------------------------------------------------------- */
@@ -67,7 +67,7 @@ static size_t varint_len(uint64_t value)
     return len;
 }
 
-/* The head of a field with a length. */
+/* Writes the header of a length-delimited field. */
 static unsigned char *field_put(unsigned char *to, unsigned field, size_t len)
 {
     *to++ = (unsigned char)(field << 3 | WIRE_BYTES);
@@ -81,8 +81,8 @@ static size_t field_len(size_t len)
 
 struct field {
     unsigned number;
-    uint64_t value;             /* of a varint; else the length */
-    const unsigned char *bytes; /* NULL: a varint */
+    uint64_t value;             /* the varint, or the length of `bytes` */
+    const unsigned char *bytes; /* NULL for a varint */
 };
 
 static bool varint_take(const unsigned char **at, const unsigned char *end, uint64_t *ret_value)
@@ -99,7 +99,7 @@ static bool varint_take(const unsigned char **at, const unsigned char *end, uint
     return false;
 }
 
-/* The next field. False at the end, or where what is there isn't understood. */
+/* Parses the next field. Returns false at the end, or if the field is malformed or unsupported. */
 static bool field_take(const unsigned char **at, const unsigned char *end, struct field *ret_field)
 {
     uint64_t tag, value;
@@ -115,7 +115,7 @@ static bool field_take(const unsigned char **at, const unsigned char *end, struc
     return true;
 }
 
-/* The first field of that number. */
+/* Finds the first field with that number. */
 static bool field_find(const unsigned char *at, const unsigned char *end, unsigned number,
                        struct field *ret_field)
 {
@@ -148,7 +148,7 @@ static unsigned char *txn_make(const struct peer *peer, unsigned char *to, const
 
 static void request_make(const struct peer *peer, struct call *call)
 {
-    unsigned char *begin = call->request + HEAD, *end = begin;
+    unsigned char *begin = call->request + GRPC_HEADER, *end = begin;
     if (!call->unit.writes) {
         end = field_put(end, 1, VALUE_KEY);
         value_key(call->unit.numbers[0], (char *)end);
@@ -162,14 +162,14 @@ static void request_make(const struct peer *peer, struct call *call)
     call->request[0] = 0;
     for (unsigned i = 0; i < 4; i++)
         call->request[1 + i] = (unsigned char)(len >> (24 - 8 * i));
-    call->request_len = HEAD + len;
+    call->request_len = GRPC_HEADER + len;
 }
 
-static ssize_t on_read(nghttp2_session *session, int32_t stream, uint8_t *to, size_t room,
+static ssize_t on_read(nghttp2_session *session, int32_t stream, uint8_t *to, size_t capacity,
                        uint32_t *flags, nghttp2_data_source *source, void *arg)
 {
     struct call *call = source->ptr;
-    size_t left = call->request_len - call->sent, len = left < room ? left : room;
+    size_t left = call->request_len - call->sent, len = left < capacity ? left : capacity;
     (void)session, (void)stream, (void)arg;
     memcpy(to, call->request + call->sent, len);
     call->sent += len;
@@ -178,7 +178,7 @@ static ssize_t on_read(nghttp2_session *session, int32_t stream, uint8_t *to, si
     return (ssize_t)len;
 }
 
-/* nghttp2 copies names and values; it takes them as bytes that it may change. */
+/* nghttp2 copies names and values, but its struct has pointers that are not const. */
 static nghttp2_nv header(const char *name, const char *value)
 {
     union {
@@ -205,29 +205,29 @@ static void call_begin(struct call *call, uint64_t now_ns)
                                   header("te", "trailers")};
     const nghttp2_data_provider body = {.source.ptr = call, .read_callback = on_read};
     request_make(&e->peer, call);
-    call->sent = call->answer_len = 0;
-    call->granted = false;
+    call->sent = call->response_len = 0;
+    call->ok = false;
     if (nghttp2_submit_request(call->link->session, NULL, headers,
                                sizeof headers / sizeof headers[0], &body, call) < 0)
         peer_die(&e->peer, "no more streams can be opened");
-    e->under_way++;
+    e->in_flight++;
 }
 
-/* --- Answers ---------------------------------------------------------------------------------- */
+/* --- Responses -------------------------------------------------------------------------------- */
 
 static int on_data(nghttp2_session *session, uint8_t flags, int32_t stream, const uint8_t *bytes,
                    size_t len, void *arg)
 {
     struct call *call = nghttp2_session_get_stream_user_data(session, stream);
     (void)flags, (void)arg;
-    if (call == NULL || len > ANSWER_MAX - call->answer_len)
+    if (call == NULL || len > RESPONSE_MAX - call->response_len)
         return NGHTTP2_ERR_CALLBACK_FAILURE;
-    memcpy(call->answer + call->answer_len, bytes, len);
-    call->answer_len += len;
+    memcpy(call->response + call->response_len, bytes, len);
+    call->response_len += len;
     return 0;
 }
 
-/* Trailers come here, too. */
+/* nghttp2 also calls this for trailers. */
 static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
                      size_t name_len, const uint8_t *value, size_t value_len, uint8_t flags,
                      void *arg)
@@ -236,13 +236,13 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const
     struct call *call = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
     (void)flags, (void)arg;
     if (call != NULL && name_len == sizeof status - 1 && memcmp(name, status, name_len) == 0)
-        call->granted = value_len == 1 && value[0] == '0';
+        call->ok = value_len == 1 && value[0] == '0';
     return 0;
 }
 
-/* As many responses as there were puts, and all of them because the transaction went through. */
-static bool txn_took_place(const struct peer *peer, const unsigned char *at,
-                           const unsigned char *end)
+/* Returns true if the transaction succeeded and has one response per put. */
+static bool txn_succeeded(const struct peer *peer, const unsigned char *at,
+                          const unsigned char *end)
 {
     struct field field;
     uint64_t responses = 0;
@@ -258,13 +258,14 @@ static bool txn_took_place(const struct peer *peer, const unsigned char *at,
 static void call_take(struct call *call)
 {
     struct peer *peer = &call->etcd->peer;
-    const unsigned char *at = call->answer + HEAD, *end = call->answer + call->answer_len;
+    const unsigned char *at = call->response + GRPC_HEADER,
+                        *end = call->response + call->response_len;
     struct field pair, value = {.bytes = NULL};
-    if (!call->granted || call->answer_len < HEAD)
-        peer_die(peer, "the server answers with an error");
+    if (!call->ok || call->response_len < GRPC_HEADER)
+        peer_die(peer, "the server returned an error");
     if (call->unit.writes) {
-        if (peer->batch > 1 && !txn_took_place(peer, at, end))
-            peer_die(peer, "a transaction didn't take place");
+        if (peer->batch > 1 && !txn_succeeded(peer, at, end))
+            peer_die(peer, "a transaction did not succeed");
         return;
     }
     bool found = field_find(at, end, 2, &pair) && pair.bytes != NULL &&
@@ -281,51 +282,51 @@ static int on_close(nghttp2_session *session, int32_t stream, uint32_t error, vo
     if (error != NGHTTP2_NO_ERROR)
         peer_die(&call->etcd->peer, nghttp2_http2_strerror(error));
     call_take(call);
-    call->etcd->under_way--;
+    call->etcd->in_flight--;
     uint64_t now_ns = clock_ns();
-    peer_take(&call->etcd->peer, &call->unit, now_ns);
+    peer_complete(&call->etcd->peer, &call->unit, now_ns);
     call_begin(call, now_ns);
     return 0;
 }
 
 /* --- The run ---------------------------------------------------------------------------------- */
 
-/* Hands the lane what the session has to send. */
+/* Moves the session's pending output to the connection's send buffer. */
 static void link_pump(struct link *link)
 {
     const uint8_t *bytes;
     ssize_t len;
     while ((len = nghttp2_session_mem_send(link->session, &bytes)) > 0)
-        lane_put(link->lane, bytes, (size_t)len);
+        conn_put(link->conn, bytes, (size_t)len);
     if (len < 0)
-        peer_die(link->lane->peer, nghttp2_strerror((int)len));
+        peer_die(link->conn->peer, nghttp2_strerror((int)len));
 }
 
-static size_t take(struct lane *lane)
+static size_t take(struct conn *conn)
 {
-    struct etcd *e = lane->owner;
-    struct link *link = &e->links[lane - e->lanes];
+    struct etcd *e = conn->owner;
+    struct link *link = &e->links[conn - e->conns];
     ssize_t taken =
-        nghttp2_session_mem_recv(link->session, (const uint8_t *)lane->in, lane->in_len);
+        nghttp2_session_mem_recv(link->session, (const uint8_t *)conn->in, conn->in_len);
     if (taken < 0)
-        peer_die(lane->peer, nghttp2_strerror((int)taken));
+        peer_die(conn->peer, nghttp2_strerror((int)taken));
     link_pump(link);
     return (size_t)taken;
 }
 
 static bool busy(const void *owner)
 {
-    return ((const struct etcd *)owner)->under_way > 0;
+    return ((const struct etcd *)owner)->in_flight > 0;
 }
 
 static void phase_run(struct etcd *e, enum peer_phase phase)
 {
     peer_begin(&e->peer, phase);
-    for (size_t i = 0; i < e->peer.lanes * e->peer.flight; i++)
+    for (size_t i = 0; i < e->peer.conns * e->peer.flight; i++)
         call_begin(&e->calls[i], clock_ns());
-    for (size_t i = 0; i < e->peer.lanes; i++)
+    for (size_t i = 0; i < e->peer.conns; i++)
         link_pump(&e->links[i]);
-    lanes_run(e->lanes, e->peer.lanes, take, busy);
+    conns_run(e->conns, e->peer.conns, take, busy);
 }
 
 static void call_open(struct etcd *e, struct call *call, struct link *link)
@@ -335,52 +336,52 @@ static void call_open(struct etcd *e, struct call *call, struct link *link)
     call->link = link;
     call->unit.numbers = peer_alloc(peer, peer->batch, sizeof(uint64_t));
     call->request = peer_alloc(peer, peer->batch, PUT_MAX);
-    call->answer = peer_alloc(peer, 1, ANSWER_MAX);
+    call->response = peer_alloc(peer, 1, RESPONSE_MAX);
 }
 
 static void link_open(struct etcd *e, size_t i)
 {
     nghttp2_session_callbacks *callbacks;
     struct link *link = &e->links[i];
-    link->lane = &e->lanes[i];
-    lane_open(link->lane, &e->peer, e);
+    link->conn = &e->conns[i];
+    conn_open(link->conn, &e->peer, e);
     if (nghttp2_session_callbacks_new(&callbacks) != 0)
-        peer_die(&e->peer, "no memory");
+        peer_die(&e->peer, "out of memory");
     nghttp2_session_callbacks_set_on_header_callback(callbacks, on_header);
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_close);
     if (nghttp2_session_client_new(&link->session, callbacks, link) != 0 ||
         nghttp2_submit_settings(link->session, NGHTTP2_FLAG_NONE, NULL, 0) != 0)
-        peer_die(&e->peer, "no memory");
+        peer_die(&e->peer, "out of memory");
     nghttp2_session_callbacks_del(callbacks);
 }
 
 static void etcd_open(struct etcd *e)
 {
     struct peer *peer = &e->peer;
-    e->lanes = peer_alloc(peer, peer->lanes, sizeof *e->lanes);
-    e->links = peer_alloc(peer, peer->lanes, sizeof *e->links);
-    e->calls = peer_alloc(peer, peer->lanes * peer->flight, sizeof *e->calls);
-    for (size_t i = 0; i < peer->lanes; i++)
+    e->conns = peer_alloc(peer, peer->conns, sizeof *e->conns);
+    e->links = peer_alloc(peer, peer->conns, sizeof *e->links);
+    e->calls = peer_alloc(peer, peer->conns * peer->flight, sizeof *e->calls);
+    for (size_t i = 0; i < peer->conns; i++)
         link_open(e, i);
-    for (size_t i = 0; i < peer->lanes * peer->flight; i++)
-        call_open(e, &e->calls[i], &e->links[i % peer->lanes]);
+    for (size_t i = 0; i < peer->conns * peer->flight; i++)
+        call_open(e, &e->calls[i], &e->links[i % peer->conns]);
 }
 
 static void etcd_close(struct etcd *e)
 {
-    for (size_t i = 0; i < e->peer.lanes * e->peer.flight; i++) {
+    for (size_t i = 0; i < e->peer.conns * e->peer.flight; i++) {
         free(e->calls[i].unit.numbers);
         free(e->calls[i].request);
-        free(e->calls[i].answer);
+        free(e->calls[i].response);
     }
-    for (size_t i = 0; i < e->peer.lanes; i++) {
+    for (size_t i = 0; i < e->peer.conns; i++) {
         nghttp2_session_del(e->links[i].session);
-        lane_close(&e->lanes[i]);
+        conn_close(&e->conns[i]);
     }
     free(e->calls);
     free(e->links);
-    free(e->lanes);
+    free(e->conns);
 }
 
 int main(int argc, char **argv)
@@ -389,11 +390,11 @@ int main(int argc, char **argv)
     struct peer *peer = &e.peer;
     peer_init(peer, "etcd_load", argc, argv);
     if (peer->records > 0 && peer->batch > 1)
-        peer_die(peer, "reads one record a call");
+        peer_die(peer, "a read benchmark needs --batch 1");
     etcd_open(&e);
     phase_run(&e, PEER_LOAD);
     phase_run(&e, PEER_RUN);
-    peer->batch = 1; /* what was written in transactions is read back one by one */
+    peer->batch = 1; /* Records written in transactions are read back one at a time. */
     phase_run(&e, PEER_READBACK);
     etcd_close(&e);
     return peer_end(peer);

@@ -1,4 +1,5 @@
-/* peer.c: options, window and figures. Whatever fails ends the program. */
+/* peer.c: implements the options, the measurement window and the report. Any failure ends the
+ * program. */
 #include "bench/peers/peer.h"
 
 #include <errno.h>
@@ -25,7 +26,7 @@ void *peer_alloc(const struct peer *peer, size_t count, size_t size)
 {
     void *memory = calloc(count, size);
     if (memory == NULL)
-        peer_die(peer, "no memory");
+        peer_die(peer, "out of memory");
     return memory;
 }
 
@@ -51,10 +52,10 @@ static const struct arg option_table[] = {
      .help = "Length of the measurement."},
     {"warmup", "TIME", ARG_SECONDS, AT(warmup), 0, 1e9, .initial = "1s",
      .help = "Length of the warm-up."},
-    {"lanes", "N", ARG_COUNT, AT(lanes), 1, UINT32_MAX, .initial = "1",
+    {"connections", "N", ARG_COUNT, AT(conns), 1, UINT32_MAX, .initial = "1",
      .help = "Connections or threads."},
-    {"flight", "N", ARG_COUNT, AT(flight), 1, UINT32_MAX, .initial = "1",
-     .help = "Requests in flight per lane."},
+    {"inflight", "N", ARG_COUNT, AT(flight), 1, UINT32_MAX, .initial = "1",
+     .help = "Requests in flight per connection."},
     {"batch", "N", ARG_COUNT, AT(batch), 1, UINT32_MAX, .initial = "1",
      .help = "Records per request."},
     {"records", "N", ARG_COUNT, AT(records), 0, UINT32_MAX,
@@ -77,25 +78,26 @@ void peer_init(struct peer *peer, const char *name, int argc, char **argv)
     if (peer->at == NULL)
         peer_die(peer, "--at is required");
     if (values_init(&peer->values, VALUE_BYTES, VALUE_BYTES, true, 1) != 0)
-        peer_die(peer, "no memory");
-    peer->dice = dice_of(1);
+        peer_die(peer, "out of memory");
+    peer->rng = rng_from_seed(1);
 }
 
 /* --- The window ------------------------------------------------------------------------------- */
 
-/* Adds, or takes off, what has been used until now. */
+/* Adds the CPU time used so far to the totals, or subtracts it if `sign` is -1. Also samples the
+ * resident memory. */
 static void sample(struct peer *peer, double sign)
 {
     struct process_usage usage;
     peer->rss = 0;
     for (size_t i = 0; i < peer->server_count; i++) {
         if (process_usage(peer->servers[i], &usage) != 0)
-            peer_die(peer, "a server has ended");
+            peer_die(peer, "a server process has exited");
         peer->servers_cpu += sign * usage.cpu_seconds;
         peer->rss += (double)usage.rss_bytes;
     }
     if (process_usage(getpid(), &usage) != 0)
-        peer_die(peer, "can't tell what this process has used");
+        peer_die(peer, "cannot read the CPU time and memory of this process");
     peer->client_cpu += sign * usage.cpu_seconds;
     if (peer->server_count == 0)
         peer->rss = (double)usage.rss_bytes;
@@ -109,7 +111,7 @@ static void sleep_until(uint64_t at_ns)
         continue;
 }
 
-/* A thread of its own, so that the window's ends don't wait for a unit's. */
+/* A separate thread takes the samples, so that a slow request cannot delay them. */
 static void *sampler_main(void *arg)
 {
     struct peer *peer = arg;
@@ -129,10 +131,10 @@ void peer_begin(struct peer *peer, enum peer_phase phase)
     peer->begin_ns = clock_ns() + (uint64_t)(peer->warmup * 1e9);
     peer->end_ns = peer->begin_ns + (uint64_t)(peer->seconds * 1e9);
     if (pthread_create(&peer->sampler, NULL, sampler_main, peer) != 0)
-        peer_die(peer, "can't start a thread");
+        peer_die(peer, "cannot start a thread");
 }
 
-/* --- Units ------------------------------------------------------------------------------------ */
+/* --- Requests --------------------------------------------------------------------------------- */
 
 static bool phase_goes_on(const struct peer *peer, uint64_t now_ns)
 {
@@ -146,7 +148,7 @@ static bool phase_goes_on(const struct peer *peer, uint64_t now_ns)
     }
 }
 
-bool peer_draw(struct peer *peer, struct peer_unit *unit, uint64_t now_ns)
+bool peer_draw(struct peer *peer, struct peer_request *unit, uint64_t now_ns)
 {
     if (!phase_goes_on(peer, now_ns))
         return false;
@@ -155,12 +157,12 @@ bool peer_draw(struct peer *peer, struct peer_unit *unit, uint64_t now_ns)
     for (uint64_t i = 0; i < peer->batch; i++)
         unit->numbers[i] = unit->writes
                                ? peer->next++
-                               : peer->first + dice_below(&peer->dice, peer->next - peer->first);
+                               : peer->first + rng_below(&peer->rng, peer->next - peer->first);
     peer->drawn += peer->batch;
     return true;
 }
 
-void peer_take(struct peer *peer, const struct peer_unit *unit, uint64_t now_ns)
+void peer_complete(struct peer *peer, const struct peer_request *unit, uint64_t now_ns)
 {
     if (peer->phase == PEER_READBACK)
         peer->read_back += peer->batch;
@@ -183,11 +185,12 @@ void peer_merge(struct peer *peer, const struct peer *from)
     peer->done += from->done;
     peer->read_back += from->read_back;
     peer->wrong += from->wrong;
-    if (peer->records == 0) /* else all were there before the threads */
+    /* In a read benchmark, all records were written before the threads started. */
+    if (peer->records == 0)
         peer->next += from->next - from->first;
 }
 
-/* --- Figures ---------------------------------------------------------------------------------- */
+/* --- Report ----------------------------------------------------------------------------------- */
 
 int peer_end(struct peer *peer)
 {
@@ -217,10 +220,10 @@ int peer_end(struct peer *peer)
     if (report_write(&report, ok, peer->json != NULL ? peer->json : "-") != 0)
         ok = false;
     if (peer->wrong > 0)
-        fprintf(stderr, "%s: %llu records were missing or not as written\n", peer->name,
-                (unsigned long long)peer->wrong);
+        fprintf(stderr, "%s: %llu records were missing or differed from what was written\n",
+                peer->name, (unsigned long long)peer->wrong);
     if (peer->done == 0)
-        fprintf(stderr, "%s: nothing ended within the window: give it more --seconds\n",
+        fprintf(stderr, "%s: no request completed during the measurement; increase --seconds\n",
                 peer->name);
     report_fini(&report);
     values_fini(&peer->values);

@@ -1,9 +1,9 @@
-/* peer.h: what the load generators of other systems share: the records of kho-bench, a window that
- * is measured, the rows of figures. Each generator takes the fastest way into its system that a
- * careful service would take: a record counts only when the system has said that it is stored, and
- * some of them are read back and compared afterwards. */
-#ifndef KHO_BENCH_PEER_H
-#define KHO_BENCH_PEER_H
+/* peer.h: the common part of the load generators for peers, the other storage systems that kho is
+ * compared with. It provides kho-bench's records, the measurement window and the report. Each
+ * generator uses the fastest method that is still safe: a record counts only when the system has
+ * acknowledged it, and a sample is read back and checked afterwards. */
+#ifndef KHO_BENCH_PEERS_PEER_H
+#define KHO_BENCH_PEERS_PEER_H
 
 #include <pthread.h>
 #include <stdbool.h>
@@ -17,67 +17,69 @@
 
 enum {
     PEER_SERVERS_MAX = 8,
-    PEER_READ_BACK = 10000, /* records */
+    PEER_READ_BACK = 10000, /* records to read back */
 };
 
 enum peer_phase {
-    PEER_LOAD,     /* writes what is read later; isn't measured */
-    PEER_RUN,      /* the window and its warm-up: reads where records were loaded, else writes */
-    PEER_READBACK, /* reads of what was written in the run */
+    PEER_LOAD,     /* writes the records for a read benchmark; not measured */
+    PEER_RUN,      /* warm-up and measurement; reads if records were loaded, else writes */
+    PEER_READBACK, /* reads a sample of the records written in PEER_RUN */
 };
 
 struct peer {
     /* Options. */
     const char *name;
-    const char *at; /* "HOST:PORT", or a folder */
+    const char *at; /* HOST:PORT, or a path */
     double seconds, warmup;
-    uint64_t lanes;    /* connections or threads */
-    uint64_t flight;   /* units that each of them has under way */
-    uint64_t batch;    /* records a unit */
-    uint64_t replicas; /* redis: that must have a write, beside the primary */
-    uint64_t records;  /* to load first and then read; 0: always new ones are written */
+    uint64_t conns;    /* connections or, for RocksDB, threads */
+    uint64_t flight;   /* requests in flight per connection */
+    uint64_t batch;    /* records per request */
+    uint64_t replicas; /* Redis replicas that must confirm a write */
+    uint64_t records;  /* records to load and then read; 0 selects a write benchmark */
     const char *json;
-    pid_t servers[PEER_SERVERS_MAX]; /* whose CPU and memory count; none: this process */
+    /* Processes whose CPU and memory are measured; if none, this process. */
+    pid_t servers[PEER_SERVERS_MAX];
     size_t server_count;
-    /* The run. */
+    /* State of the run. */
     struct values values;
-    struct dice dice;
+    struct rng rng;
     enum peer_phase phase;
-    uint64_t drawn; /* records of this phase */
+    uint64_t drawn; /* records issued in this phase */
     uint64_t begin_ns, end_ns;
-    uint64_t first, next; /* numbers of the records written: from, up to */
-    uint64_t done;        /* records whose unit ended in the window */
+    uint64_t first, next; /* the records written have the numbers [first, next) */
+    uint64_t done;        /* records whose request completed in the window */
     uint64_t read_back, read_back_max, wrong;
-    struct histogram latency; /* ns a unit */
+    struct histogram latency; /* nanoseconds per request */
     pthread_t sampler;
-    double servers_cpu, client_cpu, rss; /* seconds in the window; bytes at its end */
+    double servers_cpu, client_cpu, rss; /* CPU seconds in the window; resident bytes at its end */
 };
 
-/* Some records that are written or read together. */
-struct peer_unit {
+/* A batch of records that are written or read together. */
+struct peer_request {
     bool writes;
-    uint64_t *numbers; /* peer->batch of them, the caller's */
+    uint64_t *numbers; /* peer->batch record numbers, allocated by the caller */
     uint64_t began_ns;
 };
 
-/* Reads the options; ends the program when they are wrong. */
+/* Parses the options, and exits if they are invalid. */
 void peer_init(struct peer *peer, const char *name, int argc, char **argv);
-/* A phase begins. With PEER_RUN the window is set, and CPU and memory are read at its ends. */
+/* Starts a phase. PEER_RUN sets the window, and samples CPU time and memory at both ends of it. */
 void peer_begin(struct peer *peer, enum peer_phase phase);
-/* The next unit. False: the phase is done. */
-bool peer_draw(struct peer *peer, struct peer_unit *unit, uint64_t now_ns);
-/* All of a unit's records were stored, or came back. */
-void peer_take(struct peer *peer, const struct peer_unit *unit, uint64_t now_ns);
-/* Whether a value that was read is that of record `number`; counts it where it isn't. NULL: it
- * wasn't found. */
+/* Chooses the records of the next request. Returns false if the phase is complete. */
+bool peer_draw(struct peer *peer, struct peer_request *unit, uint64_t now_ns);
+/* Records that a request has completed. */
+void peer_complete(struct peer *peer, const struct peer_request *unit, uint64_t now_ns);
+/* Checks a value read for record `number`, and counts it as wrong if it differs. `value` is NULL if
+ * the record was not found. */
 void peer_check(struct peer *peer, uint64_t number, const void *value, size_t len);
-/* Adds what a thread's copy has counted. */
+/* Adds the counters from a thread's copy of the struct. */
 void peer_merge(struct peer *peer, const struct peer *from);
-/* Writes the report. The program's exit code: 1 if a record was wrong. */
+/* Writes the report. Returns the exit code, which is 1 if a record was wrong or nothing was
+ * measured. */
 int peer_end(struct peer *peer);
-/* Ends the program with a sentence: figures of a run that had errors are worth nothing. */
+/* Prints a message and exits, because the results of a run with errors are meaningless. */
 void peer_die(const struct peer *peer, const char *what) __attribute__((noreturn));
-/* calloc that dies. */
+/* Like calloc(), but exits if memory runs out. */
 void *peer_alloc(const struct peer *peer, size_t count, size_t size);
 
 #endif

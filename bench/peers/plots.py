@@ -1,5 +1,4 @@
-"""The report's plots, as SVG from gnuplot. Bars side by side: one group a case or system, one bar of
-each kind in it."""
+"""Draws the report's bar charts as SVG files with gnuplot."""
 
 import os
 import subprocess
@@ -13,7 +12,7 @@ def _number(value):
 
 
 def bars(path, title, unit, groups, kinds, values, logarithmic=False, stacked=False):
-    """groups, kinds: what the axis and the key say; values[g][k], None where there is nothing."""
+    """Draws one chart. `groups` labels the axis and `kinds` the legend; values[g][k] may be None."""
     lines = ["$data << END"]
     for group, row in zip(groups, values):
         lines.append("\t".join(['"%s"' % group] + [_number(value) for value in row]))
@@ -36,8 +35,8 @@ def bars(path, title, unit, groups, kinds, values, logarithmic=False, stacked=Fa
     ]
     if logarithmic:
         lines += ["set logscale y", "set format y '%.0s%c'"]
-        # A bar of a logarithmic axis begins at its lower end.
-        lines.append("set yrange [%s:*]" % _floor(values))
+        # On a logarithmic axis, bars start at the axis minimum.
+        lines.append("set yrange [%s:*]" % _axis_minimum(values))
     else:
         lines.append("set yrange [0:*]")
     lines.append("plot " + ", ".join(
@@ -46,7 +45,7 @@ def bars(path, title, unit, groups, kinds, values, logarithmic=False, stacked=Fa
     subprocess.run(["gnuplot"], input="\n".join(lines).encode(), check=True)
 
 
-def _floor(values):
+def _axis_minimum(values):
     lowest = min(value for row in values for value in row if value)
     power = 1
     while power * 10 <= lowest:
@@ -54,8 +53,8 @@ def _floor(values):
     return power
 
 
-def draw(report, folder):
-    """Writes all plots; (file, caption) of each."""
+def draw(report, directory):
+    """Writes all charts and returns a list of (file name, caption)."""
     systems, cases = report["systems"], report["cases"]
     made = []
 
@@ -63,11 +62,11 @@ def draw(report, folder):
         return system["median"].get(case, {}).get(row)
 
     def plot(name, caption, *args, **more):
-        bars(os.path.join(folder, name), *args, **more)
+        bars(os.path.join(directory, name), *args, **more)
         made.append((name, caption))
 
     labels = [system["label"] for system in systems]
-    plot("throughput.svg", "Records a second, on a logarithmic axis; more is better.",
+    plot("throughput.svg", "Records per second, on a logarithmic axis; more is better.",
          "Throughput", "records/s", list(cases), labels,
          [[value(s, case, "rate") for s in systems] for case in cases], logarithmic=True)
     for case in cases:
@@ -78,19 +77,19 @@ def draw(report, folder):
              "Latency, %s" % case, "µs", [s["label"] for s in having], ["p50", "p99", "p99.9"],
              [[value(s, case, row) for row in ("p50", "p99", "p999")] for s in having],
              logarithmic=True)
-    plot("cpu.svg", "CPU seconds of all servers and of the client a million records, on a logarithmic "
+    plot("cpu.svg", "CPU seconds of all servers and of the client per million records, on a logarithmic "
          "axis; less is better.",
          "CPU, servers and client together", "s per million records", list(cases), labels,
          [[_cpu(value(s, case, "cpu.nodes"), value(s, case, "cpu.client")) for s in systems]
           for case in cases], logarithmic=True)
     last = report["last_put"]
-    plot("cpu.batch.svg", "The same for batches, on a linear axis, servers and client apart.",
+    plot("cpu.batch.svg", "CPU time of servers and client for batched writes, on a linear axis.",
          "CPU, %s" % last, "s per million records", labels, ["servers", "client"],
          [[value(s, last, "cpu.nodes"), value(s, last, "cpu.client")] for s in systems],
          stacked=True)
-    plot("space.svg", "Resident memory of a server (buffers and caches included) and what is written in "
-         "its files, by stored record and copy, after the batches; less is better.",
-         "Memory and disk", "bytes a record", labels, ["memory", "disk"],
+    plot("space.svg", "Resident memory of a server (buffers and caches included) and the data written to "
+         "its files, per record and copy, after the batches; less is better.",
+         "Memory and disk", "bytes per record", labels, ["memory", "disk"],
          [[value(s, last, "memory"), value(s, last, "disk")] for s in systems])
     return made
 

@@ -1,8 +1,8 @@
-/* rados_load.c: Ceph's RADOS through librados: a record is an object of the pool "records". A unit
- * is one asynchronous write of a whole object, which ends when all its replicas have committed it,
- * or one read from the primary; RADOS has no batches across objects. --at names the cluster's
- * configuration. librados tells of ends in threads of its own: they write the unit's number into a
- * pipe, and the main thread does all else. */
+/* rados_load.c: the load generator for Ceph RADOS. Each record is an object in the pool "records".
+ * A request is one asynchronous write of a whole object, which completes when all replicas have
+ * committed it, or one read from the primary. RADOS cannot batch across objects. --at names the
+ * cluster's configuration file. librados runs completion callbacks on its own threads. They only
+ * write the request's index to a pipe, and the main thread does the rest. */
 #include <errno.h>
 #include <fcntl.h>
 #include <rados/librados.h>
@@ -13,19 +13,19 @@
 #include "bench/peers/peer.h"
 #include "bench/util/clock.h"
 
-enum { VALUE_ROOM = 512, FLIGHT_MAX = 4096 /* their numbers fit the pipe */ };
+enum { VALUE_BYTES_MAX = 512, FLIGHT_MAX = 4096 /* this many indexes fit in the pipe */ };
 
 struct flight {
     uint32_t index;
-    struct peer_unit unit;
+    struct peer_request unit;
     uint64_t record;
     rados_completion_t completion;
-    char value[VALUE_ROOM];
+    char value[VALUE_BYTES_MAX];
 };
 
 static struct peer peer;
 static rados_ioctx_t pool;
-static int ends[2]; /* the pipe */
+static int ends[2]; /* the completion pipe */
 
 static void must(int code)
 {
@@ -38,10 +38,10 @@ static void on_complete(rados_completion_t completion, void *arg)
     uint32_t index = ((const struct flight *)arg)->index;
     (void)completion;
     if (write(ends[1], &index, sizeof index) != sizeof index)
-        peer_die(&peer, "can't tell of a unit's end");
+        peer_die(&peer, "cannot write to the completion pipe");
 }
 
-/* False: the phase is done. */
+/* Starts the next request. Returns false if the phase is complete. */
 static bool flight_begin(struct flight *f)
 {
     char key[VALUE_KEY + 1] = {0};
@@ -65,27 +65,28 @@ static void flight_end(struct flight *f)
         must(result);
     if (!f->unit.writes)
         peer_check(&peer, f->record, result >= 0 ? f->value : NULL, (size_t)result);
-    peer_take(&peer, &f->unit, clock_ns());
+    peer_complete(&peer, &f->unit, clock_ns());
 }
 
 static void phase_run(struct flight *flights, enum peer_phase phase)
 {
-    uint32_t under_way = 0, ended[64];
+    uint32_t in_flight = 0, ended[64];
     peer_begin(&peer, phase);
-    while (under_way < peer.flight && flight_begin(&flights[under_way]))
-        under_way++;
-    while (under_way > 0) {
+    while (in_flight < peer.flight && flight_begin(&flights[in_flight]))
+        in_flight++;
+    while (in_flight > 0) {
         ssize_t bytes = read(ends[0], ended, sizeof ended);
         if (bytes <= 0)
-            peer_die(&peer, "can't hear of a unit's end");
+            peer_die(&peer, "cannot read from the completion pipe");
         for (size_t i = 0; i < (size_t)bytes / sizeof *ended; i++) {
             flight_end(&flights[ended[i]]);
-            under_way -= !flight_begin(&flights[ended[i]]);
+            in_flight -= !flight_begin(&flights[ended[i]]);
         }
     }
 }
 
-/* A new pool serves once its placement groups are made: so many names meet all of them. */
+/* Waits until the new pool's placement groups are ready, by querying enough keys to reach all of
+ * them. */
 static void pool_await(void)
 {
     for (uint64_t i = 0; i < 1000; i++) {
@@ -101,9 +102,9 @@ int main(int argc, char **argv)
 {
     rados_t cluster;
     peer_init(&peer, "rados_load", argc, argv);
-    if (peer.lanes != 1 || peer.batch != 1 || peer.flight > FLIGHT_MAX ||
-        peer.values.max > VALUE_ROOM)
-        peer_die(&peer, "takes --lanes and a --batch of 1, and a --flight up to 4096");
+    if (peer.conns != 1 || peer.batch != 1 || peer.flight > FLIGHT_MAX ||
+        peer.values.max > VALUE_BYTES_MAX)
+        peer_die(&peer, "--connections and --batch must be 1, and --inflight at most 4096");
     if (pipe2(ends, O_CLOEXEC) != 0)
         must(-errno);
     struct flight *flights = peer_alloc(&peer, peer.flight, sizeof *flights);

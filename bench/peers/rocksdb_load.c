@@ -1,7 +1,8 @@
-/* rocksdb_load.c: RocksDB as a library in this process: one copy, no network. A unit of writes is a
- * write batch of B records with sync, which returns when RocksDB's log is on stable storage; of
- * reads, B gets. As many threads as lanes, each with numbers of its own; RocksDB gathers what they
- * write at the same time into one write of its log. */
+/* rocksdb_load.c: the load generator for RocksDB, which runs in this process with one copy and no
+ * network. A write request is a synced write batch of --batch records, which returns when the log
+ * is on stable storage. A read request is that many gets. --connections sets the number of threads,
+ * and each thread writes its own range of records. RocksDB combines concurrent writes into one log
+ * write. */
 #include <pthread.h>
 #include <rocksdb/c.h>
 #include <stdlib.h>
@@ -9,13 +10,13 @@
 #include "bench/peers/peer.h"
 #include "bench/util/clock.h"
 
-enum { CACHE_BYTES = 256 << 20, BLOOM_BITS = 10, VALUE_ROOM = 512 };
-#define THREAD_NUMBERS UINT64_C(1000000000) /* how many records a thread may write */
+enum { CACHE_BYTES = 256 << 20, BLOOM_BITS = 10, VALUE_BYTES_MAX = 512 };
+#define THREAD_NUMBERS UINT64_C(1000000000) /* size of each thread's range of record numbers */
 
 struct thread {
     pthread_t id;
-    struct peer *own; /* the options, and figures of this thread */
-    struct peer_unit unit;
+    struct peer *own; /* this thread's copy of the options and counters */
+    struct peer_request unit;
 };
 
 static rocksdb_t *db;
@@ -53,9 +54,9 @@ static void db_close(void)
     rocksdb_readoptions_destroy(reading);
 }
 
-static void unit_write(struct peer *own, const struct peer_unit *unit)
+static void unit_write(struct peer *own, const struct peer_request *unit)
 {
-    char key[VALUE_KEY], value[VALUE_ROOM], *error = NULL;
+    char key[VALUE_KEY], value[VALUE_BYTES_MAX], *error = NULL;
     rocksdb_writebatch_t *writes = rocksdb_writebatch_create();
     for (uint64_t i = 0; i < own->batch; i++) {
         value_key(unit->numbers[i], key);
@@ -68,7 +69,7 @@ static void unit_write(struct peer *own, const struct peer_unit *unit)
     rocksdb_writebatch_destroy(writes);
 }
 
-static void unit_read(struct peer *own, const struct peer_unit *unit)
+static void unit_read(struct peer *own, const struct peer_request *unit)
 {
     for (uint64_t i = 0; i < own->batch; i++) {
         char key[VALUE_KEY], *error = NULL;
@@ -91,7 +92,7 @@ static void units_run(struct thread *t)
         else
             unit_read(t->own, &t->unit);
         now_ns = clock_ns();
-        peer_take(t->own, &t->unit, now_ns);
+        peer_complete(t->own, &t->unit, now_ns);
     }
 }
 
@@ -104,10 +105,10 @@ static void *thread_main(void *arg)
     return NULL;
 }
 
-/* What is to be read is written at once. */
+/* Writes all records for a read benchmark in one batch. */
 static void load(struct peer *peer)
 {
-    struct peer_unit unit = {.numbers = peer_alloc(peer, peer->records + 1, sizeof(uint64_t))};
+    struct peer_request unit = {.numbers = peer_alloc(peer, peer->records + 1, sizeof(uint64_t))};
     uint64_t batch = peer->batch;
     peer->batch = peer->records;
     peer_begin(peer, PEER_LOAD);
@@ -119,23 +120,23 @@ static void load(struct peer *peer)
 
 static void threads_start(struct peer *peer, struct thread *threads)
 {
-    for (size_t i = 0; i < peer->lanes; i++) {
+    for (size_t i = 0; i < peer->conns; i++) {
         struct thread *t = &threads[i];
         t->own = peer_alloc(peer, 1, sizeof *t->own);
         *t->own = *peer;
-        t->own->dice = dice_of(i + 1);
-        t->own->read_back_max = PEER_READ_BACK / peer->lanes + 1;
+        t->own->rng = rng_from_seed(i + 1);
+        t->own->read_back_max = PEER_READ_BACK / peer->conns + 1;
         if (peer->records == 0)
             t->own->first = t->own->next = i * THREAD_NUMBERS;
         t->unit.numbers = peer_alloc(peer, peer->batch, sizeof(uint64_t));
         if (pthread_create(&t->id, NULL, thread_main, t) != 0)
-            peer_die(peer, "can't start a thread");
+            peer_die(peer, "cannot start a thread");
     }
 }
 
 static void threads_end(struct peer *peer, struct thread *threads)
 {
-    for (size_t i = 0; i < peer->lanes; i++) {
+    for (size_t i = 0; i < peer->conns; i++) {
         pthread_join(threads[i].id, NULL);
         peer_merge(peer, threads[i].own);
         free(threads[i].own);
@@ -147,9 +148,9 @@ int main(int argc, char **argv)
 {
     static struct peer peer;
     peer_init(&peer, "rocksdb_load", argc, argv);
-    if (peer.flight != 1 || peer.values.max > VALUE_ROOM || peer.server_count > 0)
-        peer_die(&peer, "takes a --flight of 1 and no --servers");
-    struct thread *threads = peer_alloc(&peer, peer.lanes, sizeof *threads);
+    if (peer.flight != 1 || peer.values.max > VALUE_BYTES_MAX || peer.server_count > 0)
+        peer_die(&peer, "--inflight must be 1, and --servers is not allowed");
+    struct thread *threads = peer_alloc(&peer, peer.conns, sizeof *threads);
     db_open(&peer);
     if (peer.records > 0)
         load(&peer);

@@ -1,5 +1,5 @@
-"""Runs every case of every system, one after another, in rounds, and hands the figures to the report.
-Called by bench/compare, which has installed and built what is needed:
+"""Runs every case on every system for several rounds, and writes the report.
+bench/compare calls this script after installing and building what it needs:
 
     run.py BIN [--rounds N] [--seconds S] [--only SYSTEM,…] [--quick] [--out DIR]
 """
@@ -19,7 +19,7 @@ import page
 from systems import CASES, LAST_PUT, READ_RECORDS, SYSTEMS
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-CASE_SECONDS = 240  # beyond its window a case may take so long
+CASE_SECONDS = 240  # timeout of a case, in addition to its measurement time
 
 
 def options():
@@ -32,19 +32,19 @@ def options():
     parser.add_argument("--out", default=os.path.join(ROOT, "bench", "report"))
     o = parser.parse_args()
     if o.quick:
-        o.rounds, o.seconds = 1, 0.9  # a slow disk may rest for longer than a third of that
+        o.rounds, o.seconds = 1, 0.9  # a slow disk may stall for more than 0.3 s
     if o.rounds < 1 or o.seconds <= 0:
-        parser.error("--rounds and --seconds want numbers above 0")
+        parser.error("--rounds and --seconds must be above 0")
     families = {system.family for system in SYSTEMS}
     o.only = set(o.only.split(",")) if o.only else families
     if not o.only <= families:
-        parser.error("--only takes of: %s" % ", ".join(sorted(families)))
+        parser.error("--only accepts: %s" % ", ".join(sorted(families)))
     o.warmup = 1 if o.seconds >= 1 else o.seconds
     return o
 
 
 def present(o, system):
-    """Why a system is left out, or None."""
+    """Returns the reason why a system must be skipped, or None."""
     for program in system.needs:
         if not shutil.which(program):
             return "%s isn't installed" % program
@@ -57,12 +57,12 @@ def present(o, system):
 
 
 def run_generator(argv, json_path, seconds, env=None):
-    """Its rows by name."""
+    """Runs a load generator. Returns its rows by name and its description of the machine."""
     process = subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, env=env)
     try:
         complaint = process.communicate(timeout=seconds)[1].decode().strip()
     except BaseException:
-        process.terminate()  # kho-bench ends its nodes before it ends
+        process.terminate()  # kho-bench stops its nodes before it exits
         process.wait()
         raise
     if process.returncode != 0:
@@ -76,18 +76,18 @@ def window(o, json_path):
     return ["--seconds", str(o.seconds), "--warmup", str(o.warmup), "--json", json_path]
 
 
-def measure_kho(o, system, case, folder):
-    json_path = os.path.join(folder, "report.json")
+def measure_kho(o, system, case, directory):
+    json_path = os.path.join(directory, "report.json")
     rows, machine = run_generator(
         [os.path.join(o.bin, "kho-bench")] + system.cases[case] + window(o, json_path), json_path,
-        o.seconds + CASE_SECONDS, dict(os.environ, TMPDIR=folder))
+        o.seconds + CASE_SECONDS, dict(os.environ, TMPDIR=directory))
     rows["disk"] = rows["disk.per_record"]
     return rows, machine
 
 
-def measure_peer(o, system, case, folder):
-    json_path = os.path.join(folder, "report.json")
-    server = system.server(folder)
+def measure_peer(o, system, case, directory):
+    json_path = os.path.join(directory, "report.json")
+    server = system.server(directory)
     try:
         argv = [os.path.join(o.bin, system.options[0])] + system.options[1:] + system.cases[case]
         argv += ["--at", server.at] + window(o, json_path)
@@ -103,17 +103,17 @@ def measure_peer(o, system, case, folder):
 
 
 def measure(o, system, case, work):
-    folder = tempfile.mkdtemp(dir=work)
-    os.sync()  # what others have left to be written isn't this one's work
+    directory = tempfile.mkdtemp(dir=work)
+    os.sync()  # so that earlier cases' dirty pages are not written during this one
     try:
-        rows, machine = (measure_peer if system.server else measure_kho)(o, system, case, folder)
+        rows, machine = (measure_peer if system.server else measure_kho)(o, system, case, directory)
     finally:
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
     rows["memory"] = rows["memory.rss"] * 1e6 / rows["stored"] / system.copies
     return rows, machine
 
 
-# --- All of them ----------------------------------------------------------------------------------
+# --- All cases -- ----------------------------------------------------------------------------------
 
 
 def median_of(rounds):
@@ -121,7 +121,7 @@ def median_of(rounds):
 
 
 def commit():
-    """The last one that changed what is measured of kho; none where the source has no history."""
+    """Returns the last commit that changed the node or the client, or "" outside a git repository."""
     if not shutil.which("git"):
         return ""
     done = subprocess.run(["git", "-C", ROOT, "log", "-1", "--format=%h", "--", "node", "client",
@@ -143,7 +143,7 @@ def describe(o, systems, skipped):
         "last_put": LAST_PUT,
         "notes": skipped,
         "systems": [{"name": s.name, "label": s.label, "copies": s.copies, "durable": s.durable,
-                     "way": s.way, "version": s.version(), "rounds": {}, "median": {}}
+                     "method": s.method, "version": s.version(), "rounds": {}, "median": {}}
                     for s in systems],
     }
 
@@ -164,7 +164,7 @@ def measure_all(o, systems, report, work):
 
 
 def end(number, _frame):
-    """Once: a second signal would cut off the end of the servers."""
+    """Exits, and ignores further signals so that they cannot interrupt the shutdown of the servers."""
     for one in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(one, signal.SIG_IGN)
     sys.exit(128 + number)
@@ -183,7 +183,7 @@ def main():
         elif why:
             skipped.append("%s: %s, so it isn't compared." % (system.label, why))
     if not systems:
-        sys.exit("bench/compare: none of the systems is here")
+        sys.exit("bench/compare: none of the selected systems is installed")
     report = describe(o, systems, skipped)
     work = tempfile.mkdtemp(prefix="kho-compare-", dir=os.environ.get("TMPDIR") or "/var/tmp")
     try:
@@ -193,7 +193,7 @@ def main():
     finally:
         shutil.rmtree(work, ignore_errors=True)
     page.write(report, o.out)
-    print("the report: %s" % os.path.join(o.out, "index.html"))
+    print("report written to %s" % os.path.join(o.out, "index.html"))
 
 
 main()

@@ -1,5 +1,5 @@
-"""The servers of the compared systems on loopback, in folders of their own: started, waited for until
-they serve, and ended by their process numbers. Whatever happens, what was started here is ended."""
+"""Starts and stops the servers of the compared systems, on loopback and in private directories.
+Every process started here is stopped at exit, also after an error."""
 
 import atexit
 import ctypes
@@ -15,16 +15,16 @@ READY_SECONDS = 30
 _running = []
 
 
-def _dies_with_us():
+def _exit_with_parent():
     pr_set_pdeathsig = 1
     ctypes.CDLL(None).prctl(pr_set_pdeathsig, signal.SIGKILL)
 
 
 def start(argv, log):
-    """Starts a server, which ends when this process does."""
+    """Starts a server, which is killed if this process dies."""
     with open(log, "ab") as out:
         process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=out, stderr=out,
-                                   preexec_fn=_dies_with_us, start_new_session=True)
+                                   preexec_fn=_exit_with_parent, start_new_session=True)
     _running.append(process)
     return process
 
@@ -46,7 +46,7 @@ atexit.register(lambda: stop(list(_running)))
 
 
 def free_ports(count):
-    """Ports of loopback that nobody listens on. Held together, so that they differ."""
+    """Returns free loopback ports. They are bound at the same time so that they are distinct."""
     sockets = [socket.socket() for _ in range(count)]
     try:
         for one in sockets:
@@ -58,26 +58,26 @@ def free_ports(count):
 
 
 def wait_until(ready, what, processes):
-    """Asks until `ready` answers something; its answer."""
+    """Polls `ready` until it returns a true value, and returns that value."""
     end = time.monotonic() + READY_SECONDS
     while time.monotonic() < end:
         for process in processes:
             if process.poll() is not None:
-                raise RuntimeError("%s: a server ended with code %s" % (what, process.returncode))
+                raise RuntimeError("%s: a server exited with code %s" % (what, process.returncode))
         try:
-            answer = ready()
-            if answer:
-                return answer
+            result = ready()
+            if result:
+                return result
         except (OSError, ValueError):
             pass
         time.sleep(0.05)
     raise RuntimeError("%s: not ready within %d s" % (what, READY_SECONDS))
 
 
-def written_bytes(folder):
-    """Bytes of files below `folder` that were written; what is only set aside for them is a hole."""
+def written_bytes(directory):
+    """Returns the bytes written to the files in `directory`, excluding holes and preallocated space."""
     total = 0
-    for at, _, names in os.walk(folder):
+    for at, _, names in os.walk(directory):
         for name in names:
             with open(os.path.join(at, name), "rb") as file:
                 total += _written_in(file.fileno())
@@ -96,10 +96,10 @@ def _written_in(fd):
 
 
 class Servers:
-    """Those of one system, below one folder. `at`: what their generator is told."""
+    """The servers of one system. Subclasses set `at`, the generator's --at option."""
 
-    def __init__(self, folder):
-        self.folder = folder
+    def __init__(self, directory):
+        self.directory = directory
         self.processes = []
 
     def close(self):
@@ -107,47 +107,47 @@ class Servers:
         self.processes = []
 
     def finish(self):
-        """Closes them; the bytes that their records take on the disk."""
+        """Stops the servers and returns the disk space that their records use."""
         self.close()
-        return written_bytes(self.folder)
+        return written_bytes(self.directory)
 
 
 # --- Redis ----------------------------------------------------------------------------------------
 
 
-def _redis_ask(port, command):
+def _redis_query(port, command):
     with socket.create_connection(("127.0.0.1", port), timeout=2) as one:
         one.sendall(command.encode() + b"\r\n")
-        head = b""
-        while b"\r\n" not in head:
-            head += one.recv(65536) or b"\r\n"
-        line, _, body = head.partition(b"\r\n")
+        header = b""
+        while b"\r\n" not in header:
+            header += one.recv(65536) or b"\r\n"
+        line, _, body = header.partition(b"\r\n")
         length = int(line[1:]) if line[:1] == b"$" else 0
         while len(body) < length:
             more = one.recv(65536)
             if not more:
-                raise OSError("hung up")
+                raise OSError("connection closed")
             body += more
         return body.decode()
 
 
 class Redis(Servers):
-    """A primary and two replicas, each of which flushes its log before it answers."""
+    """A primary and two replicas, each of which flushes its log before it responds."""
 
-    def __init__(self, folder):
-        super().__init__(folder)
+    def __init__(self, directory):
+        super().__init__(directory)
         ports = free_ports(3)
         self.at = "127.0.0.1:%d" % ports[0]
         for i, port in enumerate(ports):
-            home = os.path.join(folder, "redis%d" % i)
-            os.makedirs(home)
-            argv = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--dir", home,
+            data_dir = os.path.join(directory, "redis%d" % i)
+            os.makedirs(data_dir)
+            argv = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--dir", data_dir,
                     "--appendonly", "yes", "--appendfsync", "always", "--save", "",
                     "--auto-aof-rewrite-percentage", "0", "--repl-diskless-sync-delay", "0"]
             if i > 0:
                 argv += ["--replicaof", "127.0.0.1", str(ports[0])]
-            self.processes.append(start(argv, os.path.join(folder, "log")))
-        wait_until(lambda: _redis_ask(ports[0], "INFO replication").count("state=online") == 2,
+            self.processes.append(start(argv, os.path.join(directory, "log")))
+        wait_until(lambda: _redis_query(ports[0], "INFO replication").count("state=online") == 2,
                    "redis", self.processes)
 
 
@@ -163,26 +163,26 @@ def _etcd_status(port):
 class Etcd(Servers):
     """Three members; `at` is the leader."""
 
-    def __init__(self, folder):
-        super().__init__(folder)
+    def __init__(self, directory):
+        super().__init__(directory)
         ports = free_ports(6)
         clients, peers = ports[:3], ports[3:]
         cluster = ",".join("m%d=http://127.0.0.1:%d" % (i, peers[i]) for i in range(3))
         for i in range(3):
             client, peer = ("http://127.0.0.1:%d" % ports[i] for ports in (clients, peers))
-            argv = ["etcd", "--name", "m%d" % i, "--data-dir", os.path.join(folder, "etcd%d" % i),
+            argv = ["etcd", "--name", "m%d" % i, "--data-dir", os.path.join(directory, "etcd%d" % i),
                     "--listen-client-urls", client, "--advertise-client-urls", client,
                     "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
                     "--initial-cluster", cluster, "--initial-cluster-state", "new",
                     "--initial-cluster-token", "kho-%d" % peers[0],
                     "--quota-backend-bytes", str(8 << 30), "--logger", "zap",
                     "--log-level", "error"]
-            self.processes.append(start(argv, os.path.join(folder, "log")))
+            self.processes.append(start(argv, os.path.join(directory, "log")))
         self.at = wait_until(lambda: self._leader(clients), "etcd", self.processes)
 
     @staticmethod
     def _leader(ports):
-        """The leader's address, once all three members name the same one."""
+        """Returns the leader's address if all three members name the same one."""
         found, leaders = None, set()
         for port in ports:
             status = _etcd_status(port)
@@ -194,8 +194,8 @@ class Etcd(Servers):
 
 
 class Library(Servers):
-    """A system that lives in its generator: only a folder."""
+    """A system that runs inside its generator and only needs a directory."""
 
-    def __init__(self, folder):
-        super().__init__(folder)
-        self.at = os.path.join(folder, "db")
+    def __init__(self, directory):
+        super().__init__(directory)
+        self.at = os.path.join(directory, "db")

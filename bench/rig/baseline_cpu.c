@@ -1,5 +1,5 @@
-/* floor_pack.c: hashes, copies and compresses records in a loop; the sums keep the compiler from
- * leaving any of it out. */
+/* baseline_cpu.c: hashes, copies and compresses records in a loop. The results are summed so that
+ * the compiler cannot remove the work. */
 #include "bench/rig/baseline_cpu.h"
 
 #include <proto/block_codec.h>
@@ -25,14 +25,14 @@ static void block_close(struct pack *pack, struct pack_figures *figures)
     pack->used = 0;
 }
 
-bool floor_pack(const struct herd *herd, struct pack_figures *ret_figures)
+bool baseline_cpu_run(const struct record_set *record_set, struct pack_figures *ret_figures)
 {
     static struct pack pack;
     struct pack_figures figures = {0};
     bool same = true;
     uint64_t began_ns = clock_ns();
-    for (size_t i = 0; i < herd->count; i++) {
-        const struct record *record = &herd->records[i];
+    for (size_t i = 0; i < record_set->count; i++) {
+        const struct record *record = &record_set->records[i];
         struct key_hash hash = key_hash(record->collection, record->key, record->key_len, 7);
         pack.sum += hash.high;
         same &= record_value_matches(record);

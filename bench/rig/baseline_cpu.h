@@ -1,6 +1,7 @@
-/* floor_pack.h: the bare work of small records on the core: what no log can do without. */
-#ifndef KHO_BENCH_FLOOR_PACK_H
-#define KHO_BENCH_FLOOR_PACK_H
+/* baseline_cpu.h: the CPU baseline for small records: the minimum computation that any log must
+ * do. */
+#ifndef KHO_BENCH_RIG_BASELINE_CPU_H
+#define KHO_BENCH_RIG_BASELINE_CPU_H
 
 #include <stdint.h>
 
@@ -11,9 +12,9 @@ struct pack_figures {
     uint64_t raw_bytes, packed_bytes;
 };
 
-/* Each record of the herd has its key and value hashed and compared, and its bytes copied into a
- * block; blocks of 16 KiB are compressed and hashed. Nothing is looked up, stored or synced. False:
- * a hash differs. */
-bool floor_pack(const struct herd *herd, struct pack_figures *ret_figures);
+/* Hashes the key and verifies the value of each record, and copies the record into a block. Each 16
+ * KiB block is compressed and hashed. Nothing is looked up, stored or synced. Returns false if a
+ * value does not match its hash. */
+bool baseline_cpu_run(const struct record_set *record_set, struct pack_figures *ret_figures);
 
 #endif

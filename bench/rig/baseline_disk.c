@@ -1,8 +1,8 @@
-/* floor.c: bare reads and writes on a ring of its own.
+/* baseline_disk.c: issues raw reads and writes on a separate io_uring.
  *
- * A plan keeps `depth` requests in flight, each with a buffer of its own; what ends is submitted
- * anew at once. Registered buffers count against RLIMIT_MEMLOCK on some kernels: where they are
- * refused, plain ones are used. Any request that fails or is short ends the plan. */
+ * A run keeps `depth` requests in flight, each with its own buffer, and resubmits each one as soon
+ * as it completes. Some kernels count registered buffers against RLIMIT_MEMLOCK, so plain buffers
+ * are used if registration fails. A failed or short request ends the run. */
 #include "bench/rig/baseline_disk.h"
 
 #include <errno.h>
@@ -20,9 +20,9 @@
 
 enum { DEPTH_MAX = 256, MIB = 1 << 20 };
 
-struct floor {
+struct baseline {
     int fd;
-    uint64_t size; /* whole MiB */
+    uint64_t size; /* in bytes; a multiple of 1 MiB */
     struct histogram latency;
 };
 
@@ -32,14 +32,14 @@ struct request {
 };
 
 struct run {
-    struct floor *floor;
-    const struct floor_plan *plan;
+    struct baseline *baseline;
+    const struct baseline_plan *plan;
     struct io_uring ring;
     struct kho_random random;
     struct request requests[DEPTH_MAX];
     uint8_t *memory;
     bool registered;
-    uint64_t offset; /* of the next sequential request */
+    uint64_t offset; /* offset of the next sequential request */
     bool ended;      /* the file's end was reached */
 };
 
@@ -53,7 +53,7 @@ static int complain(const char *what, int error)
 
 static int file_fill(int fd, uint64_t bytes, uint64_t seed)
 {
-    uint8_t *memory = aligned_alloc(FLOOR_ALIGNMENT, MIB);
+    uint8_t *memory = aligned_alloc(BASELINE_ALIGNMENT, MIB);
     struct kho_random random;
     int error = memory == NULL ? ENOMEM : 0;
     kho_random_init(&random, seed);
@@ -70,50 +70,50 @@ static int file_fill(int fd, uint64_t bytes, uint64_t seed)
     return error;
 }
 
-static int make(const char *path, uint64_t bytes, bool filled, struct floor **ret_floor)
+static int make(const char *path, uint64_t bytes, bool filled, struct baseline **ret_baseline)
 {
-    struct floor *floor = calloc(1, sizeof *floor);
-    if (floor == NULL)
+    struct baseline *baseline = calloc(1, sizeof *baseline);
+    if (baseline == NULL)
         return complain(path, ENOMEM);
     bytes -= bytes % MIB;
     int fd = open(path, O_RDWR | O_CREAT | O_TRUNC | O_DIRECT | O_CLOEXEC, 0600);
     int error = fd < 0 ? errno : posix_fallocate(fd, 0, (off_t)bytes);
-    floor->fd = fd;
-    floor->size = bytes;
+    baseline->fd = fd;
+    baseline->size = bytes;
     if (error == 0 && filled)
         error = file_fill(fd, bytes, 1);
     else if (error == 0 && fsync(fd) != 0)
         error = errno;
     if (error != 0) {
-        floor_close(floor);
+        baseline_close(baseline);
         return complain(path, error);
     }
-    *ret_floor = floor;
+    *ret_baseline = baseline;
     return 0;
 }
 
-int floor_make(const char *path, uint64_t bytes, struct floor **ret_floor)
+int baseline_make(const char *path, uint64_t bytes, struct baseline **ret_baseline)
 {
-    return make(path, bytes, true, ret_floor);
+    return make(path, bytes, true, ret_baseline);
 }
 
-int floor_make_new(const char *path, uint64_t bytes, struct floor **ret_floor)
+int baseline_make_new(const char *path, uint64_t bytes, struct baseline **ret_baseline)
 {
-    return make(path, bytes, false, ret_floor);
+    return make(path, bytes, false, ret_baseline);
 }
 
-void floor_close(struct floor *floor)
+void baseline_close(struct baseline *baseline)
 {
-    if (floor != NULL && floor->fd >= 0)
-        close(floor->fd);
-    free(floor);
+    if (baseline != NULL && baseline->fd >= 0)
+        close(baseline->fd);
+    free(baseline);
 }
 
-/* --- A plan ----------------------------------------------------------------------------------- */
+/* --- Running a plan --------------------------------------------------------------------------- */
 
 static int run_init(struct run *run)
 {
-    const struct floor_plan *plan = run->plan;
+    const struct baseline_plan *plan = run->plan;
     struct iovec iovecs[DEPTH_MAX];
     struct io_uring_params params = {.flags =
                                          IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_DEFER_TASKRUN};
@@ -125,7 +125,7 @@ static int run_init(struct run *run)
     }
     if (error != 0)
         return error;
-    run->memory = aligned_alloc(FLOOR_ALIGNMENT, (size_t)plan->depth * plan->bytes);
+    run->memory = aligned_alloc(BASELINE_ALIGNMENT, (size_t)plan->depth * plan->bytes);
     if (run->memory == NULL)
         error = ENOMEM;
     for (uint32_t i = 0; error == 0 && i < plan->depth; i++) {
@@ -137,7 +137,7 @@ static int run_init(struct run *run)
     }
     if (error == 0) {
         run->registered = io_uring_register_buffers(&run->ring, iovecs, plan->depth) == 0;
-        error = -io_uring_register_files(&run->ring, &run->floor->fd, 1);
+        error = -io_uring_register_files(&run->ring, &run->baseline->fd, 1);
     }
     if (error != 0) {
         io_uring_queue_exit(&run->ring);
@@ -146,12 +146,13 @@ static int run_init(struct run *run)
     return error;
 }
 
-/* Where the next request goes; a file shorter than it was refused. */
+/* Returns the offset of the next request. baseline_run() has checked that the file is at least one
+ * request long. */
 static uint64_t offset_choose(struct run *run)
 {
-    uint64_t bytes = run->plan->bytes, last = run->floor->size - bytes;
+    uint64_t bytes = run->plan->bytes, last = run->baseline->size - bytes;
     if (run->plan->random)
-        return kho_random_below(&run->random, last / FLOOR_ALIGNMENT + 1) * FLOOR_ALIGNMENT;
+        return kho_random_below(&run->random, last / BASELINE_ALIGNMENT + 1) * BASELINE_ALIGNMENT;
     if (run->offset > last) {
         run->offset = 0;
         run->ended = run->plan->once;
@@ -160,12 +161,12 @@ static uint64_t offset_choose(struct run *run)
     return run->offset - bytes;
 }
 
-/* False: there is no more to be done. */
+/* Queues a request. Returns false if a single pass has reached the end of the file. */
 static bool request_begin(struct run *run, struct request *request)
 {
     uint32_t bytes = run->plan->bytes;
     int index = (int)(request - run->requests);
-    const int file = 0; /* among the registered ones */
+    const int file = 0; /* index among the registered files */
     uint64_t offset = offset_choose(run);
     if (run->ended)
         return false;
@@ -187,7 +188,8 @@ static bool request_begin(struct run *run, struct request *request)
     return true;
 }
 
-/* Takes all that has ended; those go on while the clock is before `end_ns`. 0 or an errno. */
+/* Processes all completions, and resubmits the requests until `end_ns`. Returns 0 or a positive
+ * errno. */
 static int run_reap(struct run *run, uint64_t end_ns, uint32_t *in_flight)
 {
     struct io_uring_cqe *cqe;
@@ -199,24 +201,25 @@ static int run_reap(struct run *run, uint64_t end_ns, uint32_t *in_flight)
         (*in_flight)--;
         if (result != (int)run->plan->bytes)
             return result < 0 ? -result : EIO;
-        histogram_add(&run->floor->latency, now_ns - request->began_ns, 1);
+        histogram_add(&run->baseline->latency, now_ns - request->began_ns, 1);
         if (now_ns < end_ns && !run->ended && request_begin(run, request))
             (*in_flight)++;
     }
     return 0;
 }
 
-int floor_run(struct floor *floor, const struct floor_plan *plan, struct floor_figures *ret_figures)
+int baseline_run(struct baseline *baseline, const struct baseline_plan *plan,
+                 struct baseline_figures *ret_figures)
 {
-    struct run run = {.floor = floor, .plan = plan};
+    struct run run = {.baseline = baseline, .plan = plan};
     uint32_t in_flight = 0;
     KHO_ASSERT(plan->depth >= 1 && plan->depth <= DEPTH_MAX);
-    if (floor->size < plan->bytes)
-        return complain("a file is shorter than the floor's request", EINVAL);
+    if (baseline->size < plan->bytes)
+        return complain("the baseline file is smaller than one request", EINVAL);
     int error = run_init(&run);
     if (error != 0)
-        return complain("the floor's ring", error);
-    histogram_clear(&floor->latency);
+        return complain("cannot set up io_uring for the baseline", error);
+    histogram_clear(&baseline->latency);
     uint64_t began_ns = clock_ns(), end_ns = began_ns + (uint64_t)(plan->seconds * 1e9);
     while (in_flight < plan->depth && request_begin(&run, &run.requests[in_flight]))
         in_flight++;
@@ -225,11 +228,13 @@ int floor_run(struct floor *floor, const struct floor_plan *plan, struct floor_f
         error =
             submitted < 0 && submitted != -EINTR ? -submitted : run_reap(&run, end_ns, &in_flight);
     }
-    *ret_figures = (struct floor_figures){.requests = floor->latency.count,
-                                          .seconds = (double)(clock_ns() - began_ns) / 1e9,
-                                          .p50_ns = histogram_percentile(&floor->latency, 50)};
-    /* The ring's end waits for what an error has left under way; then the buffers may go. */
+    *ret_figures =
+        (struct baseline_figures){.requests = baseline->latency.count,
+                                  .seconds = (double)(clock_ns() - began_ns) / 1e9,
+                                  .p50_ns = histogram_percentile(&baseline->latency, 50)};
+    /* Closing the ring waits for the requests that an error left in flight. The buffers are freed
+     * only after that. */
     io_uring_queue_exit(&run.ring);
     free(run.memory);
-    return error == 0 ? 0 : complain("the floor's request", error);
+    return error == 0 ? 0 : complain("a baseline request failed", error);
 }

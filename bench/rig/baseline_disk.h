@@ -1,43 +1,42 @@
-/* floor.h: what the disk gives to bare requests: the yardstick beside which 'engine' measures kho.
+/* baseline_disk.h: measures raw disk performance, the baseline that 'engine' compares kho with.
  *
- * As fio does it: direct I/O on a file that is written already (or on a new one), registered
- * buffers and files, one submit and one wait a turn, so many requests in flight. Writes are synced
- * (RWF_DSYNC), as kho's are. */
-#ifndef KHO_BENCH_FLOOR_H
-#define KHO_BENCH_FLOOR_H
+ * Like fio, it uses direct I/O on a prewritten or new file, registered buffers and files, one
+ * submit and wait per iteration, and a fixed queue depth. Writes use RWF_DSYNC, as kho's do. */
+#ifndef KHO_BENCH_RIG_BASELINE_DISK_H
+#define KHO_BENCH_RIG_BASELINE_DISK_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-struct floor;
+struct baseline;
 
-enum { FLOOR_ALIGNMENT = 4096 };
+enum { BASELINE_ALIGNMENT = 4096 };
 
-/* A file of its own: `path`, made and written whole with bytes that don't compress. `bytes` is
- * rounded down to MiB. 0, or -1 with a sentence on stderr. */
-int floor_make(const char *path, uint64_t bytes, struct floor **ret_floor);
-/* The same, but its blocks are allocated only, and nothing was ever written there. */
-int floor_make_new(const char *path, uint64_t bytes, struct floor **ret_floor);
-/* Takes NULL. The file stays. */
-void floor_close(struct floor *floor);
+/* Creates the file `path` and fills it with incompressible data. `bytes` is rounded down to whole
+ * MiB. Returns 0, or -1 after a message on stderr. */
+int baseline_make(const char *path, uint64_t bytes, struct baseline **ret_baseline);
+/* Like baseline_make(), but only allocates the file's blocks and does not write them. */
+int baseline_make_new(const char *path, uint64_t bytes, struct baseline **ret_baseline);
+/* Closes the file without removing it. NULL is allowed. */
+void baseline_close(struct baseline *baseline);
 
-struct floor_plan {
-    bool write;     /* synced */
-    bool random;    /* else one after the other, round and round… */
-    bool once;      /* …or up to the end of the file at most */
-    uint32_t bytes; /* of a request, a multiple of FLOOR_ALIGNMENT, at most 16 MiB + 64 KiB */
+struct baseline_plan {
+    bool write;     /* synced writes instead of reads */
+    bool random;    /* random offsets instead of sequential ones */
+    bool once;      /* sequential requests stop at the end of the file instead of wrapping */
+    uint32_t bytes; /* request size: a multiple of BASELINE_ALIGNMENT, at most 16 MiB + 64 KiB */
     uint32_t depth; /* requests in flight, 1 to 256 */
     uint64_t seed;
     double seconds;
 };
 
-struct floor_figures {
+struct baseline_figures {
     uint64_t requests;
     double seconds;
-    uint64_t p50_ns; /* of a request, from its submission to its end */
+    uint64_t p50_ns; /* median time from submission to completion */
 };
 
-int floor_run(struct floor *floor, const struct floor_plan *plan,
-              struct floor_figures *ret_figures);
+int baseline_run(struct baseline *baseline, const struct baseline_plan *plan,
+                 struct baseline_figures *ret_figures);
 
 #endif

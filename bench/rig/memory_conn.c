@@ -1,8 +1,9 @@
-/* engine_conn.c: carries out the shard's ops for one connection: what it sends is cut into frames
- * and handed on within the call, what it receives is what the bench has written.
+/* memory_conn.c: performs the shard's socket ops for one connection. Bytes that the shard sends are
+ * split into frames and passed to the callback at once. The shard receives the requests that the
+ * benchmark has queued.
  *
- * As peers.c has it: bytes are handed over only while the shard wants them, and at most as many at
- * once as its interface allows. */
+ * As in node/io/sockets.c, bytes are delivered only while the shard is receiving, and in portions
+ * no larger than its interface allows. */
 #include "bench/rig/memory_conn.h"
 
 #include <kho/kho.h>
@@ -11,68 +12,69 @@ enum { OUT_BYTES = 4 << 20, IN_BYTES = 1 << 20, RECEIVE_MAX = 256 << 10, CHECKED
 
 static int complain(const char *why)
 {
-    fprintf(stderr, "kho-bench: the bench's connection: %s\n", why);
+    fprintf(stderr, "kho-bench: in-memory connection: %s\n", why);
     return -1;
 }
 
-/* --- What the shard sends --------------------------------------------------------------------- */
+/* --- Responses from the shard ----------------------------------------------------------------- */
 
-/* The fields that the bench looks at, unchecked. */
-static struct wire_head head_peek(const uint8_t *frame)
+/* Decodes the header fields that the benchmark uses, without validating them. */
+static struct wire_header header_peek(const uint8_t *frame)
 {
-    return (struct wire_head){.length = kho_load32(frame),
-                              .type = frame[4],
-                              .flags = frame[5],
-                              .count = kho_load16(frame + 6),
-                              .request = kho_load64(frame + 16),
-                              .status = (int32_t)kho_load32(frame + 56)};
+    return (struct wire_header){.length = kho_load32(frame),
+                                .type = frame[4],
+                                .flags = frame[5],
+                                .count = kho_load16(frame + 6),
+                                .request = kho_load64(frame + 16),
+                                .status = (int32_t)kho_load32(frame + 56)};
 }
 
-static int frame_take(struct conn_client *client, const uint8_t *frame)
+static int frame_take(struct memory_conn *client, const uint8_t *frame)
 {
-    struct wire_head head = head_peek(frame);
-    if (client->frames++ % CHECKED_ONE_IN == 0 && wire_frame_decode(frame, &head) != 0)
-        return complain("a frame doesn't hold");
-    if (head.status != 0)
-        return complain(kho_strerror(head.status));
-    client->on_frame(client->owner, &head, frame + KHO_FRAME_HEAD);
+    struct wire_header header = header_peek(frame);
+    if (client->frames++ % CHECKED_ONE_IN == 0 && wire_frame_decode(frame, &header) != 0)
+        return complain("a response frame is corrupt");
+    if (header.status != 0)
+        return complain(kho_strerror(header.status));
+    client->on_frame(client->owner, &header, frame + KHO_FRAME_HEADER);
     return 0;
 }
 
-/* The length of what begins at `bytes`: the node's HELLO, then frames. 0: not known yet. */
-static int piece_length(const struct conn_client *client, const uint8_t *bytes, size_t len)
+/* Returns the length of the message at `bytes`, or 0 if it is not known yet. The first message is
+ * the node's HELLO, and all others are frames. */
+static int message_length(const struct memory_conn *client, const uint8_t *bytes, size_t len)
 {
-    return client->greeted ? wire_frame_length(bytes, len) : (int)KHO_HELLO_NODE_SIZE;
+    return client->handshake_done ? wire_frame_length(bytes, len) : (int)KHO_HELLO_NODE_SIZE;
 }
 
-static int piece_take(struct conn_client *client, const uint8_t *piece)
+static int message_take(struct memory_conn *client, const uint8_t *message)
 {
-    if (client->greeted)
-        return frame_take(client, piece);
-    client->greeted = true;
-    int status = wire_hello_node_decode(piece, &client->hello);
+    if (client->handshake_done)
+        return frame_take(client, message);
+    client->handshake_done = true;
+    int status = wire_hello_node_decode(message, &client->hello);
     if (status == 0)
         status = client->hello.status;
     return status == 0 ? 0 : complain(kho_strerror(status));
 }
 
-/* Takes all whole pieces at the front of `bytes`: how many bytes they were, or -1. */
-static ssize_t pieces_take(struct conn_client *client, const uint8_t *bytes, size_t len)
+/* Processes all complete messages at the start of `bytes`. Returns their total size, or -1. */
+static ssize_t messages_take(struct memory_conn *client, const uint8_t *bytes, size_t len)
 {
     size_t at = 0;
     for (;;) {
-        int length = piece_length(client, bytes + at, len - at);
+        int length = message_length(client, bytes + at, len - at);
         if (length < 0)
-            return complain("a frame has no length");
+            return complain("a response frame has an invalid length");
         if (length == 0 || (size_t)length > len - at)
             return (ssize_t)at;
-        if (piece_take(client, bytes + at) != 0)
+        if (message_take(client, bytes + at) != 0)
             return -1;
         at += (size_t)length;
     }
 }
 
-static int bytes_take(struct conn_client *client, const uint8_t *bytes, size_t len)
+static int bytes_take(struct memory_conn *client, const uint8_t *bytes, size_t len)
 {
     if (client->in_len > 0) {
         KHO_ASSERT(client->in_len + len <= IN_BYTES);
@@ -80,7 +82,7 @@ static int bytes_take(struct conn_client *client, const uint8_t *bytes, size_t l
         bytes = client->in;
         len += client->in_len;
     }
-    ssize_t taken = pieces_take(client, bytes, len);
+    ssize_t taken = messages_take(client, bytes, len);
     if (taken < 0)
         return -1;
     client->in_len = len - (size_t)taken;
@@ -88,7 +90,7 @@ static int bytes_take(struct conn_client *client, const uint8_t *bytes, size_t l
     return 0;
 }
 
-static int ops_carry(struct conn_client *client)
+static int ops_perform(struct memory_conn *client)
 {
     struct queue *link;
     int error = 0;
@@ -104,34 +106,34 @@ static int ops_carry(struct conn_client *client)
         } else {
             client->closed = true;
         }
-        node_socket_ended(client->node, op, result);
+        shard_rig_socket_done(client->node, op, result);
     }
     return error;
 }
 
-/* --- What it receives ------------------------------------------------------------------------- */
+/* --- Requests to the shard -------------------------------------------------------------------- */
 
-uint8_t *conn_client_body(struct conn_client *client, size_t len)
+uint8_t *memory_conn_body(struct memory_conn *client, size_t len)
 {
-    KHO_ASSERT(client->out_len + KHO_FRAME_HEAD + len <= client->out_max);
-    return client->out + client->out_len + KHO_FRAME_HEAD;
+    KHO_ASSERT(client->out_len + KHO_FRAME_HEADER + len <= client->out_max);
+    return client->out + client->out_len + KHO_FRAME_HEADER;
 }
 
-void conn_client_send(struct conn_client *client, uint8_t type, uint64_t request, uint16_t count,
+void memory_conn_send(struct memory_conn *client, uint8_t type, uint64_t request, uint16_t count,
                       size_t len)
 {
-    struct wire_head head = {.length = (uint32_t)(KHO_FRAME_HEAD + len),
-                             .type = type,
-                             .count = count,
-                             .request = request,
-                             .epoch = client->hello.epoch,
-                             .map_hash = client->hello.map_hash,
-                             .cluster = client->hello.cluster};
-    wire_frame_seal(client->out + client->out_len, &head, false);
-    client->out_len += head.length;
+    struct wire_header header = {.length = (uint32_t)(KHO_FRAME_HEADER + len),
+                                 .type = type,
+                                 .count = count,
+                                 .request = request,
+                                 .epoch = client->hello.epoch,
+                                 .map_hash = client->hello.map_hash,
+                                 .cluster = client->hello.cluster};
+    wire_frame_seal(client->out + client->out_len, &header, false);
+    client->out_len += header.length;
 }
 
-static void out_deliver(struct conn_client *client)
+static void out_deliver(struct memory_conn *client)
 {
     size_t at = 0;
     while (client->receiving && at < client->out_len) {
@@ -143,40 +145,40 @@ static void out_deliver(struct conn_client *client)
     client->out_len -= at;
 }
 
-int conn_client_turn(struct conn_client *client)
+int memory_conn_step(struct memory_conn *client)
 {
-    node_turn_begin(client->node);
+    shard_rig_step_begin(client->node);
     out_deliver(client);
-    if (node_turn_end(client->node, !client->receiving || client->out_len == 0) != 0 ||
-        ops_carry(client) != 0)
+    if (shard_rig_step_end(client->node, !client->receiving || client->out_len == 0) != 0 ||
+        ops_perform(client) != 0)
         return -1;
-    return client->closed ? complain("the shard closed it") : 0;
+    return client->closed ? complain("closed by the shard") : 0;
 }
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Opening and closing ---------------------------------------------------------------------- */
 
-int conn_client_open(struct conn_client *client, struct node *node)
+int memory_conn_open(struct memory_conn *client, struct shard_rig *node)
 {
     struct wire_hello_client hello = {.protocol_min = KHO_PROTOCOL, .protocol_max = KHO_PROTOCOL};
-    *client = (struct conn_client){.node = node, .out_max = OUT_BYTES};
+    *client = (struct memory_conn){.node = node, .out_max = OUT_BYTES};
     client->out = malloc(OUT_BYTES);
     client->in = malloc(IN_BYTES);
     if (client->out == NULL || client->in == NULL) {
-        conn_client_close(client);
-        return complain("no memory");
+        memory_conn_close(client);
+        return complain("out of memory");
     }
     shard_accepted(node->shard, 0, &hello, node->now);
-    while (!client->greeted)
-        if (conn_client_turn(client) != 0) {
-            conn_client_close(client);
+    while (!client->handshake_done)
+        if (memory_conn_step(client) != 0) {
+            memory_conn_close(client);
             return -1;
         }
     return 0;
 }
 
-void conn_client_close(struct conn_client *client)
+void memory_conn_close(struct memory_conn *client)
 {
     free(client->out);
     free(client->in);
-    *client = (struct conn_client){0};
+    *client = (struct memory_conn){0};
 }

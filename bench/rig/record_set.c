@@ -1,130 +1,132 @@
-/* herd.c: makes records and their hashes into one piece of memory each fill, in the order in which
- * they will be used, as they would lie in a frame. */
+/* record_set.c: generates records and their hashes. The records are contiguous in memory and in the
+ * order of use, as they would be in a request frame. */
 #include "bench/rig/record_set.h"
 
 #include <errno.h>
 
-enum { CITIZEN_BYTES = HERD_KEY + CITIZEN_RECORD_MAX };
+enum { CITIZEN_BYTES = RECORD_SET_KEY + CITIZEN_RECORD_MAX };
 
-static int records_make(struct herd *herd, size_t room, size_t bytes)
+static int records_make(struct record_set *record_set, size_t capacity, size_t bytes)
 {
-    herd->room = room;
-    kho_random_init(&herd->random, bytes);
-    herd->records = calloc(room, sizeof *herd->records);
-    herd->bytes = malloc(bytes);
-    return herd->records != NULL && herd->bytes != NULL ? 0 : -ENOMEM;
+    record_set->capacity = capacity;
+    kho_random_init(&record_set->random, bytes);
+    record_set->records = calloc(capacity, sizeof *record_set->records);
+    record_set->bytes = malloc(bytes);
+    return record_set->records != NULL && record_set->bytes != NULL ? 0 : -ENOMEM;
 }
 
-int herd_init_citizens(struct herd *herd, uint64_t seed, size_t room)
+int record_set_init_citizens(struct record_set *record_set, uint64_t seed, size_t capacity)
 {
-    *herd = (struct herd){0};
-    int error = census_init(&herd->census, seed, HERD_SCALE);
+    *record_set = (struct record_set){0};
+    int error = census_init(&record_set->census, seed, RECORD_SET_SCALE);
     if (error == 0)
-        error = records_make(herd, room, room * CITIZEN_BYTES);
+        error = records_make(record_set, capacity, capacity * CITIZEN_BYTES);
     if (error != 0)
-        herd_fini(herd);
+        record_set_fini(record_set);
     return error;
 }
 
-int herd_init_random(struct herd *herd, uint64_t seed, uint32_t value_bytes, size_t distinct,
-                     size_t room)
+int record_set_init_random(struct record_set *record_set, uint64_t seed, uint32_t value_bytes,
+                           size_t distinct, size_t capacity)
 {
     struct kho_random random;
     uint32_t bytes = (uint32_t)kho_round_up(value_bytes, sizeof(uint64_t));
-    *herd = (struct herd){.value_bytes = value_bytes, .distinct = distinct};
-    int error = records_make(herd, room, distinct * bytes + room * HERD_KEY);
+    *record_set = (struct record_set){.value_bytes = value_bytes, .distinct = distinct};
+    int error = records_make(record_set, capacity, distinct * bytes + capacity * RECORD_SET_KEY);
     if (error == 0)
-        herd->hashes = calloc(distinct, sizeof *herd->hashes);
-    if (error != 0 || herd->hashes == NULL) {
-        herd_fini(herd);
+        record_set->hashes = calloc(distinct, sizeof *record_set->hashes);
+    if (error != 0 || record_set->hashes == NULL) {
+        record_set_fini(record_set);
         return -ENOMEM;
     }
     kho_random_init(&random, seed);
     for (size_t i = 0; i < distinct; i++) {
-        uint8_t *value = herd->bytes + i * bytes;
+        uint8_t *value = record_set->bytes + i * bytes;
         for (uint32_t k = 0; k < bytes; k += sizeof(uint64_t))
             kho_store64(value + k, kho_random_next(&random));
-        herd->hashes[i] = content_hash(value, value_bytes);
+        record_set->hashes[i] = content_hash(value, value_bytes);
     }
     return 0;
 }
 
-void herd_fini(struct herd *herd)
+void record_set_fini(struct record_set *record_set)
 {
-    census_fini(&herd->census);
-    free(herd->records);
-    free(herd->bytes);
-    free(herd->hashes);
-    *herd = (struct herd){0};
+    census_fini(&record_set->census);
+    free(record_set->records);
+    free(record_set->bytes);
+    free(record_set->hashes);
+    *record_set = (struct record_set){0};
 }
 
-/* The key's twelve digits: `number` spread over all of them, so that neighbours don't look alike;
- * the factor is odd and no multiple of five, so no two numbers below 10^12 share a key. */
+/* Writes a 12-digit key. The multiplication makes the keys of consecutive numbers look unrelated.
+ * The factor is coprime to 10, so numbers below 10^12 get distinct keys. */
 static void key_write(uint64_t number, uint8_t *to)
 {
     uint64_t digits = (uint64_t)((unsigned __int128)number * 618033988749u % 1000000000000u);
-    for (int i = HERD_KEY; i-- > 0; digits /= 10)
+    for (int i = RECORD_SET_KEY; i-- > 0; digits /= 10)
         to[i] = (uint8_t)('0' + digits % 10);
 }
 
-static uint8_t *random_fill(const struct herd *herd, uint8_t *at, struct record *record)
+static uint8_t *random_fill(const struct record_set *record_set, uint8_t *at, struct record *record)
 {
-    size_t which = herd->next % herd->distinct;
-    size_t bytes = kho_round_up(herd->value_bytes, sizeof(uint64_t));
-    key_write(herd->next, at);
+    size_t which = record_set->next % record_set->distinct;
+    size_t bytes = kho_round_up(record_set->value_bytes, sizeof(uint64_t));
+    key_write(record_set->next, at);
     record->key = at;
-    record->raw_len = herd->value_bytes;
-    record->value = herd->bytes + which * bytes;
-    record->hash = herd->hashes[which];
-    return at + HERD_KEY;
+    record->raw_len = record_set->value_bytes;
+    record->value = record_set->bytes + which * bytes;
+    record->hash = record_set->hashes[which];
+    return at + RECORD_SET_KEY;
 }
 
-static uint8_t *citizen_fill(const struct herd *herd, uint64_t which, uint8_t *at,
+static uint8_t *citizen_fill(const struct record_set *record_set, uint64_t which, uint8_t *at,
                              struct record *record)
 {
-    KHO_ASSERT(which < herd->census.citizens);
-    citizen_number(&herd->census, which, (char *)at);
+    KHO_ASSERT(which < record_set->census.citizens);
+    citizen_number(&record_set->census, which, (char *)at);
     record->key = at;
-    record->value = at + HERD_KEY;
-    record->raw_len = (uint32_t)citizen_record(&herd->census, which, 0, (char *)at + HERD_KEY);
+    record->value = at + RECORD_SET_KEY;
+    record->raw_len =
+        (uint32_t)citizen_record(&record_set->census, which, 0, (char *)at + RECORD_SET_KEY);
     record->hash = content_hash(record->value, record->raw_len);
-    return at + HERD_KEY + record->raw_len;
+    return at + RECORD_SET_KEY + record->raw_len;
 }
 
-static struct record record_begin(struct herd *herd, uint64_t wall_ms)
+static struct record record_begin(struct record_set *record_set, uint64_t wall_ms)
 {
-    uint64_t drawn = kho_random_below(&herd->random, (uint64_t)1 << KHO_COUNTER_TIME_BITS);
+    uint64_t drawn = kho_random_below(&record_set->random, (uint64_t)1 << KHO_COUNTER_TIME_BITS);
     return (struct record){
-        .collection = HERD_COLLECTION,
-        .key_len = HERD_KEY,
+        .collection = RECORD_SET_COLLECTION,
+        .key_len = RECORD_SET_KEY,
         .version = {.counter = version_counter_at(wall_ms) + drawn, .writer = 1}};
 }
 
-void herd_fill(struct herd *herd, size_t count, uint64_t wall_ms)
+void record_set_fill(struct record_set *record_set, size_t count, uint64_t wall_ms)
 {
-    uint8_t *at = herd->bytes;
-    KHO_ASSERT(count <= herd->room);
-    if (herd->hashes != NULL)
-        at += herd->distinct * kho_round_up(herd->value_bytes, sizeof(uint64_t));
-    for (size_t i = 0; i < count; i++, herd->next++) {
-        struct record record = record_begin(herd, wall_ms);
-        at = herd->hashes != NULL ? random_fill(herd, at, &record)
-                                  : citizen_fill(herd, herd->next, at, &record);
+    uint8_t *at = record_set->bytes;
+    KHO_ASSERT(count <= record_set->capacity);
+    if (record_set->hashes != NULL)
+        at += record_set->distinct * kho_round_up(record_set->value_bytes, sizeof(uint64_t));
+    for (size_t i = 0; i < count; i++, record_set->next++) {
+        struct record record = record_begin(record_set, wall_ms);
+        at = record_set->hashes != NULL ? random_fill(record_set, at, &record)
+                                        : citizen_fill(record_set, record_set->next, at, &record);
         record.stored_len = record.raw_len;
-        herd->records[i] = record;
+        record_set->records[i] = record;
     }
-    herd->count = count;
+    record_set->count = count;
 }
 
-void herd_redraw(struct herd *herd, size_t count, uint64_t among, uint64_t wall_ms)
+void record_set_resample(struct record_set *record_set, size_t count, uint64_t among,
+                         uint64_t wall_ms)
 {
-    uint8_t *at = herd->bytes;
-    KHO_ASSERT(count <= herd->room && herd->hashes == NULL);
+    uint8_t *at = record_set->bytes;
+    KHO_ASSERT(count <= record_set->capacity && record_set->hashes == NULL);
     for (size_t i = 0; i < count; i++) {
-        struct record record = record_begin(herd, wall_ms);
-        at = citizen_fill(herd, kho_random_below(&herd->random, among), at, &record);
+        struct record record = record_begin(record_set, wall_ms);
+        at = citizen_fill(record_set, kho_random_below(&record_set->random, among), at, &record);
         record.stored_len = record.raw_len;
-        herd->records[i] = record;
+        record_set->records[i] = record;
     }
-    herd->count = count;
+    record_set->count = count;
 }

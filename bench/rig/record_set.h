@@ -1,41 +1,43 @@
-/* herd.h: records in memory, made before the clock runs: citizens as bench/citizen.h makes them, or
- * bytes that don't compress. */
-#ifndef KHO_BENCH_HERD_H
-#define KHO_BENCH_HERD_H
+/* record_set.h: records that are generated in memory before a measurement starts. Their values are
+ * either citizens (see bench/data/citizen.h) or incompressible bytes. */
+#ifndef KHO_BENCH_RIG_RECORD_SET_H
+#define KHO_BENCH_RIG_RECORD_SET_H
 
 #include <proto/record.h>
 
 #include "bench/data/citizen.h"
 
-enum { HERD_COLLECTION = 1, HERD_KEY = CITIZEN_NUMBER };
+enum { RECORD_SET_COLLECTION = 1, RECORD_SET_KEY = CITIZEN_NUMBER };
 
-/* The census that herds are taken from, the largest: citizens for all that any bench will ask for.
- */
-#define HERD_SCALE 20.0
+/* The scale of the population. It is the largest one supported, so that no benchmark runs out of
+ * citizens. */
+#define RECORD_SET_SCALE 20.0
 
-struct herd {
-    struct record *records; /* of the last fill */
-    size_t count, room;
-    uint64_t next; /* the citizen, or key, that the next fill begins with */
+struct record_set {
+    struct record *records; /* the most recently generated records */
+    size_t count, capacity;
+    uint64_t next; /* index of the first citizen or key that the next fill generates */
     struct census census;
-    uint8_t *bytes;        /* what keys and values point into */
-    struct kho_id *hashes; /* of values that don't compress; NULL: they are citizens */
+    uint8_t *bytes;        /* storage for the keys and values */
+    struct kho_id *hashes; /* hashes of the incompressible values; NULL for citizens */
     uint32_t value_bytes;
     size_t distinct;
-    struct kho_random random; /* of the versions */
+    struct kho_random random; /* generates the versions */
 };
 
-/* Room for so many citizens at once. -ENOMEM. */
-int herd_init_citizens(struct herd *herd, uint64_t seed, size_t room);
-/* Room for records of `value_bytes` that don't compress; their values repeat after `distinct`. */
-int herd_init_random(struct herd *herd, uint64_t seed, uint32_t value_bytes, size_t distinct,
-                     size_t room);
-void herd_fini(struct herd *herd);
+/* Allocates space for `capacity` citizens. Returns 0 or -ENOMEM. */
+int record_set_init_citizens(struct record_set *record_set, uint64_t seed, size_t capacity);
+/* Allocates space for `capacity` records with incompressible values of `value_bytes`. The values
+ * repeat after `distinct` records. */
+int record_set_init_random(struct record_set *record_set, uint64_t seed, uint32_t value_bytes,
+                           size_t distinct, size_t capacity);
+void record_set_fini(struct record_set *record_set);
 
-/* The next `count` records, of keys that nobody has had yet, at most `room`; with versions as
- * writers of that time draw them, each its own. */
-void herd_fill(struct herd *herd, size_t count, uint64_t wall_ms);
-/* Citizens drawn from the first `among`, to be written once more. */
-void herd_redraw(struct herd *herd, size_t count, uint64_t among, uint64_t wall_ms);
+/* Generates `count` records with new keys; `count` is at most `capacity`. Each gets a random
+ * version, like that of a client writing at `wall_ms`. */
+void record_set_fill(struct record_set *record_set, size_t count, uint64_t wall_ms);
+/* Generates `count` overwrites of citizens chosen at random from the first `among`. */
+void record_set_resample(struct record_set *record_set, size_t count, uint64_t among,
+                         uint64_t wall_ms);
 
 #endif

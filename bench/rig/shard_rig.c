@@ -1,7 +1,8 @@
-/* engine_node.c: the loop of one shard without its sockets, after node/driver.c.
+/* shard_rig.c: the event loop of one shard without sockets, modelled on node/io/loop.c.
  *
- * Warnings and errors of the core go to standard error, as in kho-node. A start that fails, a ring
- * that breaks, a store that becomes read-only end the bench: a figure of half a node is none. */
+ * The core's warnings and errors go to stderr, as in kho-node. The benchmark ends if startup fails,
+ * the ring fails or the store becomes read-only, because results from a broken node are
+ * meaningless. */
 #include "bench/rig/shard_rig.h"
 
 #include <assert.h>
@@ -13,8 +14,9 @@
 #include "bench/util/clock.h"
 #include "node/io/logger.h"
 
-enum { TASKS = 4096, WATCH_NS = 50000 /* kho-node's --watch-us */ };
-static_assert((int)URING_ERROR_MAX <= (int)FOLDER_ERROR_MAX, "one buffer serves both");
+enum { TASKS = 4096, BUSY_POLL_NS = 50000 /* the default of kho-node's --busy-poll-us */ };
+static_assert((int)URING_ERROR_MAX <= (int)DATADIR_ERROR_MAX,
+              "one buffer holds both kinds of error");
 
 static const struct kho_id CLUSTER = {{'b', 'e', 'n', 'c', 'h'}};
 static const struct kho_id INCARNATION = {{'e', 'n', 'g', 'i', 'n', 'e'}};
@@ -30,14 +32,14 @@ static struct kho_now time_read(void)
     return (struct kho_now){.mono_ns = clock_ns(), .wall_ms = clock_wall_ms()};
 }
 
-/* --- Turns ------------------------------------------------------------------------------------ */
+/* --- Event-loop steps ------------------------------------------------------------------------- */
 
-static uint64_t node_deadline(const struct node *node)
+static uint64_t node_deadline(const struct shard_rig *node)
 {
     return node->shard != NULL ? shard_deadline(node->shard) : store_deadline(node->store);
 }
 
-void node_turn_begin(struct node *node)
+void shard_rig_step_begin(struct shard_rig *node)
 {
     struct queue ended, *link;
     node->now = time_read();
@@ -45,8 +47,8 @@ void node_turn_begin(struct node *node)
     disk_ended(&node->done, &ended);
     while ((link = queue_pop(&ended)) != NULL) {
         struct op *op = KHO_CONTAINER_OF(link, struct op, link);
-        KHO_ASSERT(node->under_way > 0);
-        node->under_way--;
+        KHO_ASSERT(node->in_flight > 0);
+        node->in_flight--;
         if (node->shard != NULL)
             shard_completed(node->shard, op, node->now);
         else
@@ -61,34 +63,34 @@ void node_turn_begin(struct node *node)
         store_tick(node->store, node->now);
 }
 
-/* The store's events, as shard_next_event() gives the shard's. */
-static bool event_next(struct node *node, struct event *ret_event)
+/* Takes the next log event from the shard or the store. Returns false if there is none. */
+static bool event_next(struct shard_rig *node, struct event *ret_event)
 {
-    struct shard_world *world = &node->world;
+    struct shard_env *env = &node->env;
     if (node->shard != NULL)
         return shard_next_event(node->shard, ret_event);
-    if (world->event_count == 0)
+    if (env->event_count == 0)
         return false;
-    *ret_event = world->events[world->event_head];
-    world->event_head = (world->event_head + 1) % KHO_COUNT_OF(world->events);
-    world->event_count--;
+    *ret_event = env->events[env->event_head];
+    env->event_head = (env->event_head + 1) % KHO_COUNT_OF(env->events);
+    env->event_count--;
     return true;
 }
 
-static struct op *op_next(struct node *node)
+static struct op *op_next(struct shard_rig *node)
 {
     if (node->shard != NULL)
         return shard_next_op(node->shard);
-    struct queue *link = queue_pop(&node->world.outbox);
+    struct queue *link = queue_pop(&node->env.outbox);
     return link != NULL ? KHO_CONTAINER_OF(link, struct op, link) : NULL;
 }
 
-static void outputs_carry(struct node *node)
+static void outputs_perform(struct shard_rig *node)
 {
     struct op *op;
     struct event event;
     while ((op = op_next(node)) != NULL) {
-        node->under_way++;
+        node->in_flight++;
         queue_init(&op->link);
         if (op->kind >= OP_SEND)
             queue_push(&node->sockets, &op->link);
@@ -96,22 +98,22 @@ static void outputs_carry(struct node *node)
             disk_start(node->disk, op, node->now);
     }
     while (event_next(node, &event))
-        journal_write((enum event_level)event.level, "%s", event.text);
+        logger_write((enum event_level)event.level, "%s", event.text);
 }
 
-static int node_fails(const struct node *node)
+static int node_fails(const struct shard_rig *node)
 {
     if (node->shard != NULL) {
         if (shard_phase(node->shard) == SHARD_FAILED)
-            return complain("the node", "its shard can't start");
+            return complain("the node", "its shard cannot start");
         return 0;
     }
     if (store_phase(node->store) == STORE_FAILED)
-        return complain("the node", "its store can't start");
+        return complain("the node", "its store cannot start");
     return store_failed(node->store) == 0 ? 0 : complain("the node", "a write to its disk failed");
 }
 
-static uint64_t wait_ns(const struct node *node)
+static uint64_t wait_ns(const struct shard_rig *node)
 {
     uint64_t deadline = kho_min(node_deadline(node), disk_deadline(node->disk));
     if (deadline == UINT64_MAX)
@@ -119,29 +121,29 @@ static uint64_t wait_ns(const struct node *node)
     return deadline > node->now.mono_ns ? deadline - node->now.mono_ns : 0;
 }
 
-int node_turn_end(struct node *node, bool wait)
+int shard_rig_step_end(struct shard_rig *node, bool wait)
 {
     if (node->shard != NULL)
-        shard_turn_end(node->shard, node->now);
+        shard_step_end(node->shard, node->now);
     else
-        store_turn_end(node->store, node->now);
-    outputs_carry(node);
-    bool idle = node->under_way > 0 && queue_empty(&node->done) && queue_empty(&node->sockets);
+        store_step_end(node->store, node->now);
+    outputs_perform(node);
+    bool idle = node->in_flight > 0 && queue_empty(&node->done) && queue_empty(&node->sockets);
     int code = uring_wait(node->uring, wait && idle ? wait_ns(node) : 0);
-    return code != 0 ? complain("the ring", strerror(-code)) : node_fails(node);
+    return code != 0 ? complain("io_uring", strerror(-code)) : node_fails(node);
 }
 
-int node_settle(struct node *node)
+int shard_rig_settle(struct shard_rig *node)
 {
     int error = 0;
     do {
-        node_turn_begin(node);
-        error = node_turn_end(node, true);
-    } while (error == 0 && node->under_way > 0 && queue_empty(&node->sockets));
+        shard_rig_step_begin(node);
+        error = shard_rig_step_end(node, true);
+    } while (error == 0 && node->in_flight > 0 && queue_empty(&node->sockets));
     return error;
 }
 
-uint64_t node_stat(const struct node *node, enum wire_stat stat)
+uint64_t shard_rig_stat(const struct shard_rig *node, enum wire_stat stat)
 {
     uint64_t stats[STAT_COUNT] = {0};
     if (node->shard != NULL)
@@ -150,24 +152,24 @@ uint64_t node_stat(const struct node *node, enum wire_stat stat)
     return stats[stat];
 }
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Opening and closing ---------------------------------------------------------------------- */
 
-int node_init(const char *path, uint32_t segment_mib)
+int shard_rig_init(const char *path, uint32_t segment_mib)
 {
-    char error[FOLDER_ERROR_MAX];
+    char error[DATADIR_ERROR_MAX];
     struct identity identity = {.incarnation = INCARNATION,
                                 .shard_count = 1,
                                 .segment_bytes = (uint64_t)segment_mib << 20,
                                 .created_ms = time_read().wall_ms};
-    if (folder_init(path, &identity, error) != 0) {
+    if (datadir_init(path, &identity, error) != 0) {
         fprintf(stderr, "kho-bench: %s\n", error);
         return -1;
     }
     return 0;
 }
 
-/* A map of this node alone. */
-static int map_bring(struct node *node)
+/* Installs a map that contains only this node. */
+static int map_install_own(struct shard_rig *node)
 {
     struct map_node self = {.name = "bench",
                             .incarnation = INCARNATION,
@@ -177,8 +179,8 @@ static int map_bring(struct node *node)
                             .weight = 1,
                             .state = MAP_NODE_UP,
                             .since = 1};
-    struct map_collection collection = {.name = "herd",
-                                        .id = HERD_COLLECTION,
+    struct map_collection collection = {.name = "bench",
+                                        .id = RECORD_SET_COLLECTION,
                                         .replicas = 1,
                                         .separator = KHO_NO_SEPARATOR,
                                         .since = 1};
@@ -210,77 +212,78 @@ static int map_bring(struct node *node)
     free(bytes);
     while (status == 0 && !done) {
         struct store_done ended;
-        node_turn_begin(node);
+        shard_rig_step_begin(node);
         if (store_next_done(node->store, &ended)) {
             done = ended.kind == STORE_DONE_MAP;
             status = ended.status;
         }
-        if (node_turn_end(node, !done) != 0)
+        if (shard_rig_step_end(node, !done) != 0)
             return -1;
     }
-    return status == 0 ? 0 : complain("the bench's map", kho_strerror(status));
+    return status == 0 ? 0 : complain("cannot install the cluster map", kho_strerror(status));
 }
 
-static bool starting(const struct node *node)
+static bool starting(const struct shard_rig *node)
 {
     if (node->shard != NULL)
         return shard_phase(node->shard) == SHARD_STARTING;
     return store_phase(node->store) == STORE_STARTING;
 }
 
-/* Turns until it serves. */
-static int start_await(struct node *node, const char *path, double *ret_seconds)
+/* Starts the core and runs steps until it is ready to serve. */
+static int start_await(struct shard_rig *node, const char *path, double *ret_seconds)
 {
     uint64_t began_ns = clock_ns();
-    const struct shard_folder *folder = &node->folder.shards[0];
+    const struct shard_dir *dir = &node->dir.shards[0];
     node->now = time_read();
     if (node->shard != NULL)
-        shard_start(node->shard, folder->files, folder->file_count, node->now);
+        shard_start(node->shard, dir->files, dir->file_count, node->now);
     else
-        store_start(node->store, folder->files, folder->file_count, node->now);
+        store_start(node->store, dir->files, dir->file_count, node->now);
     while (starting(node)) {
-        node_turn_begin(node);
-        if (node_turn_end(node, true) != 0)
-            return complain(path, "it can't be served");
+        shard_rig_step_begin(node);
+        if (shard_rig_step_end(node, true) != 0)
+            return complain(path, "cannot start a node on this data directory");
     }
     if (ret_seconds != NULL)
         *ret_seconds = (double)(clock_ns() - began_ns) / 1e9;
-    if (node->store != NULL && store_map(node->store) == NULL && map_bring(node) != 0)
+    if (node->store != NULL && store_map(node->store) == NULL && map_install_own(node) != 0)
         return -1;
-    return node_settle(node);
+    return shard_rig_settle(node);
 }
 
-/* The folder, the ring, the disk. */
-static int driver_open(struct node *node, const char *path)
+/* Opens the data directory, the ring and the disk driver. */
+static int driver_open(struct shard_rig *node, const char *path)
 {
-    char error[FOLDER_ERROR_MAX];
+    char error[DATADIR_ERROR_MAX];
     bool refused;
-    *node = (struct node){.folder = {.fd = -1, .lock_fd = -1}};
+    *node = (struct shard_rig){.dir = {.fd = -1, .lock_fd = -1}};
     queue_init(&node->done);
     queue_init(&node->sockets);
-    if (folder_open(path, &node->folder, error) != 0) {
+    if (datadir_open(path, &node->dir, error) != 0) {
         fprintf(stderr, "kho-bench: %s\n", error);
         return -1;
     }
     node->uring = uring_create(TASKS, error, &refused);
     if (node->uring == NULL) {
-        folder_close(&node->folder);
+        datadir_close(&node->dir);
         return complain("io_uring", error);
     }
-    uring_watch(node->uring, WATCH_NS);
-    node->disk = disk_create(node->uring, &node->folder.shards[0], &node->done);
+    uring_set_busy_poll(node->uring, BUSY_POLL_NS);
+    node->disk = disk_create(node->uring, &node->dir.shards[0], &node->done);
     if (node->disk == NULL) {
-        node_drop(node);
+        shard_rig_crash(node);
         return complain("the disk driver", strerror(ENOMEM));
     }
     return 0;
 }
 
-/* What is opened. */
-enum core { CORE_STORE, CORE_STILL_STORE, CORE_EAGER_STORE, CORE_SHARD };
+/* The kind of core to open. */
+enum core { CORE_STORE, CORE_STORE_NO_COMPACTION, CORE_EAGER_STORE, CORE_SHARD };
 
-/* Where it can't, it goes on without, as a node does. */
-static void areas_register(struct node *node)
+/* Registers the I/O buffers with the ring. Like a real node, it continues with plain buffers if
+ * that fails. */
+static void areas_register(struct shard_rig *node)
 {
     struct io_area areas[IO_AREAS_MAX];
     uint32_t count =
@@ -288,64 +291,64 @@ static void areas_register(struct node *node)
     uring_register(node->uring, areas, count);
 }
 
-static int core_open(struct node *node, const char *path, uint64_t memory, enum core core,
+static int core_open(struct shard_rig *node, const char *path, uint64_t memory, enum core core,
                      double *ret_seconds)
 {
     if (driver_open(node, path) != 0)
         return -1;
     struct shard_options *options = &node->options;
     shard_options_init(options);
-    options->incarnation = node->folder.identity.incarnation;
-    options->segment_bytes = node->folder.identity.segment_bytes;
-    options->alignment = node->folder.shards[0].alignment;
+    options->incarnation = node->dir.identity.incarnation;
+    options->segment_bytes = node->dir.identity.segment_bytes;
+    options->alignment = node->dir.shards[0].alignment;
     options->memory_max = memory;
     options->connections_max = 1;
     options->reserve_bytes = (uint64_t)64 << 20;
-    world_init(&node->world, memory, 1);
-    if (core == CORE_STILL_STORE)
+    env_init(&node->env, memory, 1);
+    if (core == CORE_STORE_NO_COMPACTION)
         options->compact_rate = 0;
     if (core == CORE_EAGER_STORE)
-        options->compact_rate = options->regroup_rate = (uint64_t)1 << 40;
+        options->compact_rate = options->recluster_rate = (uint64_t)1 << 40;
     int code = core == CORE_SHARD ? shard_create(options, &node->shard)
-                                  : store_create(options, &node->world, &node->store);
+                                  : store_create(options, &node->env, &node->store);
     if (code == 0)
         areas_register(node);
     if (code != 0 || start_await(node, path, ret_seconds) != 0) {
-        node_drop(node);
+        shard_rig_crash(node);
         return code != 0 ? complain("the shard", strerror(-code)) : -1;
     }
     return 0;
 }
 
-int node_open(struct node *node, const char *path, uint64_t memory, double *ret_seconds)
+int shard_rig_open(struct shard_rig *node, const char *path, uint64_t memory, double *ret_seconds)
 {
     return core_open(node, path, memory, CORE_STORE, ret_seconds);
 }
 
-int node_open_still(struct node *node, const char *path, uint64_t memory)
+int shard_rig_open_no_compaction(struct shard_rig *node, const char *path, uint64_t memory)
 {
-    return core_open(node, path, memory, CORE_STILL_STORE, NULL);
+    return core_open(node, path, memory, CORE_STORE_NO_COMPACTION, NULL);
 }
 
-int node_open_eager(struct node *node, const char *path, uint64_t memory)
+int shard_rig_open_eager(struct shard_rig *node, const char *path, uint64_t memory)
 {
     return core_open(node, path, memory, CORE_EAGER_STORE, NULL);
 }
 
-int node_open_shard(struct node *node, const char *path, uint64_t memory)
+int shard_rig_open_shard(struct shard_rig *node, const char *path, uint64_t memory)
 {
     return core_open(node, path, memory, CORE_SHARD, NULL);
 }
 
-void node_drop(struct node *node)
+void shard_rig_crash(struct shard_rig *node)
 {
     while (queue_pop(&node->sockets) != NULL)
-        node->under_way--;
+        node->in_flight--;
     /* The kernel may still write into the ops' buffers. */
     for (;;) {
         while (queue_pop(&node->done) != NULL)
-            node->under_way--;
-        if (node->under_way == 0 || uring_wait(node->uring, UINT64_MAX) != 0)
+            node->in_flight--;
+        if (node->in_flight == 0 || uring_wait(node->uring, UINT64_MAX) != 0)
             break;
         disk_tick(node->disk, time_read());
         uring_reap(node->uring);
@@ -354,18 +357,18 @@ void node_drop(struct node *node)
     disk_destroy(node->disk);
     store_destroy(node->store);
     shard_destroy(node->shard);
-    folder_close(&node->folder);
-    *node = (struct node){.folder = {.fd = -1, .lock_fd = -1}};
+    datadir_close(&node->dir);
+    *node = (struct shard_rig){.dir = {.fd = -1, .lock_fd = -1}};
 }
 
-int node_close(struct node *node)
+int shard_rig_close(struct shard_rig *node)
 {
     int error = 0;
     store_stop(node->store, node->now);
     while (error == 0 && store_phase(node->store) != STORE_STOPPED) {
-        node_turn_begin(node);
-        error = node_turn_end(node, true);
+        shard_rig_step_begin(node);
+        error = shard_rig_step_end(node, true);
     }
-    node_drop(node);
+    shard_rig_crash(node);
     return error;
 }

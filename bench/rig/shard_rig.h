@@ -1,13 +1,11 @@
-/* engine_node.h: one shard's store on the node's own ring and disk driver, without sockets: what
- * kho-node does a turn, with the bench in the place of the connections.
+/* shard_rig.h: runs one store or shard on the node's real io_uring and disk driver, without
+ * sockets. The benchmark takes the role of the connections in each event-loop step:
  *
- *     node_turn_begin(node);           the time, and what has ended
- *     store_write(…), store_read(…)    the bench's part
- *     node_turn_end(node, wait);       commits, ops, one submit, and a wait if nothing is left to
- * do
- */
-#ifndef KHO_BENCH_ENGINE_NODE_H
-#define KHO_BENCH_ENGINE_NODE_H
+ *   shard_rig_step_begin(node);       reads the clock and delivers completions
+ *   store_write(…), store_read(…)     the benchmark's work
+ *   shard_rig_step_end(node, wait);   commits, submits the ops, and waits if idle */
+#ifndef KHO_BENCH_RIG_SHARD_RIG_H
+#define KHO_BENCH_RIG_SHARD_RIG_H
 
 #include "bench/rig/record_set.h"
 #include "node/io/datadir.h"
@@ -19,53 +17,54 @@
 enum { NODE_PARTITIONS = KHO_PARTITIONS_DEFAULT };
 #define NODE_SEED ((uint64_t)0x6B686F)
 
-struct node {
-    struct folder folder;
+struct shard_rig {
+    struct datadir dir;
     struct uring *uring;
     struct disk *disk;
-    struct queue done;  /* ended ops that the store hasn't got yet */
-    uint64_t under_way; /* ops taken and not handed back */
+    struct queue done;  /* completed ops not yet delivered to the core */
+    uint64_t in_flight; /* ops taken from the core and not yet returned */
     struct shard_options options;
-    struct shard_world world; /* the store's */
-    struct store *store;      /* or… */
+    struct shard_env env; /* used by `store` */
+    struct store *store;  /* exactly one of `store` and `shard` is set */
     struct shard *shard;
-    struct queue sockets; /* ops for connections, for the bench to carry out */
+    struct queue sockets; /* socket ops that the benchmark must perform */
     struct kho_now now;
 };
 
-/* Makes a data folder at `path`, which isn't there or is empty, with segments of 32 to 256 MiB. All
- * of these: 0, or -1 with a sentence on stderr. */
-int node_init(const char *path, uint32_t segment_mib);
-/* Opens the folder, recovers, and puts a map in force that gives all partitions to this node, where
- * there is none. `memory` bounds the node's. *ret_seconds: from the start until it serves; or NULL.
- */
-int node_open(struct node *node, const char *path, uint64_t memory, double *ret_seconds);
-/* A store that never compacts. */
-int node_open_still(struct node *node, const char *path, uint64_t memory);
-/* A store that compacts as fast as it goes. */
-int node_open_eager(struct node *node, const char *path, uint64_t memory);
-/* As a whole shard; the folder has a map. */
-int node_open_shard(struct node *node, const char *path, uint64_t memory);
-/* Stops a store in order. */
-int node_close(struct node *node);
-/* Drops it as a crash does, but for the ops under way, which end first. */
-void node_drop(struct node *node);
+/* Initialises a data directory with segments of 32 to 256 MiB. `path` must be empty or not exist.
+ * This function and the following ones return 0, or -1 after a message on stderr. */
+int shard_rig_init(const char *path, uint32_t segment_mib);
+/* Opens the data directory and recovers the store, with the memory limit `memory`. If there is no
+ * map, it installs one that assigns all partitions to this node. If `ret_seconds` is not NULL, it
+ * receives the time that recovery took. */
+int shard_rig_open(struct shard_rig *node, const char *path, uint64_t memory, double *ret_seconds);
+/* Opens a store that never compacts. */
+int shard_rig_open_no_compaction(struct shard_rig *node, const char *path, uint64_t memory);
+/* Opens a store that compacts without a rate limit. */
+int shard_rig_open_eager(struct shard_rig *node, const char *path, uint64_t memory);
+/* Opens a complete shard. The data directory must already have a map. */
+int shard_rig_open_shard(struct shard_rig *node, const char *path, uint64_t memory);
+/* Shuts a store down cleanly. */
+int shard_rig_close(struct shard_rig *node);
+/* Waits for the ops in flight, and then frees the core without a shutdown, as in a crash. */
+void shard_rig_crash(struct shard_rig *node);
 
-void node_turn_begin(struct node *node);
-/* `wait`: for what is under way, if anything is. */
-int node_turn_end(struct node *node, bool wait);
-/* An op of `sockets` has ended: the shard gets it in the next turn. */
-static inline void node_socket_ended(struct node *node, struct op *op, int32_t result)
+void shard_rig_step_begin(struct shard_rig *node);
+/* With `wait`, blocks until an op completes or a deadline passes, provided that an op is in
+ * flight. */
+int shard_rig_step_end(struct shard_rig *node, bool wait);
+/* Completes an op from `sockets`. The shard receives it in the next step. */
+static inline void shard_rig_socket_done(struct shard_rig *node, struct op *op, int32_t result)
 {
     op->result = result;
     queue_push(&node->done, &op->link);
 }
-/* Turns until nothing is under way. */
-int node_settle(struct node *node);
-uint64_t node_stat(const struct node *node, enum wire_stat stat);
+/* Runs steps until no disk op is in flight. */
+int shard_rig_settle(struct shard_rig *node);
+uint64_t shard_rig_stat(const struct shard_rig *node, enum wire_stat stat);
 
-/* Where a record belongs, as the serving side finds it. */
-static inline uint32_t node_place(const struct record *record, struct key_hash *ret_hash)
+/* Returns a record's partition and stores its key hash, computed as the server does. */
+static inline uint32_t shard_rig_partition(const struct record *record, struct key_hash *ret_hash)
 {
     *ret_hash = key_hash(record->collection, record->key, record->key_len, NODE_SEED);
     return key_partition(record->collection, record->key, record->key_len, NODE_SEED,

@@ -1,8 +1,9 @@
-/* engine_intake.c: what the serving side does with the records of a frame (node/serve_write.c),
- * done with records in memory: places are found and prefetched in groups, hashes compared, records
- * written; an answer would be due when a record's sequence is durable.
+/* writer.c: does the work of node/server/data/handle_write.c on records in memory. It computes
+ * partitions, prefetches the index in groups, verifies hashes and writes the records. A record
+ * counts as complete when its commit is durable, which is when a node would respond.
  *
- * A turn takes no more than a frame does, 256 KiB, so that commits begin while more comes in. */
+ * A step writes at most 256 KiB, the size of a frame, so that commits start while more records
+ * arrive. */
 #include "bench/rig/writer.h"
 
 #include <kho/kho.h>
@@ -10,62 +11,63 @@
 #include "bench/util/clock.h"
 #include "bench/util/interrupt.h"
 
-enum { GROUP = STORE_GROUP, GROUP_BYTES = 16 << 10, TURN_BYTES = 256 << 10 };
+enum { GROUP = STORE_GROUP, GROUP_BYTES = 16 << 10, STEP_BYTES = 256 << 10 };
 
 struct flight {
     uint64_t sequence, began_ns;
 };
 
-struct intake {
-    struct node *node;
-    const struct herd *herd;
+struct writer {
+    struct shard_rig *node;
+    const struct record_set *record_set;
     size_t next;
     uint32_t depth;
-    uint64_t taken, landed; /* records; their difference is in flight */
-    struct flight flights[INTAKE_DEPTH_MAX];
+    uint64_t taken, durable_count; /* numbers of records; the difference is in flight */
+    struct flight flights[WRITER_DEPTH_MAX];
     struct histogram latency;
     uint64_t value_bytes;
     int error;
 };
 
-static void landed_take(struct intake *intake)
+static void durable_record(struct writer *writer)
 {
-    uint64_t durable = store_durable(intake->node->store), now_ns = clock_ns();
-    for (; intake->landed < intake->taken; intake->landed++) {
-        const struct flight *flight = &intake->flights[intake->landed % INTAKE_DEPTH_MAX];
+    uint64_t durable = store_durable(writer->node->store), now_ns = clock_ns();
+    for (; writer->durable_count < writer->taken; writer->durable_count++) {
+        const struct flight *flight = &writer->flights[writer->durable_count % WRITER_DEPTH_MAX];
         if (flight->sequence > durable)
             return;
-        histogram_add(&intake->latency, now_ns - flight->began_ns, 1);
+        histogram_add(&writer->latency, now_ns - flight->began_ns, 1);
     }
 }
 
-/* How many records come next, and their bytes: a group, or fewer where they are large. */
-static uint32_t group_choose(const struct intake *intake, uint64_t *ret_bytes)
+/* Returns the number of records in the next group and stores their size. A group is smaller if its
+ * records are large. */
+static uint32_t group_choose(const struct writer *writer, uint64_t *ret_bytes)
 {
-    uint64_t most = kho_min(GROUP, intake->depth - (intake->taken - intake->landed));
+    uint64_t most = kho_min(GROUP, writer->depth - (writer->taken - writer->durable_count));
     uint64_t bytes = 0;
     uint32_t count = 0;
-    while (count < most && intake->next + count < intake->herd->count &&
+    while (count < most && writer->next + count < writer->record_set->count &&
            (count == 0 || bytes < GROUP_BYTES))
-        bytes += record_size(&intake->herd->records[intake->next + count++]);
+        bytes += record_size(&writer->record_set->records[writer->next + count++]);
     *ret_bytes = bytes;
     return count;
 }
 
-static int group_write(struct intake *intake, uint32_t count)
+static int group_write(struct writer *writer, uint32_t count)
 {
-    struct node *node = intake->node;
-    const struct record *records = &intake->herd->records[intake->next];
+    struct shard_rig *node = writer->node;
+    const struct record *records = &writer->record_set->records[writer->next];
     struct store_entry entries[GROUP];
     uint64_t began_ns = clock_ns();
     for (uint32_t i = 0; i < count; i++) {
         entries[i].record = records[i];
-        entries[i].partition = node_place(&records[i], &entries[i].hash);
+        entries[i].partition = shard_rig_partition(&records[i], &entries[i].hash);
         entries[i].status = 0;
     }
     store_prefetch_writes(node->store, entries, count);
     for (uint32_t i = 0; i < count; i++) {
-        struct flight *flight = &intake->flights[intake->taken % INTAKE_DEPTH_MAX];
+        struct flight *flight = &writer->flights[writer->taken % WRITER_DEPTH_MAX];
         int status = record_value_matches(&records[i]) ? 0 : KHO_ECHECKSUM;
         if (status == 0)
             status = store_write(node->store, entries[i].partition, entries[i].hash, &records[i],
@@ -73,69 +75,72 @@ static int group_write(struct intake *intake, uint32_t count)
         if (status != 0)
             return status;
         flight->began_ns = began_ns;
-        intake->taken++;
-        intake->next++;
-        intake->value_bytes += records[i].raw_len;
+        writer->taken++;
+        writer->next++;
+        writer->value_bytes += records[i].raw_len;
     }
     return 0;
 }
 
-/* A turn's records. True: there is more, and room for it. */
-static bool turn_write(struct intake *intake)
+/* Writes the records of one step. Returns true if it stopped only because of the step's size
+ * limit. */
+static bool step_write(struct writer *writer)
 {
     uint64_t bytes, in_all = 0;
-    while (in_all < TURN_BYTES) {
-        uint32_t count = group_choose(intake, &bytes);
-        if (count == 0 || !store_room(intake->node->store, bytes, count))
+    while (in_all < STEP_BYTES) {
+        uint32_t count = group_choose(writer, &bytes);
+        if (count == 0 || !store_has_capacity(writer->node->store, bytes, count))
             return false;
-        intake->error = group_write(intake, count);
-        if (intake->error != 0)
+        writer->error = group_write(writer, count);
+        if (writer->error != 0)
             return false;
         in_all += bytes;
     }
     return true;
 }
 
-static int turns_run(struct intake *intake, uint64_t end_ns)
+static int steps_run(struct writer *writer, uint64_t end_ns)
 {
     bool open = true;
-    while (open || intake->landed < intake->taken) {
+    while (open || writer->durable_count < writer->taken) {
         bool more = false;
-        node_turn_begin(intake->node);
-        landed_take(intake);
-        open = open && intake->next < intake->herd->count && intake->node->now.mono_ns < end_ns &&
-               !interrupt_requested();
+        shard_rig_step_begin(writer->node);
+        durable_record(writer);
+        open = open && writer->next < writer->record_set->count &&
+               writer->node->now.mono_ns < end_ns && !interrupt_requested();
         if (open)
-            more = turn_write(intake);
-        if (intake->error != 0) {
-            fprintf(stderr, "kho-bench: a record was refused: %s\n", kho_strerror(intake->error));
+            more = step_write(writer);
+        if (writer->error != 0) {
+            fprintf(stderr, "kho-bench: the store rejected a record: %s\n",
+                    kho_strerror(writer->error));
             return -1;
         }
-        if (node_turn_end(intake->node, !more) != 0)
+        if (shard_rig_step_end(writer->node, !more) != 0)
             return -1;
     }
     return interrupt_requested() ? -1 : 0;
 }
 
-int intake_run(struct node *node, const struct herd *herd, size_t *next, uint32_t depth,
-               double seconds, struct intake_figures *ret_figures)
+int writer_run(struct shard_rig *node, const struct record_set *record_set, size_t *next,
+               uint32_t depth, double seconds, struct writer_figures *ret_figures)
 {
-    static struct intake intake;
-    KHO_ASSERT(depth >= 1 && depth <= INTAKE_DEPTH_MAX);
-    intake = (struct intake){.node = node, .herd = herd, .next = *next, .depth = depth};
-    uint64_t commits = node_stat(node, STAT_commits), bytes = node_stat(node, STAT_commit_bytes);
+    static struct writer writer;
+    KHO_ASSERT(depth >= 1 && depth <= WRITER_DEPTH_MAX);
+    writer = (struct writer){.node = node, .record_set = record_set, .next = *next, .depth = depth};
+    uint64_t commits = shard_rig_stat(node, STAT_commits),
+             bytes = shard_rig_stat(node, STAT_commit_bytes);
     uint64_t cpu_ns = clock_cpu_ns(), began_ns = clock_ns();
-    if (turns_run(&intake, began_ns + (uint64_t)(seconds * 1e9)) != 0)
+    if (steps_run(&writer, began_ns + (uint64_t)(seconds * 1e9)) != 0)
         return -1;
-    *next = intake.next;
-    *ret_figures = (struct intake_figures){
-        .records = intake.taken,
-        .value_bytes = intake.value_bytes,
-        .commits = node_stat(node, STAT_commits) - commits,
-        .commit_bytes = node_stat(node, STAT_commit_bytes) - bytes,
+    *next = writer.next;
+    *ret_figures = (struct writer_figures){
+        .records = writer.taken,
+        .value_bytes = writer.value_bytes,
+        .commits = shard_rig_stat(node, STAT_commits) - commits,
+        .commit_bytes = shard_rig_stat(node, STAT_commit_bytes) - bytes,
         .seconds = (double)(clock_ns() - began_ns) / 1e9,
         .cpu_seconds = (double)(clock_cpu_ns() - cpu_ns) / 1e9,
-        .p50_ns = histogram_percentile(&intake.latency, 50),
+        .p50_ns = histogram_percentile(&writer.latency, 50),
     };
     return 0;
 }

@@ -1,10 +1,13 @@
-/* churn.c: one run, in which clients read and write all the time:
+/* churn.c: runs these steps while clients read and write continuously:
  *
- *   calm, drain, calm, replace (a node killed for good, a further one in its place), calm, away (a
- *   node stopped), repair; then without load: verify, and a replacement as fast as it goes.
+ * - It drains a node.
+ * - It kills a node and replaces it with a standby.
+ * - It suspends a node, resumes it and repairs it.
  *
- * Each change is measured beside the calm just before it, so that what else the machine does falls
- * on both. Changes are made and repaired by a client of the library in this process, as 'kho node'
+ * Then it stops the load, verifies the replicas and measures an unthrottled replacement.
+ *
+ * Each change is compared with a steady period just before it, so that other activity on the
+ * machine affects both alike. A client in this process makes the changes and repairs, as 'kho node'
  * and 'kho repair' do. */
 #include "bench/scenarios/churn.h"
 
@@ -25,12 +28,12 @@
 #include "bench/util/signals.h"
 
 enum { NODES = 5, REPLICAS = 3, CHANGE_MS = 60000, REPAIRS_MAX = 50, VERIFIES = 5 };
-#define GONE_S 2.5 /* after which clients take a node that was killed for gone */
-enum phase { WARM, CALM_1, DRAIN, CALM_2, REPLACE, CALM_3, AWAY, REPAIR, REST, PHASES };
+#define FAILURE_DETECTION_S 2.5 /* seconds until clients consider a killed node unreachable */
+enum phase { WARM, STEADY_1, DRAIN, STEADY_2, REPLACE, STEADY_3, OUTAGE, REPAIR, IDLE, PHASES };
 
 struct options {
-    uint64_t records, value, rate, reads, clients, shards, seed, pace;
-    double seconds, away;
+    uint64_t records, value, rate, reads, clients, shards, seed, max_rate;
+    double seconds, outage;
     const char *dir, *json;
     bool check, keep;
 };
@@ -49,10 +52,10 @@ static const struct arg option_table[] = {
     {"clients", "N", ARG_COUNT, AT(clients), 1, CHURN_CLIENTS_MAX, .initial = "2",
      .help = "Client processes."},
     {"seconds", "TIME", ARG_SECONDS, AT(seconds), 1, 3600, .initial = "10s",
-     .help = "Length of the calm period before each change."},
-    {"away", "TIME", ARG_SECONDS, AT(away), 1, 3600, .initial = "60s",
+     .help = "Length of the steady period before each change."},
+    {"outage", "TIME", ARG_SECONDS, AT(outage), 1, 3600, .initial = "60s",
      .help = "Length of the outage of one node."},
-    {"pace", "SIZE", ARG_SIZE, AT(pace), 1000, 1ull << 40,
+    {"max-rate", "SIZE", ARG_SIZE, AT(max_rate), 1000, 1ull << 40,
      .help = "Bytes per second that a repair may copy under load. By default the library's limit "
              "applies."},
     {"shards", "N", ARG_COUNT, AT(shards), 1, 64, .initial = "1", .help = "Shards per node."},
@@ -64,8 +67,8 @@ static const struct arg option_table[] = {
     {"json", "FILE", ARG_TEXT, AT(json),
      .help = "Write the report as JSON to FILE, or to standard output if FILE is '-'."},
     {"check", NULL, ARG_FLAG, AT(check),
-     .help = "Fail unless p99 stays within twice that of the calm period, a replacement reaches "
-             "0.7 of the nodes' put rate, the node that was away is repaired within 10 s and "
+     .help = "Fail unless p99 stays within twice that of the steady period, a replacement reaches "
+             "0.7 of the nodes' put rate, the stopped node is repaired within 10 s and "
              "receives at most 1.2 times what it missed, and a comparison takes at most 100 ms."},
     {.name = NULL},
 };
@@ -80,22 +83,25 @@ const struct args_command churn_command = {
         "Finally it measures an unthrottled replacement without load, from the time the dead node "
         "is considered gone, and compares it with the put rate of the same nodes.",
     .options = option_table,
-    .notes = "Exit codes: 0 all records were correct; 1 an operation failed, a record differed\n"
+    .notes = "Examples\n"
+             "  kho-bench churn --check\n"
+             "  kho-bench churn --records 20000 --seconds 2s --outage 5s\n\n"
+             "Exit codes: 0 all records were correct; 1 an operation failed, a record differed\n"
              "or a --check limit was missed; 2 usage error.\n"};
 
 struct churn {
     const struct options *options;
     struct values values;
-    struct local local;
-    struct churn_node spares[2];
+    struct local_cluster local;
+    struct extra_node standbys[2];
     struct churn_load load;
-    struct session session;
+    struct connection connection;
     struct report report;
-    /* What the last repair, change or comparison told. */
+    /* Results of the last repair, membership change and verification. */
     struct kho_repair_result repaired;
     struct kho_node_change_result changed;
     uint64_t differing;
-    uint64_t written[NODES]; /* records that each of the first nodes stored since its start */
+    uint64_t written[NODES]; /* records that each original node has written since it started */
     int failures;
 };
 
@@ -118,27 +124,28 @@ static double now_s(void)
     return (double)uv_hrtime() / 1e9;
 }
 
-static void step(const char *what)
+static void announce(const char *what)
 {
     fprintf(stderr, "kho-bench: %s\n", what);
 }
 
-/* The loop goes on meanwhile: the admin's client keeps its sessions. */
+/* idle() runs the event loop while it waits, so that the admin client keeps its connections. This
+ * timer wakes it. */
 static void on_timer(uv_timer_t *timer)
 {
     uv_stop(timer->loop);
 }
 
-static void rest(struct churn *c, double seconds)
+static void idle(struct churn *c, double seconds)
 {
     uv_timer_t timer;
     double until = now_s() + seconds;
-    uv_timer_init(&c->session.loop, &timer);
+    uv_timer_init(&c->connection.loop, &timer);
     uv_timer_start(&timer, on_timer, 100, 100);
     while (now_s() < until && interrupted == 0)
-        uv_run(&c->session.loop, UV_RUN_DEFAULT);
+        uv_run(&c->connection.loop, UV_RUN_DEFAULT);
     uv_close((uv_handle_t *)&timer, NULL);
-    uv_run(&c->session.loop, UV_RUN_NOWAIT);
+    uv_run(&c->connection.loop, UV_RUN_NOWAIT);
 }
 
 /* --- Calls ------------------------------------------------------------------------------------ */
@@ -149,7 +156,7 @@ static void on_repair(struct kho *client, int status, const struct kho_repair_re
     struct churn *c = arg;
     c->repaired = *result;
     if (done)
-        session_done(client, status, &c->session);
+        connection_done(client, status, &c->connection);
 }
 
 static void on_change(struct kho *client, int status, const struct kho_node_change_result *result,
@@ -157,7 +164,7 @@ static void on_change(struct kho *client, int status, const struct kho_node_chan
 {
     struct churn *c = arg;
     c->changed = *result;
-    session_done(client, status, &c->session);
+    connection_done(client, status, &c->connection);
 }
 
 static void on_verify(struct kho *client, int status, const struct kho_verify_result *results,
@@ -167,13 +174,15 @@ static void on_verify(struct kho *client, int status, const struct kho_verify_re
     c->differing = 0;
     for (size_t i = 0; i < count; i++)
         c->differing += results[i].partitions_differing + results[i].partitions_unreached;
-    session_done(client, status, &c->session);
+    connection_done(client, status, &c->connection);
 }
 
-static int repair_once(struct churn *c, uint64_t pace)
+static int repair_once(struct churn *c, uint64_t max_rate)
 {
-    struct kho_repair_options options = {.struct_size = sizeof options, .bytes_per_second = pace};
-    return session_wait(&c->session, kho_repair(c->session.client, &options, on_repair, c, NULL));
+    struct kho_repair_options options = {.struct_size = sizeof options,
+                                         .bytes_per_second = max_rate};
+    return connection_wait(&c->connection,
+                           kho_repair(c->connection.client, &options, on_repair, c, NULL));
 }
 
 static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,
@@ -184,46 +193,47 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
         for (size_t n = 0; n < NODES; n++)
             for (size_t s = 0; s < nodes[i].stat_count; s++)
                 if (strcmp(nodes[i].name, c->local.nodes[n].name) == 0 &&
-                    strcmp(nodes[i].stat_names[s], "written") == 0)
+                    strcmp(nodes[i].stat_names[s], "records_written") == 0)
                     c->written[n] = nodes[i].stats[s];
-    session_done(client, status, &c->session);
+    connection_done(client, status, &c->connection);
 }
 
-/* How many records that node stored since its start; -1: it didn't say. */
+/* Returns how many records the node has written since it started, or -1 if it does not respond. */
 static double written(struct churn *c, size_t node)
 {
     c->written[node] = UINT64_MAX;
-    int status = session_wait(&c->session, kho_status(c->session.client, CHANGE_MS, on_status, c));
+    int status =
+        connection_wait(&c->connection, kho_status(c->connection.client, CHANGE_MS, on_status, c));
     if (status == 0 && c->written[node] != UINT64_MAX)
         return (double)c->written[node];
     return complain(c, "status", status != 0 ? status : KHO_EUNAVAILABLE);
 }
 
-/* Repairs until one comes to its end; adds up what they copied. */
-static int repair(struct churn *c, uint64_t pace, struct kho_repair_result *sum)
+/* Repeats a repair until it succeeds, and adds what was copied to `sum`. */
+static int repair(struct churn *c, uint64_t max_rate, struct kho_repair_result *sum)
 {
     int status = KHO_EUNAVAILABLE;
     for (int i = 0; i < REPAIRS_MAX && status != 0 && interrupted == 0; i++) {
-        status = repair_once(c, pace);
+        status = repair_once(c, max_rate);
         sum->records_copied += c->repaired.records_copied;
         sum->bytes_copied += c->repaired.bytes_copied;
         if (status != 0)
-            rest(c, 0.2);
+            idle(c, 0.2);
     }
     return status == 0 ? 0 : complain(c, "repair", status);
 }
 
-/* Repairs until what is under way is over; a node that is gone for good doesn't stop it. */
-static int move(struct churn *c, uint64_t pace, struct kho_repair_result *sum)
+/* Repeats a repair until no partition is rebalancing. An unreachable node is not an error here. */
+static int rebalance(struct churn *c, uint64_t max_rate, struct kho_repair_result *sum)
 {
-    int status = KHO_EMOVING;
+    int status = KHO_EREBALANCING;
     for (int i = 0; i < REPAIRS_MAX && interrupted == 0; i++) {
-        status = repair_once(c, pace);
+        status = repair_once(c, max_rate);
         sum->records_copied += c->repaired.records_copied;
         sum->bytes_copied += c->repaired.bytes_copied;
-        if (c->repaired.partitions_moving == 0 && (status == 0 || status == KHO_EUNAVAILABLE))
+        if (c->repaired.partitions_rebalancing == 0 && (status == 0 || status == KHO_EUNAVAILABLE))
             return 0;
-        rest(c, 0.2);
+        idle(c, 0.2);
     }
     return complain(c, "repair", status);
 }
@@ -233,61 +243,61 @@ static int change_once(struct churn *c, struct kho_node_change *change)
     int status = KHO_EUNAVAILABLE;
     change->struct_size = sizeof *change;
     for (int i = 0; i < REPAIRS_MAX && status == KHO_EUNAVAILABLE && interrupted == 0; i++) {
-        status = session_wait(&c->session,
-                              kho_node_change(c->session.client, change, CHANGE_MS, on_change, c));
+        status = connection_wait(
+            &c->connection, kho_node_change(c->connection.client, change, CHANGE_MS, on_change, c));
         if (status == KHO_EUNAVAILABLE)
-            rest(c, 0.2);
+            idle(c, 0.2);
     }
-    return status == 0 ? 0 : complain(c, "a change of nodes", status);
+    return status == 0 ? 0 : complain(c, "membership change", status);
 }
 
-/* A change and all its rounds. */
-static int change(struct churn *c, struct kho_node_change change, uint64_t pace,
+/* Makes a membership change and runs all rebalancing rounds that it needs. */
+static int change(struct churn *c, struct kho_node_change change, uint64_t max_rate,
                   struct kho_repair_result *sum)
 {
     int rc = change_once(c, &change);
-    change.verb = KHO_NODE_BALANCE;
+    change.verb = KHO_NODE_REBALANCE;
     while (rc == 0 && c->changed.partitions > 0) {
-        rc = move(c, pace, sum);
+        rc = rebalance(c, max_rate, sum);
         if (rc == 0)
             rc = change_once(c, &change);
     }
     return rc;
 }
 
-/* `by` takes the place of a node that was killed; that one leaves the map. */
-static int replaced(struct churn *c, size_t index, const struct churn_node *by, uint64_t pace,
-                    struct kho_repair_result *sum)
+/* Replaces the killed node `index` with `by`, and removes it from the map. */
+static int replace_node(struct churn *c, size_t index, const struct extra_node *by,
+                        uint64_t max_rate, struct kho_repair_result *sum)
 {
     struct kho_node_change replace = {.verb = KHO_NODE_REPLACE,
                                       .name = c->local.nodes[index].name,
-                                      .by = strrchr(by->folder, '/') + 1,
+                                      .by = strrchr(by->dir, '/') + 1,
                                       .address = by->address};
     struct kho_node_change gone = {.verb = KHO_NODE_REMOVE, .name = replace.name};
-    int rc = change(c, replace, pace, sum);
+    int rc = change(c, replace, max_rate, sum);
     return rc == 0 ? change_once(c, &gone) : rc;
 }
 
 /* --- Phases ----------------------------------------------------------------------------------- */
 
-static void calm(struct churn *c, enum phase phase)
+static void steady(struct churn *c, enum phase phase)
 {
-    rest(c, 2); /* what the step before left behind */
-    step("calm");
+    idle(c, 2); /* Let the effects of the previous step fade. */
+    announce("measuring the steady state");
     churn_load_phase(&c->load, phase);
-    rest(c, c->options->seconds);
+    idle(c, c->options->seconds);
 }
 
 static int drain(struct churn *c)
 {
     struct kho_repair_result sum = {0};
     double began = now_s();
-    step("a node is drained");
+    announce("draining a node");
     churn_load_phase(&c->load, DRAIN);
     const struct kho_node_change wanted = {.verb = KHO_NODE_DRAIN, .name = c->local.nodes[4].name};
-    if (change(c, wanted, c->options->pace, &sum) != 0)
+    if (change(c, wanted, c->options->max_rate, &sum) != 0)
         return -1;
-    churn_load_phase(&c->load, REST);
+    churn_load_phase(&c->load, IDLE);
     report_row(&c->report, "drain.seconds", now_s() - began, "s");
     report_row(&c->report, "drain.bytes", (double)sum.bytes_copied, "bytes");
     return 0;
@@ -297,18 +307,18 @@ static int replace(struct churn *c)
 {
     struct kho_repair_result sum = {0};
     double began = now_s();
-    step("a node is killed and replaced");
+    announce("killing and replacing a node");
     churn_load_phase(&c->load, REPLACE);
     kill(c->local.nodes[3].pid, SIGKILL);
-    if (replaced(c, 3, &c->spares[0], c->options->pace, &sum) != 0)
+    if (replace_node(c, 3, &c->standbys[0], c->options->max_rate, &sum) != 0)
         return -1;
-    churn_load_phase(&c->load, REST);
+    churn_load_phase(&c->load, IDLE);
     report_row(&c->report, "replace.seconds", now_s() - began, "s");
     report_row(&c->report, "replace.bytes", (double)sum.bytes_copied, "bytes");
     return 0;
 }
 
-static int away(struct churn *c)
+static int outage(struct churn *c)
 {
     struct kho_repair_result sum = {0};
     struct churn_figures *figures = malloc(sizeof *figures);
@@ -316,30 +326,31 @@ static int away(struct churn *c)
     if (figures == NULL)
         return complain(c, "figures", UV_ENOMEM);
     double before = written(c, 2);
-    step("a node is away");
-    churn_load_phase(&c->load, AWAY);
+    announce("suspending a node");
+    churn_load_phase(&c->load, OUTAGE);
     kill(pid, SIGSTOP);
-    rest(c, c->options->away);
+    idle(c, c->options->outage);
     churn_load_phase(&c->load, REPAIR);
     double back = now_s();
     kill(pid, SIGCONT);
-    int rc = repair(c, c->options->pace, &sum);
-    report_row(&c->report, "away.seconds", now_s() - back, "s");
+    int rc = repair(c, c->options->max_rate, &sum);
+    report_row(&c->report, "outage.seconds", now_s() - back, "s");
     double after = written(c, 2);
     if (before < 0 || after < 0)
         rc = -1;
-    churn_load_phase(&c->load, REST);
-    /* Of four nodes, each has three quarters of the records, which are all of one size. What it was
-     * sent is all that it stored since, by repair or from clients who had held it back, but for
-     * what was written after its return. */
-    const double share = (double)REPLICAS / (NODES - 1);
+    churn_load_phase(&c->load, IDLE);
+    /* Each of the four nodes holds three quarters of the records, which all have the same size. To
+     * catch up, the node received records from the repair and from clients that had retained them.
+     * Their number is all that it wrote since the outage began, minus the new writes after its
+     * return. */
+    const double fraction = (double)REPLICAS / (NODES - 1);
     churn_load_figures(&c->load, REPAIR, figures);
-    double sent = after - before - (double)figures->writes * share;
-    churn_load_figures(&c->load, AWAY, figures);
-    double missed = (double)figures->touched * share;
-    report_row(&c->report, "away.missed", missed, "records");
-    report_row(&c->report, "away.sent", sent > 0 ? sent : 0, "records");
-    report_row(&c->report, "away.sent.ratio", missed > 0 && sent > 0 ? sent / missed : 0, "");
+    double sent = after - before - (double)figures->writes * fraction;
+    churn_load_figures(&c->load, OUTAGE, figures);
+    double missed = (double)figures->touched * fraction;
+    report_row(&c->report, "outage.missed", missed, "records");
+    report_row(&c->report, "outage.sent", sent > 0 ? sent : 0, "records");
+    report_row(&c->report, "outage.sent.ratio", missed > 0 && sent > 0 ? sent / missed : 0, "");
     free(figures);
     return rc;
 }
@@ -347,11 +358,11 @@ static int away(struct churn *c)
 static int verify(struct churn *c)
 {
     double least = 1e9;
-    step("all replicas are compared");
+    announce("verifying all replicas");
     for (int i = 0; i < VERIFIES; i++) {
         double began = now_s();
-        int status =
-            session_wait(&c->session, kho_verify(c->session.client, NULL, CHANGE_MS, on_verify, c));
+        int status = connection_wait(
+            &c->connection, kho_verify(c->connection.client, NULL, CHANGE_MS, on_verify, c));
         if (status != 0)
             return complain(c, "comparison", status);
         least = now_s() - began < least ? now_s() - began : least;
@@ -359,27 +370,27 @@ static int verify(struct churn *c)
     report_row(&c->report, "verify.seconds", least, "s");
     if (c->differing == 0)
         return 0;
-    fprintf(stderr, "kho-bench: %llu partitions differ behind the repair\n",
+    fprintf(stderr, "kho-bench: %llu partitions still differ after the repair\n",
             (unsigned long long)c->differing);
     c->failures++;
     return -1;
 }
 
-static int replace_unpaced(struct churn *c, double put_rate)
+static int replace_unthrottled(struct churn *c, double put_rate)
 {
     struct kho_repair_result sum = {0};
-    step("a node is replaced without load, as fast as it goes");
+    announce("replacing a node without load or rate limit");
     kill(c->local.nodes[1].pid, SIGKILL);
-    rest(c, GONE_S);
+    idle(c, FAILURE_DETECTION_S);
     double began = now_s();
-    if (replaced(c, 1, &c->spares[1], KHO_PACE_NONE, &sum) != 0)
+    if (replace_node(c, 1, &c->standbys[1], KHO_RATE_UNLIMITED, &sum) != 0)
         return -1;
-    report_row_floor(&c->report, "replace.rate", (double)sum.records_copied / (now_s() - began),
-                     "records/s", put_rate);
+    report_row_baseline(&c->report, "replace.rate", (double)sum.records_copied / (now_s() - began),
+                        "records/s", put_rate);
     return 0;
 }
 
-/* --- Figures ---------------------------------------------------------------------------------- */
+/* --- Results ---------------------------------------------------------------------------------- */
 
 static double p99_of(struct churn *c, enum phase phase, const char *name)
 {
@@ -400,26 +411,26 @@ static double p99_of(struct churn *c, enum phase phase, const char *name)
 static void report_latencies(struct churn *c)
 {
     static const struct {
-        enum phase calm, during;
-        const char *calm_name, *name;
-    } pairs[] = {{CALM_1, DRAIN, "calm.drain", "drain"},
-                 {CALM_2, REPLACE, "calm.replace", "replace"},
-                 {CALM_3, REPAIR, "calm.repair", "repair"}};
+        enum phase steady, during;
+        const char *steady_name, *name;
+    } pairs[] = {{STEADY_1, DRAIN, "steady.drain", "drain"},
+                 {STEADY_2, REPLACE, "steady.replace", "replace"},
+                 {STEADY_3, REPAIR, "steady.repair", "repair"}};
     double worst = 0;
     for (size_t i = 0; i < sizeof pairs / sizeof pairs[0]; i++) {
         char row[48];
-        double before = p99_of(c, pairs[i].calm, pairs[i].calm_name);
+        double before = p99_of(c, pairs[i].steady, pairs[i].steady_name);
         double during = p99_of(c, pairs[i].during, pairs[i].name);
         double ratio = before > 0 ? during / before : 0;
         snprintf(row, sizeof row, "%s.p99.ratio", pairs[i].name);
         report_row(&c->report, row, ratio, "");
         worst = ratio > worst ? ratio : worst;
     }
-    p99_of(c, AWAY, "away");
+    p99_of(c, OUTAGE, "outage");
     report_row(&c->report, "p99.ratio", worst, "");
 }
 
-static void judge(struct churn *c)
+static void report_failures(struct churn *c)
 {
     uint64_t failed = 0, wrong = 0;
     int first = 0;
@@ -434,12 +445,13 @@ static void judge(struct churn *c)
     if (failed > 0)
         complain(c, "an operation failed", first);
     if (wrong > 0) {
-        fprintf(stderr, "kho-bench: %llu records weren't as written\n", (unsigned long long)wrong);
+        fprintf(stderr, "kho-bench: %llu records differed from what was written\n",
+                (unsigned long long)wrong);
         c->failures++;
     }
 }
 
-/* Says which figures are beyond their bounds; returns how many. */
+/* Prints each result that misses its limit, and returns how many do. */
 static int check(const struct churn *c)
 {
     static const struct {
@@ -447,8 +459,8 @@ static int check(const struct churn *c)
         double least, most;
     } bounds[] = {{"p99.ratio", 0, 2},
                   {"replace.rate", 0.7, INFINITY},
-                  {"away.seconds", 0, 10},
-                  {"away.sent.ratio", 0, 1.2},
+                  {"outage.seconds", 0, 10},
+                  {"outage.sent.ratio", 0, 1.2},
                   {"verify.seconds", 0, 0.1}};
     int missed = 0;
     for (size_t i = 0; i < sizeof bounds / sizeof bounds[0]; i++) {
@@ -456,8 +468,8 @@ static int check(const struct churn *c)
         if (figure >= bounds[i].least && figure <= bounds[i].most)
             continue;
         bool high = figure > bounds[i].most;
-        fprintf(stderr, "kho-bench: %s is %.3g, and should be %.3g at %s\n", bounds[i].row, figure,
-                high ? bounds[i].most : bounds[i].least, high ? "most" : "least");
+        fprintf(stderr, "kho-bench: %s is %.3g, but should be at %s %.3g\n", bounds[i].row, figure,
+                high ? "most" : "least", high ? bounds[i].most : bounds[i].least);
         missed++;
     }
     return missed;
@@ -469,17 +481,17 @@ static int prepare(struct churn *c)
 {
     const struct options *o = c->options;
     char memory[32];
-    local_memory(memory, 4 * o->records, o->records * o->value);
-    if (local_up(&c->local, o->dir, NODES, (unsigned)o->shards, memory) != 0)
+    local_cluster_memory(memory, 4 * o->records, o->records * o->value);
+    if (local_cluster_up(&c->local, o->dir, NODES, (unsigned)o->shards, memory) != 0)
         return -1;
     for (size_t i = 0; i < 2; i++)
-        if (churn_node_start(&c->spares[i], c->local.dir, i == 0 ? "spare-1" : "spare-2",
+        if (extra_node_start(&c->standbys[i], c->local.dir, i == 0 ? "standby-1" : "standby-2",
                              (unsigned)o->shards, memory) != 0)
             return -1;
-    int error = session_open(&c->session, c->local.cluster, false);
+    int error = connection_open(&c->connection, c->local.cluster, false);
     if (error == 0)
-        error = session_collection(&c->session, CHURN_COLLECTION);
-    session_close(&c->session);
+        error = connection_create_collection(&c->connection, CHURN_COLLECTION);
+    connection_close(&c->connection);
     if (error != 0)
         return complain(c, c->local.cluster, error);
     c->load = (struct churn_load){.seeds = c->local.cluster,
@@ -489,14 +501,14 @@ static int prepare(struct churn *c)
                                   .reads = (double)o->reads / 100,
                                   .seed = o->seed,
                                   .clients = (size_t)o->clients};
-    step("records are put");
+    announce("loading the records");
     if (churn_load_start(&c->load) != 0)
         return -1;
-    error = session_open(&c->session, c->local.cluster, false);
+    error = connection_open(&c->connection, c->local.cluster, false);
     return error == 0 ? 0 : complain(c, c->local.cluster, error);
 }
 
-/* Copies a second that clients which only put have the nodes store. */
+/* Returns the replica copies per second that the nodes stored during the preload. */
 static double put_rate(const struct churn *c)
 {
     double slowest = 0;
@@ -509,14 +521,14 @@ static double put_rate(const struct churn *c)
 
 static int changes(struct churn *c)
 {
-    calm(c, CALM_1);
+    steady(c, STEADY_1);
     if (drain(c) != 0)
         return -1;
-    calm(c, CALM_2);
+    steady(c, STEADY_2);
     if (replace(c) != 0)
         return -1;
-    calm(c, CALM_3);
-    return away(c);
+    steady(c, STEADY_3);
+    return outage(c);
 }
 
 static void run(struct churn *c)
@@ -525,14 +537,14 @@ static void run(struct churn *c)
         c->failures++;
         return;
     }
-    report_row_floor(&c->report, "put.rate", put_rate(c), "copies/s", 0);
+    report_row_baseline(&c->report, "put.rate", put_rate(c), "copies/s", 0);
     int rc = changes(c);
     c->failures += (int)churn_load_stop(&c->load);
     if (rc == 0)
         report_latencies(c);
     if (rc == 0 && verify(c) == 0)
-        (void)replace_unpaced(c, put_rate(c));
-    judge(c);
+        (void)replace_unthrottled(c, put_rate(c));
+    report_failures(c);
 }
 
 int churn_main(int argc, char **argv)
@@ -557,10 +569,10 @@ int churn_main(int argc, char **argv)
         c.failures++;
     if (options.check && c.failures == 0)
         c.failures += check(&c);
-    session_close(&c.session);
+    connection_close(&c.connection);
     for (size_t i = 0; i < 2; i++)
-        churn_node_stop(&c.spares[i], options.keep);
-    local_down(&c.local, options.keep);
+        extra_node_stop(&c.standbys[i], options.keep);
+    local_cluster_down(&c.local, options.keep);
     report_fini(&c.report);
     values_fini(&c.values);
     return c.failures == 0 ? 0 : 1;

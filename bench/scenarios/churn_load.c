@@ -18,11 +18,11 @@
 #include "bench/load/pipeline.h"
 #include "bench/util/rng.h"
 
-enum { PLACES = 1024, BATCH = 256, BATCHES = 8, DEADLINE_MS = 10000, LOOK_MS = 50 };
+enum { SLOTS = 1024, BATCH = 256, BATCHES = 8, DEADLINE_MS = 10000, POLL_MS = 50 };
 
 struct churn_op {
     struct pipeline_call slot;
-    uint64_t own; /* which of the client's records; in a batch, the first one */
+    uint64_t own; /* index among the client's records; for a batch, the first index */
     uint32_t phase, revision;
     bool write;
 };
@@ -31,14 +31,14 @@ struct churn_client {
     const struct churn_load *load;
     struct churn_shared *shared;
     size_t index;
-    struct session session;
-    uint64_t count; /* of its records */
+    struct connection connection;
+    uint64_t count; /* number of records that this client owns */
     uint32_t *acked, *sent;
-    uint8_t *written_in; /* the last phase, plus 1, in which it was */
-    struct churn_op ops[PLACES];
-    struct dice dice;
+    uint8_t *written_in; /* per record, 1 + the last phase in which it was written */
+    struct churn_op ops[SLOTS];
+    struct rng rng;
     char *value;
-    /* The first puts. */
+    /* State of the preload. */
     uint64_t next;
     struct kho_item items[BATCH];
     char *bytes;
@@ -56,7 +56,7 @@ static void failed(struct churn_client *c, int error)
         c->shared->clients[c->index].first_error = error;
 }
 
-/* --- The first puts --------------------------------------------------------------------------- */
+/* --- Preload ---------------------------------------------------------------------------------- */
 
 static void preloaded(struct kho *client, const struct kho_result *results, size_t count, void *arg)
 {
@@ -92,17 +92,17 @@ static int preload_submit(struct pipeline_call *slot)
                               .value = at + VALUE_KEY,
                               .value_len = value_make(c->load->values, number, 0, at + VALUE_KEY)};
     }
-    return kho_put(c->session.client, CHURN_COLLECTION, c->items, count, 60000, preloaded, slot,
+    return kho_put(c->connection.client, CHURN_COLLECTION, c->items, count, 60000, preloaded, slot,
                    NULL);
 }
 
 static int run(struct churn_client *c, struct pipeline pipeline, size_t slots)
 {
-    pipeline.client = c->session.client;
+    pipeline.client = c->connection.client;
     pipeline.owner = c;
     for (size_t i = 0; i < slots; i++)
         pipeline_add(&pipeline, &c->ops[i].slot);
-    int error = pipeline_run(&pipeline, &c->session.loop);
+    int error = pipeline_run(&pipeline, &c->connection.loop);
     if (pipeline.call_error != 0)
         failed(c, pipeline.call_error);
     return error;
@@ -114,7 +114,7 @@ static int preload(struct churn_client *c)
     int error =
         run(c, (struct pipeline){.prepare = preload_prepare, .submit = preload_submit}, BATCHES);
     if (error == 0)
-        error = session_flush(&c->session);
+        error = connection_flush(&c->connection);
     c->shared->clients[c->index].preload_ns = uv_hrtime() - began_ns;
     return error;
 }
@@ -166,9 +166,9 @@ static int op_submit(struct pipeline_call *slot)
     struct churn_op *op = KHO_CONTAINER_OF(slot, struct churn_op, slot);
     struct churn_client *c = slot->pipeline->owner;
     char key[VALUE_KEY];
-    op->own = dice_below(&c->dice, c->count);
+    op->own = rng_below(&c->rng, c->count);
     op->phase = __atomic_load_n(&c->shared->phase, __ATOMIC_ACQUIRE);
-    op->write = (double)dice_below(&c->dice, 1000000) >= c->load->reads * 1e6;
+    op->write = (double)rng_below(&c->rng, 1000000) >= c->load->reads * 1e6;
     uint64_t number = number_of(c, op->own);
     struct kho_item item = {.key = key, .key_len = VALUE_KEY};
     value_key(number, key);
@@ -177,12 +177,12 @@ static int op_submit(struct pipeline_call *slot)
         op->revision = ++c->sent[op->own];
         item.value = c->value;
         item.value_len = value_make(c->load->values, number, op->revision, c->value);
-        error =
-            kho_put(c->session.client, CHURN_COLLECTION, &item, 1, DEADLINE_MS, op_ended, op, NULL);
+        error = kho_put(c->connection.client, CHURN_COLLECTION, &item, 1, DEADLINE_MS, op_ended, op,
+                        NULL);
     } else {
         op->revision = c->acked[op->own];
-        error =
-            kho_get(c->session.client, CHURN_COLLECTION, &item, 1, DEADLINE_MS, op_ended, op, NULL);
+        error = kho_get(c->connection.client, CHURN_COLLECTION, &item, 1, DEADLINE_MS, op_ended, op,
+                        NULL);
     }
     if (error == 0)
         return 0;
@@ -196,7 +196,7 @@ static int work(struct churn_client *c)
                                       .submit = op_submit,
                                       .calls_per_second = c->load->rate / (double)c->load->clients,
                                       .seed = c->load->seed + c->index};
-    return run(c, pipeline, PLACES);
+    return run(c, pipeline, SLOTS);
 }
 
 /* --- Processes -------------------------------------------------------------------------------- */
@@ -215,17 +215,17 @@ static int client_run(const struct churn_load *load, size_t index)
     c->written_in = calloc(c->count, sizeof *c->written_in);
     c->value = malloc(load->values->max);
     c->bytes = malloc(BATCH * (load->values->max + VALUE_KEY));
-    c->dice = dice_of(load->seed * 1000 + index);
+    c->rng = rng_from_seed(load->seed * 1000 + index);
     int error = UV_ENOMEM;
     if (c->acked != NULL && c->sent != NULL && c->written_in != NULL && c->value != NULL &&
         c->bytes != NULL)
-        error = session_open(&c->session, load->seeds, false);
+        error = connection_open(&c->connection, load->seeds, false);
     if (error == 0)
         error = preload(c);
     if (error == 0) {
         __atomic_store_n(&c->shared->clients[index].ready, 1, __ATOMIC_RELEASE);
         error = work(c);
-        session_close(&c->session);
+        connection_close(&c->connection);
     }
     if (error != 0)
         fprintf(stderr, "kho-bench: client: %s\n", kho_strerror(error));
@@ -269,10 +269,10 @@ int churn_load_start(struct churn_load *load)
         for (size_t i = 0; i < load->clients; i++)
             ready += __atomic_load_n(&load->shared->clients[i].ready, __ATOMIC_ACQUIRE);
         if (ready < load->clients && ended_early(load)) {
-            fprintf(stderr, "kho-bench: a client ended before it was prepared\n");
+            fprintf(stderr, "kho-bench: a client process exited before it was ready\n");
             return -1;
         }
-        usleep(LOOK_MS * 1000);
+        usleep(POLL_MS * 1000);
     }
     return 0;
 }

@@ -1,10 +1,10 @@
-/* hanoi.c: a city's population through kho, end to end.
+/* hanoi.c: an end-to-end benchmark with the population of a city.
  *
- * Three local nodes are started; citizens, identity files and activation events are loaded at
- * quorum durability, one citizen in a hundred moves, every record is read back and compared with
- * what the generator says (computed anew), the citizens once more by a scan; then all is flushed,
- * verified on all replicas, and measured. Any record that fails or differs, any replica that
- * differs, makes it fail. */
+ * It starts three local nodes and loads citizens, identity files and activation events with quorum
+ * writes. One citizen in a hundred then changes address. Every record is read back and compared
+ * with a regenerated copy, and the citizens are also read by a scan. Finally it flushes the writes,
+ * verifies all replicas and measures disk and memory use. The run fails if a record fails or
+ * differs, or if replicas differ. */
 #include "bench/scenarios/hanoi.h"
 
 #include <errno.h>
@@ -34,23 +34,23 @@
 enum {
     EVENT_KEY = 16,
     PHASES = 7,
-    LOADS = 3, /* the first phases */
+    LOADS = 3, /* the first three phases load records */
     LATENCIES = 3,
     ADMIN_DEADLINE_MS = 120000,
     MANY_RECORDS = 1000000,
     LOCAL_NODES = 3,
     COLLECTIONS = 3,
-    RECORD_BYTES = 400 /* a little above the mean, with the key and before compression */
+    RECORD_BYTES = 400 /* slightly above the mean uncompressed size, including the key */
 };
 
 struct hanoi_options {
-    double scale; /* 1: 6,018,769 citizens, and what belongs to them */
+    double scale; /* 1 means 6,018,769 citizens and their related records */
     uint64_t seed;
     uint64_t batch, inflight;
     const char *dir;     /* the parent of the local nodes' directory, or NULL */
     const char *cluster; /* the addresses of a running cluster to use instead, or NULL */
     bool keep;        /* The collections, or the data of local nodes, are not removed at the end. */
-    const char *json; /* where the report goes; NULL: nowhere */
+    const char *json; /* path of the JSON report, or NULL */
 };
 
 #define AT(member) offsetof(struct hanoi_options, member)
@@ -80,7 +80,10 @@ const struct args_command hanoi_command = {
                "and bench.activation. Then it updates one citizen in a hundred, reads every record "
                "back and compares all replicas.",
     .options = option_table,
-    .notes = "Exit codes: 0 all records were equal; 1 a failure or difference; 2 usage error.\n"};
+    .notes = "Examples\n"
+             "  kho-bench hanoi --scale 0.1\n"
+             "  kho-bench hanoi --scale 1 --json hanoi.json\n\n"
+             "Exit codes: 0 all records were equal; 1 a failure or difference; 2 usage error.\n"};
 
 static const char *const collection_names[COLLECTIONS] = {POPULATION, EID, ACTIVATION};
 
@@ -89,7 +92,7 @@ static const struct {
     const char *name;
 } latencies[LATENCIES] = {{50, "p50"}, {99, "p99"}, {99.9, "p999"}};
 
-/* Of records in any order. */
+/* A count, size and checksum of records that does not depend on their order. */
 struct tally {
     uint64_t records, bytes, sum;
 };
@@ -97,17 +100,17 @@ struct tally {
 struct hanoi {
     const struct hanoi_options *options;
     struct census census;
-    struct local local;
+    struct local_cluster local;
     struct collections collections;
-    struct session session;
+    struct connection connection;
     struct report report;
-    char *event_keys; /* as append returned them */
+    char *event_keys; /* the keys that kho_append() generated */
     uint64_t event_count;
     char expected[CITIZEN_RECORD_MAX];
     struct phase_figures *phases;
     size_t phase_count;
     uint64_t wrong, missing;
-    struct tally read, scanned; /* the citizens */
+    struct tally read, scanned; /* the citizens returned by gets and by the scan */
     bool scan_done;
     struct kho_verify_result verified; /* the sums over all collections */
     int failures;
@@ -153,7 +156,7 @@ static void make_citizen(void *owner, uint64_t i, struct kho_item *item, char **
 static void make_move(void *owner, uint64_t i, struct kho_item *item, char **at)
 {
     struct hanoi *h = owner;
-    put_citizen(h, citizen_moving(&h->census, i), 1, item, at);
+    put_citizen(h, citizen_mover(&h->census, i), 1, item, at);
 }
 
 static void make_eid(void *owner, uint64_t i, struct kho_item *item, char **at)
@@ -222,7 +225,7 @@ static bool take_equal(struct hanoi *h, const struct kho_result *result, size_t 
     return false;
 }
 
-/* The library has checked the value against its hash. */
+/* The record's hash can stand for its value, because the library has verified it. */
 static void tally_add(struct tally *tally, const struct kho_result *result)
 {
     tally->records++;
@@ -262,13 +265,13 @@ static double cpu_of_client(void)
 static void phase_of(struct hanoi *h, struct phase_plan plan)
 {
     struct phase_figures *f = &h->phases[h->phase_count++];
-    double nodes = local_usage(&h->local).cpu_seconds, client = cpu_of_client();
+    double nodes = local_cluster_usage(&h->local).cpu_seconds, client = cpu_of_client();
     plan.owner = h;
     plan.record_max = CITIZEN_NUMBER + CITIZEN_RECORD_MAX;
     plan.batch = h->options->batch;
     plan.inflight = h->options->inflight;
-    int error = phase_run(h->session.client, &h->session.loop, &plan, &interrupted, f);
-    f->cpu_nodes = local_usage(&h->local).cpu_seconds - nodes;
+    int error = phase_run(h->connection.client, &h->connection.loop, &plan, &interrupted, f);
+    f->cpu_nodes = local_cluster_usage(&h->local).cpu_seconds - nodes;
     f->cpu_client = cpu_of_client() - client;
     if (error == 0)
         error = f->call_error;
@@ -324,7 +327,7 @@ static void phases_run(struct hanoi *h)
                                               .take = take_activation}};
     for (size_t i = 0; i < PHASES && !interrupted; i++) {
         if (i == LOADS + 1 && h->failures > 0)
-            fprintf(stderr, "kho-bench: something failed already; reading back all the same\n");
+            fprintf(stderr, "kho-bench: a write phase failed; reading the records back anyway\n");
         phase_of(h, plans[i]);
     }
 }
@@ -338,18 +341,18 @@ static void on_scanned(struct kho *client, int status, const struct kho_result *
     for (size_t i = 0; i < count; i++)
         tally_add(&h->scanned, &results[i]);
     h->scan_done = done != 0;
-    session_done(client, status, &h->session);
+    connection_done(client, status, &h->connection);
 }
 
 static void scan_citizens(struct hanoi *h)
 {
     struct kho_scan *scan = NULL;
     uint64_t began_ns = uv_hrtime();
-    int error = kho_scan_open(h->session.client, POPULATION, 0, &scan);
+    int error = kho_scan_open(h->connection.client, POPULATION, 0, &scan);
     while (error == 0 && !h->scan_done && !interrupted)
-        error = session_wait(&h->session,
-                             kho_scan_next(h->session.client, scan, 0, on_scanned, h, NULL));
-    kho_scan_close(h->session.client, scan);
+        error = connection_wait(&h->connection,
+                                kho_scan_next(h->connection.client, scan, 0, on_scanned, h, NULL));
+    kho_scan_close(h->connection.client, scan);
     double seconds = (double)(uv_hrtime() - began_ns) / 1e9;
     if (error != 0)
         complain(h, "scan", error);
@@ -358,7 +361,8 @@ static void scan_citizens(struct hanoi *h)
     report_row(&h->report, "scan.rate", (double)h->scanned.records / seconds, "records/s");
     report_row(&h->report, "scan.bandwidth", (double)h->scanned.bytes / 1e6 / seconds, "MB/s");
     if (h->scanned.records != h->read.records || h->scanned.sum != h->read.sum) {
-        fprintf(stderr, "kho-bench: scan: its %llu citizens aren't the %llu that were read back\n",
+        fprintf(stderr,
+                "kho-bench: the %llu citizens of the scan differ from the %llu read by key\n",
                 (unsigned long long)h->scanned.records, (unsigned long long)h->read.records);
         h->failures++;
     }
@@ -374,7 +378,7 @@ static void on_verified(struct kho *client, int status, const struct kho_verify_
         h->verified.partitions_damaged += results[i].partitions_damaged;
         h->verified.records += results[i].records;
     }
-    session_done(client, status, &h->session);
+    connection_done(client, status, &h->connection);
 }
 
 /* Compares the replicas of the benchmark's own collections. The cluster may hold others. */
@@ -382,8 +386,9 @@ static void verify(struct hanoi *h)
 {
     uint64_t began_ns = uv_hrtime();
     for (size_t i = 0; i < COLLECTIONS; i++) {
-        int error = session_wait(&h->session, kho_verify(h->session.client, collection_names[i],
-                                                         ADMIN_DEADLINE_MS, on_verified, h));
+        int error =
+            connection_wait(&h->connection, kho_verify(h->connection.client, collection_names[i],
+                                                       ADMIN_DEADLINE_MS, on_verified, h));
         if (error != 0)
             complain(h, "verify", error);
     }
@@ -397,8 +402,9 @@ static void verify(struct hanoi *h)
     double stored = (double)record_count(h);
     if (differing + unreached + damaged > 0 || records != stored) {
         fprintf(stderr,
-                "kho-bench: verify: of %.0f records stored it counts %.0f; %.0f partitions differ, "
-                "%.0f weren't reached, %.0f are damaged\n",
+                "kho-bench: verify: %.0f records were stored and %.0f were found; %.0f partitions "
+                "differ, "
+                "%.0f were unreachable, %.0f are damaged\n",
                 stored, records, differing, unreached, damaged);
         h->failures++;
     }
@@ -407,14 +413,14 @@ static void verify(struct hanoi *h)
 static void flush(struct hanoi *h)
 {
     uint64_t began_ns = uv_hrtime();
-    int error = session_wait(
-        &h->session, kho_flush(h->session.client, ADMIN_DEADLINE_MS, session_done, &h->session));
+    int error = connection_wait(&h->connection, kho_flush(h->connection.client, ADMIN_DEADLINE_MS,
+                                                          connection_done, &h->connection));
     if (error != 0)
         complain(h, "flush", error);
     report_row(&h->report, "flush.seconds", (double)(uv_hrtime() - began_ns) / 1e9, "s");
 }
 
-/* --- Figures --------------------------------------------------------------------------------- */
+/* --- Results ---------------------------------------------------------------------------------- */
 
 static void row(struct hanoi *h, const char *phase, const char *what, double value,
                 const char *unit)
@@ -443,7 +449,7 @@ static void report_phase(struct hanoi *h, const struct phase_figures *f)
     row(h, f->name, "cpu.client", per(f->cpu_client * 1e6, f->records), "us/record");
 }
 
-/* Sums of the phases from `from` to `to`. */
+/* Returns the totals of the phases in [from, to). */
 static struct phase_figures sum_of(const struct hanoi *h, size_t from, size_t to)
 {
     struct phase_figures sum = {.name = ""};
@@ -468,24 +474,24 @@ static void report_phases(struct hanoi *h)
                "records/s");
     report_row(&h->report, "readback.wrong", (double)h->wrong, "records");
     report_row(&h->report, "readback.missing", (double)h->missing, "records");
-    /* Of loading: what a stored record costs. */
+    /* The CPU time per record covers only the load phases. */
     if (h->local.up)
         report_row(&h->report, "cpu.nodes", per(load.cpu_nodes * 1e6, load.records), "us/record");
     report_row(&h->report, "cpu.client", per(load.cpu_client * 1e6, load.records), "us/record");
 }
 
-/* Memory is the index's, which grows with the records; buffers and cache are of fixed size. Disk is
- * the log in use, overwritten versions included. */
+/* The memory per record counts only the index, because buffers and cache have a fixed size. The
+ * disk space is the log in use, including overwritten versions. */
 static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,
                       size_t count, void *arg)
 {
     struct hanoi *h = arg;
     double index = 0, disk = 0, records = 0;
     for (size_t i = 0; i < count; i++) {
-        double here = (double)session_stat(&nodes[i], "records");
-        double bytes = (double)session_stat(&nodes[i], "segment_bytes");
+        double here = (double)connection_stat(&nodes[i], "records");
+        double bytes = (double)connection_stat(&nodes[i], "segment_bytes");
         char name[64];
-        index += (double)session_stat(&nodes[i], "index_bytes");
+        index += (double)connection_stat(&nodes[i], "index_bytes");
         disk += bytes;
         records += here;
         snprintf(name, sizeof name, "disk.per_record.%s", nodes[i].name);
@@ -495,13 +501,13 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
         report_row(&h->report, "disk.per_record", disk / records, "bytes");
     if (count > 0 && records / (double)count >= MANY_RECORDS)
         report_row(&h->report, "memory.per_record", index / records, "bytes");
-    session_done(client, status, &h->session);
+    connection_done(client, status, &h->connection);
 }
 
 static void measure(struct hanoi *h)
 {
-    int error =
-        session_wait(&h->session, kho_status(h->session.client, ADMIN_DEADLINE_MS, on_status, h));
+    int error = connection_wait(&h->connection,
+                                kho_status(h->connection.client, ADMIN_DEADLINE_MS, on_status, h));
     if (error != 0)
         complain(h, "status", error);
     for (size_t i = 0; i < h->local.node_count; i++) {
@@ -532,7 +538,7 @@ static void print_phases(const struct hanoi *h)
     }
 }
 
-/* The rows that belong to no phase. */
+/* Prints the rows that belong to no phase. */
 static void print_rows(const struct hanoi *h)
 {
     size_t i;
@@ -570,7 +576,7 @@ static void work(struct hanoi *h)
         h->failures++;
         return;
     }
-    int error = session_open(&h->session, h->collections.seeds, false);
+    int error = connection_open(&h->connection, h->collections.seeds, false);
     if (error != 0) {
         complain(h, h->collections.seeds, error);
         return;
@@ -613,15 +619,16 @@ static int hanoi_run(const struct hanoi_options *options)
     report_claim_output(&h.report, options->json);
     report_row(&h.report, "scale", options->scale, "");
     signals_catch(on_signal);
-    local_memory(memory, record_count(&h), 0);
-    if (options->cluster == NULL && local_up(&h.local, options->dir, LOCAL_NODES, 1, memory) != 0)
+    local_cluster_memory(memory, record_count(&h), 0);
+    if (options->cluster == NULL &&
+        local_cluster_up(&h.local, options->dir, LOCAL_NODES, 1, memory) != 0)
         h.failures++;
     else
         work(&h);
-    session_close(&h.session);
+    connection_close(&h.connection);
     if (options->cluster != NULL && collections_cleanup(&h.collections, options->keep) != 0)
         h.failures++;
-    local_down(&h.local, options->keep);
+    local_cluster_down(&h.local, options->keep);
     if (h.phase_count > 0) {
         print_phases(&h);
         print_rows(&h);

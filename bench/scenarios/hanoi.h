@@ -1,6 +1,6 @@
-/* hanoi.h: the bench 'hanoi'. */
-#ifndef KHO_BENCH_HANOI_H
-#define KHO_BENCH_HANOI_H
+/* hanoi.h: 'kho-bench hanoi', which loads and checks a city's population. */
+#ifndef KHO_BENCH_SCENARIOS_HANOI_H
+#define KHO_BENCH_SCENARIOS_HANOI_H
 
 #include "bench/util/args.h"
 

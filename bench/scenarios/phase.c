@@ -53,7 +53,8 @@ static void record_failed(struct run *run, uint64_t i, const struct kho_result *
     if (run->figures->failed++ < FAILURES_SHOWN)
         fprintf(stderr, "%s%s: record %llu: %s\n", run->terminal ? "\r\033[K" : "",
                 run->figures->name, (unsigned long long)i,
-                result->status != 0 ? kho_strerror(result->status) : "not as generated");
+                result->status != 0 ? kho_strerror(result->status)
+                                    : "differs from the generated record");
 }
 
 static void on_records(struct kho *client, const struct kho_result *results, size_t count,

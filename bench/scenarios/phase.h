@@ -1,7 +1,7 @@
-/* phase.h: one phase of a bench: so many records of one collection through one kind of call, in
- * batches, a few of them under way at once. */
-#ifndef KHO_BENCH_PHASE_H
-#define KHO_BENCH_PHASE_H
+/* phase.h: one phase of a benchmark. It makes one type of call for a fixed number of records in one
+ * collection, with several batches in flight. */
+#ifndef KHO_BENCH_SCENARIOS_PHASE_H
+#define KHO_BENCH_SCENARIOS_PHASE_H
 
 #include <stdbool.h>
 
@@ -18,27 +18,27 @@ struct phase_plan {
     const char *name, *collection;
     records_call call;
     uint64_t total;
-    /* Makes record i: key and value go to `*at`, which moves on behind them; at most record_max
-     * bytes. */
+    /* Generates record `i`. It writes at most `record_max` bytes of key and value at `*at`, and
+     * advances `*at` past them. */
     void (*make)(void *owner, uint64_t i, struct kho_item *item, char **at);
-    /* Takes the result of record i. True: as it should be. */
+    /* Checks the result of record `i`. Returns true if it is correct. */
     bool (*take)(void *owner, uint64_t i, const struct kho_result *result);
     void *owner;
     size_t record_max;
     size_t batch, inflight;
 };
 
-/* What a phase took. */
+/* The measurements of a phase. */
 struct phase_figures {
     const char *name;
     uint64_t records, failed, bytes;
-    int call_error;                        /* why no more calls were made, or 0 */
-    double seconds, cpu_nodes, cpu_client; /* CPU in seconds, by the caller's clocks */
-    struct histogram latency;              /* ns, of the call that a record was in */
+    int call_error;                        /* the error that stopped further calls, or 0 */
+    double seconds, cpu_nodes, cpu_client; /* in seconds; the caller sets the CPU times */
+    struct histogram latency;              /* nanoseconds of each record's call */
 };
 
-/* Runs `plan` on the client's loop until all its calls have ended. *interrupted ends it early.
- * -ENOMEM, or 0 with the figures but the CPU's. */
+/* Runs `plan` on the client's loop until all calls have completed. It stops early if `*interrupted`
+ * becomes nonzero. Returns 0 or -ENOMEM. */
 int phase_run(struct kho *client, uv_loop_t *loop, const struct phase_plan *plan,
               const volatile int *interrupted, struct phase_figures *ret_figures);
 

@@ -158,7 +158,7 @@ static void print_wrapped(const char *text, int indent)
 
 void args_print_help(const struct args_command *command)
 {
-    printf("usage: kho-bench %s [OPTION…]\n\n", command->name);
+    printf("usage: kho-bench %s [OPTION...]\n\n", command->name);
     print_wrapped(command->summary, 0);
     printf("\nOptions\n");
     for (const struct arg *arg = command->options; arg->name != NULL; arg++) {

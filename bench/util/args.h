@@ -1,8 +1,8 @@
 /* args.h: the option parser of all benchmarks. One table per command defines the options, their
  * limits, their defaults and their help. "--name VALUE" and "--name=VALUE" are equivalent. If an
  * option is repeated, the last value applies. */
-#ifndef KHO_BENCH_ARGS_H
-#define KHO_BENCH_ARGS_H
+#ifndef KHO_BENCH_UTIL_ARGS_H
+#define KHO_BENCH_UTIL_ARGS_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -25,7 +25,7 @@ struct arg {
     const char *name;  /* without dashes; NULL ends a table */
     const char *value; /* the value's name in the help; NULL for a flag */
     enum arg_kind kind;
-    size_t offset;   /* of the member in the caller's struct */
+    size_t offset;   /* offset of the member in the caller's struct */
     double min, max; /* inclusive limits of the numeric kinds */
     const char
         *initial; /* the default, as a user would write it; NULL leaves the member as it is */

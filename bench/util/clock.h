@@ -1,6 +1,6 @@
-/* clock.h: the clocks that benches measure by. */
-#ifndef KHO_BENCH_CLOCK_H
-#define KHO_BENCH_CLOCK_H
+/* clock.h: the clocks that the benchmarks use. */
+#ifndef KHO_BENCH_UTIL_CLOCK_H
+#define KHO_BENCH_UTIL_CLOCK_H
 
 #include <stdint.h>
 #include <time.h>
@@ -19,7 +19,7 @@ static inline uint64_t clock_wall_ms(void)
 {
     return clock_read(CLOCK_REALTIME) / 1000000u;
 }
-/* Of all threads of this process, io_uring's workers included. */
+/* Returns the CPU time of all threads of this process, including io_uring's workers. */
 static inline uint64_t clock_cpu_ns(void)
 {
     return clock_read(CLOCK_PROCESS_CPUTIME_ID);

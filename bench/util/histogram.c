@@ -1,4 +1,5 @@
-/* histogram.c: buckets by the position of the highest bit and the nine bits below it. */
+/* histogram.c: a value's bucket is determined by the position of its highest set bit and by the
+ * nine bits below it. */
 #include "bench/util/histogram.h"
 
 #include <math.h>
@@ -15,7 +16,7 @@ static unsigned bucket_of(uint64_t value)
     return shift * HALF + (unsigned)(value >> shift);
 }
 
-/* The largest value of a bucket. */
+/* Returns the largest value in a bucket. */
 static uint64_t bucket_end(unsigned bucket)
 {
     if (bucket < 1u << HISTOGRAM_SUB_BITS)
@@ -69,7 +70,7 @@ uint64_t histogram_percentile(const struct histogram *h, double percent)
     return h->max;
 }
 
-/* The middle of a bucket's values. */
+/* Returns the midpoint of a bucket. */
 static double bucket_middle(unsigned bucket)
 {
     uint64_t below = bucket > 0 ? bucket_end(bucket - 1) + 1 : 0;
@@ -84,17 +85,17 @@ static double deviation(const struct histogram *h)
     return sqrt(sum / (double)h->count);
 }
 
-/* Five steps each time that the distance to 100 % is halved. */
+/* The output has five lines for each halving of the distance to 100 %. */
 int histogram_write(const struct histogram *h, double unit, FILE *file)
 {
     enum { STEPS = 5 };
     fprintf(file, "%12s %14s %10s %14s\n\n", "Value", "Percentile", "TotalCount",
             "1/(1-Percentile)");
-    double share = 0, step = 1.0 / STEPS / 2, half = 0.5;
+    double fraction = 0, step = 1.0 / STEPS / 2, half = 0.5;
     uint64_t seen = 0;
     for (unsigned i = 0; h->count > 0 && i < HISTOGRAM_BUCKETS && seen < h->count; i++) {
         seen += h->buckets[i];
-        if ((double)seen < share * (double)h->count || h->buckets[i] == 0)
+        if ((double)seen < fraction * (double)h->count || h->buckets[i] == 0)
             continue;
         double reached = (double)seen / (double)h->count;
         uint64_t end = bucket_end(i) < h->max ? bucket_end(i) : h->max;
@@ -104,9 +105,9 @@ int histogram_write(const struct histogram *h, double unit, FILE *file)
         else
             fprintf(file, "%12.3f %2.12f %10llu\n", (double)end / unit, 1.0,
                     (unsigned long long)seen);
-        while (share <= reached && seen < h->count) {
-            share += step;
-            if (share >= 1 - half + step / 2) {
+        while (fraction <= reached && seen < h->count) {
+            fraction += step;
+            if (fraction >= 1 - half + step / 2) {
                 half /= 2;
                 step /= 2;
             }

@@ -1,14 +1,15 @@
-/* histogram.h: latencies in log-linear buckets: within a factor of two all of one width, a 512th of
- * the lower end or less, so that a percentile is off by less than 0.2 %. Fixed memory, no loss. */
-#ifndef KHO_BENCH_HISTOGRAM_H
-#define KHO_BENCH_HISTOGRAM_H
+/* histogram.h: a fixed-size latency histogram with log-linear buckets. The buckets between two
+ * powers of two have equal widths, of at most 1/512 of their value. The error of a percentile is
+ * therefore below 0.2 %. Every sample is counted. */
+#ifndef KHO_BENCH_UTIL_HISTOGRAM_H
+#define KHO_BENCH_UTIL_HISTOGRAM_H
 
 #include <stdint.h>
 #include <stdio.h>
 
 enum {
     HISTOGRAM_SUB_BITS = 10, /* values below 2^10 are exact */
-    HISTOGRAM_TOP_BITS = 44, /* the largest value: some five hours in ns; larger ones count as it */
+    HISTOGRAM_TOP_BITS = 44, /* larger values are clamped to 2^44 - 1, about five hours in ns */
     HISTOGRAM_BUCKETS = (1 << HISTOGRAM_SUB_BITS) +
                         (HISTOGRAM_TOP_BITS - HISTOGRAM_SUB_BITS) * (1 << (HISTOGRAM_SUB_BITS - 1))
 };
@@ -20,16 +21,16 @@ struct histogram {
 };
 
 void histogram_clear(struct histogram *h);
-/* Counts `value` `times` times. */
+/* Adds `times` samples of `value`. */
 void histogram_add(struct histogram *h, uint64_t value, uint64_t times);
-/* Adds what `from` counted. */
+/* Adds all samples of `from` to `h`. */
 void histogram_merge(struct histogram *h, const struct histogram *from);
-/* The smallest value that at least `percent` % of those counted don't exceed, rounded up to its
- * bucket's end; 0 where there is none. */
+/* Returns the smallest value that at least `percent` % of the samples do not exceed, rounded up to
+ * the end of its bucket. Returns 0 if there are no samples. */
 uint64_t histogram_percentile(const struct histogram *h, double percent);
 
-/* Writes the distribution as HdrHistogram's tools have it (.hgrm), values divided by `unit`. 0, or
- * -1 where the file takes no more. */
+/* Writes the distribution in HdrHistogram's .hgrm format, with values divided by `unit`. Returns 0,
+ * or -1 after a write error. */
 int histogram_write(const struct histogram *h, double unit, FILE *file);
 
 #endif

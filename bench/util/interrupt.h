@@ -1,6 +1,6 @@
 /* interrupt.h: records a signal that asks the program to stop, for loops that poll for it. */
-#ifndef KHO_BENCH_INTERRUPT_H
-#define KHO_BENCH_INTERRUPT_H
+#ifndef KHO_BENCH_UTIL_INTERRUPT_H
+#define KHO_BENCH_UTIL_INTERRUPT_H
 
 #include <stdbool.h>
 

@@ -1,6 +1,6 @@
-/* process.c: CPU from the process's clock, to the nanosecond; memory from /proc/PID/stat (proc(5)):
- * the name in parentheses may hold anything, so the fields are counted from the last ')': state is
- * the 3rd, rss the 24th, in pages. */
+/* proc_stats.c: reads CPU time from the process's nanosecond clock, and memory from /proc/PID/stat
+ * (see proc(5)). The process name in that file may contain any character, so fields are counted
+ * from the last ')'. The state is field 3, and the resident size in pages is field 24. */
 #include "bench/util/proc_stats.h"
 
 #include <errno.h>
@@ -26,7 +26,7 @@ int process_usage(pid_t pid, struct process_usage *ret_usage)
     char *at = strrchr(line, ')');
     if (at == NULL || at[1] != ' ' || at[2] == '\0')
         return -EINVAL;
-    at += 3; /* behind the state */
+    at += 3; /* Skip the state. */
     for (int field = FIELD_STATE + 1; field <= FIELD_RSS; field++)
         fields[field] = strtoull(at, &at, 10);
     clockid_t clock;

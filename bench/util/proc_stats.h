@@ -1,16 +1,16 @@
-/* process.h: what processes have used, from the clocks and /proc. */
-#ifndef KHO_BENCH_PROCESS_H
-#define KHO_BENCH_PROCESS_H
+/* proc_stats.h: reads the CPU time and resident memory of a process. */
+#ifndef KHO_BENCH_UTIL_PROC_STATS_H
+#define KHO_BENCH_UTIL_PROC_STATS_H
 
 #include <stdint.h>
 #include <sys/types.h>
 
 struct process_usage {
-    double cpu_seconds; /* user and system, of all threads, io_uring's workers included */
+    double cpu_seconds; /* user and system time of all threads, including io_uring's workers */
     uint64_t rss_bytes;
 };
 
-/* 0, or -errno (-ESRCH, when it has ended). */
+/* Returns 0, or -errno. -ESRCH means that the process has exited. */
 int process_usage(pid_t pid, struct process_usage *ret_usage);
 
 #endif

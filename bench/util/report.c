@@ -1,5 +1,5 @@
-/* report.c: rows as JSON, and the machine they were measured on, from uname, /proc and os-release.
- * What can't be read is left out of the machine; a file that can't be written is an error. */
+/* report.c: builds the JSON report. The description of the machine comes from uname, /proc and
+ * os-release, and omits what cannot be read. Failure to write the report is an error. */
 #include "bench/util/report.h"
 
 #include <errno.h>
@@ -11,7 +11,8 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
-/* What follows `prefix` in the first line that begins with it, without quotes and blanks. */
+/* Returns the rest of the first line that starts with `prefix`, without quotes and leading
+ * separators. Returns NULL if there is none. */
 static json_t *line_after(const char *path, const char *prefix)
 {
     char line[512];
@@ -69,7 +70,7 @@ void report_claim_output(struct report *report, const char *path)
     if (out == NULL) {
         if (fd >= 0)
             close(fd);
-        return; /* both come there, rather than none */
+        return; /* The report and the other output will both go to standard output. */
     }
     report->out = out;
     dup2(STDERR_FILENO, STDOUT_FILENO);
@@ -91,11 +92,11 @@ static json_t *number(double value)
 }
 
 static void row_append(struct report *report, const char *name, double value, const char *unit,
-                       json_t *lowest, json_t *ratio)
+                       json_t *baseline, json_t *ratio)
 {
-    json_array_append_new(report->rows,
-                          json_pack("{s:s, s:o, s:s, s:o, s:o}", "name", name, "value",
-                                    number(value), "unit", unit, "floor", lowest, "ratio", ratio));
+    json_array_append_new(report->rows, json_pack("{s:s, s:o, s:s, s:o, s:o}", "name", name,
+                                                  "value", number(value), "unit", unit, "baseline",
+                                                  baseline, "ratio", ratio));
 }
 
 void report_row(struct report *report, const char *name, double value, const char *unit)
@@ -103,11 +104,11 @@ void report_row(struct report *report, const char *name, double value, const cha
     row_append(report, name, value, unit, json_null(), json_null());
 }
 
-void report_row_floor(struct report *report, const char *name, double value, const char *unit,
-                      double floor)
+void report_row_baseline(struct report *report, const char *name, double value, const char *unit,
+                         double baseline)
 {
-    row_append(report, name, value, unit, number(floor),
-               floor > 0 ? json_real(value / floor) : json_null());
+    row_append(report, name, value, unit, number(baseline),
+               baseline > 0 ? json_real(value / baseline) : json_null());
 }
 
 double report_figure(const struct report *report, const char *name)
@@ -144,13 +145,14 @@ int report_write(struct report *report, bool ok, const char *path)
 {
     const size_t flags = JSON_INDENT(2) | JSON_REAL_PRECISION(6);
     json_object_set_new(report->root, "ok", json_boolean(ok));
+    json_object_set_new(report->root, "code", json_string(ok ? "OK" : "EFAILED"));
     if (strcmp(path, "-") == 0) {
         json_dumpf(report->root, report->out, flags);
         fputc('\n', report->out);
         return fflush(report->out) == 0 ? 0 : -1;
     }
     if (json_dump_file(report->root, path, flags) != 0) {
-        fprintf(stderr, "kho-bench: can't write %s: %s\n", path, strerror(errno));
+        fprintf(stderr, "kho-bench: cannot write %s: %s\n", path, strerror(errno));
         return -1;
     }
     return 0;

@@ -1,12 +1,13 @@
-/* report.h: what a bench found, in the one shape that all of them share:
+/* report.h: the JSON report format that all benchmarks use:
  *
  *   {"bench": NAME, "machine": {…},
- *    "rows": [{"name":, "value":, "unit":, "floor":|null, "ratio":|null}], "ok": true|false}
+ *    "rows": [{"name":, "value":, "unit":, "baseline":|null, "ratio":|null}],
+ *    "ok": true|false, "code": "OK"|"EFAILED"}
  *
- * `floor` is the best that the hardware allows for the row, where that was measured, and `ratio`
- * the value over it. */
-#ifndef KHO_BENCH_REPORT_H
-#define KHO_BENCH_REPORT_H
+ * `baseline` is the reference value of a row, usually the limit of the hardware, if that was
+ * measured. `ratio` is the value divided by the baseline. */
+#ifndef KHO_BENCH_UTIL_REPORT_H
+#define KHO_BENCH_UTIL_REPORT_H
 
 #include <jansson.h>
 #include <stdbool.h>
@@ -14,26 +15,28 @@
 
 struct report {
     json_t *root;
-    json_t *rows; /* in root */
-    FILE *out;    /* what standard output was at first */
+    json_t *rows; /* owned by `root` */
+    FILE *out;    /* the original standard output */
 };
 
 void report_init(struct report *report, const char *bench);
-/* Before anything is printed: where the report will go to standard output (`path` is "-"; it may be
- * NULL), it is alone there, and what is printed for people goes to standard error. */
+/* Call this before printing anything. If `path` is "-", it reserves standard output for the JSON
+ * report and redirects all other output to standard error. NULL is allowed. */
 void report_claim_output(struct report *report, const char *path);
 void report_fini(struct report *report);
 void report_row(struct report *report, const char *name, double value, const char *unit);
-void report_row_floor(struct report *report, const char *name, double value, const char *unit,
-                      double floor);
-/* A row's ratio to its floor, or its value where it has none. NAN: there is no such row. */
+void report_row_baseline(struct report *report, const char *name, double value, const char *unit,
+                         double baseline);
+/* Returns a row's ratio, or its value if it has no baseline. Returns NAN if there is no such
+ * row. */
 double report_figure(const struct report *report, const char *name);
-/* Prints the rows for people. */
+/* Prints the rows as a table. */
 void report_print(const struct report *report);
-/* Writes it to `path` ("-": standard output). 0, or -1 with a sentence on stderr. */
+/* Writes the report to `path`, or to standard output if `path` is "-". Returns 0, or -1 after a
+ * message on stderr. */
 int report_write(struct report *report, bool ok, const char *path);
 
-/* 12,345,678 in `to`, of at least 32 bytes. Returns `to`. */
+/* Formats a number like 12,345,678 into `to`, which has at least 32 bytes. Returns `to`. */
 char *report_thousands(char *to, double value);
 
 #endif

@@ -1,43 +1,43 @@
-/* dice.h: a small stream of random numbers, splitmix64 (Steele, Lea and Flood, 2014). Equal seeds
- * give equal streams on every machine. */
-#ifndef KHO_BENCH_DICE_H
-#define KHO_BENCH_DICE_H
+/* rng.h: the splitmix64 random number generator (Steele, Lea and Flood, 2014). The same seed gives
+ * the same sequence on every machine. */
+#ifndef KHO_BENCH_UTIL_RNG_H
+#define KHO_BENCH_UTIL_RNG_H
 
 #include <stdint.h>
 
-struct dice {
+struct rng {
     uint64_t state;
 };
 
-/* A bijection of 64 bits that leaves no trace of the order of its inputs. */
-static inline uint64_t dice_mix(uint64_t z)
+/* A bijection on 64-bit integers that maps consecutive inputs to unrelated outputs. */
+static inline uint64_t rng_mix(uint64_t z)
 {
     z = (z ^ (z >> 30)) * 0xBF58476D1CE4E5B9u;
     z = (z ^ (z >> 27)) * 0x94D049BB133111EBu;
     return z ^ (z >> 31);
 }
 
-static inline struct dice dice_of(uint64_t seed)
+static inline struct rng rng_from_seed(uint64_t seed)
 {
-    return (struct dice){.state = dice_mix(seed + 1)};
+    return (struct rng){.state = rng_mix(seed + 1)};
 }
 
-static inline uint64_t dice_next(struct dice *dice)
+static inline uint64_t rng_next(struct rng *rng)
 {
-    dice->state += 0x9E3779B97F4A7C15u;
-    return dice_mix(dice->state);
+    rng->state += 0x9E3779B97F4A7C15u;
+    return rng_mix(rng->state);
 }
 
-/* In [0, bound); the bias is below bound / 2^64. */
-static inline uint64_t dice_below(struct dice *dice, uint64_t bound)
+/* Returns a random number in [0, bound). The bias is below bound / 2^64. */
+static inline uint64_t rng_below(struct rng *rng, uint64_t bound)
 {
-    return (uint64_t)(((unsigned __int128)dice_next(dice) * bound) >> 64);
+    return (uint64_t)(((unsigned __int128)rng_next(rng) * bound) >> 64);
 }
 
-/* In [0, 1). */
-static inline double dice_real(struct dice *dice)
+/* Returns a random number in [0, 1). */
+static inline double rng_real(struct rng *rng)
 {
-    return (double)(dice_next(dice) >> 11) * 0x1p-53;
+    return (double)(rng_next(rng) >> 11) * 0x1p-53;
 }
 
 #endif

@@ -1,12 +1,13 @@
-/* signals.h: a run that is asked to end, by a person, a script or a terminal that is gone, ends its
- * nodes and removes its folder first, however often it is asked. */
-#ifndef KHO_BENCH_SIGNALS_H
-#define KHO_BENCH_SIGNALS_H
+/* signals.h: catches SIGINT, SIGTERM and SIGHUP, so that a benchmark can stop its nodes and remove
+ * its directory before it exits, even if the signal is repeated. */
+#ifndef KHO_BENCH_UTIL_SIGNALS_H
+#define KHO_BENCH_UTIL_SIGNALS_H
 
 #include <signal.h>
 #include <stddef.h>
 
-/* `handler` notes the signal. One that shall outlive its terminal (nohup) does. */
+/* Installs `handler`, which should only record the signal. If SIGHUP is ignored, as under nohup, it
+ * stays ignored. */
 static inline void signals_catch(void (*handler)(int number))
 {
     struct sigaction action = {.sa_handler = handler}, hangup;

@@ -30,15 +30,15 @@ void admin_call_end(struct client *client, struct admin_call *admin, int status,
     call_end(client, &admin->call, status);
 }
 
-static void admin_call_wake(struct client *client, struct change *change)
+static void admin_call_wake(struct client *client, struct map_update *change)
 {
     admin_call_set_timer(client, change->owner);
 }
 
-void admin_call_prepare_change(struct admin_call *admin, struct change *change, change_edit_fn edit,
-                               change_end_fn end)
+void admin_call_prepare_change(struct admin_call *admin, struct map_update *change,
+                               map_update_edit_fn edit, map_update_end_fn end)
 {
-    KHO_ASSERT(change->phase == CHANGE_IDLE && !admin->waiting && !admin->call.ended);
+    KHO_ASSERT(change->phase == MAP_UPDATE_IDLE && !admin->waiting && !admin->call.ended);
     admin->change = change;
     change->edit = edit;
     change->end = end;
@@ -46,7 +46,7 @@ void admin_call_prepare_change(struct admin_call *admin, struct change *change, 
     change->owner = admin;
     change->deadline_ns = admin->call.deadline_ns;
     change->wake_ns = CLIENT_NEVER;
-    change->lost_home = -1;
+    change->lost_authority = -1;
 }
 
 static int admin_call_timeout_status(const struct client *client, struct admin_call *admin)
@@ -64,7 +64,7 @@ static void admin_call_timer(struct client *client, struct call *call, struct kh
 {
     struct admin_call *admin = admin_call_of(call);
     if (admin->change != NULL)
-        change_tick(client, admin->change, now);
+        map_update_tick(client, admin->change, now);
     if (call->ended)
         return;
     if (now.mono_ns >= call->deadline_ns) {
@@ -112,6 +112,7 @@ int admin_call_submit(struct client *client, struct admin_call *admin,
                       const struct admin_kind *kind, enum client_verb verb, uint32_t deadline_ms,
                       void *context, struct kho_now now, kho_call_id *ret_call)
 {
+    KHO_ASSERT(kind->start != NULL && kind->stop != NULL);
     admin->kind = kind;
     admin->waiting = true;
     int rc = call_submit(client, &admin->call, &admin_call_kind, verb, deadline_ms, context, now,

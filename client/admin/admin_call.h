@@ -3,8 +3,8 @@
  * A call waits until the client has a map, and is then started. It may pause and be started again
  * any number of times. It ends when its own code ends it, at its deadline, or when the caller
  * cancels it. A kind of call supplies only the steps in `struct admin_kind`. */
-#ifndef KHO_CLIENT_ADMIN_CALL_H
-#define KHO_CLIENT_ADMIN_CALL_H
+#ifndef KHO_CLIENT_ADMIN_ADMIN_CALL_H
+#define KHO_CLIENT_ADMIN_ADMIN_CALL_H
 
 #include "client/map/map_update.h"
 
@@ -14,7 +14,7 @@ struct admin_call;
 struct admin_kind {
     /* Starts an attempt. The client has a map, and the deadline has not passed. */
     void (*start)(struct client *client, struct admin_call *admin, struct kho_now now);
-    /* Drops everything that is in flight. It may be called more than once. */
+    /* Cancels everything that is in flight. It may be called more than once. */
     void (*stop)(struct client *client, struct admin_call *admin);
     /* Fills in the result when the call ends. It runs before `stop`. */
     void (*finish)(struct client *client, struct admin_call *admin, int status, struct kho_now now);
@@ -30,9 +30,9 @@ struct admin_kind {
 struct admin_call {
     struct call call;
     const struct admin_kind *kind;
-    bool waiting;          /* for the first map, or for the end of a pause */
-    int cause;             /* if not 0, it replaces KHO_EDEADLINE as the status at the deadline */
-    struct change *change; /* set by admin_call_prepare_change() */
+    bool waiting; /* the call is waiting for the first map, or for the end of a pause */
+    int cause;    /* if not 0, it replaces KHO_EDEADLINE as the status at the deadline */
+    struct map_update *change; /* set by admin_call_prepare_change() */
 };
 
 /* Submits a call that was allocated zeroed. Ownership and errors are those of call_submit(). */
@@ -44,11 +44,11 @@ void admin_call_retry(struct client *client, struct admin_call *admin, uint64_t 
 /* Ends the call. It must not have ended before. */
 void admin_call_end(struct client *client, struct admin_call *admin, int status,
                     struct kho_now now);
-/* Prepares an idle change for change_start(). The call becomes its owner, and the call's timer
- * drives it. `change` must live as long as the call. */
-void admin_call_prepare_change(struct admin_call *admin, struct change *change, change_edit_fn edit,
-                               change_end_fn end);
-/* Sets the timer to the deadline, or to when the change next needs it if that is earlier. Does
+/* Prepares an idle map update so that it can be started. The call becomes its owner, and the call's
+ * timer drives it. The update must live as long as the call. */
+void admin_call_prepare_change(struct admin_call *admin, struct map_update *change,
+                               map_update_edit_fn edit, map_update_end_fn end);
+/* Sets the timer to the deadline, or to the wake-up time of the map update if that is earlier. Does
  * nothing if the call has ended. */
 void admin_call_set_timer(struct client *client, struct admin_call *admin);
 

@@ -1,4 +1,4 @@
-/* cluster_init.c: owns CLIENT_CLUSTER_INIT, which creates a cluster from nodes that have no map.
+/* bootstrap.c: implements CLIENT_CLUSTER_INIT, which creates a cluster from nodes that have no map.
  *
  * The call opens an ad hoc connection to every node. Each HELLO reports the node's incarnation and
  * shard count. When all nodes have responded, the call builds the map of epoch 1 and installs it in
@@ -18,13 +18,13 @@
 #include "client/rpc/session.h"
 
 #define INIT_POLL_NS     (10 * CLIENT_MS_NS) /* how often the sessions are checked */
-#define INIT_COMMIT_FLAG 16u                 /* its offset in the body of MAP_PUSH */
+#define INIT_COMMIT_FLAG 16u                 /* offset of the commit flag in the body of MAP_PUSH */
 
 enum init_node_state { INIT_CONNECTING, INIT_IDENTIFIED, INIT_PUSHING, INIT_STORED };
 
 struct init_node {
     enum init_node_state state;
-    struct remote *visit;
+    struct endpoint *adhoc;
     struct request push;
 };
 
@@ -34,7 +34,7 @@ struct cluster_init {
     struct plan plan;
     struct init_node *nodes;     /* one per node of the plan; NULL if the plan is invalid */
     uint32_t identified, stored; /* how many nodes have reached these states */
-    uint8_t *body; /* of MAP_PUSH: its header, then the map; NULL until the map is built */
+    uint8_t *body; /* the MAP_PUSH body: a header, then the map; NULL until the map is built */
     size_t map_len;
     char message[CLIENT_INIT_MESSAGE_SIZE];
 };
@@ -44,7 +44,7 @@ static struct cluster_init *init_of(struct call *call)
     return KHO_CONTAINER_OF(call, struct cluster_init, call);
 }
 
-static void init_drop_requests(struct client *client, struct cluster_init *init)
+static void init_cancel_requests(struct client *client, struct cluster_init *init)
 {
     for (uint32_t i = 0; init->nodes != NULL && i < init->plan.node_count; i++)
         request_drop(client, &init->nodes[i].push);
@@ -54,19 +54,20 @@ static void init_drop_requests(struct client *client, struct cluster_init *init)
 static void init_end(struct client *client, struct cluster_init *init, int status,
                      struct kho_now now)
 {
-    init_drop_requests(client, init);
+    init_cancel_requests(client, init);
     for (uint32_t i = 0; init->nodes != NULL && i < init->plan.node_count; i++)
-        if (init->nodes[i].visit != NULL)
-            route_leave(client, init->nodes[i].visit, now);
+        if (init->nodes[i].adhoc != NULL)
+            routing_adhoc_close(client, init->nodes[i].adhoc, now);
     init->call.done.init.message = init->message;
     if (init->stored > 0) {
-        init->call.done.init.map = init->body + WIRE_MAP_PUSH_HEAD;
+        init->call.done.init.map = init->body + WIRE_MAP_PUSH_HEADER;
         init->call.done.init.map_len = init->map_len;
     }
     call_end(client, &init->call, status);
 }
 
-/* What a code means to a person. The core may not ask the system for its sentences. */
+/* Returns a description of an error code. The core cannot use strerror(), because it does not call
+ * the operating system. */
 static const char *init_cause(int status, char *number, size_t size)
 {
     const char *sentence = kho_error_sentence(status);
@@ -77,7 +78,7 @@ static const char *init_cause(int status, char *number, size_t size)
         return "the connection was refused; is kho-node running there?";
     case -ECONNRESET:
     case -EPIPE:
-        return "the connection broke";
+        return "the connection was lost";
     case -ETIMEDOUT:
         return "the connection timed out; the machine is down, a firewall drops its packets, or "
                "the program there is stopped or is not a kho node";
@@ -97,7 +98,7 @@ static const char *init_cause(int status, char *number, size_t size)
     case -EOPNOTSUPP:
         return "host names of more than 64 characters need a newer kho-node; upgrade it";
     case -ENOMEM:
-        return "no memory";
+        return "out of memory";
     default:
         snprintf(number, size, "error %d", -status);
         return number;
@@ -110,34 +111,35 @@ static int init_node_error(struct cluster_init *init, uint32_t index, int status
     const struct map_node *n = &init->plan.nodes[index];
     char number[32];
     struct address_text address;
-    /* The sentence of KHO_EDEADLINE is about a majority, which does not apply to one node. */
+    /* The description of KHO_EDEADLINE mentions a majority, which does not apply to one node. */
     int cause = status == KHO_EDEADLINE ? -ETIMEDOUT : status;
     snprintf(init->message, sizeof init->message, "node %s (%s) %s: %s%s", n->name,
              address_format(n->address, n->port, &address), what,
              init_cause(cause, number, sizeof number),
-             init->stored > 0 ? "; the cluster exists, 'kho repair' brings the map to this node"
-                              : "");
+             init->stored > 0
+                 ? "; the cluster exists, run 'kho repair' to send the map to this node"
+                 : "");
     return status;
 }
 
 /* Reports why the session to a node broke. Returns the error. */
 static int init_session_error(struct cluster_init *init, uint32_t index)
 {
-    const struct session *session = init->nodes[index].visit->sessions[0];
+    const struct session *session = init->nodes[index].adhoc->sessions[0];
     int error = session->error;
     const char *what = "closed the connection";
     if (error == -ETIMEDOUT)
         return init_node_error(init, index, KHO_EDEADLINE, "stopped responding");
     if (session->connect_op.result < 0 || error == -ENOMEM)
-        what = "can't be reached";
+        what = "cannot be reached";
     else if (session->hello_op.result < 0)
-        what = "can't be sent to";
+        what = "did not accept our HELLO message";
     else if (error == KHO_ENOTKHO)
         what = "sent an invalid HELLO";
     else if (init->nodes[index].state == INIT_CONNECTING && kho_error_name(error) != NULL)
         what = "refused HELLO";
     else if (error != KHO_ECONNLIMIT && kho_error_name(error) != NULL)
-        what = "sent no kho frame";
+        what = "sent an invalid frame";
     return init_node_error(init, index, error, what);
 }
 
@@ -164,23 +166,23 @@ static int init_encode(struct client *client, struct cluster_init *init, const u
     };
     init->map_len = map_size(&parts);
     /* The header stays zero, which means that the node is expected to have no map. */
-    init->body = client_allocate_zeroed(client, WIRE_MAP_PUSH_HEAD + init->map_len);
+    init->body = client_allocate_zeroed(client, WIRE_MAP_PUSH_HEADER + init->map_len);
     if (init->body == NULL)
         return -ENOMEM;
-    map_encode(&parts, init->body + WIRE_MAP_PUSH_HEAD);
-    int rc = route_map_install(client, init->body + WIRE_MAP_PUSH_HEAD, init->map_len, now);
+    map_encode(&parts, init->body + WIRE_MAP_PUSH_HEADER);
+    int rc = routing_map_install(client, init->body + WIRE_MAP_PUSH_HEADER, init->map_len, now);
     return rc < 0 ? rc : 0;
 }
 
 static int init_build(struct client *client, struct cluster_init *init, struct kho_now now)
 {
     const struct plan *plan = &init->plan;
-    size_t cells = (size_t)plan->partitions * plan->replicas;
-    uint16_t *table = client_allocate(client, cells * sizeof *table);
-    uint32_t *since = client_allocate(client, cells * sizeof *since);
+    size_t table_len = (size_t)plan->partitions * plan->replicas;
+    uint16_t *table = client_allocate(client, table_len * sizeof *table);
+    uint32_t *since = client_allocate(client, table_len * sizeof *since);
     int rc = -ENOMEM;
     if (table != NULL && since != NULL) {
-        for (size_t i = 0; i < cells; i++)
+        for (size_t i = 0; i < table_len; i++)
             since[i] = 1;
         rc = placement_balance(plan->nodes, plan->node_count, plan->partitions, plan->replicas,
                                NULL, table);
@@ -190,8 +192,8 @@ static int init_build(struct client *client, struct cluster_init *init, struct k
     client_release(client, table);
     client_release(client, since);
     if (rc != 0)
-        snprintf(init->message, sizeof init->message, "the map can't be made: %s",
-                 rc == -ENOMEM ? "no memory" : "the nodes' answers don't fit together");
+        snprintf(init->message, sizeof init->message, "cannot build the cluster map: %s",
+                 rc == -ENOMEM ? "out of memory" : "the nodes' responses are inconsistent");
     return rc;
 }
 
@@ -204,27 +206,28 @@ static void init_push(struct client *client, struct cluster_init *init, uint32_t
     struct init_node *node = &init->nodes[index];
     KHO_ASSERT(node->state == INIT_IDENTIFIED && (index == 0) == (init->stored == 0));
     node->state = INIT_PUSHING;
-    /* The body can be shared because the first node responds before any other node is asked. */
+    /* The requests can share one body, because the first node responds before any other request is
+     * sent. */
     init->body[INIT_COMMIT_FLAG] = index == 0;
     node->push = (struct request){.type = WIRE_MAP_PUSH,
                                   .count = 1,
                                   .body = init->body,
-                                  .body_len = (uint32_t)(WIRE_MAP_PUSH_HEAD + init->map_len),
+                                  .body_len = (uint32_t)(WIRE_MAP_PUSH_HEADER + init->map_len),
                                   .deadline_ns = CLIENT_NEVER,
                                   .end = init_pushed,
                                   .owner = init,
-                                  .tag = index};
-    request_send_on(client, &node->push, node->visit->sessions[0], now);
+                                  .user_data = index};
+    request_send_on(client, &node->push, node->adhoc->sessions[0], now);
 }
 
 static void init_pushed(struct client *client, struct request *request, int status,
                         struct kho_now now)
 {
     struct cluster_init *init = request->owner;
-    uint32_t index = (uint32_t)request->tag;
+    uint32_t index = (uint32_t)request->user_data;
     if (status != 0) {
         bool broke =
-            status == KHO_EUNAVAILABLE && init->nodes[index].visit->sessions[0]->error != 0;
+            status == KHO_EUNAVAILABLE && init->nodes[index].adhoc->sessions[0]->error != 0;
         status = broke ? init_session_error(init, index)
                        : init_node_error(init, index, status, "refused the new map");
         init_end(client, init, status, now);
@@ -255,8 +258,8 @@ static int init_identify(struct cluster_init *init, uint32_t index,
     address_format(n->address, n->port, &address);
     if (hello->epoch != 0 || !kho_id_is_zero(&hello->cluster)) {
         snprintf(init->message, sizeof init->message,
-                 "node %s (%s) has a map already (epoch %llu): it belongs to a cluster; make a "
-                 "new data folder with 'kho-node init' to use it in another",
+                 "node %s (%s) already belongs to a cluster (map epoch %llu); to reuse it, create "
+                 "a new data directory with 'kho-node init'",
                  n->name, address.text, (unsigned long long)hello->epoch);
         return -EEXIST;
     }
@@ -270,8 +273,8 @@ static int init_identify(struct cluster_init *init, uint32_t index,
             !kho_id_equal(&other->incarnation, &hello->incarnation))
             continue;
         snprintf(init->message, sizeof init->message,
-                 "nodes %s (%s) and %s (%s) are the same node, or one's data folder is a "
-                 "copy of the other's",
+                 "nodes %s (%s) and %s (%s) are the same node, or one data directory is a copy of "
+                 "the other",
                  other->name, address_format(other->address, other->port, &other_address), n->name,
                  address.text);
         return -EEXIST;
@@ -287,7 +290,7 @@ static int init_identify(struct cluster_init *init, uint32_t index,
 static int init_check_node(struct cluster_init *init, uint32_t index)
 {
     const struct init_node *node = &init->nodes[index];
-    const struct session *session = node->visit->sessions[0];
+    const struct session *session = node->adhoc->sessions[0];
     /* After a timeout the session connects again, and the call waits until its own deadline. */
     if (node->state != INIT_STORED && session->error != 0 && session->error != -ETIMEDOUT)
         return init_session_error(init, index);
@@ -295,8 +298,8 @@ static int init_check_node(struct cluster_init *init, uint32_t index)
         (session->state != SESSION_HELLO && session->state != SESSION_UP))
         return 0;
     /* Only now is it known whether a host name stands for a loopback address. */
-    if (address_scope(node->visit->address) == ADDRESS_NAME && !session->connect_op.loopback &&
-        plan_check_loopback(&init->plan, index, init->message, sizeof init->message) != 0)
+    if (address_scope(node->adhoc->address) == ADDRESS_NAME && !session->connect_op.loopback &&
+        bootstrap_spec_check_loopback(&init->plan, index, init->message, sizeof init->message) != 0)
         return KHO_EADDRESS;
     return session->state == SESSION_UP ? init_identify(init, index, &session->hello) : 0;
 }
@@ -309,8 +312,8 @@ static int init_timeout_error(struct cluster_init *init)
         index++;
     KHO_ASSERT(index < init->plan.node_count);
     char what[64];
-    snprintf(what, sizeof what, "gave no answer within %u ms", init->deadline_ms);
-    bool resolving = init->nodes[index].visit->sessions[0]->connect_op.attempt_ns == UINT64_MAX;
+    snprintf(what, sizeof what, "did not respond within %u ms", init->deadline_ms);
+    bool resolving = init->nodes[index].adhoc->sessions[0]->connect_op.attempt_ns == UINT64_MAX;
     return init_node_error(init, index, resolving ? KHO_ERESOLVER : KHO_EDEADLINE, what);
 }
 
@@ -342,12 +345,12 @@ static void init_cancel(struct client *client, struct call *call, struct kho_now
     init_end(client, init, KHO_ECANCELED, now);
 }
 
-/* If the call has not ended, its visits are freed with the client. */
+/* If the call has not ended, its ad hoc connections are freed with the client. */
 static void init_release(struct client *client, struct call *call)
 {
     struct cluster_init *init = init_of(call);
-    init_drop_requests(client, init);
-    plan_fini(&init->plan);
+    init_cancel_requests(client, init);
+    bootstrap_spec_fini(&init->plan);
     client_release(client, init->nodes);
     client_release(client, init->body);
     client_release(client, init);
@@ -367,8 +370,8 @@ static int init_connect(struct client *client, struct cluster_init *init, struct
         return -ENOMEM;
     for (uint32_t i = 0; i < init->plan.node_count; i++) {
         const struct map_node *node = &init->plan.nodes[i];
-        init->nodes[i].visit = route_visit(client, node->address, node->port, now);
-        if (init->nodes[i].visit == NULL)
+        init->nodes[i].adhoc = routing_adhoc_open(client, node->address, node->port, now);
+        if (init->nodes[i].adhoc == NULL)
             return -ENOMEM;
     }
     return 0;
@@ -387,7 +390,7 @@ int client_cluster_init(struct client *client, const struct kho_cluster_plan *pl
     if (rc != 0)
         return rc;
     init->deadline_ms = (uint32_t)((init->call.deadline_ns - now.mono_ns) / CLIENT_MS_NS);
-    rc = plan_read(plan, &init->plan, init->message, sizeof init->message);
+    rc = bootstrap_spec_read(plan, &init->plan, init->message, sizeof init->message);
     if (rc == 0)
         rc = init_connect(client, init, now);
     if (rc == -ENOMEM)

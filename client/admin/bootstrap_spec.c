@@ -1,8 +1,8 @@
-/* plan.c: owns the reading of what a person asked for when a cluster is made.
+/* bootstrap_spec.c: parses and validates the settings that an admin gives for a new cluster.
  *
- * Addresses, names and zones are lists of the same length, separated by commas; zeroed numbers get
- * their defaults. All that map_decode() would refuse later is refused here, with a sentence that
- * names the part at fault. */
+ * Addresses, names and zones are comma-separated lists of the same length. A number that is zero
+ * gets its default. Everything that map_decode() would reject later is rejected here, with a
+ * message that names the invalid part. */
 #include "client/admin/bootstrap_spec.h"
 
 #include <errno.h>
@@ -13,8 +13,8 @@ struct plan_list {
     const char *at; /* the next item, or NULL after the last */
 };
 
-/* The next item of a comma-separated list, without the white space around it. False: there is none.
- */
+/* Gets the next item of a comma-separated list, without the white space around it. Returns false at
+ * the end of the list. */
 static bool plan_next(struct plan_list *list, const char **ret_item, size_t *ret_len)
 {
     if (list->at == NULL)
@@ -58,7 +58,7 @@ static bool plan_name_valid(const char *text, size_t len)
     return true;
 }
 
-/* `text` has passed address_list_check(). */
+/* Copies the addresses into the plan and checks them. `text` has passed address_list_check(). */
 static int plan_addresses(const char *text, struct plan *plan, char *message, size_t size)
 {
     struct address_list list = {.rest = text};
@@ -81,18 +81,21 @@ static int plan_addresses(const char *text, struct plan *plan, char *message, si
         for (uint32_t j = 0; j < i; j++)
             if (address_equal(plan->nodes[j].address, plan->nodes[j].port, node->address,
                               node->port)) {
-                snprintf(message, size, "%s is named twice; name each node once", formatted.text);
+                snprintf(message, size, "address %s is listed twice; list each node once",
+                         formatted.text);
                 return -EINVAL;
             }
     }
     for (uint32_t i = 0; i < plan->node_count; i++)
         if (address_scope(plan->nodes[i].address) == ADDRESS_ROUTABLE)
-            return plan_check_loopback(plan, i, message, size);
+            return bootstrap_spec_check_loopback(plan, i, message, size);
     return 0;
 }
 
-int plan_check_loopback(const struct plan *plan, uint32_t routable, char *message, size_t size)
+int bootstrap_spec_check_loopback(const struct plan *plan, uint32_t routable, char *message,
+                                  size_t size)
 {
+    KHO_ASSERT(routable < plan->node_count);
     const struct map_node *other = &plan->nodes[routable];
     for (uint32_t i = 0; i < plan->node_count; i++) {
         const struct map_node *node = &plan->nodes[i];
@@ -116,14 +119,14 @@ static int plan_names(const char *text, struct plan *plan, char *message, size_t
     const char *item = NULL;
     size_t len = 0;
     if (text != NULL && plan_count(text) != plan->node_count) {
-        snprintf(message, size, "%zu names for %u nodes; give one a node", plan_count(text),
-                 plan->node_count);
+        snprintf(message, size, "got %zu names for %u nodes; give one name per node",
+                 plan_count(text), plan->node_count);
         return -EINVAL;
     }
     for (uint32_t i = 0; i < plan->node_count; i++) {
         char *name = plan->nodes[i].name;
         if (!plan_next(&list, &item, &len)) {
-            /* a to z, then n26, n27, … */
+            /* The default names are a to z, then n26, n27 and so on. */
             if (i < 26)
                 snprintf(name, 33, "%c", (char)('a' + (int)i));
             else
@@ -132,13 +135,14 @@ static int plan_names(const char *text, struct plan *plan, char *message, size_t
             memcpy(name, item, len);
             name[len] = '\0';
         } else {
-            snprintf(message, size, "'%.*s' is no name of a node: 1 to 32 of a-z 0-9 -",
+            snprintf(message, size, "invalid node name '%.*s': use 1 to 32 of a-z, 0-9, '-'",
                      (int)kho_min(len, 80), item);
             return -EINVAL;
         }
         for (uint32_t j = 0; j < i; j++)
             if (strcmp(plan->nodes[j].name, name) == 0) {
-                snprintf(message, size, "two nodes are named '%s'; names are unique", name);
+                snprintf(message, size, "two nodes are named '%s'; node names must be unique",
+                         name);
                 return -EINVAL;
             }
     }
@@ -156,14 +160,16 @@ static int plan_zones(const char *text, struct plan *plan, char *message, size_t
         return 0;
     }
     if (plan_count(text) != plan->node_count) {
-        snprintf(message, size, "%zu zones for %u nodes; give one a node", plan_count(text),
-                 plan->node_count);
+        snprintf(message, size, "got %zu zones for %u nodes; give one zone per node",
+                 plan_count(text), plan->node_count);
         return -EINVAL;
     }
     for (uint32_t i = 0; plan_next(&list, &item, &len); i++) {
         if (len > 32 || !plan_text_valid(item, len)) {
-            snprintf(message, size, "'%.*s' is no zone: at most 32 printable ASCII characters",
-                     (int)kho_min(len, 80), item);
+            snprintf(
+                message, size,
+                "invalid zone name '%.*s': use up to 32 printable ASCII characters, without spaces",
+                (int)kho_min(len, 80), item);
             return -EINVAL;
         }
         memcpy(plan->nodes[i].zone, item, len);
@@ -172,7 +178,8 @@ static int plan_zones(const char *text, struct plan *plan, char *message, size_t
     return 0;
 }
 
-/* The numbers, checked against each other; defaults for zeroes. */
+/* Applies the defaults for partitions, replicas and quorums, and checks that the values are
+ * consistent. */
 static int plan_numbers(const struct kho_cluster_plan *from, struct plan *plan, char *message,
                         size_t size)
 {
@@ -180,22 +187,26 @@ static int plan_numbers(const struct kho_cluster_plan *from, struct plan *plan, 
     unsigned nodes = plan->node_count;
     unsigned r = from->replicas != 0 ? from->replicas : (nodes < 3 ? nodes : 3);
     unsigned w = from->write_quorum != 0 ? from->write_quorum : r / 2 + 1;
-    /* W above R is reported below; until then Q only has to be computable. */
+    /* A write quorum above the replica count is reported below. Until then, the read quorum only
+     * must not underflow. */
     unsigned q = from->read_quorum != 0 ? from->read_quorum : (w <= r ? r - w + 1 : 1);
     if (partitions > KHO_PARTITIONS_MAX || (partitions & (partitions - 1)) != 0) {
-        snprintf(message, size, "%u partitions: must be a power of two up to %u", partitions,
-                 KHO_PARTITIONS_MAX);
+        snprintf(message, size, "invalid partition count %u: use a power of two up to %u",
+                 partitions, KHO_PARTITIONS_MAX);
         return -EINVAL;
     }
     if (r > nodes || r > KHO_MAP_REPLICAS_MAX) {
-        snprintf(message, size, "%u replicas: at most %u, and no more than the %u nodes", r,
-                 KHO_MAP_REPLICAS_MAX, nodes);
+        snprintf(
+            message, size,
+            "%u replicas are too many: use at most %u, and no more than the number of nodes (%u)",
+            r, KHO_MAP_REPLICAS_MAX, nodes);
         return -EINVAL;
     }
     if (w < 1 || w > r || q < 1 || q > r || w + q <= r) {
         snprintf(message, size,
-                 "write quorum %u and read quorum %u: each 1 to %u, together more than %u", w, q, r,
-                 r);
+                 "invalid write quorum %u and read quorum %u: each must be 1 to %u, and their sum "
+                 "must exceed %u",
+                 w, q, r, r);
         return -EINVAL;
     }
     plan->partitions = partitions;
@@ -207,15 +218,17 @@ static int plan_numbers(const struct kho_cluster_plan *from, struct plan *plan, 
                               .partitions = partitions,
                               .width = plan->replicas};
     if (map_size(&parts) > KHO_MAP_SIZE_MAX) {
-        snprintf(message, size, "a map of %u nodes and %u partitions has %zu bytes of at most %u",
+        snprintf(message, size,
+                 "the map for %u nodes and %u partitions needs %zu bytes, but the limit is %u; use "
+                 "fewer partitions",
                  nodes, partitions, map_size(&parts), KHO_MAP_SIZE_MAX);
         return KHO_ETOOLARGE;
     }
     return 0;
 }
 
-int plan_read(const struct kho_cluster_plan *from, struct plan *ret_plan, char *message,
-              size_t message_size)
+int bootstrap_spec_read(const struct kho_cluster_plan *from, struct plan *ret_plan, char *message,
+                        size_t message_size)
 {
     struct plan plan = {0};
     if (!address_list_check(from->addresses != NULL ? from->addresses : "", message, message_size))
@@ -223,13 +236,14 @@ int plan_read(const struct kho_cluster_plan *from, struct plan *ret_plan, char *
     size_t count = address_list_count(from->addresses);
     KHO_ASSERT(count > 0);
     if (count > KHO_MAP_NODES_MAX) {
-        snprintf(message, message_size, "%zu nodes: at most %u", count, KHO_MAP_NODES_MAX);
+        snprintf(message, message_size, "too many nodes (%zu): the limit is %u", count,
+                 KHO_MAP_NODES_MAX);
         return -EINVAL;
     }
     plan.node_count = (uint16_t)count;
     plan.nodes = calloc(count, sizeof *plan.nodes);
     if (plan.nodes == NULL) {
-        snprintf(message, message_size, "no memory for %zu nodes", count);
+        snprintf(message, message_size, "out of memory for a list of %zu nodes", count);
         return -ENOMEM;
     }
     int rc = plan_addresses(from->addresses, &plan, message, message_size);
@@ -240,7 +254,7 @@ int plan_read(const struct kho_cluster_plan *from, struct plan *ret_plan, char *
     if (rc == 0)
         rc = plan_numbers(from, &plan, message, message_size);
     if (rc != 0) {
-        plan_fini(&plan);
+        bootstrap_spec_fini(&plan);
         return rc;
     }
     for (uint32_t i = 0; i < plan.node_count; i++) {
@@ -252,7 +266,7 @@ int plan_read(const struct kho_cluster_plan *from, struct plan *ret_plan, char *
     return 0;
 }
 
-void plan_fini(struct plan *plan)
+void bootstrap_spec_fini(struct plan *plan)
 {
     free(plan->nodes);
     plan->nodes = NULL;

@@ -1,27 +1,31 @@
-/* plan.h: reads a kho_cluster_plan: texts and zeroes become a list of nodes and numbers that a map
- * allows. */
-#ifndef KHO_CLIENT_PLAN_H
-#define KHO_CLIENT_PLAN_H
+/* bootstrap_spec.h: validates a kho_cluster_plan, and converts it into the nodes and settings of a
+ * cluster map. */
+#ifndef KHO_CLIENT_ADMIN_BOOTSTRAP_SPEC_H
+#define KHO_CLIENT_ADMIN_BOOTSTRAP_SPEC_H
 
 #include <kho/admin.h>
 #include <proto/map.h>
 
 struct plan {
-    struct map_node *nodes; /* node_count; incarnation and shards are left for the nodes to tell */
+    /* node_count entries; each node's HELLO supplies its incarnation and shard count later. */
+    struct map_node *nodes;
     uint16_t node_count;
     uint32_t partitions;
     uint8_t replicas, write_quorum, read_quorum;
 };
 
-/* Fills *ret_plan, whose nodes the caller frees with plan_fini(). -EINVAL, KHO_EADDRESS,
- * KHO_ETOOLARGE, -ENOMEM, with a sentence in `message` that names the offending part. */
-int plan_read(const struct kho_cluster_plan *from, struct plan *ret_plan, char *message,
-              size_t message_size);
-/* Takes a zeroed struct. */
-void plan_fini(struct plan *plan);
+/* Validates `from` and fills *ret_plan, which the caller frees with bootstrap_spec_fini(). Returns
+ * 0, or -EINVAL, KHO_EADDRESS, KHO_ETOOLARGE or -ENOMEM with a `message` that names the invalid
+ * part. */
+int bootstrap_spec_read(const struct kho_cluster_plan *from, struct plan *ret_plan, char *message,
+                        size_t message_size);
+/* Frees the nodes of the plan. A zeroed struct is allowed. */
+void bootstrap_spec_fini(struct plan *plan);
 
-/* The node at index `routable` is known not to be on loopback. Returns 0 if no node of the plan has
- * a loopback address, else KHO_EADDRESS with a sentence in `message`. */
-int plan_check_loopback(const struct plan *plan, uint32_t routable, char *message, size_t size);
+/* Checks that loopback addresses are not mixed with others. The node at index `routable` must be
+ * known not to be on loopback. Returns 0 if no node has a loopback address, else KHO_EADDRESS with
+ * a `message`. */
+int bootstrap_spec_check_loopback(const struct plan *plan, uint32_t routable, char *message,
+                                  size_t size);
 
 #endif

@@ -1,31 +1,32 @@
-/* collection.c: owns CLIENT_COLLECTION_CREATE, _DROP and _RENAME: which collections the map names,
- * and how.
+/* collection.c: implements CLIENT_COLLECTION_CREATE, _DROP and _RENAME, which edit the list of
+ * collections in the cluster map.
  *
- * Happy path: WAIT until there is a map; CHANGE: the next one, with the collection, without it or
- * with its new name, is decided and brought to all nodes (change.c, whose failures are these, too).
- * A node that takes a map without a collection drops its records.
+ * Each call waits for a map, then commits the edited map and pushes it to all nodes. It can fail in
+ * the same ways as any map update (map_update.c). When a node installs a map that lacks a
+ * collection, it deletes that collection's records.
  *
- * A collection is known by its id, which no other ever gets: of two admins who drop it both are
- * told that it is gone, and one that somebody makes under its name meanwhile stays. */
+ * A collection is identified by an id that is never reused. If two admins drop the same collection,
+ * both calls succeed. If a new collection is created under the same name in the meantime, it is not
+ * dropped. */
 #include "client/admin/collection.h"
 
 #include <stdio.h>
 
 #include "client/admin/admin_call.h"
 
-#define COLLECTION_LOOK_NS (20 * CLIENT_MS_NS)
+#define COLLECTION_POLL_NS (20 * CLIENT_MS_NS)
 
 struct collection {
     struct admin_call base;
     char name[KHO_NAME_MAX + 1];
     uint16_t separator;
     uint8_t replicas;
-    char to[KHO_NAME_MAX + 1]; /* RENAME */
+    char to[KHO_NAME_MAX + 1]; /* the new name, for a rename */
     bool take_over;
-    uint32_t
-        id; /* of the one that is dropped or renamed, once the map in force was seen to have it */
-    bool looked; /* nodes were asked for a newer map, since ours doesn't have it */
-    struct change change;
+    uint32_t id; /* the collection to drop or rename; 0 until it has been seen in the current map */
+    /* The nodes were queried for a newer map, because the client's map lacks the name. */
+    bool looked;
+    struct map_update change;
 };
 
 static struct collection *collection_of(struct admin_call *base)
@@ -36,19 +37,20 @@ static struct collection *collection_of(struct admin_call *base)
 static void collection_stop(struct client *client, struct admin_call *base)
 {
     struct collection *collection = collection_of(base);
-    change_stop(client, &collection->change);
+    map_update_stop(client, &collection->change);
 }
 
-/* --- The next map ----------------------------------------------------------------------------- */
+/* --- Editing the map -------------------------------------------------------------------------- */
 
-static int collection_edit_create(struct client *client, struct change *change,
-                                  struct change_parts *parts)
+static int collection_edit_create(struct client *client, struct map_update *change,
+                                  struct map_update_parts *parts)
 {
     const struct collection *wanted = change->owner;
     int index = map_collection_by_name(&client->map, wanted->name);
     if (index >= 0) {
         const struct map_collection *there = &parts->collections[index];
-        /* Were our proposal the map in force, it wouldn't be edited anew. */
+        /* The collection may come from our own proposal, followed by a later map. If the proposal
+         * were the current map, this function would not have been called again. */
         bool ours = change->in_doubt && client->map.epoch > change->proposed_epoch &&
                     there->since == change->proposed_epoch && there->separator == wanted->separator;
         return ours ? -EALREADY : KHO_ECOLLECTIONEXISTS;
@@ -62,7 +64,8 @@ static int collection_edit_create(struct client *client, struct change *change,
     struct map_collection *collection = &parts->collections[count];
     memset(collection, 0, sizeof *collection);
     memcpy(collection->name, wanted->name, sizeof wanted->name);
-    /* No map before had it as its epoch, so no collection that was dropped had it as its id. */
+    /* The new epoch is a safe id: no earlier map had this epoch, so no dropped collection had this
+     * id. */
     collection->id = (uint32_t)parts->parts.epoch;
     if (count > 0)
         collection->id = kho_max(collection->id, parts->collections[count - 1].id + 1);
@@ -73,8 +76,8 @@ static int collection_edit_create(struct client *client, struct change *change,
     return 0;
 }
 
-/* Where the collection stands that is meant, whatever its name is by now; -1: nowhere (any more).
- */
+/* Returns the map index of the collection, even if it has been renamed since the call first saw it.
+ * Returns -1 if it does not exist. */
 static int collection_index(const struct client *client, struct collection *wanted)
 {
     int index = wanted->id == 0 ? map_collection_by_name(&client->map, wanted->name)
@@ -84,8 +87,8 @@ static int collection_index(const struct client *client, struct collection *want
     return index;
 }
 
-static int collection_edit_rename(struct client *client, struct change *change,
-                                  struct change_parts *parts)
+static int collection_edit_rename(struct client *client, struct map_update *change,
+                                  struct map_update_parts *parts)
 {
     struct collection *wanted = change->owner;
     int index = collection_index(client, wanted);
@@ -95,7 +98,8 @@ static int collection_edit_rename(struct client *client, struct change *change,
     if (other == index)
         return -EALREADY;
     if (other >= 0) {
-        /* Its id is in no other name of that kind, since no other has it. */
+        /* To free the name, its current holder is renamed to NAME.ID. Ids are unique, so two
+         * takeovers never produce the same name. */
         struct map_collection *holder = &parts->collections[other];
         char name[KHO_NAME_MAX + 16];
         int len = snprintf(name, sizeof name, "%s.%u", holder->name, holder->id);
@@ -109,8 +113,8 @@ static int collection_edit_rename(struct client *client, struct change *change,
     return 0;
 }
 
-static int collection_edit_drop(struct client *client, struct change *change,
-                                struct change_parts *parts)
+static int collection_edit_drop(struct client *client, struct map_update *change,
+                                struct map_update_parts *parts)
 {
     struct collection *wanted = change->owner;
     bool seen = wanted->id != 0;
@@ -125,13 +129,14 @@ static int collection_edit_drop(struct client *client, struct change *change,
 
 /* --- The call --------------------------------------------------------------------------------- */
 
-static void collection_changed(struct client *client, struct change *change, int status,
+static void collection_changed(struct client *client, struct map_update *change, int status,
                                struct kho_now now)
 {
     admin_call_end(client, change->owner, status, now);
 }
 
-/* What shall be changed may be younger than our map: true while the nodes are asked for theirs. */
+/* The collection may be newer than the client's map. If the map lacks it, this function queries the
+ * nodes once for a newer map, and returns true while that query is in flight. */
 static bool collection_awaits_map(struct client *client, struct collection *collection,
                                   struct kho_now now)
 {
@@ -139,7 +144,7 @@ static bool collection_awaits_map(struct client *client, struct collection *coll
         map_collection_by_name(&client->map, collection->name) >= 0)
         return false;
     if (!collection->looked)
-        route_refresh(client, now);
+        routing_refresh(client, now);
     collection->looked = true;
     return client->refreshing > 0;
 }
@@ -148,16 +153,16 @@ static void collection_start(struct client *client, struct admin_call *base, str
 {
     struct collection *collection = collection_of(base);
     if (collection_awaits_map(client, collection, now)) {
-        admin_call_retry(client, base, now.mono_ns + COLLECTION_LOOK_NS);
+        admin_call_retry(client, base, now.mono_ns + COLLECTION_POLL_NS);
         return;
     }
     enum client_verb verb = collection->base.call.done.verb;
-    change_edit_fn edit = verb == CLIENT_COLLECTION_DROP     ? collection_edit_drop
-                          : verb == CLIENT_COLLECTION_RENAME ? collection_edit_rename
-                                                             : collection_edit_create;
+    map_update_edit_fn edit = verb == CLIENT_COLLECTION_DROP     ? collection_edit_drop
+                              : verb == CLIENT_COLLECTION_RENAME ? collection_edit_rename
+                                                                 : collection_edit_create;
     collection->change.discards = verb == CLIENT_COLLECTION_DROP;
     admin_call_prepare_change(&collection->base, &collection->change, edit, collection_changed);
-    int rc = change_start(client, &collection->change, now);
+    int rc = map_update_start(client, &collection->change, now);
     if (rc != 0)
         admin_call_end(client, &collection->base, rc, now);
 }
@@ -167,7 +172,7 @@ static const struct admin_kind collection_kind = {
     .stop = collection_stop,
 };
 
-/* What shall be done with a collection of that name; NULL: no memory. */
+/* Allocates a call for the named collection. Returns NULL if memory runs out. */
 static struct collection *collection_new(struct client *client, const char *name)
 {
     struct collection *collection = client_allocate_zeroed(client, sizeof *collection);

@@ -1,33 +1,36 @@
-/* lease.c: owns CLIENT_LEASE: who repairs the cluster, of several clients that could (kho.h).
+/* lease.c: implements CLIENT_LEASE, which selects one of several clients to repair the cluster
+ * (admin.h).
  *
- * Nodes keep the lease (wire.h, LEASE), each for itself, and everybody asks the first one that
- * answers, beginning with the map's home: so all ask the same one, as long as they reach the same.
- * Where they don't, or where that node starts again, two may hold a lease at once, which is no
- * worse than having none. Etcd isn't asked, even where it decides the map: repair goes on without
- * it.
+ * Each node manages its own lease (LEASE in wire.h). A client tries the nodes in map order,
+ * starting at the map authority, and uses the first one that responds. Clients that can reach the
+ * same nodes therefore use the same one. If they cannot, or if that node restarts, two clients may
+ * hold a lease at once. That is no worse than having no lease. etcd is never used, even if it is
+ * the map authority, so that repair continues while etcd is down.
  *
- *   KNOCK  an empty PROBE: is the node there, and does its HELLO say that it knows leases?
- *   ASK    LEASE.
- * A node that is away, behind, or too old is passed over. */
+ * For each node there are two phases:
+ *   PROBE    An empty PROBE shows whether the node is up, and its HELLO whether it has leases.
+ *   REQUEST  The client sends LEASE.
+ *
+ * A node is skipped if it is unreachable, has an outdated map, or is too old to support leases. */
 #include "client/admin/lease.h"
 
 #include "client/admin/admin_call.h"
 
 #define LEASE_PAUSE_NS (100 * CLIENT_MS_NS)
 
-enum lease_phase { LEASE_KNOCK, LEASE_ASK };
+enum lease_phase { LEASE_PROBE, LEASE_REQUEST };
 
 struct lease {
     struct admin_call base;
     enum lease_phase phase;
-    struct wire_lease_ask ask;
-    uint32_t passed; /* nodes, from the home on */
-    uint32_t old;    /* of them, those that know no leases */
+    struct wire_lease_request query;
+    uint32_t passed; /* number of nodes skipped so far, counted from the map authority */
+    uint32_t old;    /* how many of those do not support leases */
     struct request request;
-    bool asked;
-    uint8_t body[WIRE_LEASE_ASK];
+    bool requested;
+    uint8_t body[WIRE_LEASE_REQUEST];
     bool heard;
-    struct wire_lease_answer answer;
+    struct wire_lease_response response;
     char name[WIRE_LEASE_NAME + 1];
 };
 
@@ -39,9 +42,9 @@ static struct lease *lease_of(struct admin_call *base)
 static void lease_stop(struct client *client, struct admin_call *base)
 {
     struct lease *lease = lease_of(base);
-    if (lease->asked)
+    if (lease->requested)
         request_drop(client, &lease->request);
-    lease->asked = false;
+    lease->requested = false;
 }
 
 static void lease_finish(struct client *client, struct admin_call *base, int status,
@@ -49,17 +52,17 @@ static void lease_finish(struct client *client, struct admin_call *base, int sta
 {
     struct lease *lease = lease_of(base);
     (void)client, (void)status, (void)now;
-    memcpy(lease->name, lease->answer.name, WIRE_LEASE_NAME);
+    memcpy(lease->name, lease->response.name, WIRE_LEASE_NAME);
     base->call.done.lease = (struct kho_lease){
-        .held = lease->answer.held, .left_ms = lease->answer.left_ms, .name = lease->name};
+        .held = lease->response.held, .left_ms = lease->response.left_ms, .name = lease->name};
 }
 
-static void lease_knock(struct client *client, struct lease *lease, struct kho_now now);
+static void lease_probe(struct client *client, struct lease *lease, struct kho_now now);
 
 static void lease_send(struct client *client, struct lease *lease, enum wire_type type,
                        struct kho_now now);
 
-/* From the beginning, under the map that is in force then. */
+/* Starts over after a pause, with the map that is current then. */
 static void lease_again(struct client *client, struct lease *lease, struct kho_now now)
 {
     lease->passed = lease->old = 0;
@@ -68,78 +71,79 @@ static void lease_again(struct client *client, struct lease *lease, struct kho_n
 
 static uint32_t lease_node(const struct client *client, const struct lease *lease)
 {
-    return (client->map.home + lease->passed) % client->map.node_count;
+    return (client->map.authority + lease->passed) % client->map.node_count;
 }
 
 static void lease_frame(struct client *client, struct request *request,
-                        const struct wire_head *head, const uint8_t *body, size_t len,
+                        const struct wire_header *header, const uint8_t *body, size_t len,
                         struct kho_now now)
 {
     struct lease *lease = request->owner;
     (void)client;
     (void)now;
-    if (lease->phase != LEASE_ASK || head->count != 1 || len != WIRE_LEASE_ANSWER)
+    if (lease->phase != LEASE_REQUEST || header->count != 1 || len != WIRE_LEASE_RESPONSE)
         return;
-    wire_lease_answer_decode(body, &lease->answer);
-    /* Only a node of an earlier release grants a longer lease. The next node is asked instead. */
-    lease->heard = lease->answer.held || lease->answer.left_ms <= WIRE_LEASE_MS_MAX;
+    wire_lease_response_decode(body, &lease->response);
+    /* Only a node of an earlier release grants a longer lease. In that case the next node is
+     * tried. */
+    lease->heard = lease->response.held || lease->response.left_ms <= WIRE_LEASE_MS_MAX;
 }
 
-static void lease_told(struct client *client, struct request *request, int status,
-                       struct kho_now now)
+static void lease_responded(struct client *client, struct request *request, int status,
+                            struct kho_now now)
 {
     struct lease *lease = request->owner;
-    lease->asked = false;
+    lease->requested = false;
     if (status == -ENOMEM) {
         admin_call_end(client, &lease->base, status, now);
     } else if (status == KHO_EEPOCHOLD) {
         lease_again(client, lease, now);
-    } else if (lease->phase == LEASE_ASK && lease->heard) {
+    } else if (lease->phase == LEASE_REQUEST && lease->heard) {
         admin_call_end(client, &lease->base, 0, now);
-    } else if (lease->phase == LEASE_KNOCK && status == 0) {
-        const struct session *session = route_session(client, lease_node(client, lease), 0, now);
+    } else if (lease->phase == LEASE_PROBE && status == 0) {
+        const struct session *session = routing_session(client, lease_node(client, lease), 0, now);
         if (session != NULL && (session->hello.features & KHO_FEATURE_LEASE) != 0) {
-            lease->phase = LEASE_ASK;
+            lease->phase = LEASE_REQUEST;
             lease_send(client, lease, WIRE_LEASE, now);
             return;
         }
         lease->old++;
         lease->passed++;
-        lease_knock(client, lease, now);
+        lease_probe(client, lease, now);
     } else {
         lease->passed++;
-        lease_knock(client, lease, now);
+        lease_probe(client, lease, now);
     }
 }
 
 static void lease_send(struct client *client, struct lease *lease, enum wire_type type,
                        struct kho_now now)
 {
-    bool asks = type == WIRE_LEASE;
-    wire_lease_ask_encode(&lease->ask, lease->body);
+    bool is_lease = type == WIRE_LEASE;
+    wire_lease_request_encode(&lease->query, lease->body);
     lease->request = (struct request){
         .type = type,
-        .count = asks,
+        .count = is_lease,
         .body = lease->body,
-        .body_len = asks ? WIRE_LEASE_ASK : 0,
+        .body_len = is_lease ? WIRE_LEASE_REQUEST : 0,
         .deadline_ns = lease->base.call.deadline_ns,
         .frame = lease_frame,
-        .end = lease_told,
+        .end = lease_responded,
         .owner = lease,
     };
     int rc = request_send(client, &lease->request, lease_node(client, lease), 0, now);
-    lease->asked = rc == 0;
+    lease->requested = rc == 0;
     if (rc != 0)
         admin_call_end(client, &lease->base, rc, now);
 }
 
-static void lease_knock(struct client *client, struct lease *lease, struct kho_now now)
+static void lease_probe(struct client *client, struct lease *lease, struct kho_now now)
 {
     if (lease->passed >= client->map.node_count) {
         admin_call_end(client, &lease->base, lease->old > 0 ? -EOPNOTSUPP : KHO_EUNAVAILABLE, now);
         return;
     }
-    lease->phase = LEASE_KNOCK;
+    lease->phase = LEASE_PROBE;
     lease_send(client, lease, WIRE_PROBE, now);
 }
 
@@ -148,7 +152,7 @@ static void lease_knock(struct client *client, struct lease *lease, struct kho_n
 static void lease_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
     struct lease *lease = lease_of(base);
-    lease_knock(client, lease, now);
+    lease_probe(client, lease, now);
 }
 
 static const struct admin_kind lease_kind = {
@@ -164,9 +168,9 @@ int client_lease(struct client *client, const char *name, uint32_t ttl_ms, uint3
     struct lease *lease = client_allocate_zeroed(client, sizeof *lease);
     if (lease == NULL)
         return -ENOMEM;
-    lease->ask.ttl_ms = ttl_ms;
+    lease->query.ttl_ms = ttl_ms;
     if (len > 0)
-        memcpy(lease->ask.name, name, kho_min(len, WIRE_LEASE_NAME));
+        memcpy(lease->query.name, name, kho_min(len, WIRE_LEASE_NAME));
     int rc = admin_call_submit(client, &lease->base, &lease_kind, CLIENT_LEASE, deadline_ms,
                                context, now, ret_call);
     if (rc != 0)
@@ -175,6 +179,6 @@ int client_lease(struct client *client, const char *name, uint32_t ttl_ms, uint3
         kho_store64(client->lease_holder.bytes, kho_random_next(&client->random) | 1);
         kho_store64(client->lease_holder.bytes + 8, kho_random_next(&client->random));
     }
-    lease->ask.holder = client->lease_holder;
+    lease->query.holder = client->lease_holder;
     return 0;
 }

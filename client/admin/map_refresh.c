@@ -1,9 +1,10 @@
-/* refresh.c: owns CLIENT_MAP_REFRESH, which fetches the latest committed map from its authority.
+/* map_refresh.c: implements CLIENT_MAP_REFRESH, which fetches the latest committed map from the map
+ * authority.
  *
- * Every node gets an empty PROBE, and etcd is read if it commits the changes. A node with a newer
- * map refuses the PROBE and sends that map. The call then starts again, because the newer map may
- * name another authority. It ends as soon as the authority shows that it has nothing newer. The
- * other nodes matter if the authority does not respond: it may have left the cluster long ago.
+ * Every node gets an empty PROBE, and etcd is read if it is the authority. A node with a newer map
+ * refuses the PROBE and sends that map. The call then starts again, because the newer map may name
+ * another authority. It ends as soon as the authority shows that it has nothing newer. The other
+ * nodes matter if the authority does not respond: it may have left the cluster long ago.
  *
  * If the authority does not respond, the call ends with that error once all nodes have responded or
  * failed. */
@@ -17,9 +18,9 @@ struct refresh {
     struct admin_call base;
     struct request *probes; /* one per node of the map; NULL: no round is in flight */
     uint32_t probe_count;
-    uint32_t waiting; /* probes, and the read of etcd */
-    int authority;    /* the status of the call if no newer map turns up */
-    struct keeper keeper;
+    uint32_t waiting; /* requests in flight: the probes and the read from etcd */
+    int authority;    /* the status of the call if no newer map is found */
+    struct etcd_cas cas;
 };
 
 static struct refresh *refresh_of(struct admin_call *base)
@@ -35,7 +36,7 @@ static void refresh_stop(struct client *client, struct admin_call *base)
     client_release(client, refresh->probes);
     refresh->probes = NULL;
     refresh->probe_count = refresh->waiting = 0;
-    keeper_stop(&refresh->keeper);
+    etcd_cas_stop(&refresh->cas);
 }
 
 static void refresh_restart(struct client *client, struct refresh *refresh, uint64_t at_ns)
@@ -60,18 +61,19 @@ static void refresh_probed(struct client *client, struct request *request, int s
                            struct kho_now now)
 {
     struct refresh *refresh = request->owner;
-    bool home = !map_in_etcd(&client->map) && request->tag == client->map.home;
-    /* A home node that is behind, lost or forked cannot commit a successor of the client's map. */
-    if (home && (status == KHO_EBEHIND || status == KHO_ENOMAP || status == KHO_EINCARNATION ||
-                 status == KHO_EMAP))
+    bool is_authority = !map_in_etcd(&client->map) && request->user_data == client->map.authority;
+    /* An authority node cannot commit a successor of the client's map if it is behind, has lost its
+     * data, or holds a conflicting map. */
+    if (is_authority && (status == KHO_EBEHIND || status == KHO_ENOMAP ||
+                         status == KHO_EINCARNATION || status == KHO_EMAP))
         refresh->authority = 0;
-    refresh_heard(client, refresh, home && status == 0, status, now);
+    refresh_heard(client, refresh, is_authority && status == 0, status, now);
 }
 
-static void refresh_etcd_read(struct client *client, struct keeper *keeper, int status,
+static void refresh_etcd_read(struct client *client, struct etcd_cas *cas, int status,
                               struct kho_now now)
 {
-    struct refresh *refresh = keeper->owner;
+    struct refresh *refresh = cas->owner;
     refresh->authority = status;
     refresh_heard(client, refresh, status == 0, status, now);
 }
@@ -83,21 +85,21 @@ static int refresh_send(struct client *client, struct refresh *refresh, struct k
     if (refresh->probes == NULL)
         return -ENOMEM;
     refresh->probe_count = refresh->waiting = count;
-    refresh->authority = KHO_EHOMEAWAY;
+    refresh->authority = KHO_EAUTHORITYUNREACHABLE;
     for (uint32_t i = 0; i < count; i++) {
         refresh->probes[i] = (struct request){.type = WIRE_PROBE,
                                               .deadline_ns = CLIENT_NEVER,
                                               .end = refresh_probed,
                                               .owner = refresh,
-                                              .tag = i};
+                                              .user_data = i};
         if (request_send(client, &refresh->probes[i], i, 0, now) != 0)
             return -ENOMEM;
     }
     if (map_in_etcd(&client->map)) {
-        refresh->keeper =
-            (struct keeper){.want = KEEPER_SETTLE, .end = refresh_etcd_read, .owner = refresh};
-        int rc = keeper_start(client, &refresh->keeper);
-        refresh->authority = rc != 0 ? rc : KHO_EETCDAWAY;
+        refresh->cas =
+            (struct etcd_cas){.goal = ETCD_CAS_SYNC, .end = refresh_etcd_read, .owner = refresh};
+        int rc = etcd_cas_start(client, &refresh->cas);
+        refresh->authority = rc != 0 ? rc : KHO_EETCDUNREACHABLE;
         refresh->waiting += rc == 0;
     }
     return 0;

@@ -1,203 +1,220 @@
-/* move.c: owns CLIENT_MOVE: changes of the place where changes are decided.
+/* set_authority.c: implements the call that transfers the map authority between a node and etcd.
  *
- *   to etcd   STAGE: etcd is asked who it is, and given a value under the key (keeper.h). CHANGE:
- *             the home decides the map from which on etcd decides. SETTLE: etcd is given that map.
- *             BRING: so are the nodes, where most of them aren't known to have it.
- *   to etcd, though etcd decides: SETTLE and BRING, for a move that was interrupted. With `force`,
- *             what etcd held is lost for good, or it is another etcd: STAGE, then CHANGE, which
- *             the etcd named here decides.
- *   to a node CHANGE: etcd decides the map from which on that node does.
+ * A transfer to etcd has four steps:
+ *   STAGE   Read etcd's cluster id, and store a value under the key (etcd_cas.h).
+ *   COMMIT  The current authority commits the map that names etcd as its successor.
+ *   SETTLE  Store that map in etcd.
+ *   PUSH    Push it to the nodes, unless a majority is known to have it.
  *
- * Each step may be interrupted, and the same call again goes on from there: a map in force that
- * hands over is given to etcd by the first client that wants a change. It fails as keeper.c and
- * change.c do; where the map has changed meanwhile, it begins again. */
+ * If etcd is already the authority, the call runs only SETTLE and PUSH, to complete an interrupted
+ * transfer. With `force`, the caller states that etcd's data is permanently lost or that this is
+ * another etcd. The call then runs STAGE and COMMIT, and the given etcd commits the map.
+ *
+ * A transfer to a node has only the COMMIT step: etcd commits the map that names the node.
+ *
+ * Any step may be interrupted, and repeating the call resumes the transfer. If the current map
+ * names etcd but is not stored there yet, the next client that updates the map stores it. The call
+ * can fail as described in etcd_cas.c and map_update.c. It starts over if the map changes in the
+ * meantime. */
 #include "client/admin/set_authority.h"
 
 #include "client/admin/admin_call.h"
 
-#define MOVE_PAUSE_NS (200 * CLIENT_MS_NS)
+#define HANDOVER_PAUSE_NS (200 * CLIENT_MS_NS)
 
-struct move {
+struct handover {
     struct admin_call base;
-    char home[33]; /* empty: to etcd */
+    char authority[33]; /* name of the node that becomes the authority; empty for etcd */
     bool force, forced;
-    bool brought; /* a majority of the nodes has the map that hands over */
+    bool pushed; /* a majority of the nodes has the map that names the new authority */
     uint64_t etcd_id;
-    bool bringing; /* the change is the BRING step */
-    struct keeper keeper;
-    struct change change;
+    bool pushing; /* the map update is the PUSH step */
+    struct etcd_cas cas;
+    struct map_update change;
 };
 
-static void move_change(struct client *client, struct move *move, bool bringing,
-                        struct kho_now now);
+static void handover_change(struct client *client, struct handover *handover, bool pushing,
+                            struct kho_now now);
 
-static struct move *move_of(struct admin_call *base)
+static struct handover *handover_of(struct admin_call *base)
 {
-    return KHO_CONTAINER_OF(base, struct move, base);
+    return KHO_CONTAINER_OF(base, struct handover, base);
 }
 
-static void move_stop(struct client *client, struct admin_call *base)
+static void handover_stop(struct client *client, struct admin_call *base)
 {
-    struct move *move = move_of(base);
-    keeper_stop(&move->keeper);
-    change_stop(client, &move->change);
+    struct handover *handover = handover_of(base);
+    etcd_cas_stop(&handover->cas);
+    map_update_stop(client, &handover->change);
 }
 
-static void move_pause(struct client *client, struct move *move, int cause, struct kho_now now)
+static void handover_pause(struct client *client, struct handover *handover, int cause,
+                           struct kho_now now)
 {
-    move->base.cause = cause;
-    admin_call_retry(client, &move->base, now.mono_ns + MOVE_PAUSE_NS);
+    handover->base.cause = cause;
+    admin_call_retry(client, &handover->base, now.mono_ns + HANDOVER_PAUSE_NS);
 }
 
-/* Etcd said this: begun again, or the end. */
-static void move_again(struct client *client, struct move *move, int status, struct kho_now now)
+/* Handles an error from etcd: retries if it is temporary, and otherwise ends the call. */
+static void handover_retry(struct client *client, struct handover *handover, int status,
+                           struct kho_now now)
 {
-    if (status == KHO_EETCDAWAY || status == KHO_EEPOCHOLD)
-        move_pause(client, move, status == KHO_EETCDAWAY ? status : 0, now);
+    if (status == KHO_EETCDUNREACHABLE || status == KHO_EEPOCHOLD)
+        handover_pause(client, handover, status == KHO_EETCDUNREACHABLE ? status : 0, now);
     else
-        admin_call_end(client, &move->base, status, now);
+        admin_call_end(client, &handover->base, status, now);
 }
 
 /* --- Settle ----------------------------------------------------------------------------------- */
 
-static void move_settled(struct client *client, struct keeper *keeper, int status,
-                         struct kho_now now)
+static void handover_settled(struct client *client, struct etcd_cas *cas, int status,
+                             struct kho_now now)
 {
-    struct move *move = keeper->owner;
+    struct handover *handover = cas->owner;
     if (status != 0)
-        move_again(client, move, status, now);
-    else if (move->brought)
-        admin_call_end(client, &move->base, 0, now);
+        handover_retry(client, handover, status, now);
+    else if (handover->pushed)
+        admin_call_end(client, &handover->base, 0, now);
     else
-        move_change(client, move, true, now);
+        handover_change(client, handover, true, now);
 }
 
-static void move_settle(struct client *client, struct move *move, struct kho_now now)
+static void handover_settle(struct client *client, struct handover *handover, struct kho_now now)
 {
-    move->keeper = (struct keeper){.want = KEEPER_SETTLE, .end = move_settled, .owner = move};
-    int rc = keeper_start(client, &move->keeper);
+    handover->cas =
+        (struct etcd_cas){.goal = ETCD_CAS_SYNC, .end = handover_settled, .owner = handover};
+    int rc = etcd_cas_start(client, &handover->cas);
     if (rc != 0)
-        admin_call_end(client, &move->base, rc, now);
+        admin_call_end(client, &handover->base, rc, now);
     else
-        call_timer_set(client, &move->base.call, move->base.call.deadline_ns);
+        call_timer_set(client, &handover->base.call, handover->base.call.deadline_ns);
 }
 
-/* --- Change ----------------------------------------------------------------------------------- */
+/* --- Commit and push -------------------------------------------------------------------------- */
 
-static int move_edit(struct client *client, struct change *change, struct change_parts *parts)
+static int handover_edit(struct client *client, struct map_update *change,
+                         struct map_update_parts *parts)
 {
-    struct move *move = change->owner;
-    bool kept = map_in_etcd(&client->map);
-    if (move->home[0] == '\0') {
-        if (move->bringing || (kept && !move->force))
+    struct handover *handover = change->owner;
+    bool in_etcd = map_in_etcd(&client->map);
+    if (handover->authority[0] == '\0') {
+        if (handover->pushing || (in_etcd && !handover->force))
             return -EALREADY;
-        if (kept && client->map.etcd_id == move->etcd_id &&
+        if (in_etcd && client->map.etcd_id == handover->etcd_id &&
             client->map.etcd_since == change->proposed_epoch)
-            return -EALREADY; /* ours, whose answer was lost */
-        parts->parts.etcd_id = move->etcd_id;
+            return -EALREADY; /* our own update was committed, but its response was lost */
+        parts->parts.etcd_id = handover->etcd_id;
         parts->parts.etcd_since = parts->parts.epoch;
         return 0;
     }
-    int index = map_node_by_name(&client->map, move->home);
+    int index = map_node_by_name(&client->map, handover->authority);
     if (index < 0)
         return -ENOENT;
-    if (!kept)
-        return client->map.home == index ? -EALREADY : KHO_ENOTHOME;
+    if (!in_etcd)
+        return client->map.authority == index ? -EALREADY : KHO_ENOTAUTHORITY;
     if (parts->nodes[index].state != MAP_NODE_UP)
         return -EINVAL;
-    parts->parts.home = (uint16_t)index;
+    parts->parts.authority = (uint16_t)index;
     parts->parts.etcd_id = parts->parts.etcd_since = 0;
-    return change_may_take_office(client, (uint32_t)index, change->now);
+    return map_update_check_authority(client, (uint32_t)index, change->now);
 }
 
-static void move_changed(struct client *client, struct change *change, int status,
-                         struct kho_now now)
+static void handover_changed(struct client *client, struct map_update *change, int status,
+                             struct kho_now now)
 {
-    struct move *move = change->owner;
-    /* Decided, though a majority of the nodes wasn't reached: etcd is given it all the same. */
-    bool decided = status == 0 || (status == KHO_EUNAVAILABLE && map_in_etcd(&client->map));
-    bool back = status == 0 && !map_in_etcd(&client->map); /* another admin has undone it since */
-    move->brought = status == 0;
-    if (!decided || move->bringing || move->home[0] != '\0' || move->forced || back)
-        admin_call_end(client, &move->base, status, now);
+    struct handover *handover = change->owner;
+    /* If the map was committed but did not reach a majority of the nodes, it is still stored in
+     * etcd. */
+    bool committed = status == 0 || (status == KHO_EUNAVAILABLE && map_in_etcd(&client->map));
+    /* Another admin has reversed the transfer since. */
+    bool back = status == 0 && !map_in_etcd(&client->map);
+    handover->pushed = status == 0;
+    if (!committed || handover->pushing || handover->authority[0] != '\0' || handover->forced ||
+        back)
+        admin_call_end(client, &handover->base, status, now);
     else
-        move_settle(client, move, now);
+        handover_settle(client, handover, now);
 }
 
-/* Runs CHANGE, or BRING if `bringing`. In BRING the edit finds nothing left to change. */
-static void move_change(struct client *client, struct move *move, bool bringing, struct kho_now now)
+/* Runs COMMIT, or PUSH if `pushing` is set. In PUSH the edit finds nothing left to change. */
+static void handover_change(struct client *client, struct handover *handover, bool pushing,
+                            struct kho_now now)
 {
-    move->bringing = bringing;
-    admin_call_prepare_change(&move->base, &move->change, move_edit, move_changed);
-    move->change.seize = move->forced;
-    int rc = change_start(client, &move->change, now);
-    if (rc == KHO_EUNAVAILABLE && move->home[0] != '\0') { /* it may only not have been heard yet */
-        move_pause(client, move, rc, now);
+    handover->pushing = pushing;
+    admin_call_prepare_change(&handover->base, &handover->change, handover_edit, handover_changed);
+    handover->change.seize = handover->forced;
+    int rc = map_update_start(client, &handover->change, now);
+    /* The node may still be connecting. */
+    if (rc == KHO_EUNAVAILABLE && handover->authority[0] != '\0') {
+        handover_pause(client, handover, rc, now);
         return;
     }
     if (rc != 0)
-        admin_call_end(client, &move->base, rc, now);
-    admin_call_set_timer(client, &move->base);
+        admin_call_end(client, &handover->base, rc, now);
+    admin_call_set_timer(client, &handover->base);
 }
 
 /* --- Stage ------------------------------------------------------------------------------------ */
 
-static void move_staged(struct client *client, struct keeper *keeper, int status,
-                        struct kho_now now)
+static void handover_staged(struct client *client, struct etcd_cas *cas, int status,
+                            struct kho_now now)
 {
-    struct move *move = keeper->owner;
-    move->etcd_id = keeper->etcd_id;
+    struct handover *handover = cas->owner;
+    handover->etcd_id = cas->etcd_id;
     if (status == 0)
-        move_change(client, move, false, now);
+        handover_change(client, handover, false, now);
     else
-        move_again(client, move, status, now);
+        handover_retry(client, handover, status, now);
 }
 
-static void move_stage(struct client *client, struct move *move, struct kho_now now)
+static void handover_stage(struct client *client, struct handover *handover, struct kho_now now)
 {
-    move->keeper = (struct keeper){
-        .want = KEEPER_STAGE, .seize = move->force, .end = move_staged, .owner = move};
-    int rc = keeper_start(client, &move->keeper);
+    handover->cas = (struct etcd_cas){.goal = ETCD_CAS_STAGE,
+                                      .seize = handover->force,
+                                      .end = handover_staged,
+                                      .owner = handover};
+    int rc = etcd_cas_start(client, &handover->cas);
     if (rc != 0)
-        admin_call_end(client, &move->base, rc, now);
+        admin_call_end(client, &handover->base, rc, now);
     else
-        call_timer_set(client, &move->base.call, move->base.call.deadline_ns);
+        call_timer_set(client, &handover->base.call, handover->base.call.deadline_ns);
 }
 
 /* --- The call --------------------------------------------------------------------------------- */
 
-static void move_start(struct client *client, struct admin_call *base, struct kho_now now)
+static void handover_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
-    struct move *move = move_of(base);
-    bool kept = map_in_etcd(&client->map);
-    move->forced = kept && move->force && move->home[0] == '\0';
-    if (move->home[0] != '\0')
-        move_change(client, move, false, now);
-    else if (kept && !move->force)
-        move_settle(client, move, now);
+    struct handover *handover = handover_of(base);
+    bool in_etcd = map_in_etcd(&client->map);
+    handover->forced = in_etcd && handover->force && handover->authority[0] == '\0';
+    if (handover->authority[0] != '\0')
+        handover_change(client, handover, false, now);
+    else if (in_etcd && !handover->force)
+        handover_settle(client, handover, now);
     else
-        move_stage(client, move, now);
+        handover_stage(client, handover, now);
 }
 
-static const struct admin_kind move_kind = {
-    .start = move_start,
-    .stop = move_stop,
+static const struct admin_kind handover_kind = {
+    .start = handover_start,
+    .stop = handover_stop,
 };
 
-int client_move(struct client *client, const struct kho_cluster_move *wanted, uint32_t deadline_ms,
-                void *context, struct kho_now now, kho_call_id *ret_call)
+int client_set_authority(struct client *client, const struct kho_set_authority *wanted,
+                         uint32_t deadline_ms, void *context, struct kho_now now,
+                         kho_call_id *ret_call)
 {
-    size_t len = wanted->home != NULL ? strlen(wanted->home) : 0;
-    if ((wanted->home != NULL && (len < 1 || len > 32)))
+    size_t len = wanted->node != NULL ? strlen(wanted->node) : 0;
+    if ((wanted->node != NULL && (len < 1 || len > 32)))
         return -EINVAL;
-    if (!client->has_provider)
+    if (!client->has_etcd)
         return KHO_EETCD;
-    struct move *move = client_allocate_zeroed(client, sizeof *move);
-    if (move == NULL)
+    struct handover *handover = client_allocate_zeroed(client, sizeof *handover);
+    if (handover == NULL)
         return -ENOMEM;
-    move->force = wanted->force != 0;
+    handover->force = wanted->force != 0;
     if (len > 0)
-        memcpy(move->home, wanted->home, len);
-    return admin_call_submit(client, &move->base, &move_kind, CLIENT_MOVE, deadline_ms, context,
-                             now, ret_call);
+        memcpy(handover->authority, wanted->node, len);
+    return admin_call_submit(client, &handover->base, &handover_kind, CLIENT_SET_AUTHORITY,
+                             deadline_ms, context, now, ret_call);
 }

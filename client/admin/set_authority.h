@@ -4,7 +4,8 @@
 
 #include "client/base/result.h"
 
-int client_move(struct client *client, const struct kho_cluster_move *move, uint32_t deadline_ms,
-                void *context, struct kho_now now, kho_call_id *ret_call);
+int client_set_authority(struct client *client, const struct kho_set_authority *move,
+                         uint32_t deadline_ms, void *context, struct kho_now now,
+                         kho_call_id *ret_call);
 
 #endif

@@ -1,10 +1,12 @@
-/* status.c: owns CLIENT_STATUS: what every node says of itself.
+/* status.c: implements CLIENT_STATUS, which collects the statistics of every node.
  *
- * Happy path: every shard of every node is asked for its numbers; those of one node are added up
- * (but for the ones that are the node's own, where the largest counts). A node that can't be asked
- * has its status; its incarnation is the one that it told last, since a node that was made anew
- * answers HELLO and is what a person wants to see. The call fails only without a map, for memory,
- * or when it is cancelled: at its deadline it tells what it has. */
+ * The call queries every shard of every node, and sums the values per node. For statistics that
+ * describe the whole node, it takes the maximum instead. A node that cannot be queried gets an
+ * error status. The reported incarnation comes from the node's latest HELLO, so that an admin can
+ * recognise a reinitialised node.
+ *
+ * The call fails only if there is no map, if memory runs out, or if it is cancelled. At the
+ * deadline it reports the responses received so far. */
 #include "client/admin/status.h"
 
 #include "client/admin/admin_call.h"
@@ -20,13 +22,13 @@ struct status_part {
     struct status *status;
     struct request request;
     uint32_t node;
-    bool asked;
+    bool requested;
 };
 
 struct status_node {
     struct map_node node;
     uint64_t stats[STAT_COUNT];
-    bool answered;
+    bool responded;
 };
 
 struct status {
@@ -48,7 +50,7 @@ static void status_stop(struct client *client, struct admin_call *base)
 {
     struct status *status = status_of(base);
     for (uint32_t i = 0; i < status->part_count; i++)
-        if (status->parts[i].asked)
+        if (status->parts[i].requested)
             request_drop(client, &status->parts[i].request);
     client_release(client, status->parts);
     status->parts = NULL;
@@ -66,32 +68,32 @@ static void status_free_result(struct client *client, struct admin_call *base)
     status->node_count = 0;
 }
 
-/* A node only knows what clients told it about the cluster's time and epoch. This call has just
- * compared all nodes, so it replaces those statistics, and corrects a node that believes otherwise.
- */
+/* A node knows the cluster's time and epoch only from the reports of clients. This call has just
+ * compared all nodes, so it replaces those statistics, and sends the correct values to the affected
+ * nodes. */
 static void status_compare(struct client *client, struct status *status, struct kho_now now)
 {
     struct skew_reference reference = skew_reference(client, now);
     struct wire_health_report report = {.epoch = client->map.epoch};
     for (uint32_t i = 0; i < status->node_count; i++)
-        if (status->nodes[i].answered)
+        if (status->nodes[i].responded)
             report.epoch = kho_max(report.epoch, status->results[i].epoch);
-    for (uint32_t i = 0; i < status->node_count && i < client->remote_count; i++) {
-        if (status->results[i].status != 0 || !status->nodes[i].answered)
+    for (uint32_t i = 0; i < status->node_count && i < client->endpoint_count; i++) {
+        if (status->results[i].status != 0 || !status->nodes[i].responded)
             continue;
-        const struct remote *remote = client->remotes[i];
+        const struct endpoint *endpoint = client->endpoints[i];
         uint64_t *stats = status->nodes[i].stats;
         uint64_t believed_behind = stats[STAT_epochs_behind];
         bool believed_wrong = stats[STAT_clock_ahead_ms] != 0 || stats[STAT_clock_behind_ms] != 0;
-        report.clock_skew_ms = skew_of(remote->sessions[0], &reference, now);
+        report.clock_skew_ms = skew_of(endpoint->sessions[0], &reference, now);
         if (report.clock_skew_ms != KHO_CLOCK_SKEW_UNKNOWN)
             wire_clock_stats(report.clock_skew_ms, stats);
         stats[STAT_epochs_behind] = report.epoch - status->results[i].epoch;
         if (!believed_wrong && believed_behind == 0 && stats[STAT_clock_ahead_ms] == 0 &&
             stats[STAT_clock_behind_ms] == 0 && stats[STAT_epochs_behind] == 0)
             continue;
-        for (uint32_t shard = 0; shard < remote->shards; shard++)
-            skew_report(client, remote->sessions[shard], &report, now);
+        for (uint32_t shard = 0; shard < endpoint->shards; shard++)
+            skew_report(client, endpoint->sessions[shard], &report, now);
     }
 }
 
@@ -101,7 +103,7 @@ static void status_finish(struct client *client, struct admin_call *base, int co
     struct status *status = status_of(base);
     if (code == 0)
         for (uint32_t i = 0; i < status->part_count; i++)
-            if (status->parts[i].asked && status->results[status->parts[i].node].status == 0)
+            if (status->parts[i].requested && status->results[status->parts[i].node].status == 0)
                 status->results[status->parts[i].node].status = KHO_EDEADLINE;
     if (code == 0)
         status_compare(client, status, now);
@@ -112,7 +114,7 @@ static void status_finish(struct client *client, struct admin_call *base, int co
     status->base.call.done.node_status.count = status->node_count;
 }
 
-/* Numbers of the node rather than of one of its shards. */
+/* Returns true if the statistic describes the whole node rather than one shard. */
 static bool status_is_shared(uint32_t stat)
 {
     return stat == STAT_disk_free || stat == STAT_epoch || stat == STAT_recovery_ms ||
@@ -123,7 +125,7 @@ static bool status_is_shared(uint32_t stat)
 }
 
 static void status_frame(struct client *client, struct request *request,
-                         const struct wire_head *head, const uint8_t *body, size_t len,
+                         const struct wire_header *header, const uint8_t *body, size_t len,
                          struct kho_now now)
 {
     struct status_part *part = request->owner;
@@ -131,35 +133,36 @@ static void status_frame(struct client *client, struct request *request,
     struct status_node *node = &status->nodes[part->node];
     uint64_t *stats = node->stats;
     (void)now;
-    /* A newer node may tell more numbers than we know, an older one fewer. */
-    for (uint32_t i = 0; i < head->count && i < STAT_COUNT && len >= WIRE_STAT_VALUE; i++) {
+    /* A newer node may report more statistics than this client knows, and an older node fewer. */
+    for (uint32_t i = 0; i < header->count && i < STAT_COUNT && len >= WIRE_STAT_VALUE; i++) {
         uint64_t value = kho_load64(body);
-        if (i == STAT_epoch && node->answered)
-            stats[i] = kho_min(stats[i], value); /* the node goes by what all its shards go by */
+        if (i == STAT_epoch && node->responded)
+            stats[i] = kho_min(stats[i], value); /* a node's epoch is the lowest of its shards */
         else
             stats[i] = status_is_shared(i) ? kho_max(stats[i], value) : stats[i] + value;
         body += WIRE_STAT_VALUE;
         len -= WIRE_STAT_VALUE;
     }
     uint64_t *epoch = &status->results[part->node].epoch;
-    *epoch = node->answered ? kho_min(*epoch, head->epoch) : head->epoch;
-    node->answered = true;
-    status->results[part->node].forked |=
-        head->epoch == client->map.epoch && head->map_hash != client->map.hash;
+    *epoch = node->responded ? kho_min(*epoch, header->epoch) : header->epoch;
+    node->responded = true;
+    status->results[part->node].map_conflict |=
+        header->epoch == client->map.epoch && header->map_hash != client->map.hash;
 }
 
-/* What the node's HELLO told, if it told more than the map knows. */
+/* Copies the incarnation from the node's HELLO into the result, and also the epoch if the node sent
+ * no statistics. */
 static void status_hello(struct client *client, struct status *status, struct status_part *part,
                          struct kho_now now)
 {
     struct kho_node_status *result = &status->results[part->node];
     if (part->node >= client->map.node_count)
         return;
-    struct session *session = route_session(client, part->node, 0, now);
+    struct session *session = routing_session(client, part->node, 0, now);
     if (session == NULL || !session->hello_known)
         return;
     memcpy(result->incarnation, session->hello.incarnation.bytes, sizeof result->incarnation);
-    if (!status->nodes[part->node].answered)
+    if (!status->nodes[part->node].responded)
         result->epoch = session->hello.epoch;
 }
 
@@ -168,7 +171,7 @@ static void status_ended(struct client *client, struct request *request, int cod
 {
     struct status_part *part = request->owner;
     struct status *status = part->status;
-    part->asked = false;
+    part->requested = false;
     if (code != 0 && status->results[part->node].status == 0)
         status->results[part->node].status = code;
     status_hello(client, status, part, now);
@@ -176,8 +179,8 @@ static void status_ended(struct client *client, struct request *request, int cod
         admin_call_end(client, &status->base, 0, now);
 }
 
-static int status_ask(struct client *client, struct status *status, struct status_part *part,
-                      uint32_t node, uint32_t shard, struct kho_now now)
+static int status_request(struct client *client, struct status *status, struct status_part *part,
+                          uint32_t node, uint32_t shard, struct kho_now now)
 {
     uint64_t left = status->base.call.deadline_ns - now.mono_ns;
     part->status = status;
@@ -190,7 +193,7 @@ static int status_ask(struct client *client, struct status *status, struct statu
         .owner = part,
     };
     int rc = request_send(client, &part->request, node, shard, now);
-    part->asked = rc == 0;
+    part->requested = rc == 0;
     status->waiting += rc == 0;
     return rc;
 }
@@ -223,7 +226,7 @@ static const char *role_of(uint8_t state)
     return roles[state];
 }
 
-static int status_ask_all(struct client *client, struct status *status, struct kho_now now)
+static int status_request_all(struct client *client, struct status *status, struct kho_now now)
 {
     const struct map *map = &client->map;
     status_free_result(client, &status->base);
@@ -247,7 +250,7 @@ static int status_ask_all(struct client *client, struct status *status, struct k
         };
         memcpy(result->incarnation, node->node.incarnation.bytes, sizeof result->incarnation);
         for (uint32_t shard = 0; shard < node->node.shards && rc == 0; shard++)
-            rc = status_ask(client, status, &status->parts[at++], i, shard, now);
+            rc = status_request(client, status, &status->parts[at++], i, shard, now);
     }
     return rc;
 }
@@ -257,18 +260,19 @@ static int status_ask_all(struct client *client, struct status *status, struct k
 static void status_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
     struct status *status = status_of(base);
-    int rc = status_ask_all(client, status, now);
+    int rc = status_request_all(client, status, now);
     if (rc != 0)
         admin_call_end(client, base, rc, now);
 }
 
-/* If the nodes have been asked, the responses so far are the result. */
+/* If the requests have been sent, the responses so far are the result. */
 static int status_timeout_status(struct admin_call *base, int code)
 {
     return base->waiting ? code : 0;
 }
 
-/* The nodes of the newer map are asked: some may have come, gone or moved. */
+/* Starts over with the new map, because nodes may have been added, removed or given new
+ * addresses. */
 static void status_map_changed(struct client *client, struct admin_call *base, struct kho_now now)
 {
     status_free_result(client, base);

@@ -4,8 +4,9 @@
 
 #include "client/base/result.h"
 
-/* verb CLIENT_DIGESTS or CLIENT_VERIFY; collection NULL: all. */
-int client_compare(struct client *client, enum client_verb verb, const char *collection,
-                   uint32_t deadline_ms, void *context, struct kho_now now, kho_call_id *ret_call);
+/* `verb` is CLIENT_DIGESTS or CLIENT_VERIFY. If `collection` is NULL, all collections are
+ * included. */
+int client_verify(struct client *client, enum client_verb verb, const char *collection,
+                  uint32_t deadline_ms, void *context, struct kho_now now, kho_call_id *ret_call);
 
 #endif

@@ -25,7 +25,7 @@ int kho_locate(struct kho *client, const char *addresses, uint32_t deadline_ms, 
     struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
     if (s.error == 0)
         s.error =
-            client_locate(client->core, addresses, deadline_ms, s.callback, api_now(), &s.call);
+            client_locate(client->core, addresses, deadline_ms, s.callback, os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }
 
@@ -34,7 +34,7 @@ int kho_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void 
     struct submission s =
         submission_begin(client, true, (struct callback){.status = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_status(client->core, deadline_ms, s.callback, api_now(), &s.call);
+        s.error = client_status(client->core, deadline_ms, s.callback, os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }
 
@@ -44,8 +44,8 @@ int kho_digests(struct kho *client, const char *collection, uint32_t deadline_ms
     struct submission s =
         submission_begin(client, true, (struct callback){.digests = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_compare(client->core, CLIENT_DIGESTS, collection, deadline_ms, s.callback,
-                                 api_now(), &s.call);
+        s.error = client_verify(client->core, CLIENT_DIGESTS, collection, deadline_ms, s.callback,
+                                os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }
 
@@ -55,22 +55,22 @@ int kho_verify(struct kho *client, const char *collection, uint32_t deadline_ms,
     struct submission s =
         submission_begin(client, true, (struct callback){.verify = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_compare(client->core, CLIENT_VERIFY, collection, deadline_ms, s.callback,
-                                 api_now(), &s.call);
+        s.error = client_verify(client->core, CLIENT_VERIFY, collection, deadline_ms, s.callback,
+                                os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }
 
 int kho_repair(struct kho *client, const struct kho_repair_options *options, kho_repair_cb cb,
                void *arg, kho_call_id *ret_call)
 {
-    struct kho_repair_options taken;
-    if (options != NULL && !api_struct_take(options, &taken, sizeof taken))
+    struct kho_repair_options copy;
+    if (options != NULL && !options_copy_struct(options, &copy, sizeof copy))
         return -EINVAL;
     struct submission s =
         submission_begin(client, true, (struct callback){.repair = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_repair(client->core, options != NULL ? &taken : NULL, s.callback,
-                                api_now(), &s.call);
+        s.error = client_repair(client->core, options != NULL ? &copy : NULL, s.callback, os_now(),
+                                &s.call);
     return submission_end(client, &s, ret_call);
 }
 
@@ -81,7 +81,7 @@ int kho_lease(struct kho *client, const char *name, uint32_t ttl_ms, uint32_t de
         submission_begin(client, true, (struct callback){.lease = cb, .arg = arg});
     if (s.error == 0)
         s.error =
-            client_lease(client->core, name, ttl_ms, deadline_ms, s.callback, api_now(), &s.call);
+            client_lease(client->core, name, ttl_ms, deadline_ms, s.callback, os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }
 
@@ -92,7 +92,7 @@ int kho_collection_drop(struct kho *client, const char *name, uint32_t deadline_
         submission_begin(client, name != NULL, (struct callback){.done = cb, .arg = arg});
     if (s.error == 0)
         s.error =
-            client_collection_drop(client->core, name, deadline_ms, s.callback, api_now(), &s.call);
+            client_collection_drop(client->core, name, deadline_ms, s.callback, os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }
 
@@ -102,7 +102,7 @@ int kho_collection_rename(struct kho *client, const char *name, const char *to, 
     struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
     if (s.error == 0)
         s.error = client_collection_rename(client->core, name, to, take_over, deadline_ms,
-                                           s.callback, api_now(), &s.call);
+                                           s.callback, os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }
 
@@ -110,7 +110,7 @@ int kho_map_push(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void 
 {
     struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_map_push(client->core, deadline_ms, s.callback, api_now(), &s.call);
+        s.error = client_map_push(client->core, deadline_ms, s.callback, os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }
 
@@ -118,7 +118,7 @@ int kho_map_refresh(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, vo
 {
     struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_map_refresh(client->core, deadline_ms, s.callback, api_now(), &s.call);
+        s.error = client_map_refresh(client->core, deadline_ms, s.callback, os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }
 
@@ -128,39 +128,42 @@ int kho_node_readmit(struct kho *client, const char *name, uint32_t deadline_ms,
     struct submission s =
         submission_begin(client, name != NULL, (struct callback){.done = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_readmit(client->core, name, deadline_ms, s.callback, api_now(), &s.call);
+        s.error = client_readmit(client->core, name, deadline_ms, s.callback, os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }
 
-int kho_moving(struct kho *client, uint32_t deadline_ms, kho_moving_cb cb, void *arg)
+int kho_rebalance_status(struct kho *client, uint32_t deadline_ms, kho_rebalance_status_cb cb,
+                         void *arg)
 {
     struct submission s =
-        submission_begin(client, true, (struct callback){.moving = cb, .arg = arg});
+        submission_begin(client, true, (struct callback){.rebalance = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_moving(client->core, deadline_ms, s.callback, api_now(), &s.call);
+        s.error = client_rebalance_status(client->core, deadline_ms, s.callback, os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }
 
 int kho_node_change(struct kho *client, const struct kho_node_change *change, uint32_t deadline_ms,
                     kho_node_change_cb cb, void *arg)
 {
-    struct kho_node_change taken;
-    bool valid = api_struct_take(change, &taken, sizeof taken);
+    struct kho_node_change copy;
+    bool valid = options_copy_struct(change, &copy, sizeof copy);
     struct submission s =
         submission_begin(client, valid, (struct callback){.member = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_member(client->core, &taken, deadline_ms, s.callback, api_now(), &s.call);
+        s.error = client_change_membership(client->core, &copy, deadline_ms, s.callback, os_now(),
+                                           &s.call);
     return submission_end(client, &s, NULL);
 }
 
-int kho_cluster_move(struct kho *client, const struct kho_cluster_move *move, uint32_t deadline_ms,
-                     kho_done_cb cb, void *arg)
+int kho_set_authority(struct kho *client, const struct kho_set_authority *request,
+                      uint32_t deadline_ms, kho_done_cb cb, void *arg)
 {
-    struct kho_cluster_move taken;
-    bool valid = api_struct_take(move, &taken, sizeof taken);
+    struct kho_set_authority copy;
+    bool valid = options_copy_struct(request, &copy, sizeof copy);
     struct submission s =
         submission_begin(client, valid, (struct callback){.done = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_move(client->core, &taken, deadline_ms, s.callback, api_now(), &s.call);
+        s.error =
+            client_set_authority(client->core, &copy, deadline_ms, s.callback, os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }

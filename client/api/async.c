@@ -1,11 +1,13 @@
-/* async.c: kho.h over libuv: a client's core (client.h), driven by uv_net.c on the caller's loop.
+/* async.c: implements kho.h on libuv. client/io/net.c drives the client core (client.h) on the
+ * caller's loop.
  *
- * The happy path of a call: a request remembers its callback, the core takes the call, the loop's
- * next turn carries it on; when it has ended, the turn delivers it and forgets the request. A call
- * fails at once by its arguments, a full bound of bytes, want of memory, or because the client is
- * closing. A process that was forked must open a client of its own: calls on an inherited one end
- * with KHO_ECLOSED, since two processes on one connection, and with one writer id, would damage
- * each other's writes. */
+ * A public function stores the callback and submits a call to the core, which starts on it in the
+ * loop's next step. The step in which the call ends runs the callback and releases it.
+ *
+ * A call fails immediately if its arguments are invalid, the limit on bytes in flight is reached,
+ * memory is exhausted, or the client is closing. Calls on a client inherited through fork() return
+ * KHO_ECLOSED, because two processes that shared connections and a writer id would corrupt each
+ * other's writes. */
 #include "client/api/async.h"
 
 #include <errno.h>
@@ -15,22 +17,22 @@
 
 enum { ITEMS_MAX = 65536, CALLBACKS_KEPT = 1024 };
 
-/* --- Callbacks, kept for reuse --------------------------------------------------------------- */
+/* --- The pool of callbacks -------------------------------------------------------------------- */
 
-static struct callback *callback_take(struct kho *client)
+static struct callback *callback_acquire(struct kho *client)
 {
     struct callback *cb = client->free_callbacks;
     if (cb == NULL)
-        return api_allocate(&client->heap, sizeof *cb);
+        return os_allocate(&client->heap, sizeof *cb);
     client->free_callbacks = cb->next;
     client->free_callback_count--;
     return cb;
 }
 
-static void callback_give(struct kho *client, struct callback *cb)
+static void callback_release(struct kho *client, struct callback *cb)
 {
     if (client->free_callback_count == CALLBACKS_KEPT) {
-        api_release(&client->heap, cb);
+        os_release(&client->heap, cb);
         return;
     }
     cb->next = client->free_callbacks;
@@ -43,11 +45,11 @@ static void callbacks_free(struct kho *client)
     while (client->free_callbacks != NULL) {
         struct callback *cb = client->free_callbacks;
         client->free_callbacks = cb->next;
-        api_release(&client->heap, cb);
+        os_release(&client->heap, cb);
     }
 }
 
-/* --- The core, as uv_net.c sees it ----------------------------------------------------------- */
+/* --- The core's interface to net.c ------------------------------------------------------------ */
 
 static void core_completed(void *owner, struct client_op *op, struct kho_now now)
 {
@@ -85,20 +87,19 @@ static struct client_op *core_next_op(void *owner)
     return client_next_op(((struct kho *)owner)->core);
 }
 
-/* --- Etcd, as uv_etcd.c sees it --------------------------------------------------------------- */
+/* --- The core's interface to etcd_http.c ------------------------------------------------------ */
 
-static void on_etcd_report(void *owner, struct provider_op *op,
-                           const struct provider_report *report)
+static void on_etcd_report(void *owner, struct etcd_op *op, const struct etcd_op_report *report)
 {
     struct kho *client = owner;
-    client_provided(client->core, op, report, api_now());
+    client_etcd_reported(client->core, op, report, os_now());
     net_touch(&client->net);
 }
 
-static void etcd_carry_out(struct kho *client)
+static void etcd_submit_ops(struct kho *client)
 {
-    struct provider_op *op;
-    while ((op = client_next_provider_op(client->core)) != NULL)
+    struct etcd_op *op;
+    while ((op = client_next_etcd_op(client->core)) != NULL)
         etcd_start(client->etcd, op);
 }
 
@@ -109,14 +110,15 @@ void async_destroy(struct kho *client)
     struct kho_heap heap = client->heap;
     client_destroy(client->core);
     callbacks_free(client);
-    api_cluster_fini(&client->cluster, &heap);
+    cluster_info_fini(&client->cluster, &heap);
     net_fini(&client->net);
-    api_release(&heap, client);
+    os_release(&heap, client);
 }
 
 static void on_part_closed(void *owner)
 {
     struct kho *client = owner;
+    KHO_ASSERT(client->closing > 0 && client->core == NULL);
     if (--client->closing > 0)
         return;
     if (client->closed.done != NULL)
@@ -157,8 +159,8 @@ static void deliver_admin(struct kho *client, const struct client_done *d, struc
     case CLIENT_MEMBER:
         cb.member(client, d->status, &d->member, cb.arg);
         break;
-    case CLIENT_MOVING:
-        cb.moving(client, d->status, &d->moving, cb.arg);
+    case CLIENT_REBALANCE_STATUS:
+        cb.rebalance(client, d->status, &d->rebalance, cb.arg);
         break;
     case CLIENT_LEASE:
         cb.lease(client, d->status, &d->lease, cb.arg);
@@ -177,13 +179,13 @@ static void deliver_one(struct kho *client, const struct client_done *d)
     struct callback cb;
     if (d->verb == CLIENT_CLOSED)
         return;
-    if (d->verb == CLIENT_ROOM) {
-        cb = client->room;
-        client->room = (struct callback){0};
+    if (d->verb == CLIENT_CAPACITY) {
+        cb = client->capacity;
+        client->capacity = (struct callback){0};
     } else {
         cb = *(struct callback *)d->context;
         if (d->last)
-            callback_give(client, d->context);
+            callback_release(client, d->context);
     }
     if (d->verb >= CLIENT_PUT && d->verb <= CLIENT_SCAN)
         deliver_records(client, d, cb);
@@ -196,7 +198,7 @@ static void core_deliver(void *owner)
     struct kho *client = owner;
     struct client_done d;
     bool closed = false;
-    etcd_carry_out(client);
+    etcd_submit_ops(client);
     while (!closed && client_next_done(client->core, &d)) {
         closed = d.verb == CLIENT_CLOSED;
         deliver_one(client, &d);
@@ -224,7 +226,7 @@ static const struct net_core kho_core = {.completed = core_completed,
 
 bool async_usable(const struct kho *client)
 {
-    return client->core != NULL && client->forks == api_forks();
+    return client->core != NULL && client->forks == os_forks();
 }
 
 struct submission submission_begin(struct kho *client, bool valid, struct callback cb)
@@ -233,7 +235,7 @@ struct submission submission_begin(struct kho *client, bool valid, struct callba
         return (struct submission){.error = KHO_ECLOSED};
     if (!valid)
         return (struct submission){.error = -EINVAL};
-    struct callback *stored = callback_take(client);
+    struct callback *stored = callback_acquire(client);
     if (stored == NULL)
         return (struct submission){.error = -ENOMEM};
     *stored = cb;
@@ -244,7 +246,7 @@ int submission_end(struct kho *client, const struct submission *s, kho_call_id *
 {
     if (s->error < 0) {
         if (s->callback != NULL)
-            callback_give(client, s->callback);
+            callback_release(client, s->callback);
         return s->error;
     }
     net_touch(&client->net);
@@ -253,7 +255,7 @@ int submission_end(struct kho *client, const struct submission *s, kho_call_id *
     return 0;
 }
 
-/* An etcd that was given nothing to do closes at once. */
+/* The etcd client has run no op, so it closes synchronously and nothing remains to do. */
 static void on_unopened_closed(void *owner)
 {
     (void)owner;
@@ -261,12 +263,12 @@ static void on_unopened_closed(void *owner)
 
 int async_create(struct uv_loop_s *loop, const struct kho_options *options, struct kho **ret_client)
 {
-    struct kho *client = api_allocate_zeroed(&options->heap, sizeof *client);
+    struct kho *client = os_allocate_zeroed(&options->heap, sizeof *client);
     if (client == NULL)
         return -ENOMEM;
     client->heap = options->heap;
-    client->forks = api_forks();
-    int error = api_forks_watch();
+    client->forks = os_forks();
+    int error = os_forks_watch();
     if (error == 0)
         error = net_init(&client->net, loop, &options->heap, &kho_core, client);
     if (error == 0 && options->etcd != NULL)
@@ -282,16 +284,16 @@ int async_create(struct uv_loop_s *loop, const struct kho_options *options, stru
 int kho_open(struct uv_loop_s *loop, const struct kho_options *options, kho_done_cb opened,
              void *arg, struct kho **ret_client)
 {
-    struct kho_options taken;
-    struct kho_now now = api_now();
+    struct kho_options copy;
+    struct kho_now now = os_now();
     struct kho *client;
-    int error = api_options_take(options, &taken);
+    int error = options_copy(options, &copy);
     if (loop == NULL || ret_client == NULL || error != 0)
         return -EINVAL;
-    error = async_create(loop, &taken, &client);
+    error = async_create(loop, &copy, &client);
     if (error != 0)
         return error;
-    error = client_create(&taken, api_seed(), now, &client->core);
+    error = client_create(&copy, os_seed(), now, &client->core);
     if (error == 0) {
         struct submission s =
             submission_begin(client, true, (struct callback){.done = opened, .arg = arg});
@@ -315,7 +317,7 @@ void kho_close(struct kho *client, kho_done_cb closed, void *arg)
     if (client == NULL || !async_usable(client))
         return;
     client->closed = (struct callback){.done = closed, .arg = arg};
-    client_close(client->core, NULL, api_now());
+    client_close(client->core, NULL, os_now());
     net_touch(&client->net);
 }
 
@@ -323,7 +325,7 @@ void kho_cancel(struct kho *client, kho_call_id call)
 {
     if (!async_usable(client))
         return;
-    client_cancel(client->core, call, api_now());
+    client_cancel(client->core, call, os_now());
     net_touch(&client->net);
 }
 
@@ -338,7 +340,7 @@ static int call_records(struct kho *client, enum client_verb verb, const char *c
         submission_begin(client, valid, (struct callback){.records = cb, .arg = arg});
     if (s.error == 0)
         s.error = client_records(client->core, verb, collection, items, count, deadline_ms,
-                                 s.callback, api_now(), &s.call);
+                                 s.callback, os_now(), &s.call);
     return submission_end(client, &s, ret_call);
 }
 
@@ -383,12 +385,12 @@ uint64_t kho_inflight_bytes(const struct kho *client)
     return async_usable(client) ? client_inflight_bytes(client->core) : 0;
 }
 
-void kho_on_room(struct kho *client, kho_done_cb cb, void *arg)
+void kho_on_capacity(struct kho *client, kho_done_cb cb, void *arg)
 {
     if (!async_usable(client))
         return;
-    client->room = (struct callback){.done = cb, .arg = arg};
-    client_on_room(client->core, NULL);
+    client->capacity = (struct callback){.done = cb, .arg = arg};
+    client_on_capacity(client->core, NULL);
     net_touch(&client->net);
 }
 
@@ -396,7 +398,7 @@ int kho_flush(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *ar
 {
     struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_flush(client->core, deadline_ms, s.callback, api_now(), &s.call);
+        s.error = client_flush(client->core, deadline_ms, s.callback, os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }
 
@@ -411,7 +413,7 @@ int kho_list(struct kho *client, const char *collection, const struct kho_cursor
         submission_begin(client, valid, (struct callback){.list = cb, .arg = arg});
     if (s.error == 0)
         s.error = client_list(client->core, collection, from != NULL ? from : &start, limit, flags,
-                              deadline_ms, s.callback, api_now(), &s.call);
+                              deadline_ms, s.callback, os_now(), &s.call);
     return submission_end(client, &s, ret_call);
 }
 
@@ -432,7 +434,7 @@ int kho_scan_next(struct kho *client, struct kho_scan *scan, uint32_t deadline_m
     struct submission s =
         submission_begin(client, valid, (struct callback){.scan = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_scan_next(client->core, scan, deadline_ms, s.callback, api_now(), &s.call);
+        s.error = client_scan_next(client->core, scan, deadline_ms, s.callback, os_now(), &s.call);
     return submission_end(client, &s, ret_call);
 }
 
@@ -440,7 +442,7 @@ void kho_scan_close(struct kho *client, struct kho_scan *scan)
 {
     if (scan == NULL || !async_usable(client))
         return;
-    client_scan_close(client->core, scan, api_now());
+    client_scan_close(client->core, scan, os_now());
     net_touch(&client->net);
 }
 
@@ -453,7 +455,7 @@ int kho_cluster(struct kho *client, struct kho_cluster_info *ret_info)
     const struct map *map = client_map(client->core);
     if (map == NULL)
         return KHO_ENOMAP;
-    int error = api_cluster_update(&client->cluster, map, &client->heap);
+    int error = cluster_info_update(&client->cluster, map, &client->heap);
     if (error != 0)
         return error;
     *ret_info = (struct kho_cluster_info){.epoch = map->epoch,
@@ -462,7 +464,7 @@ int kho_cluster(struct kho *client, struct kho_cluster_info *ret_info)
                                           .replicas = map->replicas,
                                           .write_quorum = map->write_quorum,
                                           .read_quorum = map->read_quorum,
-                                          .home = client->cluster.home,
+                                          .authority = client->cluster.authority,
                                           .node_count = map->node_count,
                                           .collection_count = client->cluster.collection_count,
                                           .collections = client->cluster.collections,
@@ -475,7 +477,7 @@ size_t kho_peer_errors(struct kho *client, struct kho_peer_error *ret_errors, si
 {
     if (!async_usable(client))
         return 0;
-    size_t count = client_peer_errors(client->core, ret_errors, capacity, api_now());
+    size_t count = client_peer_errors(client->core, ret_errors, capacity, os_now());
     return client->etcd != NULL ? etcd_peer_errors(client->etcd, ret_errors, capacity, count)
                                 : count;
 }
@@ -488,6 +490,6 @@ int kho_collection_create(struct kho *client, const char *name, int separator, u
         submission_begin(client, valid, (struct callback){.done = cb, .arg = arg});
     if (s.error == 0)
         s.error = client_collection_create(client->core, name, separator, replicas, deadline_ms,
-                                           s.callback, api_now(), &s.call);
+                                           s.callback, os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }

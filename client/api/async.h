@@ -19,29 +19,29 @@ struct callback {
         kho_verify_cb verify;
         kho_repair_cb repair;
         kho_node_change_cb member;
-        kho_moving_cb moving;
+        kho_rebalance_status_cb rebalance;
         kho_lease_cb lease;
         void (*init)(const struct client_done *done, void *arg);
     };
     void *arg;
-    struct callback *next; /* among the free ones */
+    struct callback *next; /* the next entry in the free list */
 };
 
 struct kho {
     struct net net;
     struct kho_heap heap;
-    struct client *core; /* NULL once it has closed */
-    unsigned forks;      /* api_forks() of the process that opened it */
-    struct etcd *etcd;   /* where the options name one */
-    unsigned closing;    /* of net and etcd, how many haven't closed yet */
-    struct callback room;
+    struct client *core; /* NULL after the core has closed */
+    unsigned forks;      /* the value of os_forks() when the client was opened */
+    struct etcd *etcd;   /* NULL unless options.etcd is set */
+    unsigned closing;    /* how many of `net` and `etcd` are still closing */
+    struct callback capacity;
     struct callback closed;
     struct callback *free_callbacks;
     unsigned free_callback_count;
-    struct api_cluster cluster;
+    struct cluster_info_cache cluster;
 };
 
-/* A call on its way into the core. */
+/* A call that is being submitted to the core. */
 struct submission {
     int error;
     struct callback *callback; /* the core's context for the call */

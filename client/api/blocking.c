@@ -1,14 +1,14 @@
-/* blocking.c: the blocking layer of kho.h: an asynchronous client on a loop in a thread of its own.
+/* blocking.c: implements blocking.h with an asynchronous client on a loop in its own thread.
  *
- * The happy path: a caller's thread puts a job, on its own stack, into the queue and wakes the
- * loop; the loop's thread starts the call, copies the results into one allocation when they come,
- * and signals the caller. Where the bound of bytes under way is reached, the job waits for room in
- * its loop's thread, in order, until its deadline.
+ * A caller's thread queues a job, which lives on its stack, and wakes the loop. The loop's thread
+ * starts the call, copies the results into one allocation, and signals the caller. If the limit on
+ * bytes in flight is reached, jobs wait in order until there is capacity or their deadlines pass.
  *
- * The memory for a write's results is taken before the write is sent, so that a stored record is
- * never answered with -ENOMEM; a read's is taken when its size is known. Of what is shared between
- * threads, the lock covers the queue and the fields `done`, `status` and `results` of a job; the
- * rest belongs to the loop's thread. A forked child has no such thread: its calls end with
+ * The results of a write are allocated before the write is sent, so that a stored record is never
+ * reported as -ENOMEM. The results of a read are allocated when their size is known.
+ *
+ * The lock protects the `submitted` queue and a job's `done`, `status` and `results`. Only the
+ * loop's thread uses the rest. A forked child has no such thread, so its calls return
  * KHO_ECLOSED. */
 #include <errno.h>
 #include <pthread.h>
@@ -44,8 +44,8 @@ struct job {
     records_call call;
     const char *collection;
     const struct kho_item *items;
-    size_t count;          /* or the limit of a page, or the memory of a scan */
-    struct kho_scan *scan; /* NULL: it is yet to be opened */
+    size_t count;          /* items, the limit of a page, or the memory limit of a scan */
+    struct kho_scan *scan; /* NULL until the scan is opened */
     const struct kho_cursor *from;
     struct kho_peer_error *errors; /* `count` is their capacity, then their number */
     unsigned flags;
@@ -53,29 +53,29 @@ struct job {
     unsigned replicas;
     uint64_t deadline_ns;
     struct results *results;
-    size_t room; /* bytes behind the records of `results` */
+    size_t capacity; /* bytes allocated after the records of `results` */
     int status;
     bool done;
     pthread_cond_t ended;
 };
 
-/* What a blocking call returns, as it was allocated: its records' bytes follow them. */
+/* The allocation behind a struct kho_results. The keys and values follow the records. */
 struct results {
     struct kho_heap heap;
-    struct kho_results shown;
+    struct kho_results visible;
     struct kho_result records[];
 };
 
 struct kho_blocking {
     struct kho_heap heap;
-    unsigned forks; /* api_forks() of the process that opened it */
+    unsigned forks; /* the value of os_forks() when the client was opened */
     uint32_t deadline_ms;
     pthread_t thread;
     uv_loop_t loop;
     uv_async_t wake;
-    uv_timer_t patience; /* the earliest deadline of `waiting` */
+    uv_timer_t deadline_timer; /* fires at the earliest deadline in `waiting` */
     struct kho *client;
-    struct queue waiting; /* for room; the loop's thread alone */
+    struct queue waiting; /* jobs that wait for capacity; used only by the loop's thread */
     pthread_mutex_t lock;
     struct queue submitted;
     struct job opening;
@@ -86,12 +86,12 @@ struct kho_blocking {
 static struct results *results_allocate(const struct kho_heap *heap, size_t count, size_t bytes)
 {
     size_t size = sizeof(struct results) + count * sizeof(struct kho_result) + bytes;
-    struct results *r = api_allocate_zeroed(heap, size);
+    struct results *r = os_allocate_zeroed(heap, size);
     if (r == NULL)
         return NULL;
     r->heap = *heap;
-    r->shown.count = count;
-    r->shown.records = r->records;
+    r->visible.count = count;
+    r->visible.records = r->records;
     return r;
 }
 
@@ -107,13 +107,13 @@ static const void *bytes_copy(uint8_t **at, const uint8_t *end, const void *byte
     return copy;
 }
 
-/* `room` is what was allocated behind the records. */
+/* Copies the records into `r`, which has `capacity` bytes for their keys and values. */
 static void results_fill(struct results *r, const struct kho_result *records, size_t count,
-                         size_t room)
+                         size_t capacity)
 {
-    uint8_t *at = (uint8_t *)(r->records + r->shown.count);
-    const uint8_t *end = at + room;
-    KHO_ASSERT(count == r->shown.count);
+    uint8_t *at = (uint8_t *)(r->records + r->visible.count);
+    const uint8_t *end = at + capacity;
+    KHO_ASSERT(count == r->visible.count);
     for (size_t i = 0; i < count; i++) {
         struct kho_result *to = &r->records[i];
         *to = records[i];
@@ -134,18 +134,20 @@ void kho_results_free(struct kho_results *results)
 {
     if (results == NULL)
         return;
-    struct results *r = KHO_CONTAINER_OF(results, struct results, shown);
+    struct results *r = KHO_CONTAINER_OF(results, struct results, visible);
     struct kho_heap heap = r->heap;
-    api_release(&heap, r);
+    os_release(&heap, r);
 }
 
 /* --- The loop's thread ----------------------------------------------------------------------- */
 
-/* The job is the caller's again once the lock is free: nothing may touch it after this. */
+/* Completes a job. The caller's thread may free it as soon as the lock is released, so the job must
+ * not be used after this. */
 static void job_end(struct job *job, int status)
 {
     struct kho_blocking *b = job->blocking;
     pthread_mutex_lock(&b->lock);
+    KHO_ASSERT(!job->done);
     job->status = status;
     job->done = true;
     pthread_cond_signal(&job->ended);
@@ -161,12 +163,12 @@ static void on_done(struct kho *client, int status, void *arg)
 static int job_take_results(struct job *job, const struct kho_result *records, size_t count)
 {
     if (job->results == NULL) {
-        job->room = results_bytes(records, count);
-        job->results = results_allocate(&job->blocking->heap, count, job->room);
+        job->capacity = results_bytes(records, count);
+        job->results = results_allocate(&job->blocking->heap, count, job->capacity);
     }
     if (job->results == NULL)
         return -ENOMEM;
-    results_fill(job->results, records, count, job->room);
+    results_fill(job->results, records, count, job->capacity);
     return 0;
 }
 
@@ -186,8 +188,8 @@ static void on_list(struct kho *client, int status, const struct kho_result *rec
     if (status == 0)
         status = job_take_results(job, records, count);
     if (status == 0) {
-        job->results->shown.next = *next;
-        job->results->shown.done = done;
+        job->results->visible.next = *next;
+        job->results->visible.done = done;
     }
     job_end(job, status);
 }
@@ -206,19 +208,19 @@ static int job_scan(struct job *job, uint32_t deadline_ms)
     return error != 0 ? error : kho_scan_next(client, job->scan, deadline_ms, on_scan, job, NULL);
 }
 
-static void on_patience(uv_timer_t *timer);
+static void on_deadline(uv_timer_t *timer);
 
 static void blocking_shut(struct kho_blocking *b)
 {
     kho_close(b->client, NULL, NULL);
     uv_close((uv_handle_t *)&b->wake, NULL);
-    uv_close((uv_handle_t *)&b->patience, NULL);
+    uv_close((uv_handle_t *)&b->deadline_timer, NULL);
 }
 
 static int job_start(struct job *job)
 {
     struct kho_blocking *b = job->blocking;
-    uint64_t now_ns = api_now().mono_ns;
+    uint64_t now_ns = os_now().mono_ns;
     if (job->kind != JOB_CLOSE && now_ns >= job->deadline_ns)
         return KHO_EDEADLINE;
     uint32_t left_ms = (uint32_t)((job->deadline_ns - now_ns + 999999) / 1000000);
@@ -251,25 +253,25 @@ static int job_start(struct job *job)
     }
 }
 
-static void on_room(struct kho *client, int status, void *arg);
+static void on_capacity(struct kho *client, int status, void *arg);
 
-/* Waits for the first of the deadlines, and for room. */
+/* Arranges to resume the waiting jobs when there is capacity or the earliest deadline passes. */
 static void blocking_wait(struct kho_blocking *b)
 {
-    uint64_t first = UINT64_MAX, now_ns = api_now().mono_ns;
+    uint64_t first = UINT64_MAX, now_ns = os_now().mono_ns;
     if (queue_empty(&b->waiting)) {
-        uv_timer_stop(&b->patience);
+        uv_timer_stop(&b->deadline_timer);
         return;
     }
     QUEUE_FOREACH (link, &b->waiting)
         first = kho_min(first, KHO_CONTAINER_OF(link, struct job, link)->deadline_ns);
-    uv_timer_start(&b->patience, on_patience, first > now_ns ? (first - now_ns) / 1000000 + 1 : 0,
-                   0);
-    kho_on_room(b->client, on_room, b);
+    uv_timer_start(&b->deadline_timer, on_deadline,
+                   first > now_ns ? (first - now_ns) / 1000000 + 1 : 0, 0);
+    kho_on_capacity(b->client, on_capacity, b);
 }
 
-/* Starts what waits, in order, as far as there is room. */
-static void blocking_go_on(struct kho_blocking *b)
+/* Starts the waiting jobs in order, until the client has no capacity left. */
+static void blocking_start_waiting(struct kho_blocking *b)
 {
     struct queue *link;
     while ((link = queue_pop(&b->waiting)) != NULL) {
@@ -285,17 +287,17 @@ static void blocking_go_on(struct kho_blocking *b)
     blocking_wait(b);
 }
 
-static void on_room(struct kho *client, int status, void *arg)
+static void on_capacity(struct kho *client, int status, void *arg)
 {
     (void)client;
     (void)status;
-    blocking_go_on(arg);
+    blocking_start_waiting(arg);
 }
 
-static void on_patience(uv_timer_t *timer)
+static void on_deadline(uv_timer_t *timer)
 {
     struct kho_blocking *b = timer->data;
-    uint64_t now_ns = api_now().mono_ns;
+    uint64_t now_ns = os_now().mono_ns;
     QUEUE_FOREACH_SAFE (link, &b->waiting) {
         struct job *job = KHO_CONTAINER_OF(link, struct job, link);
         if (now_ns < job->deadline_ns)
@@ -303,7 +305,7 @@ static void on_patience(uv_timer_t *timer)
         queue_remove(link);
         job_end(job, KHO_EDEADLINE);
     }
-    blocking_go_on(b);
+    blocking_start_waiting(b);
 }
 
 static void on_wake(uv_async_t *wake)
@@ -313,9 +315,9 @@ static void on_wake(uv_async_t *wake)
     pthread_mutex_lock(&b->lock);
     queue_append_all(&b->waiting, &b->submitted);
     pthread_mutex_unlock(&b->lock);
-    /* While others wait for room, a new job waits behind them. */
+    /* If other jobs are waiting for capacity, new jobs stay queued behind them. */
     if (idle && !queue_empty(&b->waiting))
-        blocking_go_on(b);
+        blocking_start_waiting(b);
     else
         blocking_wait(b);
 }
@@ -342,11 +344,11 @@ static int job_wait(struct job *job)
 
 static bool usable(const struct kho_blocking *b)
 {
-    return b != NULL && b->forks == api_forks();
+    return b != NULL && b->forks == os_forks();
 }
 
-/* Hands a job to the loop and waits for its end. The wake-up is sent under the lock: the loop may
- * close what it is sent through as soon as it has seen the last job. */
+/* Submits a job to the loop and waits until it ends. The wake-up is sent under the lock, because
+ * the loop may close the `wake` handle as soon as it has seen the last job. */
 static int job_run(struct job *job, uint32_t deadline_ms)
 {
     struct kho_blocking *b = job->blocking;
@@ -354,7 +356,7 @@ static int job_run(struct job *job, uint32_t deadline_ms)
         return KHO_ECLOSED;
     if (deadline_ms == 0)
         deadline_ms = b->deadline_ms;
-    job->deadline_ns = api_now().mono_ns + (uint64_t)deadline_ms * 1000000u;
+    job->deadline_ns = os_now().mono_ns + (uint64_t)deadline_ms * 1000000u;
     int error = pthread_cond_init(&job->ended, NULL);
     if (error != 0)
         return -error;
@@ -373,14 +375,14 @@ static int job_run_for_results(struct job *job, uint32_t deadline_ms,
 {
     int error = job_run(job, deadline_ms);
     if (error != 0)
-        api_release(&job->blocking->heap, job->results);
+        os_release(&job->blocking->heap, job->results);
     else
-        *ret_results = &job->results->shown;
+        *ret_results = &job->results->visible;
     return error;
 }
 
-/* The thread takes no signals but those that its own faults raise: the program's handlers run in
- * the program's threads. */
+/* Starts the loop's thread with all signals blocked except those of its own faults, so that the
+ * program's handlers run in the program's threads. */
 static int blocking_thread(struct kho_blocking *b)
 {
     sigset_t all, before;
@@ -401,10 +403,10 @@ static void blocking_free(struct kho_blocking *b)
     struct kho_heap heap = b->heap;
     pthread_cond_destroy(&b->opening.ended);
     pthread_mutex_destroy(&b->lock);
-    api_release(&heap, b);
+    os_release(&heap, b);
 }
 
-/* Before there is a thread: what the loop holds is closed here. */
+/* Closes the loop and frees the client after a failure that occurred before the thread started. */
 static void blocking_undo(struct kho_blocking *b)
 {
     blocking_shut(b);
@@ -426,8 +428,8 @@ static int blocking_start(struct kho_blocking *b, const struct kho_options *opti
         blocking_free(b);
         return error;
     }
-    uv_timer_init(&b->loop, &b->patience);
-    b->wake.data = b->patience.data = b;
+    uv_timer_init(&b->loop, &b->deadline_timer);
+    b->wake.data = b->deadline_timer.data = b;
     error = kho_open(&b->loop, options, on_done, &b->opening, &b->client);
     if (error == 0)
         error = blocking_thread(b);
@@ -438,22 +440,22 @@ static int blocking_start(struct kho_blocking *b, const struct kho_options *opti
 
 int kho_blocking_open(const struct kho_options *options, struct kho_blocking **ret_client)
 {
-    struct kho_options taken;
-    int error = api_options_take(options, &taken);
+    struct kho_options copy;
+    int error = options_copy(options, &copy);
     if (ret_client == NULL || error != 0)
         return -EINVAL;
-    struct kho_blocking *b = api_allocate_zeroed(&taken.heap, sizeof *b);
+    struct kho_blocking *b = os_allocate_zeroed(&copy.heap, sizeof *b);
     if (b == NULL)
         return -ENOMEM;
-    b->heap = taken.heap;
-    b->forks = api_forks();
-    b->deadline_ms = taken.deadline_ms;
+    b->heap = copy.heap;
+    b->forks = os_forks();
+    b->deadline_ms = copy.deadline_ms;
     b->opening = (struct job){.kind = JOB_OPEN, .blocking = b};
     queue_init(&b->waiting);
     queue_init(&b->submitted);
     pthread_mutex_init(&b->lock, NULL);
     pthread_cond_init(&b->opening.ended, NULL);
-    error = blocking_start(b, &taken);
+    error = blocking_start(b, &copy);
     if (error != 0)
         return error;
     error = job_wait(&b->opening);
@@ -476,15 +478,15 @@ void kho_blocking_close(struct kho_blocking *client)
     blocking_free(client);
 }
 
-enum { KEY_NEW = 16 }; /* what append makes up */
+enum { GENERATED_KEY_SIZE = 16 }; /* the size of a key that append generates */
 
-/* What the results of a write or a stat need behind them: their keys. */
-static size_t items_room(const struct kho_item *items, size_t count)
+/* Returns the bytes that the results of a write or stat need for their keys. */
+static size_t items_key_bytes(const struct kho_item *items, size_t count)
 {
-    size_t room = 0;
+    size_t capacity = 0;
     for (size_t i = 0; i < count; i++)
-        room += kho_max(items[i].key_len, KEY_NEW);
-    return room;
+        capacity += kho_max(items[i].key_len, GENERATED_KEY_SIZE);
+    return capacity;
 }
 
 static int blocking_records(struct kho_blocking *client, records_call call, const char *collection,
@@ -505,8 +507,8 @@ static int blocking_records(struct kho_blocking *client, records_call call, cons
         for (size_t i = 0; i < count; i++)
             if (items[i].key_len > 1024)
                 return KHO_EKEYSIZE;
-        job.room = items_room(items, count);
-        job.results = results_allocate(&client->heap, count, job.room);
+        job.capacity = items_key_bytes(items, count);
+        job.results = results_allocate(&client->heap, count, job.capacity);
         if (job.results == NULL)
             return -ENOMEM;
     }
@@ -584,13 +586,13 @@ int kho_blocking_scan(struct kho_blocking *client, const char *collection, size_
         closing.scan = job.scan;
         if (status != 0)
             break;
-        const struct kho_results *page = &job.results->shown;
+        const struct kho_results *page = &job.results->visible;
         done = page->done;
         if (page->count > 0)
             status = each(page->records, page->count, arg);
-        api_release(&client->heap, job.results);
+        os_release(&client->heap, job.results);
     }
-    (void)job_run(&closing, KHO_DEADLINE_MAX_MS); /* else it goes with the client */
+    (void)job_run(&closing, KHO_DEADLINE_MAX_MS); /* if this fails, closing the client frees it */
     return status;
 }
 

@@ -5,8 +5,8 @@
 
 #include "client/io/os.h"
 
-int api_cluster_update(struct api_cluster *cluster, const struct map *map,
-                       const struct kho_heap *heap)
+int cluster_info_update(struct cluster_info_cache *cluster, const struct map *map,
+                        const struct kho_heap *heap)
 {
     if (cluster->epoch == map->epoch && cluster->map_hash == map->hash)
         return 0;
@@ -14,11 +14,11 @@ int api_cluster_update(struct api_cluster *cluster, const struct map *map,
     char(*names)[65] = NULL;
     size_t count = map->collection_count;
     if (count > 0) {
-        collections = api_allocate(heap, count * sizeof *collections);
-        names = api_allocate(heap, count * sizeof *names);
+        collections = os_allocate(heap, count * sizeof *collections);
+        names = os_allocate(heap, count * sizeof *names);
         if (collections == NULL || names == NULL) {
-            api_release(heap, collections);
-            api_release(heap, names);
+            os_release(heap, collections);
+            os_release(heap, names);
             return -ENOMEM;
         }
     }
@@ -32,21 +32,21 @@ int api_cluster_update(struct api_cluster *cluster, const struct map *map,
             .replicas = c.replicas,
             .separator = c.separator == KHO_NO_SEPARATOR ? -1 : (int)c.separator};
     }
-    struct map_node home;
-    map_node(map, map->home, &home);
-    api_cluster_fini(cluster, heap);
-    *cluster = (struct api_cluster){.epoch = map->epoch,
-                                    .map_hash = map->hash,
-                                    .collections = collections,
-                                    .collection_count = count,
-                                    .names = names};
-    memcpy(cluster->home, home.name, sizeof cluster->home);
+    struct map_node authority;
+    map_node(map, map->authority, &authority);
+    cluster_info_fini(cluster, heap);
+    *cluster = (struct cluster_info_cache){.epoch = map->epoch,
+                                           .map_hash = map->hash,
+                                           .collections = collections,
+                                           .collection_count = count,
+                                           .names = names};
+    memcpy(cluster->authority, authority.name, sizeof cluster->authority);
     return 0;
 }
 
-void api_cluster_fini(struct api_cluster *cluster, const struct kho_heap *heap)
+void cluster_info_fini(struct cluster_info_cache *cluster, const struct kho_heap *heap)
 {
-    api_release(heap, cluster->collections);
-    api_release(heap, cluster->names);
-    *cluster = (struct api_cluster){0};
+    os_release(heap, cluster->collections);
+    os_release(heap, cluster->names);
+    *cluster = (struct cluster_info_cache){0};
 }

@@ -5,17 +5,17 @@
 #include <kho/kho.h>
 #include <proto/map.h>
 
-/* The public view of a map, with copies of its names. Zeroed: none yet. */
-struct api_cluster {
+/* The public view of a map, with copies of its names. A zeroed struct is an empty cache. */
+struct cluster_info_cache {
     uint64_t epoch, map_hash;
-    char home[33];
+    char authority[33];
     struct kho_collection_info *collections;
     size_t collection_count;
     char (*names)[65];
 };
-/* Copies what `map` says if it isn't the one copied before. */
-int api_cluster_update(struct api_cluster *cluster, const struct map *map,
-                       const struct kho_heap *heap);
-void api_cluster_fini(struct api_cluster *cluster, const struct kho_heap *heap);
+/* Copies the names out of `map`, unless that map is already cached. Returns 0 or -ENOMEM. */
+int cluster_info_update(struct cluster_info_cache *cluster, const struct map *map,
+                        const struct kho_heap *heap);
+void cluster_info_fini(struct cluster_info_cache *cluster, const struct kho_heap *heap);
 
 #endif

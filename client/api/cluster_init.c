@@ -36,36 +36,36 @@ static void on_init_closed(struct kho *client, int status, void *arg)
     if (result->cb != NULL)
         result->cb(result->status, result->message, result->map_len > 0 ? result->map : NULL,
                    result->map_len, result->arg);
-    api_release(&client->heap, result);
+    os_release(&client->heap, result);
 }
 
 int kho_cluster_init(struct uv_loop_s *loop, const struct kho_cluster_plan *plan,
                      uint32_t deadline_ms, kho_init_cb cb, void *arg)
 {
     struct kho_options options, defaults = {.struct_size = sizeof defaults, .cluster = ""};
-    struct kho_cluster_plan taken;
+    struct kho_cluster_plan copy;
     struct kho *client;
-    if (loop == NULL || !api_struct_take(plan, &taken, sizeof taken) || taken.addresses == NULL ||
-        taken.struct_size < offsetof(struct kho_cluster_plan, names))
+    if (loop == NULL || !options_copy_struct(plan, &copy, sizeof copy) || copy.addresses == NULL ||
+        copy.struct_size < offsetof(struct kho_cluster_plan, names))
         return -EINVAL;
-    int error = api_options_take(&defaults, &options);
+    int error = options_copy(&defaults, &options);
     KHO_ASSERT(error == 0);
     error = async_create(loop, &options, &client);
     if (error != 0)
         return error;
-    struct init_result *result = api_allocate_zeroed(&client->heap, sizeof *result);
+    struct init_result *result = os_allocate_zeroed(&client->heap, sizeof *result);
     error = result == NULL ? -ENOMEM
-                           : client_create_unseeded(&options, api_seed(), api_now(), &client->core);
+                           : client_create_unseeded(&options, os_seed(), os_now(), &client->core);
     if (error == 0) {
         struct submission s =
             submission_begin(client, true, (struct callback){.init = on_init_done, .arg = result});
         if (s.error == 0)
-            s.error = client_cluster_init(client->core, &taken, deadline_ms, s.callback, api_now(),
+            s.error = client_cluster_init(client->core, &copy, deadline_ms, s.callback, os_now(),
                                           &s.call);
         error = submission_end(client, &s, NULL);
     }
     if (error != 0) {
-        api_release(&client->heap, result);
+        os_release(&client->heap, result);
         async_destroy(client);
         return error;
     }

@@ -32,7 +32,7 @@ int kho_map_decode(const void *bytes, size_t len, struct kho_map *ret_map)
                                 .read_quorum = view.read_quorum,
                                 .node_count = view.node_count,
                                 .collection_count = view.collection_count,
-                                .authority = view.home,
+                                .authority = view.authority,
                                 .in_etcd = map_in_etcd(&view)};
     memcpy(ret_map->cluster, view.cluster.bytes, sizeof ret_map->cluster);
     memcpy(ret_map->opaque, &view, sizeof view);

@@ -38,36 +38,36 @@ void kho_options_init_sized(struct kho_options *options, size_t struct_size)
     memcpy(options, &all, kho_min(struct_size, sizeof all));
 }
 
-int api_options_take(const struct kho_options *options, struct kho_options *ret_options)
+int options_copy(const struct kho_options *options, struct kho_options *ret_options)
 {
-    struct kho_options taken = {0}, defaults;
+    struct kho_options copy = {0}, defaults;
     kho_options_init(&defaults);
     if (options == NULL ||
         options->struct_size < offsetof(struct kho_options, cluster) + sizeof options->cluster)
         return -EINVAL;
-    memcpy(&taken, options, kho_min(options->struct_size, sizeof taken));
-    if (taken.cluster == NULL || (taken.heap.allocate == NULL) != (taken.heap.release == NULL))
+    memcpy(&copy, options, kho_min(options->struct_size, sizeof copy));
+    if (copy.cluster == NULL || (copy.heap.allocate == NULL) != (copy.heap.release == NULL))
         return -EINVAL;
-    taken.struct_size = sizeof taken;
-    if (taken.deadline_ms == 0)
-        taken.deadline_ms = defaults.deadline_ms;
-    if (taken.unavailable_after_ms == 0)
-        taken.unavailable_after_ms = defaults.unavailable_after_ms;
-    if (taken.hedge_ms == 0)
-        taken.hedge_ms = defaults.hedge_ms;
-    if (taken.inflight_bytes_max == 0)
-        taken.inflight_bytes_max = defaults.inflight_bytes_max;
-    if (taken.holdback_bytes_max == 0)
-        taken.holdback_bytes_max = defaults.holdback_bytes_max;
-    if (taken.compress_min == 0)
-        taken.compress_min = defaults.compress_min;
-    if (taken.heap.allocate == NULL)
-        taken.heap = (struct kho_heap){.allocate = heap_allocate, .release = heap_release};
-    *ret_options = taken;
+    copy.struct_size = sizeof copy;
+    if (copy.deadline_ms == 0)
+        copy.deadline_ms = defaults.deadline_ms;
+    if (copy.unavailable_after_ms == 0)
+        copy.unavailable_after_ms = defaults.unavailable_after_ms;
+    if (copy.hedge_ms == 0)
+        copy.hedge_ms = defaults.hedge_ms;
+    if (copy.inflight_bytes_max == 0)
+        copy.inflight_bytes_max = defaults.inflight_bytes_max;
+    if (copy.holdback_bytes_max == 0)
+        copy.holdback_bytes_max = defaults.holdback_bytes_max;
+    if (copy.compress_min == 0)
+        copy.compress_min = defaults.compress_min;
+    if (copy.heap.allocate == NULL)
+        copy.heap = (struct kho_heap){.allocate = heap_allocate, .release = heap_release};
+    *ret_options = copy;
     return 0;
 }
 
-bool api_struct_take(const void *from, void *ret, size_t size)
+bool options_copy_struct(const void *from, void *ret, size_t size)
 {
     size_t known = 0;
     if (from != NULL)

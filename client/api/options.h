@@ -6,13 +6,14 @@
 
 #include <kho/kho.h>
 
-/* The caller's options over the defaults: a program built against an older kho.h has a shorter
- * struct, and a zero means the default. -EINVAL: no seeds, or half a heap. The `cluster` string
- * stays the caller's. */
-int api_options_take(const struct kho_options *options, struct kho_options *ret_options);
+/* Copies the caller's options, and replaces members that are zero or missing with their defaults.
+ * Strings remain borrowed. Returns 0, or -EINVAL if the seeds are missing or only one of the two
+ * heap functions is set. */
+int options_copy(const struct kho_options *options, struct kho_options *ret_options);
 
-/* A caller's struct, whose first member is its struct_size: what an older program doesn't know of
- * it is zero. False: NULL, or it isn't set. */
-bool api_struct_take(const void *from, void *ret, size_t size);
+/* Copies a caller's struct, whose first member is its struct_size, into `size` bytes at `ret`.
+ * Members that the caller's version lacks become zero. Returns false if `from` is NULL or its
+ * struct_size is not set. */
+bool options_copy_struct(const void *from, void *ret, size_t size);
 
 #endif

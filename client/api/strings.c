@@ -16,10 +16,11 @@ const char *kho_strerror(int code)
         sentence = "no error";
     if (sentence == NULL && code < 0 && code > -1000)
         sentence = strerrordesc_np(-code);
-    return sentence != NULL ? sentence : "a code that this version of kho doesn't know";
+    return sentence != NULL ? sentence
+                            : "unknown error code; it may come from a newer version of kho";
 }
 
-const char *kho_stat_sentence(const char *name)
+const char *kho_stat_description(const char *name)
 {
     static const struct {
         const char *name;

@@ -1,15 +1,15 @@
-/* call.c: what every call has: an id, one timer, an end that is told once.
+/* call.c: owns the table of calls by id, and the calls' timers.
  *
- * It owns the table of calls by id and the timers. call_begin reserves a place in both, so that
- * nothing later can fail for want of memory. The happy path: begin, timers as the kind likes,
- * end, delivered by client_next_done, released. */
+ * A call begins, sets timers as its kind requires, ends, is delivered by client_next_done(), and is
+ * released. call_begin() reserves an entry in the table and in the timer heap, so that no later
+ * operation can run out of memory. */
 #include "client/base/call.h"
 
 #include "client/base/context.h"
 
 /* --- Table ------------------------------------------------------------------------------------ */
 
-/* Room for one more call in table and heap. */
+/* Reserves an entry for one more call in the table and in the timer heap. Returns 0 or -ENOMEM. */
 static int call_reserve(struct client *client)
 {
     struct call_table *table = &client->table;
@@ -60,6 +60,7 @@ int call_begin(struct client *client, struct call *call, const struct call_kind 
                enum client_verb verb, uint32_t deadline_ms, void *context, struct kho_now now)
 {
     struct call_table *table = &client->table;
+    KHO_ASSERT(kind->timer != NULL && kind->cancel != NULL && kind->release != NULL);
     if (client->closing)
         return KHO_ECLOSED;
     if (call_reserve(client) != 0)
@@ -73,7 +74,7 @@ int call_begin(struct client *client, struct call *call, const struct call_kind 
     queue_init(&call->timer_link);
     call->deadline_ns = now.mono_ns + (uint64_t)ms * CLIENT_MS_NS;
     call->ended = false;
-    call->lasting = false;
+    call->outlives_result = false;
     table->slots[call->slot] = call;
     table->serials[call->slot]++;
     call->done.verb = verb;
@@ -116,8 +117,10 @@ void call_forget(struct client *client, struct call *call)
 void call_end(struct client *client, struct call *call, int status)
 {
     KHO_ASSERT(!call->ended);
+    KHO_ASSERT(call->kind != NULL);
     call->ended = true;
-    /* To the caller, KHO_EBUSY means the client's own buffer. Here it came from a node. */
+    /* To the caller, KHO_EBUSY means that the client's own buffer is full. Here it came from a
+     * node. */
     call->done.status = status == KHO_EBUSY ? KHO_ENODEBUSY : status;
     call->done.last = true;
     call_timer_set(client, call, CLIENT_NEVER);
@@ -126,7 +129,7 @@ void call_end(struct client *client, struct call *call, int status)
     queue_push(&client->ended, &call->link);
 }
 
-struct client_done *call_untold(struct client *client, kho_call_id id)
+struct client_done *call_undelivered(struct client *client, kho_call_id id)
 {
     struct call *call = call_find(client, id);
     return call != NULL && call->ended && !queue_empty(&call->link) ? &call->done : NULL;
@@ -150,14 +153,13 @@ void call_progress(struct client *client, struct call *call)
         return;
     progress->kind = &progress_kind;
     progress->ended = true;
-    progress->lasting = true; /* it has no place in the table */
+    progress->outlives_result = true; /* a progress report has no entry in the table */
     progress->done = call->done;
     progress->done.last = false;
     queue_push(&client->ended, &progress->link);
 }
 
-/* --- Timers: the earliest first, equal ones in the order of call ids -----------------------------
- */
+/* --- Timers, ordered by time and then by call id ---------------------------------------------- */
 
 static bool timer_before(const struct call *a, const struct call *b)
 {

@@ -1,4 +1,4 @@
-/* call.h: what every call has: an id, one timer, and a result that is reported once. */
+/* call.h: the state that every call has: an id, one timer, and a result that is reported once. */
 #ifndef KHO_CLIENT_BASE_CALL_H
 #define KHO_CLIENT_BASE_CALL_H
 
@@ -6,45 +6,51 @@
 
 struct call;
 
-/* What a kind of call does. Every member but `timer`, `cancel` and `release` may be NULL. */
+/* The callbacks of one kind of call. Every member except `timer`, `cancel` and `release` may be
+ * NULL. */
 struct call_kind {
-    /* call_timer_set()'s moment has come (once: set it anew). Past the deadline it must end the
-     * call. */
+    /* Runs once at the time given to call_timer_set(), and may set the timer again. If the deadline
+     * has passed, it must end the call. */
     void (*timer)(struct client *client, struct call *call, struct kho_now now);
-    /* The caller asked: must end the call, with KHO_ECANCELED, within this function. */
+    /* Runs when the caller cancels. It must end the call with KHO_ECANCELED before it returns. */
     void (*cancel)(struct client *client, struct call *call, struct kho_now now);
-    /* A newer map is in force. Requests under way have ended with KHO_EEPOCHOLD before. */
+    /* Runs when a newer map has become current. Requests in flight have already ended with
+     * KHO_EEPOCHOLD. */
     void (*map_changed)(struct client *client, struct call *call, struct kho_now now);
-    bool older_will_do; /* where most nodes still serve the map in force (epoch.h) */
-    /* Frees the call. Its done was delivered (or the client is destroyed); requests of its own that
-     * are still under way must be dropped here with request_drop(). */
+    /* The call can use the current map while most nodes still serve it (epoch.h). */
+    bool accepts_older_map;
+    /* Frees the call after its result was delivered, or when the client is destroyed. It must drop
+     * the call's requests that are still in flight with request_drop(). */
     void (*release)(struct client *client, struct call *call);
 };
 
-/* Do calls of the kind want the newest map at once? */
+/* Returns true if calls of this kind need the client to adopt the newest map at once. */
 static inline bool call_wants_newest(const struct call_kind *kind)
 {
-    return kind->map_changed != NULL && !kind->older_will_do;
+    return kind->map_changed != NULL && !kind->accepts_older_map;
 }
 
-/* The base of every call: embedded first in its kind's struct, which the kind allocates and fills
- * before call_begin(). */
+/* The common part of every call. Each kind embeds it as the first member of its own struct, which
+ * it allocates and fills in before call_begin(). */
 struct call {
-    struct queue link; /* client->calls while under way, then ended, then told, then nowhere */
+    /* In client->calls, then client->ended, then client->deliverable, then in no list. */
+    struct queue link;
     const struct call_kind *kind;
-    uint32_t slot;           /* in client->call_table */
-    struct queue timer_link; /* in client->timers.run, or alone */
-    uint32_t timer_index;    /* in client->timers.heap; UINT32_MAX: it isn't there */
-    uint64_t timer_ns;       /* CLIENT_NEVER: none is set */
-    uint64_t deadline_ns;    /* CLIENT_NEVER: none (repair) */
+    uint32_t slot;           /* index in client->table */
+    struct queue timer_link; /* in client->timers.run, or in no list */
+    uint32_t timer_index;    /* index in client->timers.heap, or UINT32_MAX */
+    uint64_t timer_ns;       /* CLIENT_NEVER if no timer is set */
+    uint64_t deadline_ns;    /* CLIENT_NEVER if there is no deadline, as in a repair */
     bool ended;
-    bool lasting; /* release doesn't free it yet: it calls call_forget itself when it does */
-    struct client_done done; /* filled by the kind before call_end() */
+    /* The call stays allocated after `release`, and calls call_forget() itself when it is freed. */
+    bool outlives_result;
+    struct client_done done; /* the result, which the kind fills in before call_end() */
 };
 
-/* Takes a call under way: gives it its id (done.call), verb, context, deadline (ms from now, a day
- * at most; 0: the option's) and sets its timer to the deadline. 0, -ENOMEM, or KHO_ECLOSED when the
- * client is closing: then nothing happened and the caller frees it. */
+/* Starts a call. Assigns its id (done.call), verb, context and deadline, and sets its timer to the
+ * deadline. `deadline_ms` counts from now and is capped at one day; 0 selects the client's default.
+ * Returns 0, -ENOMEM, or KHO_ECLOSED if the client is closing. After an error nothing has changed,
+ * and the caller frees the call. */
 int call_begin(struct client *client, struct call *call, const struct call_kind *kind,
                enum client_verb verb, uint32_t deadline_ms, void *context, struct kho_now now);
 /* Like call_begin(), for a call that is the first member of a block from client_allocate(). Frees
@@ -52,23 +58,26 @@ int call_begin(struct client *client, struct call *call, const struct call_kind 
 int call_submit(struct client *client, struct call *call, const struct call_kind *kind,
                 enum client_verb verb, uint32_t deadline_ms, void *context, struct kho_now now,
                 kho_call_id *ret_call);
-/* The `release` of a call that owns nothing but such a block. */
+/* The `release` callback for a call that owns only its block from client_allocate(). */
 void call_free(struct client *client, struct call *call);
-/* Sets (CLIENT_NEVER: clears) the one timer. Never fails: call_begin reserved its place. */
+/* Sets the call's timer, or clears it if `mono_ns` is CLIENT_NEVER. It cannot fail, because
+ * call_begin() has reserved the memory. */
 void call_timer_set(struct client *client, struct call *call, uint64_t mono_ns);
-/* The call is over: its done goes out with this status after the step. Exactly once. */
+/* Ends the call with `status`. The result is delivered after the current step. Each call is ended
+ * exactly once. */
 void call_end(struct client *client, struct call *call, int status);
-/* Gives back the id and the timer's place; done for all but lasting calls before release. */
+/* Frees the call's id and timer entry. The client does this before `release`, unless
+ * `outlives_result` is set. */
 void call_forget(struct client *client, struct call *call);
 /* Cancels the call with this id. Does nothing if there is no such call, or if it has ended. */
 void call_cancel(struct client *client, kho_call_id id, struct kho_now now);
-/* The done of a call that has ended and isn't told yet, or NULL. */
-struct client_done *call_untold(struct client *client, kho_call_id id);
-/* Hands out a done before the end (repair's progress): `done` is copied; last is made false. It is
- * dropped silently when memory is short. */
+/* Returns the result of a call that has ended but has not been delivered yet, or NULL. */
+struct client_done *call_undelivered(struct client *client, kho_call_id id);
+/* Queues a copy of `call->done`, with `last` set to false, as a progress report. Repair uses this.
+ * The report is silently skipped if memory runs out. */
 void call_progress(struct client *client, struct call *call);
 
-/* For client.c. */
+/* For client.c: run the timers that are due, and return when the next one is due. */
 void call_timers_run(struct client *client, struct kho_now now);
 uint64_t call_timers_next(const struct client *client);
 

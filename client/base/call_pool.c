@@ -1,65 +1,70 @@
-/* spare.c: blocks that are kept (spare.h). The one that came back last goes out first, since the
- * processor's cache may have it still; the oldest makes room, so that sizes which nobody asks for
- * any more don't stay. Where the heap has no memory it gets all that is kept, and is asked again.
- */
+/* call_pool.c: owns the cached blocks (call_pool.h).
+ *
+ * The most recently returned block is reused first, because it may still be in the CPU cache. A
+ * full pool evicts its oldest block, so that sizes no longer in use do not stay. If an allocation
+ * fails, the pool frees all cached blocks and tries again. */
 #include "client/base/call_pool.h"
 
 #include "client/base/context.h"
 
 static bool worth_keeping(size_t bytes)
 {
-    return bytes >= SPARE_BYTES_MIN && bytes <= SPARE_BYTES_MAX;
+    return bytes >= CALL_POOL_BYTES_MIN && bytes <= CALL_POOL_BYTES_MAX;
 }
 
-static struct spare spares_remove(struct spares *spares, unsigned i)
+static struct pooled_block call_pool_remove(struct call_pool *call_pool, unsigned i)
 {
-    KHO_ASSERT(i < spares->count);
-    struct spare spare = spares->kept[i];
-    spares->count--;
-    memmove(&spares->kept[i], &spares->kept[i + 1], (spares->count - i) * sizeof spare);
-    return spare;
+    KHO_ASSERT(i < call_pool->count);
+    struct pooled_block pooled_block = call_pool->kept[i];
+    call_pool->count--;
+    memmove(&call_pool->kept[i], &call_pool->kept[i + 1],
+            (call_pool->count - i) * sizeof pooled_block);
+    return pooled_block;
 }
 
-struct spare spare_take(struct client *client, size_t bytes)
+struct pooled_block call_pool_take(struct client *client, size_t bytes)
 {
-    struct spares *spares = &client->spares;
-    bytes = kho_max(bytes, SPARE_BYTES_SMALL);
-    if (bytes == SPARE_BYTES_SMALL && spares->small_count > 0)
-        return (struct spare){.block = spares->small[--spares->small_count], .bytes = bytes};
+    struct call_pool *call_pool = &client->call_pool;
+    bytes = kho_max(bytes, CALL_POOL_BYTES_SMALL);
+    if (bytes == CALL_POOL_BYTES_SMALL && call_pool->small_count > 0)
+        return (struct pooled_block){.block = call_pool->small[--call_pool->small_count],
+                                     .bytes = bytes};
     if (worth_keeping(bytes)) {
-        for (unsigned i = spares->count; i-- > 0;)
-            if (spares->kept[i].bytes >= bytes && spares->kept[i].bytes / 2 <= bytes)
-                return spares_remove(spares, i);
-        bytes = kho_round_up(bytes, SPARE_BYTES_MIN / 2); /* the next may be a little longer */
+        for (unsigned i = call_pool->count; i-- > 0;)
+            if (call_pool->kept[i].bytes >= bytes && call_pool->kept[i].bytes / 2 <= bytes)
+                return call_pool_remove(call_pool, i);
+        /* The next call may be slightly larger. */
+        bytes = kho_round_up(bytes, CALL_POOL_BYTES_MIN / 2);
     }
     void *block = client_allocate(client, bytes);
-    if (block == NULL && spares->count > 0) {
-        spares_free(client);
+    if (block == NULL && call_pool->count > 0) {
+        call_pool_free(client);
         block = client_allocate(client, bytes);
     }
-    return (struct spare){.block = block, .bytes = bytes};
+    return (struct pooled_block){.block = block, .bytes = bytes};
 }
 
-void spare_give(struct client *client, struct spare spare)
+void call_pool_give(struct client *client, struct pooled_block pooled_block)
 {
-    struct spares *spares = &client->spares;
-    if (spare.bytes == SPARE_BYTES_SMALL && spares->small_count < SPARES_SMALL_MAX) {
-        spares->small[spares->small_count++] = spare.block;
+    struct call_pool *call_pool = &client->call_pool;
+    if (pooled_block.bytes == CALL_POOL_BYTES_SMALL &&
+        call_pool->small_count < CALL_POOL_SMALL_MAX) {
+        call_pool->small[call_pool->small_count++] = pooled_block.block;
         return;
     }
-    if (!worth_keeping(spare.bytes)) {
-        client_release(client, spare.block);
+    if (!worth_keeping(pooled_block.bytes)) {
+        client_release(client, pooled_block.block);
         return;
     }
-    if (spares->count == SPARES_MAX)
-        client_release(client, spares_remove(spares, 0).block);
-    spares->kept[spares->count++] = spare;
+    if (call_pool->count == CALL_POOL_BLOCKS_MAX)
+        client_release(client, call_pool_remove(call_pool, 0).block);
+    call_pool->kept[call_pool->count++] = pooled_block;
 }
 
-void spares_free(struct client *client)
+void call_pool_free(struct client *client)
 {
-    while (client->spares.small_count > 0)
-        client_release(client, client->spares.small[--client->spares.small_count]);
-    while (client->spares.count > 0)
-        client_release(client, spares_remove(&client->spares, 0).block);
+    while (client->call_pool.small_count > 0)
+        client_release(client, client->call_pool.small[--client->call_pool.small_count]);
+    while (client->call_pool.count > 0)
+        client_release(client, call_pool_remove(&client->call_pool, 0).block);
 }

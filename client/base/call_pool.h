@@ -1,37 +1,39 @@
-/* spare.h: the memory of calls, kept for the next ones.
+/* call_pool.h: caches the memory of finished calls for reuse.
  *
- * A batch lies in one block of some hundred KiB. Several end at once, and the C library gives so
- * much back to the system, so that the next ones meet a page fault for every four records. A few
- * blocks are kept instead: SPARES_MAX of SPARE_BYTES_MAX at most, until the client is closed.
+ * A batched call occupies one block of a few hundred KiB. When several end at once, the C library
+ * returns their memory to the system, and the next calls take a page fault for every four records.
+ * The pool avoids this by keeping up to CALL_POOL_BLOCKS_MAX blocks of at most CALL_POOL_BYTES_MAX
+ * each until the client is closed.
  *
- * Calls of one small record come by the hundred thousand a second: theirs are all of one size, and
- * 1 MiB of them is kept. */
-#ifndef KHO_CLIENT_SPARE_H
-#define KHO_CLIENT_SPARE_H
+ * Calls with one small record arrive at a rate of 100,000 or more per second. Their blocks all have
+ * the same size, and the pool keeps 1 MiB of them. */
+#ifndef KHO_CLIENT_BASE_CALL_POOL_H
+#define KHO_CLIENT_BASE_CALL_POOL_H
 
 #include <stddef.h>
 
 struct client;
 
-enum { SPARES_MAX = 8, SPARE_BYTES_MIN = 32 << 10, SPARE_BYTES_MAX = 1 << 20 };
-enum { SPARES_SMALL_MAX = 512, SPARE_BYTES_SMALL = 2048 };
+enum { CALL_POOL_BLOCKS_MAX = 8, CALL_POOL_BYTES_MIN = 32 << 10, CALL_POOL_BYTES_MAX = 1 << 20 };
+enum { CALL_POOL_SMALL_MAX = 512, CALL_POOL_BYTES_SMALL = 2048 };
 
-struct spare {
+struct pooled_block {
     void *block;
     size_t bytes;
 };
 
-struct spares {
-    struct spare kept[SPARES_MAX]; /* the oldest first */
+struct call_pool {
+    struct pooled_block kept[CALL_POOL_BLOCKS_MAX]; /* oldest first */
     unsigned count;
-    void *small[SPARES_SMALL_MAX];
+    void *small[CALL_POOL_SMALL_MAX];
     unsigned small_count;
 };
 
-/* A block of `bytes` at least, not zeroed, the caller's until spare_give(). NULL: no memory. */
-struct spare spare_take(struct client *client, size_t bytes);
-void spare_give(struct client *client, struct spare spare);
-/* Gives all that are kept back to the heap. */
-void spares_free(struct client *client);
+/* Returns an uninitialised block of at least `bytes`, which the caller owns until call_pool_give().
+ * The `block` member is NULL if memory runs out. */
+struct pooled_block call_pool_take(struct client *client, size_t bytes);
+void call_pool_give(struct client *client, struct pooled_block pooled_block);
+/* Frees all cached blocks. */
+void call_pool_free(struct client *client);
 
 #endif

@@ -1,19 +1,19 @@
-/* core.h: the inside of a client, shared by the rooms of its core (client, session, route, item,
- * list, compare, repair, admin). Nothing here is known outside of them: the door is client.h.
+/* context.h: the state of a client, shared by the modules of the client core. Code outside the core
+ * uses client.h instead.
  *
- * The rooms, each on top of those before it:
- *   session   one connection to one (node, shard): HELLO, backoff, frames, requests under way
- *   route     the map in force, its nodes and their sessions, the seeds
- *   call      what every call has: an id, a timer, its done
- *   item …    the records of put, del, append, get, stat
- *   list …    what stands on whole-frame requests
- *   provider  etcd, where the map is decided there: keeper (one decision), watch, change, move
+ * The main modules are:
+ *   rpc/session     one connection to one shard of a node: HELLO, backoff, requests in flight
+ *   rpc/routing     the current map, its nodes and their sessions, and the seeds
+ *   base/call       the id, timer and result of every call
+ *   kv/             put, del, append, get and stat
+ *   scan/, admin/   calls that are built on whole-frame requests, as is repair/
+ *   map/            map updates, including those that etcd commits
  *
- * Memory comes from client_allocate() only, which may fail at any time. At submission that is
- * -ENOMEM; later a room gives up what it was about to do (a session breaks and reconnects, a call
- * ends), never asserts. */
-#ifndef KHO_CLIENT_CORE_H
-#define KHO_CLIENT_CORE_H
+ * All memory comes from client_allocate(), which may fail at any time. A failure at submission
+ * returns -ENOMEM. After a later failure, the module abandons what it was about to do: a session
+ * breaks and reconnects, or a call ends. It never asserts. */
+#ifndef KHO_CLIENT_BASE_CONTEXT_H
+#define KHO_CLIENT_BASE_CONTEXT_H
 
 #include <errno.h>
 #include <proto/map.h>
@@ -26,33 +26,40 @@
 
 #define CLIENT_NEVER UINT64_MAX
 
-/* A value from here on is compressed by itself. Below, two records and more fit in a block, and are
- * smaller together (bundle.h): by a quarter at 2 KiB, by a twentieth here. */
+/* A value of at least this many bytes is compressed on its own. Smaller values fit into a block in
+ * twos or more, and compress better together (write_block.h): by a quarter at 2 KiB, and by a
+ * twentieth at this size. */
 #define CLIENT_COMPRESS_MIN 8000u
 
-/* What is asked of a replica for a record (item.h). */
-enum slot_kind { SLOT_PROBE, SLOT_WRITE, SLOT_COPY, SLOT_READ, SLOT_KINDS };
+/* The request that a key op makes to one replica (kv/types.h). */
+enum replica_op_kind {
+    REPLICA_OP_PROBE,
+    REPLICA_OP_WRITE,
+    REPLICA_OP_WRITE_BACK,
+    REPLICA_OP_READ,
+    REPLICA_OP_KINDS
+};
 
 #define CLIENT_MS_NS UINT64_C(1000000)
 
 struct session;
-struct remote;
-struct item;
+struct endpoint;
+struct key_op;
 struct rpc_hooks;
-struct watch;
+struct etcd_watch;
 struct relay;
 
-/* Calls by timer. Most are set in rising order, since most calls have the same deadline: those
- * stand in `run`, earliest first, where coming and going costs nothing. The others are in a binary
- * heap, whose `capacity` is at least the number of calls under way. */
+/* The calls, ordered by timer. Most timers are set in rising order, because most calls have the
+ * same timeout. Those are in the sorted list `run`, where insertion and removal take constant time.
+ * The others are in a binary heap, whose `capacity` is at least the number of calls in flight. */
 struct call_timers {
-    struct queue run; /* of call.timer_link */
+    struct queue run; /* linked by call.timer_link */
     struct call **heap;
     uint32_t count;
     uint32_t capacity;
 };
 
-/* Calls by id: id = serial << 32 | slot + 1. */
+/* The calls, indexed by id. An id is (serial << 32) | (slot + 1). */
 struct call_table {
     struct call **slots;
     uint32_t *serials;
@@ -61,124 +68,131 @@ struct call_table {
     uint32_t capacity;
 };
 
-/* Puts under way by key, so that those of one key go out one after the other (line.c). */
-struct line_table {
-    struct item **buckets;
+/* The writes in flight, indexed by key, so that writes to one key are sent in order
+ * (key_queue.c). */
+struct key_queue_table {
+    struct key_op **buckets;
     uint32_t bucket_count; /* a power of two */
     uint32_t count;
 };
 
-/* Blocks of KHO_FRAME_MAX for sending and for partly received frames, kept for reuse. */
+/* Cached buffers of KHO_FRAME_MAX bytes, for sends and for partly received frames. */
 struct block_pool {
-    struct send_block *free_blocks;
+    struct send_buffer *free_blocks;
     uint32_t free_count;
 };
 
-/* A map that some nodes hold already (epoch.c). */
+/* A newer map that some nodes already hold, but that the client has not adopted (epoch.c). */
 struct newer_map {
-    uint8_t *bytes; /* NULL: there is none */
+    uint8_t *bytes; /* NULL if there is no such map */
     size_t len;
     uint64_t epoch, hash;
-    uint64_t ask_ns;  /* when to ask nodes that weren't heard lately */
-    uint64_t wait_ns; /* how long it was until then */
-    bool left;        /* it was in force here, too early */
+    uint64_t probe_ns; /* when to probe the nodes that have not responded recently */
+    uint64_t wait_ns;  /* the current interval between probes */
+    bool reverted;     /* the client adopted this map too early, and went back */
 };
 
 struct client {
     struct kho_heap heap;
     const struct rpc_hooks *hooks; /* how client/rpc calls the directories above it */
     struct kho_random random;
-    struct kho_id cluster;      /* the one to be a client of; zero: whichever answers first */
-    uint32_t writer;            /* of our versions; drawn anew after a write ended in doubt */
-    uint64_t stamp_serial;      /* the low bits of their counters */
+    struct kho_id cluster; /* the expected cluster; zero accepts the first that responds */
+    /* Writer id in our versions; replaced after a write ends in doubt. */
+    uint32_t writer;
+    uint64_t version_serial;    /* supplies the low bits of our version counters */
     bool has_written;           /* some write has reached its write phase */
-    uint32_t change_serial;     /* of the maps we proposed */
-    struct kho_id lease_holder; /* who we are to those who keep leases; zero: not drawn yet */
+    uint32_t update_serial;     /* numbers the maps that this client proposes */
+    struct kho_id lease_holder; /* our identity as a lease holder; zero until first needed */
     uint32_t default_deadline_ms;
     uint64_t unavailable_after_ns;
-    uint64_t hedge_ns; /* the latest moment to hedge; CLIENT_NEVER: never hedge */
-    /* How long READ and PROBE take, 99 times of 100, at most replicas: the median over the sessions
-     * of what each was heard to take; 0: not known. And what hedging may still cost (hedge.c). */
-    uint64_t hedge_after_ns[SLOT_KINDS];
+    uint64_t hedge_ns; /* the longest delay before a hedge; CLIENT_NEVER disables hedging */
+    /* `hedge_after_ns` is the median, over the sessions, of the 99th percentile latency of READ and
+     * of PROBE; 0 means unknown. `hedge_budget` limits the number of hedges (hedge.c). */
+    uint64_t hedge_after_ns[REPLICA_OP_KINDS];
     uint64_t hedge_budget;
     uint64_t inflight_bytes_max;
     uint64_t holdback_bytes_max;
     uint32_t compress_min;
-    uint8_t *piece;      /* KHO_PIECE_MAX bytes, for the check of a compressed value */
+    uint8_t *chunk;      /* scratch space of one chunk, for checking compressed values */
     struct queue outbox; /* of struct client_op */
 
-    char zone[33]; /* whose replicas are read from first; empty: all take turns */
+    /* Replicas in this zone are read first; if it is empty, reads rotate among all replicas. */
+    char zone[33];
 
-    /* provider: who decides where the map says that etcd does. */
-    bool has_provider;
-    struct queue provider_outbox; /* of struct provider_op, by link */
-    struct queue provided;        /* all that haven't ended, by live */
-    struct watch *watch;          /* watch.c; NULL without a provider */
+    /* Access to etcd, for clusters in which etcd is the map authority. */
+    bool has_etcd;
+    struct queue etcd_outbox;      /* of struct etcd_op, linked by `link` */
+    struct queue etcd_ops;         /* all etcd ops that have not ended, linked by `live` */
+    struct etcd_watch *etcd_watch; /* NULL if etcd is not configured */
 
-    /* route: the map and who can be reached. `map.bytes` is NULL before the first one. */
+    /* Routing: the current map and its nodes. `map.bytes` is NULL until the first map arrives. */
     struct map map;
     uint8_t *map_bytes;
     struct newer_map newer;
-    uint32_t newest_wanted;  /* by so many calls under way */
-    struct remote **remotes; /* by node index of the map */
-    uint32_t remote_count;
-    char *seed_list;       /* a copy of options.cluster */
-    struct remote **seeds; /* NULL while they are not being asked */
+    uint32_t newest_wanted;      /* calls in flight that need the newest map */
+    struct endpoint **endpoints; /* indexed like the nodes of the map */
+    uint32_t endpoint_count;
+    char *seed_list;         /* a copy of options.cluster */
+    struct endpoint **seeds; /* NULL unless the seeds are being queried */
     uint32_t seed_count;
-    struct remote *visits;
+    struct endpoint *adhocs;
     struct relocation *relocations; /* nodes that were found at other addresses (relocation.h) */
     struct queue sessions;          /* of struct session, all, in the order they were made */
     struct session **conns;         /* by connection handle */
     uint32_t conn_capacity;
-    uint32_t serial;   /* rotates readers, */
-    uint32_t run_left; /* after so many reads more */
-    int map_error;     /* why there is no map yet: the last cause */
-    /* Of the map in force, if it is to be brought to the nodes still (watch.c); else of none. */
-    uint64_t owed_epoch;
-    struct relay *relay; /* relay.c; NULL until a node is seen to be behind */
-    bool relays;         /* the client has made a call that does more than observe (relay.h) */
+    uint32_t read_rotation;       /* selects the replica that reads go to first */
+    uint32_t rotation_reads_left; /* reads until `read_rotation` advances */
+    int map_error;                /* the latest reason why there is no map yet */
+    /* Equals the current epoch if this client still has to distribute the current map to the nodes
+     * (etcd_watch.c). */
+    uint64_t undistributed_epoch;
+    struct relay *relay; /* NULL until a node is found to be behind */
+    bool relays;         /* the client has made a call that enables relaying (relay.h) */
 
-    /* A round of asking for a newer map, since a call names a collection that ours doesn't have. */
-    uint32_t refreshing; /* answers awaited */
-    uint64_t refresh_ns; /* when it began */
-    bool refresh_waited; /* calls wait for it */
+    /* A map refresh: the client requests a newer map, because a call names an unknown
+     * collection. */
+    uint32_t refreshing; /* responses outstanding */
+    uint64_t refresh_ns; /* when the refresh began */
+    bool refresh_waited; /* some call waits for the refresh */
 
-    /* calls */
-    struct queue calls; /* under way, in order of submission */
-    struct queue ended; /* in this step: at its end their dones go behind those that wait */
-    struct queue told;  /* their dones wait for client_next_done */
-    struct call *lent;  /* handed out by the last client_next_done */
+    /* Calls. */
+    struct queue calls;       /* in flight, in order of submission */
+    struct queue ended;       /* ended in this step; moved to `deliverable` when the step ends */
+    struct queue deliverable; /* waiting for client_next_done() */
+    struct call *borrowed;    /* the call that client_next_done() returned last */
     struct call_timers timers;
     struct call_table table;
     uint32_t call_serial;
-    struct queue ready; /* items whose turn came within this step */
-    struct queue scans; /* that are open (scan.c) */
+    struct queue ready; /* key ops that reached the front of their key queue in this step */
+    struct queue scans; /* open scans (scan.c) */
 
-    /* records */
-    struct line_table lines;
+    /* Calls on records. */
+    struct key_queue_table key_queues;
     struct block_pool blocks;
-    struct spares spares;
+    struct call_pool call_pool;
     uint64_t inflight_bytes;
-    uint64_t held_bytes;    /* of ended calls with laggards */
-    struct queue held;      /* those calls, oldest first */
-    uint64_t given_up;      /* writes that never reached all R, */
-    uint64_t given_up_told; /* and how many of them a flush has told */
-    uint64_t write_serial;  /* of the last call that writes */
-    uint64_t unsettled;     /* calls that write and haven't settled */
-    struct queue flushes;   /* of struct flush, in order */
-    bool flush_due;         /* what one of them waited for is settled: it ends with the step */
+    uint64_t retained_bytes;    /* bytes of ended calls that are retained for lagging replicas */
+    struct queue retained;      /* the retained calls, oldest first */
+    uint64_t given_up;          /* writes that never reached all R replicas */
+    uint64_t given_up_reported; /* how many of those a flush has reported */
+    uint64_t write_serial;      /* serial number of the latest writing call */
+    uint64_t unsettled;         /* writing calls that have not settled (flush.c) */
+    struct queue flushes;       /* of struct flush, in order of submission */
+    bool flush_due; /* some flush has nothing left to wait for, and ends with this step */
 
-    /* room and close: their dones need no memory */
-    struct call room;
+    /* The capacity and close notifications. They are embedded here so that they need no
+     * allocation. */
+    struct call capacity_call;
     struct call closing_call;
-    bool room_wanted;
-    uint64_t refused_bytes; /* of the smallest call for which there was no room */
+    bool capacity_wanted;
+    /* Size of the smallest call that was refused because the buffer was full. */
+    uint64_t refused_bytes;
     bool closing;
-    bool drained; /* sessions are being closed */
+    bool drained; /* all calls have ended, and the sessions are being closed */
     bool closed;
 };
 
-/* The only source of memory. NULL when it is out. */
+/* Allocates from the client's heap. Returns NULL if memory runs out. */
 static inline void *client_allocate(struct client *client, size_t size)
 {
     if (client->heap.allocate == NULL)
@@ -193,7 +207,7 @@ static inline void *client_allocate_zeroed(struct client *client, size_t size)
         memset(memory, 0, size);
     return memory;
 }
-/* Takes NULL. */
+/* Frees memory from client_allocate(). NULL is allowed. */
 static inline void client_release(struct client *client, void *memory)
 {
     if (client->heap.release == NULL)

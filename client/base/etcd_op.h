@@ -1,72 +1,75 @@
-/* provider.h: the place outside of the nodes where changes of the map are decided, as the core sees
- * it: one key that holds the bytes of a map, and three calls on it.
+/* etcd_op.h: the client core's interface to etcd. One etcd key holds the encoded cluster map, and
+ * there are three operations on it:
  *
- *   GET    the value now, and at which revision it was put there; never an older one.
- *   SWAP   puts a value in its place if it still has the revision that was seen, or isn't there
- *          where none was: the compare-and-swap that R5 asks for.
- *   WATCH  each value that is put there from a revision on, as it comes.
+ * - GET returns the current value, never a stale one, and the revision at which it was written.
+ * - SWAP replaces the value if it still has the expected revision, or is still absent. This is the
+ *   compare-and-swap that R5 requires.
+ * - WATCH reports every value that is written from a given revision on.
  *
- * They are ops as data, like those of op.h, in an outbox of their own: the driver (uv_etcd.c)
- * drains it after each step and reports what came through client_provided(). GET and SWAP end
- * exactly once, and in bounded time; a WATCH reports events until it ends. A SWAP whose end is
- * KHO_EETCDAWAY may have been done. Nothing that reads or writes records waits for any of them.
+ * Like the ops of op.h, these are queued as data, but in their own outbox. The driver
+ * (io/etcd_http.c) drains it after each step and reports through client_etcd_reported(). GET and
+ * SWAP end exactly once, in bounded time. A WATCH reports events until it ends. A SWAP that ends
+ * with KHO_EETCDUNREACHABLE may have been applied. Reads and writes of records never wait for etcd.
  *
- * The op lives until its last report. The core may forget it before (provider_drop): then the
- * reports go nowhere, and its end frees it. */
-#ifndef KHO_CLIENT_PROVIDER_H
-#define KHO_CLIENT_PROVIDER_H
+ * An op stays allocated until its last report. The core may drop it earlier with etcd_op_drop().
+ * Its reports are then ignored, and the last one frees it. */
+#ifndef KHO_CLIENT_BASE_ETCD_OP_H
+#define KHO_CLIENT_BASE_ETCD_OP_H
 
 #include <base/base.h>
 
 struct client;
-struct provider_op;
+struct etcd_op;
 
-enum provider_kind { PROVIDER_GET = 1, PROVIDER_SWAP, PROVIDER_WATCH };
+enum etcd_op_kind { ETCD_OP_GET = 1, ETCD_OP_SWAP, ETCD_OP_WATCH };
 
-/* What a call brought. `value` is lent for the report. */
-struct provider_report {
-    /* 0; KHO_EETCDAWAY: no answer; KHO_EDENIED: user, password or grant; KHO_EMALFORMED; -ENOMEM.
-     * Of a WATCH also KHO_ESTALE: what it was to begin with is compacted away. */
+/* A result or an event from etcd. `value` is valid only during the report. */
+struct etcd_op_report {
+    /* 0, KHO_EETCDUNREACHABLE (no response), KHO_EDENIED (wrong user, password or permission),
+     * KHO_EMALFORMED or -ENOMEM. A WATCH also gets KHO_ESTALE if etcd has compacted its first
+     * revision. */
     int status;
-    bool last;         /* the op has ended */
-    bool swapped;      /* SWAP: it was done */
-    uint64_t etcd_id;  /* of the etcd cluster that answered */
-    uint64_t revision; /* GET, WATCH: at which the value was put there; 0: there is none */
-    uint64_t now;      /* of the whole store, when it answered */
+    bool last;               /* the op has ended */
+    bool swapped;            /* SWAP: the value was replaced */
+    uint64_t etcd_id;        /* id of the etcd cluster that responded */
+    uint64_t revision;       /* GET, WATCH: when the value was written; 0 if there is no value */
+    uint64_t store_revision; /* etcd's latest revision when it responded */
     const uint8_t *value;
     size_t len;
 };
 
-typedef void (*provider_fn)(struct client *client, struct provider_op *op,
-                            const struct provider_report *report, struct kho_now now);
+typedef void (*etcd_op_fn)(struct client *client, struct etcd_op *op,
+                           const struct etcd_op_report *report, struct kho_now now);
 
-#define PROVIDER_KEY_SIZE 48u /* "/kho/", 32 hex digits of the cluster's id, "/map", NUL */
+#define ETCD_OP_KEY_SIZE 48u /* "/kho/", the cluster id in 32 hex digits, "/map", NUL */
 
-struct provider_op {
-    struct queue link; /* in the outbox, then free for the driver */
+struct etcd_op {
+    struct queue link; /* in the outbox; afterwards the driver may use it */
     uint8_t kind;
-    uint64_t revision;   /* SWAP: that of the value to replace; WATCH: the first that is wanted */
-    const uint8_t *data; /* SWAP: the new value, behind the struct */
+    /* SWAP: revision of the value to replace; WATCH: first revision to report. */
+    uint64_t revision;
+    const uint8_t *data; /* SWAP: the new value, stored after this struct */
     uint32_t len;
-    char key[PROVIDER_KEY_SIZE];
-    void *driver; /* the driver's own */
+    char key[ETCD_OP_KEY_SIZE];
+    void *driver; /* private to the driver */
 
-    struct queue live; /* client->provided, until it has ended */
-    provider_fn told;  /* NULL: forgotten */
+    struct queue live;   /* in client->etcd_ops until the op ends */
+    etcd_op_fn callback; /* NULL if the op was dropped */
     void *owner;
 };
 
-/* Makes an op and puts it in the outbox; `data` is copied. NULL: memory is out. */
-struct provider_op *provider_ask(struct client *client, enum provider_kind kind, uint64_t revision,
-                                 const uint8_t *data, uint32_t len, provider_fn told, void *owner);
-/* Forgets an op under way. Takes NULL. */
-void provider_drop(struct provider_op *op);
-/* Frees all (client_destroy: the driver is done with them). */
-void provider_destroy(struct client *client);
+/* Creates an op with a copy of `data`, and queues it in the outbox. Returns NULL if memory runs
+ * out. */
+struct etcd_op *etcd_op_submit(struct client *client, enum etcd_op_kind kind, uint64_t revision,
+                               const uint8_t *data, uint32_t len, etcd_op_fn callback, void *owner);
+/* Drops an op in flight, so that its callback no longer runs. NULL is allowed. */
+void etcd_op_drop(struct etcd_op *op);
+/* Frees all ops. client_destroy() calls it when the driver no longer uses them. */
+void etcd_ops_destroy(struct client *client);
 
-/* What the provider is asked, where options.etcd names one; and what it said. */
-struct provider_op *client_next_provider_op(struct client *client);
-void client_provided(struct client *client, struct provider_op *op,
-                     const struct provider_report *report, struct kho_now now);
+/* For the driver, if options.etcd is set: take the next op from the outbox, and report a result. */
+struct etcd_op *client_next_etcd_op(struct client *client);
+void client_etcd_reported(struct client *client, struct etcd_op *op,
+                          const struct etcd_op_report *report, struct kho_now now);
 
 #endif

@@ -1,98 +1,104 @@
-/* quorum.h: the replicas of a collection in one partition, and what makes a majority of them: W
- * durable acknowledgements for a write, Q votes for a read, W + Q > R. A collection with the
- * cluster's number of replicas has the cluster's quorums; another number has the smallest
- * majorities of its own.
+/* quorum.h: the replicas of a collection in one partition, and the quorums among them.
  *
- * Replicas are *columns*, numbered from 0, and sets of them are masks. While a layout changes there
- * are those of both layouts, up to twice R, and every majority has to be one in each (R5); else the
- * two masks are the same. */
-#ifndef KHO_CLIENT_QUORUM_H
-#define KHO_CLIENT_QUORUM_H
+ * A write needs W durable acknowledgements and a read needs Q votes, where W + Q > R. A collection
+ * with the cluster's number of replicas uses the cluster's quorums. Any other collection uses the
+ * smallest majorities for its own number.
+ *
+ * Each replica has a replica index, counted from 0, and a set of replicas is a bit mask. During a
+ * rebalance, the indexes cover both the current and the previous placement, up to 2 R replicas, and
+ * every quorum must be reached in each placement (R5). Otherwise the two placements are equal. */
+#ifndef KHO_CLIENT_BASE_QUORUM_H
+#define KHO_CLIENT_BASE_QUORUM_H
 
 #include <proto/map.h>
 
-#define COLUMNS_MAX (2 * KHO_MAP_REPLICAS_MAX)
+#define REPLICA_INDEXES_MAX (2 * KHO_MAP_REPLICAS_MAX)
 
-/* A set of columns. */
-typedef uint16_t columns_t;
+/* A set of replicas, with one bit per replica index. */
+typedef uint16_t replica_mask_t;
 
-/* Which columns are in which layout. */
-struct layouts {
-    columns_t now;    /* the table of the map in force */
-    columns_t before; /* the previous one; the same as `now` where it doesn't change */
+/* The replicas that belong to each placement. */
+struct placements {
+    replica_mask_t current;  /* the replicas in the current map's table */
+    replica_mask_t previous; /* equals `current` unless the partition is being rebalanced */
 };
 
-static inline columns_t column_bit(uint32_t k)
+static inline replica_mask_t replica_bit(uint32_t k)
 {
-    return (columns_t)(1u << k);
+    return (replica_mask_t)(1u << k);
 }
-static inline uint32_t columns_count(columns_t columns)
+static inline uint32_t replica_mask_count(replica_mask_t mask)
 {
-    return (uint32_t)__builtin_popcount(columns);
+    return (uint32_t)__builtin_popcount(mask);
 }
-/* Does the set have so many columns? `need` is small, and counting them all would be a call where
- * the processor isn't known to do it. */
-static inline bool columns_have(columns_t columns, uint32_t need)
+/* Returns true if the mask has at least `need` replicas. `need` is small, and a population count
+ * would be a function call on targets without that instruction. */
+static inline bool replica_mask_has(replica_mask_t mask, uint32_t need)
 {
-    for (; need > 0 && columns != 0; need--)
-        columns = (columns_t)(columns & (columns - 1));
+    for (; need > 0 && mask != 0; need--)
+        mask = (replica_mask_t)(mask & (mask - 1));
     return need == 0;
 }
-/* All columns of either layout. */
-static inline columns_t layouts_all(struct layouts layouts)
+/* Returns the replicas of either placement. */
+static inline replica_mask_t placements_all(struct placements placements)
 {
-    return layouts.now | layouts.before;
+    return placements.current | placements.previous;
 }
-/* Those that are to take the place of others. */
-static inline columns_t layouts_joining(struct layouts layouts)
+/* Returns the replicas that are only in the current placement. */
+static inline replica_mask_t placements_joining(struct placements placements)
 {
-    return layouts.now & (columns_t)~layouts.before;
+    return placements.current & (replica_mask_t)~placements.previous;
 }
-static inline bool layouts_joint(struct layouts layouts)
+static inline bool placements_joint(struct placements placements)
 {
-    return layouts.now != layouts.before;
+    return placements.current != placements.previous;
 }
-/* Has each layout at least `need` of these columns? */
-static inline bool layouts_have(struct layouts layouts, columns_t columns, uint32_t need)
+/* Returns true if `mask` has at least `need` replicas of each placement. */
+static inline bool placements_have(struct placements placements, replica_mask_t mask, uint32_t need)
 {
-    return columns_have(columns & layouts.now, need) &&
-           (!layouts_joint(layouts) || columns_have(columns & layouts.before, need));
+    return replica_mask_has(mask & placements.current, need) &&
+           (!placements_joint(placements) || replica_mask_has(mask & placements.previous, need));
 }
-/* Has each layout `votes` of Q that are no suspects, or has `told` all of it (R3)? */
-static inline bool layout_voted(columns_t layout, columns_t votes, columns_t told, uint32_t quorum)
+/* Returns true if `votes` has a quorum of the placement, or if all of its replicas have responded.
+ * `votes` holds the replicas that responded and are not suspect (R3). */
+static inline bool placement_voted(replica_mask_t placement, replica_mask_t votes,
+                                   replica_mask_t responded, uint32_t quorum)
 {
-    return columns_have(votes & layout, quorum) || (told & layout) == layout;
+    return replica_mask_has(votes & placement, quorum) || (responded & placement) == placement;
 }
-static inline bool layouts_voted(struct layouts layouts, columns_t votes, columns_t told,
-                                 uint32_t quorum)
+static inline bool placements_voted(struct placements placements, replica_mask_t votes,
+                                    replica_mask_t responded, uint32_t quorum)
 {
-    return layout_voted(layouts.now, votes, told, quorum) &&
-           (!layouts_joint(layouts) || layout_voted(layouts.before, votes, told, quorum));
+    return placement_voted(placements.current, votes, responded, quorum) &&
+           (!placements_joint(placements) ||
+            placement_voted(placements.previous, votes, responded, quorum));
 }
 
-/* The nodes of a partition's first `replicas` columns in either layout, by their index in the map:
- * those of the table in its order, then those of the previous layout only. Returns how many. */
-static inline uint32_t layouts_nodes(const struct map *map, uint32_t partition, uint32_t replicas,
-                                     uint16_t ret_nodes[COLUMNS_MAX], struct layouts *ret_layouts)
+/* Lists the map indexes of the nodes that hold the first `replicas` replicas of a partition in
+ * either placement. The current placement comes first, in table order, followed by the nodes that
+ * are only in the previous one. Returns the number of nodes. */
+static inline uint32_t placements_nodes(const struct map *map, uint32_t partition,
+                                        uint32_t replicas, uint16_t ret_nodes[REPLICA_INDEXES_MAX],
+                                        struct placements *ret_placements)
 {
     const uint8_t *row = map->previous_count > 0 ? map_previous(map, partition) : NULL;
     uint32_t count = replicas;
     for (uint32_t k = 0; k < replicas; k++)
         ret_nodes[k] = map_replica(map, partition, k);
-    *ret_layouts =
-        (struct layouts){(columns_t)((1u << replicas) - 1), (columns_t)((1u << replicas) - 1)};
+    *ret_placements = (struct placements){(replica_mask_t)((1u << replicas) - 1),
+                                          (replica_mask_t)((1u << replicas) - 1)};
     if (row == NULL)
         return count;
-    ret_layouts->before = 0;
+    ret_placements->previous = 0;
     for (uint32_t k = 0; k < replicas; k++) {
-        uint32_t column = 0;
-        while (column < replicas && ret_nodes[column] != map_row_replica(row, k))
-            column++;
-        if (column == replicas) {
-            column = count++;
-            ret_nodes[column] = map_row_replica(row, k);
+        uint32_t index = 0;
+        while (index < replicas && ret_nodes[index] != map_row_replica(row, k))
+            index++;
+        if (index == replicas) {
+            index = count++;
+            ret_nodes[index] = map_row_replica(row, k);
         }
-        ret_layouts->before |= column_bit(column);
+        ret_placements->previous |= replica_bit(index);
     }
     return count;
 }

@@ -17,7 +17,7 @@ enum client_verb {
     CLIENT_DEL,
     CLIENT_APPEND,
     CLIENT_GET,
-    CLIENT_STAT, /* records */
+    CLIENT_STAT, /* the last of the calls on a batch of records */
     CLIENT_LIST,
     CLIENT_SCAN,
     CLIENT_FLUSH,
@@ -32,14 +32,14 @@ enum client_verb {
     CLIENT_MAP_PUSH,
     CLIENT_READMIT,
     CLIENT_MEMBER,
-    CLIENT_MOVE,
+    CLIENT_SET_AUTHORITY,
     CLIENT_LOCATE,
-    CLIENT_MOVING,
+    CLIENT_REBALANCE_STATUS,
     CLIENT_LEASE,
     CLIENT_MAP_REFRESH,
     CLIENT_CLUSTER_INIT,
     CLIENT_CLOSED,
-    CLIENT_ROOM
+    CLIENT_CAPACITY
 };
 
 #define CLIENT_INIT_MESSAGE_SIZE 1024u
@@ -49,7 +49,7 @@ struct client_done {
     kho_call_id call;
     void *context;
     int status;
-    bool last; /* repair reports progress with false; every other done has true */
+    bool last; /* false only in the progress reports of a repair */
     union {
         struct {
             const struct kho_result *results;
@@ -71,7 +71,7 @@ struct client_done {
         } verify;
         struct kho_repair_result repair;
         struct kho_node_change_result member;
-        struct kho_moving moving;
+        struct kho_rebalance_status rebalance;
         struct kho_lease lease;
         struct {
             const char *message; /* empty on success */

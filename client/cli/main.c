@@ -1,97 +1,96 @@
-/* main.c: `kho`: finds the command, gives it its arguments, explains itself.
+/* main.c: the `kho` program. It finds the command, parses its arguments and runs it, or prints
+ * help.
  *
- * A command is one or two words; options stand anywhere. The exit code is the command's, or
- * EXIT_USAGE when the line can't be understood, or EXIT_OTHER when its output can't be written. */
+ * A command is one or two words, and options may appear anywhere. The exit code is that of the
+ * command, EXIT_USAGE if the command line is invalid, or EXIT_OTHER if the output cannot be
+ * written. */
 #include <signal.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include <base/std_fds.h>
 
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/util/help.h"
 #include "client/cli/util/print.h"
 
-static const struct command *const commands[] = {
-    &command_put,
-    &command_get,
-    &command_stat,
-    &command_del,
-    &command_append,
-    &command_ls,
-    &command_import,
-    &command_export,
-    &command_collection_create,
-    &command_collection_drop,
-    &command_collection_ls,
-    &command_collection_set,
-    &command_status,
-    &command_verify,
-    &command_repair,
-    &command_cluster_init,
-    &command_cluster_map,
-    &command_cluster_move,
-    &command_node_readmit,
-    &command_node_add,
-    &command_node_balance,
-    &command_node_drain,
-    &command_node_undrain,
-    &command_node_home,
-    &command_node_move,
-    &command_node_remove,
-    &command_node_replace,
-    &command_node_reweight,
-    &command_node_zone,
-    &command_local_up,
-    &command_local_down,
-    &command_local_status,
-    &command_local_stop,
-    &command_local_kill,
-    &command_local_start,
+/* The commands in the order of `kho help`. */
+static const struct {
+    const struct command *command;
+    const char *heading; /* set for the first command of each group */
+} commands[] = {
+    {&command_put, "Records"},
+    {&command_get, NULL},
+    {&command_stat, NULL},
+    {&command_del, NULL},
+    {&command_append, NULL},
+    {&command_ls, NULL},
+    {&command_import, NULL},
+    {&command_export, NULL},
+    {&command_collection_create, "Collections"},
+    {&command_collection_ls, NULL},
+    {&command_collection_rename, NULL},
+    {&command_collection_drop, NULL},
+    {&command_status, "Health and repair"},
+    {&command_verify, NULL},
+    {&command_repair, NULL},
+    {&command_cluster_init, "Cluster"},
+    {&command_cluster_map, NULL},
+    {&command_cluster_rebalance, NULL},
+    {&command_cluster_set_authority, NULL},
+    {&command_node_add, "Nodes"},
+    {&command_node_drain, NULL},
+    {&command_node_undrain, NULL},
+    {&command_node_remove, NULL},
+    {&command_node_replace, NULL},
+    {&command_node_readmit, NULL},
+    {&command_node_reweight, NULL},
+    {&command_node_set_zone, NULL},
+    {&command_node_set_address, NULL},
+    {&command_local_up, "Local test cluster"},
+    {&command_local_down, NULL},
+    {&command_local_status, NULL},
+    {&command_local_start, NULL},
+    {&command_local_stop, NULL},
+    {&command_local_kill, NULL},
 };
-enum { COMMANDS = sizeof commands / sizeof commands[0] };
-
-static void print_options(const char *title, const struct option_spec *specs)
-{
-    if (specs == NULL)
-        return;
-    printf("\n%s\n", title);
-    for (; specs->name != NULL; specs++) {
-        char left[64];
-        snprintf(left, sizeof left, "--%s%s%s", specs->name, specs->value != NULL ? " " : "",
-                 specs->value != NULL ? specs->value : "");
-        int wide = 0; /* bytes that continue a character take no column */
-        for (const char *at = left; *at != '\0'; at++)
-            wide += ((unsigned char)*at & 0xC0) == 0x80;
-        printf("  %-*s  %s\n", 25 + wide, left, specs->help);
-    }
-}
+enum { COMMANDS = sizeof commands / sizeof commands[0], SUMMARY_COLUMN = 25 };
 
 static void print_overview(void)
 {
-    puts("kho stores records on several nodes.\n\nCommands");
-    for (size_t i = 0; i < COMMANDS; i++)
-        printf("  %-18s  %s\n", commands[i]->words, commands[i]->summary);
-    printf("  %-18s  %s\n  %-18s  %s\n", "help [COMMAND]", "this, or one command explained",
-           "version", "the version of this program");
-    print_options("Options of every command", args_globals);
-    puts("\nExit codes\n"
-         "  0 done   1 no such record, collection or node   2 wrong use   3 unavailable\n"
-         "  4 in doubt   5 damage   6 another failure\n\n"
-         "Keys that aren't text are printed with %XX for each odd byte; --escaped takes them so.");
+    puts("Usage: kho COMMAND [ARGUMENT...] [OPTION...]\n\n"
+         "kho reads and writes the records of a replicated cluster, and manages it.");
+    for (size_t i = 0; i < COMMANDS; i++) {
+        const struct command *command = commands[i].command;
+        if (commands[i].heading != NULL)
+            printf("\n%s:\n", commands[i].heading);
+        help_print_entry(stdout, command->words, command->summary, SUMMARY_COLUMN);
+    }
+    puts("\nOther:");
+    help_print_entry(stdout, "help [COMMAND]", "Show this list, or the help of one command.",
+                     SUMMARY_COLUMN);
+    help_print_entry(stdout, "version", "Show the version of this program.", SUMMARY_COLUMN);
+    help_print_options("Global options", args_globals);
+    puts("\nExit codes:\n"
+         "  0  success           4  a write is in doubt\n"
+         "  1  no such record    5  data is damaged, or replicas differ\n"
+         "  2  usage error       6  any other failure\n"
+         "  3  unavailable       7  no such collection or node\n");
+    help_print_text("A TIME is written as 500ms, 10s, 5m, 2h or 14d, and a SIZE as 64K, 32M or 4G "
+                    "(powers of 1,024). 'kho help get' explains how keys are written.");
 }
 
-static void print_command(const struct command *command)
+static int print_version(const struct args *args)
 {
-    printf("kho %s %s\n\n  %s\n", command->words, command->arguments, command->summary);
-    if (command->details != NULL)
-        printf("\n%s\n", command->details);
-    if (command->options != NULL && command->options->name != NULL)
-        print_options("Options", command->options);
-    puts("\nkho help explains the options of every command: --cluster, --deadline, --json and "
-         "others.");
+    if (args_flag(args, "json"))
+        print_json_result(json_pack("{s:s}", "version", kho_version_string()), false);
+    else
+        printf("kho %s\n", kho_version_string());
+    return EXIT_OK;
 }
 
-/* How many words of argv[at…] name this command: 0 if they don't. */
+/* Returns how many words at argv[at] name this command, or 0 if they do not. */
 static int match(const struct command *command, int argc, char **argv, int at)
 {
     const char *space = strchr(command->words, ' ');
@@ -105,38 +104,72 @@ static int match(const struct command *command, int argc, char **argv, int at)
 static const struct command *find(int argc, char **argv, int *at)
 {
     for (size_t i = 0; i < COMMANDS; i++) {
-        int words = match(commands[i], argc, argv, *at);
+        int words = match(commands[i].command, argc, argv, *at);
         if (words > 0) {
             *at += words;
-            return commands[i];
+            return commands[i].command;
         }
     }
     return NULL;
 }
 
-/* The commands whose first word this is; 0: none. */
-static int print_group(const char *word, FILE *file)
+/* Lists the two-word commands whose first word is `word`. Returns their number. */
+static int print_subcommands(const char *word, FILE *file)
 {
     int found = 0;
     size_t len = strlen(word);
     for (size_t i = 0; i < COMMANDS; i++) {
-        const char *words = commands[i]->words;
-        if (strncmp(words, word, len) == 0 && words[len] == ' ') {
-            fprintf(file, "  kho %s %s\n      %s\n", words, commands[i]->arguments,
-                    commands[i]->summary);
+        const struct command *command = commands[i].command;
+        if (strncmp(command->words, word, len) == 0 && command->words[len] == ' ') {
+            char usage[PRINT_COLUMNS];
+            snprintf(usage, sizeof usage, "kho %s%s%s", command->words,
+                     *command->arguments != '\0' ? " " : "", command->arguments);
+            help_print_entry(file, usage, command->summary, 6);
             found++;
         }
     }
     return found;
 }
 
-static int unknown(const char *word, bool more)
+/* Returns the command that is closest to the words, or NULL. `next` may be NULL. */
+static const char *suggest_command(const char *word, const char *next, bool word_is_known)
 {
-    if (print_group(word, stderr) > 0)
-        say(more ? "'%s' has no such command" : "'%s' wants one of these words behind it", word);
-    else
-        say("there is no command '%s'; kho help lists them", word);
-    return EXIT_USAGE;
+    char both[2 * PRINT_COLUMNS];
+    snprintf(both, sizeof both, "%s %s", word, next != NULL ? next : "");
+    struct suggestion pair = {.typed = both};
+    struct suggestion single = {.typed = word_is_known && next != NULL ? next : word};
+    if (!word_is_known) {
+        suggestion_consider(&single, "help", "help");
+        suggestion_consider(&single, "version", "version");
+    }
+    for (size_t i = 0; i < COMMANDS; i++) {
+        const char *name = commands[i].command->words, *second = strchr(name, ' ');
+        if (second == NULL) {
+            suggestion_consider(&single, name, name);
+            continue;
+        }
+        suggestion_consider(&pair, name, name);
+        /* The first word may be missing ("drain") or wrong ("node rebalance"). */
+        suggestion_consider(&single, second + 1, name);
+    }
+    return pair.best != NULL ? pair.best : single.best;
+}
+
+/* Reports an unknown command. `next` is the argument after `word`, or NULL. */
+static int say_unknown(const char *word, const char *next)
+{
+    bool known = print_subcommands(word, stderr) > 0;
+    if (next != NULL && next[0] == '-')
+        next = NULL;
+    if (known && next == NULL)
+        return say_error(CLI_EUSAGE, "'%s' needs a subcommand; see 'kho help %s'", word, word);
+    const char *suggestion = suggest_command(word, next, known);
+    const char *space = known ? " " : "", *second = known ? next : "";
+    if (suggestion != NULL)
+        return say_error(CLI_EUSAGE, "unknown command '%s%s%s'; did you mean 'kho %s'?", word,
+                         space, second, suggestion);
+    return say_error(CLI_EUSAGE, "unknown command '%s%s%s'; 'kho help' lists the commands", word,
+                     space, second);
 }
 
 static int help(int argc, char **argv, int at)
@@ -145,31 +178,34 @@ static int help(int argc, char **argv, int at)
         at++;
     if (at == argc || strcmp(argv[at], "help") == 0 || strcmp(argv[at], "version") == 0) {
         print_overview();
-        return EXIT_DONE;
+        return EXIT_OK;
     }
     const char *word = argv[at];
     const struct command *command = find(argc, argv, &at);
     at += command == NULL;
     bool more = at < argc && argv[at][0] != '-';
     if (more && command != NULL) {
-        say("'%s' is one command; '%s' behind it is none", command->words, argv[at]);
+        say("'%s' has no subcommand '%s'", command->words, argv[at]);
         return EXIT_USAGE;
     }
     if (command != NULL) {
-        print_command(command);
-        return EXIT_DONE;
+        help_print_command(command);
+        return EXIT_OK;
     }
-    return !more && print_group(word, stdout) > 0 ? EXIT_DONE : unknown(word, more);
+    if (!more && print_subcommands(word, stdout) > 0)
+        return EXIT_OK;
+    return say_unknown(word, more ? argv[at] : NULL);
 }
 
 static int run_command(struct args *args, int argc, char **argv, int at)
 {
     const struct command *command = args->command;
-    if (!args_take(args, argc, argv, at))
+    if (!args_parse_argv(args, argc, argv, at))
         return EXIT_USAGE;
+    print_set_json_stream(args_flag(args, "json") ? stdout : NULL);
     if (args_flag(args, "help")) {
-        print_command(command);
-        return EXIT_DONE;
+        help_print_command(command);
+        return EXIT_OK;
     }
     bool few = args->word_count < (size_t)command->words_min;
     bool many = command->words_max >= 0 && args->word_count > (size_t)command->words_max;
@@ -185,17 +221,24 @@ static int dispatch(struct args *args, int argc, char **argv)
 {
     int at = 1;
     if (at < argc && strcmp(argv[at], "--version") == 0)
-        return printf("kho %s\n", kho_version_string()), EXIT_DONE;
+        return print_version(args);
     while (at < argc && argv[at][0] == '-')
-        if (!args_take_option(args, NULL, argc, argv, &at))
+        if (!args_parse_option(args, NULL, argc, argv, &at))
             return EXIT_USAGE;
+    if (at == argc && !args_flag(args, "help")) {
+        if (!args_flag(args, "json"))
+            print_overview();
+        print_set_error(CLI_EUSAGE, "no command was given; 'kho help' lists the commands");
+        return EXIT_USAGE;
+    }
     if (at == argc || strcmp(argv[at], "help") == 0)
-        return help(argc, argv, at == argc ? at : at + 1) != EXIT_DONE ||
-                       (at == argc && !args_flag(args, "help"))
-                   ? EXIT_USAGE
-                   : EXIT_DONE;
-    if (strcmp(argv[at], "version") == 0)
-        return printf("kho %s\n", kho_version_string()), EXIT_DONE;
+        return help(argc, argv, at == argc ? at : at + 1);
+    if (strcmp(argv[at], "version") == 0) {
+        for (at++; at < argc && argv[at][0] == '-';)
+            if (!args_parse_option(args, NULL, argc, argv, &at))
+                return EXIT_USAGE;
+        return print_version(args);
+    }
     int first = at;
     args->command = find(argc, argv, &at);
     if (args->command == NULL) {
@@ -204,21 +247,32 @@ static int dispatch(struct args *args, int argc, char **argv)
         bool more = first + 1 < argc;
         if (more && (strcmp(argv[first + 1], "--help") == 0 || strcmp(argv[first + 1], "-h") == 0))
             return help(argc, argv, first);
-        return unknown(argv[first], more);
+        return say_unknown(argv[first], more ? argv[first + 1] : NULL);
     }
     return run_command(args, argc, argv, at);
+}
+
+/* Looks for --json without parsing, so that an error in the command line is printed as JSON too. */
+static bool mentions_json(int argc, char **argv)
+{
+    for (int i = 1; i < argc && strcmp(argv[i], "--") != 0; i++)
+        if (strcmp(argv[i], "--json") == 0)
+            return true;
+    return false;
 }
 
 int main(int argc, char **argv)
 {
     struct args args = {.command = NULL};
-    kho_standard_open();
-    /* A peer or a reader that went away is an error to be told, not a reason to die. */
+    kho_std_fds_open();
+    /* A closed socket or pipe must produce an error that can be handled, not end the process. */
     signal(SIGPIPE, SIG_IGN);
+    print_set_json_stream(mentions_json(argc, argv) ? stdout : NULL);
     int code = dispatch(&args, argc, argv);
+    print_finish(code);
     peers_explain(&args, code);
     args_fini(&args);
-    if (!print_flush() && code == EXIT_DONE)
+    if (!print_flush() && code == EXIT_OK)
         code = EXIT_OTHER;
     return code;
 }

@@ -1,9 +1,9 @@
-/* service_blocking.c: a service without an event loop.
+/* service_blocking.c: an example of a service without an event loop.
  *
- *   example_service_blocking --cluster HOST:PORT[,HOST:PORT…]
+ *   example_service_blocking --cluster HOST:PORT[,HOST:PORT...]
  *
  * Two threads share one client. Each stores dossiers, reads them back, compares every byte, and
- * deletes the last one. Exit code 0: all was as it should be. */
+ * deletes the last one. The exit code is 0 if everything succeeded. */
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
@@ -39,17 +39,18 @@ static void dossiers_make(struct dossier *dossiers, struct kho_item *items, int 
     }
 }
 
-static int complain(const char *what, const struct kho_item *item, int status)
+static int report_failure(const char *what, const struct kho_item *item, int status)
 {
     fprintf(stderr, "%s %.*s: %s\n", what, (int)item->key_len, (const char *)item->key,
             kho_strerror(status));
     return 1;
 }
 
-/* In doubt is no failure: with its token, the same write is handed in again, and happens once.
- * While a majority of the nodes is away that ends in doubt at once, hence the pause. */
-static int store_again(struct kho_blocking *client, const struct kho_item *item,
-                       struct kho_token token)
+/* Retries a write that is in doubt. With its token, the write takes effect only once. While a
+ * majority of the nodes is unreachable, each retry ends in doubt immediately, so the loop
+ * pauses. */
+static int retry_put(struct kho_blocking *client, const struct kho_item *item,
+                     struct kho_token token)
 {
     struct kho_item again = *item;
     again.token = &token;
@@ -57,33 +58,33 @@ static int store_again(struct kho_blocking *client, const struct kho_item *item,
         struct kho_results *results;
         int error = kho_blocking_put(client, "dossiers", &again, 1, 0, &results);
         if (error != 0)
-            return complain("put", item, error);
+            return report_failure("put", item, error);
         struct kho_result r = results->records[0];
         kho_results_free(results);
         if (r.outcome == KHO_APPLIED)
             return 0;
         if (r.outcome == KHO_NOT_APPLIED)
-            return complain("put", item, r.status);
+            return report_failure("put", item, r.status);
         token = r.token;
         sleep(1);
     }
-    return complain("put", item, KHO_EINDOUBT);
+    return report_failure("put", item, KHO_EINDOUBT);
 }
 
-/* A write's result has three answers. */
+/* Stores the items and handles the three outcomes of a write. Returns the number of failures. */
 static int store(struct kho_blocking *client, const struct kho_item *items, size_t count)
 {
     struct kho_results *results;
     int failures = 0;
     int error = kho_blocking_put(client, "dossiers", items, count, 0, &results);
     if (error != 0)
-        return complain("put", &items[0], error);
+        return report_failure("put", &items[0], error);
     for (size_t i = 0; i < count; i++) {
         const struct kho_result *r = &results->records[i];
         if (r->outcome == KHO_IN_DOUBT)
-            failures += store_again(client, &items[i], r->token);
+            failures += retry_put(client, &items[i], r->token);
         else if (r->outcome != KHO_APPLIED)
-            failures += complain("put", &items[i], r->status);
+            failures += report_failure("put", &items[i], r->status);
     }
     kho_results_free(results);
     return failures;
@@ -95,14 +96,14 @@ static int compare(struct kho_blocking *client, const struct kho_item *items)
     int failures = 0;
     int error = kho_blocking_get(client, "dossiers", items, DOSSIERS, 0, &results);
     if (error != 0)
-        return complain("get", &items[0], error);
+        return report_failure("get", &items[0], error);
     for (size_t i = 0; i < results->count; i++) {
         const struct kho_result *r = &results->records[i];
         if (r->status != 0)
-            failures += complain("get", &items[i], r->status);
+            failures += report_failure("get", &items[i], r->status);
         else if (r->value_len != items[i].value_len ||
                  memcmp(r->value, items[i].value, r->value_len) != 0)
-            failures += complain("another value under", &items[i], 0);
+            failures += report_failure("wrong value for", &items[i], 0);
     }
     kho_results_free(results);
     return failures;
@@ -114,17 +115,17 @@ static int delete_last(struct kho_blocking *client, const struct kho_item *item)
     int status;
     int error = kho_blocking_del(client, "dossiers", item, 1, 0, &results);
     if (error != 0)
-        return complain("del", item, error);
+        return report_failure("del", item, error);
     status = results->records[0].status;
     kho_results_free(results);
     if (status != 0)
-        return complain("del", item, status);
+        return report_failure("del", item, status);
     error = kho_blocking_stat(client, "dossiers", item, 1, 0, &results);
     if (error != 0)
-        return complain("stat", item, error);
+        return report_failure("stat", item, error);
     status = results->records[0].status;
     kho_results_free(results);
-    return status == KHO_ENOTFOUND ? 0 : complain("stat after del", item, status);
+    return status == KHO_ENOTFOUND ? 0 : report_failure("stat after del", item, status);
 }
 
 static void *work(void *arg)
@@ -161,7 +162,7 @@ static int run(struct kho_blocking *client)
         failures += workers[i].failures;
     }
     error = kho_blocking_flush(client, 0);
-    /* A replica that is away misses no acknowledged write for good: repair brings it. */
+    /* KHO_EUNAVAILABLE loses nothing here: repair copies the writes to the unreachable replica. */
     if (error != 0 && error != KHO_EUNAVAILABLE) {
         fprintf(stderr, "flush: %s\n", kho_strerror(error));
         failures++;

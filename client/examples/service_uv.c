@@ -1,11 +1,11 @@
-/* service_uv.c: a service on a libuv loop.
+/* service_uv.c: an example of a service on a libuv loop.
  *
- *   example_service_uv --cluster HOST:PORT[,HOST:PORT…]
+ *   example_service_uv --cluster HOST:PORT[,HOST:PORT...]
  *
- * A timer stands for the service's own traffic: at each tick some requests arrive, and each batch
- * is put, then read back and compared byte for byte; an event is appended for it and read back by
- * the key that append returned. When kho says that the bound of bytes under way is reached, the
- * service stops to take requests until there is room. Exit code 0: all was as it should be. */
+ * A timer simulates the service's traffic: a batch of requests arrives at each tick. The service
+ * stores the batch, reads it back and compares it. It then appends an event, and reads that back by
+ * its generated key. If kho returns KHO_EBUSY, the service accepts no requests until the client has
+ * capacity again. The exit code is 0 if everything succeeded. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -23,7 +23,7 @@ struct service {
     int failures;
 };
 
-/* One batch of requests: its records live until the batch has been compared. */
+/* One batch of requests. Its records are kept until they have been compared. */
 struct batch {
     struct service *service;
     int number;
@@ -39,12 +39,12 @@ static void fail(struct service *service, const char *what, int status)
     service->failures++;
 }
 
-/* --- The end --------------------------------------------------------------------------------- */
+/* --- Shutdown --------------------------------------------------------------------------------- */
 
 static void on_flushed(struct kho *client, int status, void *arg)
 {
     struct service *service = arg;
-    /* A replica that is away misses no acknowledged write for good: repair brings it. */
+    /* KHO_EUNAVAILABLE loses nothing here: repair copies the writes to the unreachable replica. */
     if (status != 0 && status != KHO_EUNAVAILABLE)
         fail(service, "flush", status);
     kho_close(client, NULL, NULL);
@@ -80,7 +80,7 @@ static void on_event_read(struct kho *client, const struct kho_result *results, 
         fail(batch->service, "get of an event", results[0].status);
     else if (results[0].value_len != strlen(batch->event) ||
              memcmp(results[0].value, batch->event, results[0].value_len) != 0)
-        fail(batch->service, "an event came back with another value", 0);
+        fail(batch->service, "an event was read back with a different value", 0);
     batch_end(batch);
 }
 
@@ -108,7 +108,7 @@ static void on_read(struct kho *client, const struct kho_result *results, size_t
             fail(batch->service, batch->keys[i], results[i].status);
         else if (results[i].value_len != item->value_len ||
                  memcmp(results[i].value, item->value, item->value_len) != 0)
-            fail(batch->service, "a request came back with another value", 0);
+            fail(batch->service, "a request was read back with a different value", 0);
     }
     int len = snprintf(batch->event, sizeof batch->event, "batch %d of %zu requests", batch->number,
                        count);
@@ -158,7 +158,7 @@ static struct batch *batch_make(struct service *service)
 
 static void on_traffic(uv_timer_t *timer);
 
-static void on_room(struct kho *client, int status, void *arg)
+static void on_capacity(struct kho *client, int status, void *arg)
 {
     struct service *service = arg;
     (void)client;
@@ -175,7 +175,7 @@ static void on_traffic(uv_timer_t *timer)
     if (error == KHO_EBUSY) {
         free(batch);
         uv_timer_stop(timer);
-        kho_on_room(service->client, on_room, service);
+        kho_on_capacity(service->client, on_capacity, service);
         return;
     }
     if (++service->batches_begun == BATCHES)
@@ -186,9 +186,9 @@ static void on_traffic(uv_timer_t *timer)
     }
 }
 
-/* --- The beginning --------------------------------------------------------------------------- */
+/* --- Startup ---------------------------------------------------------------------------------- */
 
-static void on_events_made(struct kho *client, int status, void *arg)
+static void on_events_created(struct kho *client, int status, void *arg)
 {
     struct service *service = arg;
     (void)client;
@@ -200,12 +200,12 @@ static void on_events_made(struct kho *client, int status, void *arg)
     uv_timer_start(&service->traffic, on_traffic, 0, TICK_MS);
 }
 
-static void on_requests_made(struct kho *client, int status, void *arg)
+static void on_requests_created(struct kho *client, int status, void *arg)
 {
     struct service *service = arg;
     int error = status;
     if (status == 0 || status == KHO_ECOLLECTIONEXISTS)
-        error = kho_collection_create(client, "events", -1, 0, 0, on_events_made, service);
+        error = kho_collection_create(client, "events", -1, 0, 0, on_events_created, service);
     if (error != 0) {
         fail(service, "collections", error);
         service_stop(service);
@@ -217,7 +217,7 @@ static void on_opened(struct kho *client, int status, void *arg)
     struct service *service = arg;
     int error = status;
     if (status == 0)
-        error = kho_collection_create(client, "requests", -1, 0, 0, on_requests_made, service);
+        error = kho_collection_create(client, "requests", -1, 0, 0, on_requests_created, service);
     if (error != 0) {
         fail(service, "open", error);
         service_stop(service);

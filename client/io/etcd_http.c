@@ -1,14 +1,14 @@
-/* uv_etcd.c: owns the connections to etcd: libcurl's sockets as polls of the loop, its timeouts as
- * one timer, a request for each op.
+/* etcd_http.c: owns the connections to etcd. Each op is one HTTP request. The loop polls libcurl's
+ * sockets, and one timer serves its timeouts.
  *
- * Happy path: the op's body (uv_etcd_json.h) is posted to the member that answered last; the answer
- * is read into a report. A WATCH's answer is a stream of lines, each a report, that ends when the
- * connection does. With a user, a token is asked for first, and ops wait for it.
+ * An op's body (etcd_json.h) is posted to the member that responded last, and the response is
+ * parsed into a report. The response to a WATCH is a stream with one report per line, which lasts
+ * until the connection ends. If a user is configured, ops wait until a token has been obtained.
  *
- * How it fails: a member that doesn't answer within REQUEST_MS, or says that it can't, makes the
- * next one the one to ask; the op ends with KHO_EETCDAWAY and the core tries again. A token that
- * etcd doesn't know any more is forgotten, which ends the op in the same way. An answer is bounded.
- */
+ * If a member does not respond within REQUEST_MS or reports that it is unavailable, the next member
+ * becomes current. The op ends with KHO_EETCDUNREACHABLE, and the core retries it. If etcd rejects
+ * a token as expired, the token is discarded and the op ends in the same way. A response may have
+ * at most RESPONSE_MAX bytes. */
 #include "client/io/etcd_http.h"
 
 #include <curl/curl.h>
@@ -23,7 +23,7 @@ enum {
     MEMBERS_MAX = 16,
     CONNECT_MS = 1000,
     REQUEST_MS = 3000,
-    ANSWER_MAX = 4 << 20 /* a map is 256 KiB, base64 adds a third; the rest is room */
+    RESPONSE_MAX = 4 << 20 /* ample for a 256 KiB map, which base64 enlarges by a third */
 };
 
 struct text {
@@ -34,15 +34,15 @@ struct text {
 struct etcd_request {
     struct queue link;
     struct etcd *etcd;
-    struct provider_op *op; /* NULL: authentication; gone once its end was reported */
-    bool watch;             /* it is a WATCH */
-    CURL *easy;             /* NULL: not under way yet, or it couldn't be */
+    struct etcd_op *op; /* NULL for authentication; invalid after the final report */
+    bool watch;         /* the op is a WATCH */
+    CURL *easy;         /* NULL if the request has not started, or failed to start */
     char *body;
     struct curl_slist *headers;
     struct text in;
     int member;
-    int error; /* it couldn't be begun */
-    bool told; /* WATCH: its end was reported */
+    int error;         /* why the request failed to start, or 0 */
+    bool end_reported; /* for a WATCH: the final report was delivered */
 };
 
 struct etcd_poll {
@@ -58,25 +58,25 @@ struct etcd {
     void *owner;
     void (*closed)(void *owner);
 
-    char *text; /* all options, copied; the others point into it */
+    char *text; /* holds the copied option strings below */
     char members[MEMBERS_MAX][ADDRESS_URL_SIZE];
     int causes[MEMBERS_MAX];  /* why the latest request to each member failed, or 0 */
-    int member_count, member; /* the one to ask */
+    int member_count, member; /* `member` receives the next request */
     const char *user, *password, *ca, *cert, *key;
     char *token;
     bool authenticating;
 
     CURLM *multi; /* NULL before the first op */
     uv_timer_t timer;
-    struct queue requests; /* under way */
-    struct queue waiting;  /* for the token */
-    size_t handles;        /* that the loop knows */
+    struct queue requests; /* requests in flight */
+    struct queue waiting;  /* requests that wait for the token */
+    size_t handles;        /* libuv handles that are not closed yet */
     bool closing;
 };
 
 /* --- Options ---------------------------------------------------------------------------------- */
 
-static const char *keep(char **at, const char *text)
+static const char *copy_string(char **at, const char *text)
 {
     if (text == NULL)
         return NULL;
@@ -86,7 +86,7 @@ static const char *keep(char **at, const char *text)
     return copy;
 }
 
-static int take_members(struct etcd *etcd, const char *text)
+static int parse_members(struct etcd *etcd, const char *text)
 {
     bool tls = etcd->ca != NULL || etcd->cert != NULL;
     for (struct address_list list = {.rest = text}; address_list_next(&list);) {
@@ -98,23 +98,23 @@ static int take_members(struct etcd *etcd, const char *text)
     return etcd->member_count > 0 ? 0 : -EINVAL;
 }
 
-static int take_options(struct etcd *etcd, const struct kho_options *options)
+static int copy_options(struct etcd *etcd, const struct kho_options *options)
 {
     const char *all[] = {options->etcd_user, options->etcd_password, options->etcd_ca,
                          options->etcd_cert, options->etcd_key};
     size_t size = 1;
     for (size_t i = 0; i < KHO_COUNT_OF(all); i++)
         size += all[i] != NULL ? strlen(all[i]) + 1 : 0;
-    etcd->text = api_allocate(&etcd->heap, size);
+    etcd->text = os_allocate(&etcd->heap, size);
     if (etcd->text == NULL)
         return -ENOMEM;
     char *at = etcd->text;
-    etcd->user = keep(&at, options->etcd_user);
-    etcd->password = keep(&at, options->etcd_password);
-    etcd->ca = keep(&at, options->etcd_ca);
-    etcd->cert = keep(&at, options->etcd_cert);
-    etcd->key = keep(&at, options->etcd_key);
-    return take_members(etcd, options->etcd);
+    etcd->user = copy_string(&at, options->etcd_user);
+    etcd->password = copy_string(&at, options->etcd_password);
+    etcd->ca = copy_string(&at, options->etcd_ca);
+    etcd->cert = copy_string(&at, options->etcd_cert);
+    etcd->key = copy_string(&at, options->etcd_key);
+    return parse_members(etcd, options->etcd);
 }
 
 /* --- Sockets and time ------------------------------------------------------------------------- */
@@ -123,14 +123,15 @@ static void finish_all(struct etcd *etcd);
 
 static void on_handle_closed(struct etcd *etcd)
 {
+    KHO_ASSERT(etcd->handles > 0);
     if (--etcd->handles > 0 || !etcd->closing)
         return;
     struct kho_heap heap = etcd->heap;
     void (*closed)(void *owner) = etcd->closed;
     void *owner = etcd->owner;
     free(etcd->token);
-    api_release(&heap, etcd->text);
-    api_release(&heap, etcd);
+    os_release(&heap, etcd->text);
+    os_release(&heap, etcd);
     closed(owner);
 }
 
@@ -138,7 +139,7 @@ static void on_poll_closed(uv_handle_t *handle)
 {
     struct etcd_poll *poll = handle->data;
     struct etcd *etcd = poll->etcd;
-    api_release(&etcd->heap, poll);
+    os_release(&etcd->heap, poll);
     on_handle_closed(etcd);
 }
 
@@ -174,11 +175,11 @@ static int on_socket(CURL *easy, curl_socket_t socket, int what, void *arg, void
         return 0;
     }
     if (poll == NULL) {
-        poll = api_allocate_zeroed(&etcd->heap, sizeof *poll);
+        poll = os_allocate_zeroed(&etcd->heap, sizeof *poll);
         if (poll == NULL)
             return -1;
         if (uv_poll_init_socket(etcd->loop, &poll->poll, socket) != 0) {
-            api_release(&etcd->heap, poll);
+            os_release(&etcd->heap, poll);
             return -1;
         }
         etcd->handles++;
@@ -199,7 +200,8 @@ static void on_timer(uv_timer_t *timer)
     long ms = -1;
     curl_multi_socket_action(etcd->multi, CURL_SOCKET_TIMEOUT, 0, &running);
     finish_all(etcd);
-    /* The timer may have been ours: libcurl tells its own only when that changes. */
+    /* This module may have overwritten libcurl's timeout with its own. libcurl announces its
+     * timeout only when it changes, so restore it here. */
     if (!etcd->closing && !uv_is_active((const uv_handle_t *)timer) &&
         curl_multi_timeout(etcd->multi, &ms) == CURLM_OK && ms >= 0)
         uv_timer_start(timer, on_timer, (uint64_t)kho_max(ms, 1L), 0);
@@ -248,28 +250,28 @@ static void request_free(struct etcd_request *request)
     free(request->body);
     free(request->in.bytes);
     queue_remove(&request->link);
-    api_release(&etcd->heap, request);
+    os_release(&etcd->heap, request);
 }
 
 static void report_line(struct etcd_request *request, const char *line, size_t len)
 {
-    struct provider_report report;
+    struct etcd_op_report report;
     uint8_t *value;
     bool ended;
-    etcd_json_answer(PROVIDER_WATCH, 200, line, len, &report, &value, &ended);
+    etcd_json_response(ETCD_OP_WATCH, 200, line, len, &report, &value, &ended);
     report.last = ended || report.status != 0;
-    request->told = report.last;
+    request->end_reported = report.last;
     request->etcd->report(request->etcd->owner, request->op, &report);
     free(value);
 }
 
-/* All whole lines of a stream; the rest waits for more. */
+/* Reports the complete lines of a stream, and keeps an incomplete line in the buffer. */
 static void report_lines(struct etcd_request *request)
 {
     struct text *in = &request->in;
     size_t at = 0;
     const char *end;
-    while (!request->told && at < in->len &&
+    while (!request->end_reported && at < in->len &&
            (end = memchr(in->bytes + at, '\n', in->len - at)) != NULL) {
         size_t len = (size_t)(end - (in->bytes + at));
         if (len > 0)
@@ -285,7 +287,7 @@ static size_t on_bytes(char *bytes, size_t one, size_t count, void *arg)
     struct etcd_request *request = arg;
     struct text *in = &request->in;
     size_t len = one * count;
-    if (len > ANSWER_MAX - in->len)
+    if (len > RESPONSE_MAX - in->len)
         return 0;
     if (in->len + len > in->size) {
         size_t size = kho_max(2 * in->size, in->len + len);
@@ -301,7 +303,7 @@ static size_t on_bytes(char *bytes, size_t one, size_t count, void *arg)
     curl_easy_getinfo(request->easy, CURLINFO_RESPONSE_CODE, &http);
     if (request->watch && http == 200)
         report_lines(request);
-    return request->told ? 0 : len; /* 0 ends it */
+    return request->end_reported ? 0 : len; /* returning 0 aborts the transfer */
 }
 
 static bool set_options(struct etcd_request *request)
@@ -315,7 +317,7 @@ static bool set_options(struct etcd_request *request)
         sizeof url)
         return false;
     request->headers = curl_slist_append(NULL, "Content-Type: application/json");
-    /* A member that loses its leader ends the watch, rather than let it wait there. */
+    /* With this header, a member that loses its leader ends the watch instead of stalling it. */
     if (request->headers != NULL && request->watch &&
         curl_slist_append(request->headers, "Grpc-Metadata-hasleader: true") == NULL)
         return false;
@@ -332,8 +334,8 @@ static bool set_options(struct etcd_request *request)
            curl_easy_setopt(easy, CURLOPT_WRITEDATA, request) == CURLE_OK &&
            curl_easy_setopt(easy, CURLOPT_PRIVATE, request) == CURLE_OK &&
            curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
-           /* Else the end of a request waits for a name server that doesn't answer, and the loop
-            * with it. */
+           /* Without this, ending a request blocks the loop while a name server does not
+            * respond. */
            curl_easy_setopt(easy, CURLOPT_QUICK_EXIT, 1L) == CURLE_OK &&
            curl_easy_setopt(easy, CURLOPT_PROXY, "") == CURLE_OK &&
            curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http,https") == CURLE_OK &&
@@ -349,7 +351,7 @@ static bool set_options(struct etcd_request *request)
            (etcd->key == NULL || curl_easy_setopt(easy, CURLOPT_SSLKEY, etcd->key) == CURLE_OK);
 }
 
-/* Puts a request under way; where that fails, its end comes with the timer. */
+/* Starts a request. If that fails, the timer's callback reports the failure. */
 static void request_begin(struct etcd_request *request)
 {
     struct etcd *etcd = request->etcd;
@@ -370,13 +372,13 @@ static void request_begin(struct etcd_request *request)
     uv_timer_start(&etcd->timer, on_timer, 0, 0);
 }
 
-static struct etcd_request *request_new(struct etcd *etcd, struct provider_op *op)
+static struct etcd_request *request_new(struct etcd *etcd, struct etcd_op *op)
 {
-    struct etcd_request *request = api_allocate_zeroed(&etcd->heap, sizeof *request);
+    struct etcd_request *request = os_allocate_zeroed(&etcd->heap, sizeof *request);
     if (request != NULL) {
         request->etcd = etcd;
         request->op = op;
-        request->watch = op != NULL && op->kind == PROVIDER_WATCH;
+        request->watch = op != NULL && op->kind == ETCD_OP_WATCH;
         queue_init(&request->link);
     }
     return request;
@@ -395,16 +397,16 @@ static void authenticate(struct etcd *etcd)
     request_begin(request);
 }
 
-/* --- Ends ------------------------------------------------------------------------------------- */
+/* --- Completion ------------------------------------------------------------------------------- */
 
 static void request_end(struct etcd_request *request, int status)
 {
-    struct provider_report report = {.status = status, .last = true};
+    struct etcd_op_report report = {.status = status, .last = true};
     struct etcd *etcd = request->etcd;
-    struct provider_op *op = request->op;
-    bool told = request->told;
+    struct etcd_op *op = request->op;
+    bool end_reported = request->end_reported;
     request_free(request);
-    if (!told)
+    if (!end_reported)
         etcd->report(etcd->owner, op, &report);
 }
 
@@ -430,25 +432,25 @@ static void authenticated(struct etcd_request *request, int status, long http)
     }
 }
 
-static void answered(struct etcd_request *request, long http)
+static void handle_response(struct etcd_request *request, long http)
 {
     struct etcd *etcd = request->etcd;
-    struct provider_report report;
+    struct etcd_op_report report;
     uint8_t *value;
     bool ended;
-    if (etcd_json_token_gone(http, request->in.bytes, request->in.len)) {
+    if (etcd_json_token_expired(http, request->in.bytes, request->in.len)) {
         free(etcd->token);
         etcd->token = NULL;
     }
     if (request->watch && http == 200) {
-        request_end(request, 0); /* the stream is over: from there on it goes on */
+        request_end(request, 0); /* the stream ended normally; the core resumes the watch */
         return;
     }
-    etcd_json_answer(request->op->kind, http, request->in.bytes, request->in.len, &report, &value,
-                     &ended);
+    etcd_json_response(request->op->kind, http, request->in.bytes, request->in.len, &report, &value,
+                       &ended);
     report.last = true;
-    struct provider_op *op = request->op;
-    if (report.status == KHO_EETCDAWAY && request->member == etcd->member)
+    struct etcd_op *op = request->op;
+    if (report.status == KHO_EETCDUNREACHABLE && request->member == etcd->member)
         etcd->member = (etcd->member + 1) % etcd->member_count;
     request_free(request);
     etcd->report(etcd->owner, op, &report);
@@ -469,7 +471,7 @@ static int status_of(CURLcode code)
     case CURLE_SSL_CONNECT_ERROR:
         return KHO_EETCDTLS;
     default:
-        return KHO_EETCDAWAY;
+        return KHO_EETCDUNREACHABLE;
     }
 }
 
@@ -494,16 +496,17 @@ static void finish(struct etcd_request *request, CURLcode code)
     long http = 0;
     if (request->easy != NULL)
         curl_easy_getinfo(request->easy, CURLINFO_RESPONSE_CODE, &http);
-    if (request->easy != NULL && !request->told)
+    if (request->easy != NULL && !request->end_reported)
         etcd->causes[request->member] = cause_of(request->easy, code);
     if (status != 0 && request->member == etcd->member)
         etcd->member = (etcd->member + 1) % etcd->member_count;
     if (request->op == NULL)
         authenticated(request, status, http);
     else if (status == 0)
-        answered(request, http);
+        handle_response(request, http);
     else
-        request_end(request, request->watch && http == 200 && status == KHO_EETCDAWAY ? 0 : status);
+        request_end(request,
+                    request->watch && http == 200 && status == KHO_EETCDUNREACHABLE ? 0 : status);
 }
 
 static struct etcd_request *find_failed(struct etcd *etcd)
@@ -533,12 +536,12 @@ static void finish_all(struct etcd *etcd)
         authenticate(etcd);
 }
 
-/* --- The door --------------------------------------------------------------------------------- */
+/* --- Interface -------------------------------------------------------------------------------- */
 
 int etcd_create(uv_loop_t *loop, const struct kho_options *options, etcd_report_fn report,
                 void *owner, struct etcd **ret_etcd)
 {
-    struct etcd *etcd = api_allocate_zeroed(&options->heap, sizeof *etcd);
+    struct etcd *etcd = os_allocate_zeroed(&options->heap, sizeof *etcd);
     if (etcd == NULL)
         return -ENOMEM;
     etcd->loop = loop;
@@ -547,24 +550,24 @@ int etcd_create(uv_loop_t *loop, const struct kho_options *options, etcd_report_
     etcd->owner = owner;
     queue_init(&etcd->requests);
     queue_init(&etcd->waiting);
-    int error = take_options(etcd, options);
+    int error = copy_options(etcd, options);
     if (error == 0) {
         *ret_etcd = etcd;
         return 0;
     }
-    api_release(&options->heap, etcd->text);
-    api_release(&options->heap, etcd);
+    os_release(&options->heap, etcd->text);
+    os_release(&options->heap, etcd);
     return error;
 }
 
-void etcd_start(struct etcd *etcd, struct provider_op *op)
+void etcd_start(struct etcd *etcd, struct etcd_op *op)
 {
     struct etcd_request *request = NULL;
     if (open_multi(etcd) == 0)
         request = request_new(etcd, op);
     KHO_ASSERT(!etcd->closing);
     if (request == NULL) {
-        const struct provider_report report = {.status = -ENOMEM, .last = true};
+        const struct etcd_op_report report = {.status = -ENOMEM, .last = true};
         etcd->report(etcd->owner, op, &report);
     } else if (etcd->user != NULL && etcd->token == NULL) {
         queue_push(&etcd->waiting, &request->link);
@@ -587,7 +590,7 @@ size_t etcd_peer_errors(const struct etcd *etcd, struct kho_peer_error *errors, 
     return count;
 }
 
-static void drop_all(struct queue *requests)
+static void free_requests(struct queue *requests)
 {
     QUEUE_FOREACH_SAFE (link, requests) {
         request_free(KHO_CONTAINER_OF(link, struct etcd_request, link));
@@ -598,11 +601,11 @@ void etcd_close(struct etcd *etcd, void (*closed)(void *owner))
 {
     etcd->closed = closed;
     etcd->closing = true;
-    etcd->handles++; /* this call */
-    drop_all(&etcd->requests);
-    drop_all(&etcd->waiting);
+    etcd->handles++; /* keeps `etcd` allocated during this call */
+    free_requests(&etcd->requests);
+    free_requests(&etcd->waiting);
     if (etcd->multi != NULL) {
-        curl_multi_cleanup(etcd->multi); /* closes its sockets, and so their polls */
+        curl_multi_cleanup(etcd->multi); /* closes its sockets and their poll handles */
         uv_timer_stop(&etcd->timer);
         uv_close((uv_handle_t *)&etcd->timer, on_timer_closed);
     }

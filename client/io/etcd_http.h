@@ -1,7 +1,7 @@
-/* uv_etcd.h: carries out the provider's ops (provider.h) with etcd, over libcurl's multi interface
- * on the client's loop. */
-#ifndef KHO_CLIENT_UV_ETCD_H
-#define KHO_CLIENT_UV_ETCD_H
+/* etcd_http.h: performs the core's etcd ops (etcd_op.h) with libcurl's multi interface on the
+ * client's loop. */
+#ifndef KHO_CLIENT_IO_ETCD_HTTP_H
+#define KHO_CLIENT_IO_ETCD_HTTP_H
 
 #include <uv.h>
 
@@ -9,21 +9,21 @@
 #include "client/io/os.h"
 
 struct etcd;
-typedef void (*etcd_report_fn)(void *owner, struct provider_op *op,
-                               const struct provider_report *report);
+typedef void (*etcd_report_fn)(void *owner, struct etcd_op *op,
+                               const struct etcd_op_report *report);
 
-/* Reads options->etcd and what goes with it; all is copied. Nothing touches the loop before the
- * first op. 0; -EINVAL: address_parse_etcd() rejects an endpoint; -ENOMEM. */
+/* Creates an etcd client from the etcd options, which it copies. It does not use the loop before
+ * the first op. Returns 0, -ENOMEM, or -EINVAL if the list of endpoints is invalid. */
 int etcd_create(uv_loop_t *loop, const struct kho_options *options, etcd_report_fn report,
                 void *owner, struct etcd **ret_etcd);
-/* Carries an op out. Reports come later, but where memory is out: then within the call. */
-void etcd_start(struct etcd *etcd, struct provider_op *op);
+/* Starts an op. It is reported later, or within this call if memory is exhausted. */
+void etcd_start(struct etcd *etcd, struct etcd_op *op);
 /* Appends the members whose latest request failed to the `count` entries of `errors`, as far as
  * `capacity` allows. Returns the new count, which includes the entries that did not fit. */
 size_t etcd_peer_errors(const struct etcd *etcd, struct kho_peer_error *errors, size_t capacity,
                         size_t count);
-/* Drops what is under way, without a report, and frees it all once the loop knows nothing of it any
- * more; then `closed` runs, possibly within the call. */
+/* Abandons the ops in flight without reporting them. Once the loop has released all handles, this
+ * frees the client and runs `closed`, possibly within the call. */
 void etcd_close(struct etcd *etcd, void (*closed)(void *owner));
 
 #endif

@@ -1,10 +1,9 @@
-/* uv_etcd_json.c: see uv_etcd_json.h.
+/* etcd_json.c: encodes and parses the messages of etcd's JSON gateway.
  *
- * It fails softly: what isn't JSON, or lacks what it must have, is KHO_EMALFORMED; an error that
- * etcd names is told apart by its gRPC code: who isn't let in, or whose certificate isn't taken
- * (KHO_EDENIED), all else is as if nobody had answered (KHO_EETCDAWAY), since it passes: no leader,
- * a timeout, a token that expired.
- */
+ * A response that is not JSON or lacks a required field gives KHO_EMALFORMED. Errors from etcd are
+ * classified by their gRPC code. Rejected credentials or certificates give KHO_EDENIED. All other
+ * errors, such as no leader, a timeout or an expired token, are temporary and give
+ * KHO_EETCDUNREACHABLE. */
 #include "client/io/etcd_json.h"
 
 #include <errno.h>
@@ -40,7 +39,7 @@ static char *base64_encode(const uint8_t *from, size_t len)
     return text;
 }
 
-/* NULL: it isn't base64, or memory is out. */
+/* Returns the decoded bytes, or NULL if the text is not base64 or memory is exhausted. */
 static uint8_t *base64_decode(const char *text, size_t *ret_len)
 {
     size_t len = strlen(text), at = 0;
@@ -73,7 +72,7 @@ fail:
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
-/* Takes a NULL, as json_pack leaves it. */
+/* Serialises and releases `json`. NULL, which json_pack returns on failure, is allowed. */
 static char *dump(json_t *json)
 {
     char *text = json != NULL ? json_dumps(json, JSON_COMPACT) : NULL;
@@ -81,18 +80,18 @@ static char *dump(json_t *json)
     return text;
 }
 
-char *etcd_json_request(const struct provider_op *op)
+char *etcd_json_request(const struct etcd_op *op)
 {
     char number[24];
     char *key = base64_encode((const uint8_t *)op->key, strlen(op->key));
-    char *value = op->kind == PROVIDER_SWAP ? base64_encode(op->data, op->len) : NULL;
+    char *value = op->kind == ETCD_OP_SWAP ? base64_encode(op->data, op->len) : NULL;
     json_t *json = NULL;
     snprintf(number, sizeof number, "%llu", (unsigned long long)op->revision);
-    if (key == NULL || (op->kind == PROVIDER_SWAP && value == NULL))
+    if (key == NULL || (op->kind == ETCD_OP_SWAP && value == NULL))
         goto out;
-    if (op->kind == PROVIDER_GET)
+    if (op->kind == ETCD_OP_GET)
         json = json_pack("{s:s}", "key", key);
-    else if (op->kind == PROVIDER_WATCH)
+    else if (op->kind == ETCD_OP_WATCH)
         json = json_pack("{s:{s:s, s:s}}", "create_request", "key", key, "start_revision", number);
     else
         json = json_pack("{s:[{s:s, s:s, s:s, s:s}], s:[{s:{s:s, s:s}}]}", "compare", "key", key,
@@ -104,12 +103,12 @@ out:
     return dump(json);
 }
 
-const char *etcd_json_path(enum provider_kind kind)
+const char *etcd_json_path(enum etcd_op_kind kind)
 {
     switch (kind) {
-    case PROVIDER_GET:
+    case ETCD_OP_GET:
         return "/v3/kv/range";
-    case PROVIDER_SWAP:
+    case ETCD_OP_SWAP:
         return "/v3/kv/txn";
     default:
         return "/v3/watch";
@@ -121,52 +120,52 @@ char *etcd_json_authenticate(const char *user, const char *password)
     return dump(json_pack("{s:s, s:s}", "name", user, "password", password));
 }
 
-/* --- Answers ---------------------------------------------------------------------------------- */
+/* --- Responses -------------------------------------------------------------------------------- */
 
-/* A 64-bit number, in a text; 0 where it is left out or no number. */
+/* Returns a 64-bit number that is encoded as a string, or 0 if it is missing or invalid. */
 static uint64_t number_of(const json_t *object, const char *name)
 {
     const char *text = json_string_value(json_object_get(object, name));
     return text != NULL ? strtoull(text, NULL, 10) : 0;
 }
 
-static int code_of(const json_t *answer)
+static int code_of(const json_t *response)
 {
-    const json_t *error = json_object_get(answer, "error");
-    const json_t *code = json_object_get(answer, "code");
+    const json_t *error = json_object_get(response, "error");
+    const json_t *code = json_object_get(response, "code");
     if (json_is_object(error)) /* in a stream: {"error": {"grpc_code": 7, …}} */
         code = json_object_get(error, "grpc_code");
     return (int)json_integer_value(code);
 }
 
-static int error_of(long http, const json_t *answer)
+static int error_of(long http, const json_t *response)
 {
-    int code = code_of(answer);
-    if (http == 200 && json_object_get(answer, "error") == NULL)
-        return json_is_object(answer) ? 0 : KHO_EMALFORMED;
-    /* What it refuses for the certificate that came with it, it says in plain text. */
+    int code = code_of(response);
+    if (http == 200 && json_object_get(response, "error") == NULL)
+        return json_is_object(response) ? 0 : KHO_EMALFORMED;
+    /* etcd rejects a client certificate with a plain-text body instead of JSON. */
     bool refused = code == GRPC_DENIED || code == GRPC_INVALID ||
-                   (answer == NULL && (http == 400 || http == 403));
-    return refused ? KHO_EDENIED : KHO_EETCDAWAY;
+                   (response == NULL && (http == 400 || http == 403));
+    return refused ? KHO_EDENIED : KHO_EETCDUNREACHABLE;
 }
 
 static json_t *parse(long http, const char *text, size_t len, int *ret_status)
 {
-    json_t *answer = json_loadb(text, len, 0, NULL);
-    *ret_status = error_of(http, answer);
-    return answer;
+    json_t *response = json_loadb(text, len, 0, NULL);
+    *ret_status = error_of(http, response);
+    return response;
 }
 
-/* The header is in every good answer; the id of a cluster is never 0. */
-static int take_header(const json_t *answer, struct provider_report *report)
+/* Every successful response has a header, and a cluster id is never 0. */
+static int parse_header(const json_t *response, struct etcd_op_report *report)
 {
-    const json_t *header = json_object_get(answer, "header");
+    const json_t *header = json_object_get(response, "header");
     report->etcd_id = number_of(header, "cluster_id");
-    report->now = number_of(header, "revision");
+    report->store_revision = number_of(header, "revision");
     return report->etcd_id != 0 ? 0 : KHO_EMALFORMED;
 }
 
-static int take_value(const json_t *kv, struct provider_report *report, uint8_t **ret_value)
+static int parse_value(const json_t *kv, struct etcd_op_report *report, uint8_t **ret_value)
 {
     const char *text = json_string_value(json_object_get(kv, "value"));
     report->revision = number_of(kv, "mod_revision");
@@ -177,61 +176,62 @@ static int take_value(const json_t *kv, struct provider_report *report, uint8_t 
     return *ret_value != NULL ? 0 : KHO_EMALFORMED;
 }
 
-static int take_watched(const json_t *answer, struct provider_report *report, uint8_t **ret_value,
-                        bool *ret_ended)
+static int parse_watch_result(const json_t *response, struct etcd_op_report *report,
+                              uint8_t **ret_value, bool *ret_ended)
 {
-    const json_t *result = json_object_get(answer, "result");
+    const json_t *result = json_object_get(response, "result");
     const json_t *events = json_object_get(result, "events");
     size_t count = json_array_size(events);
-    int status = take_header(result, report);
+    int status = parse_header(result, report);
     *ret_ended = json_is_true(json_object_get(result, "canceled"));
     if (*ret_ended)
-        return number_of(result, "compact_revision") > 0 ? KHO_ESTALE : KHO_EETCDAWAY;
+        return number_of(result, "compact_revision") > 0 ? KHO_ESTALE : KHO_EETCDUNREACHABLE;
     if (status != 0 || count == 0)
         return status;
-    return take_value(json_object_get(json_array_get(events, count - 1), "kv"), report, ret_value);
+    return parse_value(json_object_get(json_array_get(events, count - 1), "kv"), report, ret_value);
 }
 
-void etcd_json_answer(enum provider_kind kind, long http, const char *text, size_t len,
-                      struct provider_report *ret_report, uint8_t **ret_value, bool *ret_ended)
+void etcd_json_response(enum etcd_op_kind kind, long http, const char *text, size_t len,
+                        struct etcd_op_report *ret_report, uint8_t **ret_value, bool *ret_ended)
 {
     int status;
-    json_t *answer = parse(http, text, len, &status);
-    *ret_report = (struct provider_report){0};
+    json_t *response = parse(http, text, len, &status);
+    *ret_report = (struct etcd_op_report){0};
     *ret_value = NULL;
     *ret_ended = false;
-    if (status == 0 && kind == PROVIDER_WATCH) {
-        status = take_watched(answer, ret_report, ret_value, ret_ended);
+    if (status == 0 && kind == ETCD_OP_WATCH) {
+        status = parse_watch_result(response, ret_report, ret_value, ret_ended);
     } else if (status == 0) {
-        const json_t *kvs = json_object_get(answer, "kvs");
-        status = take_header(answer, ret_report);
-        ret_report->swapped = json_is_true(json_object_get(answer, "succeeded"));
-        if (status == 0 && kind == PROVIDER_GET && json_array_size(kvs) > 0)
-            status = take_value(json_array_get(kvs, 0), ret_report, ret_value);
+        const json_t *kvs = json_object_get(response, "kvs");
+        status = parse_header(response, ret_report);
+        ret_report->swapped = json_is_true(json_object_get(response, "succeeded"));
+        if (status == 0 && kind == ETCD_OP_GET && json_array_size(kvs) > 0)
+            status = parse_value(json_array_get(kvs, 0), ret_report, ret_value);
     }
     ret_report->status = status;
-    json_decref(answer);
+    json_decref(response);
 }
 
 char *etcd_json_token(long http, const char *text, size_t len, int *ret_status)
 {
-    json_t *answer = parse(http, text, len, ret_status);
-    const char *token = json_string_value(json_object_get(answer, "token"));
+    json_t *response = parse(http, text, len, ret_status);
+    const char *token = json_string_value(json_object_get(response, "token"));
     char *copy = token != NULL ? strdup(token) : NULL;
     if (*ret_status == 0 && copy == NULL)
         *ret_status = token != NULL ? -ENOMEM : KHO_EMALFORMED;
-    json_decref(answer);
+    json_decref(response);
     return copy;
 }
 
-/* After each change of a user or a role etcd refuses signed tokens from before it, as invalid. */
-bool etcd_json_token_gone(long http, const char *text, size_t len)
+/* After any change to a user or role, etcd rejects older signed tokens as invalid arguments, so the
+ * message text must be checked too. */
+bool etcd_json_token_expired(long http, const char *text, size_t len)
 {
     static const char old[] = "revision of auth store is old";
     int status;
-    json_t *answer = parse(http, text, len, &status);
-    bool gone = status != 0 && (code_of(answer) == GRPC_UNAUTHENTICATED ||
+    json_t *response = parse(http, text, len, &status);
+    bool gone = status != 0 && (code_of(response) == GRPC_UNAUTHENTICATED ||
                                 (len > 0 && memmem(text, len, old, sizeof old - 1) != NULL));
-    json_decref(answer);
+    json_decref(response);
     return gone;
 }

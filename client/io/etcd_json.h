@@ -1,26 +1,28 @@
-/* uv_etcd_json.h: the messages of etcd's JSON gateway (v3, of etcd 3.4) that the provider needs:
- * the requests' bodies, and answers read into reports. Pure, but for memory. Keys and values are
- * base64, 64-bit numbers are texts, and fields that are zero are left out, as protobuf's JSON has
- * it. */
-#ifndef KHO_CLIENT_UV_ETCD_JSON_H
-#define KHO_CLIENT_UV_ETCD_JSON_H
+/* etcd_json.h: builds the requests for etcd's v3 JSON gateway (etcd 3.4), and parses its responses
+ * into reports. These functions allocate memory but do no I/O. As in protobuf's JSON mapping, keys
+ * and values are base64, 64-bit numbers are strings, and zero fields are omitted. */
+#ifndef KHO_CLIENT_IO_ETCD_JSON_H
+#define KHO_CLIENT_IO_ETCD_JSON_H
 
 #include "client/base/etcd_op.h"
 
-/* The body of an op's request, for free(); NULL: memory is out. */
-char *etcd_json_request(const struct provider_op *op);
-/* The path of it, below the address. */
-const char *etcd_json_path(enum provider_kind kind);
+/* Returns the request body for an op, which the caller frees with free(), or NULL without
+ * memory. */
+char *etcd_json_request(const struct etcd_op *op);
+/* Returns the static URL path for this kind of op. */
+const char *etcd_json_path(enum etcd_op_kind kind);
 char *etcd_json_authenticate(const char *user, const char *password);
 
-/* An answer of HTTP status `http` to a request of this kind; of a WATCH one line of its stream.
- * Fills *ret_report but for `last`; its value is *ret_value, for free(), or NULL. A WATCH's line
- * may hold several events: the newest counts. `ended`: the stream is over, as etcd says. */
-void etcd_json_answer(enum provider_kind kind, long http, const char *text, size_t len,
-                      struct provider_report *ret_report, uint8_t **ret_value, bool *ret_ended);
-/* The token of an answer, for free(), or NULL with *ret_status. */
+/* Parses a response with the HTTP status `http`, or one line of a WATCH stream. Sets all of
+ * *ret_report except `last`. The report's value is *ret_value, which is NULL or must be freed with
+ * free(). If a WATCH line has several events, the newest is used. *ret_ended is true if etcd has
+ * ended the stream. */
+void etcd_json_response(enum etcd_op_kind kind, long http, const char *text, size_t len,
+                        struct etcd_op_report *ret_report, uint8_t **ret_value, bool *ret_ended);
+/* Returns the token in a response, which the caller frees with free(). On failure it returns NULL
+ * and sets *ret_status. */
 char *etcd_json_token(long http, const char *text, size_t len, int *ret_status);
-/* Does the answer say that a token isn't known any more? */
-bool etcd_json_token_gone(long http, const char *text, size_t len);
+/* Returns true if the response says that the token is no longer valid. */
+bool etcd_json_token_expired(long http, const char *text, size_t len);
 
 #endif

@@ -1,21 +1,22 @@
-/* uv_net.c: the connections of a core, and its turns, on a libuv loop.
+/* net.c: runs a core's connections and steps on a libuv loop. It owns the sockets, the name lookups
+ * and the loop hooks.
  *
- * It owns sockets, look-ups and hooks. The happy path: a CONNECT op resolves its host (numeric ones
- * at once, others in libuv's pool), connects to the first address that accepts and ends; SEND ops
- * of one connection are gathered and leave in one sendmsg; what the socket doesn't take waits until
- * it is writable; received bytes go to the core from one buffer; CLOSE ends what is in flight, then
- * itself.
+ * A CONNECT op resolves its host, immediately if it is numeric and otherwise in libuv's thread
+ * pool. It completes when one address accepts the connection. The SEND ops of a connection are
+ * combined into one sendmsg, and any remainder waits until the socket is writable. Received bytes
+ * are passed to the core from one shared buffer. A CLOSE op cancels the connection's ops in flight,
+ * and then completes.
  *
  * If a host has several addresses, the next one is tried as soon as an attempt fails or has been
  * pending for 250 ms, while the earlier attempts continue (RFC 8305). The address that won is tried
  * first next time, unless its connection was closed before the peer had sent anything.
  *
- * Sockets are polled (uv_poll_t) rather than wrapped in uv_tcp_t, since libuv's writes raise
- * SIGPIPE when a node dies, and a library must not depend on the program's signal dispositions.
+ * Sockets use uv_poll_t instead of uv_tcp_t, because libuv's writes raise SIGPIPE when a node dies,
+ * and a library must not depend on the program's signal dispositions.
  *
- * How it fails: a look-up ends its op with KHO_ERESOLVE or KHO_ERESOLVER, a connect with -errno; a
- * send that fails ends with -errno those queued behind it; a connection that breaks is reported
- * once and stays, silent, until the core closes it. */
+ * A failed lookup ends its op with KHO_ERESOLVE or KHO_ERESOLVER, and a failed connect with -errno.
+ * A failed send also ends the sends queued behind it with -errno. A broken connection is reported
+ * once, and remains idle until the core closes it. */
 #include "client/io/net.h"
 
 #include <errno.h>
@@ -28,21 +29,21 @@
 
 enum {
     RECEIVE_BYTES = 256 << 10,
-    RECEIVES_PER_EVENT = 4, /* then others have their turn; the poll is level-triggered */
+    RECEIVES_PER_EVENT = 4, /* lets other sockets run; the poll is level-triggered */
     SEND_VECTORS = 64,
     ADDRESSES_MAX = 8,
     CONNS_MAX = 1 << 20,
     ATTEMPT_DELAY_NS = 250000000, /* the Connection Attempt Delay of RFC 8305 */
     SLOW_POLL_NS = 50000000,
-    TICKS_PUT_OFF_MAX = 3,
-    ROUNDS_PER_TURN = 8 /* then the loop polls without waiting and the next turn goes on */
+    TICKS_DEFERRED_MAX = 3,
+    ROUNDS_PER_STEP = 8 /* further work waits for the next step, after a non-blocking poll */
 };
 
-/* How long the answer of a look-up stands: longer than the core waits between two tries. */
-#define ANSWER_NS UINT64_C(5000000000)
+/* How long the result of a lookup is cached. This exceeds the core's delay between two retries. */
+#define LOOKUP_TTL_NS UINT64_C(5000000000)
 
-/* One attempt to reach a peer, then the connection to it. Outlives its conn until libuv has let go.
- */
+/* A connection attempt, which becomes the connection if it succeeds. It outlives its conn until
+ * libuv has closed the poll handle. */
 struct sock {
     uv_poll_t poll;
     struct net *net;
@@ -51,15 +52,15 @@ struct sock {
     unsigned address; /* its index in conn->addresses */
 };
 
-/* The look-up of a host. It may take longer than the core waits for a connection (5 s a name server
- * that is dead), so it doesn't end with one: whoever tries again waits for the same look-up, or
- * finds its answer. An expired answer is kept, and is used if no name server responds. */
+/* The lookup of a host name. It may outlast the core's connect timeout, because each dead name
+ * server costs 5 s. It is therefore independent of any connection: a retry waits for the same
+ * lookup or uses its result. An expired result is kept, and is used if no name server responds. */
 struct lookup {
     uv_getaddrinfo_t request;
     struct net *net;
     struct queue link;                                /* in net->lookups */
-    struct queue waiting;                             /* of conn, by looking */
-    uint64_t ended_ns;                                /* 0: it runs */
+    struct queue waiting;                             /* connections, linked by lookup_link */
+    uint64_t ended_ns;                                /* 0 while the lookup is running */
     struct sockaddr_storage addresses[ADDRESSES_MAX]; /* without a port */
     unsigned address_count;
     unsigned first; /* the address to try first, modulo address_count */
@@ -69,25 +70,25 @@ struct lookup {
 struct conn {
     struct net *net;
     int32_t handle;
-    struct client_op *connect; /* until it is connected */
-    struct queue looking;      /* in its look-up's waiting, or alone */
-    struct sock *sock;         /* once it is connected */
+    struct client_op *connect; /* the CONNECT op; NULL once connected */
+    struct queue lookup_link;  /* in lookup->waiting while the lookup runs */
+    struct sock *sock;         /* NULL until connected */
     struct lookup *lookup;     /* NULL for a numeric host */
     struct sockaddr_storage addresses[ADDRESSES_MAX];
-    struct sock *attempts[ADDRESSES_MAX]; /* pending, by address */
+    struct sock *attempts[ADDRESSES_MAX]; /* pending attempts, indexed like `addresses` */
     unsigned address_count, address_next;
-    unsigned rotation;   /* the index of addresses[0] in the look-up */
-    struct queue racing; /* in net->racing while another address waits for its turn, or alone */
-    int error;           /* the most telling failure of an attempt */
-    bool heard;          /* the peer has sent something */
-    struct queue sends;  /* of client_op */
+    unsigned rotation;   /* the index of addresses[0] in the lookup */
+    struct queue racing; /* in net->racing while untried addresses remain */
+    int error;           /* the most informative error of the failed attempts */
+    bool received_data;  /* the peer has sent something */
+    struct queue sends;  /* queued SEND ops */
     struct queue unsent; /* in net->unsent */
-    uint32_t sent;       /* of the first send */
+    uint32_t sent;       /* bytes of the first SEND op that were sent */
     int events;
     bool broken;
 };
 
-/* --- Ops that ended -------------------------------------------------------------------------- */
+/* --- Completed ops ---------------------------------------------------------------------------- */
 
 static void op_end(struct net *net, struct client_op *op, int result)
 {
@@ -111,7 +112,7 @@ static void sock_closed(uv_handle_t *handle)
     struct sock *sock = handle->data;
     struct net *net = sock->net;
     net->live--;
-    api_release(&net->heap, sock);
+    os_release(&net->heap, sock);
 }
 
 static void sock_close(struct sock *sock)
@@ -138,14 +139,15 @@ static void conn_free(struct conn *conn)
     if (conn->sock != NULL)
         sock_close(conn->sock);
     conn_stop_attempts(conn);
-    queue_remove(&conn->looking);
+    queue_remove(&conn->lookup_link);
     queue_remove(&conn->unsent);
-    api_release(&net->heap, conn);
+    os_release(&net->heap, conn);
 }
 
-/* Ends a connect that failed; the handle is free again, closing it is no error. */
+/* Ends a failed connect and frees its handle. The core may still close the handle. */
 static void conn_fail(struct conn *conn, int error)
 {
+    KHO_ASSERT(conn->connect != NULL && conn->sock == NULL);
     op_end(conn->net, conn->connect, error);
     sends_end(conn, error);
     conn_free(conn);
@@ -164,14 +166,15 @@ static void conn_watch(struct conn *conn, int events)
         uv_poll_start(&conn->sock->poll, events, on_poll);
 }
 
-/* The peer is gone: tells the core, once. */
+/* Marks the connection as broken and reports that to the core, once. */
 static void conn_broke(struct conn *conn, int error)
 {
     struct net *net = conn->net;
+    KHO_ASSERT(!conn->broken);
     conn->broken = true;
     conn_watch(conn, 0);
     sends_end(conn, error);
-    net->core->disconnected(net->owner, conn->handle, error, api_now());
+    net->core->disconnected(net->owner, conn->handle, error, os_now());
     net->due = true;
 }
 
@@ -180,7 +183,7 @@ static int sock_open(struct conn *conn, unsigned index)
     const struct sockaddr *address = (const void *)&conn->addresses[index];
     struct net *net = conn->net;
     int one = 1, error;
-    struct sock *sock = api_allocate_zeroed(&net->heap, sizeof *sock);
+    struct sock *sock = os_allocate_zeroed(&net->heap, sizeof *sock);
     if (sock == NULL)
         return -ENOMEM;
     sock->fd = socket(address->sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
@@ -211,12 +214,12 @@ static int sock_open(struct conn *conn, unsigned index)
 out_close:
     close(sock->fd);
 out_free:
-    api_release(&net->heap, sock);
+    os_release(&net->heap, sock);
     return error;
 }
 
-/* Records why an attempt failed. That this machine lacks one IP version says less than any other
- * failure, so such an error never replaces another one. */
+/* Records why an attempt failed. An error that only means that this machine lacks an IP version is
+ * the least informative, so it never replaces another. */
 static void conn_note(struct conn *conn, int error)
 {
     bool unusable = error == -ENETUNREACH || error == -EADDRNOTAVAIL || error == -EAFNOSUPPORT;
@@ -235,10 +238,10 @@ static void conn_try(struct conn *conn)
             conn_note(conn, error);
             continue;
         }
-        conn->connect->attempt_ns = api_now().mono_ns;
+        conn->connect->attempt_ns = os_now().mono_ns;
         if (conn->address_next < conn->address_count)
             queue_push(&conn->net->racing, &conn->racing);
-        conn->net->due = true; /* The next turn sets the timer. */
+        conn->net->due = true; /* The next step sets the timer. */
         return;
     }
     for (unsigned i = 0; i < conn->address_count; i++)
@@ -266,7 +269,7 @@ static size_t conn_gather(struct conn *conn, struct iovec *vectors)
         const struct client_op *op = KHO_CONTAINER_OF(link, struct client_op, link);
         if (count == SEND_VECTORS)
             break;
-        /* sendmsg only reads it; its struct serves receiving, too, and so lacks the const. */
+        /* sendmsg only reads the data, but iov_base is not const because recvmsg uses it too. */
         const uint8_t *from = op->data + skip;
         memcpy(&vectors[count].iov_base, &from, sizeof from);
         vectors[count++].iov_len = op->len - skip;
@@ -304,7 +307,7 @@ static void conn_flush(struct conn *conn)
             conn_watch(conn, UV_READABLE | UV_WRITABLE);
             return;
         } else if (errno != EINTR) {
-            /* The reading side has the cause, and reports it. */
+            /* The receive path detects the broken connection and reports it. */
             sends_end(conn, -errno);
         }
     }
@@ -317,8 +320,8 @@ static void conn_receive(struct conn *conn, unsigned times)
     while (times-- > 0) {
         ssize_t n = recv(conn->sock->fd, net->buffer, RECEIVE_BYTES, MSG_DONTWAIT);
         if (n > 0) {
-            conn->heard = true;
-            net->core->received(net->owner, conn->handle, net->buffer, (size_t)n, api_now());
+            conn->received_data = true;
+            net->core->received(net->owner, conn->handle, net->buffer, (size_t)n, os_now());
             net->due = true;
             if (n < RECEIVE_BYTES)
                 return;
@@ -363,8 +366,8 @@ static void conn_connected(struct conn *conn, struct sock *sock)
     conn_flush(conn);
 }
 
-/* libuv reports POLLERR as a bad descriptor and stops to poll; the socket knows the cause, and may
- * hold a node's last words. */
+/* Handles POLLERR, which libuv reports as a bad descriptor before it stops polling. The socket has
+ * the real error, and may still hold data from the node. */
 static void conn_poll_failed(struct conn *conn, int status)
 {
     conn->events = 0;
@@ -395,7 +398,7 @@ static void on_poll(uv_poll_t *poll, int status, int events)
         conn_flush(conn);
 }
 
-/* --- Look-ups -------------------------------------------------------------------------------- */
+/* --- Lookups --------------------------------------------------------------------------------- */
 
 static bool address_numeric(const char *host, uint16_t port, struct sockaddr_storage *ret)
 {
@@ -413,7 +416,7 @@ static bool address_numeric(const char *host, uint16_t port, struct sockaddr_sto
 static void lookup_free(struct lookup *lookup)
 {
     queue_remove(&lookup->link);
-    api_release(&lookup->net->heap, lookup);
+    os_release(&lookup->net->heap, lookup);
 }
 
 static const struct addrinfo *lookup_next(const struct addrinfo *info, int family)
@@ -428,15 +431,15 @@ static const struct addrinfo *lookup_next(const struct addrinfo *info, int famil
 static void lookup_keep(struct lookup *lookup, const struct addrinfo *info)
 {
     const struct addrinfo *next[2] = {lookup_next(info, AF_INET), lookup_next(info, AF_INET6)};
-    unsigned turn = info != NULL && info == next[1];
+    unsigned family = info != NULL && info == next[1];
     lookup->address_count = 0;
     for (; (next[0] != NULL || next[1] != NULL) && lookup->address_count < ADDRESSES_MAX;
-         turn ^= 1) {
-        info = next[turn];
+         family ^= 1) {
+        info = next[family];
         if (info == NULL)
             continue;
         memcpy(&lookup->addresses[lookup->address_count++], info->ai_addr, info->ai_addrlen);
-        next[turn] = lookup_next(info->ai_next, info->ai_family);
+        next[family] = lookup_next(info->ai_next, info->ai_family);
     }
 }
 
@@ -445,7 +448,7 @@ static void conn_resolved(struct conn *conn, int error)
 {
     const struct lookup *lookup = conn->lookup;
     uint16_t port = htons(conn->connect->port);
-    conn->connect->attempt_ns = api_now().mono_ns;
+    conn->connect->attempt_ns = os_now().mono_ns;
     if (lookup->address_count == 0) {
         conn_fail(conn, error);
         return;
@@ -490,18 +493,18 @@ static void on_lookup(uv_getaddrinfo_t *request, int status, struct addrinfo *in
     struct queue *link;
     int error = lookup_error(status);
     lookup->net->live--;
-    lookup->ended_ns = api_now().mono_ns;
-    /* The previous addresses stay valid unless the resolver has a definite answer. */
+    lookup->ended_ns = os_now().mono_ns;
+    /* The previous addresses stay valid unless the resolver gave a definite result. */
     if (status == 0 || error == KHO_ERESOLVE)
         lookup_keep(lookup, status == 0 ? info : NULL);
     uv_freeaddrinfo(info);
     while ((link = queue_pop(&lookup->waiting)) != NULL)
-        conn_resolved(KHO_CONTAINER_OF(link, struct conn, looking), error);
+        conn_resolved(KHO_CONTAINER_OF(link, struct conn, lookup_link), error);
     if (lookup->net->closing)
         lookup_free(lookup);
 }
 
-/* Returns the look-up of the host, which is created if there is none, or NULL without memory. */
+/* Returns the lookup for the host, creating it if necessary, or NULL without memory. */
 static struct lookup *lookup_get(struct net *net, const char *host)
 {
     QUEUE_FOREACH (link, &net->lookups) {
@@ -510,7 +513,7 @@ static struct lookup *lookup_get(struct net *net, const char *host)
             return lookup;
     }
     size_t len = strlen(host) + 1;
-    struct lookup *lookup = api_allocate_zeroed(&net->heap, sizeof *lookup + len);
+    struct lookup *lookup = os_allocate_zeroed(&net->heap, sizeof *lookup + len);
     if (lookup == NULL)
         return NULL;
     memcpy(lookup->host, host, len);
@@ -533,7 +536,8 @@ static void conn_look_up(struct conn *conn, const char *host)
     conn->lookup = lookup;
     if (lookup->ended_ns != 0) {
         const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
-        bool fresh = lookup->address_count > 0 && api_now().mono_ns - lookup->ended_ns < ANSWER_NS;
+        bool fresh =
+            lookup->address_count > 0 && os_now().mono_ns - lookup->ended_ns < LOOKUP_TTL_NS;
         int status =
             fresh ? 0 : uv_getaddrinfo(net->loop, &lookup->request, on_lookup, host, NULL, &hints);
         if (fresh || status != 0) {
@@ -544,7 +548,7 @@ static void conn_look_up(struct conn *conn, const char *host)
         net->live++;
     }
     conn->connect->attempt_ns = UINT64_MAX;
-    queue_push(&lookup->waiting, &conn->looking);
+    queue_push(&lookup->waiting, &conn->lookup_link);
 }
 
 /* --- Ops ------------------------------------------------------------------------------------- */
@@ -561,12 +565,12 @@ static int conns_grow(struct net *net, int32_t handle)
     uint32_t max = net->conn_max == 0 ? 16 : net->conn_max;
     while (max <= (uint32_t)handle)
         max *= 2;
-    struct conn **conns = api_allocate_zeroed(&net->heap, max * sizeof(void *));
+    struct conn **conns = os_allocate_zeroed(&net->heap, max * sizeof(void *));
     if (conns == NULL)
         return -ENOMEM;
     if (net->conn_max > 0)
         memcpy(conns, net->conns, net->conn_max * sizeof(void *));
-    api_release(&net->heap, net->conns);
+    os_release(&net->heap, net->conns);
     net->conns = conns;
     net->conn_max = max;
     return 0;
@@ -579,7 +583,7 @@ static void op_connect(struct net *net, struct client_op *op)
     int error = conns_grow(net, op->conn);
     if (error == 0) {
         KHO_ASSERT(net->conns[op->conn] == NULL);
-        conn = api_allocate_zeroed(&net->heap, sizeof *conn);
+        conn = os_allocate_zeroed(&net->heap, sizeof *conn);
     }
     if (conn == NULL) {
         op_end(net, op, -ENOMEM);
@@ -589,7 +593,7 @@ static void op_connect(struct net *net, struct client_op *op)
     conn->handle = op->conn;
     conn->connect = op;
     queue_init(&conn->sends);
-    queue_init(&conn->looking);
+    queue_init(&conn->lookup_link);
     queue_init(&conn->racing);
     op->loopback = false;
     queue_init(&conn->unsent);
@@ -620,7 +624,7 @@ static void op_close(struct net *net, struct client_op *op)
     if (conn != NULL) {
         if (conn->connect != NULL)
             op_end(net, conn->connect, -ECANCELED);
-        else if (conn->lookup != NULL && !conn->heard)
+        else if (conn->lookup != NULL && !conn->received_data)
             conn->lookup->first = conn->rotation + conn->sock->address + 1;
         sends_end(conn, -ECANCELED);
         conn_free(conn);
@@ -628,7 +632,7 @@ static void op_close(struct net *net, struct client_op *op)
     op_end(net, op, 0);
 }
 
-static void net_carry_out(struct net *net)
+static void net_submit_ops(struct net *net)
 {
     struct client_op *op;
     while ((op = net->core->next_op(net->owner)) != NULL) {
@@ -649,7 +653,7 @@ static void net_carry_out(struct net *net)
     }
 }
 
-/* --- Turns ----------------------------------------------------------------------------------- */
+/* --- Steps ------------------------------------------------------------------------------------ */
 
 static void on_timer(uv_timer_t *timer)
 {
@@ -676,7 +680,8 @@ static void net_set_timer(struct net *net)
         net->timer_ms = 0;
         return;
     }
-    /* libuv's clock is the same monotonic one, in milliseconds, as of the iteration's start. */
+    /* libuv uses the same monotonic clock, in milliseconds, cached at the start of the
+     * iteration. */
     uint64_t at = deadline / 1000000u + 1, now = uv_now(net->loop);
     at = kho_max(at, now + 1);
     if (at == net->timer_ms)
@@ -690,26 +695,27 @@ static void on_idle(uv_idle_t *idle)
     (void)idle;
 }
 
-/* Whether deadlines may be judged: what has arrived in time must not be late because the loop was
- * busy. So only after a poll, and if taking what it brought was slow, after another one, since more
- * may have come meanwhile; but not for ever. */
+/* Returns true if the core may check its deadlines now. A response that arrived in time must not
+ * count as late because the loop was busy, so deadlines are checked only after a poll. If handling
+ * that poll was slow, more may have arrived, so the check is deferred to the next poll, at most
+ * TICKS_DEFERRED_MAX times. */
 static bool net_may_tick(struct net *net, bool after_poll, struct kho_now now)
 {
     if (!after_poll || now.mono_ns < net->core->deadline(net->owner))
         return false;
-    if (now.mono_ns - net->polled_ns > SLOW_POLL_NS && net->ticks_put_off < TICKS_PUT_OFF_MAX) {
-        net->ticks_put_off++;
+    if (now.mono_ns - net->polled_ns > SLOW_POLL_NS && net->ticks_deferred < TICKS_DEFERRED_MAX) {
+        net->ticks_deferred++;
         net->due = true;
         return false;
     }
-    net->ticks_put_off = 0;
+    net->ticks_deferred = 0;
     return true;
 }
 
 static void net_round(struct net *net, bool after_poll)
 {
     struct queue ended, *link;
-    struct kho_now now = api_now();
+    struct kho_now now = os_now();
     while (net_next_attempt_ns(net) <= now.mono_ns)
         conn_try(KHO_CONTAINER_OF(net->racing.next, struct conn, racing));
     queue_init(&ended);
@@ -719,27 +725,27 @@ static void net_round(struct net *net, bool after_poll)
     if (net_may_tick(net, after_poll, now))
         net->core->tick(net->owner, now);
     net->core->step_end(net->owner, now);
-    net_carry_out(net);
+    net_submit_ops(net);
     net->core->deliver(net->owner);
 }
 
-/* True when there was one. */
-static bool net_turn(struct net *net, bool after_poll)
+/* Runs a step if one is due. Returns true if it did. */
+static bool net_step(struct net *net, bool after_poll)
 {
-    if (net->in_turn || net->closing || !net->due)
+    if (net->in_step || net->closing || !net->due)
         return false;
-    net->in_turn = true;
-    for (unsigned i = 0; i < ROUNDS_PER_TURN && net->due && !net->closing; i++) {
+    net->in_step = true;
+    for (unsigned i = 0; i < ROUNDS_PER_STEP && net->due && !net->closing; i++) {
         net->due = false;
         net_round(net, after_poll && i == 0);
     }
-    net->in_turn = false;
+    net->in_step = false;
     if (!net->closing)
         net_set_timer(net);
     return true;
 }
 
-/* --- Beginning and end ----------------------------------------------------------------------- */
+/* --- Starting and closing --------------------------------------------------------------------- */
 
 static void on_hook_closed(uv_handle_t *handle)
 {
@@ -758,22 +764,22 @@ static void net_hooks_close(struct net *net)
     uv_close((uv_handle_t *)&net->idle, on_hook_closed);
 }
 
-/* An active idle hook keeps the poll from waiting: where something is left to do, and after a turn
- * before the poll, since whoever runs the loop once for a callback must not wait after he got it.
- */
+/* Runs before and after each poll. The idle hook prevents the poll from blocking. It is started if
+ * work remains, and also after a step that ran before the poll: a caller that runs the loop once to
+ * wait for a callback must not block after that callback has run. */
 static void net_hook(struct net *net, bool after_poll)
 {
-    bool turned = net_turn(net, after_poll);
+    bool stepped = net_step(net, after_poll);
     if (net->closing) {
         if (net->live == 0)
             net_hooks_close(net);
         return;
     }
-    /* A deadline that has passed waits for the turn after the poll. */
-    net->polled_ns = api_now().mono_ns;
+    /* An expired deadline is handled in the step after the poll. */
+    net->polled_ns = os_now().mono_ns;
     if (!after_poll && net->polled_ns >= net->core->deadline(net->owner))
         net->due = true;
-    if (net->due || (turned && !after_poll))
+    if (net->due || (stepped && !after_poll))
         uv_idle_start(&net->idle, on_idle);
     else
         uv_idle_stop(&net->idle);
@@ -797,7 +803,7 @@ int net_init(struct net *net, uv_loop_t *loop, const struct kho_heap *heap,
     queue_init(&net->ended);
     queue_init(&net->lookups);
     queue_init(&net->racing);
-    net->buffer = api_allocate(heap, RECEIVE_BYTES);
+    net->buffer = os_allocate(heap, RECEIVE_BYTES);
     return net->buffer == NULL ? -ENOMEM : 0;
 }
 
@@ -805,8 +811,8 @@ void net_fini(struct net *net)
 {
     if (net->buffer == NULL)
         return;
-    api_release(&net->heap, net->conns);
-    api_release(&net->heap, net->buffer);
+    os_release(&net->heap, net->conns);
+    os_release(&net->heap, net->buffer);
     net->buffer = NULL;
 }
 
@@ -828,6 +834,7 @@ void net_start(struct net *net)
 
 void net_close(struct net *net, void (*closed)(void *owner))
 {
+    KHO_ASSERT(closed != NULL);
     net->closing = true;
     net->closed = closed;
     for (uint32_t i = 0; i < net->conn_max; i++)
@@ -837,7 +844,7 @@ void net_close(struct net *net, void (*closed)(void *owner))
         struct lookup *lookup = KHO_CONTAINER_OF(link, struct lookup, link);
         if (lookup->ended_ns != 0)
             lookup_free(lookup);
-        else /* one that is being answered can't be stopped: it ends alone */
+        else /* a lookup that has started cannot be cancelled; on_lookup() frees it */
             uv_cancel((uv_req_t *)&lookup->request);
     }
     queue_init(&net->ended);

@@ -1,11 +1,11 @@
-/* uv_net.h: carries out a core's ops on a libuv loop, and takes its turns: connections, one timer,
- * and the hooks that make calls of any part of the loop's iteration part of the next turn.
+/* net.h: drives a core on a libuv loop. It owns the connections, one timer, and the prepare, check
+ * and idle hooks that run the core's steps.
  *
- * A turn: report the ops that ended, tick if the deadline has passed (after the poll), end the
- * step, carry out the ops it left, flush the connections, deliver. It runs before the loop polls
- * and after it, when there is a reason to. */
-#ifndef KHO_CLIENT_UV_NET_H
-#define KHO_CLIENT_UV_NET_H
+ * A step reports the completed ops, ticks the core if its deadline has passed (only after a poll),
+ * and calls step_end. It then performs the core's new ops, flushes the connections and delivers
+ * results. A step runs before and after the loop polls, if there is work to do. */
+#ifndef KHO_CLIENT_IO_NET_H
+#define KHO_CLIENT_IO_NET_H
 
 #include <uv.h>
 
@@ -15,7 +15,7 @@
 struct net;
 struct conn;
 
-/* The core, as the driver sees it. `owner` is net_init's. */
+/* The core's interface to the driver. `owner` is the pointer that was passed to net_init(). */
 struct net_core {
     void (*completed)(void *owner, struct client_op *op, struct kho_now now);
     void (*received)(void *owner, int32_t conn, const uint8_t *bytes, size_t len,
@@ -25,7 +25,7 @@ struct net_core {
     void (*step_end)(void *owner, struct kho_now now);
     uint64_t (*deadline)(void *owner);
     struct client_op *(*next_op)(void *owner);
-    /* After the step: runs the callers' callbacks; may call net_close. */
+    /* Runs the application's callbacks at the end of a step. It may call net_close(). */
     void (*deliver)(void *owner);
 };
 
@@ -36,38 +36,39 @@ struct net {
     void *owner;
     void (*closed)(void *owner);
 
-    struct conn **conns; /* by handle; NULL where there is none */
+    struct conn **conns; /* indexed by handle; NULL if the handle is unused */
     uint32_t conn_max;
     struct queue unsent;  /* connections with sends to try */
-    struct queue ended;   /* ops to report */
+    struct queue ended;   /* completed ops that are not reported yet */
     struct queue lookups; /* one per host name */
     struct queue racing;  /* connections that have more addresses to try, by attempt_ns */
-    size_t live;          /* sockets and look-ups that the loop still knows */
-    uint8_t *buffer;      /* what any connection receives into */
+    size_t live;          /* sockets and lookups that libuv has not released yet */
+    uint8_t *buffer;      /* the receive buffer that all connections share */
 
     uv_timer_t timer;
     uv_prepare_t prepare; /* keeps the loop alive until net_close */
     uv_check_t check;
-    uv_idle_t idle; /* active: something is left to do, don't wait in poll */
+    uv_idle_t idle; /* active while work remains, so that the poll does not block */
     uint64_t timer_ms;
-    uint64_t polled_ns; /* when the loop last went to poll, or had taken what that brought */
-    unsigned ticks_put_off;
+    uint64_t polled_ns; /* when the last prepare or check hook finished */
+    unsigned ticks_deferred;
     unsigned hooks;
-    bool due, in_turn, closing;
+    bool due, in_step, closing;
 };
 
-/* Nothing of it touches the loop before net_start. The heap is copied. */
+/* Initialises `net` and copies the heap. The loop is not used before net_start(). Returns 0 or
+ * -ENOMEM. */
 int net_init(struct net *net, uv_loop_t *loop, const struct kho_heap *heap,
              const struct net_core *core, void *owner);
 void net_fini(struct net *net);
 void net_start(struct net *net);
-/* Asks for a turn in this iteration of the loop. */
+/* Requests a step in this iteration of the loop. */
 static inline void net_touch(struct net *net)
 {
     net->due = true;
 }
-/* Drops what is open without reporting it; `closed` runs when the loop knows nothing of it any
- * more. From then on the caller may free it (net_fini). */
+/* Closes everything that is open, without reporting it to the core. `closed` runs when libuv has
+ * released all handles. The caller may then call net_fini(). */
 void net_close(struct net *net, void (*closed)(void *owner));
 
 #endif

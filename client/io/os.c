@@ -8,30 +8,31 @@
 #include <sys/random.h>
 #include <time.h>
 
-void *api_allocate(const struct kho_heap *heap, size_t size)
+void *os_allocate(const struct kho_heap *heap, size_t size)
 {
     return heap->allocate(size, heap->arg);
 }
 
-void *api_allocate_zeroed(const struct kho_heap *heap, size_t size)
+void *os_allocate_zeroed(const struct kho_heap *heap, size_t size)
 {
-    void *memory = api_allocate(heap, size);
+    void *memory = os_allocate(heap, size);
     if (memory != NULL)
         memset(memory, 0, size);
     return memory;
 }
 
-void api_release(const struct kho_heap *heap, void *memory)
+void os_release(const struct kho_heap *heap, void *memory)
 {
     if (memory != NULL)
         heap->release(memory, heap->arg);
 }
 
-struct kho_now api_now(void)
+struct kho_now os_now(void)
 {
     struct timespec mono, wall;
     clock_gettime(CLOCK_MONOTONIC, &mono);
-    /* The wall time is for people only: that of the last timer interrupt will do, for a fifth. */
+    /* The client's wall time is only for display, so the coarse clock is enough. It costs a fifth
+     * as much. */
     clock_gettime(CLOCK_REALTIME_COARSE, &wall);
     return (struct kho_now){.mono_ns = (uint64_t)mono.tv_sec * 1000000000u + (uint64_t)mono.tv_nsec,
                             .wall_ms =
@@ -52,22 +53,23 @@ static void forks_watch_once(void)
     forks_error = -pthread_atfork(NULL, NULL, forks_child);
 }
 
-int api_forks_watch(void)
+int os_forks_watch(void)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     pthread_once(&once, forks_watch_once);
     return forks_error;
 }
 
-unsigned api_forks(void)
+unsigned os_forks(void)
 {
     return forks;
 }
 
-uint64_t api_seed(void)
+uint64_t os_seed(void)
 {
     uint64_t seed = 0;
-    /* Up to 256 bytes are never cut short once the pool is seeded; a signal may only delay it. */
+    /* Once the kernel's pool is seeded, reads of up to 256 bytes are never short. Before that, a
+     * signal can interrupt the wait. */
     while (getrandom(&seed, sizeof seed, 0) != (ssize_t)sizeof seed)
         KHO_ASSERT(errno == EINTR);
     return seed;

@@ -5,17 +5,17 @@
 #include <base/base.h>
 #include <kho/kho.h>
 
-void *api_allocate(const struct kho_heap *heap, size_t size);
-/* Zeroed. */
-void *api_allocate_zeroed(const struct kho_heap *heap, size_t size);
-void api_release(const struct kho_heap *heap, void *memory);
+void *os_allocate(const struct kho_heap *heap, size_t size);
+/* Like os_allocate(), but zeroes the memory. Both return NULL if the heap fails. */
+void *os_allocate_zeroed(const struct kho_heap *heap, size_t size);
+void os_release(const struct kho_heap *heap, void *memory);
 
-struct kho_now api_now(void);
-/* Counts the forks between the first process that asked and this one, so that a client knows
- * whether it was inherited without a system call a call. 0 or -ENOMEM: can't count. */
-int api_forks_watch(void);
-unsigned api_forks(void);
-/* 64 random bits of the kernel. */
-uint64_t api_seed(void);
+struct kho_now os_now(void);
+/* Starts counting forks. os_forks() then changes in each child, so a client can detect that it was
+ * inherited without a system call per operation. Returns 0 or -ENOMEM. */
+int os_forks_watch(void);
+unsigned os_forks(void);
+/* Returns 64 random bits from the kernel. */
+uint64_t os_seed(void);
 
 #endif

@@ -11,11 +11,11 @@
 #include "client/base/context.h"
 
 struct flush {
-    struct call call; /* first */
+    struct call call; /* must be the first member */
     struct queue link;
-    uint64_t serial;    /* of the last write before it */
-    uint64_t remaining; /* writes up to it that haven't settled */
-    uint64_t told;      /* given up before it, and told */
+    uint64_t serial;    /* serial number of the last writing call before the flush */
+    uint64_t remaining; /* earlier writing calls that have not settled */
+    uint64_t reported;  /* abandoned writes that earlier flushes had reported */
 };
 
 static void flush_end(struct client *client, struct flush *flush, int status)
@@ -26,8 +26,8 @@ static void flush_end(struct client *client, struct flush *flush, int status)
 
 static void flush_done(struct client *client, struct flush *flush)
 {
-    flush_end(client, flush, client->given_up > flush->told ? KHO_EUNAVAILABLE : 0);
-    client->given_up_told = client->given_up;
+    flush_end(client, flush, client->given_up > flush->reported ? KHO_EUNAVAILABLE : 0);
+    client->given_up_reported = client->given_up;
 }
 
 static void flush_timer(struct client *client, struct call *call, struct kho_now now)
@@ -61,8 +61,8 @@ void flush_settled(struct client *client, uint64_t serial)
     }
 }
 
-/* At the end of a step: whoever goes through the calls, and ends writes on the way, must find the
- * next one where it was. */
+/* Flushes end only at the end of a step. Code that iterates over the calls may end writes, and the
+ * next call in the list must not disappear when it does. */
 void flushes_end(struct client *client)
 {
     if (!client->flush_due)
@@ -87,7 +87,7 @@ int client_flush(struct client *client, uint32_t deadline_ms, void *context, str
         return status;
     flush->serial = client->write_serial;
     flush->remaining = client->unsettled;
-    flush->told = client->given_up_told;
+    flush->reported = client->given_up_reported;
     queue_push(&client->flushes, &flush->link);
     if (flush->remaining == 0)
         flush_done(client, flush);

@@ -1,17 +1,18 @@
-/* hedge.c: what a replica leaves unanswered is asked elsewhere, too.
+/* hedge.c: repeats a read at another replica if the first one is late.
  *
- * It owns the batches of READ and PROBE that may still be hedged, in order of sending, and what is
- * known of how long answers take (latency.h). The happy path: a batch is packed, sent, answered in
- * time, and its time goes into the histogram.
+ * It owns the READ and PROBE frames that may still be hedged, in order of sending, and the latency
+ * statistics (latency.h). Normally a frame is packed, sent and answered in time, and its latency
+ * goes into the histogram.
  *
- * Late is what takes longer than 99 of 100 such requests took at most replicas, at least
- * HEDGE_AFTER_MIN and at most the option's hedge_ms, which also holds until something is known.
- * Then the batch's reads are asked elsewhere. Each such read costs HEDGE_PRICE, and each read that
- * starts earns 1: so hedges are 5 % of the reads at most, and an overload, in which all are late,
- * doesn't double itself. A node that says nothing at all for hedge_ms has failed rather than slowed
- * down: that is worth any price. One that is much slower than the others is asked last for a while.
+ * A request is late if it takes longer than the 99th percentile at the median replica. That
+ * threshold is at least HEDGE_AFTER_MIN and at most the option hedge_ms, which also applies until
+ * latencies are known. The reads of a late frame are sent to other replicas. Each hedge costs
+ * HEDGE_PRICE, and each new read earns 1. Hedges are therefore at most 5 % of the reads, and an
+ * overload that makes every read late does not double the load. A node that is completely silent
+ * for hedge_ms has probably failed, so its reads are hedged regardless of the budget. A node that
+ * is much slower than the others is chosen last for a while.
  *
- * How it can fail: not at all; where nobody else is in reach a hedge asks nobody. */
+ * Nothing here can fail. If no other replica is reachable, a hedge sends nothing. */
 #include "client/kv/hedge.h"
 
 #include "client/kv/read.h"
@@ -21,13 +22,13 @@
 #define HEDGE_PRICE      20u
 #define HEDGES_SAVED_MAX 512u
 #define HEDGE_SLOW_TIMES 4u
-#define HEDGE_SLOW_NS    (2000 * CLIENT_MS_NS) /* then it is given another try */
+#define HEDGE_SLOW_NS    (2000 * CLIENT_MS_NS) /* how long a slow node is avoided */
 
-static const enum slot_kind hedge_kinds[] = {SLOT_READ, SLOT_PROBE};
+static const enum replica_op_kind hedge_kinds[] = {REPLICA_OP_READ, REPLICA_OP_PROBE};
 
-static bool hedge_is_kind(enum slot_kind kind)
+static bool hedge_is_kind(enum replica_op_kind kind)
 {
-    return kind == SLOT_READ || kind == SLOT_PROBE;
+    return kind == REPLICA_OP_READ || kind == REPLICA_OP_PROBE;
 }
 
 /* --- The budget ------------------------------------------------------------------------------- */
@@ -43,34 +44,35 @@ void hedge_earn(struct client *client)
         client->hedge_budget++;
 }
 
-/* --- What is known of the nodes' speed -------------------------------------------------------- */
+/* --- Latency statistics ----------------------------------------------------------------------- */
 
-void hedge_batch_packed(struct session *session, struct batch *batch, struct kho_now now)
+void hedge_frame_packed(struct session *session, struct request_frame *frame, struct kho_now now)
 {
-    queue_init(&batch->unhedged);
-    batch->send_serial = session->send_serial + 1;
-    batch->sent_ns = now.mono_ns;
-    if (hedge_is_kind((enum slot_kind)batch->kind))
-        queue_push(&session->unhedged[batch->kind], &batch->unhedged);
+    queue_init(&frame->unhedged);
+    frame->send_serial = session->send_serial + 1;
+    frame->sent_ns = now.mono_ns;
+    if (hedge_is_kind((enum replica_op_kind)frame->kind))
+        queue_push(&session->unhedged[frame->kind], &frame->unhedged);
 }
 
-/* The step that packed it may have been long, which is no fault of the node. */
+/* The step that packed the frame may have been long, and that time must not count against the
+ * node. */
 void hedge_sent(struct session *session, uint64_t send_serial, struct kho_now now)
 {
     for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++) {
         QUEUE_FOREACH (link, &session->unhedged[hedge_kinds[i]]) {
-            struct batch *batch = KHO_CONTAINER_OF(link, struct batch, unhedged);
-            if (batch->send_serial > send_serial)
+            struct request_frame *frame = KHO_CONTAINER_OF(link, struct request_frame, unhedged);
+            if (frame->send_serial > send_serial)
                 break;
-            if (batch->send_serial == send_serial)
-                batch->sent_ns = kho_max(batch->sent_ns, now.mono_ns);
+            if (frame->send_serial == send_serial)
+                frame->sent_ns = kho_max(frame->sent_ns, now.mono_ns);
         }
     }
 }
 
-/* The median over all sessions of what they take, by steps: each look at one of them moves it an
- * eighth of itself towards that one. A minority of slow nodes doesn't move it far. */
-static void hedge_median_move(struct client *client, enum slot_kind kind, uint64_t high)
+/* Updates the running estimate of the median over all sessions. Each sample moves the estimate
+ * towards itself by at most an eighth, so a minority of slow nodes cannot move it far. */
+static void hedge_median_move(struct client *client, enum replica_op_kind kind, uint64_t high)
 {
     uint64_t *median = &client->hedge_after_ns[kind];
     if (*median == 0)
@@ -81,28 +83,28 @@ static void hedge_median_move(struct client *client, enum slot_kind kind, uint64
         *median = kho_max(high, *median - *median / 8);
 }
 
-void hedge_batch_ended(struct client *client, struct batch *batch, bool answered,
+void hedge_frame_ended(struct client *client, struct request_frame *frame, bool responded,
                        struct kho_now now)
 {
-    enum slot_kind kind = (enum slot_kind)batch->kind;
-    struct session *session = batch->session;
-    queue_remove(&batch->unhedged);
-    if (!answered || !hedge_is_kind(kind) || batch->slow_by_size)
+    enum replica_op_kind kind = (enum replica_op_kind)frame->kind;
+    struct session *session = frame->session;
+    queue_remove(&frame->unhedged);
+    if (!responded || !hedge_is_kind(kind) || frame->slow_by_size)
         return;
     struct latency *latency = &session->latency[kind];
-    if (!latency_add(latency, now.mono_ns - batch->sent_ns, now.mono_ns))
+    if (!latency_add(latency, now.mono_ns - frame->sent_ns, now.mono_ns))
         return;
     uint64_t high = latency_high(latency);
     hedge_median_move(client, kind, high);
     if (high <= HEDGE_SLOW_TIMES * kho_max(client->hedge_after_ns[kind], HEDGE_AFTER_MIN))
         return;
-    /* What it does at the next try counts, not what it has done. */
+    /* Clear the history, so that the node's next trial is judged on its own. */
     session->slow_until_ns = now.mono_ns + HEDGE_SLOW_NS;
     memset(session->latency, 0, sizeof session->latency);
 }
 
-/* When a request of this kind is late. */
-static uint64_t hedge_after(const struct client *client, enum slot_kind kind)
+/* Returns the time after which a request of this kind is late. */
+static uint64_t hedge_after(const struct client *client, enum replica_op_kind kind)
 {
     uint64_t after = client->hedge_after_ns[kind];
     if (after == 0)
@@ -110,27 +112,28 @@ static uint64_t hedge_after(const struct client *client, enum slot_kind kind)
     return kho_min(kho_max(after, HEDGE_AFTER_MIN), client->hedge_ns);
 }
 
-/* --- What waits to be sent -------------------------------------------------------------------- */
+/* --- Reads that wait to be sent --------------------------------------------------------------- */
 
-/* It is asked elsewhere: reads move, votes are asked of all. */
+/* Moves the session's waiting reads to other replicas. For a waiting probe, all replicas are
+ * probed. */
 static void hedge_move_waiting(struct client *client, struct session *session, struct kho_now now)
 {
     struct queue moved, *link;
     queue_init(&moved);
-    session->moved_ns = session->asked_ns;
+    session->moved_ns = session->waiting_since_ns;
     for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++) {
         queue_append_all(&moved, &session->waiting[hedge_kinds[i]]);
         session->waiting_count[hedge_kinds[i]] = 0;
     }
     while ((link = queue_pop(&moved)) != NULL) {
-        struct slot *slot = KHO_CONTAINER_OF(link, struct slot, link);
-        slot->ask = SLOT_IDLE;
-        if (slot->kind == SLOT_READ) {
-            reader_source_lost(client, slot, now);
+        struct replica_op *replica_op = KHO_CONTAINER_OF(link, struct replica_op, link);
+        replica_op->stage = REPLICA_OP_IDLE;
+        if (replica_op->kind == REPLICA_OP_READ) {
+            reader_source_lost(client, replica_op, now);
             continue;
         }
-        slot_ask(client, slot, SLOT_PROBE, now);
-        reader_ask_all(client, slot->item, now);
+        replica_op_submit(client, replica_op, REPLICA_OP_PROBE, now);
+        reader_probe_all(client, replica_op->key_op, now);
     }
 }
 
@@ -139,44 +142,45 @@ void hedge_session_broke(struct client *client, struct session *session, struct 
     hedge_move_waiting(client, session, now);
 }
 
-/* Reads wait behind frames without an answer, and weren't moved in this silence yet (those that
- * come back had nowhere else to go). */
+/* Returns true if reads are waiting on the session and have not been moved during the current
+ * silence. Reads that come back after a move had no other replica to go to. */
 static bool hedge_waiting_stuck(const struct session *session)
 {
-    return session->waiting_count[SLOT_READ] + session->waiting_count[SLOT_PROBE] > 0 &&
-           session->moved_ns != session->asked_ns;
+    return session->waiting_count[REPLICA_OP_READ] + session->waiting_count[REPLICA_OP_PROBE] > 0 &&
+           session->moved_ns != session->waiting_since_ns;
 }
 
-/* --- What was sent ---------------------------------------------------------------------------- */
+/* --- Reads in flight -------------------------------------------------------------------------- */
 
-static bool hedge_helps(const struct slot *slot)
+static bool hedge_helps(const struct replica_op *replica_op)
 {
-    return slot != NULL && slot->item->phase == ITEM_READ &&
-           (slot->kind == SLOT_READ || !slot->item->asked_all);
+    return replica_op != NULL && replica_op->key_op->phase == KEY_OP_READ &&
+           (replica_op->kind == REPLICA_OP_READ || !replica_op->key_op->queried_all);
 }
 
-/* Asks the entries of a batch elsewhere, as far as the budget goes. False: it is used up. */
-static bool hedge_batch(struct client *client, struct batch *batch, bool silent, struct kho_now now)
+/* Hedges the entries of a frame. Returns false if the budget ran out before the last one. */
+static bool hedge_frame(struct client *client, struct request_frame *frame, bool silent,
+                        struct kho_now now)
 {
-    for (; batch->hedged < batch->count; batch->hedged++) {
-        struct slot *slot = batch->slots[batch->hedged];
-        if (!hedge_helps(slot))
+    for (; frame->hedged < frame->count; frame->hedged++) {
+        struct replica_op *replica_op = frame->replica_ops[frame->hedged];
+        if (!hedge_helps(replica_op))
             continue;
         if (!silent && client->hedge_budget < HEDGE_PRICE)
             return false;
         client->hedge_budget -= kho_min(client->hedge_budget, HEDGE_PRICE);
-        if (slot->kind == SLOT_READ)
-            reader_hedge(client, slot->item, now);
+        if (replica_op->kind == REPLICA_OP_READ)
+            reader_hedge(client, replica_op->key_op, now);
         else
-            reader_ask_all(client, slot->item, now);
+            reader_probe_all(client, replica_op->key_op, now);
     }
-    queue_remove(&batch->unhedged);
+    queue_remove(&frame->unhedged);
     return true;
 }
 
 static bool hedge_possible(const struct client *client, const struct session *session)
 {
-    return session->state == SESSION_UP && session->way_count > 0 &&
+    return session->state == SESSION_UP && session->inflight_count > 0 &&
            client->hedge_ns != CLIENT_NEVER;
 }
 
@@ -184,7 +188,7 @@ void hedge_session(struct client *client, struct session *session, struct kho_no
 {
     if (!hedge_possible(client, session))
         return;
-    bool silent = now.mono_ns - session->asked_ns >= client->hedge_ns;
+    bool silent = now.mono_ns - session->waiting_since_ns >= client->hedge_ns;
     if (silent && hedge_waiting_stuck(session))
         hedge_move_waiting(client, session, now);
     if (!silent && now.mono_ns < session->hedge_wait_ns)
@@ -193,17 +197,18 @@ void hedge_session(struct client *client, struct session *session, struct kho_no
         struct queue *unhedged = &session->unhedged[hedge_kinds[i]];
         uint64_t after = hedge_after(client, hedge_kinds[i]);
         while (!queue_empty(unhedged)) {
-            struct batch *batch = KHO_CONTAINER_OF(unhedged->next, struct batch, unhedged);
-            if (now.mono_ns - batch->sent_ns < after)
+            struct request_frame *frame =
+                KHO_CONTAINER_OF(unhedged->next, struct request_frame, unhedged);
+            if (now.mono_ns - frame->sent_ns < after)
                 break;
-            /* A large value, which is coming in. */
-            if (batch->large_slot != NULL && batch->count == 1 && !silent) {
-                batch->sent_ns = now.mono_ns;
-                queue_remove(&batch->unhedged);
-                queue_push(unhedged, &batch->unhedged);
+            /* A large value is arriving, so the node is not late. */
+            if (frame->large_replica_op != NULL && frame->count == 1 && !silent) {
+                frame->sent_ns = now.mono_ns;
+                queue_remove(&frame->unhedged);
+                queue_push(unhedged, &frame->unhedged);
                 continue;
             }
-            if (!hedge_batch(client, batch, silent, now)) {
+            if (!hedge_frame(client, frame, silent, now)) {
                 session->hedge_wait_ns = now.mono_ns + kho_max(after, HEDGE_AFTER_MIN);
                 return;
             }
@@ -220,10 +225,11 @@ uint64_t hedge_deadline(const struct client *client, const struct session *sessi
         const struct queue *unhedged = &session->unhedged[hedge_kinds[i]];
         if (queue_empty(unhedged))
             continue;
-        const struct batch *oldest = KHO_CONTAINER_OF(unhedged->next, struct batch, unhedged);
+        const struct request_frame *oldest =
+            KHO_CONTAINER_OF(unhedged->next, struct request_frame, unhedged);
         at = kho_min(at, oldest->sent_ns + hedge_after(client, hedge_kinds[i]));
     }
-    uint64_t silent_at = session->asked_ns + client->hedge_ns;
+    uint64_t silent_at = session->waiting_since_ns + client->hedge_ns;
     if (at != CLIENT_NEVER)
         at = kho_max(at, kho_min(session->hedge_wait_ns, silent_at));
     if (hedge_waiting_stuck(session))

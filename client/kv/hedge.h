@@ -4,22 +4,22 @@
 
 #include "client/kv/types.h"
 
-/* A client begins with all hedges that can be saved up, */
+/* Gives a new client the full hedge budget. */
 void hedge_init(struct client *client);
-/* and each read earns a part of one. */
+/* Adds a fraction of one hedge to the budget. Each read calls it once. */
 void hedge_earn(struct client *client);
-/* A batch was packed at `now`; its send is known as session->send_serial + 1. */
-void hedge_batch_packed(struct session *session, struct batch *batch, struct kho_now now);
-/* That send was carried out: only now the node can be late. */
+/* Notes that a frame was packed at `now`, into the send numbered session->send_serial + 1. */
+void hedge_frame_packed(struct session *session, struct request_frame *frame, struct kho_now now);
+/* Notes that a send has completed. The node's response time counts only from now. */
 void hedge_sent(struct session *session, uint64_t send_serial, struct kho_now now);
-/* The batch is over. Answered: what it took says something of the node's speed. */
-void hedge_batch_ended(struct client *client, struct batch *batch, bool answered,
+/* Notes that a frame has ended. If the node responded, its latency is recorded. */
+void hedge_frame_ended(struct client *client, struct request_frame *frame, bool responded,
                        struct kho_now now);
-/* The connection broke: reads that wait on it go elsewhere. */
+/* Moves the reads that wait on a broken connection to other replicas. */
 void hedge_session_broke(struct client *client, struct session *session, struct kho_now now);
-/* Reads that it leaves unanswered are asked elsewhere, too. */
+/* Hedges the reads that are overdue on this session. */
 void hedge_session(struct client *client, struct session *session, struct kho_now now);
-/* When that has to be looked at. */
+/* Returns when hedge_session() is next due, or CLIENT_NEVER. */
 uint64_t hedge_deadline(const struct client *client, const struct session *session);
 
 #endif

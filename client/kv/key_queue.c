@@ -1,95 +1,96 @@
-/* line.c: one write a key at a time.
+/* key_queue.c: allows one write per key at a time.
  *
- * Writes of one client on one key go out in the order of submission with rising counters, so a
- * write starts only when the one before it has ended; it inherits that one's version as a lower
- * bound, since its own stamp may see nothing of a write that ended in doubt. The table holds the
- * heads of lines by key hash, chained; it grows when it can, and only gets slower where memory is
- * short. */
+ * One client's writes to a key are sent in order of submission, with rising counters, so a write
+ * starts only when its predecessor has ended. It inherits the predecessor's version as a lower
+ * bound, because its own version query may not see a write that ended in doubt. A chained hash
+ * table holds the front of each queue. If there is no memory to grow the table, it only gets
+ * slower. */
 #include "client/kv/key_queue.h"
 
-static uint32_t line_bucket(const struct client *client, const struct item *item)
+static uint32_t key_queue_bucket(const struct client *client, const struct key_op *key_op)
 {
-    return (uint32_t)(item->hash.high & (client->lines.bucket_count - 1));
+    return (uint32_t)(key_op->hash.high & (client->key_queues.bucket_count - 1));
 }
 
-int line_reserve(struct client *client, uint32_t more)
+int key_queue_reserve(struct client *client, uint32_t more)
 {
-    struct line_table *table = &client->lines;
-    /* Most chains are empty: each item in one is a miss of the processor's cache. */
+    struct key_queue_table *table = &client->key_queues;
+    /* Keep most chains empty, because each key op in a chain costs a CPU cache miss. */
     uint64_t wanted = ((uint64_t)table->count + more) * 4;
     if (table->bucket_count >= wanted && table->bucket_count > 0)
         return 0;
     uint64_t buckets = table->bucket_count == 0 ? 256 : table->bucket_count;
     while (buckets < wanted)
         buckets *= 2;
-    struct item **fresh =
-        (struct item **)client_allocate_zeroed(client, (size_t)buckets * sizeof(struct item *));
+    struct key_op **fresh =
+        (struct key_op **)client_allocate_zeroed(client, (size_t)buckets * sizeof(struct key_op *));
     if (fresh == NULL)
         return table->bucket_count > 0 ? 0 : -ENOMEM;
-    struct item **old = table->buckets;
+    KHO_ASSERT((buckets & (buckets - 1)) == 0);
+    struct key_op **old = table->buckets;
     uint32_t old_count = table->bucket_count;
     table->buckets = fresh;
     table->bucket_count = (uint32_t)buckets;
     for (uint32_t i = 0; i < old_count; i++) {
-        for (struct item *item = old[i], *next; item != NULL; item = next) {
-            next = item->bucket_next;
-            uint32_t at = line_bucket(client, item);
-            item->bucket_next = fresh[at];
-            fresh[at] = item;
+        for (struct key_op *key_op = old[i], *next; key_op != NULL; key_op = next) {
+            next = key_op->bucket_next;
+            uint32_t at = key_queue_bucket(client, key_op);
+            key_op->bucket_next = fresh[at];
+            fresh[at] = key_op;
         }
     }
     client_release(client, old);
     return 0;
 }
 
-static bool line_same_key(const struct item *a, const struct item *b)
+static bool key_queue_same_key(const struct key_op *a, const struct key_op *b)
 {
     return a->hash.high == b->hash.high && a->hash.low == b->hash.low &&
            a->call->collection == b->call->collection;
 }
 
-void line_prefetch(const struct client *client, const struct item *item)
+void key_queue_prefetch(const struct client *client, const struct key_op *key_op)
 {
-    kho_prefetch_write(&client->lines.buckets[line_bucket(client, item)]);
+    kho_prefetch_write(&client->key_queues.buckets[key_queue_bucket(client, key_op)]);
 }
 
-bool line_join(struct client *client, struct item *item)
+bool key_queue_join(struct client *client, struct key_op *key_op)
 {
-    struct item **bucket = &client->lines.buckets[line_bucket(client, item)];
-    if (KHO_PLANTED(order_swapped))
+    struct key_op **bucket = &client->key_queues.buckets[key_queue_bucket(client, key_op)];
+    if (KHO_MUTATION(order_swapped))
         return true;
-    for (struct item *head = *bucket; head != NULL; head = head->bucket_next) {
-        if (!line_same_key(head, item))
+    for (struct key_op *head = *bucket; head != NULL; head = head->bucket_next) {
+        if (!key_queue_same_key(head, key_op))
             continue;
-        queue_push(&head->waiters, &item->link);
+        queue_push(&head->waiters, &key_op->link);
         return false;
     }
-    item->head = true;
-    item->bucket_next = *bucket;
-    *bucket = item;
-    client->lines.count++;
+    key_op->queue_head = true;
+    key_op->bucket_next = *bucket;
+    *bucket = key_op;
+    client->key_queues.count++;
     return true;
 }
 
-void line_leave(struct client *client, struct item *item)
+void key_queue_leave(struct client *client, struct key_op *key_op)
 {
-    if (!item->head)
+    if (!key_op->queue_head)
         return;
-    struct item **at = &client->lines.buckets[line_bucket(client, item)];
-    while (*at != item)
+    struct key_op **at = &client->key_queues.buckets[key_queue_bucket(client, key_op)];
+    while (*at != key_op)
         at = &(*at)->bucket_next;
-    item->head = false;
-    struct queue *link = queue_pop(&item->waiters);
+    key_op->queue_head = false;
+    struct queue *link = queue_pop(&key_op->waiters);
     if (link == NULL) {
-        *at = item->bucket_next;
-        client->lines.count--;
+        *at = key_op->bucket_next;
+        client->key_queues.count--;
         return;
     }
-    struct item *next = KHO_CONTAINER_OF(link, struct item, link);
-    next->head = true;
-    next->bucket_next = item->bucket_next;
+    struct key_op *next = KHO_CONTAINER_OF(link, struct key_op, link);
+    next->queue_head = true;
+    next->bucket_next = key_op->bucket_next;
     *at = next;
-    queue_append_all(&next->waiters, &item->waiters);
-    next->highest = version_max(next->highest, version_max(item->highest, item->version));
+    queue_append_all(&next->waiters, &key_op->waiters);
+    next->highest = version_max(next->highest, version_max(key_op->highest, key_op->version));
     queue_push(&client->ready, &next->link);
 }

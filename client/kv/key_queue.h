@@ -4,13 +4,13 @@
 
 #include "client/kv/types.h"
 
-/* True: the item is the head of its line and may start; false: it waits behind another. */
-bool line_join(struct client *client, struct item *item);
-/* Fetches towards the cache what that begins with. */
-void line_prefetch(const struct client *client, const struct item *item);
-/* The head leaves; the next of its line becomes ready. */
-void line_leave(struct client *client, struct item *item);
-/* Room in the table for so many more. 0 or -ENOMEM. */
-int line_reserve(struct client *client, uint32_t more);
+/* Adds a write to the queue of its key. Returns true if it is at the front and may start. */
+bool key_queue_join(struct client *client, struct key_op *key_op);
+/* Prefetches the bucket that key_queue_join() will read. */
+void key_queue_prefetch(const struct client *client, const struct key_op *key_op);
+/* Removes the write if it is at the front of its queue, and makes the next one ready. */
+void key_queue_leave(struct client *client, struct key_op *key_op);
+/* Makes the table large enough for `more` additional writes. Returns 0 or -ENOMEM. */
+int key_queue_reserve(struct client *client, uint32_t more);
 
 #endif

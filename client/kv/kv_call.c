@@ -1,20 +1,21 @@
-/* records.c: a call of put, del, append, get or stat.
+/* kv_call.c: one call of put, del, append, get or stat.
  *
- * It owns the block that holds a call's items, results, slots, keys and values, from submission to
- * the moment when the done was delivered and no laggard needs a value any more. The happy path:
- * records_create copies what the caller lent, compressing larger values on the way, records_begin
- * finds the collection and starts every item, item.c and read.c end them one by one, the last end
+ * It owns the block with the call's key ops, results, replica ops, keys and values. The block lives
+ * until the result has been delivered and no lagging replica needs a value. client_records() copies
+ * the caller's keys and values, and compresses the larger values. kv_call_resolve_and_start() finds
+ * the collection and starts every key op. key_op.c and read.c end the key ops, and the last one
  * ends the call.
  *
- * How it fails: bad arguments and want of memory are told at submission, and nothing happens. A
- * call before the first map waits for it until all seeds are unreachable. The deadline ends
- * every item that is left. Values held back for laggards are bounded: the oldest call's are dropped
- * and counted, for flush to tell and repair to find. */
+ * Invalid arguments and lack of memory are reported at submission, and nothing else happens. A call
+ * submitted before the first map waits for it until all seeds are unreachable. The deadline ends
+ * all remaining key ops. The memory retained for lagging replicas is limited. Beyond the limit, the
+ * oldest call's writes are given up and counted. A flush reports them, and repair completes
+ * them. */
 #include "client/kv/kv_call.h"
 
 #include "client/base/quorum.h"
 #include "client/kv/flush.h"
-#include "client/kv/item.h"
+#include "client/kv/key_op.h"
 #include "client/kv/key_queue.h"
 #include "client/kv/replica_op.h"
 #include "client/kv/token.h"
@@ -23,46 +24,46 @@
 
 #include <proto/value_codec.h>
 
-#define RECORDS_COUNT_MAX 65536u
-#define RECORDS_KEY_NEW   16u                 /* bytes of a key that append draws */
-#define RECORDS_POLL_NS   (50 * CLIENT_MS_NS) /* of a call that waits for a map */
-#define RECORDS_CHUNK_MIN (4u << 10)
-#define RECORDS_CHUNK_MAX (256u << 10)
+#define KV_CALL_COUNT_MAX 65536u
+#define KV_CALL_KEY_NEW   16u                 /* length of a key that append generates */
+#define KV_CALL_POLL_NS   (50 * CLIENT_MS_NS) /* how often a call checks while it waits for a map */
+#define KV_CALL_CHUNK_MIN (4u << 10)
+#define KV_CALL_CHUNK_MAX (256u << 10)
 
-static void records_timer(struct client *client, struct call *base, struct kho_now now);
-static void records_cancel(struct client *client, struct call *base, struct kho_now now);
-static void records_release(struct client *client, struct call *base);
+static void kv_call_timer(struct client *client, struct call *base, struct kho_now now);
+static void kv_call_cancel(struct client *client, struct call *base, struct kho_now now);
+static void kv_call_release(struct client *client, struct call *base);
 
-static const struct call_kind records_kind = {
-    .timer = records_timer,
-    .cancel = records_cancel,
-    .release = records_release,
+static const struct call_kind kv_call_kind = {
+    .timer = kv_call_timer,
+    .cancel = kv_call_cancel,
+    .release = kv_call_release,
 };
 
-struct records *records_of(struct call *call)
+struct kv_call *kv_call_of(struct call *call)
 {
-    return call->kind == &records_kind ? KHO_CONTAINER_OF(call, struct records, call) : NULL;
+    return call->kind == &kv_call_kind ? KHO_CONTAINER_OF(call, struct kv_call, call) : NULL;
 }
 
 /* --- Memory ----------------------------------------------------------------------------------- */
 
-uint8_t *records_value(struct client *client, struct records *call, size_t len)
+uint8_t *kv_call_allocate_value(struct client *client, struct kv_call *call, size_t len)
 {
-    struct value_chunk *chunk = call->chunks;
-    if (len <= call->room) {
-        uint8_t *value = call->room_at;
-        call->room_at += len;
-        call->room -= (uint32_t)len;
+    struct value_arena *chunk = call->chunks;
+    if (len <= call->free_bytes) {
+        uint8_t *value = call->free_at;
+        call->free_at += len;
+        call->free_bytes -= (uint32_t)len;
         return value;
     }
     if (chunk == NULL || chunk->size - chunk->used < len) {
-        size_t size = chunk == NULL ? RECORDS_CHUNK_MIN : chunk->size * 2;
-        size = (size_t)kho_min(size, RECORDS_CHUNK_MAX);
+        size_t size = chunk == NULL ? KV_CALL_CHUNK_MIN : chunk->size * 2;
+        size = (size_t)kho_min(size, KV_CALL_CHUNK_MAX);
         size = (size_t)kho_max(size, len);
-        chunk = (struct value_chunk *)client_allocate(client, sizeof *chunk + size);
+        chunk = (struct value_arena *)client_allocate(client, sizeof *chunk + size);
         if (chunk == NULL)
             return NULL;
-        *chunk = (struct value_chunk){.next = call->chunks, .size = size};
+        *chunk = (struct value_arena){.next = call->chunks, .size = size};
         call->chunks = chunk;
     }
     uint8_t *value = chunk->bytes + chunk->used;
@@ -70,146 +71,148 @@ uint8_t *records_value(struct client *client, struct records *call, size_t len)
     return value;
 }
 
-static void records_free(struct client *client, struct records *call)
+static void kv_call_free(struct client *client, struct kv_call *call)
 {
-    /* Before it is resolved, no item is in a bundle, and some may not be filled yet. */
+    /* Until the call is resolved, no key op is in a write block, and some may be uninitialised. */
     for (uint32_t i = 0; call->resolved && i < call->count; i++)
-        bundle_leave(client, &call->items[i]);
+        write_block_leave(client, &call->key_ops[i]);
     while (call->chunks != NULL) {
-        struct value_chunk *chunk = call->chunks;
+        struct value_arena *chunk = call->chunks;
         call->chunks = chunk->next;
         client_release(client, chunk);
     }
-    client_release(client, call->slots_own);
-    spare_give(client, (struct spare){call, call->block_bytes});
+    client_release(client, call->replica_ops_own);
+    call_pool_give(client, (struct pooled_block){call, call->block_bytes});
 }
 
 /* --- Submission ------------------------------------------------------------------------------- */
 
-static int records_check(enum client_verb verb, const char *collection,
+static int kv_call_check(enum client_verb verb, const char *collection,
                          const struct kho_item *items, size_t count, uint64_t *ret_bytes)
 {
     uint64_t bytes = 0;
     bool values = verb == CLIENT_PUT || verb == CLIENT_APPEND;
-    if (verb < CLIENT_PUT || verb > CLIENT_STAT || count < 1 || count > RECORDS_COUNT_MAX ||
+    if (verb < CLIENT_PUT || verb > CLIENT_STAT || count < 1 || count > KV_CALL_COUNT_MAX ||
         items == NULL || collection == NULL)
         return -EINVAL;
     if (!key_name_valid(collection, strlen(collection)))
         return KHO_ECOLLECTIONNAME;
     for (size_t i = 0; i < count; i++) {
-        const struct kho_item *item = &items[i];
-        size_t key_len = item->key_len;
+        const struct kho_item *key_op = &items[i];
+        size_t key_len = key_op->key_len;
         if (verb == CLIENT_APPEND && key_len == 0)
-            key_len = RECORDS_KEY_NEW;
-        else if (item->key == NULL || key_len < 1 || key_len > KHO_KEY_MAX ||
-                 (verb == CLIENT_APPEND && key_len != RECORDS_KEY_NEW))
+            key_len = KV_CALL_KEY_NEW;
+        else if (key_op->key == NULL || key_len < 1 || key_len > KHO_KEY_MAX ||
+                 (verb == CLIENT_APPEND && key_len != KV_CALL_KEY_NEW))
             return KHO_EKEYSIZE;
-        if (values && item->value_len > KHO_VALUE_MAX)
+        if (values && key_op->value_len > KHO_VALUE_MAX)
             return KHO_EVALUESIZE;
-        if (values && item->value == NULL && item->value_len > 0)
+        if (values && key_op->value == NULL && key_op->value_len > 0)
             return -EINVAL;
-        bytes += key_len + (values ? item->value_len : 0);
+        bytes += key_len + (values ? key_op->value_len : 0);
     }
     *ret_bytes = bytes;
     return 0;
 }
 
-/* Copies a value as it will be sent to all replicas: compressed where that saves an eighth. Returns
- * the bytes written, at most its own length. */
-static uint32_t records_copy_value(const struct client *client, struct item *item,
+/* Copies a value in the form in which it is sent to all replicas: compressed if that saves an
+ * eighth. Returns the bytes written, which never exceed the value's length. */
+static uint32_t kv_call_copy_value(const struct client *client, struct key_op *key_op,
                                    const uint8_t *from, uint8_t *to)
 {
-    uint32_t len = item->value_len;
-    item->content = content_hash(from, len);
-    item->value = to;
-    item->stored_len = len >= client->compress_min ? value_pack(from, len, to) : 0;
-    item->codec = item->stored_len > 0 ? KHO_CODEC_LZ4 : KHO_CODEC_NONE;
-    if (item->codec == KHO_CODEC_NONE) {
-        item->stored_len = len;
+    uint32_t len = key_op->value_len;
+    key_op->content = content_hash(from, len);
+    key_op->value = to;
+    key_op->stored_len = len >= client->compress_min ? value_pack(from, len, to) : 0;
+    key_op->codec = key_op->stored_len > 0 ? KHO_CODEC_LZ4 : KHO_CODEC_NONE;
+    if (key_op->codec == KHO_CODEC_NONE) {
+        key_op->stored_len = len;
         if (len > 0)
             memcpy(to, from, len);
     }
-    return item->stored_len;
+    return key_op->stored_len;
 }
 
-/* Copies one item; `*to` moves on. 0 or KHO_ETOKEN. */
-static int records_copy(struct client *client, struct records *call, uint32_t index,
+/* Initialises one key op from the caller's item, copies its key and value to `*to`, and advances
+ * `*to`. Returns 0 or KHO_ETOKEN. */
+static int kv_call_copy(struct client *client, struct kv_call *call, uint32_t index,
                         const struct kho_item *from, uint8_t **to)
 {
-    struct item *item = &call->items[index];
+    struct key_op *key_op = &call->key_ops[index];
     bool values = call->verb == CLIENT_PUT || call->verb == CLIENT_APPEND;
-    memset(item, 0, sizeof *item);
-    queue_init(&item->link);
-    queue_init(&item->waiters);
-    item->call = call;
-    item->index = index;
-    item->phase = ITEM_EARLY;
-    item->key = *to;
-    item->key_len = (uint16_t)from->key_len;
+    memset(key_op, 0, sizeof *key_op);
+    queue_init(&key_op->link);
+    queue_init(&key_op->waiters);
+    key_op->call = call;
+    key_op->index = index;
+    key_op->phase = KEY_OP_UNRESOLVED;
+    key_op->key = *to;
+    key_op->key_len = (uint16_t)from->key_len;
     if (from->key_len == 0) {
         struct kho_id id = kho_random_id(&client->random);
-        memcpy(*to, id.bytes, RECORDS_KEY_NEW);
-        item->key_len = RECORDS_KEY_NEW;
-        item->unprobed = true;
+        memcpy(*to, id.bytes, KV_CALL_KEY_NEW);
+        key_op->key_len = KV_CALL_KEY_NEW;
+        key_op->unprobed = true;
     } else {
         memcpy(*to, from->key, from->key_len);
     }
-    *to += item->key_len;
-    item->value = *to;
+    *to += key_op->key_len;
+    key_op->value = *to;
     if (values) {
-        item->value_len = (uint32_t)from->value_len;
-        *to += records_copy_value(client, item, (const uint8_t *)from->value, *to);
+        key_op->value_len = (uint32_t)from->value_len;
+        *to += kv_call_copy_value(client, key_op, (const uint8_t *)from->value, *to);
     }
-    item->tombstone = call->verb == CLIENT_DEL;
-    call->results[index].key = item->key;
-    call->results[index].key_len = item->key_len;
-    if (from->token == NULL || !records_write(call))
+    key_op->tombstone = call->verb == CLIENT_DEL;
+    call->results[index].key = key_op->key;
+    call->results[index].key_len = key_op->key_len;
+    if (from->token == NULL || !kv_call_is_write(call))
         return 0;
-    item->token = true;
-    item->stamped = !KHO_PLANTED(token_stamped_anew);
-    return token_check(from->token, item);
+    key_op->token = true;
+    key_op->has_version = !KHO_MUTATION(token_gets_new_version);
+    return token_check(from->token, key_op);
 }
 
-/* Slots an item may need under the map in force, or under any. */
-static uint32_t records_width(const struct client *client)
+/* Returns how many replica ops a key op may need under the current map, or the largest number of
+ * replicas if there is no map yet. */
+static uint32_t kv_call_width(const struct client *client)
 {
     if (!client_has_map(client))
         return KHO_MAP_REPLICAS_MAX;
     return client->map.previous_count > 0 ? 2u * client->map.width : client->map.width;
 }
 
-static struct records *records_create(struct client *client, enum client_verb verb,
+static struct kv_call *kv_call_create(struct client *client, enum client_verb verb,
                                       const char *collection, size_t count, uint64_t bytes)
 {
-    uint32_t width = records_width(client);
-    size_t items_at = kho_round_up(sizeof(struct records), 16);
-    size_t results_at = items_at + count * sizeof(struct item);
-    size_t slots_at = results_at + count * sizeof(struct kho_result);
-    size_t bytes_at = slots_at + count * width * sizeof(struct slot);
+    uint32_t width = kv_call_width(client);
+    size_t key_ops_at = kho_round_up(sizeof(struct kv_call), 16);
+    size_t results_at = key_ops_at + count * sizeof(struct key_op);
+    size_t replica_ops_at = results_at + count * sizeof(struct kho_result);
+    size_t bytes_at = replica_ops_at + count * width * sizeof(struct replica_op);
     size_t size = bytes_at + (size_t)bytes;
-    struct spare memory = spare_take(client, size);
+    struct pooled_block memory = call_pool_take(client, size);
     uint8_t *block = memory.block;
     if (block == NULL)
         return NULL;
-    struct records *call = (struct records *)(void *)block;
+    struct kv_call *call = (struct kv_call *)(void *)block;
     memset(call, 0, sizeof *call);
-    queue_init(&call->held_link);
+    queue_init(&call->retained_link);
     call->verb = verb;
     call->count = (uint32_t)count;
     call->width = width;
     call->bytes = bytes;
     memcpy(call->name, collection, strlen(collection));
-    call->items = (struct item *)(void *)(block + items_at);
+    call->key_ops = (struct key_op *)(void *)(block + key_ops_at);
     call->results = (struct kho_result *)(void *)(block + results_at);
     memset(call->results, 0, count * sizeof *call->results);
-    call->slots = (struct slot *)(void *)(block + slots_at);
+    call->replica_ops = (struct replica_op *)(void *)(block + replica_ops_at);
     call->block_bytes = memory.bytes;
-    call->room_at = block + size;
-    call->room = (uint32_t)(memory.bytes - size);
+    call->free_at = block + size;
+    call->free_bytes = (uint32_t)(memory.bytes - size);
     return call;
 }
 
-static void records_resolve_and_start(struct client *client, struct records *call,
+static void kv_call_resolve_and_start(struct client *client, struct kv_call *call,
                                       struct kho_now now);
 
 int client_records(struct client *client, enum client_verb verb, const char *collection,
@@ -217,7 +220,7 @@ int client_records(struct client *client, enum client_verb verb, const char *col
                    struct kho_now now, kho_call_id *ret_call)
 {
     uint64_t bytes;
-    int status = records_check(verb, collection, items, count, &bytes);
+    int status = kv_call_check(verb, collection, items, count, &bytes);
     if (status != 0)
         return status;
     if (client->closing)
@@ -227,31 +230,31 @@ int client_records(struct client *client, enum client_verb verb, const char *col
             client->refused_bytes == 0 ? bytes : kho_min(client->refused_bytes, bytes);
         return KHO_EBUSY;
     }
-    struct records *call = records_create(client, verb, collection, count, bytes);
+    struct kv_call *call = kv_call_create(client, verb, collection, count, bytes);
     if (call == NULL)
         return -ENOMEM;
-    uint8_t *to = (uint8_t *)(void *)(call->slots + count * call->width);
+    uint8_t *to = (uint8_t *)(void *)(call->replica_ops + count * call->width);
     for (uint32_t i = 0; i < count && status == 0; i++)
-        status = records_copy(client, call, i, &items[i], &to);
-    if (status == 0 && records_write(call))
-        status = line_reserve(client, call->count);
+        status = kv_call_copy(client, call, i, &items[i], &to);
+    if (status == 0 && kv_call_is_write(call))
+        status = key_queue_reserve(client, call->count);
     if (status == 0)
-        status = call_begin(client, &call->call, &records_kind, verb, deadline_ms, context, now);
+        status = call_begin(client, &call->call, &kv_call_kind, verb, deadline_ms, context, now);
     if (status != 0) {
-        records_free(client, call);
+        kv_call_free(client, call);
         return status;
     }
-    call->call.lasting = true;
+    call->call.outlives_result = true;
     call->call.done.records.results = call->results;
     call->call.done.records.count = count;
     client->inflight_bytes += bytes;
-    if (records_write(call)) {
+    if (kv_call_is_write(call)) {
         call->serial = ++client->write_serial;
         client->unsettled++;
     }
     *ret_call = call->call.done.call;
     if (client_has_map(client))
-        records_resolve_and_start(client, call, now);
+        kv_call_resolve_and_start(client, call, now);
     else
         call_timer_set(client, &call->call,
                        kho_min(call->call.deadline_ns, now.mono_ns + client->unavailable_after_ns));
@@ -260,15 +263,15 @@ int client_records(struct client *client, enum client_verb verb, const char *col
 
 /* --- Starting --------------------------------------------------------------------------------- */
 
-static void records_give_up(struct client *client, struct records *call, int status,
+static void kv_call_give_up(struct client *client, struct kv_call *call, int status,
                             struct kho_now now)
 {
     for (uint32_t i = 0; i < call->count && !call->all_ended; i++)
-        item_give_up(client, &call->items[i], status, now);
+        key_op_give_up(client, &call->key_ops[i], status, now);
 }
 
-/* Finds the collection in the map in force. False: it has none of that name. */
-static bool records_resolve(const struct client *client, struct records *call)
+/* Looks up the collection in the current map. Returns false if no collection has that name. */
+static bool kv_call_resolve(const struct client *client, struct kv_call *call)
 {
     int index = map_collection_by_name(&client->map, call->name);
     if (index < 0)
@@ -279,315 +282,327 @@ static bool records_resolve(const struct client *client, struct records *call)
     call->separator = collection.separator;
     call->replicas = collection.replicas;
     call->write_quorum =
-        KHO_PLANTED(write_quorum_one) ? 1 : quorum_write(&client->map, collection.replicas);
+        KHO_MUTATION(write_quorum_one) ? 1 : quorum_write(&client->map, collection.replicas);
     call->read_quorum = quorum_read(&client->map, collection.replicas);
     call->resolved = true;
     return true;
 }
 
-/* What its start will read is fetched towards the cache. */
-static void records_locate(const struct client *client, const struct records *call,
-                           struct item *item)
+/* Computes the key's hash and partition, and prefetches what starting the key op will read. */
+static void kv_call_locate(const struct client *client, const struct kv_call *call,
+                           struct key_op *key_op)
 {
-    item->hash = key_hash(call->collection, item->key, item->key_len, client->map.seed);
-    item->partition = key_partition(call->collection, item->key, item->key_len, client->map.seed,
-                                    call->separator, client->map.partitions, item->hash);
-    map_prefetch(&client->map, item->partition);
-    if (records_write(call))
-        line_prefetch(client, item);
+    key_op->hash = key_hash(call->collection, key_op->key, key_op->key_len, client->map.seed);
+    key_op->partition =
+        key_partition(call->collection, key_op->key, key_op->key_len, client->map.seed,
+                      call->separator, client->map.partitions, key_op->hash);
+    map_prefetch(&client->map, key_op->partition);
+    if (kv_call_is_write(call))
+        key_queue_prefetch(client, key_op);
 }
 
-static void records_start_item(struct client *client, struct records *call, struct item *item,
-                               struct kho_now now)
+static void kv_call_start_key_op(struct client *client, struct kv_call *call, struct key_op *key_op,
+                                 struct kho_now now)
 {
-    item->phase = ITEM_LINED;
-    if (!records_write(call) || line_join(client, item))
-        item_start(client, item, now);
+    key_op->phase = KEY_OP_QUEUED;
+    if (!kv_call_is_write(call) || key_queue_join(client, key_op))
+        key_op_start(client, key_op, now);
 }
 
-/* A map with wider replica sets than the block foresaw, or one that changes them: the slots move to
- * memory of their own. All are detached now. */
-static bool records_widen(struct client *client, struct records *call)
+/* Moves the replica ops to a separate allocation if the current map needs more of them than the
+ * call's block holds. They must all be detached. Returns false if memory runs out. */
+static bool kv_call_widen(struct client *client, struct kv_call *call)
 {
     uint32_t width = call->replicas * (client->map.previous_count > 0 ? 2u : 1u);
     if (width <= call->width)
         return true;
-    size_t size = (size_t)call->count * width * sizeof(struct slot);
-    struct slot *slots = (struct slot *)client_allocate_zeroed(client, size);
-    if (slots == NULL)
+    size_t size = (size_t)call->count * width * sizeof(struct replica_op);
+    struct replica_op *replica_ops = (struct replica_op *)client_allocate_zeroed(client, size);
+    if (replica_ops == NULL)
         return false;
-    client_release(client, call->slots_own);
-    call->slots_own = slots;
-    call->slots = slots;
+    client_release(client, call->replica_ops_own);
+    call->replica_ops_own = replica_ops;
+    call->replica_ops = replica_ops;
     call->width = width;
     return true;
 }
 
-/* A collection may be younger than our map: its call waits while the nodes are asked for theirs. */
-static void records_await_refresh(struct client *client, struct records *call, struct kho_now now)
+/* The collection may be newer than our map, so the call waits while the client refreshes
+ * the map. */
+static void kv_call_await_refresh(struct client *client, struct kv_call *call, struct kho_now now)
 {
-    if (!route_refresh(client, now)) {
-        records_give_up(client, call, KHO_ENOCOLLECTION, now);
+    if (!routing_refresh(client, now)) {
+        kv_call_give_up(client, call, KHO_ENOCOLLECTION, now);
         return;
     }
     client->refresh_waited = true;
     call_timer_set(client, &call->call,
-                   kho_min(call->call.deadline_ns, client->refresh_ns + ROUTE_REFRESH_NS));
+                   kho_min(call->call.deadline_ns, client->refresh_ns + ROUTING_REFRESH_NS));
 }
 
-static void records_resolve_and_start(struct client *client, struct records *call,
+static void kv_call_resolve_and_start(struct client *client, struct kv_call *call,
                                       struct kho_now now)
 {
-    if (!records_resolve(client, call)) {
-        records_await_refresh(client, call, now);
+    if (!kv_call_resolve(client, call)) {
+        kv_call_await_refresh(client, call, now);
         return;
     }
     call_timer_set(client, &call->call,
                    call->call.deadline_ns +
-                       (KHO_PLANTED(deadline_missed) ? 1000 * CLIENT_MS_NS : 0));
-    /* The block foresaw the width of the map of then, or the most there can be. */
-    if (!records_widen(client, call)) {
-        records_give_up(client, call, -ENOMEM, now);
+                       (KHO_MUTATION(deadline_missed) ? 1000 * CLIENT_MS_NS : 0));
+    /* The block was sized at submission, and the map may have changed since. */
+    if (!kv_call_widen(client, call)) {
+        kv_call_give_up(client, call, -ENOMEM, now);
         return;
     }
     for (uint32_t i = 0; i < call->count; i++)
-        records_locate(client, call, &call->items[i]);
+        kv_call_locate(client, call, &call->key_ops[i]);
     for (uint32_t i = 0; i < call->count && !call->all_ended; i++)
-        records_start_item(client, call, &call->items[i], now);
+        kv_call_start_key_op(client, call, &call->key_ops[i], now);
 }
 
-void records_refreshed(struct client *client, struct kho_now now)
+void kv_calls_refreshed(struct client *client, struct kho_now now)
 {
     client->refresh_waited = false;
     QUEUE_FOREACH_SAFE (link, &client->calls) {
-        struct records *call = records_of(KHO_CONTAINER_OF(link, struct call, link));
+        struct kv_call *call = kv_call_of(KHO_CONTAINER_OF(link, struct call, link));
         if (call != NULL && !call->resolved)
-            records_give_up(client, call, KHO_ENOCOLLECTION, now);
+            kv_call_give_up(client, call, KHO_ENOCOLLECTION, now);
     }
 }
 
 /* --- A new map -------------------------------------------------------------------------------- */
 
-static void records_detach(struct client *client, struct records *call)
+static void kv_call_detach(struct client *client, struct kv_call *call)
 {
     for (uint32_t i = 0; i < call->count; i++) {
-        struct item *item = &call->items[i];
-        bool moving = item->phase >= ITEM_STAMP && (item->phase < ITEM_ENDED || item->held);
-        if (item->slots == NULL || !moving)
+        struct key_op *key_op = &call->key_ops[i];
+        bool active =
+            key_op->phase >= KEY_OP_QUERY && (key_op->phase < KEY_OP_ENDED || key_op->retained);
+        if (key_op->replica_ops == NULL || !active)
             continue;
-        item->sent_before |= item_may_be_there(item);
-        for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++)
-            slot_detach(client, s);
+        key_op->sent_before |= key_op_may_be_stored(key_op);
+        for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+            replica_op_detach(client, r);
     }
 }
 
-void records_detach_all(struct client *client)
+void kv_calls_detach_all(struct client *client)
 {
     QUEUE_FOREACH (link, &client->calls) {
-        struct records *call = records_of(KHO_CONTAINER_OF(link, struct call, link));
+        struct kv_call *call = kv_call_of(KHO_CONTAINER_OF(link, struct call, link));
         if (call != NULL && call->resolved)
-            records_detach(client, call);
+            kv_call_detach(client, call);
     }
-    QUEUE_FOREACH (link, &client->held) {
-        records_detach(client, KHO_CONTAINER_OF(link, struct records, held_link));
+    QUEUE_FOREACH (link, &client->retained) {
+        kv_call_detach(client, KHO_CONTAINER_OF(link, struct kv_call, retained_link));
     }
 }
 
-/* Returns true if an unfinished item may start again in the collection that now has the name. A
- * read always may. A write may if the client has never sent one: no replica can have it, and the
- * name may have been looked up in the outdated map of a seed. A retry with a token may have been
+/* Returns true if an unfinished key op may restart in the collection that now has the name. A read
+ * always may. A write may if the client has never sent one: no replica can have it, and the name
+ * may have been looked up in the outdated map of a seed. A retry with a token may have been
  * applied. */
-static bool records_may_follow_name(const struct client *client, const struct item *item)
+static bool kv_call_may_follow_name(const struct client *client, const struct key_op *key_op)
 {
-    return !records_write(item->call) || (!client->has_written && !item->token);
+    return !kv_call_is_write(key_op->call) || (!client->has_written && !key_op->token);
 }
 
-/* The map in force has no collection of that name, or another one: its id tells. What was written
- * under way belongs to the one that was meant, and ends. A read asks the one that has the name now.
- */
-static void records_lost_collection(struct client *client, struct records *call, bool found,
+/* Handles a call whose collection name is missing from the current map, or now has another id. A
+ * write in flight was meant for the old collection, so it ends. A read restarts in the collection
+ * that now has the name. */
+static void kv_call_lost_collection(struct client *client, struct kv_call *call, bool found,
                                     struct kho_now now)
 {
-    bool again = found && records_widen(client, call);
-    uint32_t left = call->all_ended ? call->held : call->count;
+    bool again = found && kv_call_widen(client, call);
+    uint32_t left = call->all_ended ? call->retained : call->count;
     bool ended = call->all_ended;
     for (uint32_t i = 0; left > 0; i++) {
-        struct item *item = &call->items[i];
-        left -= !ended || item->held;
-        if (item->held || item->phase < ITEM_ENDED)
-            item->slots = NULL;
-        if (item->held) {
-            item_background_end(client, item);
-        } else if (again && item->phase < ITEM_ENDED && records_may_follow_name(client, item)) {
+        struct key_op *key_op = &call->key_ops[i];
+        left -= !ended || key_op->retained;
+        if (key_op->retained || key_op->phase < KEY_OP_ENDED)
+            key_op->replica_ops = NULL;
+        if (key_op->retained) {
+            key_op_background_end(client, key_op);
+        } else if (again && key_op->phase < KEY_OP_ENDED &&
+                   kv_call_may_follow_name(client, key_op)) {
             /* A write waits in a queue that belongs to its key in the old collection. */
-            if (item->phase == ITEM_LINED)
-                queue_remove(&item->link);
-            line_leave(client, item);
-            records_locate(client, call, item);
-            records_start_item(client, call, item, now);
+            if (key_op->phase == KEY_OP_QUEUED)
+                queue_remove(&key_op->link);
+            key_queue_leave(client, key_op);
+            kv_call_locate(client, call, key_op);
+            kv_call_start_key_op(client, call, key_op, now);
         } else {
-            item_give_up(client, item, found ? KHO_ECOLLECTIONGONE : KHO_ENOCOLLECTION, now);
+            key_op_give_up(client, key_op, found ? KHO_ECOLLECTIONGONE : KHO_ENOCOLLECTION, now);
         }
     }
 }
 
-static void records_restart(struct client *client, struct records *call, struct kho_now now)
+static void kv_call_restart(struct client *client, struct kv_call *call, struct kho_now now)
 {
     uint32_t collection = call->collection;
-    bool found = records_resolve(client, call);
+    bool found = kv_call_resolve(client, call);
     if (!found || call->collection != collection) {
-        records_lost_collection(client, call, found, now);
+        kv_call_lost_collection(client, call, found, now);
         return;
     }
-    bool wide = records_widen(client, call);
-    /* The last held item of a call that was delivered takes the call with it. One that hasn't
-     * ended may do so within. */
+    bool wide = kv_call_widen(client, call);
+    /* If the call was delivered, settling its last retained key op frees it, so the loop must stop
+     * there. A call that has not ended may end during the loop. */
     bool ended = call->all_ended;
-    uint32_t left = ended ? call->held : call->count;
+    uint32_t left = ended ? call->retained : call->count;
     for (uint32_t i = 0; left > 0; i++) {
-        struct item *item = &call->items[i];
-        bool moving = item->phase >= ITEM_STAMP && item->phase < ITEM_ENDED;
-        bool lined = item->phase == ITEM_LINED;
-        left -= !ended || item->held;
-        if (item->held || moving)
-            item->slots = NULL;
-        if (KHO_PLANTED(restart_stamped_anew) && moving)
-            item->stamped = false;
-        if (item->held && wide)
-            item_background_restart(client, item, now);
-        else if (item->held)
-            item_background_end(client, item);
-        else if (moving && wide)
-            item_start(client, item, now);
-        else if (moving || (lined && !wide))
-            item_give_up(client, item, -ENOMEM, now);
+        struct key_op *key_op = &call->key_ops[i];
+        bool active = key_op->phase >= KEY_OP_QUERY && key_op->phase < KEY_OP_ENDED;
+        bool queued = key_op->phase == KEY_OP_QUEUED;
+        left -= !ended || key_op->retained;
+        if (key_op->retained || active)
+            key_op->replica_ops = NULL;
+        if (KHO_MUTATION(restart_gets_new_version) && active)
+            key_op->has_version = false;
+        if (key_op->retained && wide)
+            key_op_background_restart(client, key_op, now);
+        else if (key_op->retained)
+            key_op_background_end(client, key_op);
+        else if (active && wide)
+            key_op_start(client, key_op, now);
+        else if (active || (queued && !wide))
+            key_op_give_up(client, key_op, -ENOMEM, now);
     }
 }
 
-void records_map_changed(struct client *client, struct kho_now now)
+void kv_calls_map_changed(struct client *client, struct kho_now now)
 {
-    QUEUE_FOREACH_SAFE (link, &client->held) {
-        records_restart(client, KHO_CONTAINER_OF(link, struct records, held_link), now);
+    QUEUE_FOREACH_SAFE (link, &client->retained) {
+        kv_call_restart(client, KHO_CONTAINER_OF(link, struct kv_call, retained_link), now);
     }
     QUEUE_FOREACH_SAFE (link, &client->calls) {
-        struct records *call = records_of(KHO_CONTAINER_OF(link, struct call, link));
+        struct kv_call *call = kv_call_of(KHO_CONTAINER_OF(link, struct call, link));
         if (call != NULL && call->resolved)
-            records_restart(client, call, now);
+            kv_call_restart(client, call, now);
         else if (call != NULL)
-            records_resolve_and_start(client, call, now);
+            kv_call_resolve_and_start(client, call, now);
     }
 }
 
 /* --- Ending ----------------------------------------------------------------------------------- */
 
-static void records_check_settled(struct client *client, struct records *call)
+static void kv_call_check_settled(struct client *client, struct kv_call *call)
 {
-    if (!call->all_ended || call->held > 0)
+    if (!call->all_ended || call->retained > 0)
         return;
-    if (call->holding) {
-        call->holding = false;
-        queue_remove(&call->held_link);
-        client->held_bytes -= call->bytes;
+    if (call->retaining) {
+        call->retaining = false;
+        queue_remove(&call->retained_link);
+        KHO_ASSERT(client->retained_bytes >= call->bytes);
+        client->retained_bytes -= call->bytes;
         call_timer_set(client, &call->call, CLIENT_NEVER);
     }
-    if (records_write(call) && !call->settled) {
+    if (kv_call_is_write(call) && !call->settled) {
         call->settled = true;
+        KHO_ASSERT(client->unsettled > 0);
         client->unsettled--;
         flush_settled(client, call->serial);
     }
     if (call->delivered) {
         call_forget(client, &call->call);
-        records_free(client, call);
+        kv_call_free(client, call);
     }
 }
 
-void records_item_ended(struct client *client, struct records *call)
+void kv_call_key_op_ended(struct client *client, struct kv_call *call)
 {
+    KHO_ASSERT(call->ended < call->count);
     if (++call->ended < call->count)
         return;
     call->all_ended = true;
+    KHO_ASSERT(client->inflight_bytes >= call->bytes);
     client->inflight_bytes -= call->bytes;
     call_end(client, &call->call, 0);
-    if (call->held > 0) {
-        call->holding = true;
-        client->held_bytes += call->bytes;
-        queue_push(&client->held, &call->held_link);
+    if (call->retained > 0) {
+        call->retaining = true;
+        client->retained_bytes += call->bytes;
+        queue_push(&client->retained, &call->retained_link);
         call_timer_set(client, &call->call, call->call.deadline_ns);
     }
-    records_check_settled(client, call);
+    kv_call_check_settled(client, call);
 }
 
-void records_item_settled(struct client *client, struct records *call)
+void kv_call_key_op_settled(struct client *client, struct kv_call *call)
 {
-    KHO_ASSERT(call->held > 0);
-    call->held--;
-    records_check_settled(client, call);
+    KHO_ASSERT(call->retained > 0);
+    call->retained--;
+    kv_call_check_settled(client, call);
 }
 
-/* Gives up what laggards still lack. The call may be gone afterwards. */
-static void records_drop_held(struct client *client, struct records *call)
+/* Gives up the call's writes to lagging replicas. This may free the call. */
+static void kv_call_drop_retained(struct client *client, struct kv_call *call)
 {
-    uint32_t left = call->held;
+    uint32_t left = call->retained;
     for (uint32_t i = 0; left > 0; i++) {
-        if (!call->items[i].held)
+        if (!call->key_ops[i].retained)
             continue;
         left--;
-        item_background_end(client, &call->items[i]);
+        key_op_background_end(client, &call->key_ops[i]);
     }
 }
 
-/* One call is held whatever its size, as one is always taken. */
-void records_bound_held(struct client *client)
+/* The newest call is retained whatever its size, just as one call of any size is always
+ * admitted. */
+void kv_calls_limit_retained(struct client *client)
 {
-    while (client->held_bytes > client->holdback_bytes_max &&
-           client->held.next != client->held.prev)
-        records_drop_held(client, KHO_CONTAINER_OF(client->held.next, struct records, held_link));
+    while (client->retained_bytes > client->holdback_bytes_max &&
+           client->retained.next != client->retained.prev)
+        kv_call_drop_retained(
+            client, KHO_CONTAINER_OF(client->retained.next, struct kv_call, retained_link));
 }
 
-/* Returns why the item missed its deadline: a replica admitted no connection, or KHO_EDEADLINE. */
-static int records_late_cause(const struct item *item)
+/* Returns why the key op missed its deadline: the error of a replica that admitted no connection,
+ * or KHO_EDEADLINE. */
+static int kv_call_late_cause(const struct key_op *key_op)
 {
-    if (item->slots == NULL || item->phase < ITEM_STAMP || item->phase >= ITEM_ENDED)
+    if (key_op->replica_ops == NULL || key_op->phase < KEY_OP_QUERY ||
+        key_op->phase >= KEY_OP_ENDED)
         return KHO_EDEADLINE;
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++)
-        if (s->ask == SLOT_WAITING && session_turned_away(s->session))
-            return s->session->error;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (r->stage == REPLICA_OP_WAITING && session_overloaded(r->session))
+            return r->session->error;
     return KHO_EDEADLINE;
 }
 
-static void records_timer(struct client *client, struct call *base, struct kho_now now)
+static void kv_call_timer(struct client *client, struct call *base, struct kho_now now)
 {
-    struct records *call = KHO_CONTAINER_OF(base, struct records, call);
+    struct kv_call *call = KHO_CONTAINER_OF(base, struct kv_call, call);
     if (!call->resolved && now.mono_ns < base->deadline_ns) {
-        /* Slow nodes are waited for, except the last of those that were asked for a newer map. */
+        /* Keep waiting for slow nodes, except for the last outstanding node of a map refresh. */
         bool has_map = client_has_map(client);
-        if (has_map ? client->refreshing > 1 : !route_seeds_mute(client))
-            call_timer_set(client, base, kho_min(base->deadline_ns, now.mono_ns + RECORDS_POLL_NS));
+        if (has_map ? client->refreshing > 1 : !routing_seeds_unusable(client))
+            call_timer_set(client, base, kho_min(base->deadline_ns, now.mono_ns + KV_CALL_POLL_NS));
         else
-            records_give_up(client, call, has_map ? KHO_ENOCOLLECTION : KHO_EUNAVAILABLE, now);
+            kv_call_give_up(client, call, has_map ? KHO_ENOCOLLECTION : KHO_EUNAVAILABLE, now);
         return;
     }
     for (uint32_t i = 0; i < call->count && !call->all_ended; i++)
-        item_give_up(client, &call->items[i], records_late_cause(&call->items[i]), now);
-    if (call->held > 0)
-        records_drop_held(client, call);
+        key_op_give_up(client, &call->key_ops[i], kv_call_late_cause(&call->key_ops[i]), now);
+    if (call->retained > 0)
+        kv_call_drop_retained(client, call);
 }
 
-static void records_cancel(struct client *client, struct call *base, struct kho_now now)
+static void kv_call_cancel(struct client *client, struct call *base, struct kho_now now)
 {
-    records_give_up(client, KHO_CONTAINER_OF(base, struct records, call), KHO_ECANCELED, now);
+    kv_call_give_up(client, KHO_CONTAINER_OF(base, struct kv_call, call), KHO_ECANCELED, now);
 }
 
-static void records_release(struct client *client, struct call *base)
+static void kv_call_release(struct client *client, struct call *base)
 {
-    struct records *call = KHO_CONTAINER_OF(base, struct records, call);
+    struct kv_call *call = KHO_CONTAINER_OF(base, struct kv_call, call);
     call->delivered = true;
-    records_check_settled(client, call);
+    kv_call_check_settled(client, call);
 }
 
-void records_destroy(struct client *client, struct call *base)
+void kv_call_destroy(struct client *client, struct call *base)
 {
-    struct records *call = records_of(base);
+    struct kv_call *call = kv_call_of(base);
     if (call != NULL)
-        records_free(client, call);
+        kv_call_free(client, call);
 }

@@ -5,29 +5,29 @@
 #include "client/base/result.h"
 
 struct call;
-struct records;
+struct kv_call;
 
 int client_records(struct client *client, enum client_verb verb, const char *collection,
                    const struct kho_item *items, size_t count, uint32_t deadline_ms, void *context,
                    struct kho_now now, kho_call_id *ret_call);
 
-/* The records of a call, or NULL where it is of another kind. */
-struct records *records_of(struct call *call);
-/* Room for a value in the call's chunks, or NULL. */
-uint8_t *records_value(struct client *client, struct records *call, size_t len);
-/* An item of the call ended (its result is filled). */
-void records_item_ended(struct client *client, struct records *call);
-/* An ended item of the call has nothing more on its way. */
-void records_item_settled(struct client *client, struct records *call);
-/* Starts calls that wait for a map; and all again under a new one. */
-void records_map_changed(struct client *client, struct kho_now now);
-/* The round of asking for a newer map is over: who waited for a collection has waited in vain. */
-void records_refreshed(struct client *client, struct kho_now now);
-/* Takes every slot of every call back from its session (before a map is replaced). */
-void records_detach_all(struct client *client);
-/* Keeps held-back values within their bound. */
-void records_bound_held(struct client *client);
-/* Frees a call of this kind as it is (client_destroy). */
-void records_destroy(struct client *client, struct call *call);
+/* Returns the kv call that contains `call`, or NULL if the call is of another kind. */
+struct kv_call *kv_call_of(struct call *call);
+/* Allocates `len` bytes that live as long as the call. Returns NULL if memory runs out. */
+uint8_t *kv_call_allocate_value(struct client *client, struct kv_call *call, size_t len);
+/* Notes that one key op of the call has ended and has filled in its result. */
+void kv_call_key_op_ended(struct client *client, struct kv_call *call);
+/* Notes that a retained key op of the call has no more requests outstanding. */
+void kv_call_key_op_settled(struct client *client, struct kv_call *call);
+/* Starts the calls that were waiting for a map, and restarts all others under the new map. */
+void kv_calls_map_changed(struct client *client, struct kho_now now);
+/* Runs when a map refresh is over. Ends the calls whose collection is still unknown. */
+void kv_calls_refreshed(struct client *client, struct kho_now now);
+/* Takes all replica ops of all calls off their sessions, before the map is replaced. */
+void kv_calls_detach_all(struct client *client);
+/* Gives up the oldest retained writes until their size is within the limit. */
+void kv_calls_limit_retained(struct client *client);
+/* Frees a kv call in any state. It is for client_destroy(). */
+void kv_call_destroy(struct client *client, struct call *call);
 
 #endif

@@ -1,610 +1,631 @@
 /* read.c: the read of one record.
  *
- * Happy path: READ from one replica, PROBE to as many others as make a majority; they vote, agree,
- * and the record is in hand: done in one round trip. The others are asked where that isn't enough:
- * the votes differ, one doesn't come, or is late.
+ * A read sends READ to one replica, the source, and PROBE to enough others for a quorum. If they
+ * agree, it ends after one round trip. The remaining replicas are probed if the votes differ, or if
+ * one is missing or late.
  *
- * While the layout of its partition changes, both votes and write-back need their majority in each
- * of the two layouts (R5, quorum.h); the record is sought at old replicas first.
+ * While the partition is being rebalanced, the votes and the write-back each need their quorum in
+ * both placements (R5, quorum.h). Replicas of the previous placement are preferred as the source.
  *
- * Where they disagree, the highest version is written back before it is returned, until as many
- * replicas have it as make every later majority meet one (R - Q + 1), or reads would not be
- * monotonic. A write-back carries the drop number that its target told before the source was read
- * (R7). Where the first answers came all at once, the source is probed once more: a version names
- * one value (R6), so that it still has the version is as good as reading it again. A source that is
- * read later was asked after the others had told, so a key that is overwritten all the time takes
- * no longer.
+ * If the replicas disagree, the highest version is written back (read repair) before it is
+ * returned. R - Q + 1 replicas must have it, so that every later quorum includes one of them.
+ * Otherwise reads would not be monotonic. A write-back carries the purge generation that its target
+ * reported before the source was read (R7). If the first requests were all sent together, the
+ * source is probed once more to establish that order. A version names one value (R6), so confirming
+ * the version is as good as reading the record again. A source that is read later was queried after
+ * the others had responded, so a key that is constantly overwritten takes no longer to read.
  *
- * How it fails: a replica that can't give the value (rotten, cut off, of another key) is left out
- * as a source and another one is asked; no source left is KHO_EDAMAGED. A slow one is hedged
- * (hedge.c). A majority out of reach is KHO_EUNAVAILABLE. KHO_EDROPPED starts the read again, and
- * so does the loss of a replica whose response the read depends on. */
+ * If a replica cannot supply the value (it is corrupt, truncated or of another key), another source
+ * is tried. If none is left, the read ends with KHO_EDAMAGED. A slow source is hedged (hedge.c). If
+ * no quorum is reachable, the read ends with KHO_EUNAVAILABLE. The read restarts after KHO_EPURGED,
+ * and after the loss of a replica whose response it depends on. */
 #include "client/kv/read.h"
 
 #include "client/kv/hedge.h"
-#include "client/kv/item.h"
+#include "client/kv/key_op.h"
 #include "client/kv/replica_op.h"
 
 struct reader_view {
     struct version highest;
-    columns_t votes, told; /* unsuspected replies; all replies */
-    columns_t open;        /* may still reply */
-    columns_t have;        /* have the highest version, by reply or write-back */
-    bool tombstone;        /* the highest is one */
+    /* Replicas that responded and are not suspect; all that responded. */
+    replica_mask_t votes, responded;
+    replica_mask_t open; /* replicas that may still respond */
+    /* Replicas that reported the highest version or acknowledged its write-back. */
+    replica_mask_t have;
+    bool tombstone; /* the highest version is a tombstone */
 };
 
-static bool reader_slot_open(const struct slot *slot)
+static bool reader_replica_pending(const struct replica_op *replica_op)
 {
-    return !slot->replied && !slot->unknown && !slot->session->given_up;
+    return !replica_op->replied && !replica_op->unknown && !replica_op->session->given_up;
 }
 
-static bool reader_slot_at(const struct slot *slot, struct version version)
+static bool reader_replica_has(const struct replica_op *replica_op, struct version version)
 {
-    return slot->replied && version_compare(slot->version, version) == 0;
+    return replica_op->replied && version_compare(replica_op->version, version) == 0;
 }
 
-static struct reader_view reader_look(const struct item *item)
+static struct reader_view reader_summarise(const struct key_op *key_op)
 {
     struct reader_view view = {0};
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++) {
-        if (reader_slot_open(s))
-            view.open |= slot_bit(s);
-        if (!s->replied)
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        if (reader_replica_pending(r))
+            view.open |= replica_op_bit(r);
+        if (!r->replied)
             continue;
-        view.highest = version_max(view.highest, s->version);
-        view.told |= slot_bit(s);
-        if (!s->suspect)
-            view.votes |= slot_bit(s);
+        view.highest = version_max(view.highest, r->version);
+        view.responded |= replica_op_bit(r);
+        if (!r->suspect)
+            view.votes |= replica_op_bit(r);
     }
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++) {
-        bool at = reader_slot_at(s, view.highest);
-        bool copied = s->acked && version_compare(item->version, view.highest) == 0;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        bool at = reader_replica_has(r, view.highest);
+        bool copied = r->acked && version_compare(key_op->version, view.highest) == 0;
         if (at || copied)
-            view.have |= slot_bit(s);
-        view.tombstone |= at && s->state == WIRE_TOMBSTONE;
+            view.have |= replica_op_bit(r);
+        view.tombstone |= at && r->state == WIRE_TOMBSTONE;
     }
     return view;
 }
 
-/* --- Drop numbers (R7) ------------------------------------------------------------------------ */
+/* --- Purge generations (R7) ------------------------------------------------------------------- */
 
-/* Asks for the vote or the record. */
-static void reader_ask(struct client *client, struct slot *slot, enum slot_kind kind,
-                       struct kho_now now)
+/* Sends a PROBE or a READ, and records which replicas have already reported their purge
+ * generation. */
+static void reader_request(struct client *client, struct replica_op *replica_op,
+                           enum replica_op_kind kind, struct kho_now now)
 {
-    struct item *item = slot->item;
-    slot->asked_after = 0;
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++)
-        if (s->replied || s->unknown)
-            slot->asked_after |= slot_bit(s);
-    slot_ask(client, slot, kind, now);
+    struct key_op *key_op = replica_op->key_op;
+    replica_op->known_at_request = 0;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (r->replied || r->unknown)
+            replica_op->known_at_request |= replica_op_bit(r);
+    replica_op_submit(client, replica_op, kind, now);
 }
 
-/* The replica has told its drop number. What was read before is no copy for it any more where that
- * is another than it told then. */
-static void reader_drops(struct slot *slot, uint64_t drops)
+/* Records the purge generation that a replica has reported. If it has changed, records that were
+ * read earlier may no longer be written back to this replica. */
+static void reader_note_purge_generation(struct replica_op *replica_op, uint64_t purge_generation)
 {
-    struct item *item = slot->item;
-    slot->told_after = slot->asked_after;
-    if (slot->drops == drops)
+    struct key_op *key_op = replica_op->key_op;
+    replica_op->known_for_response = replica_op->known_at_request;
+    if (replica_op->purge_generation == purge_generation)
         return;
-    slot->drops = drops;
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++) {
-        s->asked_after &= (columns_t)~slot_bit(slot);
-        s->told_after &= (columns_t)~slot_bit(slot);
+    replica_op->purge_generation = purge_generation;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        r->known_at_request &= (replica_mask_t)~replica_op_bit(replica_op);
+        r->known_for_response &= (replica_mask_t)~replica_op_bit(replica_op);
     }
 }
 
-/* Who told its drop number before somebody was asked for that version, and had it. */
-static columns_t reader_before(const struct item *item, struct version version)
+/* Returns the replicas to which `version` may be written back: those that reported their purge
+ * generation before a request was sent that found this version. */
+static replica_mask_t reader_write_back_targets(const struct key_op *key_op, struct version version)
 {
-    columns_t before = 0;
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++)
-        if (reader_slot_at(s, version))
-            before |= s->told_after;
+    replica_mask_t before = 0;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (reader_replica_has(r, version))
+            before |= r->known_for_response;
     return before;
 }
 
-/* --- Choosing whom to ask --------------------------------------------------------------------- */
+/* --- Choosing replicas ------------------------------------------------------------------------ */
 
-#define READER_RUN 64u /* reads that go to the same replica first */
+#define READER_RUN 64u /* consecutive reads that go to the same replica first */
 
-/* Up, and not silent for so long that a hedge would be due. */
-static bool reader_session_well(const struct client *client, const struct session *session,
-                                struct kho_now now)
+/* Returns true if the session is up, and has not been silent for so long that a hedge is due. */
+static bool reader_session_healthy(const struct client *client, const struct session *session,
+                                   struct kho_now now)
 {
     return session->state == SESSION_UP && !session->foreign && !session->given_up &&
            session->hold_until_ns == 0 &&
-           (session->way_count == 0 || now.mono_ns - session->asked_ns < client->hedge_ns);
+           (session->inflight_count == 0 ||
+            now.mono_ns - session->waiting_since_ns < client->hedge_ns);
 }
 
-/* Where a replica stands in the order in which they are asked now: those in the client's zone
- * first. Among equals the replicas take turns as the
- * first; the reads of one step, and neighbours of one call, have the same first one, as far as they
- * have the same replicas: few frames, and what lies in one block is unpacked by one node. */
-static uint32_t reader_rank(const struct client *client, const struct slot *slot)
+/* Returns the replica's position in the order of preference. Replicas in the client's zone come
+ * first, and the first choice rotates among equals. The reads of one step, and neighbouring keys of
+ * one call, have the same first choice if they have the same replicas. This needs few frames, and
+ * only one node decompresses each block. */
+static uint32_t reader_rank(const struct client *client, const struct replica_op *replica_op)
 {
-    const struct item *item = slot->item;
+    const struct key_op *key_op = replica_op->key_op;
     uint32_t before = 0;
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++)
-        before += s->session->remote->node < slot->session->remote->node;
-    return (before + client->serial) % item->columns +
-           (slot->session->remote->far ? 2 : 0) * item->columns;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        before += r->session->endpoint->node < replica_op->session->endpoint->node;
+    return (before + client->read_rotation) % key_op->replica_count +
+           (replica_op->session->endpoint->other_zone ? 2 : 0) * key_op->replica_count;
 }
 
 void readers_rotate(struct client *client)
 {
-    if (client->run_left < READER_RUN)
-        client->serial++;
-    client->run_left = READER_RUN;
+    if (client->rotation_reads_left < READER_RUN)
+        client->read_rotation++;
+    client->rotation_reads_left = READER_RUN;
 }
 
-static bool reader_may_give(const struct slot *slot, const struct version *highest)
+static bool reader_can_supply(const struct replica_op *replica_op, const struct version *highest)
 {
-    bool reading = slot->kind == SLOT_READ && slot->ask != SLOT_IDLE;
-    if (reading || slot->no_value || slot->unknown || slot->session->given_up)
+    bool reading = replica_op->kind == REPLICA_OP_READ && replica_op->stage != REPLICA_OP_IDLE;
+    if (reading || replica_op->no_value || replica_op->unknown || replica_op->session->given_up)
         return false;
-    if (highest != NULL && !reader_slot_at(slot, *highest))
+    if (highest != NULL && !reader_replica_has(replica_op, *highest))
         return false;
-    return !slot->replied || slot->state == WIRE_PRESENT;
+    return !replica_op->replied || replica_op->state == WIRE_PRESENT;
 }
 
-/* May be asked for its vote, and wasn't. */
-static bool reader_unasked(const struct slot *slot)
+/* Returns true if the replica has neither responded nor a request outstanding. */
+static bool reader_unqueried(const struct replica_op *replica_op)
 {
-    return slot->ask == SLOT_IDLE && !slot->replied && !slot->unknown;
+    return replica_op->stage == REPLICA_OP_IDLE && !replica_op->replied && !replica_op->unknown;
 }
 
-/* A replica to READ from: it may have `highest`, isn't being read, and best is well, not slow, and
- * wasn't asked before, so that its vote comes with it. NULL: none. */
-static struct slot *reader_source(const struct client *client, const struct item *item,
-                                  const struct version *highest, bool well, struct kho_now now)
+/* Chooses a replica to READ from, or returns NULL. The replica must not have a READ outstanding,
+ * and must have version `highest` unless that is NULL. If `healthy` is set, its session must be
+ * healthy. It is preferably not slow, and not yet queried, so that its response adds a vote. */
+static struct replica_op *reader_source(const struct client *client, const struct key_op *key_op,
+                                        const struct version *highest, bool healthy,
+                                        struct kho_now now)
 {
-    uint32_t columns = item->columns, best_rank = 0;
-    struct slot *best = NULL;
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++) {
-        if (!reader_may_give(s, highest) || (well && !reader_session_well(client, s->session, now)))
+    uint32_t replica_count = key_op->replica_count, best_rank = 0;
+    struct replica_op *best = NULL;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        if (!reader_can_supply(r, highest) ||
+            (healthy && !reader_session_healthy(client, r->session, now)))
             continue;
-        uint32_t rank = reader_rank(client, s);
-        if (now.mono_ns < s->session->slow_until_ns)
-            rank += 4 * columns;
-        if (!reader_unasked(s))
-            rank += columns;
-        /* One that is just joining has least of all. */
-        if ((item->layouts.before & slot_bit(s)) == 0)
-            rank += 8 * columns;
+        uint32_t rank = reader_rank(client, r);
+        if (now.mono_ns < r->session->slow_until_ns)
+            rank += 4 * replica_count;
+        if (!reader_unqueried(r))
+            rank += replica_count;
+        /* A joining replica is the least likely to have the record. */
+        if ((key_op->placements.previous & replica_op_bit(r)) == 0)
+            rank += 8 * replica_count;
         if (best == NULL || rank < best_rank) {
-            best = s;
+            best = r;
             best_rank = rank;
         }
     }
     return best;
 }
 
-void reader_ask_all(struct client *client, struct item *item, struct kho_now now)
+void reader_probe_all(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    if (item->asked_all || item->phase != ITEM_READ)
+    if (key_op->queried_all || key_op->phase != KEY_OP_READ)
         return;
-    item->asked_all = true;
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++)
-        if (reader_unasked(s))
-            reader_ask(client, s, SLOT_PROBE, now);
+    key_op->queried_all = true;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (reader_unqueried(r))
+            reader_request(client, r, REPLICA_OP_PROBE, now);
 }
 
-/* How many have to agree that a read is over. */
-static uint32_t reader_enough(const struct records *call)
+/* Returns how many replicas must agree for a read to end without a write-back. */
+static uint32_t reader_enough(const struct kv_call *call)
 {
     return (uint32_t)kho_max(call->read_quorum, (uint32_t)call->replicas - call->read_quorum + 1);
 }
 
-/* Votes that are there or on their way from nodes that are well. */
-static columns_t reader_votes_expected(const struct client *client, const struct item *item,
-                                       struct kho_now now)
+/* Returns the replicas that have voted, or whose vote is expected from a healthy session. */
+static replica_mask_t reader_votes_expected(const struct client *client,
+                                            const struct key_op *key_op, struct kho_now now)
 {
-    columns_t votes = 0;
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++)
-        if (s->replied ? !s->suspect
-                       : s->ask != SLOT_IDLE && reader_session_well(client, s->session, now))
-            votes |= slot_bit(s);
+    replica_mask_t votes = 0;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (r->replied
+                ? !r->suspect
+                : r->stage != REPLICA_OP_IDLE && reader_session_healthy(client, r->session, now))
+            votes |= replica_op_bit(r);
     return votes;
 }
 
-/* The next to be asked for its vote, or NULL. False: some replica isn't well. */
-static bool reader_next(const struct client *client, const struct item *item, struct kho_now now,
-                        struct slot **ret_next)
+/* Stores the next replica to probe, or NULL, in `ret_next`. Returns false if some replica is not
+ * healthy. */
+static bool reader_next(const struct client *client, const struct key_op *key_op,
+                        struct kho_now now, struct replica_op **ret_next)
 {
     uint32_t best = UINT32_MAX;
     *ret_next = NULL;
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++) {
-        if (!reader_session_well(client, s->session, now))
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        if (!reader_session_healthy(client, r->session, now))
             return false;
-        uint32_t rank = reader_rank(client, s);
-        if (now.mono_ns < s->session->slow_until_ns)
-            rank += 4 * item->columns;
-        if (!reader_unasked(s) || rank >= best)
+        uint32_t rank = reader_rank(client, r);
+        if (now.mono_ns < r->session->slow_until_ns)
+            rank += 4 * key_op->replica_count;
+        if (!reader_unqueried(r) || rank >= best)
             continue;
         best = rank;
-        *ret_next = s;
+        *ret_next = r;
     }
     return true;
 }
 
-/* Asks as many as must agree, in their order. All where some replica isn't well, so that one that
- * comes back is noticed, and where nobody may be hedged. */
-static void reader_ask_enough(struct client *client, struct item *item, struct kho_now now)
+/* Probes as many replicas as must agree, in order of preference. It probes all of them if hedging
+ * is disabled, or if some replica is not healthy, so that its recovery is noticed. */
+static void reader_probe_quorum(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    uint32_t enough = reader_enough(item->call);
-    columns_t votes = reader_votes_expected(client, item, now);
-    while (!layouts_have(item->layouts, votes, enough)) {
-        struct slot *next;
-        bool well = reader_next(client, item, now, &next) && client->hedge_ns != CLIENT_NEVER;
-        if (!well || next == NULL) {
-            reader_ask_all(client, item, now);
+    uint32_t enough = reader_enough(key_op->call);
+    replica_mask_t votes = reader_votes_expected(client, key_op, now);
+    while (!placements_have(key_op->placements, votes, enough)) {
+        struct replica_op *next;
+        bool healthy = reader_next(client, key_op, now, &next) && client->hedge_ns != CLIENT_NEVER;
+        if (!healthy || next == NULL) {
+            reader_probe_all(client, key_op, now);
             return;
         }
-        reader_ask(client, next, SLOT_PROBE, now);
-        votes |= slot_bit(next);
+        reader_request(client, next, REPLICA_OP_PROBE, now);
+        votes |= replica_op_bit(next);
     }
 }
 
-static bool reader_reading(const struct client *client, const struct item *item, bool well,
+static bool reader_reading(const struct client *client, const struct key_op *key_op, bool healthy,
                            struct kho_now now)
 {
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++)
-        if (s->kind == SLOT_READ && s->ask != SLOT_IDLE && !s->session->given_up &&
-            (!well || reader_session_well(client, s->session, now)))
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (r->kind == REPLICA_OP_READ && r->stage != REPLICA_OP_IDLE && !r->session->given_up &&
+            (!healthy || reader_session_healthy(client, r->session, now)))
             return true;
     return false;
 }
 
-void reader_hedge(struct client *client, struct item *item, struct kho_now now)
+void reader_hedge(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    if (item->phase != ITEM_READ)
+    if (key_op->phase != KEY_OP_READ)
         return;
-    /* A record in hand that is older than what others have is none: its source is hedged, too. */
-    struct reader_view view = reader_look(item);
-    bool older = item->have_record && version_compare(item->version, view.highest) < 0;
-    if (!item->have_record || older) {
-        struct slot *slot = reader_source(client, item, older ? &view.highest : NULL, true, now);
-        if (slot != NULL)
-            reader_ask(client, slot, SLOT_READ, now);
+    /* A record older than the highest reported version is useless, so another source is needed. */
+    struct reader_view view = reader_summarise(key_op);
+    bool older = key_op->have_record && version_compare(key_op->version, view.highest) < 0;
+    if (!key_op->have_record || older) {
+        struct replica_op *replica_op =
+            reader_source(client, key_op, older ? &view.highest : NULL, true, now);
+        if (replica_op != NULL)
+            reader_request(client, replica_op, REPLICA_OP_READ, now);
     }
-    reader_ask_all(client, item, now);
+    reader_probe_all(client, key_op, now);
 }
 
-void reader_source_lost(struct client *client, struct slot *slot, struct kho_now now)
+void reader_source_lost(struct client *client, struct replica_op *replica_op, struct kho_now now)
 {
-    struct item *item = slot->item;
-    if (!slot->replied)
-        reader_ask(client, slot, SLOT_PROBE, now);
-    if (!reader_reading(client, item, false, now))
-        reader_hedge(client, item, now);
-    reader_advance(client, item, now);
+    struct key_op *key_op = replica_op->key_op;
+    if (!replica_op->replied)
+        reader_request(client, replica_op, REPLICA_OP_PROBE, now);
+    if (!reader_reading(client, key_op, false, now))
+        reader_hedge(client, key_op, now);
+    reader_advance(client, key_op, now);
 }
 
-void reader_start(struct client *client, struct item *item, struct kho_now now)
+void reader_start(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    item->phase = ITEM_READ;
-    item->want_value = item->want_value || item->call->verb == CLIENT_GET;
-    item->have_record = false;
-    item->confirming = false;
-    item->asked_all = false;
-    item->tombstone = false;
-    item->refusal = 0;
-    item->version = (struct version){0};
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++) {
-        struct session *session = s->session;
-        slot_detach(client, s);
-        memset(s, 0, sizeof *s);
-        queue_init(&s->link);
-        s->item = item;
-        s->session = session;
+    key_op->phase = KEY_OP_READ;
+    key_op->want_value = key_op->want_value || key_op->call->verb == CLIENT_GET;
+    key_op->have_record = false;
+    key_op->confirming = false;
+    key_op->queried_all = false;
+    key_op->tombstone = false;
+    key_op->refusal = 0;
+    key_op->version = (struct version){0};
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        struct session *session = r->session;
+        replica_op_detach(client, r);
+        memset(r, 0, sizeof *r);
+        queue_init(&r->link);
+        r->key_op = key_op;
+        r->session = session;
     }
-    struct slot *source = reader_source(client, item, NULL, true, now);
+    struct replica_op *source = reader_source(client, key_op, NULL, true, now);
     if (source == NULL)
-        source = reader_source(client, item, NULL, false, now);
+        source = reader_source(client, key_op, NULL, false, now);
     if (source != NULL)
-        reader_ask(client, source, SLOT_READ, now);
-    reader_ask_enough(client, item, now);
+        reader_request(client, source, REPLICA_OP_READ, now);
+    reader_probe_quorum(client, key_op, now);
     hedge_earn(client);
-    client->run_left -= client->run_left > 0;
-    if (client->run_left == 0)
+    client->rotation_reads_left -= client->rotation_reads_left > 0;
+    if (client->rotation_reads_left == 0)
         readers_rotate(client);
-    reader_advance(client, item, now);
+    reader_advance(client, key_op, now);
 }
 
-/* --- What comes next -------------------------------------------------------------------------- */
+/* --- Advancing a read ------------------------------------------------------------------------- */
 
-/* The record in hand is now that of `version`; what was done for another is void. */
-static void reader_take(struct client *client, struct item *item, struct version version)
+/* Makes `version` the version of the record that the read holds, and cancels write-backs of any
+ * other. */
+static void reader_take(struct client *client, struct key_op *key_op, struct version version)
 {
-    item->have_record = true;
-    if (version_compare(item->version, version) == 0)
+    key_op->have_record = true;
+    if (version_compare(key_op->version, version) == 0)
         return;
-    item->version = version;
-    item->confirming = false;
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++) {
-        if (s->kind == SLOT_COPY && s->ask != SLOT_IDLE)
-            slot_detach(client, s);
-        s->acked = false;
-        s->refused = false;
+    key_op->version = version;
+    key_op->confirming = false;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        if (r->kind == REPLICA_OP_WRITE_BACK && r->stage != REPLICA_OP_IDLE)
+            replica_op_detach(client, r);
+        r->acked = false;
+        r->refused = false;
     }
 }
 
-static void reader_take_tombstone(struct client *client, struct item *item, struct version version)
+static void reader_take_tombstone(struct client *client, struct key_op *key_op,
+                                  struct version version)
 {
-    reader_take(client, item, version);
-    item->tombstone = true;
-    item->value = NULL;
-    item->raw = NULL;
-    item->value_len = 0;
-    item->stored_len = 0;
-    item->codec = KHO_CODEC_NONE;
-    memset(&item->content, 0, sizeof item->content);
+    reader_take(client, key_op, version);
+    key_op->tombstone = true;
+    key_op->value = NULL;
+    key_op->raw = NULL;
+    key_op->value_len = 0;
+    key_op->stored_len = 0;
+    key_op->codec = KHO_CODEC_NONE;
+    memset(&key_op->content, 0, sizeof key_op->content);
 }
 
 /* The read cannot finish with the responses that it has. If one of them came from a replica that is
  * now unreachable, the read starts again, because the others may still form a quorum. Otherwise it
  * ends with `status`. */
-static void reader_restart_or_end(struct client *client, struct item *item, int status,
+static void reader_restart_or_end(struct client *client, struct key_op *key_op, int status,
                                   struct kho_now now)
 {
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++) {
-        if (s->replied && s->session->given_up) {
-            reader_start(client, item, now);
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        if (r->replied && r->session->given_up) {
+            reader_start(client, key_op, now);
             return;
         }
     }
-    item_end_read(client, item, status);
+    key_op_end_read(client, key_op, status);
 }
 
-/* Gets the record of the highest version from one of those that have it. */
-static void reader_fetch(struct client *client, struct item *item, const struct reader_view *view,
-                         struct kho_now now)
+/* Requests the record from a replica that has the highest version. */
+static void reader_fetch(struct client *client, struct key_op *key_op,
+                         const struct reader_view *view, struct kho_now now)
 {
-    if (reader_reading(client, item, true, now))
+    if (reader_reading(client, key_op, true, now))
         return;
-    struct slot *source = reader_source(client, item, &view->highest, true, now);
-    if (source == NULL && reader_reading(client, item, false, now))
+    struct replica_op *source = reader_source(client, key_op, &view->highest, true, now);
+    if (source == NULL && reader_reading(client, key_op, false, now))
         return;
     if (source == NULL)
-        source = reader_source(client, item, &view->highest, false, now);
+        source = reader_source(client, key_op, &view->highest, false, now);
     if (source != NULL)
-        reader_ask(client, source, SLOT_READ, now);
+        reader_request(client, source, REPLICA_OP_READ, now);
     else if (view->open == 0)
-        reader_restart_or_end(client, item, KHO_EDAMAGED, now);
+        reader_restart_or_end(client, key_op, KHO_EDAMAGED, now);
 }
 
-static void reader_confirm(struct client *client, struct item *item, const struct reader_view *view,
-                           struct kho_now now)
+static void reader_confirm(struct client *client, struct key_op *key_op,
+                           const struct reader_view *view, struct kho_now now)
 {
-    struct slot *source = NULL;
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++) {
-        if (!reader_slot_at(s, view->highest) || s->session->given_up)
+    struct replica_op *source = NULL;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        if (!reader_replica_has(r, view->highest) || r->session->given_up)
             continue;
-        if (source == NULL || reader_session_well(client, s->session, now))
-            source = s;
+        if (source == NULL || reader_session_healthy(client, r->session, now))
+            source = r;
     }
     if (source == NULL) {
-        /* Those that had it are out of reach now; others may still tell, or the read ends. */
+        /* The replicas that had the version are unreachable. Wait for the others, if any can still
+         * respond. */
         if (view->open == 0)
-            reader_restart_or_end(client, item, KHO_EUNAVAILABLE, now);
+            reader_restart_or_end(client, key_op, KHO_EUNAVAILABLE, now);
         return;
     }
-    item->confirming = true;
-    item->source = (uint8_t)(source - item->slots);
-    reader_ask(client, source, SLOT_PROBE, now);
+    key_op->confirming = true;
+    key_op->source = (uint8_t)(source - key_op->replica_ops);
+    reader_request(client, source, REPLICA_OP_PROBE, now);
 }
 
-/* Sends the record to those that lack it. Returns who may come to have it; *ret_untold: another one
- * would, if the source were asked once more. */
-static columns_t reader_copy(struct client *client, struct item *item,
-                             const struct reader_view *view, bool *ret_untold, struct kho_now now)
+/* Writes the record back to the replicas that lack it. Returns the replicas that have it or may get
+ * it. Sets *ret_needs_confirm if another replica could get it after the source is probed again. */
+static replica_mask_t reader_send_write_backs(struct client *client, struct key_op *key_op,
+                                              const struct reader_view *view,
+                                              bool *ret_needs_confirm, struct kho_now now)
 {
-    columns_t possible = view->have, before = reader_before(item, view->highest);
-    *ret_untold = false;
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++) {
-        bool lacks = s->unknown || (s->replied && !reader_slot_at(s, view->highest));
-        if (!lacks || s->acked || s->refused || s->session->given_up)
+    replica_mask_t possible = view->have, before = reader_write_back_targets(key_op, view->highest);
+    *ret_needs_confirm = false;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        bool lacks = r->unknown || (r->replied && !reader_replica_has(r, view->highest));
+        if (!lacks || r->acked || r->refused || r->session->given_up)
             continue;
-        if ((before & slot_bit(s)) == 0) {
-            *ret_untold = true;
+        if ((before & replica_op_bit(r)) == 0) {
+            *ret_needs_confirm = true;
             continue;
         }
-        if (s->kind != SLOT_COPY || s->ask == SLOT_IDLE)
-            slot_ask(client, s, SLOT_COPY, now);
-        if (s->ask != SLOT_IDLE)
-            possible |= slot_bit(s);
+        if (r->kind != REPLICA_OP_WRITE_BACK || r->stage == REPLICA_OP_IDLE)
+            replica_op_submit(client, r, REPLICA_OP_WRITE_BACK, now);
+        if (r->stage != REPLICA_OP_IDLE)
+            possible |= replica_op_bit(r);
     }
     return possible;
 }
 
-static void reader_write_back(struct client *client, struct item *item,
+static void reader_write_back(struct client *client, struct key_op *key_op,
                               const struct reader_view *view, uint32_t need, struct kho_now now)
 {
-    bool untold;
-    if (layouts_have(item->layouts, reader_copy(client, item, view, &untold, now), need))
+    bool needs_confirm;
+    if (placements_have(key_op->placements,
+                        reader_send_write_backs(client, key_op, view, &needs_confirm, now), need))
         return;
-    if (item->confirming && !item->slots[item->source].session->given_up)
+    if (key_op->confirming && !key_op->replica_ops[key_op->source].session->given_up)
         return;
-    if (untold)
-        reader_confirm(client, item, view, now);
+    if (needs_confirm)
+        reader_confirm(client, key_op, view, now);
     else if (view->open == 0)
-        reader_restart_or_end(client, item, item->refusal != 0 ? item->refusal : KHO_EUNAVAILABLE,
-                              now);
+        reader_restart_or_end(client, key_op,
+                              key_op->refusal != 0 ? key_op->refusal : KHO_EUNAVAILABLE, now);
 }
 
-static bool reader_copies(const struct item *item)
+static bool reader_writing_back(const struct key_op *key_op)
 {
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++)
-        if (s->kind == SLOT_COPY && s->ask != SLOT_IDLE)
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (r->kind == REPLICA_OP_WRITE_BACK && r->stage != REPLICA_OP_IDLE)
             return true;
     return false;
 }
 
-/* No majority can answer any more. Where damage alone is the cause, it is called that. */
-static void reader_no_majority(struct client *client, struct item *item)
+/* Ends a read that can no longer get a quorum. The status is KHO_EDAMAGED if damage is the only
+ * cause. */
+static void reader_no_majority(struct client *client, struct key_op *key_op)
 {
     int status = KHO_EDAMAGED;
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++)
-        if (s->session->given_up)
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (r->session->given_up)
             status = KHO_EUNAVAILABLE;
-    item_end_read(client, item, status);
+    key_op_end_read(client, key_op, status);
 }
 
-void reader_advance(struct client *client, struct item *item, struct kho_now now)
+void reader_advance(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    const struct records *call = item->call;
-    if (item->phase != ITEM_READ)
+    const struct kv_call *call = key_op->call;
+    if (key_op->phase != KEY_OP_READ)
         return;
-    struct reader_view view = reader_look(item);
-    uint32_t votes = KHO_PLANTED(read_quorum_one) ? 1 : call->read_quorum;
-    if (!layouts_voted(item->layouts, view.votes, view.told, votes)) {
-        if (!item->asked_all &&
-            !layouts_have(item->layouts, reader_votes_expected(client, item, now),
-                          reader_enough(call)))
-            reader_ask_all(client, item, now);
-        if (!layouts_voted(item->layouts, view.votes | view.open, view.told | view.open,
-                           call->read_quorum))
-            reader_no_majority(client, item);
+    struct reader_view view = reader_summarise(key_op);
+    uint32_t votes = KHO_MUTATION(read_quorum_one) ? 1 : call->read_quorum;
+    if (!placements_voted(key_op->placements, view.votes, view.responded, votes)) {
+        if (!key_op->queried_all &&
+            !placements_have(key_op->placements, reader_votes_expected(client, key_op, now),
+                             reader_enough(call)))
+            reader_probe_all(client, key_op, now);
+        if (!placements_voted(key_op->placements, view.votes | view.open,
+                              view.responded | view.open, call->read_quorum))
+            reader_no_majority(client, key_op);
         return;
     }
     uint32_t need = (uint32_t)call->replicas - call->read_quorum + 1;
-    if (KHO_PLANTED(no_write_back) || KHO_PLANTED(read_quorum_one))
+    if (KHO_MUTATION(no_write_back) || KHO_MUTATION(read_quorum_one))
         need = 1;
     if (version_is_zero(view.highest)) {
-        item->version = view.highest;
-        item_end_read(client, item, KHO_ENOTFOUND);
+        key_op->version = view.highest;
+        key_op_end_read(client, key_op, KHO_ENOTFOUND);
         return;
     }
-    /* Who gave the record was found damaged since, so nobody votes for its version any more. */
-    if (item->have_record && version_compare(item->version, view.highest) > 0)
-        item->have_record = false;
-    bool have = item->have_record && (version_compare(item->version, view.highest) == 0 ||
-                                      KHO_PLANTED(older_record_returned));
+    /* The replica that supplied the record has since been found damaged, so its version has no
+     * vote. */
+    if (key_op->have_record && version_compare(key_op->version, view.highest) > 0)
+        key_op->have_record = false;
+    bool have = key_op->have_record && (version_compare(key_op->version, view.highest) == 0 ||
+                                        KHO_MUTATION(older_record_returned));
     if (view.tombstone && !have) {
-        reader_take_tombstone(client, item, view.highest);
+        reader_take_tombstone(client, key_op, view.highest);
         have = true;
-        view = reader_look(item);
+        view = reader_summarise(key_op);
     }
-    bool agreed = layouts_have(item->layouts, view.have, need);
-    if (!agreed && !item->want_value && !view.tombstone) {
+    bool agreed = placements_have(key_op->placements, view.have, need);
+    if (!agreed && !key_op->want_value && !view.tombstone) {
         /* A stat that must write back needs the value after all. */
-        item->want_value = true;
-        item->have_record = false;
+        key_op->want_value = true;
+        key_op->have_record = false;
         have = false;
-        for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++)
-            if (s->kind == SLOT_READ && s->ask != SLOT_IDLE)
-                reader_ask(client, s, SLOT_READ, now);
+        for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+            if (r->kind == REPLICA_OP_READ && r->stage != REPLICA_OP_IDLE)
+                reader_request(client, r, REPLICA_OP_READ, now);
     }
-    if (have && (agreed || (KHO_PLANTED(write_back_not_awaited) && reader_copies(item)))) {
-        item_end_read(client, item, item->tombstone ? KHO_ENOTFOUND : 0);
+    if (have && (agreed || (KHO_MUTATION(write_back_not_awaited) && reader_writing_back(key_op)))) {
+        key_op_end_read(client, key_op, key_op->tombstone ? KHO_ENOTFOUND : 0);
         return;
     }
-    /* More than the record of what they agree on is missing. */
-    if (!agreed || !reader_reading(client, item, true, now))
-        reader_ask_all(client, item, now);
+    /* Probe all replicas, unless the quorum agrees and a healthy source is already sending the
+     * record. */
+    if (!agreed || !reader_reading(client, key_op, true, now))
+        reader_probe_all(client, key_op, now);
     if (have)
-        reader_write_back(client, item, &view, need, now);
+        reader_write_back(client, key_op, &view, need, now);
     else
-        reader_fetch(client, item, &view, now);
+        reader_fetch(client, key_op, &view, now);
 }
 
-/* --- Answers ---------------------------------------------------------------------------------- */
+/* --- Responses -------------------------------------------------------------------------------- */
 
-void reader_probe_answered(struct client *client, struct slot *slot,
-                           const struct wire_probe_answer *answer, bool suspect, struct kho_now now)
+void reader_probe_response(struct client *client, struct replica_op *replica_op,
+                           const struct wire_probe_response *response, bool suspect,
+                           struct kho_now now)
 {
-    struct item *item = slot->item;
-    slot->unknown = answer->state == WIRE_UNKNOWN && !KHO_PLANTED(unknown_votes);
-    slot->replied = !slot->unknown;
-    slot->suspect = suspect;
-    slot->state = answer->state;
-    reader_drops(slot, answer->drops);
-    slot->version = answer->state == WIRE_ABSENT ? (struct version){0} : answer->version;
-    slot->no_value |= answer->state == WIRE_VALUE_UNKNOWN;
-    if (item->confirming && slot == &item->slots[item->source])
-        item->confirming = false;
-    reader_advance(client, item, now);
+    struct key_op *key_op = replica_op->key_op;
+    replica_op->unknown = response->state == WIRE_UNKNOWN && !KHO_MUTATION(unknown_votes);
+    replica_op->replied = !replica_op->unknown;
+    replica_op->suspect = suspect;
+    replica_op->state = response->state;
+    reader_note_purge_generation(replica_op, response->purge_generation);
+    replica_op->version = response->state == WIRE_ABSENT ? (struct version){0} : response->version;
+    replica_op->no_value |= response->state == WIRE_VALUE_UNKNOWN;
+    if (key_op->confirming && replica_op == &key_op->replica_ops[key_op->source])
+        key_op->confirming = false;
+    reader_advance(client, key_op, now);
 }
 
-bool reader_wants(const struct item *item, struct version version)
+bool reader_wants(const struct key_op *key_op, struct version version)
 {
-    return !item->have_record || version_compare(version, item->version) > 0;
+    return !key_op->have_record || version_compare(version, key_op->version) > 0;
 }
 
-static void reader_record(struct client *client, struct item *item, const struct record *record,
+static void reader_record(struct client *client, struct key_op *key_op, const struct record *record,
                           const uint8_t *raw)
 {
     bool tombstone = record_is_tombstone(record);
-    bool usable = tombstone || !item->want_value || record->value != NULL;
-    if (!usable || !reader_wants(item, record->version))
+    bool usable = tombstone || !key_op->want_value || record->value != NULL;
+    if (!usable || !reader_wants(key_op, record->version))
         return;
-    reader_take(client, item, record->version);
-    item->tombstone = tombstone;
-    item->value = record->value;
-    item->raw = raw;
-    item->value_len = record->raw_len;
-    item->stored_len = record->stored_len;
-    item->codec = record->codec;
-    item->content = record->hash;
+    reader_take(client, key_op, record->version);
+    key_op->tombstone = tombstone;
+    key_op->value = record->value;
+    key_op->raw = raw;
+    key_op->value_len = record->raw_len;
+    key_op->stored_len = record->stored_len;
+    key_op->codec = record->codec;
+    key_op->content = record->hash;
 }
 
-void reader_answered(struct client *client, struct slot *slot, int status, bool suspect,
-                     const struct wire_read_answer *answer, const struct record *record,
-                     const uint8_t *raw, struct kho_now now)
+void reader_read_response(struct client *client, struct replica_op *replica_op, int status,
+                          bool suspect, const struct wire_read_response *response,
+                          const struct record *record, const uint8_t *raw, struct kho_now now)
 {
-    struct item *item = slot->item;
-    if (item->phase != ITEM_READ)
+    struct key_op *key_op = replica_op->key_op;
+    if (key_op->phase != KEY_OP_READ)
         return;
     if (status == -ENOMEM) {
-        item_end_read(client, item, -ENOMEM);
+        key_op_end_read(client, key_op, -ENOMEM);
         return;
     }
     if (status != 0) {
-        /* No record from here; its vote, if it has one, is asked for by itself. */
-        slot->no_value = true;
+        /* This replica cannot supply the record. Its vote is requested separately. */
+        replica_op->no_value = true;
         /* The replica may have lost the version that it reported, so it has to vote again. */
-        slot->replied &= status != KHO_EUNKNOWN;
-        if (!slot->replied)
-            reader_ask(client, slot, SLOT_PROBE, now);
-        if (!reader_reading(client, item, false, now))
-            reader_hedge(client, item, now);
+        replica_op->replied &= status != KHO_EUNKNOWN;
+        if (!replica_op->replied)
+            reader_request(client, replica_op, REPLICA_OP_PROBE, now);
+        if (!reader_reading(client, key_op, false, now))
+            reader_hedge(client, key_op, now);
     } else {
-        slot->unknown = false;
-        slot->replied = true;
-        slot->suspect = suspect;
-        slot->state = answer->state;
-        reader_drops(slot, answer->drops);
-        slot->version = record != NULL ? record->version : (struct version){0};
+        replica_op->unknown = false;
+        replica_op->replied = true;
+        replica_op->suspect = suspect;
+        replica_op->state = response->state;
+        reader_note_purge_generation(replica_op, response->purge_generation);
+        replica_op->version = record != NULL ? record->version : (struct version){0};
         if (record != NULL)
-            reader_record(client, item, record, raw);
+            reader_record(client, key_op, record, raw);
     }
-    reader_advance(client, item, now);
+    reader_advance(client, key_op, now);
 }
 
-void reader_copy_answered(struct client *client, struct slot *slot, int status, struct kho_now now)
+void reader_write_back_response(struct client *client, struct replica_op *replica_op, int status,
+                                struct kho_now now)
 {
-    struct item *item = slot->item;
-    if (item->phase != ITEM_READ)
+    struct key_op *key_op = replica_op->key_op;
+    if (key_op->phase != KEY_OP_READ)
         return;
     switch (status) {
     case 0:
-        slot->acked = true;
+        replica_op->acked = true;
         break;
-    case KHO_EDROPPED:
-        reader_start(client, item, now);
+    case KHO_EPURGED:
+        reader_start(client, key_op, now);
         return;
     case KHO_EEPOCHOLD:
     case KHO_EBEHIND:
     case KHO_EBUSY:
     case KHO_ESTOPPING:
-        session_hold(slot->session, now);
-        slot_ask(client, slot, SLOT_COPY, now);
+        session_hold(replica_op->session, now);
+        replica_op_submit(client, replica_op, REPLICA_OP_WRITE_BACK, now);
         return;
     default:
-        slot->refused = true;
-        item->refusal = status;
+        replica_op->refused = true;
+        key_op->refusal = status;
     }
-    reader_advance(client, item, now);
+    reader_advance(client, key_op, now);
 }

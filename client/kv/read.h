@@ -4,27 +4,30 @@
 
 #include "client/kv/types.h"
 
-void reader_start(struct client *client, struct item *item, struct kho_now now);
-/* Looks at what is known and does what comes next. */
-void reader_advance(struct client *client, struct item *item, struct kho_now now);
-void reader_probe_answered(struct client *client, struct slot *slot,
-                           const struct wire_probe_answer *answer, bool suspect,
+void reader_start(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Examines the responses so far and takes the next action, which may end the read. */
+void reader_advance(struct client *client, struct key_op *key_op, struct kho_now now);
+void reader_probe_response(struct client *client, struct replica_op *replica_op,
+                           const struct wire_probe_response *response, bool suspect,
                            struct kho_now now);
-/* `record` is NULL where none came; with `status` not 0 the replica can't give it. A value, if
- * wanted, is in the call's chunks and has its content hash; `raw`: it unpacked, for a get. */
-void reader_answered(struct client *client, struct slot *slot, int status, bool suspect,
-                     const struct wire_read_answer *answer, const struct record *record,
-                     const uint8_t *raw, struct kho_now now);
-void reader_copy_answered(struct client *client, struct slot *slot, int status, struct kho_now now);
-/* The slot that was to bring the record can't for now (its connection broke). */
-void reader_source_lost(struct client *client, struct slot *slot, struct kho_now now);
-/* Is the value of that version worth keeping? */
-bool reader_wants(const struct item *item, struct version version);
-/* Asks those for their votes that weren't asked yet. */
-void reader_ask_all(struct client *client, struct item *item, struct kho_now now);
-/* The same, and one more replica for the record. */
-void reader_hedge(struct client *client, struct item *item, struct kho_now now);
-/* A step is over: the reads of the next one go to another replica first. */
+/* Handles the response to a READ. `record` is NULL if the response has none. A nonzero `status`
+ * means that the replica cannot supply it. If the value is needed, it is in the call's memory and
+ * its content hash has been checked. For a get, `raw` is the uncompressed value. */
+void reader_read_response(struct client *client, struct replica_op *replica_op, int status,
+                          bool suspect, const struct wire_read_response *response,
+                          const struct record *record, const uint8_t *raw, struct kho_now now);
+void reader_write_back_response(struct client *client, struct replica_op *replica_op, int status,
+                                struct kho_now now);
+/* Notes that the replica chosen to supply the record cannot do so now, for example because its
+ * connection broke. */
+void reader_source_lost(struct client *client, struct replica_op *replica_op, struct kho_now now);
+/* Returns true if the value of this version is worth keeping. */
+bool reader_wants(const struct key_op *key_op, struct version version);
+/* Probes every replica that has not been queried yet. */
+void reader_probe_all(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Requests the record from one more replica, and probes all others. */
+void reader_hedge(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Runs at the end of a step, so that the reads of the next step go to another replica first. */
 void readers_rotate(struct client *client);
 
 #endif

@@ -1,314 +1,326 @@
-/* slot.c: one item at one replica: waiting, packed, answered.
+/* replica_op.c: the request of one key op to one replica, from the queue to the response.
  *
- * It owns slots between slot_ask and the answer, the frames of items under way (batches), and
- * values too large for a frame. The happy path: slot_ask queues on the session; pack.c puts it into
- * a batch; batch_frame decodes the answer and hands each entry to its slot's item.
+ * It owns replica ops while they are outstanding, the request frames in flight, and the requests
+ * for values too large for a frame. replica_op_submit() queues an op on its session, and send.c
+ * packs it into a frame. request_frame_response() decodes the response and passes each entry to its
+ * key op.
  *
- * How it fails: a broken connection, or a node that refuses the whole frame for the time being,
- * sends the slots to wait again; other refusals are every entry's. An answer that doesn't fit what
- * was asked breaks the session. An item that ends first takes its slots out of the batch. */
+ * If the connection breaks, or the node refuses the whole frame temporarily, the ops are queued
+ * again. Any other refusal of a frame applies to each entry. A response that does not match the
+ * request breaks the session. A key op that ends early removes its replica ops from their
+ * frames. */
 #include "client/kv/replica_op.h"
 
 #include "client/kv/hedge.h"
-#include "client/kv/item.h"
+#include "client/kv/key_op.h"
 #include "client/kv/kv_call.h"
 #include "client/kv/read.h"
 
 #include <proto/value_codec.h>
 
-#define SLOT_VALUE_FRAME_MAX (KHO_FRAME_MAX - KHO_FRAME_HEAD)
+#define REPLICA_OP_VALUE_FRAME_MAX (KHO_FRAME_MAX - KHO_FRAME_HEADER)
 
-struct record item_record(const struct item *item)
+struct record key_op_record(const struct key_op *key_op)
 {
     return (struct record){
-        .collection = item->call->collection,
-        .key_len = item->key_len,
-        .flags = item->tombstone ? KHO_RECORD_TOMBSTONE : 0,
-        .codec = item->codec,
-        .version = item->version,
-        .raw_len = item->value_len,
-        .stored_len = item->stored_len,
-        .hash = item->content,
-        .key = item->key,
-        .value = item->value,
+        .collection = key_op->call->collection,
+        .key_len = key_op->key_len,
+        .flags = key_op->tombstone ? KHO_RECORD_TOMBSTONE : 0,
+        .codec = key_op->codec,
+        .version = key_op->version,
+        .raw_len = key_op->value_len,
+        .stored_len = key_op->stored_len,
+        .hash = key_op->content,
+        .key = key_op->key,
+        .value = key_op->value,
     };
 }
 
-static bool slot_writes(const struct slot *slot)
+static bool replica_op_writes(const struct replica_op *replica_op)
 {
-    return slot->kind == SLOT_WRITE || slot->kind == SLOT_COPY;
+    return replica_op->kind == REPLICA_OP_WRITE || replica_op->kind == REPLICA_OP_WRITE_BACK;
 }
 
-/* Passes on the response to a write. A copy is a read repair, or a write that was sent again. */
-static void slot_write_answered(struct client *client, struct slot *slot, int status,
-                                struct kho_now now)
+/* Passes on the response to a write. A write-back is either a read repair or a write that was sent
+ * again. */
+static void replica_op_write_response(struct client *client, struct replica_op *replica_op,
+                                      int status, struct kho_now now)
 {
-    if (records_write(slot->item->call))
-        item_write_answered(client, slot, status, now);
+    if (kv_call_is_write(replica_op->key_op->call))
+        key_op_write_response(client, replica_op, status, now);
     else
-        reader_copy_answered(client, slot, status, now);
+        reader_write_back_response(client, replica_op, status, now);
 }
 
-static void slot_mark_sent(struct slot *slot)
+static void replica_op_mark_sent(struct replica_op *replica_op)
 {
-    slot->ask = SLOT_SENT;
-    if (slot_writes(slot)) {
-        slot->twice = slot->maybe;
-        slot->maybe = true;
+    replica_op->stage = REPLICA_OP_SENT;
+    if (replica_op_writes(replica_op)) {
+        replica_op->sent_twice = replica_op->maybe_stored;
+        replica_op->maybe_stored = true;
     }
 }
 
-void slot_sent(struct slot *slot, struct batch *batch, uint32_t index)
+void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame, uint32_t index)
 {
-    slot->batch = batch;
-    slot->index = index;
-    slot_mark_sent(slot);
+    replica_op->frame = frame;
+    replica_op->index = index;
+    replica_op_mark_sent(replica_op);
 }
 
 /* --- Large values ----------------------------------------------------------------------------- */
 
-static void item_large_end(struct client *client, struct request *request, int status,
-                           struct kho_now now);
+static void key_op_large_end(struct client *client, struct request *request, int status,
+                             struct kho_now now);
 
-void item_large_sent(struct request *request)
+void key_op_large_sent(struct request *request)
 {
-    if (request->end != item_large_end)
+    if (request->end != key_op_large_end)
         return;
-    struct large *large = KHO_CONTAINER_OF(request, struct large, request);
-    slot_mark_sent(large->slot);
+    struct large_write *large = KHO_CONTAINER_OF(request, struct large_write, request);
+    replica_op_mark_sent(large->replica_op);
 }
 
 static void large_frame(struct client *client, struct request *request,
-                        const struct wire_head *head, const uint8_t *body, size_t len,
+                        const struct wire_header *header, const uint8_t *body, size_t len,
                         struct kho_now now)
 {
-    struct large *large = KHO_CONTAINER_OF(request, struct large, request);
-    struct slot *slot = large->slot;
-    int status = len == WIRE_STATUS_ANSWER ? (int32_t)kho_load32(body) : KHO_EMALFORMED;
-    if (head->count != 1 || len != WIRE_STATUS_ANSWER || status > 0) {
-        session_break(client, slot->session, KHO_EMALFORMED, now);
+    struct large_write *large = KHO_CONTAINER_OF(request, struct large_write, request);
+    struct replica_op *replica_op = large->replica_op;
+    int status = len == WIRE_STATUS_RESPONSE ? (int32_t)kho_load32(body) : KHO_EMALFORMED;
+    if (header->count != 1 || len != WIRE_STATUS_RESPONSE || status > 0) {
+        session_break(client, replica_op->session, KHO_EMALFORMED, now);
         return;
     }
-    /* The request is over with this frame, so its end is not needed any more. */
-    slot->large = NULL;
-    slot->ask = SLOT_IDLE;
+    /* This frame completes the request, so its `end` callback is not needed. */
+    replica_op->large = NULL;
+    replica_op->stage = REPLICA_OP_IDLE;
     request_drop(client, request);
     client_release(client, large);
-    slot_write_answered(client, slot, status, now);
+    replica_op_write_response(client, replica_op, status, now);
 }
 
-static bool slot_large_wait(struct client *client, struct slot *slot, struct kho_now now)
+static bool replica_op_large_wait(struct client *client, struct replica_op *replica_op,
+                                  struct kho_now now)
 {
-    const struct item *item = slot->item;
-    struct large *large = (struct large *)client_allocate_zeroed(client, sizeof *large);
+    const struct key_op *key_op = replica_op->key_op;
+    struct large_write *large = (struct large_write *)client_allocate_zeroed(client, sizeof *large);
     if (large == NULL)
         return false;
-    struct record record = item_record(item);
+    struct record record = key_op_record(key_op);
     uint8_t *to = large->body;
-    if (slot->kind == SLOT_COPY) {
-        kho_store64(to, slot->drops);
-        to += WIRE_DROPS;
+    if (replica_op->kind == REPLICA_OP_WRITE_BACK) {
+        kho_store64(to, replica_op->purge_generation);
+        to += WIRE_PURGE_GENERATION;
         large->request.flags = KHO_FRAME_COPY;
     }
-    to += record_encode_head(&record, to);
-    large->slot = slot;
+    to += record_encode_header(&record, to);
+    large->replica_op = replica_op;
     large->request.type = WIRE_WRITE_LARGE;
     large->request.count = 1;
     large->request.body = large->body;
     large->request.body_len = (uint32_t)(to - large->body);
-    large->request.data = item->value;
-    large->request.data_len = item->stored_len;
+    large->request.data = key_op->value;
+    large->request.data_len = key_op->stored_len;
     large->request.key_ops = true;
     large->request.deadline_ns = CLIENT_NEVER;
     large->request.frame = large_frame;
-    large->request.end = item_large_end;
-    slot->large = large;
-    request_send_on(client, &large->request, slot->session, now);
+    large->request.end = key_op_large_end;
+    replica_op->large = large;
+    request_send_on(client, &large->request, replica_op->session, now);
     return true;
 }
 
-/* --- Asking ----------------------------------------------------------------------------------- */
+/* --- Submitting ------------------------------------------------------------------------------- */
 
-void slot_detach(struct client *client, struct slot *slot)
+void replica_op_detach(struct client *client, struct replica_op *replica_op)
 {
-    if (slot->large != NULL) {
-        request_drop(client, &slot->large->request);
-        client_release(client, slot->large);
-        slot->large = NULL;
-    } else if (slot->ask == SLOT_WAITING) {
-        queue_remove(&slot->link);
-        slot->session->waiting_count[slot->kind]--;
-    } else if (slot->ask == SLOT_SENT) {
-        if (slot->batch->large_slot == slot)
-            slot->batch->large_slot = NULL;
-        slot->batch->slots[slot->index] = NULL;
-        slot->batch = NULL;
+    if (replica_op->large != NULL) {
+        request_drop(client, &replica_op->large->request);
+        client_release(client, replica_op->large);
+        replica_op->large = NULL;
+    } else if (replica_op->stage == REPLICA_OP_WAITING) {
+        queue_remove(&replica_op->link);
+        replica_op->session->waiting_count[replica_op->kind]--;
+    } else if (replica_op->stage == REPLICA_OP_SENT) {
+        if (replica_op->frame->large_replica_op == replica_op)
+            replica_op->frame->large_replica_op = NULL;
+        replica_op->frame->replica_ops[replica_op->index] = NULL;
+        replica_op->frame = NULL;
     }
-    slot->ask = SLOT_IDLE;
+    replica_op->stage = REPLICA_OP_IDLE;
 }
 
-static size_t slot_record_size(const struct slot *slot)
+static size_t replica_op_record_size(const struct replica_op *replica_op)
 {
-    return (slot->kind == SLOT_COPY ? WIRE_DROPS : 0) + (size_t)KHO_RECORD_HEAD +
-           slot->item->key_len + slot->item->stored_len;
+    return (replica_op->kind == REPLICA_OP_WRITE_BACK ? WIRE_PURGE_GENERATION : 0) +
+           (size_t)KHO_RECORD_HEADER + replica_op->key_op->key_len + replica_op->key_op->stored_len;
 }
 
-void slot_ask(struct client *client, struct slot *slot, enum slot_kind kind, struct kho_now now)
+void replica_op_submit(struct client *client, struct replica_op *replica_op,
+                       enum replica_op_kind kind, struct kho_now now)
 {
-    slot_detach(client, slot);
-    slot->kind = (uint8_t)kind;
-    if (slot_writes(slot) && slot_record_size(slot) > SLOT_VALUE_FRAME_MAX) {
-        slot->ask = SLOT_WAITING;
-        if (slot_large_wait(client, slot, now))
+    replica_op_detach(client, replica_op);
+    replica_op->kind = (uint8_t)kind;
+    if (replica_op_writes(replica_op) &&
+        replica_op_record_size(replica_op) > REPLICA_OP_VALUE_FRAME_MAX) {
+        replica_op->stage = REPLICA_OP_WAITING;
+        if (replica_op_large_wait(client, replica_op, now))
             return;
-        /* Nothing was sent: this replica has refused for want of our memory. */
-        slot->ask = SLOT_IDLE;
-        slot->refused = true;
-        slot->item->refusal = -ENOMEM;
+        /* Nothing was sent, because the client is out of memory. Treat it as a refusal by this
+         * replica. */
+        replica_op->stage = REPLICA_OP_IDLE;
+        replica_op->refused = true;
+        replica_op->key_op->refusal = -ENOMEM;
         return;
     }
-    slot->ask = SLOT_WAITING;
-    queue_push(&slot->session->waiting[kind], &slot->link);
-    slot->session->waiting_count[kind]++;
+    replica_op->stage = REPLICA_OP_WAITING;
+    queue_push(&replica_op->session->waiting[kind], &replica_op->link);
+    replica_op->session->waiting_count[kind]++;
 }
 
 /* --- Refusals of whole frames ----------------------------------------------------------------- */
 
-/* The node may take it later, or over another connection. */
-static bool slot_status_passes(int status)
+/* Returns true if the node may accept the request later, or on another connection. */
+static bool replica_op_status_is_transient(int status)
 {
     return status == KHO_EUNAVAILABLE || status == KHO_EEPOCHOLD || status == KHO_EBEHIND ||
            status == KHO_ENOMAP || status == KHO_ESTOPPING || status == KHO_EBUSY ||
            status == -ENOMEM || status == 0;
 }
 
-static void slot_failed(struct client *client, struct slot *slot, int status, struct kho_now now)
+static void replica_op_failed(struct client *client, struct replica_op *replica_op, int status,
+                              struct kho_now now)
 {
-    static const struct wire_probe_answer no_vote = {.state = WIRE_UNKNOWN};
-    if (slot_status_passes(status)) {
-        /* Refused as a whole means not carried out. A broken connection leaves that open, and so
-         * does a map that came into force after the write was accepted (R5). */
+    static const struct wire_probe_response no_vote = {.state = WIRE_UNKNOWN};
+    if (replica_op_status_is_transient(status)) {
+        /* A frame that is refused as a whole was not executed. A broken connection leaves that
+         * uncertain, and so does a map that became current after the node accepted the write
+         * (R5). */
         bool refused = status != KHO_EUNAVAILABLE && status != KHO_EEPOCHOLD && status != 0;
-        if (slot_writes(slot) && refused && !slot->twice)
-            slot->maybe = false;
-        if (slot->kind == SLOT_READ) {
-            reader_source_lost(client, slot, now);
+        if (replica_op_writes(replica_op) && refused && !replica_op->sent_twice)
+            replica_op->maybe_stored = false;
+        if (replica_op->kind == REPLICA_OP_READ) {
+            reader_source_lost(client, replica_op, now);
             return;
         }
-        slot_ask(client, slot, (enum slot_kind)slot->kind, now);
-        if (slot->kind == SLOT_PROBE && slot->item->phase == ITEM_READ)
-            reader_advance(client, slot->item, now);
-    } else if (slot->kind == SLOT_PROBE) {
-        item_probe_answered(client, slot, &no_vote, false, UINT64_MAX, now);
-    } else if (slot->kind == SLOT_READ) {
-        reader_answered(client, slot, status, false, NULL, NULL, NULL, now);
+        replica_op_submit(client, replica_op, (enum replica_op_kind)replica_op->kind, now);
+        if (replica_op->kind == REPLICA_OP_PROBE && replica_op->key_op->phase == KEY_OP_READ)
+            reader_advance(client, replica_op->key_op, now);
+    } else if (replica_op->kind == REPLICA_OP_PROBE) {
+        key_op_probe_response(client, replica_op, &no_vote, false, UINT64_MAX, now);
+    } else if (replica_op->kind == REPLICA_OP_READ) {
+        reader_read_response(client, replica_op, status, false, NULL, NULL, NULL, now);
     } else {
-        slot_write_answered(client, slot, status, now);
+        replica_op_write_response(client, replica_op, status, now);
     }
 }
 
-static void item_large_end(struct client *client, struct request *request, int status,
-                           struct kho_now now)
+static void key_op_large_end(struct client *client, struct request *request, int status,
+                             struct kho_now now)
 {
-    struct large *large = KHO_CONTAINER_OF(request, struct large, request);
-    struct slot *slot = large->slot;
-    slot->large = NULL;
-    slot->ask = SLOT_IDLE;
+    struct large_write *large = KHO_CONTAINER_OF(request, struct large_write, request);
+    struct replica_op *replica_op = large->replica_op;
+    replica_op->large = NULL;
+    replica_op->stage = REPLICA_OP_IDLE;
     client_release(client, large);
-    slot_failed(client, slot, status, now);
+    replica_op_failed(client, replica_op, status, now);
 }
 
-void batch_end(struct client *client, struct request *request, int status, struct kho_now now)
+void request_frame_end(struct client *client, struct request *request, int status,
+                       struct kho_now now)
 {
-    struct batch *batch = KHO_CONTAINER_OF(request, struct batch, request);
+    struct request_frame *frame = KHO_CONTAINER_OF(request, struct request_frame, request);
     bool broken = false;
-    hedge_batch_ended(client, batch, status == 0, now);
-    for (uint32_t i = 0; i < batch->count; i++) {
-        struct slot *slot = batch->slots[i];
-        if (slot == NULL)
+    hedge_frame_ended(client, frame, status == 0, now);
+    for (uint32_t i = 0; i < frame->count; i++) {
+        struct replica_op *replica_op = frame->replica_ops[i];
+        if (replica_op == NULL)
             continue;
-        batch->slots[i] = NULL;
-        slot->batch = NULL;
-        slot->ask = SLOT_IDLE;
+        frame->replica_ops[i] = NULL;
+        replica_op->frame = NULL;
+        replica_op->stage = REPLICA_OP_IDLE;
         broken |= status == 0;
-        slot_failed(client, slot, status, now);
+        replica_op_failed(client, replica_op, status, now);
     }
-    struct session *session = batch->session;
-    client_release(client, batch);
-    /* The answer ended without a word about some entry. */
+    struct session *session = frame->session;
+    client_release(client, frame);
+    /* The response ended without covering every entry. */
     if (broken)
         session_break(client, session, KHO_EMALFORMED, now);
 }
 
-/* --- Answers ---------------------------------------------------------------------------------- */
+/* --- Responses -------------------------------------------------------------------------------- */
 
-/* The slot of an entry, taken out of the batch, or NULL: nobody waits for it. */
-static struct slot *batch_take(struct batch *batch, uint32_t index)
+/* Removes entry `index` from the frame and returns its replica op, or NULL if the op was
+ * withdrawn. */
+static struct replica_op *request_frame_take(struct request_frame *frame, uint32_t index)
 {
-    struct slot *slot = batch->slots[index];
-    if (slot == NULL)
+    struct replica_op *replica_op = frame->replica_ops[index];
+    if (replica_op == NULL)
         return NULL;
-    batch->slots[index] = NULL;
-    slot->batch = NULL;
-    slot->ask = SLOT_IDLE;
-    return slot;
+    frame->replica_ops[index] = NULL;
+    replica_op->frame = NULL;
+    replica_op->stage = REPLICA_OP_IDLE;
+    return replica_op;
 }
 
-static bool batch_probe_frame(struct client *client, struct batch *batch,
-                              const struct wire_head *head, const uint8_t *body, size_t len,
-                              struct kho_now now)
+static bool request_frame_probe_response(struct client *client, struct request_frame *frame,
+                                         const struct wire_header *header, const uint8_t *body,
+                                         size_t len, struct kho_now now)
 {
-    if (len != (size_t)head->count * WIRE_PROBE_ANSWER ||
-        head->count > batch->count - batch->answered)
+    if (len != (size_t)header->count * WIRE_PROBE_RESPONSE ||
+        header->count > frame->count - frame->responded)
         return false;
-    bool suspect = (head->flags & KHO_FRAME_SUSPECT) != 0;
-    for (uint32_t i = 0; i < head->count; i++) {
-        struct wire_probe_answer answer;
-        wire_probe_answer_decode(body + (size_t)i * WIRE_PROBE_ANSWER, &answer);
-        if (answer.state > WIRE_UNKNOWN || answer.version.counter > KHO_COUNTER_MAX)
+    bool suspect = (header->flags & KHO_FRAME_SUSPECT) != 0;
+    for (uint32_t i = 0; i < header->count; i++) {
+        struct wire_probe_response response;
+        wire_probe_response_decode(body + (size_t)i * WIRE_PROBE_RESPONSE, &response);
+        if (response.state > WIRE_UNKNOWN || response.version.counter > KHO_COUNTER_MAX)
             return false;
-        struct slot *slot = batch_take(batch, batch->answered++);
-        if (slot != NULL)
-            item_probe_answered(client, slot, &answer, suspect, head->wall_ms, now);
+        struct replica_op *replica_op = request_frame_take(frame, frame->responded++);
+        if (replica_op != NULL)
+            key_op_probe_response(client, replica_op, &response, suspect, header->wall_ms, now);
     }
     return true;
 }
 
-static bool batch_write_frame(struct client *client, struct batch *batch,
-                              const struct wire_head *head, const uint8_t *body, size_t len,
-                              struct kho_now now)
+static bool request_frame_write_response(struct client *client, struct request_frame *frame,
+                                         const struct wire_header *header, const uint8_t *body,
+                                         size_t len, struct kho_now now)
 {
-    if (len != (size_t)head->count * WIRE_STATUS_ANSWER ||
-        head->count > batch->count - batch->answered)
+    if (len != (size_t)header->count * WIRE_STATUS_RESPONSE ||
+        header->count > frame->count - frame->responded)
         return false;
-    for (uint32_t i = 0; i < head->count; i++) {
-        int status = (int32_t)kho_load32(body + (size_t)i * WIRE_STATUS_ANSWER);
+    for (uint32_t i = 0; i < header->count; i++) {
+        int status = (int32_t)kho_load32(body + (size_t)i * WIRE_STATUS_RESPONSE);
         if (status > 0)
             return false;
-        struct slot *slot = batch_take(batch, batch->answered++);
-        if (slot != NULL)
-            slot_write_answered(client, slot, status, now);
+        struct replica_op *replica_op = request_frame_take(frame, frame->responded++);
+        if (replica_op != NULL)
+            replica_op_write_response(client, replica_op, status, now);
     }
     return true;
 }
 
-/* The record must be the one that was asked for. */
-static bool batch_record_fits(const struct item *item, const struct record *record)
+/* Returns true if the record has the collection and the key that were requested. */
+static bool request_frame_record_fits(const struct key_op *key_op, const struct record *record)
 {
-    return record->collection == item->call->collection && record->key_len == item->key_len &&
-           memcmp(record->key, item->key, item->key_len) == 0;
+    return record->collection == key_op->call->collection && record->key_len == key_op->key_len &&
+           memcmp(record->key, key_op->key, key_op->key_len) == 0;
 }
 
-/* Checks the value of a record against its content hash, and unpacks it for a get that wants it:
- * *ret_raw is in the call's chunks, or the record's bytes themselves. 0, KHO_ECHECKSUM, -ENOMEM. */
-static int batch_value(struct client *client, const struct item *item, const struct record *record,
-                       bool wanted, const uint8_t **ret_raw)
+/* Checks a record's value against its content hash, and decompresses it if a get needs it. *ret_raw
+ * then points into the call's memory, or to the record's own bytes. Returns 0, KHO_ECHECKSUM or
+ * -ENOMEM. */
+static int request_frame_value(struct client *client, const struct key_op *key_op,
+                               const struct record *record, bool wanted, const uint8_t **ret_raw)
 {
-    if (record->codec == KHO_CODEC_NONE || !wanted || item->call->verb != CLIENT_GET) {
+    if (record->codec == KHO_CODEC_NONE || !wanted || key_op->call->verb != CLIENT_GET) {
         *ret_raw = record->value;
-        return value_matches(record, client->piece) ? 0 : KHO_ECHECKSUM;
+        return value_matches(record, client->chunk) ? 0 : KHO_ECHECKSUM;
     }
-    uint8_t *raw = records_value(client, item->call, record->raw_len);
+    uint8_t *raw = kv_call_allocate_value(client, key_op->call, record->raw_len);
     if (raw == NULL)
         return -ENOMEM;
     if (value_unpack(record, raw) != 0)
@@ -318,20 +330,20 @@ static int batch_value(struct client *client, const struct item *item, const str
     return kho_id_equal(&hash, &record->hash) ? 0 : KHO_ECHECKSUM;
 }
 
-/* A record that lies whole in the frame (or its head, where only that was asked). */
-static void batch_record(struct client *client, struct slot *slot, bool suspect,
-                         const struct wire_read_answer *answer, struct record *record,
-                         struct kho_now now)
+/* Handles a record that is complete within the frame, or its header if only that was requested. */
+static void request_frame_record(struct client *client, struct replica_op *replica_op, bool suspect,
+                                 const struct wire_read_response *response, struct record *record,
+                                 struct kho_now now)
 {
-    struct item *item = slot->item;
+    struct key_op *key_op = replica_op->key_op;
     const uint8_t *raw = NULL;
-    bool wanted = item->want_value && record->value != NULL && !record_is_tombstone(record) &&
-                  reader_wants(item, record->version);
-    int status = batch_record_fits(item, record) ? 0 : KHO_ECOLLISION;
+    bool wanted = key_op->want_value && record->value != NULL && !record_is_tombstone(record) &&
+                  reader_wants(key_op, record->version);
+    int status = request_frame_record_fits(key_op, record) ? 0 : KHO_ECOLLISION;
     if (status == 0 && record->value != NULL)
-        status = batch_value(client, item, record, wanted, &raw);
+        status = request_frame_value(client, key_op, record, wanted, &raw);
     if (wanted && status == 0) {
-        uint8_t *value = records_value(client, item->call, record->stored_len);
+        uint8_t *value = kv_call_allocate_value(client, key_op->call, record->stored_len);
         if (value != NULL && record->stored_len > 0)
             memcpy(value, record->value, record->stored_len);
         if (value == NULL)
@@ -341,124 +353,131 @@ static void batch_record(struct client *client, struct slot *slot, bool suspect,
     } else {
         record->value = NULL;
     }
-    reader_answered(client, slot, status, suspect, answer, status == 0 ? record : NULL, raw, now);
+    reader_read_response(client, replica_op, status, suspect, response, status == 0 ? record : NULL,
+                         raw, now);
 }
 
-/* One entry of a READ answer. Returns its bytes, or KHO_EMALFORMED. */
-static int batch_read_entry(struct client *client, struct batch *batch, bool suspect,
-                            const uint8_t *from, size_t len, struct kho_now now)
+/* Handles one entry of a READ response. Returns its length in bytes, or KHO_EMALFORMED. */
+static int request_frame_read_entry(struct client *client, struct request_frame *frame,
+                                    bool suspect, const uint8_t *from, size_t len,
+                                    struct kho_now now)
 {
-    struct wire_read_answer answer;
+    struct wire_read_response response;
     struct record record = {0};
-    if (len < WIRE_READ_ANSWER)
+    if (len < WIRE_READ_RESPONSE)
         return KHO_EMALFORMED;
-    wire_read_answer_decode(from, &answer);
-    bool has =
-        answer.status == 0 && (answer.state == WIRE_PRESENT || answer.state == WIRE_TOMBSTONE);
-    if (answer.index >= batch->count || answer.record_len > len - WIRE_READ_ANSWER ||
-        (answer.status == 0 && !has && answer.state != WIRE_ABSENT) ||
-        (has ? answer.record_len == 0 : answer.record_len != 0))
+    wire_read_response_decode(from, &response);
+    bool has = response.status == 0 &&
+               (response.state == WIRE_PRESENT || response.state == WIRE_TOMBSTONE);
+    if (response.index >= frame->count || response.record_len > len - WIRE_READ_RESPONSE ||
+        (response.status == 0 && !has && response.state != WIRE_ABSENT) ||
+        (has ? response.record_len == 0 : response.record_len != 0))
         return KHO_EMALFORMED;
-    const uint8_t *bytes = from + WIRE_READ_ANSWER;
+    const uint8_t *bytes = from + WIRE_READ_RESPONSE;
     if (has) {
-        int used = record_decode(bytes, answer.record_len, &record);
+        int used = record_decode(bytes, response.record_len, &record);
         if (used < 0)
-            used = record_decode_head(bytes, answer.record_len, &record);
-        if (used < 0 || (uint32_t)used != answer.record_len ||
-            record_is_tombstone(&record) != (answer.state == WIRE_TOMBSTONE))
+            used = record_decode_header(bytes, response.record_len, &record);
+        if (used < 0 || (uint32_t)used != response.record_len ||
+            record_is_tombstone(&record) != (response.state == WIRE_TOMBSTONE))
             return KHO_EMALFORMED;
     }
-    struct slot *slot = batch_take(batch, answer.index);
-    if (slot != NULL && has)
-        batch_record(client, slot, suspect, &answer, &record, now);
-    else if (slot != NULL)
-        reader_answered(client, slot, answer.status, suspect, &answer, NULL, NULL, now);
-    return WIRE_READ_ANSWER + (int)answer.record_len;
+    struct replica_op *replica_op = request_frame_take(frame, response.index);
+    if (replica_op != NULL && has)
+        request_frame_record(client, replica_op, suspect, &response, &record, now);
+    else if (replica_op != NULL)
+        reader_read_response(client, replica_op, response.status, suspect, &response, NULL, NULL,
+                             now);
+    return WIRE_READ_RESPONSE + (int)response.record_len;
 }
 
-/* The begin of a large value: the slot stays in the batch until the value is whole. */
-static bool batch_large_begin(struct client *client, struct batch *batch, bool suspect,
-                              const uint8_t *body, size_t len)
+/* Handles the first frame of a large value. The replica op stays in the request frame until the
+ * value is complete. */
+static bool request_frame_large_begin(struct client *client, struct request_frame *frame,
+                                      bool suspect, const uint8_t *body, size_t len)
 {
-    struct wire_read_answer *answer = &batch->large_answer;
-    struct record *record = &batch->large;
-    if (len < WIRE_READ_ANSWER)
+    struct wire_read_response *response = &frame->large_response;
+    struct record *record = &frame->large;
+    if (len < WIRE_READ_RESPONSE)
         return false;
-    wire_read_answer_decode(body, answer);
-    if (answer->index >= batch->count || answer->status != 0 || answer->state != WIRE_PRESENT ||
-        record_decode_head(body + WIRE_READ_ANSWER, len - WIRE_READ_ANSWER, record) < 0)
+    wire_read_response_decode(body, response);
+    if (response->index >= frame->count || response->status != 0 ||
+        response->state != WIRE_PRESENT ||
+        record_decode_header(body + WIRE_READ_RESPONSE, len - WIRE_READ_RESPONSE, record) < 0)
         return false;
-    batch->large_open = true;
-    batch->slow_by_size = true;
-    batch->large_suspect = suspect;
-    batch->large_got = 0;
-    batch->large_bytes = NULL;
-    struct slot *slot = batch->slots[answer->index];
-    batch->large_slot = slot;
-    if (slot == NULL)
+    frame->large_open = true;
+    frame->slow_by_size = true;
+    frame->large_suspect = suspect;
+    frame->large_got = 0;
+    frame->large_bytes = NULL;
+    struct replica_op *replica_op = frame->replica_ops[response->index];
+    frame->large_replica_op = replica_op;
+    if (replica_op == NULL)
         return true;
-    /* What makes it useless is told to the item when its frames are over. */
-    batch->large_status = 0;
-    if (!batch_record_fits(slot->item, record))
-        batch->large_status = KHO_ECOLLISION;
-    else if (!slot->item->want_value)
-        return false; /* only the head was asked */
+    /* An error that makes the value unusable is reported to the key op after the last frame. */
+    frame->large_status = 0;
+    if (!request_frame_record_fits(replica_op->key_op, record))
+        frame->large_status = KHO_ECOLLISION;
+    else if (!replica_op->key_op->want_value)
+        return false; /* only the header was requested */
     else
-        batch->large_bytes = records_value(client, slot->item->call, record->stored_len);
+        frame->large_bytes =
+            kv_call_allocate_value(client, replica_op->key_op->call, record->stored_len);
     record->key = NULL;
     return true;
 }
 
-static void batch_large_done(struct client *client, struct batch *batch, struct kho_now now)
+static void request_frame_large_done(struct client *client, struct request_frame *frame,
+                                     struct kho_now now)
 {
-    struct record *record = &batch->large;
-    batch->large_open = false;
-    if (batch->large_slot == NULL)
+    struct record *record = &frame->large;
+    frame->large_open = false;
+    if (frame->large_replica_op == NULL)
         return;
-    struct slot *slot = batch_take(batch, batch->large_answer.index);
-    batch->large_slot = NULL;
-    record->value = batch->large_bytes;
-    int status = batch->large_status;
+    struct replica_op *replica_op = request_frame_take(frame, frame->large_response.index);
+    frame->large_replica_op = NULL;
+    record->value = frame->large_bytes;
+    int status = frame->large_status;
     const uint8_t *raw = NULL;
-    bool wanted = reader_wants(slot->item, record->version);
+    bool wanted = reader_wants(replica_op->key_op, record->version);
     if (status == 0 && record->value == NULL)
         status = -ENOMEM;
     else if (status == 0)
-        status = batch_value(client, slot->item, record, wanted, &raw);
-    reader_answered(client, slot, status, batch->large_suspect, &batch->large_answer,
-                    status == 0 ? record : NULL, raw, now);
+        status = request_frame_value(client, replica_op->key_op, record, wanted, &raw);
+    reader_read_response(client, replica_op, status, frame->large_suspect, &frame->large_response,
+                         status == 0 ? record : NULL, raw, now);
 }
 
-static bool batch_large_data(struct client *client, struct batch *batch,
-                             const struct wire_head *head, const uint8_t *body, size_t len,
-                             struct kho_now now)
+static bool request_frame_large_data(struct client *client, struct request_frame *frame,
+                                     const struct wire_header *header, const uint8_t *body,
+                                     size_t len, struct kho_now now)
 {
-    if (!batch->large_open || len > batch->large.stored_len - batch->large_got)
+    if (!frame->large_open || len > frame->large.stored_len - frame->large_got)
         return false;
-    if (batch->large_slot != NULL && batch->large_bytes != NULL && len > 0)
-        memcpy(batch->large_bytes + batch->large_got, body, len);
-    batch->large_got += (uint32_t)len;
-    if ((head->flags & KHO_FRAME_LAST_DATA) == 0)
+    if (frame->large_replica_op != NULL && frame->large_bytes != NULL && len > 0)
+        memcpy(frame->large_bytes + frame->large_got, body, len);
+    frame->large_got += (uint32_t)len;
+    if ((header->flags & KHO_FRAME_LAST_DATA) == 0)
         return true;
-    if (batch->large_got != batch->large.stored_len)
+    if (frame->large_got != frame->large.stored_len)
         return false;
-    batch_large_done(client, batch, now);
+    request_frame_large_done(client, frame, now);
     return true;
 }
 
-static bool batch_read_frame(struct client *client, struct batch *batch,
-                             const struct wire_head *head, const uint8_t *body, size_t len,
-                             struct kho_now now)
+static bool request_frame_read_response(struct client *client, struct request_frame *frame,
+                                        const struct wire_header *header, const uint8_t *body,
+                                        size_t len, struct kho_now now)
 {
-    bool suspect = (head->flags & KHO_FRAME_SUSPECT) != 0;
-    if (head->type == WIRE_DATA)
-        return batch_large_data(client, batch, head, body, len, now);
-    if (batch->large_open)
+    bool suspect = (header->flags & KHO_FRAME_SUSPECT) != 0;
+    if (header->type == WIRE_DATA)
+        return request_frame_large_data(client, frame, header, body, len, now);
+    if (frame->large_open)
         return false;
-    if ((head->flags & KHO_FRAME_LARGE) != 0)
-        return head->count == 1 && batch_large_begin(client, batch, suspect, body, len);
-    for (uint32_t i = 0; i < head->count; i++) {
-        int used = batch_read_entry(client, batch, suspect, body, len, now);
+    if ((header->flags & KHO_FRAME_LARGE) != 0)
+        return header->count == 1 && request_frame_large_begin(client, frame, suspect, body, len);
+    for (uint32_t i = 0; i < header->count; i++) {
+        int used = request_frame_read_entry(client, frame, suspect, body, len, now);
         if (used < 0)
             return false;
         body += used;
@@ -467,18 +486,19 @@ static bool batch_read_frame(struct client *client, struct batch *batch,
     return len == 0;
 }
 
-void batch_frame(struct client *client, struct request *request, const struct wire_head *head,
-                 const uint8_t *body, size_t len, struct kho_now now)
+void request_frame_response(struct client *client, struct request *request,
+                            const struct wire_header *header, const uint8_t *body, size_t len,
+                            struct kho_now now)
 {
-    struct batch *batch = KHO_CONTAINER_OF(request, struct batch, request);
-    struct session *session = batch->session;
+    struct request_frame *frame = KHO_CONTAINER_OF(request, struct request_frame, request);
+    struct session *session = frame->session;
     bool good;
-    if (batch->kind == SLOT_PROBE)
-        good = batch_probe_frame(client, batch, head, body, len, now);
-    else if (batch->kind == SLOT_READ)
-        good = batch_read_frame(client, batch, head, body, len, now);
+    if (frame->kind == REPLICA_OP_PROBE)
+        good = request_frame_probe_response(client, frame, header, body, len, now);
+    else if (frame->kind == REPLICA_OP_READ)
+        good = request_frame_read_response(client, frame, header, body, len, now);
     else
-        good = batch_write_frame(client, batch, head, body, len, now);
+        good = request_frame_write_response(client, frame, header, body, len, now);
     if (!good)
         session_break(client, session, KHO_EMALFORMED, now);
 }

@@ -4,18 +4,21 @@
 
 #include "client/kv/types.h"
 
-/* Asks the slot's replica; what it was asked before is forgotten. */
-void slot_ask(struct client *client, struct slot *slot, enum slot_kind kind, struct kho_now now);
-/* Withdraws what is asked: an answer will be ignored. */
-void slot_detach(struct client *client, struct slot *slot);
-/* It was packed as entry `index` of a frame. */
-void slot_sent(struct slot *slot, struct batch *batch, uint32_t index);
-/* The same for a request of WRITE_LARGE, whoever owns it. */
-void item_large_sent(struct request *request);
-/* The record that an item writes. */
-struct record item_record(const struct item *item);
-void batch_frame(struct client *client, struct request *request, const struct wire_head *head,
-                 const uint8_t *body, size_t len, struct kho_now now);
-void batch_end(struct client *client, struct request *request, int status, struct kho_now now);
+/* Queues a request of this kind for the replica, and withdraws any earlier one. */
+void replica_op_submit(struct client *client, struct replica_op *replica_op,
+                       enum replica_op_kind kind, struct kho_now now);
+/* Withdraws the op's request. A response to it will be ignored. */
+void replica_op_detach(struct client *client, struct replica_op *replica_op);
+/* Notes that the op was packed as entry `index` of a frame. */
+void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame, uint32_t index);
+/* Notes that a WRITE_LARGE request was packed. It does nothing if the request is not a key op's. */
+void key_op_large_sent(struct request *request);
+/* Returns the record that a key op writes. */
+struct record key_op_record(const struct key_op *key_op);
+void request_frame_response(struct client *client, struct request *request,
+                            const struct wire_header *header, const uint8_t *body, size_t len,
+                            struct kho_now now);
+void request_frame_end(struct client *client, struct request *request, int status,
+                       struct kho_now now);
 
 #endif

@@ -4,8 +4,9 @@
 
 #include "client/kv/types.h"
 
-void token_make(const struct item *item, struct kho_token *ret);
-/* 0 with the version in the item, or KHO_ETOKEN. */
-int token_check(const struct kho_token *token, struct item *item);
+void token_make(const struct key_op *key_op, struct kho_token *ret);
+/* Checks that the token belongs to this write, and stores its version in the key op. Returns 0 or
+ * KHO_ETOKEN. */
+int token_check(const struct kho_token *token, struct key_op *key_op);
 
 #endif

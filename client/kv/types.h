@@ -1,15 +1,15 @@
-/* types.h: the records of put, del, append, get and stat on their way.
+/* types.h: the state of put, del, append, get and stat calls in flight.
  *
- * A call holds items; an item holds one *slot* a replica; a slot waits in its session's queue, or
- * is in a *batch* (one frame under way), or is idle. An answer comes back to the slot, which tells
- * its item, which moves on:
+ * A kv call has one key op per key, and a key op has one replica op per replica. A replica op is
+ * idle, waits in its session's queue, or is part of a request frame in flight. A response goes to
+ * the replica op and then to its key op, which moves through these phases:
  *
- *   write   LINED -> STAMP -> WRITE -> ENDED (and on in the background until all R have it)
+ *   write   QUEUED -> QUERY -> WRITE -> ENDED (then retained until all R replicas have it)
  *   read    READ -> ENDED
  *
- * Everything of a call lies in one block: struct records, items, results, slots, names, keys and
- * values; only values read come in chunks of their own. The block lives until the done was
- * delivered and no slot of it is on its way. */
+ * One block holds the struct kv_call with its key ops, results, replica ops, keys and values. Only
+ * values that are read may need further allocations. The block lives until the result has been
+ * delivered and no replica op is outstanding. */
 #ifndef KHO_CLIENT_KV_TYPES_H
 #define KHO_CLIENT_KV_TYPES_H
 
@@ -17,184 +17,191 @@
 #include "client/base/quorum.h"
 #include "client/rpc/session.h"
 
-struct records;
-struct batch;
-struct bundle;
-struct large;
+struct kv_call;
+struct request_frame;
+struct write_block;
+struct large_write;
 
-enum slot_ask {
-    SLOT_IDLE,
-    SLOT_WAITING, /* in session->waiting[kind], or as a large in session->larges */
-    SLOT_SENT     /* batch, or large, is under way */
+enum replica_op_stage {
+    REPLICA_OP_IDLE,
+    REPLICA_OP_WAITING, /* in session->waiting[kind], or in session->large_writes */
+    REPLICA_OP_SENT     /* in flight, in a request frame or as a large write */
 };
 
-/* One replica of one item. */
-struct slot {
+/* The part of a key op that concerns one replica. */
+struct replica_op {
     struct queue link;
-    struct item *item;
+    struct key_op *key_op;
     struct session *session;
-    struct batch *batch; /* SENT in that frame, at `index` */
-    struct large *large; /* WAITING or SENT by itself */
+    struct request_frame *frame; /* while SENT: the frame that carries the op, as entry `index` */
+    struct large_write *large; /* while WAITING or SENT: the op's own request, for a large value */
     uint32_t index;
-    uint8_t kind; /* enum slot_kind of what is asked */
-    uint8_t ask;  /* enum slot_ask */
-    /* What the replica told of the key. */
+    uint8_t kind;  /* enum replica_op_kind */
+    uint8_t stage; /* enum replica_op_stage */
+    /* What the replica has reported about the key. */
     uint8_t state;     /* enum wire_state */
-    bool replied : 1;  /* counts as a reply: version and drops are known */
-    bool suspect : 1;  /* but is no vote (R3) */
-    bool unknown : 1;  /* it can't say (R2) */
-    bool no_value : 1; /* its value can't be had */
-    /* What became of the write. */
+    bool replied : 1;  /* `version` and `purge_generation` are known */
+    bool suspect : 1;  /* the response is not a vote (R3) */
+    bool unknown : 1;  /* the replica answered unknown (R2) */
+    bool no_value : 1; /* the replica cannot supply the value */
+    /* The outcome of the write at this replica. */
     bool acked : 1;
     bool refused : 1;
-    bool stale : 1; /* refused as KHO_ESTALE */
-    bool maybe : 1; /* it was sent and not definitely refused: the replica may have it */
-    bool twice : 1; /* it was sent more than once */
-    /* A read: whose drop numbers were known when it was asked last, and when it was asked for what
-     * it told: those may get a copy of that (R7). */
-    columns_t asked_after, told_after;
+    bool stale : 1;        /* refused as KHO_ESTALE */
+    bool maybe_stored : 1; /* the write was sent and not definitely refused */
+    bool sent_twice : 1;   /* an earlier send of the write may have been stored */
+    /* For reads: the replicas whose purge generation was known when the latest request was sent,
+     * and when the request behind the latest response was sent. The latter may get a write-back of
+     * the version in that response (R7). */
+    replica_mask_t known_at_request, known_for_response;
     struct version version;
-    uint64_t drops;
+    uint64_t purge_generation;
 };
 
-enum item_phase {
-    ITEM_EARLY, /* no map yet */
-    ITEM_LINED, /* behind another write of its key, or ready to start */
-    ITEM_STAMP,
-    ITEM_WRITE,
-    ITEM_READ,
-    ITEM_ENDED
+enum key_op_phase {
+    KEY_OP_UNRESOLVED, /* the collection has not been found in a map yet */
+    KEY_OP_QUEUED,     /* behind another write to its key, or ready to start */
+    KEY_OP_QUERY,
+    KEY_OP_WRITE,
+    KEY_OP_READ,
+    KEY_OP_ENDED
 };
 
-struct item {
-    struct queue link;    /* behind another in its line, or in client->ready */
-    struct queue waiters; /* of the head of a line: those behind it */
-    struct item *bucket_next;
-    struct records *call;
+struct key_op {
+    struct queue link;    /* in the `waiters` of another key op, or in client->ready */
+    struct queue waiters; /* at the front of a key queue: the writes behind this one */
+    struct key_op *bucket_next;
+    struct kv_call *call;
     uint32_t index;
     uint32_t partition;
-    struct slot *slots;
-    struct bundle *bundle; /* that its record is compressed in, for the present version */
+    struct replica_op *replica_ops;
+    /* The block in which the record is compressed with its current version, or NULL. */
+    struct write_block *write_block;
     const uint8_t *key;
-    /* The value bytes of the record to be written, or in hand, compressed where `codec` says so. */
+    /* The value to write, or the value that was read, in the encoding given by `codec`. */
     const uint8_t *value;
-    const uint8_t *raw; /* get: of the record in hand, what the caller is given */
-    uint32_t value_len; /* raw */
+    const uint8_t *raw; /* get: the uncompressed value for the caller */
+    uint32_t value_len; /* uncompressed length */
     uint32_t stored_len;
     uint16_t key_len;
     uint8_t codec;
     uint8_t phase;
-    uint8_t columns; /* slots: the replicas of either layout */
-    struct layouts layouts;
-    columns_t votes, told; /* STAMP: unsuspected answers; all answers */
-    columns_t acks;
-    bool head : 1; /* of its line */
+    uint8_t replica_count; /* replicas of either placement */
+    struct placements placements;
+    /* Version query: replicas that responded and are not suspect; all that responded. */
+    replica_mask_t votes, responded;
+    replica_mask_t acks;
+    bool queue_head : 1; /* at the front of its key queue */
     bool tombstone : 1;
-    bool stamped : 1;     /* version is set */
-    bool token : 1;       /* came with a token: its version may be there from before */
-    bool unprobed : 1;    /* append: stamped from node times */
-    bool sent_before : 1; /* sent under an older epoch, or the token's attempt */
-    bool have_record : 1; /* read: value (or head) of `version` is in hand */
-    bool want_value : 1;  /* read: get, or stat that must write back */
-    bool confirming : 1;  /* read: the source is asked whether it still has `version` */
-    bool asked_all : 1;   /* read: every replica was asked, or is about to be */
-    bool held : 1;        /* ended, and slots are still on their way */
-    bool single : 1;      /* write: its record goes by itself, not in a bundle */
-    uint8_t source;       /* read: the slot that is asked to confirm */
-    int refusal;          /* the gravest so far */
+    bool has_version : 1; /* `version` has been chosen */
+    bool token : 1;       /* a retry with a token, so replicas may already have the version */
+    bool unprobed : 1;    /* append: the version comes from node clocks, without a query */
+    bool sent_before : 1; /* an attempt under an older epoch may have been stored */
+    bool have_record : 1; /* read: the value or header of `version` has arrived */
+    bool want_value : 1;  /* read: a get, or a stat that must write back */
+    bool confirming : 1;  /* read: a probe checks that the source still has `version` */
+    bool queried_all : 1; /* read: every replica has been queried, or is about to be */
+    bool retained : 1;    /* ended, but some replica ops are still outstanding */
+    bool standalone : 1;  /* write: the record is not sent in a write block */
+    uint8_t source;       /* read: index of the replica that is probed to confirm */
+    int refusal;          /* the latest refusal, except that KHO_ECONFLICT stays */
     struct key_hash hash;
     struct kho_id content;
     struct version version;
-    struct version highest; /* STAMP: told; before: the line's last */
-    uint64_t floor;
+    /* The highest version that the query found, starting from that of the previous write in the key
+     * queue. */
+    struct version highest;
+    uint64_t watermark;
     uint64_t lowest_wall_ms;
 };
 
-/* A chunk of values that were read. */
-struct value_chunk {
-    struct value_chunk *next;
+/* One allocation from which the values of a read call are carved. */
+struct value_arena {
+    struct value_arena *next;
     size_t used, size;
     uint8_t bytes[];
 };
 
-struct records {
-    struct call call; /* first */
-    struct queue held_link;
+struct kv_call {
+    struct call call; /* must be the first member */
+    struct queue retained_link;
     enum client_verb verb;
     uint64_t serial; /* order of submission, for flush */
     uint32_t count;
     uint32_t ended;
-    uint32_t held;  /* items in the background */
-    uint32_t width; /* slots an item at most */
+    uint32_t retained; /* key ops that continue in the background */
+    uint32_t width;    /* most replica ops per key op */
     bool delivered;
     bool all_ended;
-    bool resolved; /* collection found, items hashed */
-    bool settled;  /* nothing more to write: counted by flush */
-    bool holding;  /* in client->held */
+    bool resolved;  /* the collection was found and the keys are hashed */
+    bool settled;   /* nothing is left to write, and flushes have been notified */
+    bool retaining; /* in client->retained */
     uint32_t collection;
     uint16_t separator;
     uint8_t replicas, write_quorum, read_quorum;
-    uint64_t bytes; /* keys and values */
+    uint64_t bytes; /* total size of keys and values */
     char name[KHO_NAME_MAX + 1];
-    struct item *items;
+    struct key_op *key_ops;
     struct kho_result *results;
-    struct slot *slots;
-    struct slot *slots_own; /* allocated apart, when a map was wider than the block foresaw */
-    struct value_chunk *chunks;
+    struct replica_op *replica_ops;
+    /* A separate allocation, if a map needed more replica ops than the block holds. */
+    struct replica_op *replica_ops_own;
+    struct value_arena *chunks;
     size_t block_bytes;
-    uint32_t room; /* bytes of the block behind what it holds, for values that are read */
-    uint8_t *room_at;
+    uint32_t free_bytes; /* unused bytes at the end of the block, for values that are read */
+    uint8_t *free_at;
 };
 
-/* One frame of items under way. */
-struct batch {
-    struct request request; /* first */
+/* A request in flight that carries replica ops of one kind. */
+struct request_frame {
+    struct request request; /* must be the first member */
     struct session *session;
     uint8_t kind;
-    bool slow_by_size;     /* a large value came with it: says nothing of the node */
-    struct queue unhedged; /* in session->unhedged[kind], or alone */
-    uint64_t send_serial;  /* the send that it is in */
+    bool slow_by_size;     /* the response had a large value, so its latency is not recorded */
+    struct queue unhedged; /* in session->unhedged[kind], or in no list */
+    uint64_t send_serial;  /* serial number of the send that carries the frame */
     uint64_t sent_ns;
-    uint32_t hedged; /* READ, PROBE: so many entries were asked elsewhere, too, or needn't be */
+    uint32_t hedged; /* READ, PROBE: entries that were hedged or need no hedge */
     uint32_t count;
-    uint32_t answered; /* PROBE, WRITE: entries, in order */
-    /* READ: a large value that is coming in; nobody wants it where large_slot is NULL. */
+    uint32_t responded; /* PROBE, WRITE: entries answered so far, which come in order */
+    /* READ: the large value being received. It is discarded if `large_replica_op` is NULL. */
     bool large_open;
     bool large_suspect;
-    int large_status; /* not 0: it can't be used, and why */
-    struct slot *large_slot;
-    struct wire_read_answer large_answer;
-    struct record large;  /* key points nowhere: it was compared */
-    uint8_t *large_bytes; /* in the call's chunks */
+    int large_status; /* 0, or why the value is unusable */
+    struct replica_op *large_replica_op;
+    struct wire_read_response large_response;
+    struct record large;  /* its key is NULL, having been compared already */
+    uint8_t *large_bytes; /* in the call's memory */
     uint32_t large_got;
-    struct slot *slots[]; /* NULL: detached */
+    struct replica_op *replica_ops[]; /* an entry is NULL once it is detached */
 };
 
-/* A value that needs frames of its own. */
-struct large {
-    struct request request; /* first */
-    struct slot *slot;
-    uint8_t body[WIRE_DROPS + KHO_RECORD_HEAD + KHO_KEY_MAX];
+/* The write of a value that needs frames of its own. */
+struct large_write {
+    struct request request; /* must be the first member */
+    struct replica_op *replica_op;
+    uint8_t body[WIRE_PURGE_GENERATION + KHO_RECORD_HEADER + KHO_KEY_MAX];
 };
 
-_Static_assert(offsetof(struct batch, request) == 0 && offsetof(struct large, request) == 0,
+_Static_assert(offsetof(struct request_frame, request) == 0 &&
+                   offsetof(struct large_write, request) == 0,
                "session_destroy() frees both through their request");
 
-static inline bool records_write(const struct records *call)
+static inline bool kv_call_is_write(const struct kv_call *call)
 {
     return call->verb == CLIENT_PUT || call->verb == CLIENT_DEL || call->verb == CLIENT_APPEND;
 }
-static inline struct slot *item_slot_begin(const struct item *item)
+static inline struct replica_op *replica_ops_begin(const struct key_op *key_op)
 {
-    return item->slots;
+    return key_op->replica_ops;
 }
-static inline struct slot *item_slot_end(const struct item *item)
+static inline struct replica_op *replica_ops_end(const struct key_op *key_op)
 {
-    return item->slots + item->columns;
+    return key_op->replica_ops + key_op->replica_count;
 }
-static inline columns_t slot_bit(const struct slot *slot)
+static inline replica_mask_t replica_op_bit(const struct replica_op *replica_op)
 {
-    return column_bit((uint32_t)(slot - slot->item->slots));
+    return replica_bit((uint32_t)(replica_op - replica_op->key_op->replica_ops));
 }
 
 #endif

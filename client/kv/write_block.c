@@ -1,9 +1,10 @@
-/* bundle.c: makes bundles, finds them again at other sessions, packs them into frames (bundle.h).
+/* write_block.c: builds write blocks and packs them into frames (write_block.h).
  *
- * The happy path: bundle_make lays out and compresses what waits, at the first session that packs;
- * bundle_pack moves a bundle's slots from the queue into the batch, there and at the others.
+ * write_block_make() compresses the waiting records at the first session that packs a frame.
+ * write_block_pack() then moves a block's replica ops from the queue into a frame, at that session
+ * and at the others.
  *
- * How it fails: no memory, or records that don't compress, and the records go one by one. */
+ * If memory runs out or the records do not compress, they are sent individually. */
 #include "client/kv/write_block.h"
 
 #include <proto/block_codec.h>
@@ -11,195 +12,205 @@
 #include "client/kv/replica_op.h"
 
 enum {
-    BUNDLE_VALUE_MAX = CLIENT_COMPRESS_MIN - 1, /* a larger one would be alone in a block */
-    BUNDLE_RAW_MIN = KHO_BLOCK_RAW_MAX / 2,
-    BUNDLE_WALK_MAX = 4096, /* slots looked at for those of one set of replicas */
-    BUNDLE_RECORDS_MAX = KHO_BLOCK_RAW_MAX / (KHO_RECORD_HEAD + 1)
+    WRITE_BLOCK_VALUE_MAX = CLIENT_COMPRESS_MIN - 1, /* a larger value would be alone in a block */
+    WRITE_BLOCK_RAW_MIN = KHO_BLOCK_RAW_MAX / 2,
+    WRITE_BLOCK_WALK_MAX = 4096, /* most replica ops examined to find those of one replica set */
+    WRITE_BLOCK_RECORDS_MAX = KHO_BLOCK_RAW_MAX / (KHO_RECORD_HEADER + 1)
 };
 
-static struct slot *slot_first(const struct session *session)
+static struct replica_op *replica_op_first(const struct session *session)
 {
-    const struct queue *waiting = &session->waiting[SLOT_WRITE];
-    return queue_empty(waiting) ? NULL : KHO_CONTAINER_OF(waiting->next, struct slot, link);
+    const struct queue *waiting = &session->waiting[REPLICA_OP_WRITE];
+    return queue_empty(waiting) ? NULL : KHO_CONTAINER_OF(waiting->next, struct replica_op, link);
 }
 
-static uint32_t item_bytes(const struct item *item)
+static uint32_t key_op_bytes(const struct key_op *key_op)
 {
-    return KHO_RECORD_HEAD + item->key_len + item->stored_len;
+    return KHO_RECORD_HEADER + key_op->key_len + key_op->stored_len;
 }
 
-static bool item_fits(const struct item *item)
+static bool key_op_fits(const struct key_op *key_op)
 {
-    return item->bundle == NULL && !item->single && item->codec == KHO_CODEC_NONE &&
-           item->stored_len <= BUNDLE_VALUE_MAX;
+    return key_op->write_block == NULL && !key_op->standalone && key_op->codec == KHO_CODEC_NONE &&
+           key_op->stored_len <= WRITE_BLOCK_VALUE_MAX;
 }
 
-static bool same_replicas(const struct item *a, const struct item *b)
+static bool same_replicas(const struct key_op *a, const struct key_op *b)
 {
-    if (a->columns != b->columns)
+    if (a->replica_count != b->replica_count)
         return false;
-    for (const struct slot *s = item_slot_begin(a); s < item_slot_end(a); s++) {
-        const struct slot *t = item_slot_begin(b);
-        while (t < item_slot_end(b) && t->session != s->session)
+    for (const struct replica_op *r = replica_ops_begin(a); r < replica_ops_end(a); r++) {
+        const struct replica_op *t = replica_ops_begin(b);
+        while (t < replica_ops_end(b) && t->session != r->session)
             t++;
-        if (t == item_slot_end(b))
+        if (t == replica_ops_end(b))
             return false;
     }
     return true;
 }
 
-/* --- Making ----------------------------------------------------------------------------------- */
+/* --- Building --------------------------------------------------------------------------------- */
 
-/* Bytes of the records that could be bundled with the first, at most `stride`. */
-static uint32_t bytes_at_hand(const struct session *session, const struct item *first,
-                              uint32_t stride)
+/* Returns the size of the waiting records that could share blocks with `first`, up to
+ * `batch_bytes`. */
+static uint32_t bytes_available(const struct session *session, const struct key_op *first,
+                                uint32_t batch_bytes)
 {
     uint32_t bytes = 0, walked = 0;
-    QUEUE_FOREACH (link, &session->waiting[SLOT_WRITE]) {
-        const struct item *item = KHO_CONTAINER_OF(link, struct slot, link)->item;
-        if (walked++ == BUNDLE_WALK_MAX)
+    QUEUE_FOREACH (link, &session->waiting[REPLICA_OP_WRITE]) {
+        const struct key_op *key_op = KHO_CONTAINER_OF(link, struct replica_op, link)->key_op;
+        if (walked++ == WRITE_BLOCK_WALK_MAX)
             break;
-        if (!item_fits(item) || !same_replicas(first, item))
+        if (!key_op_fits(key_op) || !same_replicas(first, key_op))
             continue;
-        if (bytes + item_bytes(item) > stride)
+        if (bytes + key_op_bytes(key_op) > batch_bytes)
             break;
-        bytes += item_bytes(item);
+        bytes += key_op_bytes(key_op);
     }
     return bytes;
 }
 
-/* Compresses the records laid out in `raw` and lets their items point to the result. */
-static void close_bundle(struct client *client, struct item **items, uint32_t count,
-                         const uint8_t *raw, uint32_t raw_len)
+/* Compresses the records encoded in `raw`, and points their key ops to the resulting block. */
+static void write_block_compress(struct client *client, struct key_op **key_ops, uint32_t count,
+                                 const uint8_t *raw, uint32_t raw_len)
 {
     uint8_t stored[KHO_BLOCK_RAW_MAX];
-    struct bundle *bundle = NULL;
+    struct write_block *write_block = NULL;
     uint32_t n = 0;
-    /* It has to save an eighth, as the nodes ask of what they store compressed. */
-    if (raw_len >= BUNDLE_RAW_MIN)
+    KHO_ASSERT(raw_len <= KHO_BLOCK_RAW_MAX);
+    /* Compression must save an eighth, which is the nodes' rule for storing a block compressed. */
+    if (raw_len >= WRITE_BLOCK_RAW_MIN)
         n = compress_block(raw, raw_len, stored, raw_len - raw_len / 8);
-    size_t pointers = count * sizeof(struct item *);
+    size_t pointers = count * sizeof(struct key_op *);
     if (n > 0)
-        bundle = (struct bundle *)client_allocate(client, sizeof *bundle + pointers + n);
-    if (bundle == NULL) {
+        write_block =
+            (struct write_block *)client_allocate(client, sizeof *write_block + pointers + n);
+    if (write_block == NULL) {
         for (uint32_t i = 0; i < count; i++)
-            items[i]->single = true;
+            key_ops[i]->standalone = true;
         return;
     }
-    *bundle = (struct bundle){.refs = count,
-                              .count = count,
-                              .raw_len = raw_len,
-                              .stored_len = n,
-                              .items = (struct item **)(void *)(bundle + 1)};
-    bundle->stored = (uint8_t *)(bundle->items + count);
-    memcpy(bundle->items, items, pointers);
-    memcpy(bundle->stored, stored, n);
+    *write_block = (struct write_block){.refs = count,
+                                        .count = count,
+                                        .raw_len = raw_len,
+                                        .stored_len = n,
+                                        .key_ops = (struct key_op **)(void *)(write_block + 1)};
+    write_block->stored = (uint8_t *)(write_block->key_ops + count);
+    memcpy(write_block->key_ops, key_ops, pointers);
+    memcpy(write_block->stored, stored, n);
     for (uint32_t i = 0; i < count; i++)
-        items[i]->bundle = bundle;
+        key_ops[i]->write_block = write_block;
 }
 
-bool bundle_make(struct client *client, struct session *session)
+bool write_block_make(struct client *client, struct session *session)
 {
-    const struct slot *head = slot_first(session);
-    if (head == NULL || !item_fits(head->item))
+    const struct replica_op *head = replica_op_first(session);
+    if (head == NULL || !key_op_fits(head->key_op))
         return false;
-    const struct item *first = head->item;
-    uint32_t left = bytes_at_hand(session, first, bundle_stride(client));
+    const struct key_op *first = head->key_op;
+    uint32_t left = bytes_available(session, first, write_block_batch_bytes(client));
     uint8_t raw[KHO_BLOCK_RAW_MAX];
-    struct item *items[BUNDLE_RECORDS_MAX];
+    struct key_op *key_ops[WRITE_BLOCK_RECORDS_MAX];
     uint32_t count = 0, used = 0;
-    /* Blocks of about one size: a small last one would compress worse. */
+    /* Make the blocks about equal in size, because a small last block would compress worse. */
     uint32_t blocks = (left + KHO_BLOCK_RAW_MAX - 1) / KHO_BLOCK_RAW_MAX;
-    uint32_t target = left < BUNDLE_RAW_MIN ? 0 : left / blocks;
-    QUEUE_FOREACH (link, &session->waiting[SLOT_WRITE]) {
-        struct item *item = KHO_CONTAINER_OF(link, struct slot, link)->item;
+    uint32_t target = left < WRITE_BLOCK_RAW_MIN ? 0 : left / blocks;
+    QUEUE_FOREACH (link, &session->waiting[REPLICA_OP_WRITE]) {
+        struct key_op *key_op = KHO_CONTAINER_OF(link, struct replica_op, link)->key_op;
         if (left == 0 || target == 0)
             break;
-        if (!item_fits(item) || !same_replicas(first, item))
+        if (!key_op_fits(key_op) || !same_replicas(first, key_op))
             continue;
-        uint32_t size = item_bytes(item);
-        if (used + size > KHO_BLOCK_RAW_MAX || (used >= target && left >= BUNDLE_RAW_MIN)) {
-            close_bundle(client, items, count, raw, used);
+        uint32_t size = key_op_bytes(key_op);
+        if (used + size > KHO_BLOCK_RAW_MAX || (used >= target && left >= WRITE_BLOCK_RAW_MIN)) {
+            write_block_compress(client, key_ops, count, raw, used);
             count = used = 0;
         }
-        struct record record = item_record(item);
+        struct record record = key_op_record(key_op);
         used += (uint32_t)record_encode(&record, raw + used);
-        items[count++] = item;
+        key_ops[count++] = key_op;
         left -= (uint32_t)kho_min(size, left);
     }
-    /* A few that are left over begin the next stride, rather than go one by one. */
-    if (used >= BUNDLE_RAW_MIN)
-        close_bundle(client, items, count, raw, used);
+    /* A small remainder is left for the next compression batch instead of being sent
+     * individually. */
+    if (used >= WRITE_BLOCK_RAW_MIN)
+        write_block_compress(client, key_ops, count, raw, used);
     return true;
 }
 
 /* --- Sending ---------------------------------------------------------------------------------- */
 
-/* The item's slot that waits to be written at the session, or NULL. */
-static struct slot *slot_of(const struct item *item, const struct session *session)
+/* Returns the key op's replica op that waits to be written on this session, or NULL. */
+static struct replica_op *replica_op_of(const struct key_op *key_op, const struct session *session)
 {
-    for (struct slot *s = item_slot_begin(item); s < item_slot_end(item); s++)
-        if (s->session == session)
-            return s->ask == SLOT_WAITING && s->kind == SLOT_WRITE && s->large == NULL ? s : NULL;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (r->session == session)
+            return r->stage == REPLICA_OP_WAITING && r->kind == REPLICA_OP_WRITE && r->large == NULL
+                       ? r
+                       : NULL;
     return NULL;
 }
 
-/* True where all of the bundle's records wait here. */
-static bool bundle_whole(const struct bundle *bundle, const struct session *session)
+/* Returns true if all records of the block wait on this session. */
+static bool write_block_all_waiting(const struct write_block *write_block,
+                                    const struct session *session)
 {
-    if (bundle->refs < bundle->count)
+    if (write_block->refs < write_block->count)
         return false;
-    for (uint32_t i = 0; i < bundle->count; i++)
-        if (bundle->items[i]->slots == NULL || slot_of(bundle->items[i], session) == NULL)
+    for (uint32_t i = 0; i < write_block->count; i++)
+        if (write_block->key_ops[i]->replica_ops == NULL ||
+            replica_op_of(write_block->key_ops[i], session) == NULL)
             return false;
     return true;
 }
 
-bool bundle_waits(const struct session *session)
+bool write_block_waits(const struct session *session)
 {
-    const struct slot *first = slot_first(session);
-    return first != NULL && first->item->bundle != NULL &&
-           bundle_whole(first->item->bundle, session);
+    const struct replica_op *first = replica_op_first(session);
+    return first != NULL && first->key_op->write_block != NULL &&
+           write_block_all_waiting(first->key_op->write_block, session);
 }
 
-static void bundle_take(const struct bundle *bundle, struct session *session, struct batch *batch)
+static void write_block_take(const struct write_block *write_block, struct session *session,
+                             struct request_frame *frame)
 {
-    for (uint32_t i = 0; i < bundle->count; i++) {
-        struct slot *slot = slot_of(bundle->items[i], session);
-        queue_remove(&slot->link);
-        session->waiting_count[SLOT_WRITE]--;
-        slot_sent(slot, batch, batch->count);
-        batch->slots[batch->count++] = slot;
+    for (uint32_t i = 0; i < write_block->count; i++) {
+        struct replica_op *replica_op = replica_op_of(write_block->key_ops[i], session);
+        queue_remove(&replica_op->link);
+        session->waiting_count[REPLICA_OP_WRITE]--;
+        replica_op_sent(replica_op, frame, frame->count);
+        frame->replica_ops[frame->count++] = replica_op;
     }
 }
 
-uint32_t bundle_pack(struct session *session, struct batch *batch, uint32_t max, uint8_t *to,
-                     uint32_t room, uint32_t *bundled)
+uint32_t write_block_pack(struct session *session, struct request_frame *frame, uint32_t max,
+                          uint8_t *to, uint32_t capacity, uint32_t *raw_bytes)
 {
     uint32_t used = 0, raw = 0;
     do {
-        const struct bundle *bundle = slot_first(session)->item->bundle;
-        uint32_t size = WIRE_BLOCK_HEAD + bundle->stored_len;
-        if (size > room - used || batch->count + bundle->count > max ||
-            raw + bundle->raw_len > KHO_FRAME_RAW_MAX)
+        const struct write_block *write_block = replica_op_first(session)->key_op->write_block;
+        uint32_t size = WIRE_BLOCK_HEADER + write_block->stored_len;
+        if (size > capacity - used || frame->count + write_block->count > max ||
+            raw + write_block->raw_len > KHO_FRAME_RAW_MAX)
             break;
-        struct wire_block_head head = {
-            .raw_len = bundle->raw_len, .stored_len = bundle->stored_len, .records = bundle->count};
-        wire_block_head_encode(&head, to + used);
-        memcpy(to + used + WIRE_BLOCK_HEAD, bundle->stored, bundle->stored_len);
-        bundle_take(bundle, session, batch);
+        struct wire_block_header header = {.raw_len = write_block->raw_len,
+                                           .stored_len = write_block->stored_len,
+                                           .records = write_block->count};
+        wire_block_header_encode(&header, to + used);
+        memcpy(to + used + WIRE_BLOCK_HEADER, write_block->stored, write_block->stored_len);
+        write_block_take(write_block, session, frame);
         used += size;
-        raw += bundle->raw_len;
-    } while (bundle_waits(session));
-    *bundled += raw;
+        raw += write_block->raw_len;
+    } while (write_block_waits(session));
+    *raw_bytes += raw;
     return used;
 }
 
-void bundle_leave(struct client *client, struct item *item)
+void write_block_leave(struct client *client, struct key_op *key_op)
 {
-    struct bundle *bundle = item->bundle;
-    item->bundle = NULL;
-    item->single = false;
-    if (bundle != NULL && --bundle->refs == 0)
-        client_release(client, bundle);
+    struct write_block *write_block = key_op->write_block;
+    key_op->write_block = NULL;
+    key_op->standalone = false;
+    if (write_block != NULL && --write_block->refs == 0)
+        client_release(client, write_block);
 }

@@ -1,51 +1,54 @@
-/* bundle.h: records of several writes that are compressed together, once for all their replicas.
+/* write_block.h: compresses the records of several writes together, once for all of their replicas.
  *
- * When a session packs a frame, the small records that wait there and go to the same replicas are
- * laid end to end and compressed, if they are worth a block (wire.h, WRITE_BLOCKS). The sessions of
- * their other replicas find the bundle and send the same bytes, and the nodes store them as they
- * are. Where only a part of a bundle waits at a session (the rest was answered, or goes elsewhere),
- * its records go there one by one.
+ * When a session packs a frame, the small waiting records that have the same replicas are
+ * concatenated and compressed into a write block, if that saves enough (WRITE_BLOCKS in wire.h).
+ * The sessions of the other replicas send the same bytes, and the nodes store them unchanged. If
+ * only some records of a block wait on a session, because the others were answered or go elsewhere,
+ * they are sent individually.
  *
- * A bundle lives as long as an item points to it. An item leaves it with a new version, or when its
- * call is freed; what is left is then no bundle any more for anybody. */
-#ifndef KHO_CLIENT_BUNDLE_H
-#define KHO_CLIENT_BUNDLE_H
+ * A write block lives as long as a key op points to it. A key op leaves the block when it gets a
+ * new version or when its call is freed. After that, the block is no longer sent. */
+#ifndef KHO_CLIENT_KV_WRITE_BLOCK_H
+#define KHO_CLIENT_KV_WRITE_BLOCK_H
 
 #include "client/kv/types.h"
 
-/* Bytes of records that are compressed at a time, in 150 to 300 µs. They are sent before the next
- * ones are begun, so that client, nodes and disks work at once. Else calls that ended together
- * would stay together, and each of the three would wait for the other two. (Where records of
- * several sets of replicas wait in turns, a stride of each may be begun.) */
-enum { BUNDLE_STRIDE_MIN = 96 << 10, BUNDLE_STRIDE_MAX = 192 << 10 };
-/* Longer ones cost the nodes less, in turns and commits; but it takes three to overlap. */
-static inline uint32_t bundle_stride(const struct client *client)
+/* Limits of a compression batch: the bytes of records compressed at a time, which takes 150 to 300
+ * µs. Each batch is sent before the next is compressed, so that the client, the nodes and the disks
+ * work in parallel. Otherwise calls that ended together would stay together, and each of the three
+ * would wait for the other two. If records for several replica sets are interleaved, one batch may
+ * be started for each set. */
+enum { COMPRESSION_BATCH_MIN = 96 << 10, COMPRESSION_BATCH_MAX = 192 << 10 };
+/* Returns the size of a compression batch. Larger batches cost the nodes fewer steps and commits,
+ * but three must be in flight for the work to overlap. */
+static inline uint32_t write_block_batch_bytes(const struct client *client)
 {
     uint64_t third = client->inflight_bytes / 3;
-    return (uint32_t)kho_min(kho_max(third, BUNDLE_STRIDE_MIN), BUNDLE_STRIDE_MAX);
+    return (uint32_t)kho_min(kho_max(third, COMPRESSION_BATCH_MIN), COMPRESSION_BATCH_MAX);
 }
 
-struct bundle {
-    uint32_t refs; /* items that point here */
+struct write_block {
+    uint32_t refs; /* key ops that point to this block */
     uint32_t count;
     uint32_t raw_len;
     uint32_t stored_len;
-    struct item **items; /* behind the head, then `stored` */
+    struct key_op **key_ops; /* stored after this struct, followed by `stored` */
     uint8_t *stored;
 };
 
-/* Makes bundles of what waits at the session from the first write on, a stride at most; does
- * nothing where that is too little, in a bundle already, or saves too little. False: it has not
- * looked, since the first write can't join a new bundle. */
-bool bundle_make(struct client *client, struct session *session);
-/* True where the first write that waits belongs to a bundle that can be sent whole. */
-bool bundle_waits(const struct session *session);
-/* Moves bundles from the session's queue into a frame of WRITE_BLOCKS with `room` for its body, as
- * many as fit; the first one waits (bundle_waits). Returns the bytes written; 0: not even one fits.
- * `max` is of records; their bytes before compression are added to *bundled. */
-uint32_t bundle_pack(struct session *session, struct batch *batch, uint32_t max, uint8_t *to,
-                     uint32_t room, uint32_t *bundled);
-/* The item's record isn't that of its bundle any more. Takes an item without one. */
-void bundle_leave(struct client *client, struct item *item);
+/* Compresses up to one compression batch of the writes that wait on the session into write blocks,
+ * starting at the first write. It makes no block of records that are too few, already in a block,
+ * or compress too little. Returns false, without examining the queue, if the first write cannot
+ * join a new block. */
+bool write_block_make(struct client *client, struct session *session);
+/* Returns true if the first waiting write belongs to a write block that can be sent whole. */
+bool write_block_waits(const struct session *session);
+/* Moves as many write blocks as fit from the session's queue into a WRITE_BLOCKS frame, whose body
+ * may have `capacity` bytes and `max` records. write_block_waits() must be true. Adds the
+ * uncompressed size to *raw_bytes. Returns the bytes written, or 0 if no block fits. */
+uint32_t write_block_pack(struct session *session, struct request_frame *frame, uint32_t max,
+                          uint8_t *to, uint32_t capacity, uint32_t *raw_bytes);
+/* Removes the key op from its write block, if it is in one. */
+void write_block_leave(struct client *client, struct key_op *key_op);
 
 #endif

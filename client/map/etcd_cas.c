@@ -1,160 +1,166 @@
-/* keeper.c: one exchange with etcd (keeper.h).
+/* etcd_cas.c: one compare-and-swap exchange with etcd (etcd_cas.h).
  *
- * Happy path: GET brings the very map that is in force here, SWAP replaces it at the revision that
- * GET told. Where another was faster, the swap isn't done; GET then brings his map, which is put in
- * force, and the owner begins again from that. Where an answer was lost, the owner begins again,
- * too: GET shows whether the swap was done. It fails as the provider does. */
+ * Normally GET returns the client's current map, and SWAP replaces it at the revision that GET
+ * reported. If another client was faster, the swap fails. The next GET returns that client's map,
+ * which is installed, and the owner starts again from it. The owner also starts again if a response
+ * was lost, and GET then shows whether the swap was applied. Errors of etcd ops are passed to the
+ * owner. */
 #include "client/map/etcd_cas.h"
 
 #include "client/base/context.h"
 #include "client/rpc/routing.h"
 
-enum keeper_verdict keeper_judge(enum keeper_want want, bool seize, const struct map *force,
-                                 const struct map *there, uint64_t etcd_id)
+enum etcd_cas_verdict etcd_cas_evaluate(enum etcd_cas_goal goal, bool seize,
+                                        const struct map *current, const struct map *stored,
+                                        uint64_t etcd_id)
 {
-    bool kept = map_in_etcd(force), ours = !kept || seize || force->etcd_id == etcd_id;
-    if (!ours || (there != NULL && !kho_id_equal(&there->cluster, &force->cluster)))
-        return KEEPER_REFUSE;
-    if (there == NULL) {
-        if (want == KEEPER_STAGE)
-            return !kept || seize ? KEEPER_SWAP_FORCE : KEEPER_REFUSE;
-        return want == KEEPER_DECIDE && seize ? KEEPER_SWAP_NEXT : KEEPER_REFUSE;
+    bool in_etcd = map_in_etcd(current), ours = !in_etcd || seize || current->etcd_id == etcd_id;
+    if (!ours || (stored != NULL && !kho_id_equal(&stored->cluster, &current->cluster)))
+        return ETCD_CAS_REFUSE;
+    if (stored == NULL) {
+        if (goal == ETCD_CAS_STAGE)
+            return !in_etcd || seize ? ETCD_CAS_SWAP_CURRENT : ETCD_CAS_REFUSE;
+        return goal == ETCD_CAS_COMMIT && seize ? ETCD_CAS_SWAP_NEXT : ETCD_CAS_REFUSE;
     }
-    if (!kept) { /* the home decides: what is there is a marker, or a handing over we haven't heard
-                    of */
-        if (want != KEEPER_STAGE)
-            return KEEPER_REFUSE;
-        /* An older map in which etcd decides: a home handed over, and was lost with who knew. */
-        return !map_in_etcd(there)           ? KEEPER_DONE
-               : there->epoch > force->epoch ? KEEPER_INSTALL
-               : seize                       ? KEEPER_SWAP_FORCE
-                                             : KEEPER_REFUSE;
+    /* A node is the authority. etcd holds a placeholder, or the result of a handover that this
+     * client has not seen. */
+    if (!in_etcd) {
+        if (goal != ETCD_CAS_STAGE)
+            return ETCD_CAS_REFUSE;
+        /* If etcd is the authority in an older stored map, a node handed over to etcd and was then
+         * lost, together with every node that knew. */
+        return !map_in_etcd(stored)             ? ETCD_CAS_DONE
+               : stored->epoch > current->epoch ? ETCD_CAS_INSTALL
+               : seize                          ? ETCD_CAS_SWAP_CURRENT
+                                                : ETCD_CAS_REFUSE;
     }
-    if (there->epoch > force->epoch)
-        return KEEPER_INSTALL;
-    if (want == KEEPER_STAGE)
-        return seize ? KEEPER_DONE : KEEPER_REFUSE;
-    if (there->epoch == force->epoch && there->hash == force->hash)
-        return want == KEEPER_DECIDE ? KEEPER_SWAP_NEXT : KEEPER_DONE;
-    if (there->epoch == force->epoch && map_in_etcd(there))
-        return KEEPER_ADOPT;
-    if (there->epoch < force->epoch && !map_in_etcd(there) && force->epoch == force->etcd_since)
-        return KEEPER_SWAP_FORCE;
-    return want == KEEPER_DECIDE && seize ? KEEPER_SWAP_NEXT : KEEPER_REFUSE;
+    if (stored->epoch > current->epoch)
+        return ETCD_CAS_INSTALL;
+    if (goal == ETCD_CAS_STAGE)
+        return seize ? ETCD_CAS_DONE : ETCD_CAS_REFUSE;
+    if (stored->epoch == current->epoch && stored->hash == current->hash)
+        return goal == ETCD_CAS_COMMIT ? ETCD_CAS_SWAP_NEXT : ETCD_CAS_DONE;
+    if (stored->epoch == current->epoch && map_in_etcd(stored))
+        return ETCD_CAS_ADOPT;
+    if (stored->epoch < current->epoch && !map_in_etcd(stored) &&
+        current->epoch == current->etcd_since)
+        return ETCD_CAS_SWAP_CURRENT;
+    return goal == ETCD_CAS_COMMIT && seize ? ETCD_CAS_SWAP_NEXT : ETCD_CAS_REFUSE;
 }
 
-void keeper_stop(struct keeper *keeper)
+void etcd_cas_stop(struct etcd_cas *cas)
 {
-    provider_drop(keeper->op);
-    keeper->op = NULL;
-    keeper->running = false;
+    etcd_op_drop(cas->op);
+    cas->op = NULL;
+    cas->running = false;
 }
 
-static void keeper_end(struct client *client, struct keeper *keeper, int status, struct kho_now now)
+static void etcd_cas_end(struct client *client, struct etcd_cas *cas, int status,
+                         struct kho_now now)
 {
-    keeper_stop(keeper);
-    keeper->end(client, keeper, status, now);
+    etcd_cas_stop(cas);
+    cas->end(client, cas, status, now);
 }
 
-static void keeper_swapped(struct client *client, struct provider_op *op,
-                           const struct provider_report *report, struct kho_now now);
-static void keeper_got(struct client *client, struct provider_op *op,
-                       const struct provider_report *report, struct kho_now now);
+static void etcd_cas_swapped(struct client *client, struct etcd_op *op,
+                             const struct etcd_op_report *report, struct kho_now now);
+static void etcd_cas_got(struct client *client, struct etcd_op *op,
+                         const struct etcd_op_report *report, struct kho_now now);
 
-static int keeper_get(struct client *client, struct keeper *keeper)
+static int etcd_cas_get(struct client *client, struct etcd_cas *cas)
 {
-    keeper->op = provider_ask(client, PROVIDER_GET, 0, NULL, 0, keeper_got, keeper);
-    return keeper->op != NULL ? 0 : -ENOMEM;
+    cas->op = etcd_op_submit(client, ETCD_OP_GET, 0, NULL, 0, etcd_cas_got, cas);
+    return cas->op != NULL ? 0 : -ENOMEM;
 }
 
-static void keeper_swap(struct client *client, struct keeper *keeper, uint64_t revision,
-                        const uint8_t *bytes, uint32_t len, struct kho_now now)
+static void etcd_cas_swap(struct client *client, struct etcd_cas *cas, uint64_t revision,
+                          const uint8_t *bytes, uint32_t len, struct kho_now now)
 {
-    keeper->op = provider_ask(client, PROVIDER_SWAP, revision, bytes, len, keeper_swapped, keeper);
-    if (keeper->op == NULL)
-        keeper_end(client, keeper, -ENOMEM, now);
+    cas->op = etcd_op_submit(client, ETCD_OP_SWAP, revision, bytes, len, etcd_cas_swapped, cas);
+    if (cas->op == NULL)
+        etcd_cas_end(client, cas, -ENOMEM, now);
 }
 
-static void keeper_swapped(struct client *client, struct provider_op *op,
-                           const struct provider_report *report, struct kho_now now)
+static void etcd_cas_swapped(struct client *client, struct etcd_op *op,
+                             const struct etcd_op_report *report, struct kho_now now)
 {
-    struct keeper *keeper = op->owner;
-    keeper->op = NULL;
+    struct etcd_cas *cas = op->owner;
+    cas->op = NULL;
     if (report->status != 0)
-        keeper_end(client, keeper, report->status, now);
-    else if (report->swapped && keeper->last)
-        keeper_end(client, keeper, 0, now);
-    else if (keeper_get(client, keeper) != 0)
-        keeper_end(client, keeper, -ENOMEM, now);
+        etcd_cas_end(client, cas, report->status, now);
+    else if (report->swapped && cas->final_swap)
+        etcd_cas_end(client, cas, 0, now);
+    else if (etcd_cas_get(client, cas) != 0)
+        etcd_cas_end(client, cas, -ENOMEM, now);
 }
 
-static void keeper_install(struct client *client, struct keeper *keeper,
-                           const struct provider_report *report, bool adopt, struct kho_now now)
+static void etcd_cas_install(struct client *client, struct etcd_cas *cas,
+                             const struct etcd_op_report *report, bool adopt, struct kho_now now)
 {
-    int rc = adopt ? route_map_adopt(client, report->value, report->len, now)
-                   : route_map_install(client, report->value, report->len, now);
+    int rc = adopt ? routing_map_adopt(client, report->value, report->len, now)
+                   : routing_map_install(client, report->value, report->len, now);
     if (rc > 0)
-        client->owed_epoch = client->map.epoch; /* etcd alone may have it */
-    if (keeper->running)                        /* the newer map may have stopped the owner */
-        keeper_end(client, keeper, rc < 0 ? rc : KHO_EEPOCHOLD, now);
+        client->undistributed_epoch = client->map.epoch; /* only etcd may have this map */
+    if (cas->running) /* installing the map may have stopped the owner */
+        etcd_cas_end(client, cas, rc < 0 ? rc : KHO_EEPOCHOLD, now);
 }
 
-static void keeper_act(struct client *client, struct keeper *keeper,
-                       const struct provider_report *report, const struct map *there,
-                       struct kho_now now)
+static void etcd_cas_act(struct client *client, struct etcd_cas *cas,
+                         const struct etcd_op_report *report, const struct map *stored,
+                         struct kho_now now)
 {
-    const struct map *force = &client->map;
-    keeper->etcd_id = report->etcd_id;
-    switch (keeper_judge(keeper->want, keeper->seize, force, there, report->etcd_id)) {
-    case KEEPER_SWAP_NEXT:
-        keeper->last = true;
-        keeper_swap(client, keeper, report->revision, keeper->next, keeper->next_len, now);
+    const struct map *current = &client->map;
+    cas->etcd_id = report->etcd_id;
+    switch (etcd_cas_evaluate(cas->goal, cas->seize, current, stored, report->etcd_id)) {
+    case ETCD_CAS_SWAP_NEXT:
+        cas->final_swap = true;
+        etcd_cas_swap(client, cas, report->revision, cas->next, cas->next_len, now);
         break;
-    case KEEPER_SWAP_FORCE:
-        keeper->last = keeper->want != KEEPER_DECIDE;
-        keeper_swap(client, keeper, report->revision, force->bytes, force->length, now);
+    case ETCD_CAS_SWAP_CURRENT:
+        cas->final_swap = cas->goal != ETCD_CAS_COMMIT;
+        etcd_cas_swap(client, cas, report->revision, current->bytes, current->length, now);
         break;
-    case KEEPER_INSTALL:
-        keeper_install(client, keeper, report, false, now);
+    case ETCD_CAS_INSTALL:
+        etcd_cas_install(client, cas, report, false, now);
         break;
-    case KEEPER_ADOPT:
-        keeper_install(client, keeper, report, true, now);
+    case ETCD_CAS_ADOPT:
+        etcd_cas_install(client, cas, report, true, now);
         break;
-    case KEEPER_DONE:
-        keeper_end(client, keeper, 0, now);
+    case ETCD_CAS_DONE:
+        etcd_cas_end(client, cas, 0, now);
         break;
-    case KEEPER_REFUSE:
-        keeper_end(client, keeper, KHO_EETCDMAP, now);
+    case ETCD_CAS_REFUSE:
+        etcd_cas_end(client, cas, KHO_EETCDMAP, now);
         break;
     }
 }
 
-static void keeper_got(struct client *client, struct provider_op *op,
-                       const struct provider_report *report, struct kho_now now)
+static void etcd_cas_got(struct client *client, struct etcd_op *op,
+                         const struct etcd_op_report *report, struct kho_now now)
 {
-    struct keeper *keeper = op->owner;
-    struct map there;
-    keeper->op = NULL;
+    struct etcd_cas *cas = op->owner;
+    struct map stored;
+    cas->op = NULL;
     if (report->status != 0)
-        keeper_end(client, keeper, report->status, now);
-    else if (client->map.epoch != keeper->epoch || client->map.hash != keeper->hash)
-        keeper_end(client, keeper, KHO_EEPOCHOLD, now);
+        etcd_cas_end(client, cas, report->status, now);
+    else if (client->map.epoch != cas->epoch || client->map.hash != cas->hash)
+        etcd_cas_end(client, cas, KHO_EEPOCHOLD, now);
     else if (report->revision == 0)
-        keeper_act(client, keeper, report, NULL, now);
-    else if (map_decode(report->value, report->len, &there) != 0)
-        keeper_end(client, keeper, KHO_EETCDMAP, now);
+        etcd_cas_act(client, cas, report, NULL, now);
+    else if (map_decode(report->value, report->len, &stored) != 0)
+        etcd_cas_end(client, cas, KHO_EETCDMAP, now);
     else
-        keeper_act(client, keeper, report, &there, now);
+        etcd_cas_act(client, cas, report, &stored, now);
 }
 
-int keeper_start(struct client *client, struct keeper *keeper)
+int etcd_cas_start(struct client *client, struct etcd_cas *cas)
 {
-    keeper_stop(keeper);
-    if (!client->has_provider)
+    etcd_cas_stop(cas);
+    if (!client->has_etcd)
         return KHO_EETCD;
-    keeper->epoch = client->map.epoch;
-    keeper->hash = client->map.hash;
-    int rc = keeper_get(client, keeper);
-    keeper->running = rc == 0;
+    cas->epoch = client->map.epoch;
+    cas->hash = client->map.hash;
+    int rc = etcd_cas_get(client, cas);
+    cas->running = rc == 0;
     return rc;
 }

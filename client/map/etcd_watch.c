@@ -1,153 +1,155 @@
-/* watch.c: owns the client's watch on etcd (watch.h).
+/* etcd_watch.c: owns the client's watch on etcd (etcd_watch.h).
  *
- * Happy path: a moment after a map is in force in which etcd decides, GET brings what etcd holds
- * and the store's revision; WATCH goes on from the revision after it. A map that is newer than ours
- * waits for a random part of PUSH_NS, so that of many watching clients one is mostly enough, and is
- * pushed to all nodes: one that has it says so and stores nothing. It is put in force here when a
- * majority has it: before that, requests under its epoch would be refused, while those under ours
- * are answered.
+ * Shortly after the client gets a map in which etcd is the authority, a GET fetches etcd's map and
+ * revision, and a WATCH continues from the next revision. A newer map is pushed to all nodes after
+ * a random delay of up to ETCD_WATCH_PUSH_NS, so that usually only one of many watching clients has
+ * to do it. A node that already has the map stores nothing. The client installs the map when a
+ * majority of the nodes has it. Until then, the nodes would refuse requests under the new epoch,
+ * but they still serve the old one.
  *
- * A map may be in force here before a majority has it, and etcd says nothing new of it. It is
- * *owed* where it was decided here, until a majority has it. Then it is pushed in the same way. A
- * map that some node holds reaches the others through relay.c.
+ * A map that this client committed is current here before a majority has it, and etcd reports
+ * nothing new about it. client->undistributed_epoch marks such a map, and it is pushed in the same
+ * way until a majority has it. A map that some node holds reaches the others through relay.c.
  *
- * How it fails: a watch that ended is begun again from the revision after the last one seen, after
- * a pause that grows to PAUSE_MAX; where that is compacted away (KHO_ESTALE), and after any other
- * failure, GET comes first again. So nothing is missed but what was replaced meanwhile, and nobody
- * needs that. A push that reached no majority is made again. A map that isn't newer, or doesn't
- * decode, is passed over, as is one of another etcd than the map in force names: what that one says
- * was not decided.
+ * A watch that ends is restarted from the next unseen revision, after a pause that grows to
+ * ETCD_WATCH_PAUSE_MAX. After any failure, including a compacted revision (KHO_ESTALE), it starts
+ * with a GET again. It can therefore miss only maps that have since been replaced. A push that does
+ * not reach a majority is repeated. A map is ignored if it is not newer or cannot be decoded. It is
+ * also ignored if it comes from another etcd than the current map names, because it is then not
+ * committed.
  *
- * The first one waits, so that a short-lived client, such as a command, mostly has none. */
+ * The first GET is delayed, so that a short-lived client, such as a CLI command, usually starts no
+ * watch. */
 #include "client/map/etcd_watch.h"
 
 #include "client/map/map_update.h"
 
-#define WATCH_FIRST_NS  (1000 * CLIENT_MS_NS)
-#define WATCH_LOOK_NS   (1000 * CLIENT_MS_NS)
-#define WATCH_PAUSE_NS  (100 * CLIENT_MS_NS)
-#define WATCH_PAUSE_MAX (5000 * CLIENT_MS_NS)
-#define WATCH_PUSH_NS   (500 * CLIENT_MS_NS)
-#define WATCH_ASK_NS    (3000 * CLIENT_MS_NS)
+#define ETCD_WATCH_FIRST_NS   (1000 * CLIENT_MS_NS)
+#define ETCD_WATCH_CHECK_NS   (1000 * CLIENT_MS_NS)
+#define ETCD_WATCH_PAUSE_NS   (100 * CLIENT_MS_NS)
+#define ETCD_WATCH_PAUSE_MAX  (5000 * CLIENT_MS_NS)
+#define ETCD_WATCH_PUSH_NS    (500 * CLIENT_MS_NS)
+#define ETCD_WATCH_REQUEST_NS (3000 * CLIENT_MS_NS)
 
-struct watch {
-    struct provider_op *op; /* NULL: none is under way */
-    uint64_t next;          /* the first revision that wasn't seen; 0: GET comes first */
-    uint64_t at_ns;         /* when to ask */
+struct etcd_watch {
+    struct etcd_op *op; /* the op in flight, or NULL */
+    uint64_t next;      /* the first unseen revision; 0 if a GET must come first */
+    uint64_t at_ns;     /* when to submit the next op */
     uint64_t pause_ns;
-    uint8_t *bytes;   /* of the map that is to be pushed; NULL: none */
-    struct map map;   /* the same, decoded */
-    uint64_t push_ns; /* when to push it; CLIENT_NEVER: not now */
-    struct push push;
+    uint8_t *bytes;   /* the map to push, or NULL */
+    struct map map;   /* the decoded view of `bytes` */
+    uint64_t push_ns; /* when to push the map, or CLIENT_NEVER */
+    struct map_push push;
 };
 
-struct watch *watch_create(struct client *client, struct kho_now now)
+struct etcd_watch *etcd_watch_create(struct client *client, struct kho_now now)
 {
-    struct watch *watch = (struct watch *)client_allocate_zeroed(client, sizeof *watch);
+    struct etcd_watch *watch = (struct etcd_watch *)client_allocate_zeroed(client, sizeof *watch);
     if (watch == NULL)
         return NULL;
-    watch->at_ns = now.mono_ns + WATCH_FIRST_NS;
+    watch->at_ns = now.mono_ns + ETCD_WATCH_FIRST_NS;
     watch->push_ns = CLIENT_NEVER;
-    watch->pause_ns = WATCH_PAUSE_NS;
+    watch->pause_ns = ETCD_WATCH_PAUSE_NS;
     return watch;
 }
 
-void watch_destroy(struct client *client)
+void etcd_watch_destroy(struct client *client)
 {
-    struct watch *watch = client->watch;
-    client->watch = NULL;
+    struct etcd_watch *watch = client->etcd_watch;
+    client->etcd_watch = NULL;
     if (watch == NULL)
         return;
-    provider_drop(watch->op);
-    push_stop(client, &watch->push);
+    etcd_op_drop(watch->op);
+    map_push_stop(client, &watch->push);
     client_release(client, watch->bytes);
     client_release(client, watch);
 }
 
-/* Is the map in force owed to the nodes? One that gives the office back to a node is, too: etcd
- * decided it, and that node may not know it. */
-static bool watch_owes(const struct client *client)
+/* Returns true if this client still has to distribute the current map. That includes a map that
+ * returns authority to a node: etcd committed it, and that node may not have it. */
+static bool etcd_watch_must_distribute(const struct client *client)
 {
-    return client_has_map(client) && client->owed_epoch == client->map.epoch;
+    return client_has_map(client) && client->undistributed_epoch == client->map.epoch;
 }
 
-uint64_t watch_deadline(const struct client *client)
+uint64_t etcd_watch_deadline(const struct client *client)
 {
-    const struct watch *watch = client->watch;
+    const struct etcd_watch *watch = client->etcd_watch;
     if (watch == NULL)
         return CLIENT_NEVER;
-    if (watch->bytes == NULL && watch_owes(client))
+    if (watch->bytes == NULL && etcd_watch_must_distribute(client))
         return 0;
     return kho_min(watch->op == NULL ? watch->at_ns : CLIENT_NEVER, watch->push_ns);
 }
 
 /* --- Pushing ---------------------------------------------------------------------------------- */
 
-static void watch_forget(struct client *client, struct watch *watch)
+static void etcd_watch_clear_map(struct client *client, struct etcd_watch *watch)
 {
-    push_stop(client, &watch->push);
+    map_push_stop(client, &watch->push);
     client_release(client, watch->bytes);
     watch->bytes = NULL;
     watch->push_ns = CLIENT_NEVER;
 }
 
-/* Is what it keeps still to be pushed? */
-static bool watch_wanted(const struct client *client, const struct watch *watch)
+/* Returns true if the saved map still has to be pushed. */
+static bool etcd_watch_wanted(const struct client *client, const struct etcd_watch *watch)
 {
     return watch->map.epoch > client->map.epoch ||
-           (watch->map.epoch == client->map.epoch && watch_owes(client));
+           (watch->map.epoch == client->map.epoch && etcd_watch_must_distribute(client));
 }
 
-/* All have answered, or can't: in force by now, or to be pushed again. */
-static void watch_pushed(struct client *client, struct push *push, struct kho_now now)
+/* Runs after each node's response. Installs the map once a majority has it. After the last
+ * response, it schedules another push if that is needed. */
+static void etcd_watch_pushed(struct client *client, struct map_push *push, struct kho_now now)
 {
-    struct watch *watch = push->owner;
-    bool majority = 2 * push->held > push->told_count;
-    if (majority && watch->map.epoch == client->owed_epoch)
-        client->owed_epoch = 0;
+    struct etcd_watch *watch = push->owner;
+    bool majority = 2 * push->holders > push->target_count;
+    if (majority && watch->map.epoch == client->undistributed_epoch)
+        client->undistributed_epoch = 0;
     if (majority && watch->map.epoch > client->map.epoch)
-        (void)route_map_install(client, watch->bytes, watch->map.length, now);
-    if (client->watch != watch || push->nodes == NULL || push->waiting > 0)
+        (void)routing_map_install(client, watch->bytes, watch->map.length, now);
+    if (client->etcd_watch != watch || push->nodes == NULL || push->waiting > 0)
         return;
-    if (!watch_wanted(client, watch))
-        watch_forget(client, watch);
+    if (!etcd_watch_wanted(client, watch))
+        etcd_watch_clear_map(client, watch);
     else
-        watch->push_ns = now.mono_ns + WATCH_ASK_NS;
+        watch->push_ns = now.mono_ns + ETCD_WATCH_REQUEST_NS;
 }
 
-static void watch_push(struct client *client, struct watch *watch, struct kho_now now)
+static void etcd_watch_push(struct client *client, struct etcd_watch *watch, struct kho_now now)
 {
-    if (!watch_wanted(client, watch)) {
-        watch_forget(client, watch); /* a majority has it, or a newer one came */
+    if (!etcd_watch_wanted(client, watch)) {
+        etcd_watch_clear_map(client, watch); /* a majority has the map, or a newer map is current */
         return;
     }
     watch->push_ns = CLIENT_NEVER;
-    watch->push.deadline_ns = now.mono_ns + WATCH_ASK_NS;
-    watch->push.told = watch_pushed;
+    watch->push.deadline_ns = now.mono_ns + ETCD_WATCH_REQUEST_NS;
+    watch->push.callback = etcd_watch_pushed;
     watch->push.owner = watch;
-    if (push_start(client, &watch->push, &watch->map, -1, -1, now) != 0)
-        watch->push_ns = now.mono_ns + WATCH_PUSH_NS;
+    if (map_push_start(client, &watch->push, &watch->map, -1, -1, now) != 0)
+        watch->push_ns = now.mono_ns + ETCD_WATCH_PUSH_NS;
 }
 
-/* --- What etcd says --------------------------------------------------------------------------- */
+/* --- Reports from etcd ------------------------------------------------------------------------ */
 
-/* That map is to be pushed. */
-static void watch_keep(struct client *client, struct watch *watch, const uint8_t *map, size_t len,
-                       struct kho_now now)
+/* Saves a copy of the map and schedules its push. */
+static void etcd_watch_keep(struct client *client, struct etcd_watch *watch, const uint8_t *map,
+                            size_t len, struct kho_now now)
 {
     uint8_t *bytes = client_allocate(client, len);
     if (bytes == NULL)
-        return; /* the next event, or the next client, brings it */
+        return; /* the next event, or another client, will distribute it */
     memcpy(bytes, map, len);
-    watch_forget(client, watch);
+    etcd_watch_clear_map(client, watch);
     watch->bytes = bytes;
     int rc = map_decode(bytes, len, &watch->map);
     KHO_ASSERT(rc == 0);
-    watch->push_ns = now.mono_ns + kho_random_next(&client->random) % WATCH_PUSH_NS;
+    watch->push_ns = now.mono_ns + kho_random_next(&client->random) % ETCD_WATCH_PUSH_NS;
 }
 
-static void watch_take(struct client *client, struct watch *watch,
-                       const struct provider_report *report, struct kho_now now)
+static void etcd_watch_take(struct client *client, struct etcd_watch *watch,
+                            const struct etcd_op_report *report, struct kho_now now)
 {
     struct map map;
     if (report->revision == 0 || report->etcd_id != client->map.etcd_id ||
@@ -155,53 +157,53 @@ static void watch_take(struct client *client, struct watch *watch,
         !kho_id_equal(&map.cluster, &client->map.cluster) || map.epoch <= client->map.epoch ||
         (watch->bytes != NULL && map.epoch <= watch->map.epoch))
         return;
-    watch_keep(client, watch, report->value, report->len, now);
+    etcd_watch_keep(client, watch, report->value, report->len, now);
 }
 
-static void watch_pause(struct watch *watch, struct kho_now now)
+static void etcd_watch_pause(struct etcd_watch *watch, struct kho_now now)
 {
     watch->at_ns = now.mono_ns + watch->pause_ns;
-    watch->pause_ns = kho_min(2 * watch->pause_ns, WATCH_PAUSE_MAX);
+    watch->pause_ns = kho_min(2 * watch->pause_ns, ETCD_WATCH_PAUSE_MAX);
 }
 
-static void watch_told(struct client *client, struct provider_op *op,
-                       const struct provider_report *report, struct kho_now now)
+static void etcd_watch_reported(struct client *client, struct etcd_op *op,
+                                const struct etcd_op_report *report, struct kho_now now)
 {
-    struct watch *watch = op->owner;
+    struct etcd_watch *watch = op->owner;
     if (report->last)
         watch->op = NULL;
-    if (report->status == 0 && op->kind == PROVIDER_GET) {
-        watch->next = report->now + 1;
+    if (report->status == 0 && op->kind == ETCD_OP_GET) {
+        watch->next = report->store_revision + 1;
         watch->at_ns = now.mono_ns;
     } else if (report->status == 0 && report->revision != 0) {
         watch->next = kho_max(watch->next, report->revision + 1);
-        watch->pause_ns = WATCH_PAUSE_NS;
+        watch->pause_ns = ETCD_WATCH_PAUSE_NS;
     } else if (report->last) {
         if (report->status != 0)
             watch->next = 0;
-        watch_pause(watch, now);
+        etcd_watch_pause(watch, now);
     }
     if (report->status == 0)
-        watch_take(client, watch, report, now);
+        etcd_watch_take(client, watch, report, now);
 }
 
-void watch_tick(struct client *client, struct kho_now now)
+void etcd_watch_tick(struct client *client, struct kho_now now)
 {
-    struct watch *watch = client->watch;
+    struct etcd_watch *watch = client->etcd_watch;
     if (watch == NULL)
         return;
-    if (watch->bytes == NULL && watch_owes(client)) {
-        watch_keep(client, watch, client->map.bytes, client->map.length, now);
+    if (watch->bytes == NULL && etcd_watch_must_distribute(client)) {
+        etcd_watch_keep(client, watch, client->map.bytes, client->map.length, now);
         if (watch->bytes == NULL)
-            client->owed_epoch = 0; /* left to who repairs, or changes something next */
+            client->undistributed_epoch = 0; /* left to the next repair or map update */
     }
     if (now.mono_ns >= watch->push_ns)
-        watch_push(client, watch, now);
+        etcd_watch_push(client, watch, now);
     if (watch->op != NULL || now.mono_ns < watch->at_ns)
         return;
-    watch->at_ns = now.mono_ns + WATCH_LOOK_NS;
+    watch->at_ns = now.mono_ns + ETCD_WATCH_CHECK_NS;
     if (!client_has_map(client) || !map_in_etcd(&client->map))
         return;
-    watch->op = provider_ask(client, watch->next == 0 ? PROVIDER_GET : PROVIDER_WATCH, watch->next,
-                             NULL, 0, watch_told, watch);
+    watch->op = etcd_op_submit(client, watch->next == 0 ? ETCD_OP_GET : ETCD_OP_WATCH, watch->next,
+                               NULL, 0, etcd_watch_reported, watch);
 }

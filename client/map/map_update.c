@@ -1,108 +1,118 @@
-/* change.c: owns one change of the cluster map, from the edit to the nodes.
+/* map_update.c: owns one update of the cluster map, from the edit to its distribution.
  *
- * Happy path: the edit makes the next map from the one in force, epoch + 1. DECIDE: it goes to the
- * map's home node, which swaps it for the map that the edit began from, and for no other: so of two
- * admins one loses, sees the other's map (KHO_EEPOCHOLD brings it) and edits again. BRING: it is in
- * force here, and goes to all nodes; the change is done when a majority of them has it, or a later
- * map that stands on it, and the others have had a moment. Where the map in force says that etcd
- * decides (map.h), DECIDE is an exchange with etcd (keeper.h) instead; and what is said below of a
- * home doesn't arise there.
+ * The edit derives the next map, with the next epoch, from the current one. In the COMMIT phase,
+ * that proposal goes to the map authority, which accepts it only in exchange for the map from which
+ * it was derived. If two admins race, the loser receives the winner's map with KHO_EEPOCHOLD and
+ * edits again. In the DISTRIBUTE phase, the map is current in this client and is pushed to all
+ * nodes. The update is complete when a majority has this map or a successor of it, and the other
+ * nodes have had a grace period. If etcd is the authority (map.h), COMMIT is an exchange with etcd
+ * (etcd_cas.h), and the rest of this comment does not apply.
  *
- * How it fails: where the home can't be reached, or its answer was lost, the same proposal is sent
- * again after a pause (a home that took it says so, or answers with a newer map); the deadline ends
- * that. A home that holds an older map than we do is brought ours first.
+ * If the authority is unreachable or its response is lost, the same proposal is sent again after a
+ * pause, at most until the deadline. An authority that has already accepted it confirms that, or
+ * responds with a newer map. An authority with an older map than ours is sent our map first.
  *
- * Where the home itself has lost its map (its folder was made anew) nobody can decide by
- * compare-and-swap. Then `lost_home` names it and the edit chooses another home. GATHER asks all
- * other nodes for their maps; SPREAD brings the next map to all but the new home; it counts once
- * those that have it are, with the new home, more than half; then SEAT gives it to the new home,
- * which can decide what follows only from then on. Such a map is *forced* (map.h). The new home
- * then commits one more epoch. That map is marked as committed, and it also replaces any other map
- * that the old home or another admin left behind with the forced map's epoch.
+ * If the authority has lost its map because its data directory was reinitialised, no
+ * compare-and-swap is possible. `lost_authority` then names that node, the edit chooses a new
+ * authority, and the map is forced (map.h):
  *
- * Two admins who do this at once may each reach
- * some nodes, which refuse the other's map of the same epoch; at most one reaches more than half,
- * so at most one of those maps is decided, and neither may be. Nodes whose folders were made anew,
- * too, aren't counted, since no map can be in them, nor those that an admin calls lost (`lost`).
+ * - GATHER requests the maps of all other nodes.
+ * - SPREAD pushes the proposal to all nodes except the new authority. It succeeds if the holders
+ *   and the new authority together are a majority.
+ * - HAND_OVER gives the map to the new authority, which can commit further maps only from then on.
+ * - The new authority commits one more epoch, which seals the forced map. That map is marked as
+ *   committed. It also replaces any other map with the forced map's epoch that the old authority or
+ *   another admin left behind.
  *
- * A home that refuses ours as such another map (KHO_EMAP) makes the change gather, too. A map that
- * more than half of the nodes may hold, as far as they were heard, may be decided: if that is the
- * other one only, it takes the place of ours; if it is none or ours only, a map above both is
- * spread; and if it may be both, those that weren't heard are waited for. A node whose folder was
- * made anew holds none. */
+ * Two admins who force a map at the same time may each reach some nodes, and a node refuses a
+ * second map of the same epoch. At most one of the maps reaches a majority, so at most one is
+ * committed, and possibly neither. Reinitialised nodes are not counted, because they hold no map.
+ * Nor are nodes that an admin declares lost (`lost`).
+ *
+ * The update also goes to GATHER if the authority holds another map of our epoch (KHO_EMAP). A map
+ * may be committed if its holders and the silent nodes together are a majority. If that is true
+ * only of the other map, the client adopts it. If it is true of neither, or only of ours, a map
+ * with a higher epoch is spread. If it is true of both, the update waits for the silent nodes. */
 #include "client/map/map_update.h"
 
 #include "client/map/relay.h"
 
-#define CHANGE_TRIES    16u
-#define CHANGE_STRANGER 5u /* tries with a home that isn't the one of our map */
-#define CHANGE_PAUSE_NS (200 * CLIENT_MS_NS)
-#define CHANGE_ASK_NS   (3000 * CLIENT_MS_NS)
-/* A node stores one map at a time, which takes it some writes. */
-#define CHANGE_BUSY_NS (20 * CLIENT_MS_NS)
-/* What nodes beyond the majority are waited for. */
-#define CHANGE_GRACE_NS (500 * CLIENT_MS_NS)
+#define MAP_UPDATE_TRIES 16u
+/* Attempts while the authority has an unexpected incarnation. */
+#define MAP_UPDATE_INCARNATION_TRIES 5u
+#define MAP_UPDATE_PAUSE_NS          (200 * CLIENT_MS_NS)
+#define MAP_UPDATE_REQUEST_NS        (3000 * CLIENT_MS_NS)
+/* The pause after KHO_EBUSY. A node stores one map at a time, which takes a few disk writes. */
+#define MAP_UPDATE_BUSY_NS (20 * CLIENT_MS_NS)
+/* How long to wait for the remaining nodes once a majority has the map. */
+#define MAP_UPDATE_GRACE_NS (500 * CLIENT_MS_NS)
 
-/* Allowed moves, as bits of the phases that may follow. */
-static const uint8_t change_moves[] = {
-    [CHANGE_IDLE] = 1u << CHANGE_DECIDE | 1u << CHANGE_GATHER | 1u << CHANGE_BRING,
-    [CHANGE_PAUSE] =
-        1u << CHANGE_DECIDE | 1u << CHANGE_GATHER | 1u << CHANGE_BRING | 1u << CHANGE_IDLE,
-    [CHANGE_DECIDE] = 1u << CHANGE_PAUSE | 1u << CHANGE_BRING | 1u << CHANGE_IDLE,
-    [CHANGE_GATHER] = 1u << CHANGE_PAUSE | 1u << CHANGE_SPREAD | 1u << CHANGE_IDLE,
-    [CHANGE_SPREAD] = 1u << CHANGE_PAUSE | 1u << CHANGE_SEAT | 1u << CHANGE_IDLE,
-    [CHANGE_SEAT] =
-        1u << CHANGE_PAUSE | 1u << CHANGE_DECIDE | 1u << CHANGE_BRING | 1u << CHANGE_IDLE,
-    [CHANGE_BRING] = 1u << CHANGE_PAUSE | 1u << CHANGE_IDLE | 1u << CHANGE_BRING,
+/* For each phase, a bit mask of the phases that may follow it. */
+static const uint8_t map_update_transitions[] = {
+    [MAP_UPDATE_IDLE] =
+        1u << MAP_UPDATE_COMMIT | 1u << MAP_UPDATE_GATHER | 1u << MAP_UPDATE_DISTRIBUTE,
+    [MAP_UPDATE_PAUSE] = 1u << MAP_UPDATE_COMMIT | 1u << MAP_UPDATE_GATHER |
+                         1u << MAP_UPDATE_DISTRIBUTE | 1u << MAP_UPDATE_IDLE,
+    [MAP_UPDATE_COMMIT] =
+        1u << MAP_UPDATE_PAUSE | 1u << MAP_UPDATE_DISTRIBUTE | 1u << MAP_UPDATE_IDLE,
+    [MAP_UPDATE_GATHER] = 1u << MAP_UPDATE_PAUSE | 1u << MAP_UPDATE_SPREAD | 1u << MAP_UPDATE_IDLE,
+    [MAP_UPDATE_SPREAD] =
+        1u << MAP_UPDATE_PAUSE | 1u << MAP_UPDATE_HAND_OVER | 1u << MAP_UPDATE_IDLE,
+    [MAP_UPDATE_HAND_OVER] = 1u << MAP_UPDATE_PAUSE | 1u << MAP_UPDATE_COMMIT |
+                             1u << MAP_UPDATE_DISTRIBUTE | 1u << MAP_UPDATE_IDLE,
+    [MAP_UPDATE_DISTRIBUTE] =
+        1u << MAP_UPDATE_PAUSE | 1u << MAP_UPDATE_IDLE | 1u << MAP_UPDATE_DISTRIBUTE,
 };
 
-static void change_move(struct change *change, enum change_phase to)
+static void map_update_set_phase(struct map_update *update, enum map_update_phase to)
 {
-    KHO_ASSERT((change_moves[change->phase] & (1u << to)) != 0);
-    change->phase = to;
+    KHO_ASSERT((map_update_transitions[update->phase] & (1u << to)) != 0);
+    update->phase = to;
 }
 
-static void change_wake_at(struct client *client, struct change *change, uint64_t mono_ns)
+static void map_update_wake_at(struct client *client, struct map_update *update, uint64_t mono_ns)
 {
-    change->wake_ns = kho_min(change->deadline_ns, mono_ns);
-    change->wake(client, change);
+    update->wake_ns = kho_min(update->deadline_ns, mono_ns);
+    update->wake(client, update);
 }
 
-static void change_nodes_free(struct client *client, struct change *change)
+static void map_update_nodes_free(struct client *client, struct map_update *update)
 {
-    for (uint32_t i = 0; change->nodes != NULL && i < change->node_count; i++) {
-        if (change->nodes[i].asked)
-            request_drop(client, &change->nodes[i].request);
-        client_release(client, change->nodes[i].bytes);
+    for (uint32_t i = 0; update->nodes != NULL && i < update->node_count; i++) {
+        if (update->nodes[i].in_flight)
+            request_drop(client, &update->nodes[i].request);
+        client_release(client, update->nodes[i].bytes);
     }
-    client_release(client, change->nodes);
-    change->nodes = NULL;
-    change->node_count = change->waiting = 0;
+    client_release(client, update->nodes);
+    update->nodes = NULL;
+    update->node_count = update->waiting = 0;
 }
 
-void change_stop(struct client *client, struct change *change)
+void map_update_stop(struct client *client, struct map_update *update)
 {
-    if (change->asked)
-        request_drop(client, &change->request);
-    change->asked = false;
-    keeper_stop(&change->keeper);
-    push_stop(client, &change->push);
-    change_nodes_free(client, change);
-    client_release(client, change->body);
-    change->body = NULL;
-    change->phase = CHANGE_IDLE;
-    change->wake_ns = CLIENT_NEVER;
+    if (update->in_flight)
+        request_drop(client, &update->request);
+    update->in_flight = false;
+    etcd_cas_stop(&update->cas);
+    map_push_stop(client, &update->push);
+    map_update_nodes_free(client, update);
+    client_release(client, update->body);
+    update->body = NULL;
+    update->phase = MAP_UPDATE_IDLE;
+    update->wake_ns = CLIENT_NEVER;
 }
 
-static void change_end(struct client *client, struct change *change, int status, struct kho_now now)
+static void map_update_end(struct client *client, struct map_update *update, int status,
+                           struct kho_now now)
 {
-    change_stop(client, change);
-    change->end(client, change, status, now);
+    map_update_stop(client, update);
+    update->end(client, update, status, now);
 }
 
 /* --- The next map ----------------------------------------------------------------------------- */
 
-static void change_unpack(const struct map *map, struct change_parts *to, struct kho_now now)
+static void map_update_unpack(const struct map *map, struct map_update_parts *to,
+                              struct kho_now now)
 {
     uint16_t *table = to->table;
     uint32_t *since = to->since;
@@ -116,10 +126,10 @@ static void change_unpack(const struct map *map, struct change_parts *to, struct
         .write_quorum = map->write_quorum,
         .read_quorum = map->read_quorum,
         .width = map->width,
-        .home = map->home,
+        .authority = map->authority,
         .etcd_id = map->etcd_id,
         .etcd_since = map->etcd_since,
-        .floor = map->floor,
+        .watermark = map->watermark,
         .term = kho_max(map->term, 1u),
         .node_count = map->node_count,
         .collection_count = map->collection_count,
@@ -141,45 +151,46 @@ static void change_unpack(const struct map *map, struct change_parts *to, struct
         }
 }
 
-/* Encodes the edited parts into change->body. */
-static int change_pack(struct client *client, struct change *change,
-                       const struct change_parts *parts)
+/* Encodes the edited map into update->body. */
+static int map_update_pack(struct client *client, struct map_update *update,
+                           const struct map_update_parts *parts)
 {
     size_t size = map_size(&parts->parts);
     struct map map;
     if (size > KHO_MAP_SIZE_MAX)
         return KHO_ETOOLARGE;
-    client_release(client, change->body);
-    change->body_len = WIRE_MAP_PUSH_HEAD + (uint32_t)size;
-    change->body = client_allocate(client, change->body_len);
-    if (change->body == NULL)
+    client_release(client, update->body);
+    update->body_len = WIRE_MAP_PUSH_HEADER + (uint32_t)size;
+    update->body = client_allocate(client, update->body_len);
+    if (update->body == NULL)
         return -ENOMEM;
-    memset(change->body, 0, WIRE_MAP_PUSH_HEAD);
-    kho_store64(change->body, client->map.epoch);
-    kho_store64(change->body + 8, client->map.hash);
-    change->body[16] = 1;
-    map_encode(&parts->parts, change->body + WIRE_MAP_PUSH_HEAD);
-    int rc = map_decode(change->body + WIRE_MAP_PUSH_HEAD, size, &map);
+    memset(update->body, 0, WIRE_MAP_PUSH_HEADER);
+    kho_store64(update->body, client->map.epoch);
+    kho_store64(update->body + 8, client->map.hash);
+    update->body[16] = 1;
+    map_encode(&parts->parts, update->body + WIRE_MAP_PUSH_HEADER);
+    int rc = map_decode(update->body + WIRE_MAP_PUSH_HEADER, size, &map);
     if (rc == 0)
-        change->hash = map.hash;
+        update->hash = map.hash;
     return rc;
 }
 
-int change_may_take_office(struct client *client, uint32_t node, struct kho_now now)
+int map_update_check_authority(struct client *client, uint32_t node, struct kho_now now)
 {
-    const struct session *session = route_session(client, node, 0, now);
+    const struct session *session = routing_session(client, node, 0, now);
     return session != NULL && session->state == SESSION_UP ? 0 : KHO_EUNAVAILABLE;
 }
 
-int change_raise(struct client *client, struct change *change, struct change_parts *parts)
+int map_update_raise_epoch(struct client *client, struct map_update *update,
+                           struct map_update_parts *parts)
 {
     (void)client;
-    (void)change;
+    (void)update;
     (void)parts;
     return 0;
 }
 
-static void change_parts_free(struct client *client, struct change_parts *parts)
+static void map_update_parts_free(struct client *client, struct map_update_parts *parts)
 {
     if (parts == NULL)
         return;
@@ -189,11 +200,11 @@ static void change_parts_free(struct client *client, struct change_parts *parts)
     client_release(client, parts);
 }
 
-static struct change_parts *change_parts_new(struct client *client)
+static struct map_update_parts *map_update_parts_new(struct client *client)
 {
     const struct map *map = &client->map;
     size_t cells = (size_t)map->partitions * map->width;
-    struct change_parts *parts = client_allocate_zeroed(client, sizeof *parts);
+    struct map_update_parts *parts = client_allocate_zeroed(client, sizeof *parts);
     if (parts == NULL)
         return NULL;
     parts->table = client_allocate(client, cells * sizeof *parts->table);
@@ -201,95 +212,96 @@ static struct change_parts *change_parts_new(struct client *client)
     parts->previous = client_allocate(client, map->partitions * map_row_size(map->width));
     if (parts->table != NULL && parts->since != NULL && parts->previous != NULL)
         return parts;
-    change_parts_free(client, parts);
+    map_update_parts_free(client, parts);
     return NULL;
 }
 
-/* The next map as the edit makes it from the one in force: *ret_parts, to be freed. */
-static int change_draft(struct client *client, struct change *change,
-                        struct change_parts **ret_parts, struct kho_now now)
+/* Runs the edit on a copy of the current map. On success, the caller frees *ret_parts. */
+static int map_update_draft(struct client *client, struct map_update *update,
+                            struct map_update_parts **ret_parts, struct kho_now now)
 {
-    struct change_parts *parts = change_parts_new(client);
+    struct map_update_parts *parts = map_update_parts_new(client);
     int rc = parts == NULL ? -ENOMEM : client->map.epoch >= UINT32_MAX ? KHO_EMAP : 0;
     if (rc == 0) {
-        change_unpack(&client->map, parts, now);
-        parts->parts.change_id = (uint64_t)client->writer << 32 | ++client->change_serial;
-        change->now = now;
-        rc = change->edit(client, change, parts);
+        map_update_unpack(&client->map, parts, now);
+        parts->parts.change_id = (uint64_t)client->writer << 32 | ++client->update_serial;
+        update->now = now;
+        rc = update->edit(client, update, parts);
     }
     if (rc != 0) {
-        change_parts_free(client, parts);
+        map_update_parts_free(client, parts);
         parts = NULL;
     }
     *ret_parts = parts;
     return rc;
 }
 
-int change_preview(struct client *client, struct change *change, struct kho_now now)
+int map_update_preview(struct client *client, struct map_update *update, struct kho_now now)
 {
-    struct change_parts *parts;
-    int rc = change_draft(client, change, &parts, now);
-    change_parts_free(client, parts);
+    struct map_update_parts *parts;
+    int rc = map_update_draft(client, update, &parts, now);
+    map_update_parts_free(client, parts);
     return rc;
 }
 
-static bool change_homeless(const struct client *client, const struct change *change);
+static bool map_update_needs_force(const struct client *client, const struct map_update *update);
 
-/* Makes the proposal from the map in force. */
-static int change_propose(struct client *client, struct change *change, struct kho_now now)
+/* Builds the proposal from the current map. */
+static int map_update_propose(struct client *client, struct map_update *update, struct kho_now now)
 {
-    struct change_parts *parts;
-    int rc = change_draft(client, change, &parts, now);
+    struct map_update_parts *parts;
+    int rc = map_update_draft(client, update, &parts, now);
     if (rc != 0)
         return rc;
-    if (change_homeless(client, change))
+    if (map_update_needs_force(client, update))
         parts->parts.term = (uint32_t)parts->parts.epoch;
-    rc = change_pack(client, change, parts);
+    rc = map_update_pack(client, update, parts);
     if (rc == 0) {
-        /* An edit that finds something to change hasn't found what an earlier proposal made. */
-        change->proposed_epoch = client->map.epoch + 1;
-        change->in_doubt = false;
-        change->found_epoch = 0;
+        /* The edit still had something to change, so no earlier proposal has taken effect. */
+        update->proposed_epoch = client->map.epoch + 1;
+        update->in_doubt = false;
+        update->found_epoch = 0;
     }
-    change_parts_free(client, parts);
+    map_update_parts_free(client, parts);
     return rc;
 }
 
 /* Makes a proposal that changes nothing but the epoch. */
-static int change_propose_raise(struct client *client, struct change *change, struct kho_now now)
+static int map_update_propose_raise(struct client *client, struct map_update *update,
+                                    struct kho_now now)
 {
-    change_edit_fn edit = change->edit;
-    change->edit = change_raise;
-    int rc = change_propose(client, change, now);
-    change->edit = edit;
+    map_update_edit_fn edit = update->edit;
+    update->edit = map_update_raise_epoch;
+    int rc = map_update_propose(client, update, now);
+    update->edit = edit;
     return rc;
 }
 
-/* Is the last proposal the map in force? */
-static bool change_in_force(const struct client *client, const struct change *change)
+/* Returns true if the latest proposal is the current map. */
+static bool map_update_is_current(const struct client *client, const struct map_update *update)
 {
-    return change->body != NULL && client->map.hash == change->hash &&
-           client->map.epoch == change->proposed_epoch;
+    return update->body != NULL && client->map.hash == update->hash &&
+           client->map.epoch == update->proposed_epoch;
 }
 
-/* --- Bringing --------------------------------------------------------------------------------- */
+/* --- Distributing ----------------------------------------------------------------------------- */
 
-static void change_again(struct client *client, struct change *change, int cause,
-                         struct kho_now now);
-static int change_decide(struct client *client, struct change *change, struct kho_now now);
+static void map_update_retry(struct client *client, struct map_update *update, int cause,
+                             struct kho_now now);
+static int map_update_commit(struct client *client, struct map_update *update, struct kho_now now);
 
-/* Is there a folder without a map where the node was? Whatever it held, nobody can hold it there.
- */
-static bool change_emptied(struct client *client, uint32_t index, struct kho_now now)
+/* Returns true if a data directory without a map now responds at the node's address. Whatever map
+ * the node held is gone. */
+static bool map_update_node_reinitialised(struct client *client, uint32_t index, struct kho_now now)
 {
-    if (index >= client->remote_count)
+    if (index >= client->endpoint_count)
         return false;
-    const struct session *session = route_session(client, index, 0, now);
+    const struct session *session = routing_session(client, index, 0, now);
     return session != NULL && session->hello_known && session->error == KHO_EINCARNATION &&
            kho_id_is_zero(&session->hello.cluster);
 }
 
-/* Is it one of "a,b,c"? */
+/* Returns true if `name` is in the comma-separated list `names`, which may be NULL. */
 static bool names_have(const char *names, const char *name)
 {
     size_t len = strlen(name);
@@ -301,479 +313,502 @@ static bool names_have(const char *names, const char *name)
     return false;
 }
 
-/* Has the node, which didn't answer, no say in what is decided: since it holds no map, or an admin
- * says that it is lost for good? */
-static bool change_gone(struct client *client, const struct change *change, uint32_t index,
-                        int status, struct kho_now now)
+/* Returns true if a node whose request ended with `status` has no vote, because it was
+ * reinitialised or an admin has declared it permanently lost. */
+static bool map_update_node_lost(struct client *client, const struct map_update *update,
+                                 uint32_t index, int status, struct kho_now now)
 {
     struct map_node node;
     if (status == 0 || index >= client->map.node_count)
         return false;
-    if (change_emptied(client, index, now))
+    if (map_update_node_reinitialised(client, index, now))
         return true;
     if (status != KHO_EUNAVAILABLE && status != KHO_EDEADLINE && status != KHO_EINCARNATION &&
         status != KHO_ECLUSTER)
         return false;
     map_node(&client->map, index, &node);
-    return (int)index == change->lost_home || names_have(change->lost, node.name);
+    return (int)index == update->lost_authority || names_have(update->lost, node.name);
 }
 
-/* Is what was brought in the newer map that is in force by now? Each map takes the place of the one
- * that it was made from, as long as one place decides them (R5): not where an admin passed over a
- * lost home, from which one that hands its office on can't be told, nor where nodes hold two maps
- * of an epoch. What an edit only found done was done before, and may be undone. */
-static bool change_followed(const struct client *client, const struct change *change)
+/* Returns true if the current map is a successor of the pushed map, and so contains the change.
+ * Each map replaces the one it was derived from as long as one authority commits them (R5). That is
+ * not certain if the authority has changed, because a regular handover looks the same as a forced
+ * one. Nor is it certain if nodes hold two maps of one epoch. A change that the edit found already
+ * made is older, and may have been undone. */
+static bool map_update_followed(const struct client *client, const struct map_update *update)
 {
-    const struct push *push = &change->push;
+    const struct map_push *push = &update->push;
     const struct map *next = &client->map;
     struct map ours;
-    struct map_node home, next_home;
-    if (next->epoch <= push->epoch || change->found_epoch != 0 || push_forked(push))
+    struct map_node authority, next_authority;
+    if (next->epoch <= push->epoch || update->found_epoch != 0 || map_push_conflict(push))
         return false;
     int rc =
-        map_decode(push->body + WIRE_MAP_PUSH_HEAD, push->body_len - WIRE_MAP_PUSH_HEAD, &ours);
+        map_decode(push->body + WIRE_MAP_PUSH_HEADER, push->body_len - WIRE_MAP_PUSH_HEADER, &ours);
     KHO_ASSERT(rc == 0);
-    map_node(&ours, ours.home, &home);
-    map_node(next, next->home, &next_home);
+    map_node(&ours, ours.authority, &authority);
+    map_node(next, next->authority, &next_authority);
     return ours.etcd_id == next->etcd_id && ours.etcd_since == next->etcd_since &&
-           (map_in_etcd(&ours) || kho_id_equal(&home.incarnation, &next_home.incarnation));
+           (map_in_etcd(&ours) ||
+            kho_id_equal(&authority.incarnation, &next_authority.incarnation));
 }
 
-/* A newer map took the place of the one that was brought, and may be without the change: the edit
- * looks. */
-static void change_look(struct client *client, struct change *change, struct kho_now now)
+/* A newer map has replaced the pushed one and may lack the change, so the edit runs again to
+ * check. */
+static void map_update_recheck(struct client *client, struct map_update *update, struct kho_now now)
 {
-    change->in_doubt |= change->found_epoch == 0;
-    change_again(client, change, 0, now);
+    update->in_doubt |= update->found_epoch == 0;
+    map_update_retry(client, update, 0, now);
 }
 
-static void change_brought(struct client *client, struct push *push, struct kho_now now)
+static void map_update_distribute_responded(struct client *client, struct map_push *push,
+                                            struct kho_now now)
 {
-    struct change *change = push->owner;
-    bool followed = change_followed(client, change);
-    bool newer = client->map.epoch > push->epoch || push_met(push, KHO_EEPOCHOLD);
-    uint32_t has = push->held;
+    struct map_update *update = push->owner;
+    bool followed = map_update_followed(client, update);
+    bool newer = client->map.epoch > push->epoch || map_push_has_status(push, KHO_EEPOCHOLD);
+    uint32_t has = push->holders;
     for (uint32_t i = 0; followed && i < push->node_count; i++)
         has += push->nodes[i].ended && push->nodes[i].status == KHO_EEPOCHOLD;
-    uint32_t voters = push->told_count;
-    bool passed = change->lost_home >= 0 || change->lost != NULL;
+    uint32_t voters = push->target_count;
+    bool passed = update->lost_authority >= 0 || update->lost != NULL;
     for (uint32_t i = 0; passed && i < push->node_count; i++)
-        voters -=
-            push->nodes[i].ended && change_gone(client, change, i, push->nodes[i].status, now);
-    change->majority = 2 * has > voters;
-    if (change->majority && push->epoch == client->owed_epoch)
-        client->owed_epoch = 0;
-    change->busy = push->waiting == 0 && !change->majority && push_met(push, KHO_EBUSY);
-    if (push->waiting == 0 && !change->majority && newer && !followed)
-        change_look(client, change, now);
-    else if (change->busy)
-        change_wake_at(client, change, now.mono_ns + CHANGE_BUSY_NS);
+        voters -= push->nodes[i].ended &&
+                  map_update_node_lost(client, update, i, push->nodes[i].status, now);
+    update->majority = 2 * has > voters;
+    if (update->majority && push->epoch == client->undistributed_epoch)
+        client->undistributed_epoch = 0;
+    update->busy = push->waiting == 0 && !update->majority && map_push_has_status(push, KHO_EBUSY);
+    if (push->waiting == 0 && !update->majority && newer && !followed)
+        map_update_recheck(client, update, now);
+    else if (update->busy)
+        map_update_wake_at(client, update, now.mono_ns + MAP_UPDATE_BUSY_NS);
     else if (push->waiting == 0)
-        change_end(client, change, change->majority ? 0 : KHO_EUNAVAILABLE, now);
-    else if (change->majority)
-        change_wake_at(client, change, now.mono_ns + CHANGE_GRACE_NS);
+        map_update_end(client, update, update->majority ? 0 : KHO_EUNAVAILABLE, now);
+    else if (update->majority)
+        map_update_wake_at(client, update, now.mono_ns + MAP_UPDATE_GRACE_NS);
 }
 
-/* The change is decided and in force here: to all nodes. */
-static void change_bring(struct client *client, struct change *change, struct kho_now now)
+/* Pushes the current map, which contains the committed change, to all nodes. */
+static void map_update_distribute(struct client *client, struct map_update *update,
+                                  struct kho_now now)
 {
-    change_move(change, CHANGE_BRING);
-    change->majority = change->busy = change->home_away = false;
-    client->owed_epoch = client->map.epoch;
-    change->push.deadline_ns = change->deadline_ns;
-    change->push.told = change_brought;
+    map_update_set_phase(update, MAP_UPDATE_DISTRIBUTE);
+    update->majority = update->busy = update->authority_unreachable = false;
+    client->undistributed_epoch = client->map.epoch;
+    update->push.deadline_ns = update->deadline_ns;
+    update->push.callback = map_update_distribute_responded;
     /* Nodes that the admin declares lost do not count towards the majority. */
-    change->push.committed = change_in_force(client, change) || change->lost != NULL;
-    change->push.owner = change;
-    change_wake_at(client, change, change->deadline_ns);
-    if (push_start(client, &change->push, &client->map, -1, -1, now) != 0)
-        change_end(client, change, -ENOMEM, now);
+    update->push.committed = map_update_is_current(client, update) || update->lost != NULL;
+    update->push.owner = update;
+    map_update_wake_at(client, update, update->deadline_ns);
+    if (map_push_start(client, &update->push, &client->map, -1, -1, now) != 0)
+        map_update_end(client, update, -ENOMEM, now);
 }
 
-static void change_decided(struct client *client, struct change *change, struct kho_now now)
+static void map_update_committed(struct client *client, struct map_update *update,
+                                 struct kho_now now)
 {
-    if (!change_in_force(client, change)) {
-        int rc = route_map_install(client, change->body + WIRE_MAP_PUSH_HEAD,
-                                   change->body_len - WIRE_MAP_PUSH_HEAD, now);
+    if (!map_update_is_current(client, update)) {
+        int rc = routing_map_install(client, update->body + WIRE_MAP_PUSH_HEADER,
+                                     update->body_len - WIRE_MAP_PUSH_HEADER, now);
         if (rc < 0) {
-            change_end(client, change, rc, now);
+            map_update_end(client, update, rc, now);
             return;
         }
     }
-    change_bring(client, change, now);
+    map_update_distribute(client, update, now);
 }
 
-/* --- Without a home to decide ----------------------------------------------------------------- */
+/* --- Forcing a map without an authority ------------------------------------------------------- */
 
-/* Nobody can decide alone: see the head of this file. */
-static bool change_homeless(const struct client *client, const struct change *change)
+/* Returns true if no authority can commit the update, so that it must be forced. See the top of
+ * this file. */
+static bool map_update_needs_force(const struct client *client, const struct map_update *update)
 {
     return !map_in_etcd(&client->map) &&
-           ((change->lost_home >= 0 && !change->sealing) || change->forked);
+           ((update->lost_authority >= 0 && !update->sealing) || update->map_conflict);
 }
 
-/* Returns the view of the proposed map. */
-static struct map change_proposal(const struct change *change)
+/* Returns the decoded view of the proposed map. */
+static struct map map_update_proposal(const struct map_update *update)
 {
     struct map map;
-    int rc =
-        map_decode(change->body + WIRE_MAP_PUSH_HEAD, change->body_len - WIRE_MAP_PUSH_HEAD, &map);
+    int rc = map_decode(update->body + WIRE_MAP_PUSH_HEADER,
+                        update->body_len - WIRE_MAP_PUSH_HEADER, &map);
     KHO_ASSERT(rc == 0);
     return map;
 }
 
-/* Returns the index of the proposed map's home node in the current map. */
-static int change_seat_of(const struct client *client, const struct change *change)
+/* Returns the index in the current map of the proposed map's authority. */
+static int map_update_new_authority(const struct client *client, const struct map_update *update)
 {
-    struct map map = change_proposal(change);
+    struct map map = map_update_proposal(update);
     struct map_node node;
-    map_node(&map, map.home, &node);
+    map_node(&map, map.authority, &node);
     return map_node_by_name(&client->map, node.name);
 }
 
-/* The forced map is committed, and its home node now commits the next epoch. */
-static void change_seal(struct client *client, struct change *change, struct kho_now now)
+/* Installs the committed forced map, and has its authority commit the next epoch. */
+static void map_update_seal(struct client *client, struct map_update *update, struct kho_now now)
 {
-    int rc = route_map_install(client, change->body + WIRE_MAP_PUSH_HEAD,
-                               change->body_len - WIRE_MAP_PUSH_HEAD, now);
-    if (rc >= 0 && !change_in_force(client, change)) {
-        change_bring(client, change, now); /* a newer map has arrived */
+    int rc = routing_map_install(client, update->body + WIRE_MAP_PUSH_HEADER,
+                                 update->body_len - WIRE_MAP_PUSH_HEADER, now);
+    if (rc >= 0 && !map_update_is_current(client, update)) {
+        map_update_distribute(client, update, now); /* a newer map has arrived */
         return;
     }
-    change->sealing = true;
+    update->sealing = true;
     if (rc >= 0)
-        rc = change_propose_raise(client, change, now);
+        rc = map_update_propose_raise(client, update, now);
     if (rc == 0)
-        rc = change_decide(client, change, now);
+        rc = map_update_commit(client, update, now);
     if (rc != 0)
-        change_end(client, change, rc, now);
+        map_update_end(client, update, rc, now);
 }
 
-static void change_seated(struct client *client, struct request *request, int status,
-                          struct kho_now now)
+static void map_update_handed_over(struct client *client, struct request *request, int status,
+                                   struct kho_now now)
 {
-    struct change *change = request->owner;
-    change->asked = false;
+    struct map_update *update = request->owner;
+    update->in_flight = false;
     if (status != 0)
-        change_again(client, change, status, now);
-    else if (change->forked) /* the map is above both maps of the fork already */
-        change_decided(client, change, now);
+        map_update_retry(client, update, status, now);
+    else if (update->map_conflict) /* the map is already newer than both conflicting maps */
+        map_update_committed(client, update, now);
     else
-        change_seal(client, change, now);
+        map_update_seal(client, update, now);
 }
 
-static void change_seat(struct client *client, struct change *change, struct kho_now now)
+static void map_update_hand_over(struct client *client, struct map_update *update,
+                                 struct kho_now now)
 {
-    change_move(change, CHANGE_SEAT);
-    push_stop(client, &change->push);
-    change->body[16] = 0; /* as a decided one */
-    change->request = (struct request){
+    map_update_set_phase(update, MAP_UPDATE_HAND_OVER);
+    map_push_stop(client, &update->push);
+    update->body[16] = 0; /* push it as a committed map, without compare-and-swap */
+    update->request = (struct request){
         .type = WIRE_MAP_PUSH,
         .count = 1,
-        .body = change->body,
-        .body_len = change->body_len,
-        .deadline_ns = kho_min(change->deadline_ns, now.mono_ns + CHANGE_ASK_NS),
-        .end = change_seated,
-        .owner = change,
+        .body = update->body,
+        .body_len = update->body_len,
+        .deadline_ns = kho_min(update->deadline_ns, now.mono_ns + MAP_UPDATE_REQUEST_NS),
+        .end = map_update_handed_over,
+        .owner = update,
     };
-    int rc =
-        request_send(client, &change->request, (uint32_t)change_seat_of(client, change), 0, now);
-    change->asked = rc == 0;
+    int rc = request_send(client, &update->request,
+                          (uint32_t)map_update_new_authority(client, update), 0, now);
+    update->in_flight = rc == 0;
     if (rc != 0)
-        change_end(client, change, rc, now);
+        map_update_end(client, update, rc, now);
 }
 
-/* Who holds no map and takes none before one names its new folder has no say in which is decided.
- */
-static void change_spread_told(struct client *client, struct push *push, struct kho_now now)
+/* Counts the holders after the last response. A reinitialised node has no vote, because it holds no
+ * map and accepts none until a map names its new incarnation. */
+static void map_update_spread_responded(struct client *client, struct map_push *push,
+                                        struct kho_now now)
 {
-    struct change *change = push->owner;
-    uint32_t voters = push->told_count + 1;
+    struct map_update *update = push->owner;
+    uint32_t voters = push->target_count + 1;
     if (push->waiting > 0)
         return;
     for (uint32_t i = 0; i < push->node_count; i++)
-        voters -=
-            push->nodes[i].asked && change_gone(client, change, i, push->nodes[i].status, now);
-    if (2 * (push->held + 1) > voters)
-        change_seat(client, change, now);
+        voters -= push->nodes[i].sent &&
+                  map_update_node_lost(client, update, i, push->nodes[i].status, now);
+    if (2 * (push->holders + 1) > voters)
+        map_update_hand_over(client, update, now);
     else
-        change_again(client, change, push->error, now);
+        map_update_retry(client, update, push->error, now);
 }
 
-static void change_spread(struct client *client, struct change *change, struct kho_now now)
+static void map_update_spread(struct client *client, struct map_update *update, struct kho_now now)
 {
-    struct map map = change_proposal(change);
-    int seat = change_seat_of(client, change);
-    change_nodes_free(client, change);
-    change_move(change, CHANGE_SPREAD);
-    if (seat < 0) {
-        change_end(client, change, KHO_EMAP, now);
+    struct map map = map_update_proposal(update);
+    int new_authority = map_update_new_authority(client, update);
+    map_update_nodes_free(client, update);
+    map_update_set_phase(update, MAP_UPDATE_SPREAD);
+    if (new_authority < 0) {
+        map_update_end(client, update, KHO_EMAP, now);
         return;
     }
-    change->push.deadline_ns = kho_min(change->deadline_ns, now.mono_ns + CHANGE_ASK_NS);
-    change->push.told = change_spread_told;
-    change->push.owner = change;
-    change->in_doubt = true;
-    if (push_start(client, &change->push, &map, change->lost_home, seat, now) != 0)
-        change_end(client, change, -ENOMEM, now);
-    else if (change->push.waiting == 0)
-        change_spread_told(client, &change->push, now); /* the new home is alone */
+    update->push.deadline_ns = kho_min(update->deadline_ns, now.mono_ns + MAP_UPDATE_REQUEST_NS);
+    update->push.callback = map_update_spread_responded;
+    update->push.owner = update;
+    update->in_doubt = true;
+    if (map_push_start(client, &update->push, &map, update->lost_authority, new_authority, now) !=
+        0)
+        map_update_end(client, update, -ENOMEM, now);
+    else if (update->push.waiting == 0)
+        /* The new authority is the only node. */
+        map_update_spread_responded(client, &update->push, now);
 }
 
-/* The map of our epoch, other than ours, that most nodes hold: one of those, or NULL. */
-static const struct change_node *change_rival(const struct change *change, uint32_t *ret_held)
+/* Finds the most widely held map that has our epoch but differs from ours. Returns one of its
+ * holders, or NULL, and stores their number in *ret_holders. */
+static const struct map_update_node *map_update_rival(const struct map_update *update,
+                                                      uint32_t *ret_holders)
 {
-    const struct change_node *rival = NULL;
-    *ret_held = 0;
-    for (uint32_t i = 0; i < change->node_count; i++) {
-        uint32_t held = 0;
-        if (change->nodes[i].bytes == NULL)
+    const struct map_update_node *rival = NULL;
+    *ret_holders = 0;
+    for (uint32_t i = 0; i < update->node_count; i++) {
+        uint32_t holders = 0;
+        if (update->nodes[i].bytes == NULL)
             continue;
-        for (uint32_t k = 0; k < change->node_count; k++)
-            held +=
-                change->nodes[k].bytes != NULL && change->nodes[k].hash == change->nodes[i].hash;
-        if (held > *ret_held) {
-            *ret_held = held;
-            rival = &change->nodes[i];
+        for (uint32_t k = 0; k < update->node_count; k++)
+            holders +=
+                update->nodes[k].bytes != NULL && update->nodes[k].hash == update->nodes[i].hash;
+        if (holders > *ret_holders) {
+            *ret_holders = holders;
+            rival = &update->nodes[i];
         }
     }
     return rival;
 }
 
-static void change_gathered(struct client *client, struct change *change, struct kho_now now)
+static void map_update_gathered(struct client *client, struct map_update *update,
+                                struct kho_now now)
 {
-    uint32_t asked = 0, unheard = 0, ours = 0, theirs;
-    if (client->map.epoch != change->gathering.epoch ||
-        client->map.hash != change->gathering.hash) {
-        change_again(client, change, 0, now); /* a newer map is in force */
+    uint32_t voters_total = 0, silent = 0, ours = 0, theirs;
+    if (client->map.epoch != update->gathering.epoch ||
+        client->map.hash != update->gathering.hash) {
+        map_update_retry(client, update, 0, now); /* the current map has changed */
         return;
     }
-    for (uint32_t i = 0; i < change->node_count; i++) {
-        const struct change_node *node = &change->nodes[i];
-        if (node->change == NULL || node->gone)
+    for (uint32_t i = 0; i < update->node_count; i++) {
+        const struct map_update_node *node = &update->nodes[i];
+        if (node->update == NULL || node->gone)
             continue;
-        asked++;
-        unheard += !node->heard;
-        ours += node->heard && node->hash == client->map.hash && node->epoch == client->map.epoch;
+        voters_total++;
+        silent += !node->responded;
+        ours +=
+            node->responded && node->hash == client->map.hash && node->epoch == client->map.epoch;
     }
-    const struct change_node *rival = change_rival(change, &theirs);
-    bool may_be = rival != NULL && 2 * (theirs + unheard) > asked;
-    /* Some hold ours, and some another of the same epoch, and neither can be decided: one that
-     * stands on ours, above both. */
-    if (!may_be && rival != NULL && 2 * (ours + unheard) <= asked &&
-        change_in_force(client, change)) {
-        int rc = change_propose_raise(client, change, now);
+    const struct map_update_node *rival = map_update_rival(update, &theirs);
+    bool may_be = rival != NULL && 2 * (theirs + silent) > voters_total;
+    /* The nodes are split between our map and another of the same epoch, and neither can be
+     * committed. Propose a successor of ours, which is newer than both. */
+    if (!may_be && rival != NULL && 2 * (ours + silent) <= voters_total &&
+        map_update_is_current(client, update)) {
+        int rc = map_update_propose_raise(client, update, now);
         if (rc != 0) {
-            change_end(client, change, rc, now);
+            map_update_end(client, update, rc, now);
             return;
         }
     }
     if (!may_be) {
-        change_spread(client, change, now);
-    } else if (2 * (ours + unheard) > asked) {
-        change_again(client, change, KHO_EUNAVAILABLE, now);
+        map_update_spread(client, update, now);
+    } else if (2 * (ours + silent) > voters_total) {
+        map_update_retry(client, update, KHO_EUNAVAILABLE, now);
     } else {
-        int rc = route_map_adopt(client, rival->bytes, rival->len, now);
-        change_again(client, change, rc < 0 ? rc : 0, now);
+        int rc = routing_map_adopt(client, rival->bytes, rival->len, now);
+        map_update_retry(client, update, rc < 0 ? rc : 0, now);
     }
 }
 
-static void change_map_frame(struct client *client, struct request *request,
-                             const struct wire_head *head, const uint8_t *body, size_t len,
-                             struct kho_now now)
+static void map_update_map_frame(struct client *client, struct request *request,
+                                 const struct wire_header *header, const uint8_t *body, size_t len,
+                                 struct kho_now now)
 {
-    struct change_node *node = request->owner;
-    struct change *change = node->change;
+    struct map_update_node *node = request->owner;
+    struct map_update *update = node->update;
     struct map map;
-    if (head->count == 0) {
-        node->heard = true;
+    if (header->count == 0) {
+        node->responded = true;
         return;
     }
     if (map_decode(body, len, &map) != 0 || !kho_id_equal(&map.cluster, &client->map.cluster))
         return;
-    node->heard = true;
+    node->responded = true;
     node->epoch = map.epoch;
     node->hash = map.hash;
-    bool proposed = map.epoch == change->proposed_epoch && map.hash == change->hash;
+    bool proposed = map.epoch == update->proposed_epoch && map.hash == update->hash;
     if (map.epoch > client->map.epoch && !proposed) {
-        (void)route_map_install(client, body, len, now); /* told by the map in force then */
+        /* map_update_gathered() notices the new map. */
+        (void)routing_map_install(client, body, len, now);
     } else if (map.epoch == client->map.epoch && map.hash != client->map.hash &&
                node->bytes == NULL) {
         node->bytes = client_allocate(client, len);
         node->len = (uint32_t)len;
         if (node->bytes != NULL)
             memcpy(node->bytes, body, len);
-        node->heard = node->bytes != NULL;
+        node->responded = node->bytes != NULL;
     }
 }
 
-static void change_map_told(struct client *client, struct request *request, int status,
-                            struct kho_now now)
+static void map_update_map_ended(struct client *client, struct request *request, int status,
+                                 struct kho_now now)
 {
-    struct change_node *node = request->owner;
-    struct change *change = node->change;
-    node->asked = false;
-    node->heard &= status == 0;
-    node->gone = change_gone(client, change, (uint32_t)(node - change->nodes), status, now);
-    if (--change->waiting == 0)
-        change_gathered(client, change, now);
+    struct map_update_node *node = request->owner;
+    struct map_update *update = node->update;
+    node->in_flight = false;
+    node->responded &= status == 0;
+    node->gone =
+        map_update_node_lost(client, update, (uint32_t)(node - update->nodes), status, now);
+    if (--update->waiting == 0)
+        map_update_gathered(client, update, now);
 }
 
-static int change_gather(struct client *client, struct change *change, struct kho_now now)
+static int map_update_gather(struct client *client, struct map_update *update, struct kho_now now)
 {
     const struct map *map = &client->map;
-    change_nodes_free(client, change);
-    change_move(change, CHANGE_GATHER);
-    change->nodes = client_allocate_zeroed(client, map->node_count * sizeof *change->nodes);
-    if (change->nodes == NULL)
+    map_update_nodes_free(client, update);
+    map_update_set_phase(update, MAP_UPDATE_GATHER);
+    update->nodes = client_allocate_zeroed(client, map->node_count * sizeof *update->nodes);
+    if (update->nodes == NULL)
         return -ENOMEM;
-    change->node_count = map->node_count;
-    change->gathering.epoch = map->epoch;
-    change->gathering.hash = map->hash;
+    update->node_count = map->node_count;
+    update->gathering.epoch = map->epoch;
+    update->gathering.hash = map->hash;
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct map_node node;
-        struct change_node *to = &change->nodes[i];
+        struct map_update_node *to = &update->nodes[i];
         map_node(map, i, &node);
-        if ((int)i == change->lost_home || node.state == MAP_NODE_OUT)
+        if ((int)i == update->lost_authority || node.state == MAP_NODE_OUT)
             continue;
-        to->change = change;
+        to->update = update;
         to->request = (struct request){
             .type = WIRE_MAP,
-            .deadline_ns = kho_min(change->deadline_ns, now.mono_ns + CHANGE_ASK_NS),
-            .frame = change_map_frame,
-            .end = change_map_told,
+            .deadline_ns = kho_min(update->deadline_ns, now.mono_ns + MAP_UPDATE_REQUEST_NS),
+            .frame = map_update_map_frame,
+            .end = map_update_map_ended,
             .owner = to,
         };
         int rc = request_send(client, &to->request, i, 0, now);
         if (rc != 0)
             return rc;
-        to->asked = true;
-        change->waiting++;
+        to->in_flight = true;
+        update->waiting++;
     }
-    if (change->waiting == 0)
-        change_gathered(client, change, now);
+    if (update->waiting == 0)
+        map_update_gathered(client, update, now);
     return 0;
 }
 
-/* --- Deciding --------------------------------------------------------------------------------- */
+/* --- Committing ------------------------------------------------------------------------------- */
 
-static void change_answered(struct client *client, struct request *request, int status,
-                            struct kho_now now)
+static void map_update_commit_responded(struct client *client, struct request *request, int status,
+                                        struct kho_now now)
 {
-    struct change *change = request->owner;
-    change->asked = false;
-    if (status == 0 || change_in_force(client, change))
-        change_decided(client, change, now);
+    struct map_update *update = request->owner;
+    update->in_flight = false;
+    if (status == 0 || map_update_is_current(client, update))
+        map_update_committed(client, update, now);
     else
-        change_again(client, change, status, now);
+        map_update_retry(client, update, status, now);
 }
 
-static void change_home_told(struct client *client, struct push *push, struct kho_now now)
+static void map_update_catch_up_responded(struct client *client, struct map_push *push,
+                                          struct kho_now now)
 {
-    struct change *change = push->owner;
-    /* The others' failures are theirs: one may be the very node that the change is about. */
+    struct map_update *update = push->owner;
+    /* Only the authority's result matters. Another node that fails may be the very subject of the
+     * update. */
     if (push->waiting == 0)
-        change_again(client, change,
-                     client->map.home < push->node_count ? push->nodes[client->map.home].status : 0,
-                     now);
+        map_update_retry(client, update,
+                         client->map.authority < push->node_count
+                             ? push->nodes[client->map.authority].status
+                             : 0,
+                         now);
 }
 
-/* The home holds an older map than we do: it is brought ours, then asked again. */
-static void change_bring_home(struct client *client, struct change *change, struct kho_now now)
+/* Pushes our map because the authority holds an older one. The commit is then tried again. */
+static void map_update_catch_up_authority(struct client *client, struct map_update *update,
+                                          struct kho_now now)
 {
-    change->push.deadline_ns = kho_min(change->deadline_ns, now.mono_ns + CHANGE_ASK_NS);
-    change->push.told = change_home_told;
-    change->push.committed = false;
-    change->push.owner = change;
-    if (push_start(client, &change->push, &client->map, -1, -1, now) != 0)
-        change_end(client, change, -ENOMEM, now);
+    update->push.deadline_ns = kho_min(update->deadline_ns, now.mono_ns + MAP_UPDATE_REQUEST_NS);
+    update->push.callback = map_update_catch_up_responded;
+    update->push.committed = false;
+    update->push.owner = update;
+    if (map_push_start(client, &update->push, &client->map, -1, -1, now) != 0)
+        map_update_end(client, update, -ENOMEM, now);
 }
 
-static void change_kept(struct client *client, struct keeper *keeper, int status,
-                        struct kho_now now)
+static void map_update_cas_ended(struct client *client, struct etcd_cas *cas, int status,
+                                 struct kho_now now)
 {
-    struct change *change = keeper->owner;
-    if (status == 0 || change_in_force(client, change))
-        change_decided(client, change, now);
+    struct map_update *update = cas->owner;
+    if (status == 0 || map_update_is_current(client, update))
+        map_update_committed(client, update, now);
     else
-        change_again(client, change, status, now);
+        map_update_retry(client, update, status, now);
 }
 
-static int change_decide_in_etcd(struct client *client, struct change *change)
+static int map_update_commit_in_etcd(struct client *client, struct map_update *update)
 {
-    change->keeper = (struct keeper){.want = KEEPER_DECIDE,
-                                     .seize = change->seize,
-                                     .next = change->body + WIRE_MAP_PUSH_HEAD,
-                                     .next_len = change->body_len - WIRE_MAP_PUSH_HEAD,
-                                     .end = change_kept,
-                                     .owner = change};
-    return keeper_start(client, &change->keeper);
+    update->cas = (struct etcd_cas){.goal = ETCD_CAS_COMMIT,
+                                    .seize = update->seize,
+                                    .next = update->body + WIRE_MAP_PUSH_HEADER,
+                                    .next_len = update->body_len - WIRE_MAP_PUSH_HEADER,
+                                    .end = map_update_cas_ended,
+                                    .owner = update};
+    return etcd_cas_start(client, &update->cas);
 }
 
-/* The home is asked where it was met, if it isn't where the map in force says. */
-static int change_ask_home(struct client *client, struct change *change, struct kho_now now)
+/* Sends the proposal to the authority, over the ad hoc connection if that leads to it. */
+static int map_update_send_to_authority(struct client *client, struct map_update *update,
+                                        struct kho_now now)
 {
-    struct session *met = change->visit != NULL ? change->visit->sessions[0] : NULL;
-    struct map_node home;
-    map_node(&client->map, client->map.home, &home);
-    if (met == NULL || !kho_id_equal(&met->hello.incarnation, &home.incarnation))
-        return request_send(client, &change->request, client->map.home, 0, now);
-    request_send_on(client, &change->request, met, now);
+    struct session *adhoc_session = update->adhoc != NULL ? update->adhoc->sessions[0] : NULL;
+    struct map_node authority;
+    map_node(&client->map, client->map.authority, &authority);
+    if (adhoc_session == NULL ||
+        !kho_id_equal(&adhoc_session->hello.incarnation, &authority.incarnation))
+        return request_send(client, &update->request, client->map.authority, 0, now);
+    request_send_on(client, &update->request, adhoc_session, now);
     return 0;
 }
 
-static int change_decide(struct client *client, struct change *change, struct kho_now now)
+static int map_update_commit(struct client *client, struct map_update *update, struct kho_now now)
 {
-    change_move(change, CHANGE_DECIDE);
+    map_update_set_phase(update, MAP_UPDATE_COMMIT);
     if (map_in_etcd(&client->map))
-        return change_decide_in_etcd(client, change);
-    change->request = (struct request){
+        return map_update_commit_in_etcd(client, update);
+    update->request = (struct request){
         .type = WIRE_MAP_PUSH,
         .count = 1,
-        .body = change->body,
-        .body_len = change->body_len,
-        .deadline_ns = kho_min(change->deadline_ns, now.mono_ns + CHANGE_ASK_NS),
-        .end = change_answered,
-        .owner = change,
+        .body = update->body,
+        .body_len = update->body_len,
+        .deadline_ns = kho_min(update->deadline_ns, now.mono_ns + MAP_UPDATE_REQUEST_NS),
+        .end = map_update_commit_responded,
+        .owner = update,
     };
-    int rc = change_ask_home(client, change, now);
-    change->asked = rc == 0;
+    int rc = map_update_send_to_authority(client, update, now);
+    update->in_flight = rc == 0;
     return rc;
 }
 
-/* A proposal failed for this cause: what next? */
-static void change_again(struct client *client, struct change *change, int cause,
-                         struct kho_now now)
+/* Handles a failed attempt: schedules another one, or ends the update. */
+static void map_update_retry(struct client *client, struct map_update *update, int cause,
+                             struct kho_now now)
 {
     bool pause = false;
-    change->cause = cause;
-    change->home_away = cause == KHO_EUNAVAILABLE && change->phase == CHANGE_DECIDE;
-    /* Whoever holds another map, or stores one just now, has refused this one; silence says
-     * nothing. */
-    change->in_doubt |= cause != 0 && cause != KHO_EEPOCHOLD && cause != KHO_EBUSY &&
-                        cause != KHO_EBEHIND && cause != KHO_ENOMAP && cause != KHO_ENOTHOME;
+    update->cause = cause;
+    update->authority_unreachable = cause == KHO_EUNAVAILABLE && update->phase == MAP_UPDATE_COMMIT;
+    /* A node that holds another map, or is busy storing one, has definitely refused the proposal.
+     * Any other failure leaves the outcome unknown. */
+    update->in_doubt |= cause != 0 && cause != KHO_EEPOCHOLD && cause != KHO_EBUSY &&
+                        cause != KHO_EBEHIND && cause != KHO_ENOMAP && cause != KHO_ENOTAUTHORITY;
     switch (cause) {
     case 0:
     case KHO_EEPOCHOLD:
-        break; /* the newer map is in force here: edited anew */
+        break; /* a newer map is current, so the edit runs again */
     case KHO_EBEHIND:
     case KHO_ENOMAP:
-    case KHO_ENOTHOME:
-        if (cause == KHO_ENOMAP && change->phase == CHANGE_DECIDE &&
+    case KHO_ENOTAUTHORITY:
+        if (cause == KHO_ENOMAP && update->phase == MAP_UPDATE_COMMIT &&
             !relay_may_be_first(client, &client->map, now)) {
-            /* The home node has lost its files, and our map may not be the last one it committed.
-             */
-            for (uint32_t i = 0; i < client->remote_count; i++)
-                (void)route_session(client, i, 0, now);
-            change->home_away = true;
-        } else if (change->phase == CHANGE_DECIDE && change->push.nodes == NULL) {
-            change_bring_home(client, change, now);
+            /* The authority has lost its files, and our map may not be the last one that it
+             * committed. */
+            for (uint32_t i = 0; i < client->endpoint_count; i++)
+                (void)routing_session(client, i, 0, now);
+            update->authority_unreachable = true;
+        } else if (update->phase == MAP_UPDATE_COMMIT && update->push.nodes == NULL) {
+            map_update_catch_up_authority(client, update, now);
             return;
         }
         pause = true;
         break;
-    case KHO_EETCDAWAY: /* the deadline alone ends that */
-        change->tries = 0;
+    case KHO_EETCDUNREACHABLE: /* retry until the deadline */
+        update->tries = 0;
         pause = true;
         break;
     case KHO_EUNAVAILABLE:
@@ -783,122 +818,130 @@ static void change_again(struct client *client, struct change *change, int cause
         pause = true;
         break;
     case KHO_EINCARNATION:
-        /* It may have left the cluster, and our map be that of a node which slept: others know. */
-        if (change->phase == CHANGE_DECIDE && change->tries < CHANGE_STRANGER) {
-            (void)route_refresh(client, now);
+        /* The authority may have left the cluster, and our map may come from an outdated node.
+         * Query the others. */
+        if (update->phase == MAP_UPDATE_COMMIT && update->tries < MAP_UPDATE_INCARNATION_TRIES) {
+            (void)routing_refresh(client, now);
             pause = true;
             break;
         }
-        change_end(client, change, cause, now);
+        map_update_end(client, update, cause, now);
         return;
     case KHO_EMAP:
-        /* The home, or one that was to take it, holds another map of that epoch. */
-        if (!change->discards &&
-            (change->phase == CHANGE_DECIDE || change_homeless(client, change))) {
-            change->forked = true;
+        /* The authority, or the node that was to become it, holds another map of this epoch. */
+        if (!update->discards &&
+            (update->phase == MAP_UPDATE_COMMIT || map_update_needs_force(client, update))) {
+            update->map_conflict = true;
             pause = true;
             break;
         }
-        change_end(client, change, cause, now);
+        map_update_end(client, update, cause, now);
         return;
     default:
-        change_end(client, change, cause, now);
+        map_update_end(client, update, cause, now);
         return;
     }
-    if (++change->tries > CHANGE_TRIES) {
-        /* Who only comes too late goes on until the deadline. */
+    if (++update->tries > MAP_UPDATE_TRIES) {
+        /* An update that only loses races continues until the deadline. */
         if (cause != 0 && cause != KHO_EEPOCHOLD) {
-            change_end(client, change, change->home_away ? KHO_EHOMEAWAY : cause, now);
+            map_update_end(client, update,
+                           update->authority_unreachable ? KHO_EAUTHORITYUNREACHABLE : cause, now);
             return;
         }
         pause = true;
     }
-    push_stop(client, &change->push);
-    change_nodes_free(client, change);
-    change_move(change, CHANGE_PAUSE);
-    uint64_t wait_ns = pause ? CHANGE_PAUSE_NS : CLIENT_MS_NS;
-    /* Two who spread maps at once would else meet again. */
-    if (change_homeless(client, change))
-        wait_ns += kho_random_below(&client->random, CHANGE_PAUSE_NS);
-    change_wake_at(client, change, now.mono_ns + wait_ns);
+    map_push_stop(client, &update->push);
+    map_update_nodes_free(client, update);
+    map_update_set_phase(update, MAP_UPDATE_PAUSE);
+    uint64_t wait_ns = pause ? MAP_UPDATE_PAUSE_NS : CLIENT_MS_NS;
+    /* Add jitter, so that two admins who force maps do not collide again. */
+    if (map_update_needs_force(client, update))
+        wait_ns += kho_random_below(&client->random, MAP_UPDATE_PAUSE_NS);
+    map_update_wake_at(client, update, now.mono_ns + wait_ns);
 }
 
-/* Proposes, or proposes again. Whatever is returned, nothing is under way if it isn't 0. */
-static int change_try(struct client *client, struct change *change, struct kho_now now)
+/* Starts an attempt, with a new or a repeated proposal. If it returns an error, the attempt has not
+ * started. */
+static int map_update_try(struct client *client, struct map_update *update, struct kho_now now)
 {
-    if (change_in_force(client, change) && !change_homeless(client, change)) {
-        change_bring(client, change, now);
+    if (map_update_is_current(client, update) && !map_update_needs_force(client, update)) {
+        map_update_distribute(client, update, now);
         return 0;
     }
-    if (change_in_force(client, change)) /* some node told us; it isn't decided by that */
-        return change_gather(client, change, now);
-    /* The map in force is still the one that the proposal began from: the same bytes go again, so
-     * that a home that took them already recognises them. */
-    bool same = change->body != NULL && kho_load64(change->body) == client->map.epoch &&
-                kho_load64(change->body + 8) == client->map.hash;
-    if (same) { /* a map that is marked as committed must never be spread before it is */
-        struct map proposal = change_proposal(change);
-        same = map_is_forced(&proposal) == change_homeless(client, change);
+    /* One node has the proposal, which does not prove that it is committed. */
+    if (map_update_is_current(client, update))
+        return map_update_gather(client, update, now);
+    /* If the proposal was derived from the map that is still current, the same bytes are sent
+     * again, so that an authority that has already accepted them recognises them. */
+    bool same = update->body != NULL && kho_load64(update->body) == client->map.epoch &&
+                kho_load64(update->body + 8) == client->map.hash;
+    if (same) { /* a map that is marked as committed must never be spread before it is committed */
+        struct map proposal = map_update_proposal(update);
+        same = map_is_forced(&proposal) == map_update_needs_force(client, update);
     }
-    change->sealing &= same;
-    int rc = same ? 0 : change_propose(client, change, now);
+    update->sealing &= same;
+    int rc = same ? 0 : map_update_propose(client, update, now);
     if (rc == -EALREADY) {
-        change->found_epoch = client->map.epoch;
-        change_bring(client, change, now);
+        update->found_epoch = client->map.epoch;
+        map_update_distribute(client, update, now);
         return 0;
     }
     if (rc != 0)
         return rc;
-    change_wake_at(client, change, change->deadline_ns);
-    return change_homeless(client, change) ? change_gather(client, change, now)
-                                           : change_decide(client, change, now);
+    map_update_wake_at(client, update, update->deadline_ns);
+    return map_update_needs_force(client, update) ? map_update_gather(client, update, now)
+                                                  : map_update_commit(client, update, now);
 }
 
-int change_start(struct client *client, struct change *change, struct kho_now now)
+int map_update_start(struct client *client, struct map_update *update, struct kho_now now)
 {
-    KHO_ASSERT(change->phase == CHANGE_IDLE && client_has_map(client));
-    change->tries = 0;
-    change->found_epoch = 0;
-    change->in_doubt = change->forked = change->home_away = change->sealing = false;
-    change->proposed_epoch = 0;
-    change->cause = 0;
-    change->wake_ns = CLIENT_NEVER;
-    int rc = change_try(client, change, now);
+    KHO_ASSERT(update->phase == MAP_UPDATE_IDLE && client_has_map(client));
+    update->tries = 0;
+    update->found_epoch = 0;
+    update->in_doubt = update->map_conflict = update->authority_unreachable = update->sealing =
+        false;
+    update->proposed_epoch = 0;
+    update->cause = 0;
+    update->wake_ns = CLIENT_NEVER;
+    int rc = map_update_try(client, update, now);
     if (rc != 0)
-        change_stop(client, change);
+        map_update_stop(client, update);
     return rc;
 }
 
-void change_tick(struct client *client, struct change *change, struct kho_now now)
+void map_update_tick(struct client *client, struct map_update *update, struct kho_now now)
 {
-    if (change->phase == CHANGE_IDLE || now.mono_ns < change->wake_ns)
+    if (update->phase == MAP_UPDATE_IDLE || now.mono_ns < update->wake_ns)
         return;
-    if (change->phase == CHANGE_BRING && change->majority) {
-        change_end(client, change, 0, now);
-    } else if (now.mono_ns >= change->deadline_ns) {
-        bool unavailable = change->phase == CHANGE_BRING || change->cause == KHO_EUNAVAILABLE;
-        bool away = change->phase != CHANGE_BRING && change->cause == KHO_EETCDAWAY;
-        change_end(client, change,
-                   away                ? KHO_EETCDAWAY
-                   : change->home_away ? KHO_EHOMEAWAY
-                   : unavailable       ? KHO_EUNAVAILABLE
-                                       : KHO_EDEADLINE,
-                   now);
-    } else if (change->phase == CHANGE_BRING && change->busy) {
-        if (client->map.epoch > change->push.epoch && !change_followed(client, change))
-            change_look(client, change, now);
+    if (update->phase == MAP_UPDATE_DISTRIBUTE && update->majority) {
+        map_update_end(client, update, 0, now);
+    } else if (now.mono_ns >= update->deadline_ns) {
+        bool unavailable =
+            update->phase == MAP_UPDATE_DISTRIBUTE || update->cause == KHO_EUNAVAILABLE;
+        bool etcd_unreachable =
+            update->phase != MAP_UPDATE_DISTRIBUTE && update->cause == KHO_EETCDUNREACHABLE;
+        map_update_end(client, update,
+                       etcd_unreachable                ? KHO_EETCDUNREACHABLE
+                       : update->authority_unreachable ? KHO_EAUTHORITYUNREACHABLE
+                       : unavailable                   ? KHO_EUNAVAILABLE
+                                                       : KHO_EDEADLINE,
+                       now);
+    } else if (update->phase == MAP_UPDATE_DISTRIBUTE && update->busy) {
+        if (client->map.epoch > update->push.epoch && !map_update_followed(client, update))
+            map_update_recheck(client, update, now);
         else
-            change_bring(client, change, now);
-    } else if (change->phase == CHANGE_PAUSE) {
-        int rc = change_try(client, change, now);
+            map_update_distribute(client, update, now);
+    } else if (update->phase == MAP_UPDATE_PAUSE) {
+        int rc = map_update_try(client, update, now);
         if (rc == KHO_EUNAVAILABLE &&
-            change->phase == CHANGE_PAUSE) { /* somebody isn't heard yet */
-            change->cause = rc;
-            change_wake_at(client, change, now.mono_ns + CHANGE_PAUSE_NS);
+            /* A node that the edit needs is not connected yet. */
+            update->phase == MAP_UPDATE_PAUSE) {
+            update->cause = rc;
+            map_update_wake_at(client, update, now.mono_ns + MAP_UPDATE_PAUSE_NS);
         } else if (rc != 0) {
-            change_end(client, change, rc, now);
+            map_update_end(client, update, rc, now);
         }
     } else {
-        change_wake_at(client, change, change->deadline_ns);
+        map_update_wake_at(client, update, update->deadline_ns);
     }
 }

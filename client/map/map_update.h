@@ -1,18 +1,18 @@
-/* change.h: a change of the cluster map: what collection
- * create, readmit, map push and repair stand on. */
-#ifndef KHO_CLIENT_CHANGE_H
-#define KHO_CLIENT_CHANGE_H
+/* map_update.h: edits, commits and distributes one change of the cluster map. The admin calls and
+ * repair are built on it. */
+#ifndef KHO_CLIENT_MAP_MAP_UPDATE_H
+#define KHO_CLIENT_MAP_MAP_UPDATE_H
 
 #include "client/map/etcd_cas.h"
 #include "client/map/map_push.h"
 #include "client/rpc/session.h"
 
-struct change;
+struct map_update;
 
-/* Room for the parts of a map that a change may edit: one more collection than there are, a row of
- * the previous layout for every partition. */
-struct change_parts {
-    struct map_parts parts; /* points to what follows, and to these: */
+/* An editable copy of a map. It has capacity for one more collection, and for a row of the previous
+ * placement for every partition. */
+struct map_update_parts {
+    struct map_parts parts; /* points into the members below */
     uint16_t *table;
     uint32_t *since;
     uint8_t *previous;
@@ -20,95 +20,104 @@ struct change_parts {
     struct map_collection collections[KHO_MAP_COLLECTIONS_MAX + 1];
 };
 
-/* Makes the next map from the one in force: `parts` is a copy of it, epoch raised already. 0, or
- * why the change can't be made (-EALREADY: it is made already, and the change ends with 0). */
-typedef int (*change_edit_fn)(struct client *client, struct change *change,
-                              struct change_parts *parts);
-/* The end, once, unless stopped: 0 when the change is decided and a majority of the nodes has it.
- */
-typedef void (*change_end_fn)(struct client *client, struct change *change, int status,
-                              struct kho_now now);
+/* Edits `parts`, a copy of the current map whose epoch is already raised. Returns 0, or why the
+ * update is impossible. -EALREADY means that the map already contains the change, and the update
+ * then ends with 0. */
+typedef int (*map_update_edit_fn)(struct client *client, struct map_update *update,
+                                  struct map_update_parts *parts);
+/* Runs once when the update ends, unless it was stopped. `status` is 0 if the map is committed and
+ * a majority of the nodes has it. */
+typedef void (*map_update_end_fn)(struct client *client, struct map_update *update, int status,
+                                  struct kho_now now);
 
-enum change_phase {
-    CHANGE_IDLE,
-    CHANGE_PAUSE,
-    CHANGE_DECIDE,
-    CHANGE_GATHER,
-    CHANGE_SPREAD,
-    CHANGE_SEAT,
-    CHANGE_BRING
+enum map_update_phase {
+    MAP_UPDATE_IDLE,
+    MAP_UPDATE_PAUSE,
+    MAP_UPDATE_COMMIT,
+    MAP_UPDATE_GATHER,
+    MAP_UPDATE_SPREAD,
+    MAP_UPDATE_HAND_OVER,
+    MAP_UPDATE_DISTRIBUTE
 };
 
-/* What a node told of its map. */
-struct change_node {
-    struct change *change;
+/* What a node has reported about its map in the GATHER phase. */
+struct map_update_node {
+    struct map_update *update;
     struct request request;
-    bool asked, heard;
-    bool gone;            /* it has no say (change_gone) */
-    uint64_t epoch, hash; /* 0, 0: it has none */
-    uint8_t *bytes;       /* of a map of our epoch that isn't ours */
+    bool in_flight, responded;
+    bool gone;            /* the node has no vote (map_update_node_lost()) */
+    uint64_t epoch, hash; /* both 0 if the node has no map */
+    uint8_t *bytes;       /* the node's map, if it has our epoch but differs from ours */
     uint32_t len;
 };
 
-struct change {
-    /* Filled by the owner, who zeroes it first. */
-    change_edit_fn edit;
-    change_end_fn end;
-    /* wake_ns has changed. */
-    void (*wake)(struct client *client, struct change *change);
+struct map_update {
+    /* The owner zeroes the struct and sets these members. */
+    map_update_edit_fn edit;
+    map_update_end_fn end;
+    /* Runs when `wake_ns` has changed. */
+    void (*wake)(struct client *client, struct map_update *update);
     void *owner;
     uint64_t deadline_ns;
-    int lost_home;    /* the node that was the home and has no map any more, or -1 (change.c) */
-    const char *lost; /* names of further nodes that are lost for good, "b,d", or NULL */
-    bool seize; /* the etcd at hand decides, whatever the map in force says of it (keeper.h) */
-    /* NULL, or a visit (route.h) to the map's home, which the map has at another address. */
-    struct remote *visit;
-    /* Nodes lose records by it: none may hear of it before it is decided. Where no home can decide,
-     * it ends with KHO_EMAP. */
+    int lost_authority; /* index of the authority if it has lost its map, or -1 (map_update.c) */
+    const char *lost;   /* further permanently lost nodes, as names like "b,d", or NULL */
+    /* Commit in the configured etcd, even if the current map names another or etcd has lost data
+     * (etcd_cas.h). */
+    bool seize;
+    /* An ad hoc connection (routing.h) to the authority if its address in the map is outdated, or
+     * NULL. */
+    struct endpoint *adhoc;
+    /* The update makes nodes discard records, so no node may see it before it is committed. If no
+     * authority can commit it, it ends with KHO_EMAP. */
     bool discards;
 
-    /* When change_tick() is wanted; CLIENT_NEVER: not at all. */
+    /* When the owner must call map_update_tick(), or CLIENT_NEVER. */
     uint64_t wake_ns;
-    /* The map that was proposed last: an edit may look whether it came into force. */
+    /* The epoch of the latest proposal. An edit may use it to check whether that proposal has
+     * become current. */
     uint64_t proposed_epoch;
-    bool in_doubt;        /* a proposal was sent whose end is not known */
-    uint64_t found_epoch; /* of the map in which the edit found all done already; 0: in none */
+    bool in_doubt;        /* a proposal was sent and its outcome is unknown */
+    uint64_t found_epoch; /* epoch at which the edit returned -EALREADY, or 0 */
 
-    /* The change's own. */
-    enum change_phase phase;
+    /* Private to map_update.c. */
+    enum map_update_phase phase;
     struct request request;
-    bool asked;
-    struct keeper keeper;
-    uint8_t *body; /* of MAP_PUSH: its head, then the map */
+    bool in_flight;
+    struct etcd_cas cas;
+    uint8_t *body; /* the MAP_PUSH body: a header, then the map */
     uint32_t body_len;
-    uint64_t hash; /* of the map in `body` */
+    uint64_t hash; /* hash of the map in `body` */
     uint32_t tries;
-    struct push push;
-    bool majority; /* has it; the others get a moment more */
-    bool busy;     /* nodes were storing another client's push: they are asked again */
-    bool sealing;  /* the proposal only raises the epoch above a forced map (change.c) */
-    bool forked;   /* the home holds another map of our epoch: nobody can decide alone */
-    /* While gathering, by the nodes' indices in the map in force. */
-    struct change_node *nodes;
+    struct map_push push;
+    bool majority; /* a majority has the map; the other nodes get a grace period */
+    bool busy;     /* nodes were storing another client's push, so ours is repeated */
+    bool sealing;  /* the proposal only raises the epoch above a forced map */
+    /* The authority holds another map of our epoch, so the update must be forced. */
+    bool map_conflict;
+    /* In the GATHER phase: one entry per node of the current map. */
+    struct map_update_node *nodes;
     uint32_t node_count, waiting;
     struct {
-        uint64_t epoch, hash; /* of the map in force then */
+        uint64_t epoch, hash; /* of the map that was current when GATHER began */
     } gathering;
-    int cause;          /* of the last failure, */
-    bool home_away;     /* which was that the home doesn't answer */
-    struct kho_now now; /* of the step in which the edit runs */
+    int cause;                  /* the latest error */
+    bool authority_unreachable; /* the latest error was that the authority did not respond */
+    struct kho_now now;         /* the time of the step in which the edit runs */
 };
 
-/* Who gets the office must be there to take it: 0, or KHO_EUNAVAILABLE. */
-int change_may_take_office(struct client *client, uint32_t node, struct kho_now now);
+/* Returns 0 if the node that will become the map authority is connected, else KHO_EUNAVAILABLE. */
+int map_update_check_authority(struct client *client, uint32_t node, struct kho_now now);
 /* An edit that changes nothing but the epoch. */
-int change_raise(struct client *client, struct change *change, struct change_parts *parts);
-/* Runs the edit on the map in force and forgets what it made: 0, -ENOMEM, or what edit says. */
-int change_preview(struct client *client, struct change *change, struct kho_now now);
-/* 0, or -ENOMEM, or what edit says: nothing happened. */
-int change_start(struct client *client, struct change *change, struct kho_now now);
-void change_tick(struct client *client, struct change *change, struct kho_now now);
-/* Takes a zeroed one. */
-void change_stop(struct client *client, struct change *change);
+int map_update_raise_epoch(struct client *client, struct map_update *update,
+                           struct map_update_parts *parts);
+/* Runs the edit on the current map and discards the result. Returns 0, -ENOMEM, or the edit's
+ * error. */
+int map_update_preview(struct client *client, struct map_update *update, struct kho_now now);
+/* Starts the update. Returns 0, or an error if nothing was started, such as -ENOMEM or the edit's
+ * error. */
+int map_update_start(struct client *client, struct map_update *update, struct kho_now now);
+void map_update_tick(struct client *client, struct map_update *update, struct kho_now now);
+/* Abandons the update without calling `end`, and frees its memory. A zeroed struct is allowed. */
+void map_update_stop(struct client *client, struct map_update *update);
 
 #endif

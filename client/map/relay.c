@@ -2,11 +2,11 @@
  *
  * The relay works in rounds until no connected node is behind. A round takes the newest map that
  * the client knows and that may be relayed, and pushes it to the nodes that have recently reported
- * an older epoch. Nodes that have not reported recently are asked for their epoch instead.
+ * an older epoch. Nodes that have not reported recently are probed for their epoch instead.
  *
  * A map without evidence of commitment is left alone while every partition has a quorum without the
- * nodes that hold it. Otherwise the client finishes the interrupted forced change by the rule that
- * its admin had to follow: the new home node gets the map only when it completes a majority.
+ * nodes that hold it. Otherwise the client finishes the interrupted forced update by the rule that
+ * its admin had to follow: the new authority gets the map only when it completes a majority.
  *
  * A node may be busy, or unable to store the map. The pause after a push therefore doubles up to
  * RELAY_PAUSE_MAX_NS, and starts from the minimum when another map or node needs the relay. */
@@ -16,7 +16,7 @@
 #include "client/map/map_update.h"
 #include "client/rpc/epoch.h"
 
-#define RELAY_DELAY_NS     (100 * CLIENT_MS_NS) /* before the first round; up to twice as long */
+#define RELAY_DELAY_NS     (100 * CLIENT_MS_NS) /* delay of the first round; jitter can double it */
 #define RELAY_ROUND_NS     (200 * CLIENT_MS_NS)
 #define RELAY_PAUSE_MAX_NS (5000 * CLIENT_MS_NS)
 #define RELAY_RECENT_NS    (500 * CLIENT_MS_NS)  /* how long a reported epoch counts as recent */
@@ -25,19 +25,19 @@
 #define RELAY_DRAIN_NS     (200 * CLIENT_MS_NS) /* how long a closing client waits for responses */
 
 struct relay {
-    uint64_t round_ns; /* when the next round is due; CLIENT_NEVER: none is */
+    uint64_t round_ns; /* when the next round is due, or CLIENT_NEVER */
     uint64_t push_ns;  /* the same push is not repeated before this time */
     uint64_t pause_ns;
-    uint64_t pushed;   /* identifies the map and the nodes of the last push */
-    uint32_t rounds;   /* since the relay was scheduled */
-    bool home_allowed; /* in this round the map's home node may get the map */
+    uint64_t pushed;        /* identifies the map and the nodes of the last push */
+    uint32_t rounds;        /* rounds since the relay was scheduled */
+    bool authority_allowed; /* the map's authority may get the map in this round */
     bool draining;
-    struct push push;
+    struct map_push push;
 };
 
 void relay_schedule(struct client *client, struct kho_now now)
 {
-    if (KHO_PLANTED(no_relay) || client->drained)
+    if (KHO_MUTATION(no_relay) || client->drained)
         return;
     if (client->relay == NULL) {
         client->relay = client_allocate_zeroed(client, sizeof *client->relay);
@@ -57,7 +57,7 @@ void relay_schedule(struct client *client, struct kho_now now)
 void relay_destroy(struct client *client)
 {
     if (client->relay != NULL)
-        push_stop(client, &client->relay->push);
+        map_push_stop(client, &client->relay->push);
     client_release(client, client->relay);
     client->relay = NULL;
 }
@@ -73,7 +73,7 @@ uint64_t relay_deadline(const struct client *client)
 static int relay_member(const struct client *client, const struct map *map, uint32_t node)
 {
     struct map_node member;
-    int index = map_node_by_incarnation(map, &client->remotes[node]->incarnation);
+    int index = map_node_by_incarnation(map, &client->endpoints[node]->incarnation);
     if (index < 0)
         return -1;
     map_node(map, (uint32_t)index, &member);
@@ -86,17 +86,17 @@ static bool relay_is_committed(const struct client *client, const struct map *ma
                                bool *ret_one_short, struct kho_now now)
 {
     uint32_t holders = 0;
-    bool home_holds = false;
-    for (uint32_t i = 0; i < client->remote_count; i++) {
+    bool authority_holds = false;
+    for (uint32_t i = 0; i < client->endpoint_count; i++) {
         struct epoch_view view = epoch_view(client, i, now);
         bool holds = view.epoch == map->epoch && view.hash == map->hash;
         int index = holds ? relay_member(client, map, i) : -1;
         holders += index >= 0;
-        home_holds |= index == map->home;
+        authority_holds |= index == map->authority;
     }
     *ret_one_short = 2 * (holders + 1) > map->node_count;
-    return map_is_marked_committed(map) || home_holds || 2 * holders > map->node_count ||
-           KHO_PLANTED(relay_uncommitted);
+    return map_is_marked_committed(map) || authority_holds || 2 * holders > map->node_count ||
+           KHO_MUTATION(relay_uncommitted);
 }
 
 /* Returns true if the node responds and serves an epoch below `epoch`. */
@@ -104,11 +104,11 @@ static bool relay_serves_below(const struct client *client, uint32_t node, uint6
                                struct kho_now now)
 {
     struct epoch_view view = epoch_view(client, node, now);
-    const struct remote *remote = client->remotes[node];
-    for (uint32_t i = 0; i < remote->shards; i++) {
-        const struct session *session = remote->sessions[i];
-        if (session != NULL && session->way_count > 0 &&
-            now.mono_ns > kho_max(session->asked_ns, session->heard_ns) + RELAY_SILENT_NS)
+    const struct endpoint *endpoint = client->endpoints[node];
+    for (uint32_t i = 0; i < endpoint->shards; i++) {
+        const struct session *session = endpoint->sessions[i];
+        if (session != NULL && session->inflight_count > 0 &&
+            now.mono_ns > kho_max(session->waiting_since_ns, session->heard_ns) + RELAY_SILENT_NS)
             return false;
     }
     return view.session != NULL && view.epoch != 0 && view.epoch < epoch;
@@ -120,16 +120,16 @@ static bool relay_quorum_is_blocked(const struct client *client, uint64_t epoch,
     const struct map *map = &client->map;
     uint32_t quorum = (uint32_t)kho_max(map->write_quorum, map->read_quorum);
     bool serves[KHO_MAP_NODES_MAX] = {false};
-    for (uint32_t i = 0; i < client->remote_count; i++)
+    for (uint32_t i = 0; i < client->endpoint_count; i++)
         serves[i] = relay_serves_below(client, i, epoch, now);
     for (uint32_t partition = 0; partition < map->partitions; partition++) {
-        uint16_t nodes[COLUMNS_MAX];
-        struct layouts layouts;
-        columns_t serving = 0;
-        uint32_t count = layouts_nodes(map, partition, map->replicas, nodes, &layouts);
+        uint16_t nodes[REPLICA_INDEXES_MAX];
+        struct placements placements;
+        replica_mask_t serving = 0;
+        uint32_t count = placements_nodes(map, partition, map->replicas, nodes, &placements);
         for (uint32_t k = 0; k < count; k++)
-            serving |= serves[nodes[k]] ? column_bit(k) : 0;
-        if (!layouts_have(layouts, serving, quorum))
+            serving |= serves[nodes[k]] ? replica_bit(k) : 0;
+        if (!placements_have(placements, serving, quorum))
             return true;
     }
     return false;
@@ -140,7 +140,7 @@ static bool relay_quorum_is_blocked(const struct client *client, uint64_t epoch,
 bool relay_may_be_first(const struct client *client, const struct map *map, struct kho_now now)
 {
     uint32_t holders = 0;
-    for (uint32_t i = 0; i < client->remote_count; i++) {
+    for (uint32_t i = 0; i < client->endpoint_count; i++) {
         struct epoch_view view = epoch_view(client, i, now);
         if (view.epoch > map->epoch)
             return false;
@@ -157,9 +157,9 @@ static struct session *relay_lagging(const struct client *client, const struct m
     if (view.session == NULL || view.session->foreign || view.epoch >= map->epoch ||
         (view.session->hello.features & KHO_FEATURE_RELAY) == 0)
         return NULL;
-    /* A home node without a map has lost its files, and it may have committed a later map. */
-    if (view.epoch == 0 &&
-        (relay_member(client, map, node) == map->home || !relay_may_be_first(client, map, now)))
+    /* An authority without a map has lost its files, and it may have committed a later map. */
+    if (view.epoch == 0 && (relay_member(client, map, node) == map->authority ||
+                            !relay_may_be_first(client, map, now)))
         return NULL;
     return relay_member(client, map, node) >= 0 ? view.session : NULL;
 }
@@ -174,15 +174,15 @@ static bool relay_is_target(struct client *client, const struct map *map, uint32
 {
     const struct session *session = relay_lagging(client, map, node, now);
     return session != NULL && (relay_is_recent(session, now) || client->relay->draining) &&
-           (client->relay->home_allowed || relay_member(client, map, node) != map->home);
+           (client->relay->authority_allowed || relay_member(client, map, node) != map->authority);
 }
 
-static void relay_pushed(struct client *client, struct push *push, struct kho_now now)
+static void relay_pushed(struct client *client, struct map_push *push, struct kho_now now)
 {
     struct relay *relay = push->owner;
     (void)client;
-    /* The nodes that took a forced map may allow its home node to take it now. */
-    if (push->waiting == 0 && push->held > 0)
+    /* Now that more nodes hold a forced map, its authority may be allowed to get it. */
+    if (push->waiting == 0 && push->holders > 0)
         relay->round_ns = now.mono_ns;
 }
 
@@ -190,7 +190,7 @@ static void relay_push(struct client *client, const struct map *map, struct kho_
 {
     struct relay *relay = client->relay;
     uint64_t targets = map->hash;
-    for (uint32_t i = 0; i < client->remote_count; i++)
+    for (uint32_t i = 0; i < client->endpoint_count; i++)
         if (relay_is_target(client, map, i, now))
             targets = targets * 1031 + i + 1;
     if (targets == map->hash || (targets == relay->pushed && now.mono_ns < relay->push_ns))
@@ -200,10 +200,10 @@ static void relay_push(struct client *client, const struct map *map, struct kho_
     relay->pushed = targets;
     relay->push_ns = now.mono_ns + relay->pause_ns;
     relay->push.deadline_ns = now.mono_ns + (relay->draining ? RELAY_DRAIN_NS : RELAY_PUSH_NS);
-    relay->push.told = relay_pushed;
+    relay->push.callback = relay_pushed;
     relay->push.relay_to = relay_is_target;
     relay->push.owner = relay;
-    (void)push_start(client, &relay->push, map, -1, -1, now);
+    (void)map_push_start(client, &relay->push, map, -1, -1, now);
 }
 
 enum relay_outcome { RELAY_NOT_NEEDED, RELAY_NOT_ALLOWED, RELAY_WORKING };
@@ -213,26 +213,26 @@ static enum relay_outcome relay_map(struct client *client, const struct map *map
 {
     struct relay *relay = client->relay;
     bool lagging = false, one_short;
-    for (uint32_t i = 0; i < client->remote_count; i++) {
+    for (uint32_t i = 0; i < client->endpoint_count; i++) {
         struct session *session = relay_lagging(client, map, i, now);
         lagging |= session != NULL;
         if (session != NULL && !relay_is_recent(session, now))
-            session_ask_epoch(client, session, now);
+            session_query_epoch(client, session, now);
     }
     if (!lagging)
         return RELAY_NOT_NEEDED;
     bool committed = relay_is_committed(client, map, &one_short, now);
     if (!committed) {
-        /* The decision needs the epochs of all nodes, so they get some rounds to connect. */
-        for (uint32_t i = 0; i < client->remote_count && !relay->draining; i++)
-            (void)route_session(client, i, 0, now);
+        /* The decision needs the epochs of all nodes, so they get a few rounds to connect. */
+        for (uint32_t i = 0; i < client->endpoint_count && !relay->draining; i++)
+            (void)routing_session(client, i, 0, now);
         /* If half of the nodes hold the map, the client has adopted it and will not go back. */
         bool adopted = map == &client->map && client->newest_wanted == 0;
-        if (relay->rounds < 2 || KHO_PLANTED(forced_map_abandoned) ||
+        if (relay->rounds < 2 || KHO_MUTATION(forced_map_abandoned) ||
             (!adopted && !relay_quorum_is_blocked(client, map->epoch, now)))
             return RELAY_NOT_ALLOWED;
     }
-    relay->home_allowed = committed || one_short;
+    relay->authority_allowed = committed || one_short;
     relay_push(client, map, now);
     return RELAY_WORKING;
 }
@@ -252,7 +252,7 @@ static void relay_round(struct client *client, struct kho_now now)
     relay->rounds++;
     relay->round_ns = finished ? CLIENT_NEVER : now.mono_ns + RELAY_ROUND_NS;
     if (finished)
-        push_stop(client, &relay->push);
+        map_push_stop(client, &relay->push);
 }
 
 void relay_tick(struct client *client, struct kho_now now)
@@ -270,7 +270,7 @@ bool relay_drain(struct client *client, struct kho_now now)
         return relay->push.waiting == 0 || now.mono_ns >= relay->push.deadline_ns;
     relay->draining = true;
     relay->pushed = 0;
-    push_stop(client, &relay->push);
+    map_push_stop(client, &relay->push);
     relay_round(client, now);
     relay->round_ns = now.mono_ns; /* the next step sends the requests */
     return relay->push.waiting == 0;

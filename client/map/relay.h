@@ -1,13 +1,13 @@
 /* relay.h: any client relays a committed map to the nodes that are behind (R5).
  *
  * A map is relayed only with evidence that it is committed: it is marked as committed (map.h), its
- * home node holds it, or a majority of its nodes holds it. client/doc/map-changes.md has the
- * reasons. A client starts to relay with its first read, write or map refresh. One that only asks
- * for the status does not, so that it reports what it finds.
+ * authority holds it, or a majority of its nodes holds it. client/doc/map-changes.md has the
+ * reasons. A client starts to relay with its first read, write or map refresh. A client that only
+ * requests the status does not relay, so that it reports the state that it found.
  *
- * None of these functions can fail; a relay that lacks memory is tried again later. */
-#ifndef KHO_CLIENT_RELAY_H
-#define KHO_CLIENT_RELAY_H
+ * None of these functions can fail. A relay that lacks memory is tried again later. */
+#ifndef KHO_CLIENT_MAP_RELAY_H
+#define KHO_CLIENT_MAP_RELAY_H
 
 #include "client/base/context.h"
 
@@ -18,8 +18,8 @@ void relay_tick(struct client *client, struct kho_now now);
 /* Returns when relay_tick() is due, or CLIENT_NEVER. */
 uint64_t relay_deadline(const struct client *client);
 /* Returns true if a node without a map may get `map` as its first. Such a node may have lost its
- * files, and it judges by its first map what it has lost. An outdated map would let it vote with no
- * data, so a majority of the other nodes must hold this map, and none a newer one. */
+ * files, and it uses its first map to determine what it has lost. An outdated map would let it vote
+ * with no data, so a majority of the other nodes must hold this map, and none a newer one. */
 bool relay_may_be_first(const struct client *client, const struct map *map, struct kho_now now);
 /* For a client that is closing: starts a scheduled relay at once, so that short-lived clients relay
  * too. Returns true when nothing is left to wait for. */

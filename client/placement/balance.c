@@ -1,5 +1,5 @@
-/* placement_even.c: owns the evening: cells move from nodes that hold too much to nodes that lack
- * some (placement.c says how it goes and fails). */
+/* balance.c: moves cells from nodes above their target to nodes below it. placement.c describes the
+ * whole algorithm and its limits. */
 #include "client/placement/balance.h"
 
 #include <errno.h>
@@ -7,32 +7,33 @@
 
 static bool lacks(const struct placement *p, uint32_t node)
 {
-    return p->load[node] < p->cells[node];
+    return p->load[node] < p->target[node];
 }
 
-/* Who takes over this cell from a node that holds too much, or NOBODY. */
+/* Returns the node that should take cell `k` of this row from its overloaded holder, or
+ * NO_INDEX. */
 static uint32_t taker_of(const struct placement *p, const uint16_t *cells, uint32_t k)
 {
-    uint32_t zone = p->shares.zone[cells[k]];
-    if (p->zone_load[zone] > p->zone_cells[zone]) {
+    uint32_t zone = p->targets.zone[cells[k]];
+    if (p->zone_load[zone] > p->zone_target[zone]) {
         zone = zone_best(p, cells, k);
-        if (zone == NOBODY || p->zone_load[zone] >= p->zone_cells[zone])
-            return NOBODY;
+        if (zone == NO_INDEX || p->zone_load[zone] >= p->zone_target[zone])
+            return NO_INDEX;
     }
     uint32_t node = node_best(p, zone, cells, k);
-    return node != NOBODY && lacks(p, node) ? node : NOBODY;
+    return node != NO_INDEX && lacks(p, node) ? node : NO_INDEX;
 }
 
-/* Has the cell moved already? Then it may move on, and nothing more is sent. */
+/* Returns true if the cell has already moved. Moving it again transfers no additional data. */
 static bool cell_moved(const struct placement *p, const uint16_t *cell)
 {
-    return p->now == NULL || p->now[cell - p->table] != *cell;
+    return p->current == NULL || p->current[cell - p->table] != *cell;
 }
 
-/* One node that holds too much. */
+/* A node above its target. */
 struct giver {
     uint32_t node;
-    int64_t slack; /* cells that somebody could take, beyond those that are too many */
+    int64_t slack; /* cells that another node could take, minus the node's excess */
 };
 
 static int giver_order(const void *a, const void *b)
@@ -43,36 +44,36 @@ static int giver_order(const void *a, const void *b)
     return (x->node > y->node) - (x->node < y->node);
 }
 
-/* Lists the cells of each node, in the mixed order of the rows: those of node n begin at first[n].
- */
+/* Lists each node's cells in the shuffled row order. Those of node n start at list[first[n]]. */
 static void cells_list(const struct placement *p, uint32_t *first, uint32_t *list)
 {
-    for (uint32_t n = 0, at = 0; n <= p->shares.node_count; n++) {
+    for (uint32_t n = 0, at = 0; n <= p->targets.node_count; n++) {
         first[n] = at;
-        at += n < p->shares.node_count ? p->load[n] : 0;
+        at += n < p->targets.node_count ? p->load[n] : 0;
     }
     for (uint32_t i = 0; i < p->partitions; i++)
         for (uint32_t k = 0; k < p->width; k++) {
             uint32_t cell = p->order[i] * p->width + k;
             list[first[p->table[cell]]++] = cell;
         }
-    for (uint32_t n = p->shares.node_count; n > 0; n--)
+    for (uint32_t n = p->targets.node_count; n > 0; n--)
         first[n] = first[n - 1];
     first[0] = 0;
 }
 
-/* Gives away what the node holds too much; `again`: only what has moved already. */
+/* Moves the node's excess cells to other nodes, and returns true if any moved. If `again` is set,
+ * it considers only cells that have already moved. */
 static bool give(struct placement *p, uint32_t node, const uint32_t *list, uint32_t count,
                  bool again)
 {
     bool moved = false;
-    for (uint32_t i = 0; i < count && p->load[node] > p->cells[node]; i++) {
+    for (uint32_t i = 0; i < count && p->load[node] > p->target[node]; i++) {
         uint16_t *cell = p->table + list[i];
         if (*cell != node || (again && !cell_moved(p, cell)))
             continue;
         uint32_t k = list[i] % p->width;
         uint32_t taker = taker_of(p, cell - k, k);
-        if (taker == NOBODY)
+        if (taker == NO_INDEX)
             continue;
         cell_set(p, cell, taker);
         moved = true;
@@ -80,23 +81,25 @@ static bool give(struct placement *p, uint32_t node, const uint32_t *list, uint3
     return moved;
 }
 
-/* True if something moved. Who has the least choice gives first: else the rows that could have
- * relieved it are used up by others. */
-static bool even(struct placement *p, struct giver *givers, uint32_t *first, uint32_t *list)
+/* Makes one pass over the nodes above their target, and returns true if any cell moved. The node
+ * with the fewest choices goes first. Otherwise other nodes would use up the rows that could
+ * relieve it. */
+static bool equalise_pass(struct placement *p, struct giver *givers, uint32_t *first,
+                          uint32_t *list)
 {
     bool moved = false;
     uint32_t count = 0;
     cells_list(p, first, list);
-    for (uint32_t n = 0; n < p->shares.node_count; n++) {
-        if (p->shares.zone[n] == NOBODY || p->load[n] <= p->cells[n])
+    for (uint32_t n = 0; n < p->targets.node_count; n++) {
+        if (p->targets.zone[n] == NO_INDEX || p->load[n] <= p->target[n])
             continue;
         int64_t choice = 0;
         for (uint32_t i = first[n]; i < first[n + 1]; i++) {
             const uint16_t *cell = p->table + list[i];
             uint32_t k = list[i] % p->width;
-            choice += taker_of(p, cell - k, k) != NOBODY;
+            choice += taker_of(p, cell - k, k) != NO_INDEX;
         }
-        givers[count++] = (struct giver){n, choice - (p->load[n] - p->cells[n])};
+        givers[count++] = (struct giver){n, choice - (p->load[n] - p->target[n])};
     }
     qsort(givers, count, sizeof *givers, giver_order);
     for (uint32_t pass = 0; pass < 2; pass++)
@@ -107,14 +110,14 @@ static bool even(struct placement *p, struct giver *givers, uint32_t *first, uin
     return moved;
 }
 
-static int even_all(struct placement *p)
+static int equalise_directly(struct placement *p)
 {
-    uint32_t n = p->shares.node_count;
+    uint32_t n = p->targets.node_count;
     struct giver *givers = calloc(n, sizeof *givers);
     uint32_t *first = calloc(n + 1u, sizeof *first);
     uint32_t *list = calloc((size_t)p->partitions * p->width, sizeof *list);
     int rc = givers != NULL && first != NULL && list != NULL ? 0 : -ENOMEM;
-    while (rc == 0 && even(p, givers, first, list))
+    while (rc == 0 && equalise_pass(p, givers, first, list))
         ;
     free(givers);
     free(first);
@@ -122,10 +125,10 @@ static int even_all(struct placement *p)
     return rc;
 }
 
-#define DETOUR_STEPS (UINT64_C(1) << 26) /* cells looked at, in all */
+#define DETOUR_STEPS (UINT64_C(1) << 26) /* limit on the cells examined in total */
 
-/* Moves one cell of `from` to a third node, which gives `to` one elsewhere. `moved`: how many of
- * the two have to be ones that have moved already. */
+/* Moves one cell from `from` to a third node, which gives a cell in another row to `to`. At least
+ * `moved` of the two cells must have moved already. Returns false if there is no such pair. */
 static bool detour(struct placement *p, uint32_t from, uint32_t to, uint32_t moved, uint64_t *steps)
 {
     for (uint32_t i = 0; i < p->partitions; i++) {
@@ -153,23 +156,23 @@ static bool detour(struct placement *p, uint32_t from, uint32_t to, uint32_t mov
     return false;
 }
 
-/* A way from a node with too much over others to one with too little: each gives a cell of its own
- * to the next. Where it comes from, and the cell that it gets from there. */
+/* A path from a node above its target to a node below it, on which each node gives one cell to the
+ * next. For each node, `from` is its predecessor and `cell` is the cell that it receives. */
 struct chain {
     uint32_t *from, *cell, *queue;
-    const uint32_t *first, *list; /* the cells of each node */
+    const uint32_t *first, *list; /* the cells of each node, from cells_list() */
 };
 
-/* Finds the shortest such way, breadth first. */
+/* Finds the shortest chain by breadth-first search. Returns false if it finds none. */
 static bool chain_find(const struct placement *p, struct chain *chain, uint32_t from, uint32_t to,
                        uint64_t *steps)
 {
-    uint32_t count = p->shares.node_count, head = 0, tail = 0;
+    uint32_t count = p->targets.node_count, head = 0, tail = 0;
     for (uint32_t n = 0; n < count; n++)
-        chain->from[n] = NOBODY;
+        chain->from[n] = NO_INDEX;
     chain->from[from] = from;
     chain->queue[tail++] = from;
-    while (head < tail && chain->from[to] == NOBODY && *steps > 0) {
+    while (head < tail && chain->from[to] == NO_INDEX && *steps > 0) {
         uint32_t at = chain->queue[head++];
         for (uint32_t i = chain->first[at]; i < chain->first[at + 1] && *steps > 0; i++) {
             uint32_t k = chain->list[i] % p->width;
@@ -178,7 +181,7 @@ static bool chain_find(const struct placement *p, struct chain *chain, uint32_t 
                 continue;
             for (uint32_t n = 0; n<count && * steps> 0; n++) {
                 (*steps)--;
-                if (chain->from[n] != NOBODY || !row_takes(p, cells, k, n))
+                if (chain->from[n] != NO_INDEX || !row_takes(p, cells, k, n))
                     continue;
                 chain->from[n] = at;
                 chain->cell[n] = chain->list[i];
@@ -186,10 +189,11 @@ static bool chain_find(const struct placement *p, struct chain *chain, uint32_t 
             }
         }
     }
-    return chain->from[to] != NOBODY;
+    return chain->from[to] != NO_INDEX;
 }
 
-/* Moves a cell along the way, the last step first. False: two steps of it meet in one row. */
+/* Moves the cells along the chain, last step first. Returns false if two steps conflict in one
+ * row. */
 static bool chain_move(struct placement *p, const struct chain *chain, uint32_t from, uint32_t to)
 {
     while (to != from) {
@@ -205,7 +209,7 @@ static bool chain_move(struct placement *p, const struct chain *chain, uint32_t 
 
 static int chains(struct placement *p)
 {
-    uint32_t count = p->shares.node_count;
+    uint32_t count = p->targets.node_count;
     uint64_t steps = DETOUR_STEPS;
     uint32_t *memory =
         calloc(4 * (size_t)count + 1 + (size_t)p->partitions * p->width, sizeof *memory);
@@ -214,43 +218,43 @@ static int chains(struct placement *p)
     uint32_t *first = memory + 3 * (size_t)count, *list = first + count + 1;
     struct chain chain = {memory, memory + count, memory + 2 * (size_t)count, first, list};
     for (uint32_t from = 0, to = 0; from < count && steps > 0;) {
-        if (p->shares.zone[from] == NOBODY || p->load[from] <= p->cells[from]) {
+        if (p->targets.zone[from] == NO_INDEX || p->load[from] <= p->target[from]) {
             from++;
             continue;
         }
-        while (to < count && (p->shares.zone[to] == NOBODY || !lacks(p, to)))
+        while (to < count && (p->targets.zone[to] == NO_INDEX || !lacks(p, to)))
             to++;
         if (to == count)
             break;
         cells_list(p, first, list);
         if (!chain_find(p, &chain, from, to, &steps) || !chain_move(p, &chain, from, to))
-            from++; /* not this one, then */
+            from++; /* this node cannot be relieved */
     }
     free(memory);
     return 0;
 }
 
-/* For those that evening left with too much, and with too little. */
+/* Uses detours to pair the nodes that direct moves have left above and below their targets. */
 static void detours(struct placement *p)
 {
     uint64_t steps = DETOUR_STEPS;
-    uint32_t from = 0, to = 0, count = p->shares.node_count;
+    uint32_t from = 0, to = 0, count = p->targets.node_count;
     for (; from < count; from++) {
-        while (p->shares.zone[from] != NOBODY && p->load[from] > p->cells[from]) {
-            while (to < count && (p->shares.zone[to] == NOBODY || !lacks(p, to)))
+        while (p->targets.zone[from] != NO_INDEX && p->load[from] > p->target[from]) {
+            while (to < count && (p->targets.zone[to] == NO_INDEX || !lacks(p, to)))
                 to++;
             if (to == count)
                 return;
             if (!detour(p, from, to, 2, &steps) && !detour(p, from, to, 1, &steps) &&
                 !detour(p, from, to, 0, &steps))
-                to++; /* nobody helps this one */
+                to++; /* no detour reaches this node */
         }
     }
 }
 
-int placement_even(struct placement *p)
+int placement_equalise(struct placement *p)
 {
-    int rc = even_all(p);
+    int rc = equalise_directly(p);
     if (rc == 0) {
         detours(p);
         rc = chains(p);

@@ -4,7 +4,7 @@
 
 #include "client/placement/placement_table.h"
 
-/* Moves cells from those that hold too much to those that lack some. -ENOMEM. */
-int placement_even(struct placement *p);
+/* Moves cells from nodes above their target to nodes below it. Returns 0 or -ENOMEM. */
+int placement_equalise(struct placement *p);
 
 #endif

@@ -1,128 +1,130 @@
-/* placement_least.c: owns the last question about a change: would a smaller one do? Evening moves
- * one cell after the other. With few nodes or zones, where rows leave little choice, some of them
- * went the long way.
+/* min_moves.c: reduces the number of cells in which a new table differs from the current one.
+ * balance.c moves one cell at a time. With few nodes or zones, the rows leave little choice, and it
+ * may move more cells than necessary.
  *
- * Happy path: a *ring* is a node that gives a cell to another one, which gives one elsewhere to a
- * third, and so on, until the last gives one to the first: all hold as much as before. If it brings
- * more nodes back to rows where they stood than it takes away from such rows, the change becomes
- * smaller, and it is turned. Where no such ring is left, no table moves less (M. Klein, 1967, on
- * flows of least cost). Rings are looked for among the nodes (Bellman and Ford): of all cells that
- * one could give to another, only the best counts.
+ * In a cycle of nodes, each gives one cell to the next, so that all keep their load. If a cycle
+ * returns more nodes to their original rows than it removes from them, it makes the change smaller
+ * and is applied. When no such cycle is left, no table needs fewer moves (cycle cancelling for
+ * minimum-cost flows, M. Klein, 1967). Cycles are found with the Bellman-Ford algorithm in a graph
+ * of the nodes. An edge stands for the cheapest cell that one node could give to another.
  *
- * A ring may lead over `spare`, which is no node: a share of 100.4 cells is 100 or 101, so one may
- * end up with a cell less if another has place for one more.
+ * A cycle may pass through `slack_node`, which is not a real node. A target of 100.4 cells allows
+ * 100 or 101, so one node may lose a cell if another may gain one.
  *
- * How it fails: what is larger than a map can be stays as it is, and the search ends after WORK_MAX
- * steps, since it would take too long: a second or so. With so many nodes, what moves is nearly to
- * the cell what the shares require. */
+ * A table larger than a map can hold is left unchanged. The search stops after WORK_MAX steps,
+ * which take about a second. That happens only with so many nodes that the moves are already almost
+ * exactly those that the targets require. */
 #include "client/placement/min_moves.h"
 
 #include <errno.h>
 #include <stdlib.h>
 
-enum { NO_WAY = 2 };
-#define WORK_MAX 2000000000ull /* ways looked at */
+enum { NO_EDGE = 2 };
+#define WORK_MAX 2000000000ull /* limit on the edges examined */
 
 struct step {
     uint32_t from, to, cell;
 };
 
-struct rings {
-    uint32_t size, spare; /* the nodes and `spare`, which is the last */
-    int8_t *cost;       /* [from][to]: if one gives the other a cell, so many more move: -1 to 1 */
-    uint32_t *cell;     /* [from][to]: which */
-    int32_t *sum;       /* of each: what the cheapest way to it costs, */
-    uint32_t *from;     /* and who gives to it there, or NOBODY */
-    uint32_t *passed;   /* by which walk */
-    struct step *steps; /* of the ring that was found */
+struct cycles {
+    uint32_t size, slack_node; /* number of vertices; `slack_node` is the last one */
+    int8_t *cost;       /* [from][to]: change in the number of moved cells, -1 to 1, or NO_EDGE */
+    uint32_t *cell;     /* [from][to]: the cell that would be given */
+    int32_t *sum;       /* per vertex: the cost of the cheapest path to it */
+    uint32_t *from;     /* per vertex: its predecessor on that path, or NO_INDEX */
+    uint32_t *passed;   /* per vertex: the walk of cycle_closed() that visited it */
+    struct step *steps; /* the steps of the cycle that was found */
     uint32_t step_count;
     uint64_t work;
 };
 
-/* --- Who can give what to whom ---------------------------------------------------------------- */
+/* --- Building the graph ----------------------------------------------------------------------- */
 
-/* The cell could go to that node: is this the best way? */
-static void offer(const struct placement *p, struct rings *r, uint32_t cell, uint32_t to, int cost)
+/* Makes `cell` the edge from its holder to node `to`, if that move is allowed and is the cheapest
+ * so far. */
+static void offer(const struct placement *p, struct cycles *r, uint32_t cell, uint32_t to, int cost)
 {
     uint32_t k = cell % p->width;
-    size_t way = (size_t)p->table[cell] * r->size + to;
-    if (cost < r->cost[way] && row_takes(p, p->table + (cell - k), k, to)) {
-        r->cost[way] = (int8_t)cost;
-        r->cell[way] = cell;
+    size_t edge = (size_t)p->table[cell] * r->size + to;
+    if (cost < r->cost[edge] && row_takes(p, p->table + (cell - k), k, to)) {
+        r->cost[edge] = (int8_t)cost;
+        r->cell[edge] = cell;
     }
 }
 
-static void look_cell(const struct placement *p, struct rings *r, uint32_t cell, bool row_moved)
+static void add_cell_edges(const struct placement *p, struct cycles *r, uint32_t cell,
+                           bool row_moved)
 {
-    const uint16_t *stood = p->now + (cell - cell % p->width);
-    const int8_t *best = r->cost + (size_t)p->table[cell] * r->size, *end = best + r->spare;
+    const uint16_t *previous = p->current + (cell - cell % p->width);
+    const int8_t *best = r->cost + (size_t)p->table[cell] * r->size, *end = best + r->slack_node;
     bool leaves = !row_moved;
     for (uint32_t k = 0; k < p->width; k++)
-        leaves |= stood[k] == p->table[cell];
+        leaves |= previous[k] == p->table[cell];
     for (uint32_t k = 0; row_moved && k < p->width; k++)
-        if (stood[k] < r->spare)
-            offer(p, r, cell, stood[k], leaves - 1);
-    if (leaves) /* is only better than no way */
-        for (const int8_t *to = best; (to = memchr(to, NO_WAY, (size_t)(end - to))) != NULL; to++)
+        if (previous[k] < r->slack_node)
+            offer(p, r, cell, previous[k], leaves - 1);
+    if (leaves) /* a cost of 1 only improves on a missing edge */
+        for (const int8_t *to = best; (to = memchr(to, NO_EDGE, (size_t)(end - to))) != NULL; to++)
             offer(p, r, cell, (uint32_t)(to - best), 1);
     else
-        for (uint32_t to = 0; to < r->spare; to++)
+        for (uint32_t to = 0; to < r->slack_node; to++)
             offer(p, r, cell, to, 0);
 }
 
-static void look(const struct placement *p, struct rings *r)
+static void build_graph(const struct placement *p, struct cycles *r)
 {
-    memset(r->cost, NO_WAY, (size_t)r->size * r->size);
+    memset(r->cost, NO_EDGE, (size_t)r->size * r->size);
     for (uint32_t i = 0; i < p->partitions; i++) {
-        const uint16_t *stood = p->now + (size_t)i * p->width;
-        bool moved = memcmp(stood, row_of(p, i), p->width * sizeof *stood) != 0;
+        const uint16_t *previous = p->current + (size_t)i * p->width;
+        bool moved = memcmp(previous, row_of(p, i), p->width * sizeof *previous) != 0;
         for (uint32_t k = 0; k < p->width; k++)
-            look_cell(p, r, i * p->width + k, moved);
+            add_cell_edges(p, r, i * p->width + k, moved);
     }
 }
 
-/* Who may hold a cell more keeps what it is given, who may hold one less is given nothing. */
-static void look_spare(const struct placement *p, struct rings *r)
+/* Adds an edge to the slack node from each node that may gain a cell, and from the slack node to
+ * each node that may lose one. */
+static void set_slack_edges(const struct placement *p, struct cycles *r)
 {
-    for (uint32_t n = 0; n < r->spare; n++) {
-        uint64_t parts = p->shares.node_parts[n], whole = parts / SHARES_ONE;
-        bool more = p->load[n]<whole + (parts % SHARES_ONE > 0), less = p->load[n]> whole;
-        r->cost[(size_t)n * r->size + r->spare] = more ? 0 : NO_WAY;
-        r->cost[(size_t)r->spare * r->size + n] = less ? 0 : NO_WAY;
+    for (uint32_t n = 0; n < r->slack_node; n++) {
+        uint64_t parts = p->targets.node_parts[n], whole = parts / TARGETS_ONE;
+        bool more = p->load[n]<whole + (parts % TARGETS_ONE > 0), less = p->load[n]> whole;
+        r->cost[(size_t)n * r->size + r->slack_node] = more ? 0 : NO_EDGE;
+        r->cost[(size_t)r->slack_node * r->size + n] = less ? 0 : NO_EDGE;
     }
 }
 
-/* --- Rings ------------------------------------------------------------------------------------ */
+/* --- Cycles ----------------------------------------------------------------------------------- */
 
-/* One of a ring among the ways found so far, or NOBODY. */
-static uint32_t ring_closed(struct rings *r)
+/* Returns a vertex on a cycle of the predecessor links, or NO_INDEX. */
+static uint32_t cycle_closed(struct cycles *r)
 {
     memset(r->passed, 0, r->size * sizeof *r->passed);
     for (uint32_t walk = 1; walk <= r->size; walk++) {
         uint32_t at = walk - 1;
-        while (at != NOBODY && r->passed[at] == 0) {
+        while (at != NO_INDEX && r->passed[at] == 0) {
             r->passed[at] = walk;
             at = r->from[at];
         }
-        if (at != NOBODY && r->passed[at] == walk)
+        if (at != NO_INDEX && r->passed[at] == walk)
             return at;
     }
-    return NOBODY;
+    return NO_INDEX;
 }
 
-/* Finds a ring that makes the change smaller. */
-static bool ring_find(struct rings *r)
+/* Finds a cycle that makes the change smaller. Returns false if there is none. */
+static bool cycle_find(struct cycles *r)
 {
-    uint32_t ring = NOBODY;
+    uint32_t cycle = NO_INDEX;
     memset(r->sum, 0, r->size * sizeof *r->sum);
     memset(r->from, 0xFF, r->size * sizeof *r->from);
-    for (bool again = true; again && ring == NOBODY; ring = ring_closed(r)) {
+    for (bool again = true; again && cycle == NO_INDEX; cycle = cycle_closed(r)) {
         again = false;
         r->work += (uint64_t)r->size * r->size;
         for (uint32_t from = 0; from < r->size; from++)
             for (uint32_t to = 0; to < r->size; to++) {
                 int cost = (int)r->cost[(size_t)from * r->size + to];
-                if (cost == NO_WAY || r->sum[from] + cost >= r->sum[to])
+                if (cost == NO_EDGE || r->sum[from] + cost >= r->sum[to])
                     continue;
                 r->sum[to] = r->sum[from] + cost;
                 r->from[to] = from;
@@ -130,16 +132,16 @@ static bool ring_find(struct rings *r)
             }
     }
     r->step_count = 0;
-    if (ring == NOBODY)
+    if (cycle == NO_INDEX)
         return false;
-    uint32_t to = ring;
+    uint32_t to = cycle;
     do {
         uint32_t from = r->from[to];
-        if (from != r->spare && to != r->spare)
+        if (from != r->slack_node && to != r->slack_node)
             r->steps[r->step_count++] =
                 (struct step){from, to, r->cell[(size_t)from * r->size + to]};
         to = from;
-    } while (to != ring);
+    } while (to != cycle);
     return true;
 }
 
@@ -153,59 +155,60 @@ static bool step_take(struct placement *p, const struct step *s)
     return true;
 }
 
-/* False, and a way less: a row has changed since it was looked at, or two steps want the same place
- * in it. Never so right after a look: who gives the one cell of such a row could give the other as
- * well, and the cheaper of both givers is the one on both ways. */
-static bool ring_turn(struct placement *p, struct rings *r)
+/* Applies the cycle. If a row has changed since the graph was built, or two steps conflict in one
+ * row, it undoes the cycle, removes the failed edge and returns false. That cannot happen right
+ * after build_graph(): the node that gives one cell of such a row could give the other as well, so
+ * the cheaper of the two givers is on both edges. */
+static bool cycle_apply(struct placement *p, struct cycles *r)
 {
     uint32_t taken = 0;
     while (taken < r->step_count && step_take(p, &r->steps[taken]))
         taken++;
     if (taken == r->step_count)
         return true;
-    r->cost[(size_t)r->steps[taken].from * r->size + r->steps[taken].to] = NO_WAY;
+    r->cost[(size_t)r->steps[taken].from * r->size + r->steps[taken].to] = NO_EDGE;
     while (taken-- > 0)
         cell_set(p, p->table + r->steps[taken].cell, r->steps[taken].from);
     return false;
 }
 
-/* --- The whole -------------------------------------------------------------------------------- */
+/* --- Main loop -------------------------------------------------------------------------------- */
 
-static void rings(struct placement *p, struct rings *r)
+static void cycles(struct placement *p, struct cycles *r)
 {
-    for (bool turned = true; turned && r->work < WORK_MAX;) {
-        turned = false;
-        look(p, r);
-        look_spare(p, r);
+    for (bool applied = true; applied && r->work < WORK_MAX;) {
+        applied = false;
+        build_graph(p, r);
+        set_slack_edges(p, r);
         r->work += (uint64_t)p->partitions * p->width * r->size / 4;
-        while (r->work < WORK_MAX && ring_find(r)) {
-            turned |= ring_turn(p, r);
-            look_spare(p, r);
+        while (r->work < WORK_MAX && cycle_find(r)) {
+            applied |= cycle_apply(p, r);
+            set_slack_edges(p, r);
         }
     }
 }
 
-/* Who stood in a row, and does, gets back the column that it had. */
-static void columns(struct placement *p)
+/* Puts each node that stays in a row back at its previous replica index. */
+static void restore_columns(struct placement *p)
 {
     for (uint32_t i = 0; i < p->partitions; i++) {
-        const uint16_t *stood = p->now + (size_t)i * p->width;
+        const uint16_t *previous = p->current + (size_t)i * p->width;
         uint16_t *cells = row_of(p, i);
         for (uint32_t k = 0; k < p->width; k++)
             for (uint32_t j = 0; j < p->width; j++)
-                if (cells[j] == stood[k]) {
+                if (cells[j] == previous[k]) {
                     cells[j] = cells[k];
-                    cells[k] = stood[k];
+                    cells[k] = previous[k];
                 }
     }
 }
 
-int placement_least(struct placement *p)
+int placement_minimise_moves(struct placement *p)
 {
-    size_t n = p->shares.node_count + 1u;
-    if (p->now == NULL || p->partitions > KHO_PARTITIONS_MAX || n - 1 > KHO_MAP_NODES_MAX)
+    size_t n = p->targets.node_count + 1u;
+    if (p->current == NULL || p->partitions > KHO_PARTITIONS_MAX || n - 1 > KHO_MAP_NODES_MAX)
         return 0;
-    struct rings r = {.size = (uint32_t)n, .spare = (uint32_t)n - 1};
+    struct cycles r = {.size = (uint32_t)n, .slack_node = (uint32_t)n - 1};
     r.cost = malloc(n * n);
     r.cell = calloc(n * n + 2 * n, sizeof *r.cell);
     r.sum = calloc(n, sizeof *r.sum);
@@ -214,8 +217,8 @@ int placement_least(struct placement *p)
     if (rc == 0) {
         r.from = r.cell + n * n;
         r.passed = r.from + n;
-        rings(p, &r);
-        columns(p);
+        cycles(p, &r);
+        restore_columns(p);
     }
     free(r.cost);
     free(r.cell);

@@ -4,8 +4,8 @@
 
 #include "client/placement/placement_table.h"
 
-/* Makes the change of the table in force as small as it can be; each node keeps its share, rounded
- * up or down. -ENOMEM. */
-int placement_least(struct placement *p);
+/* Minimises the difference between the new table and the current one, while each node keeps its
+ * target, rounded up or down. Returns 0 or -ENOMEM. */
+int placement_minimise_moves(struct placement *p);
 
 #endif

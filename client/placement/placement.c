@@ -1,19 +1,20 @@
-/* placement.c: owns the computation of the assignment table, given what each node should hold
- * (placement_share.h).
+/* placement.c: computes the assignment table from the nodes' targets (targets.h), in four stages:
  *
- * Happy path: cells of nodes that may hold nothing, and those that break a zone's rule, become
- * empty. FILL gives each empty cell to the zone that is furthest below its cells, of those that may
- * stand in the row, and there to the node that is. EVEN then takes from each node that holds more
- * than its cells: from one whose zone as a whole holds too much to another zone, else within the
- * zone; each cell is moved at most once. LEAST looks whether a smaller change would do.
+ * - keep() copies the current table. It leaves empty the cells of ineligible nodes, and those that
+ *   break the zone rule.
+ * - fill() gives each empty cell to the allowed zone that is furthest below its target, and within
+ *   it to the node that is furthest below its target.
+ * - placement_equalise() takes cells from nodes above their target. A cell goes to another zone if
+ *   its whole zone is above its target, and otherwise stays within the zone. The data of each cell
+ *   moves at most once.
+ * - placement_minimise_moves() looks for a smaller change that meets the same targets.
  *
- * Rows and the order among equals come from a mix, not from indices: else six nodes would always
- * form the same two triples, and the loss of one node would load two others only.
+ * The order of the rows and the tie-breaks come from a hash, not from indexes. Otherwise six nodes
+ * would always form the same two triples, and the loss of one node would load only two others.
  *
- * How it fails: rows may stand in each other's way (all that a node may give stand where nobody who
- * lacks something may). Then a third node is moved on the way (detour): the receiver takes a cell
- * of it elsewhere; or several are (chain). Where even that isn't found, the table is legal and a
- * cell or two off. */
+ * A direct move may be impossible, because no node below its target is allowed in any row of the
+ * overloaded node. The cell then passes through one intermediate node (a detour) or several (a
+ * chain). If none is found, the table is valid but misses the targets by a cell or two. */
 #include "client/placement/placement.h"
 
 #include <errno.h>
@@ -25,20 +26,20 @@
 
 /* --- Emptying and filling --------------------------------------------------------------------- */
 
-/* Takes over what may stay of the table in force. Where too many of a zone stand in a row, those go
- * that hold most. */
-static void keep(struct placement *p, const uint16_t *now)
+/* Copies the cells of the current table that may stay. If a row has too many nodes of one zone, the
+ * most loaded of them are removed. */
+static void keep(struct placement *p, const uint16_t *current)
 {
     size_t cells = (size_t)p->partitions * p->width;
     for (size_t i = 0; i < cells; i++)
         p->table[i] = PLACEMENT_NONE;
-    for (uint32_t i = 0; now != NULL && i < p->partitions; i++) {
-        const uint16_t *from = now + (size_t)p->order[i] * p->width;
+    for (uint32_t i = 0; current != NULL && i < p->partitions; i++) {
+        const uint16_t *from = current + (size_t)p->order[i] * p->width;
         uint16_t *to = row_of(p, p->order[i]);
         for (uint32_t taken = 0, round = 0; round < p->width; round++) {
             uint32_t best = p->width;
             for (uint32_t k = 0; k < p->width; k++)
-                if ((taken >> k & 1) == 0 && from[k] < p->shares.node_count &&
+                if ((taken >> k & 1) == 0 && from[k] < p->targets.node_count &&
                     (best == p->width || p->load[from[k]] < p->load[from[best]]))
                     best = k;
             if (best == p->width)
@@ -48,22 +49,22 @@ static void keep(struct placement *p, const uint16_t *now)
                 continue;
             to[best] = from[best];
             p->load[from[best]]++;
-            p->zone_load[p->shares.zone[from[best]]]++;
+            p->zone_load[p->targets.zone[from[best]]]++;
         }
     }
 }
 
-/* A new row's columns, so that each stands in the first ones after its share. `front` counts, for
- * each number of columns, how often each node is among them. */
+/* Orders the cells of a new row, so that each node appears in the first columns in proportion to
+ * its target. For each k, `front` counts how often each node is in columns 0 to k. */
 static void arrange(const struct placement *p, uint32_t row, uint32_t *front)
 {
     uint16_t *cells = row_of(p, row);
     for (uint32_t k = 0; k < p->width; k++) {
-        uint32_t *counts = front + (size_t)k * p->shares.node_count;
+        uint32_t *counts = front + (size_t)k * p->targets.node_count;
         uint32_t best = k;
         for (uint32_t i = k + 1; i < p->width; i++) {
-            uint64_t left = (uint64_t)counts[cells[i]] * p->cells[cells[best]];
-            uint64_t right = (uint64_t)counts[cells[best]] * p->cells[cells[i]];
+            uint64_t left = (uint64_t)counts[cells[i]] * p->target[cells[best]];
+            uint64_t right = (uint64_t)counts[cells[best]] * p->target[cells[i]];
             if (left < right ||
                 (left == right && placement_mix(row, cells[i]) < placement_mix(row, cells[best])))
                 best = i;
@@ -72,7 +73,7 @@ static void arrange(const struct placement *p, uint32_t row, uint32_t *front)
         cells[best] = cells[k];
         cells[k] = node;
         for (uint32_t i = k; i < p->width; i++)
-            front[(size_t)i * p->shares.node_count + node]++;
+            front[(size_t)i * p->targets.node_count + node]++;
     }
 }
 
@@ -84,9 +85,9 @@ static void fill(struct placement *p, uint32_t *front)
             if (cells[k] != PLACEMENT_NONE)
                 continue;
             uint32_t zone = zone_best(p, cells, k);
-            KHO_ASSERT(zone != NOBODY);
+            KHO_ASSERT(zone != NO_INDEX);
             uint32_t node = node_best(p, zone, cells, k);
-            KHO_ASSERT(node != NOBODY);
+            KHO_ASSERT(node != NO_INDEX);
             cell_set(p, &cells[k], node);
         }
         if (front != NULL)
@@ -94,7 +95,7 @@ static void fill(struct placement *p, uint32_t *front)
     }
 }
 
-/* --- The whole -------------------------------------------------------------------------------- */
+/* --- Running all stages ----------------------------------------------------------------------- */
 
 static void mix_order(struct placement *p)
 {
@@ -107,37 +108,38 @@ static void mix_order(struct placement *p)
     }
 }
 
-static int placement_run(struct placement *p, const uint16_t *now)
+static int placement_run(struct placement *p, const uint16_t *current)
 {
-    const struct shares *shares = &p->shares;
-    uint32_t n = shares->node_count, z = shares->zone_count;
-    size_t numbers = 2 * (size_t)n + 4 * (size_t)z + shares->eligible + n + p->partitions;
+    const struct targets *targets = &p->targets;
+    uint32_t n = targets->node_count, z = targets->zone_count;
+    size_t numbers = 2 * (size_t)n + 4 * (size_t)z + targets->eligible + n + p->partitions;
     uint32_t *front = NULL;
     p->memory = calloc(numbers, sizeof *p->memory);
     p->nodes = calloc(z, sizeof *p->nodes);
-    if (now == NULL)
+    if (current == NULL)
         front = calloc((size_t)n * p->width, sizeof *front);
-    int rc = p->memory == NULL || p->nodes == NULL || (now == NULL && front == NULL) ? -ENOMEM : 0;
+    int rc =
+        p->memory == NULL || p->nodes == NULL || (current == NULL && front == NULL) ? -ENOMEM : 0;
     if (rc == 0) {
         p->load = p->memory;
-        p->cells = p->load + n;
-        p->zone_load = p->cells + n;
-        p->zone_cells = p->zone_load + z;
-        p->zones.items = p->zone_cells + z;
-        p->zones.place = p->zones.items + z;
-        uint32_t *items = p->zones.place + z;
-        p->order = items + shares->eligible + n;
-        p->now = now;
+        p->target = p->load + n;
+        p->zone_load = p->target + n;
+        p->zone_target = p->zone_load + z;
+        p->zones.items = p->zone_target + z;
+        p->zones.position = p->zones.items + z;
+        uint32_t *items = p->zones.position + z;
+        p->order = items + targets->eligible + n;
+        p->current = current;
         mix_order(p);
-        keep(p, now);
-        rc = shares_round(shares, p->load, p->cells, p->zone_cells);
+        keep(p, current);
+        rc = targets_round(targets, p->load, p->target, p->zone_target);
         if (rc == 0) {
             heaps_make(p, items);
             fill(p, front);
-            rc = placement_even(p);
+            rc = placement_equalise(p);
         }
         if (rc == 0)
-            rc = placement_least(p);
+            rc = placement_minimise_moves(p);
     }
     free(p->memory);
     free(p->nodes);
@@ -146,7 +148,7 @@ static int placement_run(struct placement *p, const uint16_t *now)
 }
 
 int placement_balance(const struct map_node *nodes, uint32_t node_count, uint32_t partitions,
-                      uint32_t width, const uint16_t *now, uint16_t *ret_table)
+                      uint32_t width, const uint16_t *current, uint16_t *ret_table)
 {
     size_t bytes = (size_t)partitions * width * sizeof *ret_table;
     struct placement p = {.partitions = partitions, .width = width};
@@ -154,13 +156,13 @@ int placement_balance(const struct map_node *nodes, uint32_t node_count, uint32_
         return -EINVAL;
     p.table = malloc(bytes > 0 ? bytes : 1);
     int rc =
-        p.table == NULL ? -ENOMEM : shares_init(&p.shares, nodes, node_count, partitions, width);
+        p.table == NULL ? -ENOMEM : targets_init(&p.targets, nodes, node_count, partitions, width);
     if (rc == 0)
-        rc = placement_run(&p, now);
+        rc = placement_run(&p, current);
     if (rc == 0)
         memcpy(ret_table, p.table, bytes);
     if (p.table != NULL)
-        shares_fini(&p.shares);
+        targets_fini(&p.targets);
     free(p.table);
     return rc;
 }
@@ -168,17 +170,17 @@ int placement_balance(const struct map_node *nodes, uint32_t node_count, uint32_
 uint32_t placement_fullest(const struct map_node *nodes, uint32_t node_count, uint32_t partitions,
                            uint32_t width, const uint16_t *table)
 {
-    struct shares shares;
+    struct targets targets;
     uint64_t fullest = 0;
     uint64_t *load = calloc(node_count + 1u, sizeof *load);
-    if (shares_init(&shares, nodes, node_count, partitions, width) == 0 && load != NULL) {
+    if (targets_init(&targets, nodes, node_count, partitions, width) == 0 && load != NULL) {
         for (size_t i = 0; i < (size_t)partitions * width; i++)
             load[table[i]]++;
         for (uint32_t i = 0; i < node_count; i++)
-            if (shares.zone[i] != NOBODY && shares.node_parts[i] > 0)
-                fullest = kho_max(fullest, load[i] * SHARES_ONE * 1000 / shares.node_parts[i]);
+            if (targets.zone[i] != NO_INDEX && targets.node_parts[i] > 0)
+                fullest = kho_max(fullest, load[i] * TARGETS_ONE * 1000 / targets.node_parts[i]);
     }
-    shares_fini(&shares);
+    targets_fini(&targets);
     free(load);
     return (uint32_t)kho_min(fullest, UINT32_MAX);
 }

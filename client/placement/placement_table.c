@@ -1,10 +1,11 @@
-/* placement_table.c: owns the table under computation: which nodes a row takes, and two levels of
- * heaps (zones, and the nodes of each) by what they lack of their cells. */
+/* placement_table.c: owns the table under construction. It checks which nodes are allowed in a row,
+ * and keeps two levels of heaps ordered by deficit: one of zones, and one of nodes per zone. */
 #include "client/placement/placement_table.h"
 
 /* --- Heaps ------------------------------------------------------------------------------------ */
 
-/* What is lacked, above what else; the order among equals changes with every cell. */
+/* Returns a heap key. The high half is the deficit, and the low half is a tie-break that changes
+ * with the load. */
 static uint64_t key_of(uint32_t item, uint32_t load, uint32_t cells)
 {
     uint64_t need = (UINT64_C(1) << 31) + cells - load;
@@ -13,21 +14,21 @@ static uint64_t key_of(uint32_t item, uint32_t load, uint32_t cells)
 
 static uint64_t node_key(const struct placement *p, uint32_t node)
 {
-    return key_of(node, p->load[node], p->cells[node]);
+    return key_of(node, p->load[node], p->target[node]);
 }
 
 static uint64_t zone_key(const struct placement *p, uint32_t zone)
 {
-    return key_of(zone, p->zone_load[zone], p->zone_cells[zone]);
+    return key_of(zone, p->zone_load[zone], p->zone_target[zone]);
 }
 
 static void heap_put(struct heap *heap, uint32_t at, uint32_t item)
 {
     heap->items[at] = item;
-    heap->place[item] = at;
+    heap->position[item] = at;
 }
 
-/* The item at `at` has another key. */
+/* Restores the heap order after the key of the item at `at` has changed. */
 static void heap_settle(const struct placement *p, struct heap *heap, uint32_t at)
 {
     uint32_t item = heap->items[at];
@@ -56,21 +57,21 @@ static void heap_make(const struct placement *p, struct heap *heap)
 
 void heaps_make(struct placement *p, uint32_t *items)
 {
-    const struct shares *shares = &p->shares;
-    uint32_t *place = items + shares->eligible;
-    p->zones.count = shares->zone_count;
+    const struct targets *targets = &p->targets;
+    uint32_t *position = items + targets->eligible;
+    p->zones.count = targets->zone_count;
     p->zones.key = zone_key;
-    for (uint32_t z = 0, first = 0; z < shares->zone_count; z++) {
-        p->nodes[z] = (struct heap){.items = items + first, .place = place, .key = node_key};
-        first += shares->members[z];
+    for (uint32_t z = 0, first = 0; z < targets->zone_count; z++) {
+        p->nodes[z] = (struct heap){.items = items + first, .position = position, .key = node_key};
+        first += targets->members[z];
         heap_put(&p->zones, z, z);
     }
-    for (uint32_t i = 0; i < shares->node_count; i++)
-        if (shares->zone[i] != NOBODY) {
-            struct heap *heap = &p->nodes[shares->zone[i]];
+    for (uint32_t i = 0; i < targets->node_count; i++)
+        if (targets->zone[i] != NO_INDEX) {
+            struct heap *heap = &p->nodes[targets->zone[i]];
             heap_put(heap, heap->count++, i);
         }
-    for (uint32_t z = 0; z < shares->zone_count; z++)
+    for (uint32_t z = 0; z < targets->zone_count; z++)
         heap_make(p, &p->nodes[z]);
     heap_make(p, &p->zones);
 }
@@ -85,30 +86,30 @@ static bool row_has(const struct placement *p, const uint16_t *cells, uint32_t n
     return found;
 }
 
-/* May one more node of the zone stand in the row, column `but` aside? */
-static bool row_takes_zone(const struct placement *p, const uint16_t *cells, uint32_t but,
+/* Returns true if a node of the zone is allowed in the row in place of cell `except`. */
+static bool row_takes_zone(const struct placement *p, const uint16_t *cells, uint32_t except,
                            uint32_t zone)
 {
     uint32_t count = 0;
     for (uint32_t k = 0; k < p->width; k++)
-        count += k != but && cells[k] != PLACEMENT_NONE && p->shares.zone[cells[k]] == zone;
-    return count < kho_min(p->shares.per_row, p->shares.members[zone]);
+        count += k != except && cells[k] != PLACEMENT_NONE && p->targets.zone[cells[k]] == zone;
+    return count < kho_min(p->targets.per_row, p->targets.members[zone]);
 }
 
-bool row_takes(const struct placement *p, const uint16_t *cells, uint32_t but, uint32_t node)
+bool row_takes(const struct placement *p, const uint16_t *cells, uint32_t except, uint32_t node)
 {
-    return p->shares.zone[node] != NOBODY && !row_has(p, cells, node) &&
-           row_takes_zone(p, cells, but, p->shares.zone[node]);
+    return p->targets.zone[node] != NO_INDEX && !row_has(p, cells, node) &&
+           row_takes_zone(p, cells, except, p->targets.zone[node]);
 }
 
 static void count_node(struct placement *p, uint32_t node, bool more)
 {
-    uint32_t zone = p->shares.zone[node];
+    uint32_t zone = p->targets.zone[node];
     uint32_t one = more ? 1 : UINT32_MAX; /* + 1 or - 1 */
     p->load[node] += one;
     p->zone_load[zone] += one;
-    heap_settle(p, &p->nodes[zone], p->nodes[zone].place[node]);
-    heap_settle(p, &p->zones, p->zones.place[zone]);
+    heap_settle(p, &p->nodes[zone], p->nodes[zone].position[node]);
+    heap_settle(p, &p->zones, p->zones.position[zone]);
 }
 
 void cell_set(struct placement *p, uint16_t *cell, uint32_t node)
@@ -119,8 +120,9 @@ void cell_set(struct placement *p, uint16_t *cell, uint32_t node)
     count_node(p, node, true);
 }
 
-/* The first of the heap's order that the row takes in column k, or NOBODY. Only the few that stand
- * in the row are passed over, so the walk is short: a frontier of the heap's best. */
+/* Returns the best item of the heap that is allowed in cell `k` of the row, or NO_INDEX. It
+ * searches best-first from the root. Only the few items already in the row are skipped, so the
+ * search is short. */
 static uint32_t heap_best(const struct placement *p, const struct heap *heap, const uint16_t *cells,
                           uint32_t k, bool zones)
 {
@@ -142,7 +144,7 @@ static uint32_t heap_best(const struct placement *p, const struct heap *heap, co
                 frontier[count++] = child;
             }
     }
-    return NOBODY;
+    return NO_INDEX;
 }
 
 uint32_t zone_best(const struct placement *p, const uint16_t *cells, uint32_t k)

@@ -1,34 +1,33 @@
-/* placement_table.h: the inside of placement, shared by its rooms: placement.c (what stays, and
- * what empty cells get), placement_even.c (who holds too much gives), placement_least.c (as few
- * cells move as can be), placement_table.c (the table, and who lacks most). */
-#ifndef KHO_CLIENT_PLACEMENT_TABLE_H
-#define KHO_CLIENT_PLACEMENT_TABLE_H
+/* placement_table.h: the table under construction, shared by placement.c, balance.c and
+ * min_moves.c. A node's deficit is its target minus its load. */
+#ifndef KHO_CLIENT_PLACEMENT_PLACEMENT_TABLE_H
+#define KHO_CLIENT_PLACEMENT_PLACEMENT_TABLE_H
 
 #include "client/placement/placement.h"
 #include "client/placement/targets.h"
 
-#define NOBODY UINT32_MAX
+#define NO_INDEX UINT32_MAX
 
 struct placement;
 
-/* Nodes of one zone, or zones, by what they lack: most first. */
+/* A heap of zones, or of the nodes of one zone, with the largest deficit first. */
 struct heap {
-    uint32_t *items, *place; /* place: of each item, where it is */
+    uint32_t *items, *position; /* position[item] is the item's index in `items` */
     uint32_t count;
     uint64_t (*key)(const struct placement *p, uint32_t item);
 };
 
 struct placement {
-    struct shares shares;
+    struct targets targets;
     uint32_t partitions, width;
     uint16_t *table;
-    const uint16_t *now;    /* the table in force, or NULL */
-    uint32_t *load, *cells; /* of each node: what it holds, what it should */
-    uint32_t *zone_load, *zone_cells;
+    const uint16_t *current; /* the current table, or NULL */
+    uint32_t *load, *target; /* per node: the cells that it holds, and that it should hold */
+    uint32_t *zone_load, *zone_target;
     struct heap zones;
-    struct heap *nodes; /* of each zone */
-    uint32_t *memory;   /* of all these */
-    uint32_t *order;    /* the rows, mixed */
+    struct heap *nodes; /* one heap per zone */
+    uint32_t *memory;   /* one allocation for all of the arrays of uint32_t */
+    uint32_t *order;    /* the row numbers, shuffled */
 };
 
 static inline uint64_t placement_mix(uint64_t a, uint64_t b)
@@ -41,14 +40,14 @@ static inline uint16_t *row_of(const struct placement *p, uint32_t row)
 {
     return p->table + (size_t)row * p->width;
 }
-/* May the node stand in the row, column `but` aside? */
-bool row_takes(const struct placement *p, const uint16_t *cells, uint32_t but, uint32_t node);
-/* The cell is the node's from here on. */
+/* Returns true if the node is allowed in the row `cells` in place of cell `except`. */
+bool row_takes(const struct placement *p, const uint16_t *cells, uint32_t except, uint32_t node);
+/* Assigns the cell to the node, and updates the loads and the heaps. */
 void cell_set(struct placement *p, uint16_t *cell, uint32_t node);
-/* Makes the heaps; `items` has room for all eligible nodes, then for all. */
+/* Builds the heaps. `items` must have space for targets.eligible + targets.node_count entries. */
 void heaps_make(struct placement *p, uint32_t *items);
-/* Who lacks most of those that the row takes in column k: the zone, or a node of a zone. NOBODY:
- * there is none. */
+/* These return the zone, or the node of `zone`, that has the largest deficit among those allowed in
+ * cell `k` of the row. They return NO_INDEX if there is none. */
 uint32_t zone_best(const struct placement *p, const uint16_t *cells, uint32_t k);
 uint32_t node_best(const struct placement *p, uint32_t zone, const uint16_t *cells, uint32_t k);
 

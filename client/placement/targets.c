@@ -1,9 +1,10 @@
-/* placement_share.c: owns the shares (placement_share.h).
+/* targets.c: computes the targets (targets.h).
  *
- * Shares follow the weights until one would pass its bound: a node can't stand in a row twice, a
- * zone not more than `per_row` times. What is beyond goes to the others, again after their weights
- * (water-filling), first among zones, then among the nodes of each zone. All in whole numbers of
- * 1 / SHARES_ONE of a cell, so that every machine computes the same. */
+ * Targets are proportional to the weights, up to a limit: a row holds a node at most once, and a
+ * zone at most `per_row` times. The excess is divided among the others, again by weight
+ * (water-filling). This is done first among the zones, and then among the nodes of each zone. All
+ * values are integers in parts of 1 / TARGETS_ONE of a cell, so that every machine computes the
+ * same result. */
 #include "client/placement/targets.h"
 
 #include <errno.h>
@@ -11,24 +12,24 @@
 
 typedef unsigned __int128 wide;
 
-static bool share_eligible(const struct map_node *node)
+static bool target_eligible(const struct map_node *node)
 {
     return node->weight > 0 && (node->state == MAP_NODE_UP || node->state == MAP_NODE_JOINING);
 }
 
-/* One that takes part in a division. */
+/* A zone or a node that takes part in a division. */
 struct taker {
     uint64_t weight;
-    uint64_t bound; /* in parts */
-    uint64_t ret;   /* parts */
+    uint64_t bound; /* the most parts that it can take */
+    uint64_t ret;   /* result: the parts that it gets */
     bool full;
 };
 
 /* --- Dividing --------------------------------------------------------------------------------- */
 
-/* Divides `parts` after the weights; nobody gets more than its bound, and all together they can
- * take everything. */
-static void share_divide(struct taker *takers, uint32_t count, uint64_t parts)
+/* Divides `parts` by weight, without exceeding any taker's bound. The bounds must add up to at
+ * least `parts`. */
+static void target_divide(struct taker *takers, uint32_t count, uint64_t parts)
 {
     for (bool again = true; again;) {
         uint64_t left = parts;
@@ -54,14 +55,16 @@ static void share_divide(struct taker *takers, uint32_t count, uint64_t parts)
 
 /* --- Zones ------------------------------------------------------------------------------------ */
 
-/* Numbers the zones of eligible nodes in the order of their first node. `table` has `size` places,
- * a power of two above node_count, all UINT32_MAX: nodes by the hash of their zone's name. */
-static void share_zones(struct shares *shares, const struct map_node *nodes, uint32_t *table,
-                        uint32_t size)
+/* Numbers the zones of the eligible nodes in order of first appearance. `table` is a scratch hash
+ * table from zone name to node. Its `size` is a power of two above node_count, and all entries
+ * start as UINT32_MAX. */
+static void target_zones(struct targets *targets, const struct map_node *nodes, uint32_t *table,
+                         uint32_t size)
 {
-    for (uint32_t i = 0; i < shares->node_count; i++) {
-        shares->zone[i] = UINT32_MAX;
-        if (!share_eligible(&nodes[i]))
+    KHO_ASSERT(size > targets->node_count && (size & (size - 1)) == 0);
+    for (uint32_t i = 0; i < targets->node_count; i++) {
+        targets->zone[i] = UINT32_MAX;
+        if (!target_eligible(&nodes[i]))
             continue;
         size_t len = strlen(nodes[i].zone);
         uint64_t hash = XXH3_64bits(nodes[i].zone, len);
@@ -70,74 +73,75 @@ static void share_zones(struct shares *shares, const struct map_node *nodes, uin
                strcmp(nodes[table[at]].zone, nodes[i].zone) != 0)
             at = (at + 1) & (size - 1);
         if (len > 0 && table[at] != UINT32_MAX) {
-            shares->zone[i] = shares->zone[table[at]];
+            targets->zone[i] = targets->zone[table[at]];
         } else {
-            shares->zone[i] = shares->zone_count++;
+            targets->zone[i] = targets->zone_count++;
             if (len > 0)
                 table[at] = i;
         }
-        shares->members[shares->zone[i]]++;
-        shares->eligible++;
+        targets->members[targets->zone[i]]++;
+        targets->eligible++;
     }
 }
 
-/* --- Shares ----------------------------------------------------------------------------------- */
+/* --- Targets ---------------------------------------------------------------------------------- */
 
-/* The nodes of each zone take its parts: takers by node, `first` the first taker of each zone. */
-static void share_nodes(struct shares *shares, const struct map_node *nodes,
-                        const struct taker *zones, struct taker *takers, uint32_t *first,
-                        uint32_t partitions)
+/* Divides each zone's parts among its nodes. `takers` is scratch space grouped by zone, and `first`
+ * receives the index of each zone's first taker. */
+static void target_nodes(struct targets *targets, const struct map_node *nodes,
+                         const struct taker *zones, struct taker *takers, uint32_t *first,
+                         uint32_t partitions)
 {
     uint32_t at = 0;
-    for (uint32_t z = 0; z < shares->zone_count; z++) {
+    for (uint32_t z = 0; z < targets->zone_count; z++) {
         first[z] = at;
-        at += shares->members[z];
-        shares->members[z] = 0;
+        at += targets->members[z];
+        targets->members[z] = 0;
     }
-    for (uint32_t i = 0; i < shares->node_count; i++) {
-        uint32_t z = shares->zone[i];
+    for (uint32_t i = 0; i < targets->node_count; i++) {
+        uint32_t z = targets->zone[i];
         if (z != UINT32_MAX)
-            takers[first[z] + shares->members[z]++] =
-                (struct taker){.weight = nodes[i].weight, .bound = partitions * SHARES_ONE};
+            takers[first[z] + targets->members[z]++] =
+                (struct taker){.weight = nodes[i].weight, .bound = partitions * TARGETS_ONE};
     }
-    for (uint32_t z = 0; z < shares->zone_count; z++) {
-        shares->zone_parts[z] = zones[z].ret;
-        share_divide(takers + first[z], shares->members[z], zones[z].ret);
-        shares->members[z] = 0;
+    for (uint32_t z = 0; z < targets->zone_count; z++) {
+        targets->zone_parts[z] = zones[z].ret;
+        target_divide(takers + first[z], targets->members[z], zones[z].ret);
+        targets->members[z] = 0;
     }
-    for (uint32_t i = 0; i < shares->node_count; i++) {
-        uint32_t z = shares->zone[i];
+    for (uint32_t i = 0; i < targets->node_count; i++) {
+        uint32_t z = targets->zone[i];
         if (z == UINT32_MAX)
             continue;
-        shares->node_parts[i] = takers[first[z] + shares->members[z]++].ret;
+        targets->node_parts[i] = takers[first[z] + targets->members[z]++].ret;
     }
 }
 
-static int share_all(struct shares *shares, const struct map_node *nodes, uint32_t partitions,
-                     uint32_t width)
+static int target_all(struct targets *targets, const struct map_node *nodes, uint32_t partitions,
+                      uint32_t width)
 {
-    struct taker *zones = calloc(shares->zone_count, sizeof *zones);
-    struct taker *takers = calloc(shares->eligible, sizeof *takers);
-    uint32_t *first = calloc(shares->zone_count, sizeof *first);
+    struct taker *zones = calloc(targets->zone_count, sizeof *zones);
+    struct taker *takers = calloc(targets->eligible, sizeof *takers);
+    uint32_t *first = calloc(targets->zone_count, sizeof *first);
     int rc = zones != NULL && takers != NULL && first != NULL ? 0 : -ENOMEM;
     if (rc == 0) {
-        /* Fewer zones than columns stand in a row more than once; small ones as often as they have
-         * nodes, so the large ones have to take the rest. */
+        /* If there are fewer zones than columns, a zone appears in a row more than once. A small
+         * zone is limited by its number of nodes, so the large zones must take the rest. */
         uint64_t rows = 0;
-        for (shares->per_row = 0; rows < width;) {
-            shares->per_row++;
+        for (targets->per_row = 0; rows < width;) {
+            targets->per_row++;
             rows = 0;
-            for (uint32_t z = 0; z < shares->zone_count; z++)
-                rows += kho_min(shares->per_row, shares->members[z]);
+            for (uint32_t z = 0; z < targets->zone_count; z++)
+                rows += kho_min(targets->per_row, targets->members[z]);
         }
-        for (uint32_t i = 0; i < shares->node_count; i++)
-            if (shares->zone[i] != UINT32_MAX)
-                zones[shares->zone[i]].weight += nodes[i].weight;
-        for (uint32_t z = 0; z < shares->zone_count; z++)
+        for (uint32_t i = 0; i < targets->node_count; i++)
+            if (targets->zone[i] != UINT32_MAX)
+                zones[targets->zone[i]].weight += nodes[i].weight;
+        for (uint32_t z = 0; z < targets->zone_count; z++)
             zones[z].bound =
-                kho_min(shares->per_row, shares->members[z]) * (partitions * SHARES_ONE);
-        share_divide(zones, shares->zone_count, (uint64_t)partitions * width * SHARES_ONE);
-        share_nodes(shares, nodes, zones, takers, first, partitions);
+                kho_min(targets->per_row, targets->members[z]) * (partitions * TARGETS_ONE);
+        target_divide(zones, targets->zone_count, (uint64_t)partitions * width * TARGETS_ONE);
+        target_nodes(targets, nodes, zones, takers, first, partitions);
     }
     free(zones);
     free(takers);
@@ -145,48 +149,48 @@ static int share_all(struct shares *shares, const struct map_node *nodes, uint32
     return rc;
 }
 
-int shares_init(struct shares *shares, const struct map_node *nodes, uint32_t node_count,
-                uint32_t partitions, uint32_t width)
+int targets_init(struct targets *targets, const struct map_node *nodes, uint32_t node_count,
+                 uint32_t partitions, uint32_t width)
 {
     uint32_t size = 2;
     while (size <= node_count)
         size *= 2;
-    *shares = (struct shares){.node_count = node_count, .partitions = partitions, .width = width};
-    shares->zone = calloc(node_count + 1u, sizeof *shares->zone);
-    shares->node_parts = calloc(node_count + 1u, sizeof *shares->node_parts);
-    shares->zone_parts = calloc(node_count + 1u, sizeof *shares->zone_parts);
-    shares->members = calloc(node_count + 1u, sizeof *shares->members);
+    *targets = (struct targets){.node_count = node_count, .partitions = partitions, .width = width};
+    targets->zone = calloc(node_count + 1u, sizeof *targets->zone);
+    targets->node_parts = calloc(node_count + 1u, sizeof *targets->node_parts);
+    targets->zone_parts = calloc(node_count + 1u, sizeof *targets->zone_parts);
+    targets->members = calloc(node_count + 1u, sizeof *targets->members);
     uint32_t *table = malloc(size * sizeof *table);
     int rc = -ENOMEM;
-    if (shares->zone != NULL && shares->node_parts != NULL && shares->zone_parts != NULL &&
-        shares->members != NULL && table != NULL) {
+    if (targets->zone != NULL && targets->node_parts != NULL && targets->zone_parts != NULL &&
+        targets->members != NULL && table != NULL) {
         memset(table, 0xFF, size * sizeof *table);
-        share_zones(shares, nodes, table, size);
-        rc = shares->eligible < width ? -EINVAL : share_all(shares, nodes, partitions, width);
+        target_zones(targets, nodes, table, size);
+        rc = targets->eligible < width ? -EINVAL : target_all(targets, nodes, partitions, width);
     }
     free(table);
     return rc;
 }
 
-void shares_fini(struct shares *shares)
+void targets_fini(struct targets *targets)
 {
-    free(shares->zone);
-    free(shares->node_parts);
-    free(shares->zone_parts);
-    free(shares->members);
-    *shares = (struct shares){0};
+    free(targets->zone);
+    free(targets->node_parts);
+    free(targets->zone_parts);
+    free(targets->members);
+    *targets = (struct targets){0};
 }
 
-/* --- Whole cells ------------------------------------------------------------------------------ */
+/* --- Rounding to whole cells ------------------------------------------------------------------ */
 
-/* One whose share is rounded. */
+/* A zone or a node whose target is being rounded. */
 struct rounder {
     uint32_t index;
-    bool keeps;    /* holds more than the whole part now */
-    uint64_t rest; /* of its share, in parts */
+    bool keeps;    /* it now holds more than its rounded-down target */
+    uint64_t rest; /* the fractional part of its target, in parts */
 };
 
-/* Who gets the broken cell first. */
+/* Sorts those that should be rounded up to the front. */
 static int rounder_order(const void *a, const void *b)
 {
     const struct rounder *x = a, *y = b;
@@ -197,8 +201,8 @@ static int rounder_order(const void *a, const void *b)
     return (x->index > y->index) - (x->index < y->index);
 }
 
-/* One cell more for the first `extra` of those that have a broken one; where all have theirs (what
- * division cut off), for those that follow. */
+/* Gives one more cell to the first `extra` entries that have a fractional part. If cells remain
+ * because of truncation in the division, they go to the other entries. */
 static void round_up(struct rounder *rounders, uint32_t count, uint64_t extra, uint32_t *cells)
 {
     qsort(rounders, count, sizeof *rounders, rounder_order);
@@ -212,49 +216,50 @@ static void round_up(struct rounder *rounders, uint32_t count, uint64_t extra, u
     KHO_ASSERT(extra == 0);
 }
 
-static void round_zones(const struct shares *shares, const uint32_t *load, struct rounder *scratch,
-                        uint32_t *zone_load, uint32_t *ret_zone_cells)
+static void round_zones(const struct targets *targets, const uint32_t *load,
+                        struct rounder *scratch, uint32_t *zone_load, uint32_t *ret_zone_targets)
 {
-    uint64_t extra = (uint64_t)shares->partitions * shares->width;
-    memset(zone_load, 0, shares->zone_count * sizeof *zone_load);
-    for (uint32_t i = 0; i < shares->node_count; i++)
-        if (shares->zone[i] != UINT32_MAX)
-            zone_load[shares->zone[i]] += load[i];
-    for (uint32_t z = 0; z < shares->zone_count; z++) {
-        uint64_t whole = shares->zone_parts[z] / SHARES_ONE;
-        ret_zone_cells[z] = (uint32_t)whole;
-        scratch[z] = (struct rounder){z, zone_load[z] > whole, shares->zone_parts[z] % SHARES_ONE};
+    uint64_t extra = (uint64_t)targets->partitions * targets->width;
+    memset(zone_load, 0, targets->zone_count * sizeof *zone_load);
+    for (uint32_t i = 0; i < targets->node_count; i++)
+        if (targets->zone[i] != UINT32_MAX)
+            zone_load[targets->zone[i]] += load[i];
+    for (uint32_t z = 0; z < targets->zone_count; z++) {
+        uint64_t whole = targets->zone_parts[z] / TARGETS_ONE;
+        ret_zone_targets[z] = (uint32_t)whole;
+        scratch[z] =
+            (struct rounder){z, zone_load[z] > whole, targets->zone_parts[z] % TARGETS_ONE};
         extra -= whole;
     }
-    round_up(scratch, shares->zone_count, extra, ret_zone_cells);
+    round_up(scratch, targets->zone_count, extra, ret_zone_targets);
 }
 
-int shares_round(const struct shares *shares, const uint32_t *load, uint32_t *ret_cells,
-                 uint32_t *ret_zone_cells)
+int targets_round(const struct targets *targets, const uint32_t *load, uint32_t *ret_targets,
+                  uint32_t *ret_zone_targets)
 {
-    struct rounder *scratch = calloc(shares->node_count + 1u, sizeof *scratch);
-    uint32_t *at = calloc(shares->zone_count + 1u, sizeof *at);
+    struct rounder *scratch = calloc(targets->node_count + 1u, sizeof *scratch);
+    uint32_t *at = calloc(targets->zone_count + 1u, sizeof *at);
     int rc = scratch != NULL && at != NULL ? 0 : -ENOMEM;
     if (rc == 0) {
         uint32_t first = 0;
-        round_zones(shares, load, scratch, at, ret_zone_cells);
-        for (uint32_t z = 0; z < shares->zone_count; z++) {
+        round_zones(targets, load, scratch, at, ret_zone_targets);
+        for (uint32_t z = 0; z < targets->zone_count; z++) {
             at[z] = first;
-            first += shares->members[z];
+            first += targets->members[z];
         }
-        for (uint32_t i = 0; i < shares->node_count; i++) {
-            uint64_t whole = shares->node_parts[i] / SHARES_ONE;
-            ret_cells[i] = (uint32_t)whole;
-            if (shares->zone[i] != UINT32_MAX)
-                scratch[at[shares->zone[i]]++] =
-                    (struct rounder){i, load[i] > whole, shares->node_parts[i] % SHARES_ONE};
+        for (uint32_t i = 0; i < targets->node_count; i++) {
+            uint64_t whole = targets->node_parts[i] / TARGETS_ONE;
+            ret_targets[i] = (uint32_t)whole;
+            if (targets->zone[i] != UINT32_MAX)
+                scratch[at[targets->zone[i]]++] =
+                    (struct rounder){i, load[i] > whole, targets->node_parts[i] % TARGETS_ONE};
         }
-        for (uint32_t z = 0; z < shares->zone_count; z++) {
-            struct rounder *members = scratch + at[z] - shares->members[z];
-            uint64_t extra = ret_zone_cells[z];
-            for (uint32_t i = 0; i < shares->members[z]; i++)
-                extra -= ret_cells[members[i].index];
-            round_up(members, shares->members[z], extra, ret_cells);
+        for (uint32_t z = 0; z < targets->zone_count; z++) {
+            struct rounder *members = scratch + at[z] - targets->members[z];
+            uint64_t extra = ret_zone_targets[z];
+            for (uint32_t i = 0; i < targets->members[z]; i++)
+                extra -= ret_targets[members[i].index];
+            round_up(members, targets->members[z], extra, ret_targets);
         }
     }
     free(scratch);

@@ -1,32 +1,31 @@
-/* survey.c: owns the DIGEST requests to every shard of every node and the sorted tables of their
- * answers.
+/* digests.c: sends DIGEST requests to every shard of every node, and indexes the responses.
  *
- * Happy path: all are asked at once; entries are gathered as they come and sorted by (partition,
- * collection) at the end. A node is whole only if all its shards answered; else its status tells
- * why and its entries are dropped. 64 bytes an entry are held for every table with records: 800 KiB
- * a collection and 3 nodes of 4,096 partitions.
+ * All requests are sent at once. Entries are appended as they arrive, and sorted by (partition,
+ * collection) at the end. A node's result is valid only if all its shards responded. Otherwise its
+ * status gives the cause, and its entries are ignored. Every table with records takes 64 bytes,
+ * which is about 800 KiB per collection for 3 nodes and 4,096 partitions.
  *
- * It fails as a whole only for memory, or when a newer map came in between (KHO_EEPOCHOLD). */
+ * The whole operation fails only if memory runs out or a newer map arrives (KHO_EEPOCHOLD). */
 #include "client/reconcile/digests.h"
 
-void survey_stop(struct client *client, struct survey *survey)
+void digest_set_stop(struct client *client, struct digest_set *digest_set)
 {
-    for (uint32_t i = 0; i < survey->part_count; i++)
-        if (survey->parts[i].asked)
-            request_drop(client, &survey->parts[i].request);
-    for (uint32_t i = 0; i < survey->node_count; i++) {
-        client_release(client, survey->nodes[i].entries);
-        client_release(client, survey->nodes[i].begins);
-        client_release(client, survey->nodes[i].open);
+    for (uint32_t i = 0; i < digest_set->part_count; i++)
+        if (digest_set->parts[i].requested)
+            request_drop(client, &digest_set->parts[i].request);
+    for (uint32_t i = 0; i < digest_set->node_count; i++) {
+        client_release(client, digest_set->nodes[i].entries);
+        client_release(client, digest_set->nodes[i].begins);
+        client_release(client, digest_set->nodes[i].open);
     }
-    client_release(client, survey->parts);
-    client_release(client, survey->nodes);
-    survey->parts = NULL;
-    survey->nodes = NULL;
-    survey->part_count = survey->node_count = survey->waiting = 0;
+    client_release(client, digest_set->parts);
+    client_release(client, digest_set->nodes);
+    digest_set->parts = NULL;
+    digest_set->nodes = NULL;
+    digest_set->part_count = digest_set->node_count = digest_set->waiting = 0;
 }
 
-static int survey_compare(const void *left, const void *right)
+static int digest_set_compare(const void *left, const void *right)
 {
     const struct wire_digest_entry *a = left, *b = right;
     if (a->partition != b->partition)
@@ -36,7 +35,7 @@ static int survey_compare(const void *left, const void *right)
     return 0;
 }
 
-static bool survey_reserve(struct client *client, struct survey_node *node, size_t more)
+static bool digest_set_reserve(struct client *client, struct digest_set_node *node, size_t more)
 {
     if (more <= node->capacity - node->count)
         return true;
@@ -52,124 +51,128 @@ static bool survey_reserve(struct client *client, struct survey_node *node, size
     return true;
 }
 
-static void survey_frame(struct client *client, struct request *request,
-                         const struct wire_head *head, const uint8_t *body, size_t len,
-                         struct kho_now now)
+static void digest_set_frame(struct client *client, struct request *request,
+                             const struct wire_header *header, const uint8_t *body, size_t len,
+                             struct kho_now now)
 {
-    struct survey_part *part = request->owner;
-    struct survey_node *node = &part->survey->nodes[part->node];
+    struct digest_set_part *part = request->owner;
+    struct digest_set_node *node = &part->digest_set->nodes[part->node];
     (void)now;
     if (node->status != 0)
         return;
-    /* An entry for every table, and one of KHO_ALL a partition, is the most there can be. */
-    size_t most = (client->map.collection_count + 1u) * (size_t)part->survey->partitions;
-    if (len != (size_t)head->count * WIRE_DIGEST_ENTRY || head->count > most - node->count) {
+    /* A node can send at most one entry per table, plus one KHO_ALL entry per partition. */
+    size_t most = (client->map.collection_count + 1u) * (size_t)part->digest_set->partitions;
+    if (len != (size_t)header->count * WIRE_DIGEST_ENTRY || header->count > most - node->count) {
         node->status = KHO_EMALFORMED;
         return;
     }
-    if (!survey_reserve(client, node, head->count)) {
+    if (!digest_set_reserve(client, node, header->count)) {
         node->status = -ENOMEM;
         return;
     }
-    for (uint32_t i = 0; i < head->count; i++) {
+    for (uint32_t i = 0; i < header->count; i++) {
         struct wire_digest_entry *entry = &node->entries[node->count++];
         wire_digest_entry_decode(body + (size_t)i * WIRE_DIGEST_ENTRY, entry);
-        if (entry->partition >= part->survey->partitions)
+        if (entry->partition >= part->digest_set->partitions)
             node->status = KHO_EMALFORMED;
     }
 }
 
-/* Sorts the entries, and notes where each partition's begin and which have an episode. */
-static void survey_index(const struct survey *survey, struct survey_node *node)
+/* Sorts the entries, and records where each partition's entries begin and which partitions have a
+ * damage marker. */
+static void digest_set_index(const struct digest_set *digest_set, struct digest_set_node *node)
 {
     if (node->count > 1)
-        qsort(node->entries, node->count, sizeof *node->entries, survey_compare);
+        qsort(node->entries, node->count, sizeof *node->entries, digest_set_compare);
     uint32_t at = 0;
-    for (uint32_t p = 0; p < survey->partitions; p++) {
+    for (uint32_t p = 0; p < digest_set->partitions; p++) {
         node->begins[p] = at;
         for (; at < node->count && node->entries[at].partition == p; at++)
-            if (node->entries[at].episode != 0)
+            if (node->entries[at].marker != 0)
                 node->open[p / 8] |= (uint8_t)(1u << (p % 8));
     }
-    node->begins[survey->partitions] = at;
+    node->begins[digest_set->partitions] = at;
 }
 
-/* All have ended. */
-static void survey_finish(struct client *client, struct survey *survey, struct kho_now now)
+/* Indexes the results and calls the owner, after all requests have ended. */
+static void digest_set_finish(struct client *client, struct digest_set *digest_set,
+                              struct kho_now now)
 {
     int status = 0;
-    for (uint32_t i = 0; i < survey->node_count; i++) {
-        struct survey_node *node = &survey->nodes[i];
+    KHO_ASSERT(digest_set->waiting == 0);
+    for (uint32_t i = 0; i < digest_set->node_count; i++) {
+        struct digest_set_node *node = &digest_set->nodes[i];
         if (node->status != 0)
             node->count = 0;
-        survey_index(survey, node);
-        if (node->asked && (node->status == KHO_EEPOCHOLD || node->status == -ENOMEM))
+        digest_set_index(digest_set, node);
+        if (node->requested && (node->status == KHO_EEPOCHOLD || node->status == -ENOMEM))
             status = node->status;
     }
-    survey->end(client, survey, status, now);
+    digest_set->end(client, digest_set, status, now);
 }
 
-static void survey_ended(struct client *client, struct request *request, int status,
-                         struct kho_now now)
+static void digest_set_ended(struct client *client, struct request *request, int status,
+                             struct kho_now now)
 {
-    struct survey_part *part = request->owner;
-    struct survey *survey = part->survey;
-    struct survey_node *node = &survey->nodes[part->node];
-    part->asked = false;
+    struct digest_set_part *part = request->owner;
+    struct digest_set *digest_set = part->digest_set;
+    struct digest_set_node *node = &digest_set->nodes[part->node];
+    part->requested = false;
     if (status != 0 && node->status == 0)
         node->status = status;
-    if (--survey->waiting == 0)
-        survey_finish(client, survey, now);
+    if (--digest_set->waiting == 0)
+        digest_set_finish(client, digest_set, now);
 }
 
-static int survey_ask(struct client *client, struct survey *survey, struct survey_part *part,
-                      uint32_t node, uint32_t shard, struct kho_now now)
+static int digest_set_request(struct client *client, struct digest_set *digest_set,
+                              struct digest_set_part *part, uint32_t node, uint32_t shard,
+                              struct kho_now now)
 {
-    kho_store32(part->body, survey->collection);
+    kho_store32(part->body, digest_set->collection);
     kho_store32(part->body + 4, 0);
     kho_store32(part->body + 8, client->map.partitions);
     kho_store32(part->body + 12, 0);
-    part->survey = survey;
+    part->digest_set = digest_set;
     part->node = node;
     part->request = (struct request){
         .type = WIRE_DIGEST,
         .count = 1,
         .body = part->body,
-        .body_len = WIRE_DIGEST_ASK,
-        .deadline_ns = survey->deadline_ns,
-        .frame = survey_frame,
-        .end = survey_ended,
+        .body_len = WIRE_DIGEST_REQUEST,
+        .deadline_ns = digest_set->deadline_ns,
+        .frame = digest_set_frame,
+        .end = digest_set_ended,
         .owner = part,
     };
     int rc = request_send(client, &part->request, node, shard, now);
     if (rc != 0)
         return rc;
-    part->asked = true;
-    survey->nodes[node].asked = true;
-    survey->waiting++;
+    part->requested = true;
+    digest_set->nodes[node].requested = true;
+    digest_set->waiting++;
     return 0;
 }
 
-int survey_start(struct client *client, struct survey *survey, struct kho_now now)
+int digest_set_start(struct client *client, struct digest_set *digest_set, struct kho_now now)
 {
     const struct map *map = &client->map;
     uint32_t parts = 0;
     KHO_ASSERT(map->node_count > 0);
-    survey_stop(client, survey);
+    digest_set_stop(client, digest_set);
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct map_node node;
         map_node(map, i, &node);
         parts += node.state != MAP_NODE_OUT ? node.shards : 0;
     }
-    survey->nodes = client_allocate_zeroed(client, map->node_count * sizeof *survey->nodes);
-    survey->parts = client_allocate_zeroed(client, (parts + 1u) * sizeof *survey->parts);
-    if (survey->nodes == NULL || survey->parts == NULL)
+    digest_set->nodes = client_allocate_zeroed(client, map->node_count * sizeof *digest_set->nodes);
+    digest_set->parts = client_allocate_zeroed(client, (parts + 1u) * sizeof *digest_set->parts);
+    if (digest_set->nodes == NULL || digest_set->parts == NULL)
         goto fail;
-    survey->node_count = map->node_count;
-    survey->part_count = parts; /* those that are skipped stay zeroed */
-    survey->partitions = map->partitions;
+    digest_set->node_count = map->node_count;
+    digest_set->part_count = parts; /* the parts of skipped nodes stay zeroed */
+    digest_set->partitions = map->partitions;
     for (uint32_t i = 0; i < map->node_count; i++) {
-        struct survey_node *node = &survey->nodes[i];
+        struct digest_set_node *node = &digest_set->nodes[i];
         node->open = client_allocate_zeroed(client, (map->partitions + 7) / 8);
         node->begins =
             client_allocate_zeroed(client, (map->partitions + 1u) * sizeof *node->begins);
@@ -180,24 +183,25 @@ int survey_start(struct client *client, struct survey *survey, struct kho_now no
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct map_node node;
         map_node(map, i, &node);
-        int skip = survey->skip != NULL ? survey->skip[i] : 0;
+        int skip = digest_set->skip != NULL ? digest_set->skip[i] : 0;
         if (node.state == MAP_NODE_OUT)
             skip = KHO_EUNAVAILABLE;
-        survey->nodes[i].status = skip;
+        digest_set->nodes[i].status = skip;
         for (uint32_t shard = 0; skip == 0 && shard < node.shards; shard++)
-            if (survey_ask(client, survey, &survey->parts[at++], i, shard, now) != 0)
+            if (digest_set_request(client, digest_set, &digest_set->parts[at++], i, shard, now) !=
+                0)
                 goto fail;
     }
     return 0;
 fail:
-    survey_stop(client, survey);
+    digest_set_stop(client, digest_set);
     return -ENOMEM;
 }
 
-const struct wire_digest_entry *survey_find(const struct survey *survey, uint32_t node,
-                                            uint32_t collection, uint32_t partition)
+const struct wire_digest_entry *digest_set_find(const struct digest_set *digest_set, uint32_t node,
+                                                uint32_t collection, uint32_t partition)
 {
-    const struct survey_node *n = &survey->nodes[node];
+    const struct digest_set_node *n = &digest_set->nodes[node];
     uint32_t low = n->begins[partition], past = n->begins[partition + 1];
     while (low < past) {
         uint32_t middle = low + (past - low) / 2;
@@ -212,7 +216,7 @@ const struct wire_digest_entry *survey_find(const struct survey *survey, uint32_
     return NULL;
 }
 
-bool survey_open(const struct survey *survey, uint32_t node, uint32_t partition)
+bool digest_set_damaged(const struct digest_set *digest_set, uint32_t node, uint32_t partition)
 {
-    return (survey->nodes[node].open[partition / 8] >> (partition % 8) & 1) != 0;
+    return (digest_set->nodes[node].open[partition / 8] >> (partition % 8) & 1) != 0;
 }

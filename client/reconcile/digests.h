@@ -1,61 +1,68 @@
-/* survey.h: the digests of all nodes: what verify compares and where repair begins. */
-#ifndef KHO_CLIENT_SURVEY_H
-#define KHO_CLIENT_SURVEY_H
+/* digests.h: collects the digests of all nodes, for verification and repair.
+ *
+ * A digest holds the record count, size and checksum of one table, which is one partition of one
+ * collection on one node. */
+#ifndef KHO_CLIENT_RECONCILE_DIGESTS_H
+#define KHO_CLIENT_RECONCILE_DIGESTS_H
 
 #include "client/rpc/session.h"
 
-struct survey;
+struct digest_set;
 
-/* One request: a shard of a node. */
-struct survey_part {
-    struct survey *survey;
+/* The request to one shard of one node. */
+struct digest_set_part {
+    struct digest_set *digest_set;
     struct request request;
     uint32_t node;
-    bool asked;
-    uint8_t body[WIRE_DIGEST_ASK];
+    bool requested;
+    uint8_t body[WIRE_DIGEST_REQUEST];
 };
 
-struct survey_node {
-    bool asked;
-    int status;                        /* 0: its digests are whole */
-    struct wire_digest_entry *entries; /* by partition, then collection; KHO_ALL's come last */
+struct digest_set_node {
+    bool requested;
+    int status; /* 0 if the node's digests are complete, else the error */
+    /* Sorted by partition, then by collection, with KHO_ALL last. */
+    struct wire_digest_entry *entries;
     size_t count, capacity;
-    uint32_t *begins; /* by partition: the first of its entries; one more than there are */
-    uint8_t *open;    /* bit a partition: an episode is open there */
+    /* Per partition, the index of its first entry; one extra element marks the end. */
+    uint32_t *begins;
+    uint8_t *open; /* bitmap of the partitions that have a damage marker */
 };
 
-/* The end, once, unless stopped: 0 (see each node's status), KHO_EEPOCHOLD, or -ENOMEM. */
-typedef void (*survey_end_fn)(struct client *client, struct survey *survey, int status,
-                              struct kho_now now);
+/* Called once when the collection ends, unless it was stopped. `status` is 0 (each node then has
+ * its own status), KHO_EEPOCHOLD or -ENOMEM. */
+typedef void (*digest_set_end_fn)(struct client *client, struct digest_set *digest_set, int status,
+                                  struct kho_now now);
 
-struct survey {
-    /* Filled by the owner, who zeroes it first. */
-    uint32_t collection; /* or KHO_ALL */
-    const int *skip;     /* NULL, or by node: not 0: it isn't asked, that is its status */
+struct digest_set {
+    /* The owner zeroes the struct and sets these fields. */
+    uint32_t collection; /* a collection id, or KHO_ALL */
+    /* Optional, per node: if not 0, the node is not queried and gets this status. */
+    const int *skip;
     uint64_t deadline_ns;
-    survey_end_fn end;
+    digest_set_end_fn end;
     void *owner;
 
-    struct survey_node *nodes; /* node_count, as in the map */
+    struct digest_set_node *nodes; /* node_count results, in map order */
     uint32_t node_count;
     uint32_t partitions;
 
-    /* The survey's own. */
-    struct survey_part *parts;
+    /* Private state. */
+    struct digest_set_part *parts;
     uint32_t part_count;
     uint32_t waiting;
 };
 
-/* Asks all shards of all nodes of the map in force but those that are out. The results of the
- * survey before are freed. 0, or -ENOMEM: nothing happened. */
-int survey_start(struct client *client, struct survey *survey, struct kho_now now);
-/* Forgets what is under way, frees everything. Takes a zeroed one. */
-void survey_stop(struct client *client, struct survey *survey);
+/* Queries every shard of every node in the current map, except nodes in the state "out". Frees the
+ * previous results. Returns 0, or -ENOMEM with no request in flight. */
+int digest_set_start(struct client *client, struct digest_set *digest_set, struct kho_now now);
+/* Cancels the requests in flight and frees all memory. A zeroed struct is allowed. */
+void digest_set_stop(struct client *client, struct digest_set *digest_set);
 
-/* The entry of a table on a node, or NULL: no records there. */
-const struct wire_digest_entry *survey_find(const struct survey *survey, uint32_t node,
-                                            uint32_t collection, uint32_t partition);
-/* Is an episode open in the partition on that node? */
-bool survey_open(const struct survey *survey, uint32_t node, uint32_t partition);
+/* Returns the digest of a table on a node, or NULL if the node has no records in it. */
+const struct wire_digest_entry *digest_set_find(const struct digest_set *digest_set, uint32_t node,
+                                                uint32_t collection, uint32_t partition);
+/* Returns true if the node has a damage marker in the partition. */
+bool digest_set_damaged(const struct digest_set *digest_set, uint32_t node, uint32_t partition);
 
 #endif

@@ -1,35 +1,37 @@
-/* fetch.h: reads records by tag from one replica and checks them: the part that listing and repair
- * share. One READ request, whose answers come in any order; values of any size. */
-#ifndef KHO_CLIENT_FETCH_H
-#define KHO_CLIENT_FETCH_H
+/* fetch.h: reads records by fingerprint from one replica and verifies them. Listing and repair both
+ * use it. A fetch is one READ request. Its records arrive in any order, and their values may have
+ * any size. */
+#ifndef KHO_CLIENT_RECONCILE_FETCH_H
+#define KHO_CLIENT_RECONCILE_FETCH_H
 
 #include "client/rpc/session.h"
 
-#define FETCH_MAX 256u /* entries of one fetch */
+#define FETCH_MAX 256u /* maximum number of keys per fetch */
 
 struct fetch;
 
-struct fetch_ask {
+struct fetch_key {
     uint32_t partition;
-    struct key_tag tag;
-    bool head;     /* without the value */
-    uint32_t name; /* the owner's name of it */
+    struct key_fingerprint fingerprint;
+    bool header;   /* read the record without its value */
+    uint32_t name; /* an identifier that the owner chooses, passed to the callback */
 };
 
-/* One answer. status 0: `state` is ABSENT (record NULL), PRESENT or TOMBSTONE; the record's key,
- * tag, partition and content hash have been checked; its value is NULL if only the head was asked.
- * Another status: the replica can't give it (KHO_EDAMAGED where the hash differs). The record is
- * lent for the call, within which fetch_stop() is allowed. */
+/* Delivers the result for one key. If `status` is 0, `state` is ABSENT (`record` is then NULL),
+ * PRESENT or TOMBSTONE, and the record's key, fingerprint, partition and content hash have been
+ * verified. The value is NULL if only the header was requested. Any other status means that the
+ * replica cannot supply the record; a hash mismatch gives KHO_EDAMAGED. The record is borrowed for
+ * the duration of the callback, which may call fetch_stop(). */
 typedef void (*fetch_record_fn)(struct client *client, struct fetch *fetch, uint32_t name,
                                 int status, uint8_t state, const struct record *record,
                                 struct kho_now now);
-/* The end, once, unless stopped before: 0 when every entry was answered, else a request's status
- * (session.h). The fetch may be started anew within. */
+/* Called once when the fetch ends, unless it was stopped. `status` is 0 if every key got a result,
+ * and otherwise the status of the request (session.h). The callback may start the fetch again. */
 typedef void (*fetch_end_fn)(struct client *client, struct fetch *fetch, int status,
                              struct kho_now now);
 
 struct fetch {
-    uint32_t node; /* filled by the owner */
+    uint32_t node; /* the owner sets the fields from here to `owner` */
     uint32_t collection;
     uint64_t deadline_ns;
     uint64_t stall_ns; /* see struct request */
@@ -37,32 +39,32 @@ struct fetch {
     fetch_end_fn end;
     void *owner;
 
-    /* The fetch's own. */
+    /* Private state. */
     bool active;
-    uint32_t serial; /* of starts */
+    uint32_t serial; /* incremented by every start */
     struct request request;
     uint8_t *body;
-    struct fetch_ask asks[FETCH_MAX];
-    bool answered[FETCH_MAX];
+    struct fetch_key keys[FETCH_MAX];
+    bool responded[FETCH_MAX];
     uint32_t count;
     uint32_t left;
-    /* A record whose value comes in DATA frames. */
+    /* The large record whose value is arriving in DATA frames. */
     uint8_t *large;
     size_t large_len, large_size;
     uint32_t large_index;
     uint8_t large_state;
 };
 
-/* Asks for `count` entries (1 to FETCH_MAX), all of one shard of the node. 0, or -ENOMEM: nothing
- * happened. */
-int fetch_start(struct client *client, struct fetch *fetch, const struct fetch_ask *asks,
+/* Requests `count` keys (1 to FETCH_MAX), which must all belong to one shard of the node. Returns
+ * 0, or -ENOMEM with no request in flight. */
+int fetch_start(struct client *client, struct fetch *fetch, const struct fetch_key *keys,
                 uint32_t count, struct kho_now now);
-/* Forgets what is under way and frees what it holds. Takes a zeroed one. */
+/* Cancels the request in flight and frees its memory. A zeroed struct is allowed. */
 void fetch_stop(struct client *client, struct fetch *fetch);
 
-/* Is this the record of that place, whole? A value that isn't there is not looked for. 0, or why it
- * can't be used. */
+/* Checks that the record belongs to this collection, partition and fingerprint, and that its value,
+ * if included, matches its content hash. Returns 0, or the reason why the record cannot be used. */
 int fetch_check(const struct client *client, uint32_t collection, uint32_t partition,
-                struct key_tag tag, const struct record *record);
+                struct key_fingerprint fingerprint, const struct record *record);
 
 #endif

@@ -1,39 +1,41 @@
-/* merge.h: one page of the index of several replicas of some partitions, merged: for each key's
- * tag the highest version and which replicas have it. LIST requests; what listing and repair stand
- * on. */
-#ifndef KHO_CLIENT_MERGE_H
-#define KHO_CLIENT_MERGE_H
+/* list_merge.h: lists one page of the index from several replicas, and merges the responses. For
+ * each fingerprint, the result gives the highest version and the replicas that have it. Listing and
+ * repair are both built on it. */
+#ifndef KHO_CLIENT_RECONCILE_LIST_MERGE_H
+#define KHO_CLIENT_RECONCILE_LIST_MERGE_H
 
 #include "client/base/quorum.h"
 #include "client/rpc/session.h"
 
-/* Records that came along are kept up to so many bytes; the others are fetched by tag. */
+/* Records included in a LIST response are kept up to this many bytes. The others must be fetched by
+ * fingerprint. */
 #define MERGE_RECORD_BYTES_MAX (4u << 20)
 #define MERGE_LIMIT_MAX        4096u
 
-/* A place in the order of listing. */
-struct place {
+/* A position in listing order: by partition, then by fingerprint. */
+struct position {
     uint32_t partition;
-    struct key_tag tag;
+    struct key_fingerprint fingerprint;
 };
 
-static inline int place_compare(struct place a, struct place b)
+static inline int position_compare(struct position a, struct position b)
 {
     if (a.partition != b.partition)
         return a.partition < b.partition ? -1 : 1;
-    return key_tag_compare(a.tag, b.tag);
+    return key_fingerprint_compare(a.fingerprint, b.fingerprint);
 }
 
-/* Masks are of columns. */
+/* The merged state of one key. Each mask has one bit per replica index. */
 struct merge_entry {
-    struct place place;
-    struct version version; /* the highest */
-    uint8_t state;       /* of it: TOMBSTONE, PRESENT, or VALUE_UNKNOWN if nobody has the value */
-    columns_t have;      /* replicas with that version */
-    columns_t whole;     /* of them, those that have its value, too */
-    columns_t valueless; /* replicas that have lost the value of their version, be it a lower one */
-    bool large;          /* the replica that sends records left this one out */
-    const uint8_t *record; /* its bytes as a wire record, or NULL */
+    struct position position;
+    struct version version; /* the highest version that any replica listed */
+    uint8_t state;          /* TOMBSTONE, PRESENT, or VALUE_UNKNOWN if no replica has the value */
+    replica_mask_t have;    /* replicas that have this version */
+    replica_mask_t whole;   /* replicas that have this version and its value */
+    /* Replicas that have lost the value of their version, which may be a lower one. */
+    replica_mask_t valueless;
+    bool large;            /* the replica that sends records omitted this one because of its size */
+    const uint8_t *record; /* the encoded record, or NULL if it was not included */
     uint32_t record_len;
 };
 
@@ -44,40 +46,42 @@ struct merge_item {
 
 struct merge_replica {
     struct request request;
-    uint8_t body[WIRE_LIST_ASK];
+    uint8_t body[WIRE_LIST_REQUEST];
     struct merge *merge;
-    bool asked, ended; /* ended: `status` is valid */
+    bool requested, ended; /* `status` is valid once `ended` is set */
     int status;
-    bool suspect, episode;
-    struct place next; /* where its page ends */
+    bool suspect, damaged;
+    struct position next; /* where this replica's page ends */
     struct merge_item *items;
     uint32_t count, capacity;
     uint8_t *records;
     size_t records_len, records_size;
-    uint32_t at; /* while merging */
+    uint32_t at; /* index of the next item to merge */
 };
 
 struct merge;
-/* The end, once, unless stopped: 0 with entries, count and next; or, in a merge with votes, the
- * status of a request, or KHO_EUNKNOWN (episodes leave too few votes); -ENOMEM. */
+/* Called once when the merge ends, unless it was stopped. If `status` is 0, `entries`, `count` and
+ * `next` are valid. The status can also be -ENOMEM. If `votes` is not 0, it can also be the status
+ * of a failed request, or KHO_EUNKNOWN if damage markers leave too few votes. */
 typedef void (*merge_end_fn)(struct client *client, struct merge *merge, int status,
                              struct kho_now now);
 
 struct merge {
-    /* Filled by the owner, who zeroes it first. */
+    /* The owner zeroes the struct and sets these fields. */
     uint32_t collection;
-    struct place from;     /* the first place that is wanted */
-    uint32_t partition_to; /* past the last partition */
-    uint32_t limit;        /* entries asked of each replica */
-    uint8_t replicas;      /* columns: those of layouts_nodes() */
-    uint16_t nodes[COLUMNS_MAX];
-    struct layouts layouts;
-    columns_t skip; /* columns that are not asked */
-    uint8_t votes;  /* ends when so many votes are there (R3) in each layout, asks so many replicas
-                       at first (all while a layout changes), the others when one fails. 0: asks all,
-                       waits for all, fails only for memory */
-    bool records;   /* one replica sends records along: with votes the first that is asked, */
-    uint8_t source; /* else this column */
+    struct position from;  /* the first position to list */
+    uint32_t partition_to; /* end of the partition range, exclusive */
+    uint32_t limit;        /* number of entries requested from each replica */
+    uint8_t replicas;      /* number of replicas in `nodes`, over both placements */
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct placements placements;
+    replica_mask_t skip; /* replicas that are not queried */
+    /* The number of votes (R3) needed in each placement. The merge first queries this many
+     * replicas, or all of them during a rebalance, and queries another when one fails. If it is 0,
+     * the merge queries all replicas, waits for all, and fails only if memory runs out. */
+    uint8_t votes;
+    bool records;   /* one replica includes records; with votes, it is the first one queried */
+    uint8_t source; /* without votes, the index of the replica that includes records */
     uint64_t deadline_ns;
     uint64_t stall_ns; /* see struct request; if not 0, the owner enforces its own deadline */
     merge_end_fn end;
@@ -87,26 +91,28 @@ struct merge {
     struct merge_entry *entries;
     uint32_t count;
     uint32_t capacity;
-    struct place next;  /* where to go on; partition_to: nothing is left */
-    columns_t answered; /* columns whose answers are merged */
-    columns_t suspects; /* of them, those that are suspect */
-    columns_t damaged;  /* of them, those with an episode in the range */
+    /* Where the next page begins; its partition is partition_to if nothing is left. */
+    struct position next;
+    replica_mask_t responded; /* replicas whose responses were merged */
+    replica_mask_t suspects;  /* merged replicas that have a suspect tail */
+    replica_mask_t damaged;   /* merged replicas that have a damage marker in the range */
 
-    /* The merge's own. */
+    /* Private state. */
     bool active;
-    struct merge_replica columns[COLUMNS_MAX];
-    uint8_t records_column;
+    struct merge_replica per_replica[REPLICA_INDEXES_MAX];
+    uint8_t records_replica;
 };
 
-/* 0, or -ENOMEM: nothing happened. Frees the results of the page before. */
+/* Frees the previous page and requests the next. Returns 0, or -ENOMEM with no request in
+ * flight. */
 int merge_start(struct client *client, struct merge *merge, struct kho_now now);
-/* A replica is slow: asks those that are left. */
+/* Queries all remaining replicas. The owner calls this when a replica is slow. */
 void merge_hedge(struct client *client, struct merge *merge, struct kho_now now);
-/* Has a replica that is waited for sent no entry yet? */
+/* Returns true if a replica with a request in flight has not sent any entry yet. */
 bool merge_silent(const struct merge *merge);
-/* Has a replica failed that may well answer the next time? */
+/* Returns true if a replica failed with a temporary error, so that a retry may succeed. */
 bool merge_late(const struct merge *merge);
-/* Forgets what is under way, frees everything. Takes a zeroed one. */
+/* Cancels the requests in flight and frees all memory. A zeroed struct is allowed. */
 void merge_stop(struct client *client, struct merge *merge);
 
 #endif

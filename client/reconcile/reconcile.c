@@ -1,363 +1,383 @@
-/* mend.c: owns the agreement of replicas about some keys.
+/* reconcile.c: determines the newest version of each key, and which replicas need it.
  *
- * The entries are worked on in windows. For each window:
- *   PROBE  every replica tells version, floor and drop number of every key. The drop number must be
- *          told before the source is read (R7), so this comes first even where a listing knew the
- *          versions.
- *   READ   the newest records are read by tag from replicas that have them, as many as fit in the
- *          bound of memory; one that can't give its value is passed over for the next.
- *   WRITE  each record goes as a COPY to every replica that lacks it; then READ goes on.
- * Keys whose drop number moved meanwhile (KHO_EDROPPED) are probed and read again. Where the owner
- * had the drop numbers told first and then listed records with their bytes, PROBE and READ are left
- * out; only tombstones are probed all the same, since floors decide about them.
+ * The entries are processed in windows. Each window goes through these phases:
+ *   PROBE  Every replica reports the version, purge watermark and purge generation of each key.
+ *          The purge generation must be known before the source is read (R7), so this phase
+ *          comes first even if a listing has supplied the versions.
+ *   READ   The newest records are read by fingerprint, up to the memory limit. If a replica
+ *          cannot supply the value, the next one is tried.
+ *   WRITE  Each record is sent as a COPY to every replica that lacks it. READ then continues.
  *
- * With votes (listing) a key is settled when Q unsuspected replicas, or all, told its version (R3)
- * and W have the highest durably: what get does, so that reads stay monotonic. Without (repair) all
- * replicas that answer get it. A tombstone at or below the floor of a replica without the key is
- * not copied there (R7): its absence says the same.
+ * If the purge generation of a key changes in the meantime (KHO_EPURGED), the key is probed and
+ * read again. If the owner queried the purge generations first and then listed complete records,
+ * PROBE and READ are skipped. Tombstones are still probed, because the watermarks decide whether
+ * they are copied.
  *
- * A replica whose request fails is left out for the rest (`gone`); a newer map ends everything
- * (KHO_EEPOCHOLD), since what was told under an older one doesn't count (R5). */
+ * In a listing, which uses votes, a key is settled when Q replicas that are not suspect, or all
+ * replicas, have reported its version (R3), and W replicas durably have the highest. A get follows
+ * the same rule, so reads stay monotonic. In a repair, every responding replica gets the newest
+ * version. A tombstone is not copied to a replica that lacks the key and whose watermark is at or
+ * above the tombstone (R7), because the absence means the same.
+ *
+ * A replica whose request fails is excluded from then on (`gone`). A newer map ends the
+ * reconciliation with KHO_EEPOCHOLD, because responses from an older epoch do not count (R5). */
 #include "client/reconcile/reconcile_copy.h"
 #include "client/reconcile/reconcile_internal.h"
 
-/* Allowed moves, as bits of the phases that may follow. */
-static const uint8_t mend_moves[] = {
-    [MEND_IDLE] = 1u << MEND_PROBE | 1u << MEND_READ | 1u << MEND_IDLE, /* nothing was to do */
-    [MEND_PROBE] = 1u << MEND_READ | 1u << MEND_IDLE | 1u << MEND_PROBE,
-    [MEND_READ] = 1u << MEND_WRITE | 1u << MEND_IDLE,
-    [MEND_WRITE] = 1u << MEND_READ | 1u << MEND_IDLE | 1u << MEND_PROBE,
+/* For each phase, a bit mask of the phases that may follow it. */
+static const uint8_t reconcile_transitions[] = {
+    /* IDLE follows IDLE if a window needs no work. */
+    [RECONCILE_IDLE] = 1u << RECONCILE_PROBE | 1u << RECONCILE_READ | 1u << RECONCILE_IDLE,
+    [RECONCILE_PROBE] = 1u << RECONCILE_READ | 1u << RECONCILE_IDLE | 1u << RECONCILE_PROBE,
+    [RECONCILE_READ] = 1u << RECONCILE_WRITE | 1u << RECONCILE_IDLE,
+    [RECONCILE_WRITE] = 1u << RECONCILE_READ | 1u << RECONCILE_IDLE | 1u << RECONCILE_PROBE,
 };
 
-void mend_move(struct mend *mend, enum mend_phase to)
+void reconcile_set_phase(struct reconcile *reconcile, enum reconcile_phase to)
 {
-    KHO_ASSERT((mend_moves[mend->phase] & (1u << to)) != 0);
-    mend->phase = to;
+    KHO_ASSERT((reconcile_transitions[reconcile->phase] & (1u << to)) != 0);
+    reconcile->phase = to;
 }
 
-static void mend_drop(struct client *client, struct mend_column *column)
+static void reconcile_cancel_request(struct client *client, struct reconcile_replica *replica)
 {
-    if (column->asked)
-        request_drop(client, &column->request);
-    column->asked = false;
-    client_release(client, column->body);
-    column->body = NULL;
+    if (replica->requested)
+        request_drop(client, &replica->request);
+    replica->requested = false;
+    client_release(client, replica->body);
+    replica->body = NULL;
 }
 
-void mend_forget(struct client *client, struct mend *mend, struct mend_slot *slot)
+void reconcile_release_record(struct client *client, struct reconcile *reconcile,
+                              struct reconcile_slot *slot)
 {
-    mend->held_bytes -= slot->len;
+    reconcile->held_bytes -= slot->len;
     client_release(client, slot->held);
     slot->bytes = slot->held = NULL;
     slot->len = 0;
 }
 
-void mend_stop(struct client *client, struct mend *mend)
+void reconcile_stop(struct client *client, struct reconcile *reconcile)
 {
-    for (uint32_t k = 0; k < mend->replicas; k++) {
-        mend_drop(client, &mend->columns[k]);
-        fetch_stop(client, &mend->columns[k].fetch);
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        reconcile_cancel_request(client, &reconcile->per_replica[k]);
+        fetch_stop(client, &reconcile->per_replica[k].fetch);
     }
-    if (mend->slots != NULL)
-        for (uint32_t i = 0; i < mend->window; i++)
-            mend_forget(client, mend, &mend->slots[i]);
-    client_release(client, mend->slots);
-    mend->slots = NULL;
-    mend->phase = MEND_IDLE;
-    mend->waits = false;
+    if (reconcile->slots != NULL)
+        for (uint32_t i = 0; i < reconcile->window; i++)
+            reconcile_release_record(client, reconcile, &reconcile->slots[i]);
+    client_release(client, reconcile->slots);
+    reconcile->slots = NULL;
+    reconcile->phase = RECONCILE_IDLE;
+    reconcile->waits = false;
 }
 
-void mend_round(struct mend *mend, struct kho_now now)
+void reconcile_renew_deadline(struct reconcile *reconcile, struct kho_now now)
 {
-    if (mend->ask_ns != 0)
-        mend->deadline_ns = now.mono_ns + mend->ask_ns;
+    if (reconcile->timeout_ns != 0)
+        reconcile->deadline_ns = now.mono_ns + reconcile->timeout_ns;
 }
 
-void mend_end(struct client *client, struct mend *mend, int status, struct kho_now now)
+void reconcile_end(struct client *client, struct reconcile *reconcile, int status,
+                   struct kho_now now)
 {
-    mend_stop(client, mend);
-    mend->end(client, mend, status, now);
+    reconcile_stop(client, reconcile);
+    reconcile->end(client, reconcile, status, now);
 }
 
-/* A column's request failed. True: that ended the whole mend. */
-bool mend_column_failed(struct client *client, struct mend *mend, uint32_t k, int status,
-                        struct kho_now now)
+bool reconcile_replica_failed(struct client *client, struct reconcile *reconcile, uint32_t k,
+                              int status, struct kho_now now)
 {
     if (status == KHO_EEPOCHOLD || status == -ENOMEM) {
-        mend_end(client, mend, status, now);
+        reconcile_end(client, reconcile, status, now);
         return true;
     }
-    mend->gone |= column_bit(k);
-    mend->columns[k].status = status;
+    reconcile->gone |= replica_bit(k);
+    reconcile->per_replica[k].status = status;
     return false;
 }
 
-/* --- Settling --------------------------------------------------------------------------------- */
+/* --- Deciding what each key needs ------------------------------------------------------------- */
 
-void mend_settle(struct client *client, struct mend *mend, struct mend_slot *slot, int status)
+void reconcile_settle(struct client *client, struct reconcile *reconcile,
+                      struct reconcile_slot *slot, int status)
 {
-    struct mend_entry *entry = mend_entry_of(mend, slot);
-    mend_forget(client, mend, slot);
+    struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
+    reconcile_release_record(client, reconcile, slot);
     slot->settled = true;
     slot->sources = slot->targets = 0;
     entry->status = status;
 }
 
-/* Nobody that answers can give the value. It is lost only if nobody else could have it. */
-static int mend_without_source(const struct mend *mend, const struct mend_slot *slot)
+/* Returns the status of a key whose value no responding replica can supply. The value counts as
+ * lost only if no other replica could have it. */
+static int reconcile_without_source(const struct reconcile *reconcile,
+                                    const struct reconcile_slot *slot)
 {
-    return (mend_all(mend) & (columns_t)~slot->probed) != 0 || mend->gone != 0 ? KHO_EUNAVAILABLE
-                                                                               : KHO_EDAMAGED;
+    return (reconcile_all(reconcile) & (replica_mask_t)~slot->probed) != 0 || reconcile->gone != 0
+               ? KHO_EUNAVAILABLE
+               : KHO_EDAMAGED;
 }
 
-/* Q unsuspected replicas told, or all R (R3). */
-static bool mend_voted(const struct mend *mend, const struct mend_slot *slot)
+/* Returns true if Q replicas that are not suspect, or all R replicas, have reported the key
+ * (R3). */
+static bool reconcile_voted(const struct reconcile *reconcile, const struct reconcile_slot *slot)
 {
-    columns_t votes = 0, told = 0;
-    for (uint32_t k = 0; k < mend->replicas; k++) {
-        if ((slot->probed & column_bit(k)) == 0 || slot->told[k].state == WIRE_UNKNOWN)
+    replica_mask_t votes = 0, reported = 0;
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        if ((slot->probed & replica_bit(k)) == 0 || slot->reported[k].state == WIRE_UNKNOWN)
             continue;
-        told |= column_bit(k);
-        if (!mend->columns[k].suspect)
-            votes |= column_bit(k);
+        reported |= replica_bit(k);
+        if (!reconcile->per_replica[k].suspect)
+            votes |= replica_bit(k);
     }
-    return layouts_voted(mend->layouts, votes, told, mend->votes);
+    return placements_voted(reconcile->placements, votes, reported, reconcile->votes);
 }
 
-static int mend_unvoted(const struct mend *mend, const struct mend_slot *slot)
+static int reconcile_unvoted(const struct reconcile *reconcile, const struct reconcile_slot *slot)
 {
-    return slot->probed == mend_all(mend) ? KHO_EUNKNOWN : KHO_EUNAVAILABLE;
+    return slot->probed == reconcile_all(reconcile) ? KHO_EUNKNOWN : KHO_EUNAVAILABLE;
 }
 
-/* Who has the version, who could give it, who lacks it. */
-static void mend_sort(const struct mend *mend, struct mend_slot *slot)
+/* Determines which replicas have the newest version, which can supply its value, and which need a
+ * copy. */
+static void reconcile_classify(const struct reconcile *reconcile, struct reconcile_slot *slot)
 {
-    struct mend_entry *entry = mend_entry_of(mend, slot);
+    struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
     entry->have = slot->sources = slot->targets = 0;
-    for (uint32_t k = 0; k < mend->replicas; k++) {
-        const struct wire_probe_answer *told = &slot->told[k];
-        if ((slot->probed & column_bit(k)) == 0 || (mend_here(mend) & column_bit(k)) == 0)
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        const struct wire_probe_response *reported = &slot->reported[k];
+        if ((slot->probed & replica_bit(k)) == 0 ||
+            (reconcile_active(reconcile) & replica_bit(k)) == 0)
             continue;
-        bool same = told->state != WIRE_ABSENT && told->state != WIRE_UNKNOWN &&
-                    version_compare(told->version, entry->version) == 0;
-        if (same && told->state != WIRE_VALUE_UNKNOWN) {
-            entry->have |= column_bit(k);
-            slot->sources |= column_bit(k);
-        } else if (same && mend->votes > 0) {
-            entry->have |= column_bit(k); /* it votes the version; its value is repair's business */
+        bool same = reported->state != WIRE_ABSENT && reported->state != WIRE_UNKNOWN &&
+                    version_compare(reported->version, entry->version) == 0;
+        if (same && reported->state != WIRE_VALUE_UNKNOWN) {
+            entry->have |= replica_bit(k);
+            slot->sources |= replica_bit(k);
+        } else if (same && reconcile->votes > 0) {
+            /* Its version counts as a vote; a repair restores its value. */
+            entry->have |= replica_bit(k);
         } else {
-            slot->targets |= column_bit(k);
+            slot->targets |= replica_bit(k);
         }
     }
 }
 
-/* Targets that must not get a tombstone, since they dropped it, or a later one, already (R7). */
-void mend_spare_floors(const struct mend *mend, struct mend_slot *slot)
+void reconcile_skip_purged(const struct reconcile *reconcile, struct reconcile_slot *slot)
 {
-    struct mend_entry *entry = mend_entry_of(mend, slot);
-    for (uint32_t k = 0; k < mend->replicas; k++) {
-        const struct wire_probe_answer *told = &slot->told[k];
-        if ((slot->targets & column_bit(k)) != 0 && told->state == WIRE_ABSENT &&
-            entry->version.counter <= told->floor) {
-            slot->targets &= (columns_t)~column_bit(k);
-            entry->have |= column_bit(k);
+    struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        const struct wire_probe_response *reported = &slot->reported[k];
+        if ((slot->targets & replica_bit(k)) != 0 && reported->state == WIRE_ABSENT &&
+            entry->version.counter <= reported->watermark) {
+            slot->targets &= (replica_mask_t)~replica_bit(k);
+            entry->have |= replica_bit(k);
         }
     }
 }
 
-/* A replica that may have lost versions tells nothing of a key, but lists what it still has. Nobody
- * else may have it, so a repair takes it from there. */
-static void mend_hear_hidden(const struct mend *mend, struct mend_slot *slot)
+/* A damaged replica answers a probe with "unknown", but still lists the versions that it has. It
+ * may hold the only copy, so a repair uses the listed version instead. */
+static void reconcile_use_listed(const struct reconcile *reconcile, struct reconcile_slot *slot)
 {
-    for (uint32_t k = 0; mend->votes == 0 && k < mend->replicas; k++)
-        if ((slot->probed & slot->listed & column_bit(k)) != 0 &&
-            slot->told[k].state == WIRE_UNKNOWN) {
-            slot->told[k].version = slot->listed_version;
-            slot->told[k].state = slot->listed_state;
+    for (uint32_t k = 0; reconcile->votes == 0 && k < reconcile->replicas; k++)
+        if ((slot->probed & slot->listed & replica_bit(k)) != 0 &&
+            slot->reported[k].state == WIRE_UNKNOWN) {
+            slot->reported[k].version = slot->listed_version;
+            slot->reported[k].state = slot->listed_state;
         }
 }
 
-/* All have told: what is to be done for this key? */
-static void mend_decide(struct client *client, struct mend *mend, struct mend_slot *slot)
+/* Decides from the probe responses whether the key is settled, or must be read or copied. */
+static void reconcile_decide(struct client *client, struct reconcile *reconcile,
+                             struct reconcile_slot *slot)
 {
-    struct mend_entry *entry = mend_entry_of(mend, slot);
-    mend_hear_hidden(mend, slot);
+    struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
+    reconcile_use_listed(reconcile, slot);
     entry->version = (struct version){0};
     entry->state = WIRE_ABSENT;
-    for (uint32_t k = 0; k < mend->replicas; k++) {
-        const struct wire_probe_answer *told = &slot->told[k];
-        if ((slot->probed & column_bit(k)) == 0 || told->state == WIRE_ABSENT ||
-            told->state == WIRE_UNKNOWN)
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        const struct wire_probe_response *reported = &slot->reported[k];
+        if ((slot->probed & replica_bit(k)) == 0 || reported->state == WIRE_ABSENT ||
+            reported->state == WIRE_UNKNOWN)
             continue;
-        int order = version_compare(told->version, entry->version);
-        bool later = KHO_PLANTED(repair_takes_first) && !version_is_zero(entry->version);
+        int order = version_compare(reported->version, entry->version);
+        bool later = KHO_MUTATION(repair_takes_first) && !version_is_zero(entry->version);
         if ((order > 0 && !later) || (order == 0 && entry->state == WIRE_VALUE_UNKNOWN)) {
-            entry->version = told->version;
-            entry->state = told->state;
+            entry->version = reported->version;
+            entry->state = reported->state;
         }
     }
-    if (mend->votes > 0 && !mend_voted(mend, slot)) {
-        mend_settle(client, mend, slot, mend_unvoted(mend, slot));
+    if (reconcile->votes > 0 && !reconcile_voted(reconcile, slot)) {
+        reconcile_settle(client, reconcile, slot, reconcile_unvoted(reconcile, slot));
         return;
     }
     if (version_is_zero(entry->version)) {
-        mend_settle(client, mend, slot, 0);
+        reconcile_settle(client, reconcile, slot, 0);
         return;
     }
-    mend_sort(mend, slot);
+    reconcile_classify(reconcile, slot);
     bool dead = entry->state == WIRE_TOMBSTONE;
     if (dead)
-        mend_spare_floors(mend, slot);
-    bool enough = mend->votes > 0
-                      ? layouts_have(mend->layouts, entry->have, mend->acks)
-                      : slot->targets == 0 || (dead && KHO_PLANTED(repair_skips_deletes));
-    if (enough && (dead || mend->votes == 0))
-        mend_settle(client, mend, slot, 0);
+        reconcile_skip_purged(reconcile, slot);
+    bool enough = reconcile->votes > 0
+                      ? placements_have(reconcile->placements, entry->have, reconcile->acks)
+                      : slot->targets == 0 || (dead && KHO_MUTATION(repair_skips_deletes));
+    if (enough && (dead || reconcile->votes == 0))
+        reconcile_settle(client, reconcile, slot, 0);
     else if (enough)
-        slot->targets = 0; /* only to be read */
+        slot->targets = 0; /* the record must be read, but not copied */
 }
 
 /* --- Probe ------------------------------------------------------------------------------------ */
 
-static void mend_probe_done(struct client *client, struct mend *mend, struct kho_now now)
+static void reconcile_probe_done(struct client *client, struct reconcile *reconcile,
+                                 struct kho_now now)
 {
-    for (uint32_t k = 0; k < mend->replicas; k++)
-        mend_drop(client, &mend->columns[k]);
-    for (uint32_t i = 0; i < mend->window; i++) {
-        struct mend_slot *slot = &mend->slots[i];
+    for (uint32_t k = 0; k < reconcile->replicas; k++)
+        reconcile_cancel_request(client, &reconcile->per_replica[k]);
+    for (uint32_t i = 0; i < reconcile->window; i++) {
+        struct reconcile_slot *slot = &reconcile->slots[i];
         if (!slot->settled && slot->again) {
             slot->again = false;
-            mend_decide(client, mend, slot);
+            reconcile_decide(client, reconcile, slot);
         }
     }
-    mend_next(client, mend, now);
+    reconcile_next(client, reconcile, now);
 }
 
-/* Does somebody who told have the newest value (or does nobody have the key)? */
-static bool mend_sourced(const struct mend *mend, const struct mend_slot *slot)
+/* Returns true if a probed replica has the value of the newest version, or if none has the key. */
+static bool reconcile_sourced(const struct reconcile *reconcile, const struct reconcile_slot *slot)
 {
     struct version newest = {0};
     bool sourced = true;
-    for (uint32_t k = 0; k < mend->replicas; k++) {
-        const struct wire_probe_answer *told = &slot->told[k];
-        if ((slot->probed & column_bit(k)) == 0 || told->state == WIRE_ABSENT ||
-            told->state == WIRE_UNKNOWN)
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        const struct wire_probe_response *reported = &slot->reported[k];
+        if ((slot->probed & replica_bit(k)) == 0 || reported->state == WIRE_ABSENT ||
+            reported->state == WIRE_UNKNOWN)
             continue;
-        int order = version_compare(told->version, newest);
+        int order = version_compare(reported->version, newest);
         if (order > 0)
             sourced = false;
-        newest = version_max(newest, told->version);
-        sourced |= order >= 0 && told->state != WIRE_VALUE_UNKNOWN;
+        newest = version_max(newest, reported->version);
+        sourced |= order >= 0 && reported->state != WIRE_VALUE_UNKNOWN;
     }
     return sourced;
 }
 
-/* All have told, or failed; or, in a listing, enough have. */
-static void mend_probe_check(struct client *client, struct mend *mend, struct kho_now now)
+/* Ends the probe phase if all replicas have responded or failed. A listing ends it as soon as
+ * enough have responded. */
+static void reconcile_probe_check(struct client *client, struct reconcile *reconcile,
+                                  struct kho_now now)
 {
-    bool waiting = false, enough = mend->votes > 0 && !mend->thorough;
-    for (uint32_t k = 0; k < mend->replicas; k++)
-        waiting |= mend->columns[k].asked;
-    for (uint32_t i = 0; i < mend->window && enough; i++)
-        enough = mend->slots[i].settled || !mend->slots[i].again ||
-                 (mend_voted(mend, &mend->slots[i]) && mend_sourced(mend, &mend->slots[i]));
+    bool waiting = false, enough = reconcile->votes > 0 && !reconcile->thorough;
+    for (uint32_t k = 0; k < reconcile->replicas; k++)
+        waiting |= reconcile->per_replica[k].requested;
+    for (uint32_t i = 0; i < reconcile->window && enough; i++)
+        enough = reconcile->slots[i].settled || !reconcile->slots[i].again ||
+                 (reconcile_voted(reconcile, &reconcile->slots[i]) &&
+                  reconcile_sourced(reconcile, &reconcile->slots[i]));
     if (!waiting || enough)
-        mend_probe_done(client, mend, now);
+        reconcile_probe_done(client, reconcile, now);
 }
 
-static void mend_probe_frame(struct client *client, struct request *request,
-                             const struct wire_head *head, const uint8_t *body, size_t len,
-                             struct kho_now now)
+static void reconcile_probe_frame(struct client *client, struct request *request,
+                                  const struct wire_header *header, const uint8_t *body, size_t len,
+                                  struct kho_now now)
 {
-    struct mend_column *column = request->owner;
-    struct mend *mend = column->mend;
-    uint32_t k = (uint32_t)(column - mend->columns);
+    struct reconcile_replica *replica = request->owner;
+    struct reconcile *reconcile = replica->reconcile;
+    uint32_t k = (uint32_t)(replica - reconcile->per_replica);
     (void)client;
     (void)now;
-    column->suspect |= (head->flags & KHO_FRAME_SUSPECT) != 0;
-    /* The answers come in the order of the slots that were asked, over one frame or more. */
-    for (uint32_t i = 0; i < head->count && len >= WIRE_PROBE_ANSWER; i++) {
-        while (column->next < mend->window &&
-               (mend->slots[column->next].settled || !mend->slots[column->next].again))
-            column->next++;
-        if (column->next == mend->window)
+    replica->suspect |= (header->flags & KHO_FRAME_SUSPECT) != 0;
+    /* The entries arrive in the order of the probed slots, in one or more frames. */
+    for (uint32_t i = 0; i < header->count && len >= WIRE_PROBE_RESPONSE; i++) {
+        while (replica->next < reconcile->window &&
+               (reconcile->slots[replica->next].settled || !reconcile->slots[replica->next].again))
+            replica->next++;
+        if (replica->next == reconcile->window)
             return;
-        struct mend_slot *slot = &mend->slots[column->next++];
-        wire_probe_answer_decode(body, &slot->told[k]);
-        if (slot->told[k].state > WIRE_UNKNOWN || slot->told[k].version.counter > KHO_COUNTER_MAX)
-            slot->told[k].state = WIRE_UNKNOWN; /* no state that we know is no vote */
-        slot->probed |= column_bit(k);
-        column->count++;
-        body += WIRE_PROBE_ANSWER;
-        len -= WIRE_PROBE_ANSWER;
+        struct reconcile_slot *slot = &reconcile->slots[replica->next++];
+        wire_probe_response_decode(body, &slot->reported[k]);
+        if (slot->reported[k].state > WIRE_UNKNOWN ||
+            slot->reported[k].version.counter > KHO_COUNTER_MAX)
+            slot->reported[k].state = WIRE_UNKNOWN; /* an invalid entry does not count as a vote */
+        slot->probed |= replica_bit(k);
+        replica->count++;
+        body += WIRE_PROBE_RESPONSE;
+        len -= WIRE_PROBE_RESPONSE;
     }
 }
 
-static void mend_probe_ended(struct client *client, struct request *request, int status,
-                             struct kho_now now)
+static void reconcile_probe_ended(struct client *client, struct request *request, int status,
+                                  struct kho_now now)
 {
-    struct mend_column *column = request->owner;
-    struct mend *mend = column->mend;
-    uint32_t k = (uint32_t)(column - mend->columns);
-    column->asked = false;
-    if (status == 0 && column->count != request->count)
+    struct reconcile_replica *replica = request->owner;
+    struct reconcile *reconcile = replica->reconcile;
+    uint32_t k = (uint32_t)(replica - reconcile->per_replica);
+    replica->requested = false;
+    if (status == 0 && replica->count != request->count)
         status = KHO_EMALFORMED;
-    if (status != 0 && mend_column_failed(client, mend, k, status, now))
+    if (status != 0 && reconcile_replica_failed(client, reconcile, k, status, now))
         return;
     if (status != 0)
-        for (uint32_t i = 0; i < mend->window; i++)
-            if (mend->slots[i].again)
-                mend->slots[i].probed &= (columns_t)~column_bit(k);
-    mend_probe_check(client, mend, now);
+        for (uint32_t i = 0; i < reconcile->window; i++)
+            if (reconcile->slots[i].again)
+                reconcile->slots[i].probed &= (replica_mask_t)~replica_bit(k);
+    reconcile_probe_check(client, reconcile, now);
 }
 
-static int mend_probe_ask(struct client *client, struct mend *mend, uint32_t k, uint32_t count,
-                          struct kho_now now)
+static int reconcile_probe_send(struct client *client, struct reconcile *reconcile, uint32_t k,
+                                uint32_t count, struct kho_now now)
 {
-    struct mend_column *column = &mend->columns[k];
-    column->body = client_allocate(client, (size_t)count * WIRE_PROBE_ASK);
-    if (column->body == NULL)
+    struct reconcile_replica *replica = &reconcile->per_replica[k];
+    replica->body = client_allocate(client, (size_t)count * WIRE_PROBE_REQUEST);
+    if (replica->body == NULL)
         return -ENOMEM;
-    uint8_t *to = column->body;
-    for (uint32_t i = 0; i < mend->window; i++) {
-        if (!mend->slots[i].again || mend->slots[i].settled)
+    uint8_t *to = replica->body;
+    for (uint32_t i = 0; i < reconcile->window; i++) {
+        if (!reconcile->slots[i].again || reconcile->slots[i].settled)
             continue;
-        struct place place = mend->entries[mend->first + i].place;
-        struct wire_probe_ask ask = {
-            .collection = mend->collection,
-            .partition = place.partition,
-            .hash = {.low = (uint64_t)place.tag.low << 56, .high = place.tag.high},
+        struct position position = reconcile->entries[reconcile->first + i].position;
+        struct wire_probe_request query = {
+            .collection = reconcile->collection,
+            .partition = position.partition,
+            .hash = {.low = (uint64_t)position.fingerprint.low << 56,
+                     .high = position.fingerprint.high},
         };
-        wire_probe_ask_encode(&ask, to);
-        to += WIRE_PROBE_ASK;
+        wire_probe_request_encode(&query, to);
+        to += WIRE_PROBE_REQUEST;
     }
-    column->next = column->count = 0;
-    column->suspect = false;
-    column->request = (struct request){
+    replica->next = replica->count = 0;
+    replica->suspect = false;
+    replica->request = (struct request){
         .type = WIRE_PROBE,
         .count = (uint16_t)count,
-        .body = column->body,
-        .body_len = count * WIRE_PROBE_ASK,
-        .deadline_ns = mend->deadline_ns,
-        .frame = mend_probe_frame,
-        .end = mend_probe_ended,
-        .owner = column,
+        .body = replica->body,
+        .body_len = count * WIRE_PROBE_REQUEST,
+        .deadline_ns = reconcile->deadline_ns,
+        .frame = reconcile_probe_frame,
+        .end = reconcile_probe_ended,
+        .owner = replica,
     };
-    uint32_t shard =
-        route_shard(client, mend->nodes[k], mend->entries[mend->first].place.partition);
-    int rc = request_send(client, &column->request, mend->nodes[k], shard, now);
-    column->asked = rc == 0;
+    uint32_t shard = routing_shard(client, reconcile->nodes[k],
+                                   reconcile->entries[reconcile->first].position.partition);
+    int rc = request_send(client, &replica->request, reconcile->nodes[k], shard, now);
+    replica->requested = rc == 0;
     return rc;
 }
 
-/* Probes the slots that are marked. 0, or -ENOMEM: the caller ends the mend. */
-static int mend_probe(struct client *client, struct mend *mend, struct kho_now now)
+/* Probes the slots that have `again` set. Returns 0, or -ENOMEM, after which the caller must end
+ * the reconciliation. */
+static int reconcile_probe(struct client *client, struct reconcile *reconcile, struct kho_now now)
 {
     uint32_t count = 0;
-    mend_move(mend, MEND_PROBE);
-    mend_round(mend, now);
-    for (uint32_t i = 0; i < mend->window; i++) {
-        struct mend_slot *slot = &mend->slots[i];
+    reconcile_set_phase(reconcile, RECONCILE_PROBE);
+    reconcile_renew_deadline(reconcile, now);
+    for (uint32_t i = 0; i < reconcile->window; i++) {
+        struct reconcile_slot *slot = &reconcile->slots[i];
         if (!slot->settled && slot->again) {
             slot->probed = 0;
             slot->refusal = 0;
@@ -366,10 +386,10 @@ static int mend_probe(struct client *client, struct mend *mend, struct kho_now n
         }
     }
     KHO_ASSERT(count > 0);
-    for (uint32_t k = 0; k < mend->replicas; k++) {
-        if ((mend_here(mend) & column_bit(k)) == 0)
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        if ((reconcile_active(reconcile) & replica_bit(k)) == 0)
             continue;
-        int rc = mend_probe_ask(client, mend, k, count, now);
+        int rc = reconcile_probe_send(client, reconcile, k, count, now);
         if (rc != 0)
             return rc;
     }
@@ -378,136 +398,143 @@ static int mend_probe(struct client *client, struct mend *mend, struct kho_now n
 
 /* --- Windows ---------------------------------------------------------------------------------- */
 
-/* All sources were tried. In a listing some replicas may not have been heard: they are now. */
-static void mend_exhausted(struct client *client, struct mend *mend, struct mend_slot *slot)
+/* Handles a key whose sources have all failed. A listing may not have waited for every replica, so
+ * it first probes all of them. */
+static void reconcile_exhausted(struct client *client, struct reconcile *reconcile,
+                                struct reconcile_slot *slot)
 {
-    if ((mend_here(mend) & (columns_t)~slot->probed) != 0 && slot->tries < MEND_TRIES) {
-        mend->thorough = true;
+    if ((reconcile_active(reconcile) & (replica_mask_t)~slot->probed) != 0 &&
+        slot->tries < RECONCILE_TRIES) {
+        reconcile->thorough = true;
         slot->again = true;
         return;
     }
-    mend_settle(client, mend, slot, mend_without_source(mend, slot));
+    reconcile_settle(client, reconcile, slot, reconcile_without_source(reconcile, slot));
 }
 
-/* Settles what nobody can go on with; says what is left to do in this window. */
-static bool mend_left(struct client *client, struct mend *mend, bool *ret_probe)
+/* Settles the keys that cannot make progress. Returns true if the window has unsettled keys, and
+ * sets *ret_probe if some need a probe. */
+static bool reconcile_left(struct client *client, struct reconcile *reconcile, bool *ret_probe)
 {
     bool left = false;
     *ret_probe = false;
-    for (uint32_t i = 0; i < mend->window; i++) {
-        struct mend_slot *slot = &mend->slots[i];
+    for (uint32_t i = 0; i < reconcile->window; i++) {
+        struct reconcile_slot *slot = &reconcile->slots[i];
         if (slot->settled)
             continue;
-        if (mend_here(mend) == 0)
-            mend_settle(client, mend, slot, KHO_EUNAVAILABLE);
-        else if (!slot->again && (slot->sources & mend_here(mend)) == 0)
-            mend_exhausted(client, mend, slot);
+        if (reconcile_active(reconcile) == 0)
+            reconcile_settle(client, reconcile, slot, KHO_EUNAVAILABLE);
+        else if (!slot->again && (slot->sources & reconcile_active(reconcile)) == 0)
+            reconcile_exhausted(client, reconcile, slot);
         left |= !slot->settled;
         *ret_probe |= !slot->settled && slot->again;
     }
     return left;
 }
 
-/* Takes what the owner listed for what a probe would tell, and the record that came along. False:
- * the key is to be probed. */
-static bool mend_listed(struct client *client, struct mend *mend, struct mend_slot *slot)
+/* Uses the owner's listing, and its record if there is one, instead of a probe. Returns false if
+ * the key must be probed. */
+static bool reconcile_listed(struct client *client, struct reconcile *reconcile,
+                             struct reconcile_slot *slot)
 {
-    struct mend_entry *entry = mend_entry_of(mend, slot);
-    const struct floors *floors = mend->floors;
+    struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
+    const struct watermarks *watermarks = reconcile->watermarks;
     struct record record = {0};
-    if (floors == NULL || entry->state != WIRE_PRESENT || entry->have == 0 ||
-        (mend_here(mend) & (columns_t) ~(entry->have | floors->told)) != 0)
+    if (watermarks == NULL || entry->state != WIRE_PRESENT || entry->have == 0 ||
+        (reconcile_active(reconcile) & (replica_mask_t) ~(entry->have | watermarks->reported)) != 0)
         return false;
-    for (uint32_t k = 0; k < mend->replicas; k++) {
-        bool has = (entry->have & column_bit(k)) != 0;
-        slot->told[k] = (struct wire_probe_answer){
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        bool has = (entry->have & replica_bit(k)) != 0;
+        slot->reported[k] = (struct wire_probe_response){
             .version = has ? entry->version : (struct version){0},
             .state = has ? WIRE_PRESENT : WIRE_ABSENT,
-            .floor = floors->columns[k].floor,
-            .drops = floors->columns[k].drops,
+            .watermark = watermarks->per_replica[k].watermark,
+            .purge_generation = watermarks->per_replica[k].purge_generation,
         };
     }
-    slot->probed = mend_here(mend);
-    mend_decide(client, mend, slot);
+    slot->probed = reconcile_active(reconcile);
+    reconcile_decide(client, reconcile, slot);
     if (!slot->settled && entry->record != NULL &&
         record_decode(entry->record, entry->record_len, &record) == (int)entry->record_len &&
         version_compare(record.version, entry->version) == 0 && !record_is_tombstone(&record) &&
-        fetch_check(client, mend->collection, entry->place.partition, entry->place.tag, &record) ==
-            0) {
+        fetch_check(client, reconcile->collection, entry->position.partition,
+                    entry->position.fingerprint, &record) == 0) {
         slot->bytes = entry->record;
         slot->len = entry->record_len;
-        mend->held_bytes += slot->len;
+        reconcile->held_bytes += slot->len;
     }
     return true;
 }
 
-static int mend_window(struct client *client, struct mend *mend, struct kho_now now)
+static int reconcile_window(struct client *client, struct reconcile *reconcile, struct kho_now now)
 {
     bool probe = false;
-    mend->window = (uint32_t)kho_min(mend->count - mend->first, FETCH_MAX);
-    KHO_ASSERT(mend->window > 0);
-    mend->slots = client_allocate_zeroed(client, (size_t)mend->window * sizeof *mend->slots);
-    if (mend->slots == NULL)
+    reconcile->window = (uint32_t)kho_min(reconcile->count - reconcile->first, FETCH_MAX);
+    KHO_ASSERT(reconcile->window > 0);
+    reconcile->slots =
+        client_allocate_zeroed(client, (size_t)reconcile->window * sizeof *reconcile->slots);
+    if (reconcile->slots == NULL)
         return -ENOMEM;
-    for (uint32_t i = 0; i < mend->window; i++) {
-        const struct mend_entry *entry = &mend->entries[mend->first + i];
-        mend->slots[i].listed = entry->have;
-        mend->slots[i].listed_version = entry->version;
-        mend->slots[i].listed_state = entry->state;
-        mend->slots[i].again = !mend_listed(client, mend, &mend->slots[i]);
-        probe |= mend->slots[i].again;
+    for (uint32_t i = 0; i < reconcile->window; i++) {
+        const struct reconcile_entry *entry = &reconcile->entries[reconcile->first + i];
+        reconcile->slots[i].listed = entry->have;
+        reconcile->slots[i].listed_version = entry->version;
+        reconcile->slots[i].listed_state = entry->state;
+        reconcile->slots[i].again = !reconcile_listed(client, reconcile, &reconcile->slots[i]);
+        probe |= reconcile->slots[i].again;
     }
     if (probe)
-        return mend_probe(client, mend, now);
-    mend_next(client, mend, now);
+        return reconcile_probe(client, reconcile, now);
+    reconcile_next(client, reconcile, now);
     return 0;
 }
 
-/* A phase is over: what comes next? */
-void mend_next(struct client *client, struct mend *mend, struct kho_now now)
+void reconcile_next(struct client *client, struct reconcile *reconcile, struct kho_now now)
 {
     bool probe;
     int rc = 0;
-    if (mend_left(client, mend, &probe)) {
+    if (reconcile_left(client, reconcile, &probe)) {
         if (!probe) {
-            mend_read(client, mend, now);
+            reconcile_read(client, reconcile, now);
             return;
         }
-        rc = mend_probe(client, mend, now);
+        rc = reconcile_probe(client, reconcile, now);
     } else {
-        client_release(client, mend->slots);
-        mend->slots = NULL;
-        mend->first += mend->window;
-        mend->window = 0;
-        mend_move(mend, MEND_IDLE);
-        if (mend->first == mend->count || mend_here(mend) == 0) {
-            for (uint32_t i = mend->first; i < mend->count; i++)
-                mend->entries[i].status = KHO_EUNAVAILABLE;
-            mend_end(client, mend, 0, now);
+        client_release(client, reconcile->slots);
+        reconcile->slots = NULL;
+        reconcile->first += reconcile->window;
+        reconcile->window = 0;
+        reconcile_set_phase(reconcile, RECONCILE_IDLE);
+        if (reconcile->first == reconcile->count || reconcile_active(reconcile) == 0) {
+            for (uint32_t i = reconcile->first; i < reconcile->count; i++)
+                reconcile->entries[i].status = KHO_EUNAVAILABLE;
+            reconcile_end(client, reconcile, 0, now);
             return;
         }
-        rc = mend_window(client, mend, now);
+        rc = reconcile_window(client, reconcile, now);
     }
     if (rc != 0)
-        mend_end(client, mend, rc, now);
+        reconcile_end(client, reconcile, rc, now);
 }
 
-int mend_start(struct client *client, struct mend *mend, struct kho_now now)
+int reconcile_start(struct client *client, struct reconcile *reconcile, struct kho_now now)
 {
-    KHO_ASSERT(mend->phase == MEND_IDLE && mend->count > 0 && mend->skip != mend_all(mend));
-    mend->gone = 0;
-    mend->copied = mend->copied_bytes = 0;
-    mend->first = mend->window = 0;
-    if (mend->reach == 0) /* else what the last one learned of the records' lengths */
-        mend->reach = 16;
-    mend->held_bytes = 0;
-    mend->thorough = false;
-    for (uint32_t k = 0; k < mend->replicas; k++) {
-        mend->columns[k].mend = mend;
-        mend->columns[k].status = mend->columns[k].refusal = 0;
+    KHO_ASSERT(reconcile->phase == RECONCILE_IDLE && reconcile->count > 0 &&
+               reconcile->skip != reconcile_all(reconcile));
+    reconcile->gone = 0;
+    reconcile->copied = reconcile->copied_bytes = 0;
+    reconcile->first = reconcile->window = 0;
+    /* Otherwise keep the value that the last run derived from the record sizes. */
+    if (reconcile->reach == 0)
+        reconcile->reach = 16;
+    reconcile->held_bytes = 0;
+    reconcile->thorough = false;
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        reconcile->per_replica[k].reconcile = reconcile;
+        reconcile->per_replica[k].status = reconcile->per_replica[k].refusal = 0;
     }
-    int rc = mend_window(client, mend, now);
+    int rc = reconcile_window(client, reconcile, now);
     if (rc != 0)
-        mend_stop(client, mend);
+        reconcile_stop(client, reconcile);
     return rc;
 }

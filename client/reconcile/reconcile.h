@@ -1,101 +1,120 @@
-/* mend.h: brings some keys of one replica set, named by their tags, to agreement: asks who has
- * which version, reads the newest, copies it to those that lack it. A listing uses it as a get does
- * (a majority must have what is returned), repair to make all replicas equal. */
-#ifndef KHO_CLIENT_MEND_H
-#define KHO_CLIENT_MEND_H
+/* reconcile.h: brings the replicas of some keys to the newest version. The keys belong to one
+ * replica set and are identified by fingerprint.
+ *
+ * A reconciliation queries the versions, reads the newest record, and copies it to the replicas
+ * that lack it. A listing uses it for read repair, because a majority must have every record that
+ * is returned. A repair uses it to make all replicas equal. */
+#ifndef KHO_CLIENT_RECONCILE_RECONCILE_H
+#define KHO_CLIENT_RECONCILE_RECONCILE_H
 
 #include "client/reconcile/fetch.h"
 #include "client/reconcile/list_merge.h"
 #include "client/reconcile/throttle.h"
 #include "client/reconcile/watermarks.h"
 
-#define MEND_BYTES_MAX (1u << 20) /* of records held at once; one larger record may pass it */
-/* With a pace: so much at once, in frames of about so much, which hold up nobody for long. */
-#define MEND_PACED_BYTES (256u << 10)
-#define MEND_PACED_FRAME (32u << 10)
-#define MEND_TRIES       4u /* a key whose drop number or version moved is tried so often */
+/* Limit on buffered record bytes; the last record may exceed it. */
+#define RECONCILE_BYTES_MAX (1u << 20)
+/* The buffer limit and approximate frame size when throttled. They are small, so that other
+ * requests are not delayed for long. */
+#define RECONCILE_THROTTLED_BYTES (256u << 10)
+#define RECONCILE_THROTTLED_FRAME (32u << 10)
+/* Maximum attempts for a key whose purge generation or version keeps changing. */
+#define RECONCILE_TRIES 4u
 
-struct mend;
-struct mend_slot;
+struct reconcile;
+struct reconcile_slot;
 
-/* One key. Everything but `place` is the result; with `floors` (below) the owner says before what
- * it listed: version, state, `have`, and the record where it came along. */
-struct mend_entry {
-    struct place place;
-    int status; /* 0; KHO_EDAMAGED: nobody has the newest value; KHO_EUNAVAILABLE: who has it, or a
-                   majority, is out of reach; KHO_EUNKNOWN: episodes leave too few votes; a write's
-                   refusal */
-    struct version version; /* zero: no record */
-    uint8_t state;          /* ABSENT, PRESENT, TOMBSTONE */
-    columns_t have;         /* columns that durably have that version or more, value included */
-    const uint8_t *record;  /* its bytes, lent until the end, or NULL */
+/* One key. The owner sets `position`, and the other fields receive the result. If the owner
+ * supplies `watermarks`, it also presets what it has listed: `version`, `state`, `have`, and the
+ * record if the listing included it. */
+struct reconcile_entry {
+    struct position position;
+    /* 0, the error of a refused write, KHO_EDAMAGED if no replica has the newest value,
+     * KHO_EUNAVAILABLE if a majority or the replicas with the value are unreachable, or
+     * KHO_EUNKNOWN if damage markers leave too few votes. */
+    int status;
+    struct version version; /* zero if there is no record */
+    uint8_t state;          /* ABSENT, PRESENT or TOMBSTONE */
+    /* Replicas that durably have this version or a newer one, with its value. */
+    replica_mask_t have;
+    /* The encoded record, borrowed until the reconciliation ends, or NULL. */
+    const uint8_t *record;
     uint32_t record_len;
 };
 
-/* A record that was read: lent for the call. It may come more than once for an entry (then the last
- * counts), and is worth nothing unless the entry's status is 0 at the end. */
-typedef void (*mend_record_fn)(struct client *client, struct mend *mend, uint32_t index,
-                               const struct record *record, struct kho_now now);
-/* The end, once, unless stopped: 0 with every entry's result; KHO_EEPOCHOLD; -ENOMEM. */
-typedef void (*mend_end_fn)(struct client *client, struct mend *mend, int status,
-                            struct kho_now now);
+/* Delivers a record that was read. The record is borrowed for the duration of the callback. If an
+ * entry is delivered more than once, the last record applies. It is valid only if the entry's final
+ * status is 0. */
+typedef void (*reconcile_record_fn)(struct client *client, struct reconcile *reconcile,
+                                    uint32_t index, const struct record *record,
+                                    struct kho_now now);
+/* Called once when the reconciliation ends, unless it was stopped. `status` is 0 (each entry then
+ * has its result), KHO_EEPOCHOLD or -ENOMEM. */
+typedef void (*reconcile_end_fn)(struct client *client, struct reconcile *reconcile, int status,
+                                 struct kho_now now);
 
-enum mend_phase { MEND_IDLE, MEND_PROBE, MEND_READ, MEND_WRITE };
+enum reconcile_phase { RECONCILE_IDLE, RECONCILE_PROBE, RECONCILE_READ, RECONCILE_WRITE };
 
-/* One replica. */
-struct mend_column {
-    struct mend *mend;
-    bool asked; /* a request of probe or write is under way */
+/* The state of one replica. */
+struct reconcile_replica {
+    struct reconcile *reconcile;
+    bool requested; /* a probe or write request is in flight */
     struct request request;
     uint8_t *body;
-    uint32_t first, count; /* of the slots in the write under way (in order of slots) */
-    uint32_t next;         /* slot at which the next write begins */
+    /* First slot of the write in flight, and its number of unconfirmed records. */
+    uint32_t first, count;
+    uint32_t next; /* the slot at which the next write begins */
     bool suspect;
-    int status;  /* why it is out, when it is in `gone` */
-    int refusal; /* the first refusal of a copy there */
+    int status;  /* why the replica failed, if it is in `gone` */
+    int refusal; /* the first error with which the replica refused a copy */
     struct fetch fetch;
 };
 
-struct mend {
-    /* Filled by the owner, who zeroes it first. */
+struct reconcile {
+    /* The owner zeroes the struct and sets these fields. */
     uint32_t collection;
-    uint8_t replicas; /* columns: those of layouts_nodes() */
-    uint16_t nodes[COLUMNS_MAX];
-    struct layouts layouts;
-    columns_t skip;      /* columns that are not asked */
-    uint8_t votes, acks; /* Q and W in each layout; 0: repair, all that answer are made equal */
-    bool heads;          /* with votes: the values aren't wanted */
-    const struct floors *floors; /* NULL, or told before the entries were listed */
-    struct mend_entry *entries;  /* all of one shard of each node; the owner's until the end */
+    uint8_t replicas; /* number of replicas in `nodes`, over both placements */
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct placements placements;
+    replica_mask_t skip; /* replicas that are not contacted */
+    /* Q and W per placement; 0 in a repair, which updates all responding replicas. */
+    uint8_t votes, acks;
+    bool headers_only; /* the owner does not need the values; used only with votes */
+    /* NULL, or watermarks that were queried before the entries were listed. */
+    const struct watermarks *watermarks;
+    /* All on one shard of each node; borrowed until the reconciliation ends. */
+    struct reconcile_entry *entries;
     uint32_t count;
     uint64_t deadline_ns;
-    uint64_t ask_ns;       /* each request has so long; 0: all until deadline_ns */
-    uint64_t stall_ns;     /* see struct request; it can postpone the deadline of a read */
-    struct pace *pace;     /* NULL: as fast as it goes, as many bytes at once as memory may hold */
-    mend_record_fn record; /* may be NULL */
-    mend_end_fn end;
+    /* Timeout of each request; if 0, deadline_ns applies to all requests. */
+    uint64_t timeout_ns;
+    uint64_t stall_ns;          /* see struct request; it can postpone the deadline of a read */
+    struct throttle *throttle;  /* NULL means no rate limit, and the larger buffer limit */
+    reconcile_record_fn record; /* may be NULL */
+    reconcile_end_fn end;
     void *owner;
 
-    /* Results, beside those in the entries. */
-    columns_t gone; /* columns that failed on the way, with their status */
+    /* Results, in addition to those in the entries. */
+    replica_mask_t gone; /* replicas whose requests failed; each has its own `status` */
     uint64_t copied;
     uint64_t copied_bytes;
 
-    /* The mend's own. */
-    enum mend_phase phase;
-    struct mend_column columns[COLUMNS_MAX];
-    struct mend_slot *slots; /* of the window */
-    uint32_t first, window;  /* entries first to first + window are worked on */
-    uint32_t reach;          /* entries asked in one read */
-    bool thorough;           /* probes wait for all replicas */
-    bool waits;              /* for the pace: nothing is under way until mend_go_on() */
+    /* Private state. */
+    enum reconcile_phase phase;
+    struct reconcile_replica per_replica[REPLICA_INDEXES_MAX];
+    struct reconcile_slot *slots; /* one per entry of the window */
+    uint32_t first, window; /* the current window covers `window` entries from index `first` */
+    uint32_t reach;         /* maximum number of keys per read */
+    bool thorough;          /* probes wait for all replicas, not just for a quorum */
+    /* Paused by the throttle; nothing is in flight until reconcile_resume(). */
+    bool waits;
     uint64_t held_bytes;
     uint64_t read_bytes;
 };
 
-/* 0, or -ENOMEM: nothing happened. */
-int mend_start(struct client *client, struct mend *mend, struct kho_now now);
-/* Forgets what is under way, frees everything of its own. Takes a zeroed one. */
-void mend_stop(struct client *client, struct mend *mend);
+/* Starts to reconcile the entries. Returns 0, or -ENOMEM with no request in flight. */
+int reconcile_start(struct client *client, struct reconcile *reconcile, struct kho_now now);
+/* Cancels the requests in flight and frees the private memory. A zeroed struct is allowed. */
+void reconcile_stop(struct client *client, struct reconcile *reconcile);
 
 #endif

@@ -1,44 +1,48 @@
-/* mend_copy.c: owns the second half of a mend: records read from those that have them, and copied
- * to those that lack them.
+/* reconcile_copy.c: implements the READ and WRITE phases of a reconciliation.
  *
- * READ asks each column for the slots whose first untried source it is, sized after what came
- * before; a record that can't be had there is left to the next source. What is only wanted by a
- * listing is handed on and settled; what is lacked somewhere is held until it is copied. When the
- * held records pass their bound, reading stops and WRITE begins: to every column its records in
- * order, one frame at a time, a large value in a request of its own. Then mend.c looks what is
- * left.
- */
+ * READ requests each key from its first untried source. The number of keys per request adapts to
+ * the sizes of earlier records. If a source cannot supply a record, the next source is tried later.
+ * A record that only a listing needs is delivered and settled at once. A record that some replica
+ * lacks is buffered until it has been copied.
+ *
+ * When the buffered records exceed their limit, reading stops and WRITE begins. Each replica gets
+ * its records in order, one frame at a time, and a large value gets its own request. reconcile.c
+ * then checks what remains. */
 #include "client/reconcile/reconcile_copy.h"
 
 #include "client/reconcile/reconcile_internal.h"
 
 /* --- Read ------------------------------------------------------------------------------------- */
 
-static void mend_write(struct client *client, struct mend *mend, struct kho_now now);
+static void reconcile_write(struct client *client, struct reconcile *reconcile, struct kho_now now);
 
-/* Of records held at once. */
-static uint64_t mend_bytes_max(const struct mend *mend)
+/* Returns the limit on buffered record bytes. */
+static uint64_t reconcile_bytes_max(const struct reconcile *reconcile)
 {
-    return mend->pace != NULL && mend->pace->bound != 0 ? MEND_PACED_BYTES : MEND_BYTES_MAX;
+    return reconcile->throttle != NULL && reconcile->throttle->bound != 0
+               ? RECONCILE_THROTTLED_BYTES
+               : RECONCILE_BYTES_MAX;
 }
 
-/* A newer version than any that was told: only this column has it. */
-static void mend_newer(const struct mend *mend, struct mend_slot *slot, uint32_t k,
-                       const struct record *record)
+/* Handles a record that is newer than every probed version. Only replica `k` is known to have
+ * it. */
+static void reconcile_newer(const struct reconcile *reconcile, struct reconcile_slot *slot,
+                            uint32_t k, const struct record *record)
 {
-    struct mend_entry *entry = mend_entry_of(mend, slot);
+    struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
     entry->version = record->version;
-    entry->have = slot->sources = column_bit(k);
-    slot->targets = mend_here(mend) & slot->probed & (columns_t)~column_bit(k);
+    entry->have = slot->sources = replica_bit(k);
+    slot->targets = reconcile_active(reconcile) & slot->probed & (replica_mask_t)~replica_bit(k);
     if (record_is_tombstone(record))
-        mend_spare_floors(mend, slot);
-    if (mend->votes > 0 && layouts_have(mend->layouts, entry->have, mend->acks))
+        reconcile_skip_purged(reconcile, slot);
+    if (reconcile->votes > 0 &&
+        placements_have(reconcile->placements, entry->have, reconcile->acks))
         slot->targets = 0;
 }
 
-/* Keeps a record until it is copied. False: no memory. */
-static bool mend_hold(struct client *client, struct mend *mend, struct mend_slot *slot,
-                      const struct record *record)
+/* Buffers a record until it has been copied. Returns false if memory runs out. */
+static bool reconcile_hold(struct client *client, struct reconcile *reconcile,
+                           struct reconcile_slot *slot, const struct record *record)
 {
     size_t size = record_size(record);
     KHO_ASSERT(record->value != NULL || record->stored_len == 0);
@@ -46,249 +50,259 @@ static bool mend_hold(struct client *client, struct mend *mend, struct mend_slot
     if (bytes == NULL)
         return false;
     struct record copy = *record;
-    copy.version.counter += KHO_PLANTED(repair_raises_version);
+    copy.version.counter += KHO_MUTATION(repair_raises_version);
     record_encode(&copy, bytes);
     slot->bytes = slot->held = bytes;
     slot->len = (uint32_t)size;
-    mend->held_bytes += size;
+    reconcile->held_bytes += size;
     return true;
 }
 
-static void mend_read_check(struct client *client, struct mend *mend, struct kho_now now)
+static void reconcile_read_check(struct client *client, struct reconcile *reconcile,
+                                 struct kho_now now)
 {
-    for (uint32_t k = 0; k < mend->replicas; k++)
-        if (mend->columns[k].fetch.active)
+    for (uint32_t k = 0; k < reconcile->replicas; k++)
+        if (reconcile->per_replica[k].fetch.active)
             return;
-    mend_write(client, mend, now);
+    reconcile_write(client, reconcile, now);
 }
 
-static void mend_fetched(struct client *client, struct fetch *fetch, uint32_t name, int status,
-                         uint8_t state, const struct record *record, struct kho_now now)
+static void reconcile_fetched(struct client *client, struct fetch *fetch, uint32_t name, int status,
+                              uint8_t state, const struct record *record, struct kho_now now)
 {
-    struct mend_column *column = fetch->owner;
-    struct mend *mend = column->mend;
-    uint32_t k = (uint32_t)(column - mend->columns);
-    struct mend_slot *slot = &mend->slots[name];
-    struct mend_entry *entry = mend_entry_of(mend, slot);
+    struct reconcile_replica *replica = fetch->owner;
+    struct reconcile *reconcile = replica->reconcile;
+    uint32_t k = (uint32_t)(replica - reconcile->per_replica);
+    struct reconcile_slot *slot = &reconcile->slots[name];
+    struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
     if (status != 0 || record == NULL || version_compare(record->version, entry->version) < 0) {
-        slot->sources &= (columns_t)~column_bit(k); /* damaged there: another is asked next */
+        /* This source is damaged, so the next one is tried. */
+        slot->sources &= (replica_mask_t)~replica_bit(k);
         return;
     }
     if (version_compare(record->version, entry->version) > 0)
-        mend_newer(mend, slot, k, record);
+        reconcile_newer(reconcile, slot, k, record);
     entry->state = state;
     bool whole = record->value != NULL || record_is_tombstone(record) || record->stored_len == 0;
     if (slot->targets != 0 && !whole)
-        return; /* only the head was asked, and now the value is needed: read again */
-    mend->read_bytes += record_size(record);
-    if (mend->record != NULL)
-        mend->record(client, mend, mend->first + name, record, now);
+        return; /* only the header was read, but a copy needs the value, so read again */
+    reconcile->read_bytes += record_size(record);
+    if (reconcile->record != NULL)
+        reconcile->record(client, reconcile, reconcile->first + name, record, now);
     if (slot->targets == 0) {
-        mend_settle(client, mend, slot, 0);
+        reconcile_settle(client, reconcile, slot, 0);
         return;
     }
-    if (!mend_hold(client, mend, slot, record)) {
-        mend_end(client, mend, -ENOMEM, now);
-    } else if (mend->held_bytes > mend_bytes_max(mend)) {
-        fetch_stop(client, fetch); /* the rest is read when this has been copied */
-        mend_read_check(client, mend, now);
+    if (!reconcile_hold(client, reconcile, slot, record)) {
+        reconcile_end(client, reconcile, -ENOMEM, now);
+    } else if (reconcile->held_bytes > reconcile_bytes_max(reconcile)) {
+        /* The remaining keys are read after these records have been copied. */
+        fetch_stop(client, fetch);
+        reconcile_read_check(client, reconcile, now);
     }
 }
 
-static void mend_fetch_ended(struct client *client, struct fetch *fetch, int status,
-                             struct kho_now now)
+static void reconcile_fetch_ended(struct client *client, struct fetch *fetch, int status,
+                                  struct kho_now now)
 {
-    struct mend_column *column = fetch->owner;
-    struct mend *mend = column->mend;
-    uint32_t k = (uint32_t)(column - mend->columns);
-    if (status != 0 && mend_column_failed(client, mend, k, status, now))
+    struct reconcile_replica *replica = fetch->owner;
+    struct reconcile *reconcile = replica->reconcile;
+    uint32_t k = (uint32_t)(replica - reconcile->per_replica);
+    if (status != 0 && reconcile_replica_failed(client, reconcile, k, status, now))
         return;
-    mend_read_check(client, mend, now);
+    reconcile_read_check(client, reconcile, now);
 }
 
-/* What one column is asked for: slots whose first source it is. */
-static uint32_t mend_read_asks(const struct mend *mend, uint32_t k, struct fetch_ask *asks)
+/* Collects the keys for which replica `k` is the first source. Returns their number. */
+static uint32_t reconcile_read_keys(const struct reconcile *reconcile, uint32_t k,
+                                    struct fetch_key *keys)
 {
     uint32_t count = 0;
-    for (uint32_t i = 0; i < mend->window && count < mend->reach; i++) {
-        const struct mend_slot *slot = &mend->slots[i];
-        columns_t sources = slot->sources & mend_here(mend);
+    for (uint32_t i = 0; i < reconcile->window && count < reconcile->reach; i++) {
+        const struct reconcile_slot *slot = &reconcile->slots[i];
+        replica_mask_t sources = slot->sources & reconcile_active(reconcile);
         if (slot->settled || slot->bytes != NULL || sources == 0 ||
             (uint32_t)__builtin_ctz(sources) != k)
             continue;
-        struct place place = mend->entries[mend->first + i].place;
-        asks[count++] = (struct fetch_ask){.partition = place.partition,
-                                           .tag = place.tag,
-                                           .head = mend->heads && slot->targets == 0,
+        struct position position = reconcile->entries[reconcile->first + i].position;
+        keys[count++] = (struct fetch_key){.partition = position.partition,
+                                           .fingerprint = position.fingerprint,
+                                           .header = reconcile->headers_only && slot->targets == 0,
                                            .name = i};
     }
     return count;
 }
 
-void mend_go_on(struct client *client, struct mend *mend, uint64_t deadline_ns, struct kho_now now)
+void reconcile_resume(struct client *client, struct reconcile *reconcile, uint64_t deadline_ns,
+                      struct kho_now now)
 {
-    KHO_ASSERT(mend->waits);
-    mend->waits = false;
-    mend->deadline_ns = deadline_ns;
-    mend_read(client, mend, now);
+    KHO_ASSERT(reconcile->waits);
+    reconcile->waits = false;
+    reconcile->deadline_ns = deadline_ns;
+    reconcile_read(client, reconcile, now);
 }
 
-void mend_read(struct client *client, struct mend *mend, struct kho_now now)
+void reconcile_read(struct client *client, struct reconcile *reconcile, struct kho_now now)
 {
-    struct fetch_ask asks[FETCH_MAX];
-    if (mend->pace != NULL && !pace_may(mend->pace, now)) {
-        mend->waits = true;
+    struct fetch_key keys[FETCH_MAX];
+    if (reconcile->throttle != NULL && !throttle_allows(reconcile->throttle, now)) {
+        reconcile->waits = true;
         return;
     }
-    mend_move(mend, MEND_READ);
-    mend_round(mend, now);
-    mend->read_bytes = 0;
-    for (uint32_t k = 0; k < mend->replicas; k++) {
-        uint32_t count = mend_read_asks(mend, k, asks);
+    reconcile_set_phase(reconcile, RECONCILE_READ);
+    reconcile_renew_deadline(reconcile, now);
+    reconcile->read_bytes = 0;
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        uint32_t count = reconcile_read_keys(reconcile, k, keys);
         if (count == 0)
             continue;
-        struct mend_column *column = &mend->columns[k];
-        column->fetch.node = mend->nodes[k];
-        column->fetch.collection = mend->collection;
-        column->fetch.deadline_ns = mend->deadline_ns;
-        column->fetch.stall_ns = mend->stall_ns;
-        column->fetch.record = mend_fetched;
-        column->fetch.end = mend_fetch_ended;
-        column->fetch.owner = column;
-        if (fetch_start(client, &column->fetch, asks, count, now) != 0) {
-            mend_end(client, mend, -ENOMEM, now);
+        struct reconcile_replica *replica = &reconcile->per_replica[k];
+        replica->fetch.node = reconcile->nodes[k];
+        replica->fetch.collection = reconcile->collection;
+        replica->fetch.deadline_ns = reconcile->deadline_ns;
+        replica->fetch.stall_ns = reconcile->stall_ns;
+        replica->fetch.record = reconcile_fetched;
+        replica->fetch.end = reconcile_fetch_ended;
+        replica->fetch.owner = replica;
+        if (fetch_start(client, &replica->fetch, keys, count, now) != 0) {
+            reconcile_end(client, reconcile, -ENOMEM, now);
             return;
         }
     }
-    mend_read_check(client, mend, now); /* all may have come along */
+    /* No read was needed if the listing included all records. */
+    reconcile_read_check(client, reconcile, now);
 }
 
 /* --- Write ------------------------------------------------------------------------------------ */
 
-static bool mend_waits(const struct mend_slot *slot, uint32_t k)
+static bool reconcile_waits(const struct reconcile_slot *slot, uint32_t k)
 {
-    return slot->bytes != NULL && (slot->targets & column_bit(k)) != 0;
+    return slot->bytes != NULL && (slot->targets & replica_bit(k)) != 0;
 }
 
-/* All copies of this round have ended. */
-static void mend_wrote(struct client *client, struct mend *mend, struct kho_now now)
+/* Settles the copied keys after all writes of this round have ended, and starts the next phase. */
+static void reconcile_wrote(struct client *client, struct reconcile *reconcile, struct kho_now now)
 {
-    for (uint32_t i = 0; i < mend->window; i++) {
-        struct mend_slot *slot = &mend->slots[i];
+    for (uint32_t i = 0; i < reconcile->window; i++) {
+        struct reconcile_slot *slot = &reconcile->slots[i];
         if (slot->settled || slot->bytes == NULL)
             continue;
-        mend_forget(client, mend, slot);
-        const struct mend_entry *entry = mend_entry_of(mend, slot);
-        bool enough = mend->votes > 0 && layouts_have(mend->layouts, entry->have, mend->acks);
-        if (enough || (!slot->again && mend->votes == 0))
-            mend_settle(client, mend, slot, enough ? 0 : slot->refusal);
-        else if (!slot->again || slot->tries >= MEND_TRIES)
-            mend_settle(client, mend, slot, slot->refusal != 0 ? slot->refusal : KHO_EUNAVAILABLE);
+        reconcile_release_record(client, reconcile, slot);
+        const struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
+        bool enough = reconcile->votes > 0 &&
+                      placements_have(reconcile->placements, entry->have, reconcile->acks);
+        if (enough || (!slot->again && reconcile->votes == 0))
+            reconcile_settle(client, reconcile, slot, enough ? 0 : slot->refusal);
+        else if (!slot->again || slot->tries >= RECONCILE_TRIES)
+            reconcile_settle(client, reconcile, slot,
+                             slot->refusal != 0 ? slot->refusal : KHO_EUNAVAILABLE);
     }
-    /* Reads are sized after what came: many small records at once, few large ones. */
-    uint64_t most = mend_bytes_max(mend);
-    if (mend->read_bytes > most)
-        mend->reach = (uint32_t)kho_max(mend->reach / 4, 1);
-    else if (mend->read_bytes < most / 4)
-        mend->reach = (uint32_t)kho_min((uint64_t)mend->reach * 2, FETCH_MAX);
-    mend_next(client, mend, now);
+    /* Adapt the number of keys per read: many if the records were small, few if they were large. */
+    uint64_t most = reconcile_bytes_max(reconcile);
+    if (reconcile->read_bytes > most)
+        reconcile->reach = (uint32_t)kho_max(reconcile->reach / 4, 1);
+    else if (reconcile->read_bytes < most / 4)
+        reconcile->reach = (uint32_t)kho_min((uint64_t)reconcile->reach * 2, FETCH_MAX);
+    reconcile_next(client, reconcile, now);
 }
 
-static void mend_write_check(struct client *client, struct mend *mend, struct kho_now now)
+static void reconcile_write_check(struct client *client, struct reconcile *reconcile,
+                                  struct kho_now now)
 {
-    for (uint32_t k = 0; k < mend->replicas; k++)
-        if (mend->columns[k].asked)
+    for (uint32_t k = 0; k < reconcile->replicas; k++)
+        if (reconcile->per_replica[k].requested)
             return;
-    mend_wrote(client, mend, now);
+    reconcile_wrote(client, reconcile, now);
 }
 
-static int mend_write_column(struct client *client, struct mend *mend, uint32_t k,
-                             struct kho_now now);
+static int reconcile_write_replica(struct client *client, struct reconcile *reconcile, uint32_t k,
+                                   struct kho_now now);
 
-static void mend_write_frame(struct client *client, struct request *request,
-                             const struct wire_head *head, const uint8_t *body, size_t len,
-                             struct kho_now now)
+static void reconcile_write_frame(struct client *client, struct request *request,
+                                  const struct wire_header *header, const uint8_t *body, size_t len,
+                                  struct kho_now now)
 {
-    struct mend_column *column = request->owner;
-    struct mend *mend = column->mend;
-    uint32_t k = (uint32_t)(column - mend->columns);
+    struct reconcile_replica *replica = request->owner;
+    struct reconcile *reconcile = replica->reconcile;
+    uint32_t k = (uint32_t)(replica - reconcile->per_replica);
     (void)client;
     (void)now;
-    for (uint32_t i = 0; i < head->count && len >= WIRE_STATUS_ANSWER; i++) {
-        while (column->first < column->next && !mend_waits(&mend->slots[column->first], k))
-            column->first++;
-        if (column->first == column->next)
+    for (uint32_t i = 0; i < header->count && len >= WIRE_STATUS_RESPONSE; i++) {
+        while (replica->first < replica->next &&
+               !reconcile_waits(&reconcile->slots[replica->first], k))
+            replica->first++;
+        if (replica->first == replica->next)
             return;
-        struct mend_slot *slot = &mend->slots[column->first++];
+        struct reconcile_slot *slot = &reconcile->slots[replica->first++];
         int status = (int32_t)kho_load32(body);
         if (status > 0)
             status = KHO_EMALFORMED;
-        slot->targets &= (columns_t)~column_bit(k);
-        column->count--;
+        slot->targets &= (replica_mask_t)~replica_bit(k);
+        replica->count--;
         if (status == 0) {
-            mend_entry_of(mend, slot)->have |= column_bit(k);
-            mend->copied++;
-            mend->copied_bytes += slot->len;
+            reconcile_entry_of(reconcile, slot)->have |= replica_bit(k);
+            reconcile->copied++;
+            reconcile->copied_bytes += slot->len;
         } else {
-            slot->again |= status == KHO_EDROPPED;
+            slot->again |= status == KHO_EPURGED;
             slot->refusal = slot->refusal != 0 ? slot->refusal : status;
-            if (status != KHO_EDROPPED && column->refusal == 0)
-                column->refusal = status;
+            if (status != KHO_EPURGED && replica->refusal == 0)
+                replica->refusal = status;
         }
-        body += WIRE_STATUS_ANSWER;
-        len -= WIRE_STATUS_ANSWER;
+        body += WIRE_STATUS_RESPONSE;
+        len -= WIRE_STATUS_RESPONSE;
     }
 }
 
-static void mend_write_ended(struct client *client, struct request *request, int status,
-                             struct kho_now now)
+static void reconcile_write_ended(struct client *client, struct request *request, int status,
+                                  struct kho_now now)
 {
-    struct mend_column *column = request->owner;
-    struct mend *mend = column->mend;
-    uint32_t k = (uint32_t)(column - mend->columns);
-    column->asked = false;
-    client_release(client, column->body);
-    column->body = NULL;
-    if (status == 0 && column->count != 0)
+    struct reconcile_replica *replica = request->owner;
+    struct reconcile *reconcile = replica->reconcile;
+    uint32_t k = (uint32_t)(replica - reconcile->per_replica);
+    replica->requested = false;
+    client_release(client, replica->body);
+    replica->body = NULL;
+    if (status == 0 && replica->count != 0)
         status = KHO_EMALFORMED;
     if (status != 0) {
-        if (mend_column_failed(client, mend, k, status, now))
+        if (reconcile_replica_failed(client, reconcile, k, status, now))
             return;
-    } else if (mend_write_column(client, mend, k, now) != 0) {
-        mend_end(client, mend, -ENOMEM, now);
+    } else if (reconcile_write_replica(client, reconcile, k, now) != 0) {
+        reconcile_end(client, reconcile, -ENOMEM, now);
         return;
     }
-    mend_write_check(client, mend, now);
+    reconcile_write_check(client, reconcile, now);
 }
 
-/* The records of one write: consecutive waiting slots that fit in a frame, or one that doesn't fit
- * in any, whose value then follows the frame. Sets column->first, next and count; returns the
- * bytes of the body. */
-static uint32_t mend_write_plan(const struct mend *mend, struct mend_column *column, uint32_t k,
-                                bool *ret_large)
+/* Selects the records of the next write to replica `k`. These are either consecutive waiting slots
+ * that fit in one frame, or one large record whose value follows the frame. Sets the replica's
+ * `first`, `next` and `count`, and returns the size of the body. */
+static uint32_t reconcile_write_plan(const struct reconcile *reconcile,
+                                     struct reconcile_replica *replica, uint32_t k, bool *ret_large)
 {
-    const uint32_t room = KHO_FRAME_MAX - KHO_FRAME_HEAD;
-    bool paced = mend->pace != NULL && mend->pace->bound != 0;
-    uint32_t bytes = 0, values = 0, wanted = paced ? MEND_PACED_FRAME : room;
+    const uint32_t capacity = KHO_FRAME_MAX - KHO_FRAME_HEADER;
+    bool throttled = reconcile->throttle != NULL && reconcile->throttle->bound != 0;
+    uint32_t bytes = 0, values = 0, wanted = throttled ? RECONCILE_THROTTLED_FRAME : capacity;
     *ret_large = false;
-    column->first = column->next;
-    column->count = 0;
-    for (; column->next < mend->window; column->next++) {
-        const struct mend_slot *slot = &mend->slots[column->next];
-        if (!mend_waits(slot, k))
+    replica->first = replica->next;
+    replica->count = 0;
+    for (; replica->next < reconcile->window; replica->next++) {
+        const struct reconcile_slot *slot = &reconcile->slots[replica->next];
+        if (!reconcile_waits(slot, k))
             continue;
         struct record record;
-        int head = record_decode_head(slot->bytes, slot->len, &record);
-        KHO_ASSERT(head > 0);
-        uint32_t more = WIRE_DROPS + slot->len;
-        bool fits = bytes + more <= room && record.raw_len <= KHO_FRAME_VALUES_MAX - values;
-        if ((!fits || bytes + more > wanted) && column->count > 0)
+        int header = record_decode_header(slot->bytes, slot->len, &record);
+        KHO_ASSERT(header > 0);
+        uint32_t more = WIRE_PURGE_GENERATION + slot->len;
+        bool fits = bytes + more <= capacity && record.raw_len <= KHO_FRAME_VALUES_MAX - values;
+        if ((!fits || bytes + more > wanted) && replica->count > 0)
             break;
-        column->count++;
-        if (more > room) {
+        replica->count++;
+        if (more > capacity) {
             *ret_large = true;
-            column->next++;
-            return WIRE_DROPS + (uint32_t)head;
+            replica->next++;
+            return WIRE_PURGE_GENERATION + (uint32_t)header;
         }
         bytes += more;
         values += record.raw_len;
@@ -296,66 +310,66 @@ static uint32_t mend_write_plan(const struct mend *mend, struct mend_column *col
     return bytes;
 }
 
-static int mend_write_column(struct client *client, struct mend *mend, uint32_t k,
-                             struct kho_now now)
+static int reconcile_write_replica(struct client *client, struct reconcile *reconcile, uint32_t k,
+                                   struct kho_now now)
 {
-    struct mend_column *column = &mend->columns[k];
+    struct reconcile_replica *replica = &reconcile->per_replica[k];
     bool large;
-    uint32_t size = mend_write_plan(mend, column, k, &large);
-    if (column->count == 0)
+    uint32_t size = reconcile_write_plan(reconcile, replica, k, &large);
+    if (replica->count == 0)
         return 0;
-    column->body = client_allocate(client, size);
-    if (column->body == NULL)
+    replica->body = client_allocate(client, size);
+    if (replica->body == NULL)
         return -ENOMEM;
-    uint8_t *to = column->body;
-    column->request = (struct request){
+    uint8_t *to = replica->body;
+    replica->request = (struct request){
         .type = large ? WIRE_WRITE_LARGE : WIRE_WRITE,
         .flags = KHO_FRAME_COPY,
-        .count = (uint16_t)column->count,
-        .body = column->body,
+        .count = (uint16_t)replica->count,
+        .body = replica->body,
         .body_len = size,
-        .deadline_ns = mend->deadline_ns,
-        .frame = mend_write_frame,
-        .end = mend_write_ended,
-        .owner = column,
+        .deadline_ns = reconcile->deadline_ns,
+        .frame = reconcile_write_frame,
+        .end = reconcile_write_ended,
+        .owner = replica,
     };
-    for (uint32_t i = column->first; i < column->next; i++) {
-        const struct mend_slot *slot = &mend->slots[i];
-        if (!mend_waits(slot, k))
+    for (uint32_t i = replica->first; i < replica->next; i++) {
+        const struct reconcile_slot *slot = &reconcile->slots[i];
+        if (!reconcile_waits(slot, k))
             continue;
-        kho_store64(to, slot->told[k].drops);
-        to += WIRE_DROPS;
-        uint32_t len = large ? size - WIRE_DROPS : slot->len;
+        kho_store64(to, slot->reported[k].purge_generation);
+        to += WIRE_PURGE_GENERATION;
+        uint32_t len = large ? size - WIRE_PURGE_GENERATION : slot->len;
         memcpy(to, slot->bytes, len);
         to += len;
         if (large) {
-            column->request.data = slot->bytes + len;
-            column->request.data_len = slot->len - len;
+            replica->request.data = slot->bytes + len;
+            replica->request.data_len = slot->len - len;
         }
     }
-    uint32_t shard =
-        route_shard(client, mend->nodes[k], mend->entries[mend->first].place.partition);
-    int rc = request_send(client, &column->request, mend->nodes[k], shard, now);
-    column->asked = rc == 0;
-    if (rc == 0 && mend->pace != NULL)
-        pace_took(mend->pace, (uint64_t)size + column->request.data_len);
+    uint32_t shard = routing_shard(client, reconcile->nodes[k],
+                                   reconcile->entries[reconcile->first].position.partition);
+    int rc = request_send(client, &replica->request, reconcile->nodes[k], shard, now);
+    replica->requested = rc == 0;
+    if (rc == 0 && reconcile->throttle != NULL)
+        throttle_charge(reconcile->throttle, (uint64_t)size + replica->request.data_len);
     return rc;
 }
 
-static void mend_write(struct client *client, struct mend *mend, struct kho_now now)
+static void reconcile_write(struct client *client, struct reconcile *reconcile, struct kho_now now)
 {
-    mend_move(mend, MEND_WRITE);
-    mend_round(mend, now);
-    for (uint32_t i = 0; i < mend->window; i++)
-        mend->slots[i].targets &= mend_here(mend);
-    for (uint32_t k = 0; k < mend->replicas; k++) {
-        mend->columns[k].next = 0;
-        if ((mend_here(mend) & column_bit(k)) == 0)
+    reconcile_set_phase(reconcile, RECONCILE_WRITE);
+    reconcile_renew_deadline(reconcile, now);
+    for (uint32_t i = 0; i < reconcile->window; i++)
+        reconcile->slots[i].targets &= reconcile_active(reconcile);
+    for (uint32_t k = 0; k < reconcile->replicas; k++) {
+        reconcile->per_replica[k].next = 0;
+        if ((reconcile_active(reconcile) & replica_bit(k)) == 0)
             continue;
-        if (mend_write_column(client, mend, k, now) != 0) {
-            mend_end(client, mend, -ENOMEM, now);
+        if (reconcile_write_replica(client, reconcile, k, now) != 0) {
+            reconcile_end(client, reconcile, -ENOMEM, now);
             return;
         }
     }
-    mend_write_check(client, mend, now);
+    reconcile_write_check(client, reconcile, now);
 }

@@ -5,9 +5,11 @@
 
 #include "client/reconcile/reconcile.h"
 
-/* Reads what is unsettled, as much as memory may hold, and copies it: mend_next(). */
-void mend_read(struct client *client, struct mend *mend, struct kho_now now);
-/* The pace allows more, and requests have until then. Only while it waits. */
-void mend_go_on(struct client *client, struct mend *mend, uint64_t deadline_ns, struct kho_now now);
+/* Reads unsettled records up to the memory limit, copies them, and then calls reconcile_next(). */
+void reconcile_read(struct client *client, struct reconcile *reconcile, struct kho_now now);
+/* Resumes a reconciliation that the throttle has paused, with a new deadline for its requests.
+ * `waits` must be set. */
+void reconcile_resume(struct client *client, struct reconcile *reconcile, uint64_t deadline_ns,
+                      struct kho_now now);
 
 #endif

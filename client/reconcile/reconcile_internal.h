@@ -1,58 +1,64 @@
-/* mend_slot.h: the inside of a mend, shared by mend.c (windows, votes, what is to be done) and
- * mend_copy.c (reading and writing). */
-#ifndef KHO_CLIENT_MEND_SLOT_H
-#define KHO_CLIENT_MEND_SLOT_H
+/* reconcile_internal.h: declarations shared by reconcile.c (windows, votes and decisions) and
+ * reconcile_copy.c (reads and writes). */
+#ifndef KHO_CLIENT_RECONCILE_RECONCILE_INTERNAL_H
+#define KHO_CLIENT_RECONCILE_RECONCILE_INTERNAL_H
 
 #include "client/reconcile/reconcile.h"
 
-/* One entry of the window. */
-struct mend_slot {
+/* The state of one key of the current window. */
+struct reconcile_slot {
     bool settled;
-    bool again;           /* to be probed, or probed anew */
-    uint8_t tries;        /* probes so far */
-    columns_t probed;     /* columns that told their state */
-    columns_t sources;    /* columns that have the version and its value, not yet tried */
-    columns_t targets;    /* columns that shall get it */
-    const uint8_t *bytes; /* the record, while it waits to be copied */
+    bool again;            /* the key needs a probe, or another one */
+    uint8_t tries;         /* number of probes so far */
+    replica_mask_t probed; /* replicas that have responded to the probe */
+    /* Replicas that have the newest version and its value, and have not failed to supply it. */
+    replica_mask_t sources;
+    replica_mask_t targets; /* replicas that need a copy */
+    const uint8_t *bytes;   /* the encoded record, while it waits to be copied */
     uint32_t len;
-    uint8_t *held; /* the same, or NULL: the owner lends it */
-    int refusal;   /* of a copy, the first */
-    /* What the owner listed: columns that have this version. */
-    columns_t listed;
+    /* Equals `bytes` if the slot owns the record; NULL if it is borrowed from the owner. */
+    uint8_t *held;
+    int refusal; /* the first error with which a copy was refused */
+    /* What the owner listed: a version, its state, and the replicas that have it. */
+    replica_mask_t listed;
     struct version listed_version;
     uint8_t listed_state;
-    struct wire_probe_answer told[COLUMNS_MAX];
+    struct wire_probe_response reported[REPLICA_INDEXES_MAX];
 };
 
-static inline columns_t mend_all(const struct mend *mend)
+static inline replica_mask_t reconcile_all(const struct reconcile *reconcile)
 {
-    return layouts_all(mend->layouts);
+    return placements_all(reconcile->placements);
 }
-/* Columns that still take part. */
-static inline columns_t mend_here(const struct mend *mend)
+/* Returns the replicas that are neither skipped nor failed. */
+static inline replica_mask_t reconcile_active(const struct reconcile *reconcile)
 {
-    return mend_all(mend) & (columns_t) ~(mend->skip | mend->gone);
+    return reconcile_all(reconcile) & (replica_mask_t) ~(reconcile->skip | reconcile->gone);
 }
-static inline struct mend_entry *mend_entry_of(const struct mend *mend,
-                                               const struct mend_slot *slot)
+static inline struct reconcile_entry *reconcile_entry_of(const struct reconcile *reconcile,
+                                                         const struct reconcile_slot *slot)
 {
-    return &mend->entries[mend->first + (uint32_t)(slot - mend->slots)];
+    return &reconcile->entries[reconcile->first + (uint32_t)(slot - reconcile->slots)];
 }
 
-void mend_move(struct mend *mend, enum mend_phase to);
-void mend_end(struct client *client, struct mend *mend, int status, struct kho_now now);
-/* A column's request failed. True: that ended the whole mend. */
-bool mend_column_failed(struct client *client, struct mend *mend, uint32_t k, int status,
-                        struct kho_now now);
-/* Lets go of a slot's record. */
-void mend_forget(struct client *client, struct mend *mend, struct mend_slot *slot);
-void mend_settle(struct client *client, struct mend *mend, struct mend_slot *slot, int status);
-/* Takes from the targets those that must not get a tombstone, since they dropped it, or a later
- * one, already (R7). */
-void mend_spare_floors(const struct mend *mend, struct mend_slot *slot);
-/* A round of requests begins, which have their own time. */
-void mend_round(struct mend *mend, struct kho_now now);
-/* A phase is over: what comes next? */
-void mend_next(struct client *client, struct mend *mend, struct kho_now now);
+void reconcile_set_phase(struct reconcile *reconcile, enum reconcile_phase to);
+void reconcile_end(struct client *client, struct reconcile *reconcile, int status,
+                   struct kho_now now);
+/* Handles a failed request to replica `k`. Returns true if the failure ended the whole
+ * reconciliation. */
+bool reconcile_replica_failed(struct client *client, struct reconcile *reconcile, uint32_t k,
+                              int status, struct kho_now now);
+/* Releases the record that the slot has buffered. */
+void reconcile_release_record(struct client *client, struct reconcile *reconcile,
+                              struct reconcile_slot *slot);
+void reconcile_settle(struct client *client, struct reconcile *reconcile,
+                      struct reconcile_slot *slot, int status);
+/* Removes from the targets of a tombstone those replicas that have already purged it or a later one
+ * (R7). */
+void reconcile_skip_purged(const struct reconcile *reconcile, struct reconcile_slot *slot);
+/* Sets the deadline for a new round of requests, if each request has its own timeout. */
+void reconcile_renew_deadline(struct reconcile *reconcile, struct kho_now now);
+/* Starts the next phase or window after a phase has ended, or ends the reconciliation. */
+void reconcile_next(struct client *client, struct reconcile *reconcile, struct kho_now now);
 
 #endif

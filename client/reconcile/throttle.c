@@ -1,90 +1,99 @@
-/* pace.c: the account and the rate (pace.h). */
+/* throttle.c: maintains the balance and the rate of a throttle (throttle.h). */
 #include "client/reconcile/throttle.h"
 
-/* Late: this many times the best, and so much. That is about what the slowest of a hundred requests
- * takes where nothing is copied: with more, services would wait twice as long as they did. */
-#define PACE_LATE_TIMES 2
-#define PACE_LATE_NS    1000000ull
-/* The rate falls at most once in so long: an answer tells of what was sent before it fell. */
-#define PACE_FALL_NS  50000000ull
-#define PACE_SHARE    64.0          /* the least rate, as a part of the bound */
-#define PACE_FIRST    16.0          /* the first one, likewise */
-#define PACE_STEP     1024.0        /* what an answer in time adds, as a part of the bound */
-#define PACE_ALONE    128.0         /* likewise, while nobody is served */
-#define PACE_CAREFUL  16.0          /* that many times less near the knee */
-#define PACE_LEAST    1048576.0     /* and bytes a second, where the bound isn't less */
-#define PACE_SAVED_NS 20000000ull   /* what may be saved up */
-#define PACE_QUIET_NS 1000000000ull /* nobody was served for so long: nobody is */
+/* A response is late if it takes longer than this multiple of the best latency plus this margin.
+ * That is about the 99th percentile without a repair. A higher threshold would double the latency
+ * of applications. */
+#define THROTTLE_LATE_TIMES 2
+#define THROTTLE_LATE_NS    1000000ull
+/* The rate is reduced at most once per this interval, because a response may reflect traffic sent
+ * before the last reduction. */
+#define THROTTLE_FALL_NS       50000000ull
+#define THROTTLE_MIN_DIVISOR   64.0 /* the minimum rate is the limit divided by this */
+#define THROTTLE_START_DIVISOR 16.0 /* the initial rate is the limit divided by this */
+/* A timely response adds the limit divided by this. */
+#define THROTTLE_STEP_DIVISOR 1024.0
+/* The same, while there is no application traffic. */
+#define THROTTLE_IDLE_STEP_DIVISOR 128.0
+#define THROTTLE_KNEE_DIVISOR      16.0 /* near the knee, a step is this many times smaller */
+/* Absolute minimum in bytes per second, unless the limit is lower. */
+#define THROTTLE_RATE_MIN 1048576.0
+#define THROTTLE_BURST_NS 20000000ull /* the balance accumulates for at most this long */
+/* After this long without application traffic, the cluster counts as idle. */
+#define THROTTLE_QUIET_NS 1000000000ull
 
-static double least(const struct pace *pace)
+static double least(const struct throttle *throttle)
 {
-    double share = (double)pace->bound / PACE_SHARE;
-    double floor = share > PACE_LEAST ? share : PACE_LEAST;
-    return floor < (double)pace->bound ? floor : (double)pace->bound;
+    double scaled = (double)throttle->bound / THROTTLE_MIN_DIVISOR;
+    double minimum = scaled > THROTTLE_RATE_MIN ? scaled : THROTTLE_RATE_MIN;
+    return minimum < (double)throttle->bound ? minimum : (double)throttle->bound;
 }
 
-void pace_init(struct pace *pace, uint64_t bound, struct kho_now now)
+void throttle_init(struct throttle *throttle, uint64_t bound, struct kho_now now)
 {
-    *pace = (struct pace){.bound = bound, .at_ns = now.mono_ns, .serve_ns = now.mono_ns};
-    double first = (double)bound / PACE_FIRST;
-    pace->rate = first > least(pace) ? first : least(pace);
+    *throttle = (struct throttle){.bound = bound, .at_ns = now.mono_ns, .serve_ns = now.mono_ns};
+    double first = (double)bound / THROTTLE_START_DIVISOR;
+    throttle->rate = first > least(throttle) ? first : least(throttle);
 }
 
-bool pace_may(struct pace *pace, struct kho_now now)
+bool throttle_allows(struct throttle *throttle, struct kho_now now)
 {
-    if (pace->bound == 0)
+    if (throttle->bound == 0)
         return true;
-    double most = pace->rate * (double)PACE_SAVED_NS / 1e9;
-    pace->account += pace->rate * (double)(now.mono_ns - pace->at_ns) / 1e9;
-    pace->account = pace->account < most ? pace->account : most;
-    pace->at_ns = now.mono_ns;
-    return pace->account >= 0;
+    double most = throttle->rate * (double)THROTTLE_BURST_NS / 1e9;
+    throttle->account += throttle->rate * (double)(now.mono_ns - throttle->at_ns) / 1e9;
+    throttle->account = throttle->account < most ? throttle->account : most;
+    throttle->at_ns = now.mono_ns;
+    return throttle->account >= 0;
 }
 
-void pace_took(struct pace *pace, uint64_t bytes)
+void throttle_charge(struct throttle *throttle, uint64_t bytes)
 {
-    if (pace->bound != 0)
-        pace->account -= (double)bytes;
+    if (throttle->bound != 0)
+        throttle->account -= (double)bytes;
 }
 
-void pace_works(struct pace *pace, struct kho_now now)
+void throttle_note_work(struct throttle *throttle, struct kho_now now)
 {
-    pace->work_ns = now.mono_ns;
+    throttle->work_ns = now.mono_ns;
 }
 
-void pace_serves(struct pace *pace, struct kho_now now)
+void throttle_note_traffic(struct throttle *throttle, struct kho_now now)
 {
-    pace->serve_ns = now.mono_ns;
+    throttle->serve_ns = now.mono_ns;
 }
 
-void pace_heard(struct pace *pace, uint64_t *best_ns, uint64_t took_ns, struct kho_now now)
+void throttle_note_latency(struct throttle *throttle, uint64_t *best_ns, uint64_t took_ns,
+                           struct kho_now now)
 {
-    if (pace->bound == 0)
+    if (throttle->bound == 0)
         return;
-    bool serves = now.mono_ns - pace->serve_ns < PACE_QUIET_NS;
+    bool serves = now.mono_ns - throttle->serve_ns < THROTTLE_QUIET_NS;
     if (*best_ns == 0 || took_ns < *best_ns)
         *best_ns = took_ns;
     else if (serves)
-        *best_ns += *best_ns / 1024; /* what was the best long ago needn't be now */
-    (void)pace_may(pace, now);       /* what was earned so far was at the old rate */
-    if (serves && took_ns > PACE_LATE_TIMES * *best_ns + PACE_LATE_NS) {
-        bool ours = now.mono_ns - pace->work_ns <= took_ns;
-        if (!ours || now.mono_ns - pace->slow_ns < PACE_FALL_NS)
+        *best_ns += *best_ns / 1024; /* let an old best latency decay, because conditions change */
+    (void)throttle_allows(throttle, now); /* credit the elapsed time at the old rate */
+    if (serves && took_ns > THROTTLE_LATE_TIMES * *best_ns + THROTTLE_LATE_NS) {
+        bool ours = now.mono_ns - throttle->work_ns <= took_ns;
+        if (!ours || now.mono_ns - throttle->slow_ns < THROTTLE_FALL_NS)
             return;
-        pace->slow_ns = now.mono_ns;
-        pace->knee = pace->rate;
-        pace->rate = pace->rate / 2 > least(pace) ? pace->rate / 2 : least(pace);
+        throttle->slow_ns = now.mono_ns;
+        throttle->knee = throttle->rate;
+        throttle->rate =
+            throttle->rate / 2 > least(throttle) ? throttle->rate / 2 : least(throttle);
         return;
     }
-    bool near = pace->rate > pace->knee * 3 / 4 && pace->rate < pace->knee * 5 / 4;
-    pace->rate +=
-        (double)pace->bound / (serves ? PACE_STEP : PACE_ALONE) / (near ? PACE_CAREFUL : 1);
-    if (pace->rate > (double)pace->bound)
-        pace->rate = (double)pace->bound;
+    bool near = throttle->rate > throttle->knee * 3 / 4 && throttle->rate < throttle->knee * 5 / 4;
+    throttle->rate += (double)throttle->bound /
+                      (serves ? THROTTLE_STEP_DIVISOR : THROTTLE_IDLE_STEP_DIVISOR) /
+                      (near ? THROTTLE_KNEE_DIVISOR : 1);
+    if (throttle->rate > (double)throttle->bound)
+        throttle->rate = (double)throttle->bound;
 }
 
-uint64_t pace_wake_ns(const struct pace *pace)
+uint64_t throttle_wake_ns(const struct throttle *throttle)
 {
-    double wait = pace->account < 0 ? -pace->account / pace->rate * 1e9 : 0;
-    return pace->at_ns + (uint64_t)wait + 1;
+    double wait = throttle->account < 0 ? -throttle->account / throttle->rate * 1e9 : 0;
+    return throttle->at_ns + (uint64_t)wait + 1;
 }

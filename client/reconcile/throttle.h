@@ -1,48 +1,52 @@
-/* pace.h: how fast a repair copies, so that services hardly notice it.
+/* throttle.h: adapts the copy rate of a repair, so that it barely affects applications.
  *
- * Bytes are copied on credit: whoever copies says how much it was, and nobody goes on while the
- * account is below zero. It fills at the rate in force, which is the bound that was asked for, or
- * less where nodes answer late: an empty question to one node after the other tells how long a
- * request waits there at the moment. Much longer than it waits at best halves the rate; else it
- * grows by steps, as senders share a line that nobody measures (Chiu and Jain, 1989): small ones
- * near the rate that was too much last, since each time it is too much services feel it. Answers
- * that were late while the repair had nothing under way tell of something else, and change
- * nothing; nor does it matter how late they are where no service puts or gets records. */
-#ifndef KHO_CLIENT_PACE_H
-#define KHO_CLIENT_PACE_H
+ * The throttle is a token bucket. Callers charge the bytes that they have copied, and must wait
+ * while the balance is negative. The balance refills at the current rate. That rate is the
+ * configured limit, or less if nodes respond slowly.
+ *
+ * The repair sends empty probes to one node after another, to measure how long requests currently
+ * wait. If a latency is far above the node's best, the rate is halved. Otherwise it grows in steps
+ * (additive increase, multiplicative decrease; Chiu and Jain, 1989). The steps are smaller near the
+ * rate that last caused overload, because applications notice every overload. A slow response is
+ * ignored if the repair had nothing in flight, because it must have another cause. Latency is also
+ * ignored while no application reads or writes records. */
+#ifndef KHO_CLIENT_RECONCILE_THROTTLE_H
+#define KHO_CLIENT_RECONCILE_THROTTLE_H
 
 #include <base/base.h>
 
 #include "client/base/op.h"
 
-struct pace {
-    uint64_t bound;    /* bytes a second; 0: none, all is allowed at once */
-    double rate;       /* in force */
-    double knee;       /* the rate that was too much last; 0: none is known */
-    double account;    /* bytes; below zero: wait */
-    uint64_t at_ns;    /* of the account */
-    uint64_t asked_ns; /* when a node was asked last */
-    uint64_t slow_ns;  /* when the rate fell last */
-    uint64_t work_ns;  /* when the repair had something under way last */
-    uint64_t serve_ns; /* when a node was known to serve somebody last */
+struct throttle {
+    uint64_t bound;     /* maximum rate in bytes per second; 0 means unlimited */
+    double rate;        /* current rate in bytes per second */
+    double knee;        /* the rate that last caused overload; 0 if none is known */
+    double account;     /* balance in bytes; callers wait while it is negative */
+    uint64_t at_ns;     /* when the balance was last updated */
+    uint64_t probed_ns; /* when the last probe was sent */
+    uint64_t slow_ns;   /* when the rate was last reduced */
+    uint64_t work_ns;   /* when the repair last had work in flight */
+    uint64_t serve_ns;  /* when a node last reported application traffic */
 };
 
-#define PACE_ASK_NS (10000000ull) /* between questions */
+#define THROTTLE_PROBE_NS (10000000ull) /* interval between probes */
 
-/* `bound` 0: none. */
-void pace_init(struct pace *pace, uint64_t bound, struct kho_now now);
-/* May somebody go on? */
-bool pace_may(struct pace *pace, struct kho_now now);
-/* So many bytes were copied. */
-void pace_took(struct pace *pace, uint64_t bytes);
-/* Something is being listed or copied, or was until now. */
-void pace_works(struct pace *pace, struct kho_now now);
-/* The node that is heard next serves somebody. */
-void pace_serves(struct pace *pace, struct kho_now now);
-/* A node took so long to answer. `best_ns` is that node's, zeroed first: how soon it answers where
- * nothing is in the way. One may stand next door, another in a city far away. */
-void pace_heard(struct pace *pace, uint64_t *best_ns, uint64_t took_ns, struct kho_now now);
-/* When the account will be above zero again; only while it isn't. */
-uint64_t pace_wake_ns(const struct pace *pace);
+/* `bound` is the maximum rate in bytes per second, or 0 for no limit. */
+void throttle_init(struct throttle *throttle, uint64_t bound, struct kho_now now);
+/* Updates the balance, and returns true if copying may continue. */
+bool throttle_allows(struct throttle *throttle, struct kho_now now);
+/* Subtracts copied bytes from the balance. */
+void throttle_charge(struct throttle *throttle, uint64_t bytes);
+/* Records that the repair is listing or copying, or was until now. */
+void throttle_note_work(struct throttle *throttle, struct kho_now now);
+/* Records that the probed node is serving applications. Call it before throttle_note_latency(). */
+void throttle_note_traffic(struct throttle *throttle, struct kho_now now);
+/* Adjusts the rate after a probe that took `took_ns`. *best_ns is the node's latency without load.
+ * The caller keeps it per node, initially 0, because some nodes are much farther away than
+ * others. */
+void throttle_note_latency(struct throttle *throttle, uint64_t *best_ns, uint64_t took_ns,
+                           struct kho_now now);
+/* Returns the time at which a negative balance will be positive again. */
+uint64_t throttle_wake_ns(const struct throttle *throttle);
 
 #endif

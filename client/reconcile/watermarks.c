@@ -1,78 +1,79 @@
-/* floors.c: owns one PROBE a replica, of a tag that needn't exist: its answer tells the partition's
- * floor and drop number beside the key's state. */
+/* watermarks.c: sends each replica one PROBE for a fingerprint that need not exist. Besides the
+ * state of the key, the response contains the partition's purge watermark and purge generation. */
 #include "client/reconcile/watermarks.h"
 
-void floors_stop(struct client *client, struct floors *floors)
+void watermarks_stop(struct client *client, struct watermarks *watermarks)
 {
-    for (uint32_t k = 0; k < floors->replicas; k++) {
-        if (floors->columns[k].asked)
-            request_drop(client, &floors->columns[k].request);
-        floors->columns[k].asked = false;
+    for (uint32_t k = 0; k < watermarks->replicas; k++) {
+        if (watermarks->per_replica[k].requested)
+            request_drop(client, &watermarks->per_replica[k].request);
+        watermarks->per_replica[k].requested = false;
     }
 }
 
-static void floors_frame(struct client *client, struct request *request,
-                         const struct wire_head *head, const uint8_t *body, size_t len,
-                         struct kho_now now)
+static void watermarks_frame(struct client *client, struct request *request,
+                             const struct wire_header *header, const uint8_t *body, size_t len,
+                             struct kho_now now)
 {
-    struct floors_column *column = request->owner;
-    struct wire_probe_answer answer;
+    struct watermarks_replica *replica = request->owner;
+    struct wire_probe_response response;
     (void)client;
     (void)now;
-    if (head->count != 1 || len != WIRE_PROBE_ANSWER)
-        return; /* it has told nothing */
-    wire_probe_answer_decode(body, &answer);
-    column->floor = answer.floor;
-    column->drops = answer.drops;
-    column->floors->told |= column_bit((uint32_t)(column - column->floors->columns));
+    if (header->count != 1 || len != WIRE_PROBE_RESPONSE)
+        return; /* a malformed response counts as no response */
+    wire_probe_response_decode(body, &response);
+    replica->watermark = response.watermark;
+    replica->purge_generation = response.purge_generation;
+    replica->watermarks->reported |=
+        replica_bit((uint32_t)(replica - replica->watermarks->per_replica));
 }
 
-static void floors_ended(struct client *client, struct request *request, int status,
-                         struct kho_now now)
+static void watermarks_ended(struct client *client, struct request *request, int status,
+                             struct kho_now now)
 {
-    struct floors_column *column = request->owner;
-    struct floors *floors = column->floors;
+    struct watermarks_replica *replica = request->owner;
+    struct watermarks *watermarks = replica->watermarks;
     bool waiting = false;
-    column->asked = false;
-    for (uint32_t k = 0; k < floors->replicas; k++)
-        waiting |= floors->columns[k].asked;
+    replica->requested = false;
+    for (uint32_t k = 0; k < watermarks->replicas; k++)
+        waiting |= watermarks->per_replica[k].requested;
     if (status == KHO_EEPOCHOLD) {
-        floors_stop(client, floors);
-        floors->end(client, floors, status, now);
+        watermarks_stop(client, watermarks);
+        watermarks->end(client, watermarks, status, now);
     } else if (!waiting) {
-        floors->end(client, floors, 0, now);
+        watermarks->end(client, watermarks, 0, now);
     }
 }
 
-int floors_start(struct client *client, struct floors *floors, struct kho_now now)
+int watermarks_start(struct client *client, struct watermarks *watermarks, struct kho_now now)
 {
-    KHO_ASSERT(floors->ask != 0);
-    const struct wire_probe_ask ask = {.collection = floors->collection,
-                                       .partition = floors->partition};
-    floors->told = 0;
-    for (uint32_t k = 0; k < floors->replicas; k++) {
-        struct floors_column *column = &floors->columns[k];
-        column->floor = column->drops = 0;
-        if ((floors->ask & column_bit(k)) == 0)
+    KHO_ASSERT(watermarks->query != 0);
+    const struct wire_probe_request query = {.collection = watermarks->collection,
+                                             .partition = watermarks->partition};
+    watermarks->reported = 0;
+    for (uint32_t k = 0; k < watermarks->replicas; k++) {
+        struct watermarks_replica *replica = &watermarks->per_replica[k];
+        replica->watermark = replica->purge_generation = 0;
+        if ((watermarks->query & replica_bit(k)) == 0)
             continue;
-        wire_probe_ask_encode(&ask, column->body);
-        column->floors = floors;
-        column->request = (struct request){
+        wire_probe_request_encode(&query, replica->body);
+        replica->watermarks = watermarks;
+        replica->request = (struct request){
             .type = WIRE_PROBE,
             .count = 1,
-            .body = column->body,
-            .body_len = WIRE_PROBE_ASK,
-            .deadline_ns = floors->deadline_ns,
-            .frame = floors_frame,
-            .end = floors_ended,
-            .owner = column,
+            .body = replica->body,
+            .body_len = WIRE_PROBE_REQUEST,
+            .deadline_ns = watermarks->deadline_ns,
+            .frame = watermarks_frame,
+            .end = watermarks_ended,
+            .owner = replica,
         };
-        uint32_t shard = route_shard(client, floors->nodes[k], floors->partition);
-        if (request_send(client, &column->request, floors->nodes[k], shard, now) != 0) {
-            floors_stop(client, floors);
+        uint32_t shard = routing_shard(client, watermarks->nodes[k], watermarks->partition);
+        if (request_send(client, &replica->request, watermarks->nodes[k], shard, now) != 0) {
+            watermarks_stop(client, watermarks);
             return -ENOMEM;
         }
-        column->asked = true;
+        replica->requested = true;
     }
     return 0;
 }

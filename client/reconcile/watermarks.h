@@ -1,43 +1,45 @@
-/* floors.h: the floor and the drop number of one partition, as its replicas tell them (R7). A copy
- * names the drop number that was told before its source was read. */
-#ifndef KHO_CLIENT_FLOORS_H
-#define KHO_CLIENT_FLOORS_H
+/* watermarks.h: queries the replicas of one partition for their purge watermark and purge
+ * generation (R7). A copy must carry the purge generation that its target reported before the
+ * source was read. */
+#ifndef KHO_CLIENT_RECONCILE_WATERMARKS_H
+#define KHO_CLIENT_RECONCILE_WATERMARKS_H
 
 #include "client/base/quorum.h"
 #include "client/rpc/session.h"
 
-struct floors;
+struct watermarks;
 
-struct floors_column {
-    struct floors *floors;
-    bool asked;
+struct watermarks_replica {
+    struct watermarks *watermarks;
+    bool requested;
     struct request request;
-    uint8_t body[WIRE_PROBE_ASK];
-    uint64_t floor, drops; /* valid where `told` says so */
+    uint8_t body[WIRE_PROBE_REQUEST];
+    uint64_t watermark, purge_generation; /* valid if the replica's bit is set in `reported` */
 };
 
-/* The end, once, unless stopped: 0, even where some didn't tell; KHO_EEPOCHOLD. */
-typedef void (*floors_end_fn)(struct client *client, struct floors *floors, int status,
-                              struct kho_now now);
+/* Called once when the query ends, unless it was stopped. `status` is 0, even if some replicas did
+ * not respond, or KHO_EEPOCHOLD. */
+typedef void (*watermarks_end_fn)(struct client *client, struct watermarks *watermarks, int status,
+                                  struct kho_now now);
 
-struct floors {
-    /* Filled by the owner, who zeroes it first. */
-    uint32_t collection; /* any that the map has */
+struct watermarks {
+    /* The owner zeroes the struct and sets these fields. */
+    uint32_t collection; /* any collection of the map */
     uint32_t partition;
-    uint8_t replicas; /* columns: those of layouts_nodes() */
-    uint16_t nodes[COLUMNS_MAX];
-    columns_t ask; /* columns that are asked: one or more */
+    uint8_t replicas; /* number of replicas in `nodes`, over both placements */
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    replica_mask_t query; /* the replicas to query; at least one */
     uint64_t deadline_ns;
-    floors_end_fn end;
+    watermarks_end_fn end;
     void *owner;
 
-    columns_t told; /* the result: of these columns */
-    struct floors_column columns[COLUMNS_MAX];
+    replica_mask_t reported; /* the result: replicas that have responded */
+    struct watermarks_replica per_replica[REPLICA_INDEXES_MAX];
 };
 
-/* 0, or -ENOMEM: nothing happened. */
-int floors_start(struct client *client, struct floors *floors, struct kho_now now);
-/* Forgets what is under way. Takes a zeroed one. */
-void floors_stop(struct client *client, struct floors *floors);
+/* Sends the requests. Returns 0, or -ENOMEM with no request in flight. */
+int watermarks_start(struct client *client, struct watermarks *watermarks, struct kho_now now);
+/* Cancels the requests in flight. A zeroed struct is allowed. */
+void watermarks_stop(struct client *client, struct watermarks *watermarks);
 
 #endif

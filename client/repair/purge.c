@@ -1,209 +1,213 @@
-/* repair_drop.c: owns the end of tombstones (R7): what all replicas remember of old deletes goes
- * from all of them.
+/* purge.c: removes old tombstones from all replicas (R7).
  *
- * It comes last, when the replicas are equal, no episode is open and no layout changes. In each
- * partition where some could go (repair_clean.c):
- *   NOTE   it is noted which tombstones its replicas have, up to the counter to which all of them
- *          say that these are old enough and cover nothing older (sift.h);
- *   FLOOR  a map whose floor is as high as the highest of these is decided: nobody takes a late
- *          write at or below it for a new one, and no copy that was read before it is written
- *          behind it, since that would be of another epoch;
- *   DROP   where the replicas have the same ones still, each is told to drop them.
- * (tests/model/floors.c: with any of it left out deleted records come back.)
+ * The purge is the last part of a repair. It runs only if the replicas are equal, no damage marker
+ * is set, and no rebalance is in progress. For the candidate partitions (purge_find.c), it has
+ * three phases:
+ *   NOTE       Record which tombstones the replicas have, up to the highest counter for which all
+ *              report that the tombstones are old enough and shadow no older version
+ *              (purge_check.h on the node).
+ *   WATERMARK  Commit a map whose purge watermark is the highest of these counters. No node can
+ *              then mistake a delayed write at or below it for a new one. A copy that was read
+ *              earlier cannot be written afterwards, because it belongs to an older epoch.
+ *   PURGE      If the replicas still have the same tombstones, tell each one to purge them.
  *
- * It may be broken off at any point. Once one replica has dropped a tombstone, all others may, at
- * any time: a later repair sees by the partition's floors who hasn't (unit_settle).
+ * tests/model/watermarks.c shows that deleted records reappear if any of this is omitted.
  *
- * A partition whose replicas don't answer, or differ by writes in flight, is left to another
- * repair: that is no failure of this one. */
+ * The purge may be interrupted at any point. Once one replica has purged a tombstone, the others
+ * may do so at any time. A later repair finds them by their lower watermarks (unit_settle).
+ *
+ * If the replicas of a partition do not respond, or differ because of writes in flight, the
+ * partition is left for a later repair. That is not an error. */
 #include "client/repair/purge.h"
 
 #include "client/repair/purge_find.h"
 #include "client/repair/repair_diff.h"
 
-#define DROP_UNITS 8u
+#define PURGE_UNITS 8u
 
-enum drop_step { DROP_FLOORS, DROP_SETTLE, DROP_COUNT, DROP_TELL };
+enum purge_step { PURGE_WATERMARKS, PURGE_SETTLE, PURGE_COUNT, PURGE_SEND };
 
-/* What the replicas of a partition agree to have. */
-struct drop_noted {
-    uint64_t counter; /* 0: nothing is to be dropped */
+/* A summary of the tombstones that all replicas of a partition have. */
+struct purge_noted {
+    uint64_t counter; /* highest version counter to purge; 0 if there is nothing to purge */
     uint64_t count, sum_low, sum_high;
 };
 
-struct drop_column {
-    struct drop_unit *unit;
+struct purge_replica {
+    struct purge_unit *unit;
     struct request request;
-    bool asked;
-    uint8_t body[KHO_TOMBSTONES_ASKS * WIRE_TOMBSTONES_ASK];
+    bool requested;
+    uint8_t body[KHO_TOMBSTONES_ENTRIES_MAX * WIRE_TOMBSTONES_REQUEST];
     uint32_t count;
-    struct wire_tombstones_answer told[KHO_TOMBSTONES_ASKS];
+    struct wire_tombstones_response reported[KHO_TOMBSTONES_ENTRIES_MAX];
 };
 
-/* A partition under way. */
-struct drop_unit {
+/* The state of one partition that is being processed. */
+struct purge_unit {
     struct repair *repair;
     bool active, failed;
     uint8_t step;
     uint32_t partition;
-    uint32_t collection; /* the next to be looked at, by its index in the map */
-    uint32_t looked;     /* so many are being looked at: */
-    struct map_collection collections[KHO_TOMBSTONES_ASKS];
+    uint32_t collection; /* map index of the next collection to count */
+    uint32_t looked;     /* number of entries in `collections`, which are being counted */
+    struct map_collection collections[KHO_TOMBSTONES_ENTRIES_MAX];
     uint32_t waiting;
-    struct drop_noted found;
-    struct drop_column columns[KHO_MAP_REPLICAS_MAX];
+    struct purge_noted found;
+    struct purge_replica per_replica[KHO_MAP_REPLICAS_MAX];
 };
 
-struct repair_drop {
-    struct drop_noted *noted; /* by partition */
+struct repair_purge {
+    struct purge_noted *noted; /* one per partition */
     uint32_t next;
-    uint64_t floor;
-    struct drop_unit units[DROP_UNITS];
+    uint64_t watermark;
+    struct purge_unit units[PURGE_UNITS];
 };
 
-static void drop_fill(struct client *client, struct repair *repair, struct kho_now now);
+static void purge_schedule(struct client *client, struct repair *repair, struct kho_now now);
 
-void repair_drop_stop(struct client *client, struct repair *repair)
+void repair_purge_stop(struct client *client, struct repair *repair)
 {
-    struct repair_drop *drop = repair->drop;
-    if (drop == NULL)
+    struct repair_purge *purge = repair->purge;
+    if (purge == NULL)
         return;
-    for (uint32_t i = 0; i < DROP_UNITS; i++)
+    for (uint32_t i = 0; i < PURGE_UNITS; i++)
         for (uint32_t k = 0; k < KHO_MAP_REPLICAS_MAX; k++)
-            if (drop->units[i].columns[k].asked)
-                request_drop(client, &drop->units[i].columns[k].request);
-    client_release(client, drop->noted);
-    client_release(client, drop);
-    repair->drop = NULL;
+            if (purge->units[i].per_replica[k].requested)
+                request_drop(client, &purge->units[i].per_replica[k].request);
+    client_release(client, purge->noted);
+    client_release(client, purge);
+    repair->purge = NULL;
 }
 
-/* --- Asking ----------------------------------------------------------------------------------- */
+/* --- Requests --------------------------------------------------------------------------------- */
 
-static void unit_next(struct client *client, struct drop_unit *unit, struct kho_now now);
+static void unit_next(struct client *client, struct purge_unit *unit, struct kho_now now);
 
-static void column_frame(struct client *client, struct request *request,
-                         const struct wire_head *head, const uint8_t *body, size_t len,
-                         struct kho_now now)
+static void replica_frame(struct client *client, struct request *request,
+                          const struct wire_header *header, const uint8_t *body, size_t len,
+                          struct kho_now now)
 {
-    struct drop_column *column = request->owner;
+    struct purge_replica *replica = request->owner;
     (void)client;
     (void)now;
-    for (uint32_t i = 0; i < head->count; i++) {
-        if (request->type == WIRE_DROP && len >= WIRE_STATUS_ANSWER) {
-            column->unit->failed |= kho_load32(body) != 0;
-            body += WIRE_STATUS_ANSWER;
-            len -= WIRE_STATUS_ANSWER;
-            column->count++;
-        } else if (len >= WIRE_TOMBSTONES_ANSWER && column->count < request->count) {
-            wire_tombstones_answer_decode(body, &column->told[column->count++]);
-            body += WIRE_TOMBSTONES_ANSWER;
-            len -= WIRE_TOMBSTONES_ANSWER;
+    for (uint32_t i = 0; i < header->count; i++) {
+        if (request->type == WIRE_PURGE && len >= WIRE_STATUS_RESPONSE) {
+            replica->unit->failed |= kho_load32(body) != 0;
+            body += WIRE_STATUS_RESPONSE;
+            len -= WIRE_STATUS_RESPONSE;
+            replica->count++;
+        } else if (len >= WIRE_TOMBSTONES_RESPONSE && replica->count < request->count) {
+            wire_tombstones_response_decode(body, &replica->reported[replica->count++]);
+            body += WIRE_TOMBSTONES_RESPONSE;
+            len -= WIRE_TOMBSTONES_RESPONSE;
         }
     }
 }
 
-static void column_ended(struct client *client, struct request *request, int status,
-                         struct kho_now now)
+static void replica_ended(struct client *client, struct request *request, int status,
+                          struct kho_now now)
 {
-    struct drop_column *column = request->owner;
-    struct drop_unit *unit = column->unit;
-    column->asked = false;
+    struct purge_replica *replica = request->owner;
+    struct purge_unit *unit = replica->unit;
+    replica->requested = false;
     unit->waiting--;
     if (repair_failed(client, unit->repair, status, now))
         return;
-    unit->failed |= status != 0 || column->count != request->count;
+    unit->failed |= status != 0 || replica->count != request->count;
     if (unit->waiting == 0)
         unit_next(client, unit, now);
 }
 
-/* Sends what the column's body holds. */
-static void column_ask(struct client *client, struct drop_unit *unit, uint32_t k, uint8_t type,
-                       uint32_t count, struct kho_now now)
+/* Sends the request that has been encoded in the body of replica `k`. */
+static void replica_send(struct client *client, struct purge_unit *unit, uint32_t k, uint8_t type,
+                         uint32_t count, struct kho_now now)
 {
-    struct drop_column *column = &unit->columns[k];
+    struct purge_replica *replica = &unit->per_replica[k];
     uint32_t node = map_replica(&client->map, unit->partition, k);
-    column->unit = unit;
-    column->count = 0;
-    column->request = (struct request){
+    replica->unit = unit;
+    replica->count = 0;
+    replica->request = (struct request){
         .type = type,
         .count = (uint16_t)count,
-        .body = column->body,
-        .body_len = count * (type == WIRE_DROP ? WIRE_DROP_ASK : WIRE_TOMBSTONES_ASK),
-        .deadline_ns = now.mono_ns + REPAIR_ASK_NS,
-        .frame = column_frame,
-        .end = column_ended,
-        .owner = column,
+        .body = replica->body,
+        .body_len = count * (type == WIRE_PURGE ? WIRE_PURGE_REQUEST : WIRE_TOMBSTONES_REQUEST),
+        .deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS,
+        .frame = replica_frame,
+        .end = replica_ended,
+        .owner = replica,
     };
-    uint32_t shard = route_shard(client, node, unit->partition);
-    column->asked = request_send(client, &column->request, node, shard, now) == 0;
-    unit->waiting += column->asked;
-    unit->failed |= !column->asked;
+    uint32_t shard = routing_shard(client, node, unit->partition);
+    replica->requested = request_send(client, &replica->request, node, shard, now) == 0;
+    unit->waiting += replica->requested;
+    unit->failed |= !replica->requested;
 }
 
-static void unit_tell(struct client *client, struct drop_unit *unit, uint32_t k, uint64_t counter,
-                      struct kho_now now)
+static void unit_send_purge(struct client *client, struct purge_unit *unit, uint32_t k,
+                            uint64_t counter, struct kho_now now)
 {
-    struct wire_drop_ask ask = {.partition = unit->partition, .counter = counter};
-    wire_drop_ask_encode(&ask, unit->columns[k].body);
-    column_ask(client, unit, k, WIRE_DROP, 1, now);
+    struct wire_purge_request query = {.partition = unit->partition, .counter = counter};
+    wire_purge_request_encode(&query, unit->per_replica[k].body);
+    replica_send(client, unit, k, WIRE_PURGE, 1, now);
 }
 
 /* --- One partition ---------------------------------------------------------------------------- */
 
-/* The next collections. Tables that nobody has aren't asked for when noting; they are before
- * anything is dropped. */
-static void unit_count(struct client *client, struct drop_unit *unit, struct kho_now now)
+/* Requests the tombstone counts of the next batch of collections. The NOTE phase skips tables that
+ * are empty on all replicas, but the PURGE phase checks them too. */
+static void unit_count(struct client *client, struct purge_unit *unit, struct kho_now now)
 {
     const struct repair *repair = unit->repair;
-    uint8_t body[KHO_TOMBSTONES_ASKS * WIRE_TOMBSTONES_ASK];
-    unit->step = DROP_COUNT;
+    uint8_t body[KHO_TOMBSTONES_ENTRIES_MAX * WIRE_TOMBSTONES_REQUEST];
+    unit->step = PURGE_COUNT;
     unit->looked = 0;
-    for (; unit->collection < client->map.collection_count && unit->looked < KHO_TOMBSTONES_ASKS;
+    for (; unit->collection < client->map.collection_count &&
+           unit->looked < KHO_TOMBSTONES_ENTRIES_MAX;
          unit->collection++) {
         struct map_collection *collection = &unit->collections[unit->looked];
         if (repair->phase == REPAIR_NOTE &&
             repair_empty(client, repair, unit->collection, unit->partition))
             continue;
         map_collection(&client->map, unit->collection, collection);
-        struct wire_tombstones_ask ask = {.collection = collection->id,
-                                          .partition = unit->partition,
-                                          .counter = unit->found.counter};
-        wire_tombstones_ask_encode(&ask, body + (size_t)unit->looked++ * WIRE_TOMBSTONES_ASK);
+        struct wire_tombstones_request query = {.collection = collection->id,
+                                                .partition = unit->partition,
+                                                .counter = unit->found.counter};
+        wire_tombstones_request_encode(&query,
+                                       body + (size_t)unit->looked++ * WIRE_TOMBSTONES_REQUEST);
     }
     for (uint32_t k = 0; k < client->map.width && unit->looked > 0; k++) {
-        memcpy(unit->columns[k].body, body, (size_t)unit->looked * WIRE_TOMBSTONES_ASK);
-        column_ask(client, unit, k, WIRE_TOMBSTONES, unit->looked, now);
+        memcpy(unit->per_replica[k].body, body, (size_t)unit->looked * WIRE_TOMBSTONES_REQUEST);
+        replica_send(client, unit, k, WIRE_TOMBSTONES, unit->looked, now);
     }
 }
 
-/* All have told the partition's floor, and how far they could go. Who hasn't dropped what another
- * one has does so now. */
-static void unit_settle(struct client *client, struct drop_unit *unit, struct kho_now now)
+/* Runs when all replicas have reported their watermark and how far they could purge. A replica
+ * whose watermark is below another's is told to purge up to that watermark now. */
+static void unit_settle(struct client *client, struct purge_unit *unit, struct kho_now now)
 {
-    uint64_t floor = 0, clean = UINT64_MAX;
+    uint64_t watermark = 0, clean = UINT64_MAX;
     for (uint32_t k = 0; k < client->map.width; k++) {
-        floor = kho_max(floor, unit->columns[k].told[0].floor);
-        clean = kho_min(clean, unit->columns[k].told[0].clean);
+        watermark = kho_max(watermark, unit->per_replica[k].reported[0].watermark);
+        clean = kho_min(clean, unit->per_replica[k].reported[0].purgeable);
     }
-    unit->step = DROP_SETTLE;
-    unit->found.counter = clean > floor ? clean : 0;
+    unit->step = PURGE_SETTLE;
+    unit->found.counter = clean > watermark ? clean : 0;
     for (uint32_t k = 0; k < client->map.width; k++)
-        if (unit->columns[k].told[0].floor < floor)
-            unit_tell(client, unit, k, floor, now);
+        if (unit->per_replica[k].reported[0].watermark < watermark)
+            unit_send_purge(client, unit, k, watermark, now);
 }
 
-/* Adds what was told of the collections at hand. False: their replicas differ, or can't drop so
- * much any more. */
-static bool unit_add(struct drop_unit *unit)
+/* Adds the counts of the current batch to the summary. Returns false if the replicas differ, or can
+ * no longer purge up to the chosen counter. */
+static bool unit_add(struct purge_unit *unit)
 {
-    struct drop_noted *found = &unit->found;
+    struct purge_noted *found = &unit->found;
     for (uint32_t i = 0; i < unit->looked; i++) {
-        const struct wire_tombstones_answer *first = &unit->columns[0].told[i];
+        const struct wire_tombstones_response *first = &unit->per_replica[0].reported[i];
         for (uint32_t k = 0; k < unit->collections[i].replicas; k++) {
-            const struct wire_tombstones_answer *told = &unit->columns[k].told[i];
-            bool same = told->count == first->count && told->sum_low == first->sum_low &&
-                        told->sum_high == first->sum_high;
-            if (!same || told->clean < found->counter)
+            const struct wire_tombstones_response *reported = &unit->per_replica[k].reported[i];
+            bool same = reported->count == first->count && reported->sum_low == first->sum_low &&
+                        reported->sum_high == first->sum_high;
+            if (!same || reported->purgeable < found->counter)
                 return false;
         }
         found->count += first->count;
@@ -213,44 +217,46 @@ static bool unit_add(struct drop_unit *unit)
     return true;
 }
 
-static bool noted_same(const struct drop_noted *a, const struct drop_noted *b)
+static bool noted_same(const struct purge_noted *a, const struct purge_noted *b)
 {
     return a->counter == b->counter && a->count == b->count && a->sum_low == b->sum_low &&
            a->sum_high == b->sum_high;
 }
 
-/* All collections are counted. Who is to drop what was noted is told so. */
-static void unit_counted(struct client *client, struct drop_unit *unit, struct kho_now now)
+/* Runs when all collections have been counted. The NOTE phase stores the summary. The PURGE phase
+ * sends the purge requests if the summary is unchanged. */
+static void unit_counted(struct client *client, struct purge_unit *unit, struct kho_now now)
 {
-    struct repair_drop *drop = unit->repair->drop;
-    struct drop_noted *noted = &drop->noted[unit->partition];
+    struct repair_purge *purge = unit->repair->purge;
+    struct purge_noted *noted = &purge->noted[unit->partition];
     if (unit->repair->phase == REPAIR_NOTE) {
         if (unit->found.count > 0) {
             *noted = unit->found;
-            drop->floor = kho_max(drop->floor, noted->counter);
+            purge->watermark = kho_max(purge->watermark, noted->counter);
         }
         return;
     }
     if (!noted_same(noted, &unit->found))
         return;
-    unit->step = DROP_TELL;
+    unit->step = PURGE_SEND;
     for (uint32_t k = 0; k < client->map.width; k++)
-        unit_tell(client, unit, k, noted->counter, now);
+        unit_send_purge(client, unit, k, noted->counter, now);
 }
 
-/* All that was asked is answered. */
-static void unit_next(struct client *client, struct drop_unit *unit, struct kho_now now)
+/* Advances the partition to its next step, after all its requests have ended. */
+static void unit_next(struct client *client, struct purge_unit *unit, struct kho_now now)
 {
+    KHO_ASSERT(unit->waiting == 0);
     bool more = !unit->failed;
-    if (more && unit->step == DROP_FLOORS)
+    if (more && unit->step == PURGE_WATERMARKS)
         unit_settle(client, unit, now);
-    else if (more && unit->step == DROP_COUNT)
+    else if (more && unit->step == PURGE_COUNT)
         more = unit_add(unit);
-    else if (more && unit->step == DROP_TELL)
-        unit->repair->result.deletes_dropped += unit->found.count;
+    else if (more && unit->step == PURGE_SEND)
+        unit->repair->result.tombstones_purged += unit->found.count;
     if (unit->waiting > 0)
         return;
-    more &= unit->step != DROP_TELL && unit->found.counter > 0;
+    more &= unit->step != PURGE_SEND && unit->found.counter > 0;
     if (more)
         unit_count(client, unit, now);
     if (more && unit->looked == 0)
@@ -258,88 +264,94 @@ static void unit_next(struct client *client, struct drop_unit *unit, struct kho_
     if (unit->waiting > 0)
         return;
     unit->active = false;
-    drop_fill(client, unit->repair, now);
+    purge_schedule(client, unit->repair, now);
 }
 
-static void unit_start(struct client *client, struct drop_unit *unit, struct kho_now now)
+static void unit_start(struct client *client, struct purge_unit *unit, struct kho_now now)
 {
-    const struct repair_drop *drop = unit->repair->drop;
+    const struct repair_purge *purge = unit->repair->purge;
     unit->active = true;
     unit->failed = false;
     unit->collection = 0;
-    unit->found = (struct drop_noted){0};
-    if (unit->repair->phase == REPAIR_DROP) {
-        unit->found.counter = drop->noted[unit->partition].counter;
+    unit->found = (struct purge_noted){0};
+    if (unit->repair->phase == REPAIR_PURGE) {
+        unit->found.counter = purge->noted[unit->partition].counter;
         unit_count(client, unit, now);
         return;
     }
-    unit->step = DROP_FLOORS;
+    unit->step = PURGE_WATERMARKS;
     for (uint32_t k = 0; k < client->map.width; k++) {
-        struct wire_tombstones_ask ask = {.collection = KHO_ALL, .partition = unit->partition};
-        wire_tombstones_ask_encode(&ask, unit->columns[k].body);
-        column_ask(client, unit, k, WIRE_TOMBSTONES, 1, now);
+        struct wire_tombstones_request query = {.collection = KHO_ALL,
+                                                .partition = unit->partition};
+        wire_tombstones_request_encode(&query, unit->per_replica[k].body);
+        replica_send(client, unit, k, WIRE_TOMBSTONES, 1, now);
     }
 }
 
 /* --- All partitions --------------------------------------------------------------------------- */
 
-static int floor_edit(struct client *client, struct change *change, struct change_parts *parts)
+static int watermark_edit(struct client *client, struct map_update *change,
+                          struct map_update_parts *parts)
 {
     const struct repair *repair = change->owner;
     (void)client;
-    parts->parts.floor = kho_max(parts->parts.floor, repair->drop->floor);
+    parts->parts.watermark = kho_max(parts->parts.watermark, repair->purge->watermark);
     return 0;
 }
 
-static void floor_raised(struct client *client, struct change *change, int status,
-                         struct kho_now now)
+static void watermark_raised(struct client *client, struct map_update *change, int status,
+                             struct kho_now now)
 {
     struct repair *repair = change->owner;
     if (status == -ENOMEM || status == KHO_EEPOCHOLD) {
         (void)repair_failed(client, repair, status, now);
     } else if (status != 0) {
-        repair_end(client, repair, 0); /* the replicas are equal all the same */
+        /* The replicas are equal, so the repair has still succeeded. */
+        repair_end(client, repair, 0);
     } else if (repair->partitions != client->map.partitions || client->map.previous_count > 0 ||
-               client->map.epoch != repair->drop_epoch + 1) {
-        repair_restart(client, repair, now); /* another admin's change came with it */
+               client->map.epoch != repair->purge_epoch + 1) {
+        repair_restart(client, repair, now); /* another admin has also changed the map */
     } else {
-        repair_move(repair, REPAIR_DROP);
-        repair->drop->next = 0;
-        drop_fill(client, repair, now);
+        repair_set_phase(repair, REPAIR_PURGE);
+        repair->purge->next = 0;
+        purge_schedule(client, repair, now);
     }
 }
 
-/* The partitions of a phase are done. */
-static void drop_done(struct client *client, struct repair *repair, struct kho_now now)
+/* Starts the next phase, or ends the repair, after all partitions of a phase have been
+ * processed. */
+static void purge_done(struct client *client, struct repair *repair, struct kho_now now)
 {
-    if (KHO_PLANTED(dropped_unraised) && repair->phase == REPAIR_NOTE && repair->drop->floor > 0) {
-        repair_move(repair, REPAIR_FLOOR);
-        repair_move(repair, REPAIR_DROP);
-        repair->drop->next = 0;
-        drop_fill(client, repair, now);
+    if (KHO_MUTATION(purge_without_watermark) && repair->phase == REPAIR_NOTE &&
+        repair->purge->watermark > 0) {
+        repair_set_phase(repair, REPAIR_WATERMARK);
+        repair_set_phase(repair, REPAIR_PURGE);
+        repair->purge->next = 0;
+        purge_schedule(client, repair, now);
         return;
     }
-    if (repair->phase == REPAIR_DROP || repair->drop->floor == 0) {
+    if (repair->phase == REPAIR_PURGE || repair->purge->watermark == 0) {
         repair_end(client, repair, 0);
         return;
     }
-    repair->drop_epoch = client->map.epoch;
-    repair_move(repair, REPAIR_FLOOR);
-    repair_change(client, repair, floor_edit, floor_raised, now);
+    repair->purge_epoch = client->map.epoch;
+    repair_set_phase(repair, REPAIR_WATERMARK);
+    repair_change(client, repair, watermark_edit, watermark_raised, now);
 }
 
-/* Gives partitions to units that have none. */
-static void drop_fill(struct client *client, struct repair *repair, struct kho_now now)
+/* Assigns the next partitions to idle units. */
+static void purge_schedule(struct client *client, struct repair *repair, struct kho_now now)
 {
-    struct repair_drop *drop = repair->drop;
+    struct repair_purge *purge = repair->purge;
     bool busy = false;
-    for (uint32_t i = 0; i < DROP_UNITS; i++) {
-        struct drop_unit *unit = &drop->units[i];
-        while (!unit->active && drop->next < repair->partitions) {
+    for (uint32_t i = 0; i < PURGE_UNITS; i++) {
+        struct purge_unit *unit = &purge->units[i];
+        while (!unit->active && purge->next < repair->partitions) {
             unit->repair = repair;
-            unit->partition = drop->next++;
-            if (repair->phase == REPAIR_NOTE ? !repair_clean_found(client, repair, unit->partition)
-                                             : drop->noted[unit->partition].counter == 0)
+            unit->partition = purge->next++;
+            if (repair->phase == REPAIR_NOTE
+                    ? !purge_find_is_candidate(client, repair, unit->partition)
+                    : purge->noted[unit->partition].counter == 0)
                 continue;
             unit_start(client, unit, now);
             unit->active = unit->waiting > 0;
@@ -347,24 +359,24 @@ static void drop_fill(struct client *client, struct repair *repair, struct kho_n
         busy |= unit->active;
     }
     if (!busy)
-        drop_done(client, repair, now);
+        purge_done(client, repair, now);
 }
 
-void repair_drop(struct client *client, struct repair *repair, struct kho_now now)
+void repair_purge(struct client *client, struct repair *repair, struct kho_now now)
 {
     KHO_ASSERT(repair->partitions > 0);
-    repair_move(repair, REPAIR_NOTE);
-    repair->drop = client_allocate_zeroed(client, sizeof *repair->drop);
-    if (repair->drop != NULL)
-        repair->drop->noted =
-            client_allocate_zeroed(client, repair->partitions * sizeof *repair->drop->noted);
-    if (repair->drop == NULL || repair->drop->noted == NULL)
+    repair_set_phase(repair, REPAIR_NOTE);
+    repair->purge = client_allocate_zeroed(client, sizeof *repair->purge);
+    if (repair->purge != NULL)
+        repair->purge->noted =
+            client_allocate_zeroed(client, repair->partitions * sizeof *repair->purge->noted);
+    if (repair->purge == NULL || repair->purge->noted == NULL)
         repair_end(client, repair, -ENOMEM);
     else
-        repair_clean(client, repair, now);
+        purge_find(client, repair, now);
 }
 
-void repair_cleaned(struct client *client, struct repair *repair, struct kho_now now)
+void repair_purge_found(struct client *client, struct repair *repair, struct kho_now now)
 {
-    drop_fill(client, repair, now);
+    purge_schedule(client, repair, now);
 }

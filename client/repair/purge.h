@@ -4,9 +4,10 @@
 
 #include "client/repair/repair_internal.h"
 
-/* Has the replicas drop old tombstones, where they agree; then the repair ends, with 0. */
-void repair_drop(struct client *client, struct repair *repair, struct kho_now now);
-void repair_cleaned(struct client *client, struct repair *repair, struct kho_now now);
-void repair_drop_stop(struct client *client, struct repair *repair);
+/* Makes the replicas purge the old tombstones on which they agree, and then ends the repair with
+ * status 0. */
+void repair_purge(struct client *client, struct repair *repair, struct kho_now now);
+void repair_purge_found(struct client *client, struct repair *repair, struct kho_now now);
+void repair_purge_stop(struct client *client, struct repair *repair);
 
 #endif

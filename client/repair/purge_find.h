@@ -4,11 +4,13 @@
 
 #include "client/repair/repair_internal.h"
 
-/* Asks all replicas where old deletes could go: repair_cleaned(). */
-void repair_clean(struct client *client, struct repair *repair, struct kho_now now);
-/* Could they in this partition, or did some replica drop them already and others not? */
-bool repair_clean_found(const struct client *client, const struct repair *repair,
-                        uint32_t partition);
-void repair_clean_stop(struct client *client, struct repair *repair);
+/* Queries all replicas for partitions with purgeable tombstones, and then calls
+ * repair_purge_found(). */
+void purge_find(struct client *client, struct repair *repair, struct kho_now now);
+/* Returns true if the partition may have purgeable tombstones, or if some replicas have purged
+ * further than others. */
+bool purge_find_is_candidate(const struct client *client, const struct repair *repair,
+                             uint32_t partition);
+void purge_find_stop(struct client *client, struct repair *repair);
 
 #endif

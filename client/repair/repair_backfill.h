@@ -4,13 +4,14 @@
 
 #include "client/repair/repair_internal.h"
 
-/* Who lacks most of what it is to have, and from whom it gets it: those partitions are left out of
- * the pass's work (repair->fills). */
-void repair_fill_plan(struct client *client, struct repair *repair, struct kho_now now);
-/* Goes on with it, as the pace allows; then repair_close(). */
-void repair_fill(struct client *client, struct repair *repair, struct kho_now now);
-/* Is something under way? */
-bool repair_fill_works(const struct repair *repair);
-void repair_fill_stop(struct client *client, struct repair *repair);
+/* Finds the replicas that lack most of their records, and chooses a source for each. Their
+ * partitions are marked in repair->backfilling, and the WORK phase skips them. */
+void repair_backfill_plan(struct client *client, struct repair *repair, struct kho_now now);
+/* Starts or continues the backfill, as far as the throttle allows. Calls repair_clear() when it is
+ * complete. */
+void repair_backfill(struct client *client, struct repair *repair, struct kho_now now);
+/* Returns true if the backfill has a request in flight. */
+bool repair_backfill_works(const struct repair *repair);
+void repair_backfill_stop(struct client *client, struct repair *repair);
 
 #endif

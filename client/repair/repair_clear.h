@@ -4,8 +4,9 @@
 
 #include "client/repair/repair_internal.h"
 
-/* Closes what is proved: repair_closed(). */
-void repair_close(struct client *client, struct repair *repair, struct kho_now now);
-void repair_close_stop(struct client *client, struct repair *repair);
+/* Clears the damage markers in all partitions that are proved complete, and then calls
+ * repair_cleared(). */
+void repair_clear(struct client *client, struct repair *repair, struct kho_now now);
+void repair_clear_stop(struct client *client, struct repair *repair);
 
 #endif

@@ -4,15 +4,17 @@
 
 #include "client/repair/repair_internal.h"
 
-/* Asks for episodes, then digests; then marks what is open and what needs work: repair_looked(). */
-void repair_look(struct client *client, struct repair *repair, struct kho_now now);
-void repair_look_stop(struct client *client, struct repair *repair);
-/* Looks once more at the digests, where that is due. */
-void repair_look_again(struct client *client, struct repair *repair, struct kho_now now);
-/* Did the digests, under the epoch in force, show that no replica in reach has anything there? */
+/* Queries the damage markers and then the digests, marks the partitions that need work, and calls
+ * repair_diff_done(). */
+void repair_diff(struct client *client, struct repair *repair, struct kho_now now);
+void repair_diff_stop(struct client *client, struct repair *repair);
+/* Collects and compares the digests again, if a repeated comparison is due. */
+void repair_diff_again(struct client *client, struct repair *repair, struct kho_now now);
+/* Returns true if the digests are from the current epoch, and show that no reachable replica has
+ * records in the table. */
 bool repair_empty(const struct client *client, const struct repair *repair, uint32_t collection,
                   uint32_t partition);
-/* Do the replicas in reach tell different digests of this table? */
+/* Returns true if the reachable replicas reported different digests for the table. */
 bool repair_differs(const struct client *client, const struct repair *repair, uint32_t collection,
                     uint32_t partition);
 

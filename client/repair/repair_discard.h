@@ -5,9 +5,10 @@
 
 #include "client/repair/repair_internal.h"
 
-/* Has the versions of the page given up that nobody ever acknowledged and nobody can give:
- * repair_forgot(). False: there are none. -ENOMEM ends the repair: true. */
-bool repair_forget(struct client *client, struct repair_unit *unit, struct kho_now now);
-void repair_forget_stop(struct client *client, struct repair_unit *unit);
+/* Discards the versions in the current page that have no value left and were never acknowledged, or
+ * whose loss is accepted. Then calls repair_page_continue(). Returns false, without that call, if
+ * there are none. If memory runs out, it ends the repair and returns true. */
+bool repair_discard(struct client *client, struct repair_unit *unit, struct kho_now now);
+void repair_discard_stop(struct client *client, struct repair_unit *unit);
 
 #endif

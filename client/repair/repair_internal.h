@@ -1,110 +1,114 @@
 /* repair_internal.h: the state that the files of a repair share, and the functions of repair.c with
  * which they move the repair from phase to phase. */
-#ifndef KHO_CLIENT_REPAIR_INTERNAL_H
-#define KHO_CLIENT_REPAIR_INTERNAL_H
+#ifndef KHO_CLIENT_REPAIR_REPAIR_INTERNAL_H
+#define KHO_CLIENT_REPAIR_REPAIR_INTERNAL_H
 
 #include "client/base/quorum.h"
 #include "client/map/map_update.h"
 #include "client/reconcile/digests.h"
 #include "client/reconcile/reconcile.h"
 
-#define REPAIR_UNITS  64u /* partitions worked on at once, */
-#define REPAIR_LARGE  16u /* while records may be large, each of which is held whole, */
-#define REPAIR_PACED  4u  /* and with a pace */
-#define REPAIR_ASK_NS (30000 * CLIENT_MS_NS)
-#define REPAIR_LOOKS  4u /* until what differs is no write on its way */
+#define REPAIR_UNITS 64u /* maximum number of partitions repaired at once */
+/* The maximum while records may be large, because each is buffered in full. */
+#define REPAIR_UNITS_LARGE     16u
+#define REPAIR_UNITS_THROTTLED 4u /* the maximum when throttled */
+#define REPAIR_TIMEOUT_NS      (30000 * CLIENT_MS_NS)
+/* Comparisons after which a difference is not attributed to writes in flight. */
+#define REPAIR_DIFFS_MAX 4u
 
 enum repair_phase {
-    REPAIR_WAIT, /* for a map, or a moment */
+    REPAIR_WAIT, /* waiting for a map, or pausing before a restart */
     REPAIR_PUSH,
-    REPAIR_EPISODES,
-    REPAIR_SURVEY,
+    REPAIR_MARKERS,
+    REPAIR_DIGESTS,
     REPAIR_RAISE,
     REPAIR_WORK,
-    REPAIR_FILL,
-    REPAIR_CLOSE,
+    REPAIR_BACKFILL,
+    REPAIR_CLEAR,
     REPAIR_FINISH,
     REPAIR_NOTE,
-    REPAIR_FLOOR,
-    REPAIR_DROP,
+    REPAIR_WATERMARK,
+    REPAIR_PURGE,
     REPAIR_ENDED
 };
 
 struct repair;
 
-struct repair_episode {
+struct repair_marker {
     uint32_t shard;
-    struct wire_episode told;
+    struct wire_marker reported;
 };
 
-/* What is known of a node, by its index in the map. */
+/* The repair's state for one node. The array is in map order. */
 struct repair_node {
-    struct repair_episode *episodes;
-    uint32_t episode_count, episode_capacity;
-    uint8_t *open;     /* bit a partition: an episode may be open there */
-    uint8_t *proved;   /* bit a partition: it dominates enough others, */
-    uint8_t *accepted; /* or, of those, an admin's word stands for it */
-    /* EPISODE_CLOSE under way, and where the next begins. */
+    struct repair_marker *markers;
+    uint32_t marker_count, marker_capacity;
+    uint8_t *open;   /* bitmap of the partitions that may have a damage marker */
+    uint8_t *proved; /* bitmap of the partitions whose markers may be cleared */
+    /* Bitmap of the proved partitions that rely on an admin accepting data loss. */
+    uint8_t *accepted;
+    /* The request that clears damage markers, and the position at which the next one begins. */
     struct request request;
     struct repair *repair;
-    bool asked;
+    bool requested;
     uint8_t *body;
-    uint32_t close_episode, close_partition;
-    uint32_t answered;
-    uint64_t best_ns; /* how soon it answers (pace.h) */
+    uint32_t clear_marker, clear_partition;
+    uint32_t responded;
+    uint64_t best_ns; /* the node's latency without load (throttle.h) */
 };
 
-/* FORGET of one replica, for the page at hand. */
-struct repair_forget {
+/* The discard request to one replica, for the current page. */
+struct repair_discard {
     struct repair_unit *unit;
     struct request request;
-    bool asked;
+    bool requested;
     uint8_t *body;
 };
 
-/* One partition under way. */
+/* A work unit: the state of one partition that is being repaired. */
 struct repair_unit {
     struct repair *repair;
     bool active;
     uint32_t partition;
-    /* All replicas of the partition; the masks below named so are of these columns. */
-    uint16_t nodes[COLUMNS_MAX];
-    uint32_t columns;
-    columns_t candidates; /* partition's columns: with an episode here */
-    columns_t proved;     /* of them, those that dominate enough others so far, */
-    columns_t accepted;   /* or some for which an admin's word stands */
-    bool moving;          /* its layout changes, */
-    bool moved;           /* and the new one has all, as far as was listed, or digests told */
-    /* Of the collection under way; the masks are of the merge's columns. */
+    /* All replicas of the partition. The next three masks use the indices of this array. */
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    uint32_t replica_count;
+    replica_mask_t candidates; /* replicas that have a damage marker in the partition */
+    replica_mask_t proved;     /* candidates that are proved complete in all collections so far */
+    replica_mask_t accepted;   /* candidates whose proof relies on an admin accepting data loss */
+    bool rebalancing;          /* the partition is being rebalanced */
+    /* The listings and digests so far show that the new placement has all records. */
+    bool moved;
+    /* The state of the current collection. These masks use the indices of merge.nodes. */
     uint32_t collection; /* index in the map */
-    uint8_t replicas;    /* R of that collection */
+    uint8_t replicas;    /* the collection's replica count, R */
     uint8_t write_quorum, read_quorum;
-    columns_t listed;  /* whose every page was merged */
-    columns_t damaged; /* that had an episode in some page */
-    columns_t suspects;
-    columns_t lack; /* that lack something still */
+    replica_mask_t listed;  /* replicas that have returned every page */
+    replica_mask_t damaged; /* replicas that reported a damage marker in some page */
+    replica_mask_t suspects;
+    replica_mask_t lack; /* replicas that still lack a record */
     uint32_t lost;
-    struct version lost_first, lost_last; /* of the collection */
-    uint32_t lost_before;                 /* when the collection began */
-    uint64_t records;                     /* of the collection, as far as it was listed */
-    bool bulk;                            /* some replica lacks most of it */
-    struct floors floors;
+    struct version lost_first, lost_last; /* lowest and highest lost version in the collection */
+    uint32_t lost_before;                 /* the value of `lost` when the collection was started */
+    uint64_t records;                     /* number of records listed so far */
+    bool bulk;                            /* some replica lacks most of the collection's records */
+    struct watermarks watermarks;
     struct merge merge;
-    struct mend mend;
-    struct mend_entry *entries;
-    struct repair_forget forgets[COLUMNS_MAX];
-    uint32_t forgets_waiting;
+    struct reconcile reconcile;
+    struct reconcile_entry *entries;
+    struct repair_discard discards[REPLICA_INDEXES_MAX];
+    uint32_t discards_waiting;
 };
 
-struct repair_clean;
-struct repair_drop;
-struct repair_fill;
+struct purge_find;
+struct repair_purge;
+struct repair_backfill;
 
-struct repair_part { /* EPISODES of one shard */
+struct repair_part { /* the query for the damage markers of one shard */
     struct repair *repair;
     struct request request;
     uint32_t node, shard;
-    bool asked;
+    bool requested;
 };
 
 struct repair {
@@ -113,70 +117,76 @@ struct repair {
     bool all;
     char name[KHO_NAME_MAX + 1];
     uint64_t progress_ns;
-    uint64_t map_ns; /* without a map by then it ends */
+    uint64_t map_ns; /* the repair fails if it has no map by this time */
     struct kho_repair_result result;
 
-    /* The pass under way. */
+    /* The current pass. */
     uint32_t pass;
     uint32_t restarts;
-    bool forked;            /* some node holds another map of our epoch */
-    bool raised;            /* the epoch, in this pass: the look under way is its second */
-    bool interrupted;       /* the last pass didn't come to its end */
-    uint64_t copied_before; /* records copied when the pass began */
-    uint64_t dropped_before;
-    uint64_t closed_before;
-    bool accept;             /* losses */
-    struct kho_loss *losses; /* of the pass */
+    bool forked; /* some node holds a different map with the same epoch */
+    /* This pass has raised the epoch, and is now repeating its comparison. */
+    bool raised;
+    bool interrupted;       /* the previous pass was incomplete, so another one is needed */
+    uint64_t copied_before; /* the number of copied records when the pass began */
+    uint64_t discarded_before;
+    uint64_t cleared_before;
+    bool accept;             /* the admin accepts data loss */
+    struct kho_loss *losses; /* the losses found in this pass */
     uint32_t loss_count, loss_capacity;
-    bool overlap;           /* some episode can't be closed since another overlaps */
-    int refusal;            /* the first refusal of a copy or a close */
-    int left_out;           /* why a node failed in the middle of the last pass's work */
-    int raise_error;        /* why the epoch couldn't be raised */
-    int finish_error;       /* why a layout's change couldn't be ended */
-    bool finished;          /* it was, in the pass before */
-    uint64_t episode_epoch; /* the highest in which an open episode began */
+    /* A marker cannot be cleared, because too many replicas of its partition are damaged. */
+    bool overlap;
+    /* The first error with which a node refused a copy or the clearing of a marker. */
+    int refusal;
+    int left_out;          /* why a node failed during the WORK phase of the latest pass */
+    int raise_error;       /* why the epoch could not be raised */
+    int finish_error;      /* why the rebalance could not be finished */
+    bool finished;         /* the previous pass finished a rebalance */
+    uint64_t marker_epoch; /* the highest epoch in which any current damage marker was set */
     uint64_t open_partitions;
-    uint32_t needs;  /* partitions to be worked on */
-    uint64_t layout; /* a hash of both layouts, for which `moved` holds */
+    uint32_t needs;     /* number of partitions that need work */
+    uint64_t placement; /* hash of the placements for which `moved` is valid */
 
-    uint32_t node_count, partitions; /* of the map that the arrays were made for */
+    uint32_t node_count, partitions; /* the sizes of the arrays below, taken from the map */
     struct repair_node *nodes;
-    int *unreached;     /* by node: 0, or why it is left out in this pass */
-    uint8_t *work;      /* bit a partition */
-    uint64_t settle_ns; /* between looks; 0: one is enough */
-    uint64_t look_ns;   /* when the next one is due; CLIENT_NEVER: none is */
-    uint32_t looks;     /* that this pass has had; `work` is what differed in all of them */
-    uint8_t *moved;     /* bit a partition: its new layout has everything (R5) */
-    uint32_t *lost;     /* by partition */
-    uint8_t *copies;    /* by partition that needs work: how many replicas in reach are whole */
-    struct repair_fill *fill; /* NULL: none is planned */
-    uint8_t *fills;           /* bit a partition: it waits for that, */
-    uint8_t *filled;          /* or it was done */
-    uint32_t fillings;
-    uint32_t fill_copies;  /* those that wait for it have so many; COLUMNS_MAX: any number */
-    uint64_t survey_epoch; /* in which the digests were told */
-    struct push push;
-    struct survey survey;
-    struct change change;
+    int *unreached;     /* per node: 0, or the reason why this pass skips it */
+    uint8_t *work;      /* bitmap of the partitions that need work */
+    uint64_t settle_ns; /* pause between comparisons; 0 means a single comparison */
+    uint64_t diff_ns;   /* when the next comparison is due, or CLIENT_NEVER */
+    /* Comparisons in this pass; `work` keeps only the differences seen in all of them. */
+    uint32_t diff_count;
+    uint8_t *moved; /* bitmap of the partitions whose new placement has all records (R5) */
+    uint32_t *lost; /* per partition, the number of lost records */
+    /* Per partition that needs work, the number of complete, reachable replicas. */
+    uint8_t *copies;
+    struct repair_backfill *backfill; /* NULL if no backfill is planned */
+    uint8_t *backfilling; /* bitmap of the partitions that the planned backfill covers */
+    uint8_t *backfilled;  /* bitmap of the partitions that have had a backfill */
+    uint32_t backfill_count;
+    /* Copy count of the partitions in the backfill; the maximum replica count means any. */
+    uint32_t backfill_copies;
+    uint64_t digest_epoch; /* the epoch in which the digests were collected */
+    struct map_push push;
+    struct digest_set digest_set;
+    struct map_update change;
     struct repair_part *parts;
     uint32_t part_count;
-    uint32_t waiting; /* requests of EPISODES or CLOSE */
-    struct pace pace;
-    struct request question; /* to a node, for the pace */
-    bool worked;             /* something was under way at the last turn */
-    uint64_t question_ns;
-    uint32_t busy;          /* how often a node was busy with another map */
-    uint32_t question_part; /* which of all shards was asked last, */
-    uint32_t question_node; /* and whose it is */
-    bool asks;
+    uint32_t waiting; /* requests in flight in the MARKERS or CLEAR phase */
+    struct throttle throttle;
+    struct request probe; /* the latency probe for the throttle */
+    bool worked;          /* work was in flight at the last check */
+    uint64_t probe_ns;
+    uint32_t busy;       /* how often a node was busy storing another map */
+    uint32_t probe_part; /* the last probed shard, as an index over all reachable shards */
+    uint32_t probe_node; /* the node of that shard */
+    bool probing;
     struct repair_unit *units;
     uint32_t next_partition;
-    uint32_t next_copies; /* those with so many are worked on now */
-    bool filling;         /* units are being given work */
-    bool small;           /* the last records that were copied were small */
-    struct repair_clean *clean;
-    struct repair_drop *drop;
-    uint64_t drop_epoch; /* in which was noted what may be dropped */
+    uint32_t next_copies; /* partitions with this many copies are being started now */
+    bool scheduling;      /* repair_work() is running; prevents recursion */
+    bool small;           /* the most recently copied records were small */
+    struct purge_find *clean;
+    struct repair_purge *purge;
+    uint64_t purge_epoch; /* the epoch in which the purgeable tombstones were recorded */
 };
 
 static inline bool repair_bit(const uint8_t *bits, uint32_t i)
@@ -192,34 +202,37 @@ static inline void repair_bit_clear(uint8_t *bits, uint32_t i)
     bits[i / 8] &= (uint8_t) ~(1u << (i % 8));
 }
 
-void repair_move(struct repair *repair, enum repair_phase to);
+void repair_set_phase(struct repair *repair, enum repair_phase to);
 /* Ends the call. */
 void repair_end(struct client *client, struct repair *repair, int status);
-/* A newer map, or none that holds: everything under way is dropped and the pass begins anew. */
+/* Cancels everything in flight and restarts the pass after a pause, usually because the map has
+ * changed. */
 void repair_restart(struct client *client, struct repair *repair, struct kho_now now);
-/* The node is left out for the rest of the pass. */
-void repair_unreach(struct repair *repair, uint32_t node, int status);
-/* Does this status end or restart the repair? Then that was done. */
+/* Skips the node for the rest of the pass. */
+void repair_exclude_node(struct repair *repair, uint32_t node, int status);
+/* Ends the repair if `status` is -ENOMEM, and restarts the pass if it is KHO_EEPOCHOLD. Returns
+ * true in both cases. */
 bool repair_failed(struct client *client, struct repair *repair, int status, struct kho_now now);
-/* Starts a change of the map; `end` is told even where it can't begin. */
-void repair_change(struct client *client, struct repair *repair, change_edit_fn edit,
-                   change_end_fn end, struct kho_now now);
-void repair_looked(struct client *client, struct repair *repair, struct kho_now now);
+/* Starts a map update. `end` is called even if the update cannot start. */
+void repair_change(struct client *client, struct repair *repair, map_update_edit_fn edit,
+                   map_update_end_fn end, struct kho_now now);
+void repair_diff_done(struct client *client, struct repair *repair, struct kho_now now);
 void repair_worked(struct client *client, struct repair *repair, struct kho_now now);
-void repair_closed(struct client *client, struct repair *repair, struct kho_now now);
+void repair_cleared(struct client *client, struct repair *repair, struct kho_now now);
 
-/* Has the layout's change of this partition still to be copied? */
-static inline bool repair_moving(const struct client *client, const struct repair *repair,
-                                 uint32_t partition)
+/* Returns true if the partition is being rebalanced, and its new placement is not yet proved
+ * complete. */
+static inline bool repair_is_rebalancing(const struct client *client, const struct repair *repair,
+                                         uint32_t partition)
 {
     return repair->all && client->map.previous_count > 0 &&
            map_previous(&client->map, partition) != NULL && !repair_bit(repair->moved, partition);
 }
 
-/* Has the node told its digests, and is it in reach still? */
-static inline bool repair_told(const struct repair *repair, uint32_t node)
+/* Returns true if the node has returned its digests and is still reachable. */
+static inline bool repair_has_digests(const struct repair *repair, uint32_t node)
 {
-    return repair->unreached[node] == 0 && repair->survey.nodes[node].status == 0;
+    return repair->unreached[node] == 0 && repair->digest_set.nodes[node].status == 0;
 }
 
 #endif

@@ -1,10 +1,13 @@
-/* repair_loss.c: owns what a repair tells of losses: partitions in which so many replicas are
- * damaged that those without an episode are fewer than R - W + 1, so that an acknowledged record
- * may have been on the others alone; and records whose newest value nobody has.
+/* repair_loss.c: records two kinds of data loss for the result of a repair.
  *
- * A repair stops there (KHO_EOVERLAP, KHO_EDAMAGED): only an admin can say that what is left is all
- * there will be (accept_loss). Then repair_forget.c gives the versions up, and repair_unit.c takes
- * a replica for whole that has all that any replica has. */
+ * In the first, fewer than R - W + 1 replicas of a partition are undamaged, so an acknowledged
+ * record may have existed only on the damaged ones. In the second, no replica has the newest value
+ * of a record.
+ *
+ * The repair then fails with KHO_EOVERLAP or KHO_EDAMAGED, because only an admin can decide that
+ * the missing data will not come back (accept_loss). With that option, repair_discard.c discards
+ * the lost versions, and repair_partition.c treats a replica as complete if it has everything that
+ * any replica has. */
 #include "client/repair/repair_loss.h"
 
 bool repair_note_loss(struct client *client, struct repair_unit *unit, bool overlap)
@@ -31,7 +34,7 @@ bool repair_note_loss(struct client *client, struct repair_unit *unit, bool over
     map_collection(&client->map, unit->collection, &collection);
     *loss = (struct kho_loss){.partition = unit->partition,
                               .replicas = unit->merge.replicas,
-                              .replicas_damaged = columns_count(unit->candidates),
+                              .replicas_damaged = replica_mask_count(unit->candidates),
                               .records = unit->records - lost,
                               .records_lost = lost,
                               .lost_first = {unit->lost_first.counter, unit->lost_first.writer},
@@ -44,7 +47,7 @@ bool repair_may_accept(struct client *client, const struct repair *repair, struc
 {
     for (uint32_t i = 0; i < repair->node_count; i++) {
         const struct session *session =
-            repair->unreached[i] == 0 ? route_session(client, i, 0, now) : NULL;
+            repair->unreached[i] == 0 ? routing_session(client, i, 0, now) : NULL;
         if (session != NULL && session->hello_known &&
             (session->hello.features & KHO_FEATURE_ACCEPT) == 0)
             return false;

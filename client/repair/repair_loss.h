@@ -4,10 +4,10 @@
 
 #include "client/repair/repair_internal.h"
 
-/* A collection of the unit's partition was worked on: notes what is lost there, or may be. -ENOMEM
- * ends the repair: false. */
+/* Records any certain or possible loss in the collection that the unit has just finished. If memory
+ * runs out, it ends the repair and returns false. */
 bool repair_note_loss(struct client *client, struct repair_unit *unit, bool overlap);
-/* Can all nodes in reach be told that an admin accepts a loss? */
+/* Returns true if all reachable nodes support accepting data loss. */
 bool repair_may_accept(struct client *client, const struct repair *repair, struct kho_now now);
 
 #endif

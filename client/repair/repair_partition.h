@@ -4,13 +4,14 @@
 
 #include "client/repair/repair_internal.h"
 
-/* Keeps units busy until all partitions are done: repair_worked(). */
+/* Assigns partitions to idle units. Calls repair_worked() when all partitions are done. */
 void repair_work(struct client *client, struct repair *repair, struct kho_now now);
-/* The next partition that needs work, those with the fewest copies first. False: there is none, or
- * others are to be filled before those that are left, which the next pass finds. */
+/* Gets the next partition that needs work, starting with those that have the fewest copies. Returns
+ * false if none is left, or if a backfill has priority over the remaining ones. The next pass then
+ * handles those. */
 bool repair_next(struct repair *repair, uint32_t *ret_partition);
 void repair_work_stop(struct client *client, struct repair *repair);
-/* The page's versions that had to be given up were: on with the page. */
-void repair_forgot(struct client *client, struct repair_unit *unit, struct kho_now now);
+/* Continues with the current page, after any lost versions in it have been discarded. */
+void repair_page_continue(struct client *client, struct repair_unit *unit, struct kho_now now);
 
 #endif

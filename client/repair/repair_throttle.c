@@ -1,58 +1,58 @@
-/* repair_pace.c: owns the questions by which a repair learns how busy the nodes are, and the turns
- * of what waits for the pace (pace.h).
+/* repair_throttle.c: measures how busy the nodes are, and resumes work that the throttle has paused
+ * (throttle.h).
  *
- * A question is an empty PROBE: it waits where requests of services wait, and costs nothing else.
- * The shards of all nodes in reach are asked in turn, one at a time. */
+ * The measurement is an empty PROBE. It waits in the same queues as application requests, and has
+ * no other cost. The shards of all reachable nodes are probed round-robin, one at a time. */
 #include "client/repair/repair_throttle.h"
 
 #include "client/reconcile/reconcile_copy.h"
 #include "client/repair/repair_backfill.h"
 
-void repair_pace_stop(struct client *client, struct repair *repair)
+void repair_throttle_stop(struct client *client, struct repair *repair)
 {
-    if (repair->asks)
-        request_drop(client, &repair->question);
-    repair->asks = false;
+    if (repair->probing)
+        request_drop(client, &repair->probe);
+    repair->probing = false;
 }
 
-/* Tells the pace whether anything is being listed or copied, or was since the last turn. */
-static void tell_of_work(struct repair *repair, struct kho_now now)
+/* Reports to the throttle if the repair is listing or copying, or was at the last check. */
+static void report_work(struct repair *repair, struct kho_now now)
 {
-    bool works = repair_fill_works(repair);
-    for (uint32_t i = 0; i < REPAIR_PACED; i++)
-        works |= repair->units[i].active && !repair->units[i].mend.waits;
+    bool works = repair_backfill_works(repair);
+    for (uint32_t i = 0; i < REPAIR_UNITS_THROTTLED; i++)
+        works |= repair->units[i].active && !repair->units[i].reconcile.waits;
     if (works || repair->worked)
-        pace_works(&repair->pace, now);
+        throttle_note_work(&repair->throttle, now);
     repair->worked = works;
 }
 
-static void question_frame(struct client *client, struct request *request,
-                           const struct wire_head *head, const uint8_t *body, size_t len,
-                           struct kho_now now)
+static void probe_frame(struct client *client, struct request *request,
+                        const struct wire_header *header, const uint8_t *body, size_t len,
+                        struct kho_now now)
 {
     struct repair *repair = request->owner;
     (void)client;
     (void)body;
     (void)len;
-    if ((head->flags & KHO_FRAME_QUIET) == 0)
-        pace_serves(&repair->pace, now);
+    if ((header->flags & KHO_FRAME_QUIET) == 0)
+        throttle_note_traffic(&repair->throttle, now);
 }
 
-static void question_ended(struct client *client, struct request *request, int status,
-                           struct kho_now now)
+static void probe_ended(struct client *client, struct request *request, int status,
+                        struct kho_now now)
 {
     struct repair *repair = request->owner;
     (void)client;
-    repair->asks = false;
-    tell_of_work(repair, now);
-    if (status == 0 && repair->question_node < repair->node_count)
-        pace_heard(&repair->pace, &repair->nodes[repair->question_node].best_ns,
-                   now.mono_ns - repair->question_ns, now);
+    repair->probing = false;
+    report_work(repair, now);
+    if (status == 0 && repair->probe_node < repair->node_count)
+        throttle_note_latency(&repair->throttle, &repair->nodes[repair->probe_node].best_ns,
+                              now.mono_ns - repair->probe_ns, now);
 }
 
-/* The shard whose turn it is; false: no node is in reach. */
-static bool question_next(const struct client *client, struct repair *repair, uint32_t *ret_node,
-                          uint32_t *ret_shard)
+/* Selects the next shard to probe. Returns false if no node is reachable. */
+static bool probe_next(const struct client *client, struct repair *repair, uint32_t *ret_node,
+                       uint32_t *ret_shard)
 {
     uint32_t parts = 0, at = 0;
     struct map_node node;
@@ -62,13 +62,13 @@ static bool question_next(const struct client *client, struct repair *repair, ui
     }
     if (parts == 0)
         return false;
-    repair->question_part = (repair->question_part + 1) % parts;
+    repair->probe_part = (repair->probe_part + 1) % parts;
     for (uint32_t i = 0; i < repair->node_count; i++) {
         map_node(&client->map, i, &node);
         uint32_t shards = repair->unreached[i] == 0 ? node.shards : 0;
-        if (repair->question_part < at + shards) {
+        if (repair->probe_part < at + shards) {
             *ret_node = i;
-            *ret_shard = repair->question_part - at;
+            *ret_shard = repair->probe_part - at;
             return true;
         }
         at += shards;
@@ -76,39 +76,38 @@ static bool question_next(const struct client *client, struct repair *repair, ui
     return false;
 }
 
-static void question_ask(struct client *client, struct repair *repair, struct kho_now now)
+static void probe_send(struct client *client, struct repair *repair, struct kho_now now)
 {
     uint32_t node, shard;
-    if (repair->asks || now.mono_ns - repair->pace.asked_ns < PACE_ASK_NS ||
-        repair->node_count != client->map.node_count ||
-        !question_next(client, repair, &node, &shard))
+    if (repair->probing || now.mono_ns - repair->throttle.probed_ns < THROTTLE_PROBE_NS ||
+        repair->node_count != client->map.node_count || !probe_next(client, repair, &node, &shard))
         return;
-    repair->question = (struct request){.type = WIRE_PROBE,
-                                        .deadline_ns = now.mono_ns + REPAIR_ASK_NS,
-                                        .frame = question_frame,
-                                        .end = question_ended,
-                                        .owner = repair};
-    repair->question_node = node;
-    repair->pace.asked_ns = repair->question_ns = now.mono_ns;
-    repair->asks = request_send(client, &repair->question, node, shard, now) == 0;
+    repair->probe = (struct request){.type = WIRE_PROBE,
+                                     .deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS,
+                                     .frame = probe_frame,
+                                     .end = probe_ended,
+                                     .owner = repair};
+    repair->probe_node = node;
+    repair->throttle.probed_ns = repair->probe_ns = now.mono_ns;
+    repair->probing = request_send(client, &repair->probe, node, shard, now) == 0;
 }
 
-uint64_t repair_pace(struct client *client, struct repair *repair, struct kho_now now)
+uint64_t repair_throttle(struct client *client, struct repair *repair, struct kho_now now)
 {
-    bool fills = repair->phase == REPAIR_FILL;
-    if ((repair->phase != REPAIR_WORK && !fills) || repair->pace.bound == 0)
+    bool backfilling = repair->phase == REPAIR_BACKFILL;
+    if ((repair->phase != REPAIR_WORK && !backfilling) || repair->throttle.bound == 0)
         return CLIENT_NEVER;
-    question_ask(client, repair, now);
-    if (fills && pace_may(&repair->pace, now))
-        repair_fill(client, repair, now);
-    bool waits = repair->phase == REPAIR_FILL;
-    for (uint32_t i = 0; i < REPAIR_PACED && repair->phase == REPAIR_WORK; i++) {
+    probe_send(client, repair, now);
+    if (backfilling && throttle_allows(&repair->throttle, now))
+        repair_backfill(client, repair, now);
+    bool waits = repair->phase == REPAIR_BACKFILL;
+    for (uint32_t i = 0; i < REPAIR_UNITS_THROTTLED && repair->phase == REPAIR_WORK; i++) {
         struct repair_unit *unit = &repair->units[i];
-        if (unit->active && unit->mend.waits && pace_may(&repair->pace, now))
-            mend_go_on(client, &unit->mend, now.mono_ns + REPAIR_ASK_NS, now);
-        waits |= unit->active && unit->mend.waits;
+        if (unit->active && unit->reconcile.waits && throttle_allows(&repair->throttle, now))
+            reconcile_resume(client, &unit->reconcile, now.mono_ns + REPAIR_TIMEOUT_NS, now);
+        waits |= unit->active && unit->reconcile.waits;
     }
-    tell_of_work(repair, now);
-    uint64_t wake = waits ? pace_wake_ns(&repair->pace) : CLIENT_NEVER;
-    return kho_min(now.mono_ns + PACE_ASK_NS, kho_max(wake, now.mono_ns + CLIENT_MS_NS));
+    report_work(repair, now);
+    uint64_t wake = waits ? throttle_wake_ns(&repair->throttle) : CLIENT_NEVER;
+    return kho_min(now.mono_ns + THROTTLE_PROBE_NS, kho_max(wake, now.mono_ns + CLIENT_MS_NS));
 }

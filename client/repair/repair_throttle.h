@@ -4,9 +4,9 @@
 
 #include "client/repair/repair_internal.h"
 
-/* Asks a node how soon it answers, and lets go on what the pace allows. Returns when to come again:
- * CLIENT_NEVER without a pace. */
-uint64_t repair_pace(struct client *client, struct repair *repair, struct kho_now now);
-void repair_pace_stop(struct client *client, struct repair *repair);
+/* Probes the latency of a node, and resumes paused work as far as the throttle allows. Returns the
+ * time of the next call, or CLIENT_NEVER if no throttled work is in progress. */
+uint64_t repair_throttle(struct client *client, struct repair *repair, struct kho_now now);
+void repair_throttle_stop(struct client *client, struct repair *repair);
 
 #endif

@@ -1,4 +1,4 @@
-/* skew.c: compares the nodes' clocks and sends health reports (skew.h).
+/* clock_skew.c: compares the nodes' clocks and sends health reports (clock_skew.h).
  *
  * A report is advice for the node's log and statistics. If it is lost, the next kho_status() call
  * sends another. */
@@ -7,7 +7,7 @@
 /* The number of nodes whose clocks determine the cluster's time. */
 enum { SKEW_SAMPLES_MAX = 15 };
 
-/* A clock may have been set since an older response. */
+/* Older samples are ignored, because the clock may have been set since. */
 static const uint64_t SKEW_SAMPLE_AGE_MAX_NS = 60000 * CLIENT_MS_NS;
 
 static bool has_sample(const struct session *session, struct kho_now now)
@@ -28,11 +28,11 @@ static uint64_t distance_ms(uint64_t a, uint64_t b)
 }
 
 /* Returns the node's session with the latest sample, or NULL. */
-static const struct session *latest_sample(const struct remote *remote, struct kho_now now)
+static const struct session *latest_sample(const struct endpoint *endpoint, struct kho_now now)
 {
     const struct session *latest = NULL;
-    for (uint32_t shard = 0; shard < remote->shards; shard++) {
-        const struct session *session = remote->sessions[shard];
+    for (uint32_t shard = 0; shard < endpoint->shards; shard++) {
+        const struct session *session = endpoint->sessions[shard];
         if (has_sample(session, now) &&
             (latest == NULL || session->wall_heard_ns > latest->wall_heard_ns))
             latest = session;
@@ -45,8 +45,8 @@ struct skew_reference skew_reference(const struct client *client, struct kho_now
     struct skew_reference best = {0};
     uint64_t offsets[SKEW_SAMPLES_MAX];
     uint32_t best_votes = 0;
-    for (uint32_t i = 0; i < client->remote_count && best.nodes < SKEW_SAMPLES_MAX; i++) {
-        const struct session *session = latest_sample(client->remotes[i], now);
+    for (uint32_t i = 0; i < client->endpoint_count && best.nodes < SKEW_SAMPLES_MAX; i++) {
+        const struct session *session = latest_sample(client->endpoints[i], now);
         if (session != NULL)
             offsets[best.nodes++] = offset_ms(session, now);
     }
@@ -104,10 +104,10 @@ void skew_session_up(struct client *client, struct session *session, struct kho_
     struct skew_reference reference = skew_reference(client, now);
     if (reference.agreeing == reference.nodes || 2 * reference.agreeing <= reference.nodes)
         return;
-    for (uint32_t i = 0; i < client->remote_count; i++) {
-        const struct remote *remote = client->remotes[i];
-        for (uint32_t shard = 0; shard < remote->shards; shard++) {
-            struct session *other = remote->sessions[shard];
+    for (uint32_t i = 0; i < client->endpoint_count; i++) {
+        const struct endpoint *endpoint = client->endpoints[i];
+        for (uint32_t shard = 0; shard < endpoint->shards; shard++) {
+            struct session *other = endpoint->sessions[shard];
             struct wire_health_report report = {.clock_skew_ms = skew_of(other, &reference, now)};
             if (report.clock_skew_ms != KHO_CLOCK_SKEW_UNKNOWN && !other->skew_reported &&
                 distance_ms((uint64_t)report.clock_skew_ms, 0) > KHO_CLOCK_SKEW_MAX_MS)

@@ -1,16 +1,16 @@
-/* skew.h: compares the nodes' clocks, and tells a node what it cannot know by itself.
+/* clock_skew.h: compares the nodes' clocks, and reports to a node what it cannot observe by itself.
  *
  * Every HELLO and every response carries the node's wall time. The cluster's time is the clock of
  * the node with which the most clocks agree, to within KHO_CLOCK_SKEW_MAX_MS. The client's own
  * clock counts as one of them and breaks ties, but is never the reference itself. A client with a
  * wrong clock therefore cannot make nodes that agree with each other look wrong. */
-#ifndef KHO_CLIENT_SKEW_H
-#define KHO_CLIENT_SKEW_H
+#ifndef KHO_CLIENT_RPC_CLOCK_SKEW_H
+#define KHO_CLIENT_RPC_CLOCK_SKEW_H
 
 #include "client/rpc/session.h"
 
 struct skew_reference {
-    uint32_t nodes;     /* whose clocks were compared */
+    uint32_t nodes;     /* nodes whose clocks were compared */
     uint32_t agreeing;  /* of those, how many agree with the cluster's time */
     bool known;         /* false if there is only one node, and the client disagrees with it */
     uint64_t offset_ms; /* the cluster's time minus the client's, modulo 2^64 */
@@ -26,7 +26,8 @@ int64_t skew_of(const struct session *session, const struct skew_reference *refe
  * NULL or not up, if the node is too old for reports, or if a report is already in flight. */
 void skew_report(struct client *client, struct session *session,
                  const struct wire_health_report *report, struct kho_now now);
-/* Called when a session comes up. If most nodes agree on the time, it reports to the others. */
+/* Runs when a session comes up. If most nodes agree on the time, it reports the skew to each of the
+ * others. */
 void skew_session_up(struct client *client, struct session *session, struct kho_now now);
 
 #endif

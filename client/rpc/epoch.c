@@ -1,18 +1,18 @@
-/* epoch.c: keeps the newer map, counts who serves which epoch, and decides (epoch.h).
+/* epoch.c: saves the newer map, counts the nodes that serve each epoch, and chooses one (epoch.h).
  *
- * Each answer tells the epoch of its node, so that most is known from the requests of services
- * alone. While a newer map is kept, nodes that they don't ask at the moment get an empty PROBE now
- * and then: a refusal says that the node is ahead, too, and the next ones are asked at once. */
+ * Every response carries its node's epoch, so ordinary traffic provides most of the information.
+ * While a newer map is saved, nodes not known to have it occasionally get an empty PROBE. A refusal
+ * shows that the node is ahead too, and further nodes are then probed at once. */
 #include "client/rpc/epoch.h"
 
 #include "client/rpc/hooks.h"
 
-/* So many are asked at a time: each of them may answer with the whole map. */
-#define EPOCH_ASKED    5u
-#define EPOCH_WAIT_MIN (2 * CLIENT_MS_NS)
-#define EPOCH_WAIT_MAX (1000 * CLIENT_MS_NS)
+/* The most nodes that are probed at a time. Each of them may respond with the whole map. */
+#define EPOCH_PROBES_MAX 5u
+#define EPOCH_WAIT_MIN   (2 * CLIENT_MS_NS)
+#define EPOCH_WAIT_MAX   (1000 * CLIENT_MS_NS)
 
-void epoch_forget(struct client *client)
+void epoch_clear_newer(struct client *client)
 {
     client_release(client, client->newer.bytes);
     client->newer = (struct newer_map){0};
@@ -20,10 +20,10 @@ void epoch_forget(struct client *client)
 
 struct epoch_view epoch_view(const struct client *client, uint32_t node, struct kho_now now)
 {
-    const struct remote *remote = client->remotes[node];
+    const struct endpoint *endpoint = client->endpoints[node];
     struct epoch_view view = {0};
-    for (uint32_t i = 0; i < remote->shards; i++) {
-        struct session *session = remote->sessions[i];
+    for (uint32_t i = 0; i < endpoint->shards; i++) {
+        struct session *session = endpoint->sessions[i];
         if (session == NULL)
             continue;
         if (session->state == SESSION_UP)
@@ -41,39 +41,40 @@ struct epoch_view epoch_view(const struct client *client, uint32_t node, struct 
     return view;
 }
 
-/* Asks some nodes, from a random one on, for the epoch that they serve: those of which it isn't
- * known that they are ahead (`ahead`), or that they are behind or serve ours. */
-static void epoch_ask(struct client *client, bool ahead, struct kho_now now)
+/* Probes a few nodes for their epoch, starting at a random node. If `ahead` is set, it skips the
+ * nodes known to be ahead. Otherwise it skips those known to be behind, or to serve at least our
+ * epoch. */
+static void epoch_probe(struct client *client, bool ahead, struct kho_now now)
 {
-    uint32_t count = client->remote_count, asked = 0;
+    uint32_t count = client->endpoint_count, queried = 0;
     uint32_t first = (uint32_t)kho_random_below(&client->random, count);
-    for (uint32_t i = 0; i < count && asked < EPOCH_ASKED; i++) {
+    for (uint32_t i = 0; i < count && queried < EPOCH_PROBES_MAX; i++) {
         struct epoch_view view = epoch_view(client, (first + i) % count, now);
         bool known =
             ahead ? view.epoch > client->map.epoch : view.behind || view.epoch >= client->map.epoch;
         if (view.session == NULL || known)
             continue;
-        session_ask_epoch(client, view.session, now);
-        asked++;
+        session_query_epoch(client, view.session, now);
+        queried++;
     }
 }
 
-/* --- Forward ---------------------------------------------------------------------------------- */
+/* --- Adopting a newer map --------------------------------------------------------------------- */
 
-/* Of `count` nodes from `first` on, those in reach that hold this map or a later one; the others,
- * and those that may answer yet. */
+/* Examines `count` nodes, starting at `first`. Returns how many are connected and hold this map or
+ * a later one. *ret_others counts those that hold another map or may still connect. */
 static uint32_t epoch_holders_of(const struct client *client, uint32_t first, uint32_t count,
                                  uint64_t epoch, uint64_t hash, uint32_t *ret_others,
                                  struct kho_now now)
 {
     uint32_t holders = 0, others = 0;
     for (uint32_t i = 0; i < count; i++) {
-        struct epoch_view view = epoch_view(client, (first + i) % client->remote_count, now);
+        struct epoch_view view = epoch_view(client, (first + i) % client->endpoint_count, now);
         if (view.session == NULL)
             others += view.open;
         else if (view.epoch > epoch || (view.epoch == epoch && view.hash == hash))
             holders++;
-        else if (view.epoch != 0) /* one without a map serves nobody */
+        else if (view.epoch != 0) /* a node without a map serves no requests */
             others++;
     }
     *ret_others = others;
@@ -83,24 +84,24 @@ static uint32_t epoch_holders_of(const struct client *client, uint32_t first, ui
 static uint32_t epoch_holders(const struct client *client, uint64_t epoch, uint64_t hash,
                               uint32_t *ret_others, struct kho_now now)
 {
-    return epoch_holders_of(client, 0, client->remote_count, epoch, hash, ret_others, now);
+    return epoch_holders_of(client, 0, client->endpoint_count, epoch, hash, ret_others, now);
 }
 
-/* A call looks for a newer map, since ours lacks a collection: do most nodes that are asked have
- * the kept one? */
+/* Returns true if a map refresh is looking for an unknown collection, and most of the queried nodes
+ * hold the saved map. */
 static bool epoch_refreshed(const struct client *client, struct kho_now now)
 {
     const struct newer_map *newer = &client->newer;
     uint32_t others;
-    if (client->refreshing == 0 || newer->left)
+    if (client->refreshing == 0 || newer->reverted)
         return false;
-    uint32_t asked = kho_min(ROUTE_REFRESH_NODES, client->remote_count);
-    return epoch_holders_of(client, client->map.home, asked, newer->epoch, newer->hash, &others,
-                            now) > others;
+    uint32_t queried = kho_min(ROUTING_REFRESH_NODES, client->endpoint_count);
+    return epoch_holders_of(client, client->map.authority, queried, newer->epoch, newer->hash,
+                            &others, now) > others;
 }
 
-/* Is the kept map to be put in force? Where as many have it as not, the future wins. */
-static bool epoch_ripe(const struct client *client, struct kho_now now)
+/* Returns true if the saved map should become current. In a tie, the newer map wins. */
+static bool epoch_should_adopt(const struct client *client, struct kho_now now)
 {
     const struct newer_map *newer = &client->newer;
     uint32_t others;
@@ -113,11 +114,11 @@ static int epoch_adopt_kept(struct client *client, struct kho_now now)
 {
     struct newer_map newer = client->newer;
     client->newer = (struct newer_map){0};
-    int status = route_map_install(client, newer.bytes, newer.len, now);
+    int status = routing_map_install(client, newer.bytes, newer.len, now);
     if (status >= 0) {
         client_release(client, newer.bytes);
-    } else { /* memory is out */
-        newer.ask_ns = now.mono_ns + EPOCH_WAIT_MIN;
+    } else { /* out of memory */
+        newer.probe_ns = now.mono_ns + EPOCH_WAIT_MIN;
         client->newer = newer;
     }
     return status;
@@ -125,17 +126,18 @@ static int epoch_adopt_kept(struct client *client, struct kho_now now)
 
 static int epoch_follow(struct client *client, struct kho_now now)
 {
-    bool ripe = client->newer.bytes != NULL && epoch_ripe(client, now);
-    return ripe ? epoch_adopt_kept(client, now) : 0;
+    bool adopt = client->newer.bytes != NULL && epoch_should_adopt(client, now);
+    return adopt ? epoch_adopt_kept(client, now) : 0;
 }
 
-static void epoch_ask_soon(struct client *client, struct kho_now now)
+static void epoch_probe_soon(struct client *client, struct kho_now now)
 {
     client->newer.wait_ns = EPOCH_WAIT_MIN;
-    client->newer.ask_ns = now.mono_ns;
+    client->newer.probe_ns = now.mono_ns;
 }
 
-/* Keeps a newer map, unless as many nodes hold the one that is kept. 0, or -ENOMEM. */
+/* Saves a copy of a newer map, unless the one already saved has more holders, or as many and at
+ * least the same epoch. Returns 0 or -ENOMEM. */
 static int epoch_keep(struct client *client, const struct map *map, struct kho_now now)
 {
     const struct newer_map *newer = &client->newer;
@@ -150,10 +152,10 @@ static int epoch_keep(struct client *client, const struct map *map, struct kho_n
     if (copy == NULL)
         return -ENOMEM;
     memcpy(copy, map->bytes, map->length);
-    epoch_forget(client);
+    epoch_clear_newer(client);
     client->newer = (struct newer_map){
         .bytes = copy, .len = map->length, .epoch = map->epoch, .hash = map->hash};
-    epoch_ask_soon(client, now);
+    epoch_probe_soon(client, now);
     client->hooks->epochs_differ(client, now);
     return 0;
 }
@@ -164,22 +166,23 @@ int epoch_ahead_heard(struct client *client, struct session *session, struct kho
         session_fetch_map(client, session, now);
         return 0;
     }
-    if (session->behind_since_ns == 0) /* it wasn't yet, a moment ago */
-        epoch_ask_soon(client, now);
+    if (session->behind_since_ns == 0) /* the node has only just moved ahead */
+        epoch_probe_soon(client, now);
     return epoch_follow(client, now);
 }
 
-/* --- Back ------------------------------------------------------------------------------------- */
+/* --- Returning to an older map ---------------------------------------------------------------- */
 
-/* The newest epoch below ours, if more nodes may be behind than not (`ret_from`: on this connection
- * it was heard); or 0. Those away count as what they were, since no node goes back. `ret_sure`:
- * more are, whatever those say that weren't heard yet. */
+/* Returns the highest epoch below ours if the nodes that are behind may be the majority, and 0
+ * otherwise. *ret_from is a session that reported that epoch. A disconnected node that had reached
+ * our epoch still counts, because epochs never decrease. *ret_sure is true if the result holds
+ * whatever the silent nodes report. */
 static uint64_t epoch_older(const struct client *client, struct session **ret_from, bool *ret_sure,
                             struct kho_now now)
 {
     uint32_t behind = 0, others = 0, unheard = 0;
     uint64_t older = 0;
-    for (uint32_t i = 0; i < client->remote_count; i++) {
+    for (uint32_t i = 0; i < client->endpoint_count; i++) {
         struct epoch_view view = epoch_view(client, i, now);
         if (view.behind) {
             behind++;
@@ -207,32 +210,34 @@ void epoch_behind_heard(struct client *client, struct kho_now now)
     if (sure)
         session_fetch_map(client, from, now);
     else
-        epoch_ask(client, false, now);
+        epoch_probe(client, false, now);
 }
 
-/* A node that is behind brought its map. */
+/* Handles the map of a node that is behind, and returns to it if most nodes are certainly
+ * behind. */
 static int epoch_return(struct client *client, const struct map *map, struct kho_now now)
 {
     struct session *from;
     bool sure;
     if (epoch_older(client, &from, &sure, now) != map->epoch || !sure)
         return 0;
-    (void)epoch_keep(client, &client->map, now); /* or some node will bring it again */
-    client->newer.left = client->newer.epoch == client->map.epoch;
-    return route_map_adopt(client, map->bytes, map->length, now);
+    (void)epoch_keep(client, &client->map, now); /* if this fails, a node will send the map again */
+    client->newer.reverted = client->newer.epoch == client->map.epoch;
+    return routing_map_adopt(client, map->bytes, map->length, now);
 }
 
-/* --- Both ------------------------------------------------------------------------------------- */
+/* --- Events ----------------------------------------------------------------------------------- */
 
 int epoch_map_heard(struct client *client, struct session *session, const uint8_t *bytes,
                     size_t len, struct kho_now now)
 {
     struct map map;
-    bool chosen = client_has_map(client) && !session->remote->seed && client->newest_wanted == 0 &&
-                  map_decode(bytes, len, &map) == 0 && map.epoch != client->map.epoch &&
+    bool chosen = client_has_map(client) && !session->endpoint->seed &&
+                  client->newest_wanted == 0 && map_decode(bytes, len, &map) == 0 &&
+                  map.epoch != client->map.epoch &&
                   kho_id_equal(&map.cluster, &client->map.cluster);
     if (!chosen)
-        return route_map_install(client, bytes, len, now);
+        return routing_map_install(client, bytes, len, now);
     if (map.epoch < client->map.epoch)
         return epoch_return(client, &map, now);
     int status = epoch_keep(client, &map, now);
@@ -240,24 +245,24 @@ int epoch_map_heard(struct client *client, struct session *session, const uint8_
         return status;
     /* The current map rejects a node with another incarnation, so calls would fail while the client
      * waits for more holders. It adopts the newer map instead, unless it has already left it. */
-    if (session->foreign && !client->newer.left)
+    if (session->foreign && !client->newer.reverted)
         return epoch_adopt_kept(client, now);
     if (session->behind_since_ns == 0)
-        epoch_ask_soon(client, now);
+        epoch_probe_soon(client, now);
     return epoch_follow(client, now);
 }
 
 void epoch_tick(struct client *client, struct kho_now now)
 {
     if (client->newer.bytes == NULL || epoch_follow(client, now) != 0 ||
-        now.mono_ns < client->newer.ask_ns)
+        now.mono_ns < client->newer.probe_ns)
         return;
-    epoch_ask(client, true, now);
-    client->newer.ask_ns = now.mono_ns + client->newer.wait_ns;
+    epoch_probe(client, true, now);
+    client->newer.probe_ns = now.mono_ns + client->newer.wait_ns;
     client->newer.wait_ns = kho_min(2 * client->newer.wait_ns, EPOCH_WAIT_MAX);
 }
 
 uint64_t epoch_deadline(const struct client *client)
 {
-    return client->newer.bytes != NULL ? client->newer.ask_ns : CLIENT_NEVER;
+    return client->newer.bytes != NULL ? client->newer.probe_ns : CLIENT_NEVER;
 }

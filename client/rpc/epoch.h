@@ -1,47 +1,51 @@
-/* epoch.h: which epoch the client works in while its nodes serve two.
+/* epoch.h: chooses the epoch that the client uses while the nodes serve two different ones.
  *
  * A committed map reaches the nodes one after the other. If its admin dies, some nodes lack it
  * until a client relays it (relay.h). If a client adopted a new map as soon as one node had it, the
  * other nodes would reject its requests. Services therefore use the epoch that most reachable nodes
- * serve. A client keeps a newer map aside until more nodes have it, and returns to the older map if
- * it has adopted one too early. Nodes of another epoch count as unreachable meanwhile. Admin calls
+ * serve. A client saves a newer map until more nodes have it, and returns to the older map if it
+ * has adopted one too early. Nodes of another epoch count as unreachable meanwhile. Admin calls
  * always use the newest map.
  *
- * To go back breaks nothing: such a client is like any that has not heard of the change. Each
- * answer counts in its own epoch only, and no partition has a majority in both (R5). */
-#ifndef KHO_CLIENT_EPOCH_H
-#define KHO_CLIENT_EPOCH_H
+ * Returning to the older map is safe, because the client is then like any client that has not seen
+ * the change. Each response counts only in its own epoch, and no partition has a quorum in both
+ * (R5). */
+#ifndef KHO_CLIENT_RPC_EPOCH_H
+#define KHO_CLIENT_RPC_EPOCH_H
 
 #include "client/rpc/session.h"
 
-/* What is known of a node. */
+/* What the client knows about one node's epoch. */
 struct epoch_view {
-    struct session *session; /* a connection on which it answers, or NULL */
-    uint64_t epoch, hash;    /* the highest reported, even if now disconnected; 0: none */
+    struct session *session; /* a session that is up, or NULL */
+    uint64_t epoch, hash;    /* the highest reported, even if now disconnected; 0 if none */
     bool open;               /* a connection attempt is pending */
-    bool behind;             /* it doesn't serve the epoch that is in force here */
+    bool behind;             /* the node serves an older epoch than the client's current one */
 };
 
-/* Sums up what the sessions of a node of the client's map have heard. */
+/* Combines what all sessions to a node of the current map have received. */
 struct epoch_view epoch_view(const struct client *client, uint32_t node, struct kho_now now);
 
-/* Does the node serve a newer epoch than ours, as far as it was heard last? */
+/* Returns true if the node last reported a newer epoch than ours. */
 static inline bool epoch_ahead(const struct client *client, const struct session *session)
 {
     return session->epoch > client->map.epoch;
 }
-/* The node brought its map. 1: that one, or the one kept, is in force, and the session may be
- * retired; 0: the client stays in its epoch; or why the map is refused (route_map_install()). */
+/* Handles a map that a node has sent. Returns 1 if this map or the saved one has become current, in
+ * which case the session may have been retired. Returns 0 if the client stays in its epoch, or an
+ * error of routing_map_install(). */
 int epoch_map_heard(struct client *client, struct session *session, const uint8_t *bytes,
                     size_t len, struct kho_now now);
-/* The node refused what was asked because it is ahead, and left its map out. As above. */
+/* Handles a node that has reported a newer epoch without sending its map. Returns the same values
+ * as epoch_map_heard(). */
 int epoch_ahead_heard(struct client *client, struct session *session, struct kho_now now);
-/* A node is behind, as its refusal or its HELLO says. */
+/* Handles a refusal or a HELLO that shows that a node is behind. */
 void epoch_behind_heard(struct client *client, struct kho_now now);
-/* Puts the kept map in force once that is better; asks nodes that weren't heard lately. */
+/* Adopts the saved map once enough nodes have it. Until then, it probes the nodes for their
+ * epoch. */
 void epoch_tick(struct client *client, struct kho_now now);
 uint64_t epoch_deadline(const struct client *client);
-/* Lets the kept map go, if any. */
-void epoch_forget(struct client *client);
+/* Frees the saved newer map, if there is one. */
+void epoch_clear_newer(struct client *client);
 
 #endif

@@ -1,8 +1,9 @@
-/* latency.c: a decaying histogram of answers and its 99th percentile. Nothing here fails. */
+/* latency.c: a decaying histogram of response times, and its 99th percentile. Nothing here can
+ * fail. */
 #include "client/rpc/latency.h"
 
-/* The bucket of 2^14 to 2^14.25 ns is 1; what is faster goes to 0, what is slower than the last to
- * the last. */
+/* Returns the bucket of a duration. Bucket 1 starts at 2^14 ns, and shorter durations go to bucket
+ * 0. The last bucket also takes all longer durations. */
 static uint32_t latency_bucket(uint64_t ns)
 {
     if (ns < (UINT64_C(1) << LATENCY_FIRST_BITS))
@@ -26,7 +27,7 @@ static void latency_halve(struct latency *latency)
     }
 }
 
-static uint64_t latency_look(const struct latency *latency)
+static uint64_t latency_percentile(const struct latency *latency)
 {
     uint32_t above = latency->total / 100, seen = 0;
     uint32_t at = LATENCY_BUCKETS - 1;
@@ -42,10 +43,10 @@ bool latency_add(struct latency *latency, uint64_t took_ns, uint64_t now_ns)
     latency->last_ns = now_ns;
     latency->counts[latency_bucket(took_ns)]++;
     latency->total++;
-    if (++latency->fresh < LATENCY_LOOK)
+    if (++latency->fresh < LATENCY_UPDATE_INTERVAL)
         return false;
     latency->fresh = 0;
-    latency->high_ns = latency_look(latency);
+    latency->high_ns = latency_percentile(latency);
     if (latency->total >= LATENCY_HALVED_AT)
         latency_halve(latency);
     return true;

@@ -1,33 +1,34 @@
-/* latency.h: how long a kind of request takes at one shard of one node, as heard of late.
+/* latency.h: tracks the recent latency of one kind of request at one shard of one node.
  *
- * A histogram of answers in buckets a quarter of an octave wide, from 16 us to 17 s, of which only
- * the late count: at 1,024 answers all counts are halved, and an answer after 5 s without one
- * begins anew, so that a node that was slow is judged by what it does now. What is asked of it is
- * the time that 99 of 100 answers took at most: asking elsewhere, too, after that time is worth its
- * price (Dean and Barroso, The Tail at Scale, CACM 56(2), 2013). */
-#ifndef KHO_CLIENT_LATENCY_H
-#define KHO_CLIENT_LATENCY_H
+ * The histogram has four buckets per doubling, from 16 us to 17 s. It favours recent samples, so
+ * that a node that was slow is judged by its present speed: all counts are halved at 1,024 samples,
+ * and a sample after a gap of 5 s resets them. Its output is the 99th percentile, after which a
+ * hedged request is worth its cost (Dean and Barroso, The Tail at Scale, CACM 56(2), 2013). */
+#ifndef KHO_CLIENT_RPC_LATENCY_H
+#define KHO_CLIENT_RPC_LATENCY_H
 
 #include <base/base.h>
 
 #define LATENCY_BUCKETS    81u
 #define LATENCY_FIRST_BITS 14u   /* the first bucket ends at 2^14 ns */
-#define LATENCY_HALVED_AT  1024u /* answers */
-#define LATENCY_LOOK       16u   /* answers between two looks at the histogram, and the fewest */
-#define LATENCY_STALE_NS   UINT64_C(5000000000)
+#define LATENCY_HALVED_AT  1024u /* samples */
+/* Samples between updates of the percentile, and before the first. */
+#define LATENCY_UPDATE_INTERVAL 16u
+#define LATENCY_STALE_NS        UINT64_C(5000000000)
 
-/* Zeroed: nothing is known. */
+/* A zeroed struct is an empty histogram. */
 struct latency {
     uint16_t counts[LATENCY_BUCKETS];
     uint32_t total;
-    uint32_t fresh; /* answers since the last look */
+    uint32_t fresh; /* samples since the last update */
     uint64_t last_ns;
-    uint64_t high_ns; /* at the last look */
+    uint64_t high_ns; /* the 99th percentile at the last update */
 };
 
-/* An answer came after so long. True: latency_high may say something new. */
+/* Adds a sample. Returns true if latency_high() has been updated. */
 bool latency_add(struct latency *latency, uint64_t took_ns, uint64_t now_ns);
-/* The upper bound of the bucket up to which 99 of 100 answers lie; 0: not known. */
+/* Returns the upper bound of the bucket that contains the 99th percentile, or 0 if it is
+ * unknown. */
 uint64_t latency_high(const struct latency *latency);
 
 #endif

@@ -1,4 +1,5 @@
-/* reach.c: the timers of a session, and the verdict that its node is unreachable (reach.h).
+/* reachability.c: the timers of a session, and the verdict that its node is unreachable
+ * (reachability.h).
  *
  * `down_since_ns` starts when the node stops responding, and is moved forward by the time that does
  * not count. A timeout or a break of an established connection only leads to a new attempt. The
@@ -6,10 +7,10 @@
 #include "client/rpc/session.h"
 
 /* A timer that is handled this much too late shows that the process was paused. */
-#define REACH_PAUSE_NS (250 * CLIENT_MS_NS)
-/* A node that has been down for this long is failing. That is before any verdict, so the seeds can
- * bring a newer map in time for the calls that wait. */
-#define REACH_FAILING_NS (500 * CLIENT_MS_NS)
+#define REACHABILITY_PAUSE_NS (250 * CLIENT_MS_NS)
+/* A node that has been down for this long counts as failing. That happens before any verdict, so
+ * that the seeds can supply a newer map in time for the calls that wait. */
+#define REACHABILITY_FAILING_NS (500 * CLIENT_MS_NS)
 
 /* --- Verdicts --------------------------------------------------------------------------------- */
 
@@ -27,13 +28,13 @@ uint64_t session_out_since(const struct session *session)
 {
     if (!serving(session))
         return session->down_since_ns;
-    uint64_t since = session->way_count > 0 ? session->asked_ns : CLIENT_NEVER;
+    uint64_t since = session->inflight_count > 0 ? session->waiting_since_ns : CLIENT_NEVER;
     return session->behind_since_ns != 0 ? kho_min(since, session->behind_since_ns) : since;
 }
 
-/* Returns true if the node is not the map's node. Waiting does not help until somebody acts.
- * While another incarnation sends its newer map, that is still open, because the map may name it.
- */
+/* Returns true if the peer is not the node that the map names. Only an operator can fix that. It
+ * returns false while another incarnation is sending its newer map, because that map may name
+ * it. */
 static bool wrong_node(const struct session *session)
 {
     int error = session->state == SESSION_UP ? 0 : session->error;
@@ -46,7 +47,7 @@ int session_cause(const struct session *session)
     return wrong_node(session) ? session->error : KHO_EUNAVAILABLE;
 }
 
-bool session_mute(const struct session *session)
+bool session_unusable(const struct session *session)
 {
     return session->unreachable || wrong_node(session);
 }
@@ -54,12 +55,12 @@ bool session_mute(const struct session *session)
 bool session_unavailable(const struct client *client, const struct session *session,
                          struct kho_now now)
 {
-    return session_mute(session) ||
+    return session_unusable(session) ||
            (session->behind_since_ns != 0 &&
             now.mono_ns >= session->behind_since_ns + client->unavailable_after_ns);
 }
 
-bool session_turned_away(const struct session *session)
+bool session_overloaded(const struct session *session)
 {
     return !serving(session) &&
            (session->error == KHO_ECONNLIMIT || session->error == KHO_ENODEBUSY);
@@ -75,8 +76,8 @@ static uint64_t silence_ns(const struct client *client)
 /* Returns when the current state times out, or CLIENT_NEVER. */
 static uint64_t timeout_at(const struct client *client, const struct session *session)
 {
-    if (session->state == SESSION_UP && session->way_count > 0)
-        return kho_max(session->asked_ns, session->heard_ns) + silence_ns(client);
+    if (session->state == SESSION_UP && session->inflight_count > 0)
+        return kho_max(session->waiting_since_ns, session->heard_ns) + silence_ns(client);
     if (session->state == SESSION_BACKOFF && !session->parked)
         return session->retry_ns;
     return attempting(session) ? session->since_ns + SESSION_HELLO_NS : CLIENT_NEVER;
@@ -87,33 +88,33 @@ static uint64_t verdict_at(const struct client *client, const struct session *se
 {
     if (!attempting(session) || session->unreachable)
         return CLIENT_NEVER;
-    return kho_max(session->since_ns + REACH_ATTEMPT_NS,
+    return kho_max(session->since_ns + REACHABILITY_ATTEMPT_NS,
                    session->down_since_ns + client->unavailable_after_ns);
 }
 
 static uint64_t failing_at(const struct session *session)
 {
-    if (serving(session) || session->failing || session->parked || session_turned_away(session))
+    if (serving(session) || session->failing || session->parked || session_overloaded(session))
         return CLIENT_NEVER;
-    return session->down_since_ns + REACH_FAILING_NS;
+    return session->down_since_ns + REACHABILITY_FAILING_NS;
 }
 
-uint64_t reach_deadline(const struct client *client, const struct session *session)
+uint64_t reachability_deadline(const struct client *client, const struct session *session)
 {
     return kho_min(kho_min(timeout_at(client, session), verdict_at(client, session)),
                    failing_at(session));
 }
 
-void reach_reset(struct session *session, struct kho_now now)
+void reachability_reset(struct session *session, struct kho_now now)
 {
     session->down_since_ns = now.mono_ns;
     session->failing = session->unreachable = session->given_up = false;
 }
 
-void reach_broke(const struct client *client, struct session *session, struct kho_now now)
+void reachability_broke(const struct client *client, struct session *session, struct kho_now now)
 {
     if (session->error == KHO_ECONNLIMIT || session->error == KHO_ENODEBUSY) {
-        reach_reset(session, now);
+        reachability_reset(session, now);
     } else if (serving(session)) {
         bool silent = now.mono_ns >= timeout_at(client, session) && session->error == -ETIMEDOUT;
         session->down_since_ns = now.mono_ns - (silent ? silence_ns(client) : 0);
@@ -127,7 +128,7 @@ static void skip(struct session *session, uint64_t ns, struct kho_now now)
     session->down_since_ns = kho_min(session->down_since_ns + ns, now.mono_ns);
 }
 
-void reach_discount(const struct client *client, struct session *session, struct kho_now now)
+void reachability_discount(const struct client *client, struct session *session, struct kho_now now)
 {
     uint64_t attempt_ns = kho_min(session->connect_op.attempt_ns, now.mono_ns);
     if (session->state == SESSION_CONNECTING && attempt_ns > session->since_ns) {
@@ -136,7 +137,7 @@ void reach_discount(const struct client *client, struct session *session, struct
     }
     /* Each wait is extended only once, or a loop that is always late would never time out. */
     uint64_t due = kho_min(timeout_at(client, session), verdict_at(client, session));
-    if (session->extended || due == CLIENT_NEVER || now.mono_ns < due + REACH_PAUSE_NS)
+    if (session->extended || due == CLIENT_NEVER || now.mono_ns < due + REACHABILITY_PAUSE_NS)
         return;
     session->extended = true;
     skip(session, now.mono_ns - session->since_ns, now);
@@ -146,9 +147,9 @@ void reach_discount(const struct client *client, struct session *session, struct
         session->since_ns = now.mono_ns;
 }
 
-bool reach_tick(const struct client *client, struct session *session, struct kho_now now)
+bool reachability_tick(const struct client *client, struct session *session, struct kho_now now)
 {
-    reach_discount(client, session, now);
+    reachability_discount(client, session, now);
     session->failing |= now.mono_ns >= failing_at(session);
     session->unreachable |= now.mono_ns >= verdict_at(client, session);
     return now.mono_ns >= timeout_at(client, session);

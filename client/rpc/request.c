@@ -1,12 +1,12 @@
-/* request.c: requests on a session, from waiting to the last frame of the answer.
+/* request.c: owns a session's table of requests in flight, and updates the session from each
+ * response.
  *
- * It owns the table of ways (requests under way by id) and what an answer means for the session.
- * The happy path: request_send queues; pack.c takes a way and sends; request_answered finds the way
- * by the answer's id, hands each frame on, and ends the request with the last.
+ * request_send() queues a request, and send.c assigns it an in-flight entry and sends it.
+ * request_on_response() finds the entry by the id in the response, passes on each frame, and ends
+ * the request after the last one. An id is serial * SESSION_INFLIGHT_MAX + the index of the entry.
  *
- * How it fails: an answer that nobody asked for, or whose hash differs, breaks the session. A
- * request that is dropped leaves its way in use until the answer has come, so that an id is never
- * mistaken. An id is serial * SESSION_WAYS + way. */
+ * An unsolicited response, or one with a wrong hash, breaks the session. A dropped request keeps
+ * its entry until the response arrives, so that ids are never confused. */
 #include "client/rpc/request.h"
 
 #include "client/rpc/epoch.h"
@@ -25,22 +25,23 @@ void request_send_on(struct client *client, struct request *request, struct sess
     (void)client;
     (void)now;
     KHO_ASSERT(request->session == NULL && request->end != NULL);
-    KHO_ASSERT(request->body_len <= KHO_FRAME_MAX - KHO_FRAME_HEAD);
+    KHO_ASSERT(request->body_len <= KHO_FRAME_MAX - KHO_FRAME_HEADER);
     request->session = session;
     request->sent = false;
-    /* These report on a node, and must not take a stale connection for a node that is down. */
+    /* These requests report on a node, and must not mistake a stale connection for a node that is
+     * down. */
     request->may_resend = request->type == WIRE_STATUS || request->type == WIRE_DIGEST ||
-                          request->type == WIRE_EPISODES ||
-                          (request->type == WIRE_MAP && !session->remote->seed);
+                          request->type == WIRE_DAMAGE_MARKERS ||
+                          (request->type == WIRE_MAP && !session->endpoint->seed);
     session->pending_deadline_ns = kho_min(session->pending_deadline_ns, request->deadline_ns);
-    queue_push(request->type == WIRE_WRITE_LARGE ? &session->larges : &session->pending,
+    queue_push(request->type == WIRE_WRITE_LARGE ? &session->large_writes : &session->pending,
                &request->link);
 }
 
 int request_send(struct client *client, struct request *request, uint32_t node, uint32_t shard,
                  struct kho_now now)
 {
-    struct session *session = route_session(client, node, shard, now);
+    struct session *session = routing_session(client, node, shard, now);
     if (session == NULL)
         return -ENOMEM;
     request_send_on(client, request, session, now);
@@ -54,72 +55,77 @@ void request_drop(struct client *client, struct request *request)
     if (session == NULL)
         return;
     if (request->sent)
-        session->ways[request->way].request = NULL;
+        session->inflights[request->inflight_index].request = NULL;
     else
         queue_remove(&request->link);
     request->session = NULL;
     request->sent = false;
 }
 
-/* --- Ways ------------------------------------------------------------------------------------- */
+/* --- In-flight entries ------------------------------------------------------------------------ */
 
-struct way *request_way(struct session *session, struct request *request, uint32_t bytes,
-                        bool batch, struct kho_now now)
+struct inflight *request_inflight_take(struct session *session, struct request *request,
+                                       uint32_t bytes, bool is_key_op_frame, struct kho_now now)
 {
-    if (session->way_count == SESSION_WAYS)
+    if (session->inflight_count == SESSION_INFLIGHT_MAX)
         return NULL;
     uint32_t at = 0;
-    while (session->ways[at].used)
+    while (session->inflights[at].used)
         at++;
-    if (session->way_count == 0) {
-        session->asked_ns = now.mono_ns;
-        session->asking_send = session->send_serial + 1;
+    if (session->inflight_count == 0) {
+        session->waiting_since_ns = now.mono_ns;
+        session->first_send_serial = session->send_serial + 1;
     }
-    session->way_count++;
-    session->batch_count += batch;
-    session->bytes_under_way += bytes;
-    session->ways[at] = (struct way){
+    session->inflight_count++;
+    session->key_op_frame_count += is_key_op_frame;
+    session->inflight_bytes += bytes;
+    session->inflights[at] = (struct inflight){
         .request = request,
-        .id = ++session->request_serial * SESSION_WAYS + at,
+        .id = ++session->request_serial * SESSION_INFLIGHT_MAX + at,
         .sent_ns = now.mono_ns,
         .bytes = bytes,
         .type = request->type,
         .used = true,
-        .batch = batch,
+        .is_key_op_frame = is_key_op_frame,
     };
-    request->way = at;
+    request->inflight_index = at;
     request->sent = true;
     request->session = session;
-    return &session->ways[at];
+    return &session->inflights[at];
 }
 
-static void request_way_free(struct session *session, struct way *way)
+static void request_inflight_free(struct session *session, struct inflight *inflight)
 {
-    KHO_ASSERT(way->used && session->way_count > 0);
-    /* An answer before its last DATA: refused at the begin, so the node wants no more of it. */
-    if (session->streaming && &session->ways[session->stream_way] == way)
+    KHO_ASSERT(inflight->used && session->inflight_count > 0);
+    /* A response before the last DATA frame means that the node refused the value and wants no more
+     * of it. */
+    if (session->streaming && &session->inflights[session->stream_inflight] == inflight)
         session->streaming = false;
-    session->way_count--;
-    session->batch_count -= way->batch;
-    session->bytes_under_way -= way->bytes;
-    *way = (struct way){0};
+    KHO_ASSERT(session->inflight_bytes >= inflight->bytes);
+    session->inflight_count--;
+    session->key_op_frame_count -= inflight->is_key_op_frame;
+    session->inflight_bytes -= inflight->bytes;
+    *inflight = (struct inflight){0};
 }
 
 void request_end_sent(struct client *client, struct session *session, int status,
                       struct kho_now now)
 {
-    for (uint32_t i = 0; i < SESSION_WAYS; i++) {
-        if (!session->ways[i].used)
+    for (uint32_t i = 0; i < SESSION_INFLIGHT_MAX; i++) {
+        if (!session->inflights[i].used)
             continue;
-        struct request *request = session->ways[i].request;
-        bool key_ops = session->ways[i].batch || session->ways[i].type == WIRE_WRITE_LARGE;
-        request_way_free(session, &session->ways[i]);
+        struct request *request = session->inflights[i].request;
+        bool key_ops =
+            session->inflights[i].is_key_op_frame || session->inflights[i].type == WIRE_WRITE_LARGE;
+        request_inflight_free(session, &session->inflights[i]);
         if (request == NULL)
             continue;
-        /* A node that evicts us has carried out nothing that it has not answered. */
+        /* A node that evicts a connection has not executed any request to which it has not
+         * responded. */
         bool evicted = session->error == KHO_ECONNLIMIT && !key_ops;
-        bool stale = request->may_resend && kho_error_name(session->error) == NULL; /* an errno */
-        if (session->remote != NULL && (evicted || stale)) {
+        /* The error is an errno value. */
+        bool stale = request->may_resend && kho_error_name(session->error) == NULL;
+        if (session->endpoint != NULL && (evicted || stale)) {
             request->sent = request->may_resend = false;
             queue_push(&session->pending, &request->link);
         } else {
@@ -134,7 +140,7 @@ static bool request_epoch_exempt(const struct request *request)
            request->type == WIRE_STATUS;
 }
 
-/* Ends all of a list that may grow meanwhile: those that come in are left alone. */
+/* Ends all requests that are in the list now. Requests that the callbacks add stay in it. */
 static void request_end_all(struct client *client, struct queue *list, int status,
                             struct kho_now now)
 {
@@ -145,22 +151,23 @@ static void request_end_all(struct client *client, struct queue *list, int statu
         request_finish(client, KHO_CONTAINER_OF(link, struct request, link), status, now);
 }
 
-/* Large values of items wait for the node as their slots do; only a retired session drops them. */
+/* The large writes of key ops keep waiting for the node, as other replica ops do, unless the
+ * session is retired. */
 void request_end_pending(struct client *client, struct session *session, int status,
                          struct kho_now now)
 {
     request_end_all(client, &session->pending, status, now);
-    if (session->remote == NULL) {
-        request_end_all(client, &session->larges, status, now);
+    if (session->endpoint == NULL) {
+        request_end_all(client, &session->large_writes, status, now);
         return;
     }
     struct queue rest, *link;
     queue_init(&rest);
-    queue_append_all(&rest, &session->larges);
+    queue_append_all(&rest, &session->large_writes);
     while ((link = queue_pop(&rest)) != NULL) {
         struct request *request = KHO_CONTAINER_OF(link, struct request, link);
         if (request->key_ops)
-            queue_push(&session->larges, link);
+            queue_push(&session->large_writes, link);
         else
             request_finish(client, request, status, now);
     }
@@ -176,12 +183,12 @@ void session_epoch_changed(struct client *client, struct session *session, struc
         queue_remove(at);
         queue_push(&old, at);
     }
-    queue_append_all(&old, &session->larges);
-    for (uint32_t i = 0; i < SESSION_WAYS; i++) {
-        struct request *request = session->ways[i].request;
+    queue_append_all(&old, &session->large_writes);
+    for (uint32_t i = 0; i < SESSION_INFLIGHT_MAX; i++) {
+        struct request *request = session->inflights[i].request;
         if (request == NULL || request_epoch_exempt(request))
             continue;
-        session->ways[i].request = NULL;
+        session->inflights[i].request = NULL;
         queue_push(&old, &request->link);
         request->sent = false;
     }
@@ -193,12 +200,12 @@ void session_epoch_changed(struct client *client, struct session *session, struc
         request_finish(client, KHO_CONTAINER_OF(link, struct request, link), KHO_EEPOCHOLD, now);
 }
 
-/* The next request whose deadline has passed, taken out of its list, or NULL; on the way the
- * earliest deadline of the others. */
+/* Detaches and returns a request whose deadline has passed. If there is none, it returns NULL, and
+ * *ret_earliest is the earliest deadline. */
 static struct request *request_next_expired(struct session *session, struct kho_now now,
                                             uint64_t *ret_earliest)
 {
-    struct queue *lists[2] = {&session->pending, &session->larges};
+    struct queue *lists[2] = {&session->pending, &session->large_writes};
     *ret_earliest = CLIENT_NEVER;
     for (int i = 0; i < 2; i++) {
         QUEUE_FOREACH (link, lists[i]) {
@@ -210,12 +217,12 @@ static struct request *request_next_expired(struct session *session, struct kho_
             *ret_earliest = kho_min(*ret_earliest, request->deadline_ns);
         }
     }
-    for (uint32_t i = 0; i < SESSION_WAYS; i++) {
-        struct request *request = session->ways[i].request;
+    for (uint32_t i = 0; i < SESSION_INFLIGHT_MAX; i++) {
+        struct request *request = session->inflights[i].request;
         if (request == NULL)
             continue;
         if (now.mono_ns >= request->deadline_ns) {
-            session->ways[i].request = NULL;
+            session->inflights[i].request = NULL;
             return request;
         }
         *ret_earliest = kho_min(*ret_earliest, request->deadline_ns);
@@ -227,31 +234,34 @@ void request_expire(struct client *client, struct session *session, struct kho_n
 {
     struct request *request;
     uint64_t earliest;
-    int status = session_turned_away(session) ? session->error : KHO_EDEADLINE;
+    int status = session_overloaded(session) ? session->error : KHO_EDEADLINE;
     while ((request = request_next_expired(session, now, &earliest)) != NULL)
         request_finish(client, request, status, now);
     session->pending_deadline_ns = earliest;
 }
 
-/* --- Answers ---------------------------------------------------------------------------------- */
+/* --- Responses -------------------------------------------------------------------------------- */
 
-static struct way *request_way_find(struct session *session, const struct wire_head *head)
+static struct inflight *request_inflight_find(struct session *session,
+                                              const struct wire_header *header)
 {
-    struct way *way = &session->ways[head->request % SESSION_WAYS];
-    if (!way->used || way->id != head->request)
+    struct inflight *inflight = &session->inflights[header->request % SESSION_INFLIGHT_MAX];
+    if (!inflight->used || inflight->id != header->request)
         return NULL;
-    bool data = head->type == WIRE_DATA && way->type == WIRE_READ;
-    return head->type == way->type || data ? way : NULL;
+    bool data = header->type == WIRE_DATA && inflight->type == WIRE_READ;
+    return header->type == inflight->type || data ? inflight : NULL;
 }
 
-/* What a refusal says of the node itself. */
+/* Updates the session after a refusal. Returns 0, or the error with which the session must
+ * break. */
 static int request_refused(struct client *client, struct session *session,
-                           const struct wire_head *head, const uint8_t *body, struct kho_now now)
+                           const struct wire_header *header, const uint8_t *body,
+                           struct kho_now now)
 {
-    switch (head->status) {
+    switch (header->status) {
     case KHO_EEPOCHOLD: {
-        /* A node that has much to send leaves the map out. */
-        size_t len = head->length - KHO_FRAME_HEAD;
+        /* A node that has much to send omits the map. */
+        size_t len = header->length - KHO_FRAME_HEADER;
         int status = len > 0 ? epoch_map_heard(client, session, body, len, now)
                              : epoch_ahead_heard(client, session, now);
         if (status > 0)
@@ -277,40 +287,41 @@ static int request_refused(struct client *client, struct session *session,
     case KHO_ESTOPPING:
     case KHO_EBUSY:
     case -ENOMEM:
-        if (head->type != WIRE_PULL) /* puts and gets don't wait for those who pull */
+        if (header->type != WIRE_STREAM) /* a refused stream must not delay puts and gets */
             session_hold(session, now);
         return 0;
     case KHO_ECLUSTER:
     case KHO_EINCARNATION:
     case KHO_EMAP:
-        return head->status;
+        return header->status;
     default:
         return 0;
     }
 }
 
-static void request_answer_refusal(struct client *client, struct session *session, struct way *way,
-                                   const struct wire_head *head, const uint8_t *body,
-                                   struct kho_now now)
+static void request_response_refusal(struct client *client, struct session *session,
+                                     struct inflight *inflight, const struct wire_header *header,
+                                     const uint8_t *body, struct kho_now now)
 {
-    uint64_t id = way->id;
-    /* An answer before this one changed our epoch, which ended the request: it says nothing new. */
-    bool older = head->status == KHO_EEPOCHOLD && head->length == KHO_FRAME_HEAD &&
-                 head->epoch <= client->map.epoch;
-    bool newer = head->status == KHO_EBEHIND && head->epoch >= client->map.epoch;
-    if (way->request == NULL && client_has_map(client) && (older || newer)) {
-        request_way_free(session, way);
+    uint64_t id = inflight->id;
+    /* If an earlier response changed our epoch and ended this request, the refusal has no new
+     * information. */
+    bool older = header->status == KHO_EEPOCHOLD && header->length == KHO_FRAME_HEADER &&
+                 header->epoch <= client->map.epoch;
+    bool newer = header->status == KHO_EBEHIND && header->epoch >= client->map.epoch;
+    if (inflight->request == NULL && client_has_map(client) && (older || newer)) {
+        request_inflight_free(session, inflight);
         return;
     }
-    int broken = request_refused(client, session, head, body, now);
-    /* A new map ends what it made stale (then the way has no owner any more), and may have retired
-     * this session (then its ways are free already). */
-    if (!way->used || way->id != id)
+    int broken = request_refused(client, session, header, body, now);
+    /* A new map ends stale requests, which leaves their entries without an owner. It may also have
+     * retired this session, and then the entries are already free. */
+    if (!inflight->used || inflight->id != id)
         return;
-    struct request *request = way->request;
-    request_way_free(session, way);
-    int status = head->status;
-    if (broken == KHO_EMAP) /* "under an older map" with one of our own epoch: it holds another */
+    struct request *request = inflight->request;
+    request_inflight_free(session, inflight);
+    int status = header->status;
+    if (broken == KHO_EMAP) /* the node holds another map with our epoch */
         status = KHO_EMAP;
     else if (status == KHO_EEPOCHOLD && client->newer.bytes != NULL && epoch_ahead(client, session))
         status = KHO_EUNAVAILABLE; /* the client stays in its epoch, without this node */
@@ -320,88 +331,92 @@ static void request_answer_refusal(struct client *client, struct session *sessio
         session_break(client, session, broken, now);
 }
 
-static bool request_answer_is_last(const struct wire_head *head)
+static bool request_response_is_last(const struct wire_header *header)
 {
-    if ((head->flags & KHO_FRAME_LARGE) != 0)
+    if ((header->flags & KHO_FRAME_LARGE) != 0)
         return false;
-    if (head->type == WIRE_DATA && (head->flags & KHO_FRAME_LAST_DATA) == 0)
+    if (header->type == WIRE_DATA && (header->flags & KHO_FRAME_LAST_DATA) == 0)
         return false;
-    return (head->flags & KHO_FRAME_MORE) == 0;
+    return (header->flags & KHO_FRAME_MORE) == 0;
 }
 
-static void request_heard(struct session *session, const struct wire_head *head,
-                          const struct way *way, struct kho_now now)
+static void request_note_response(struct session *session, const struct wire_header *header,
+                                  const struct inflight *inflight, struct kho_now now)
 {
-    session->wall_ms = head->wall_ms;
+    session->wall_ms = header->wall_ms;
     session->wall_heard_ns = now.mono_ns;
-    session->durable = kho_max(session->durable, head->durable);
-    if (head->epoch >= session->epoch) { /* none goes back, so that one was overtaken */
-        session->epoch = head->epoch;
-        session->map_hash = head->map_hash;
+    session->durable = kho_max(session->durable, header->durable);
+    if (header->epoch >= session->epoch) { /* a lower epoch is from an outdated response */
+        session->epoch = header->epoch;
+        session->map_hash = header->map_hash;
     }
-    if (head->status == 0) {
+    if (header->status == 0) {
         session->backoff_ns = SESSION_BACKOFF_MIN;
         session->tries = 0;
     }
-    /* A node that took a map isn't behind ours, which is no newer than what we push. */
-    if (head->status == 0 && way->type != WIRE_MAP && way->type != WIRE_STATUS) {
+    /* A successful MAP_PUSH also shows that the node is not behind, because a pushed map is at
+     * least as new as ours. */
+    if (header->status == 0 && inflight->type != WIRE_MAP && inflight->type != WIRE_STATUS) {
         session->hello_behind = false;
         session->behind_since_ns = 0;
     }
-    if (head->status == 0 && way->type == WIRE_MAP_PUSH)
+    if (header->status == 0 && inflight->type == WIRE_MAP_PUSH)
         session->hold_until_ns = 0;
 }
 
-void request_answered(struct client *client, struct session *session, const uint8_t *frame,
-                      struct kho_now now)
+void request_on_response(struct client *client, struct session *session, const uint8_t *frame,
+                         struct kho_now now)
 {
-    struct wire_head head;
-    int status = wire_frame_decode(frame, &head);
-    if (status == 0 && head.type == WIRE_NOTICE) {
-        if (head.status != 0)
+    struct wire_header header;
+    int status = wire_frame_decode(frame, &header);
+    if (status == 0 && header.type == WIRE_NOTICE) {
+        if (header.status != 0)
             session_break(client, session, KHO_ECONNLIMIT, now);
         return;
     }
-    session->asked_ns = now.mono_ns;
-    if (status == 0 && !wire_node_numbers_valid(head.epoch, head.durable))
+    session->waiting_since_ns = now.mono_ns;
+    if (status == 0 && !wire_node_numbers_valid(header.epoch, header.durable))
         status = KHO_EMALFORMED;
-    struct way *way = status == 0 ? request_way_find(session, &head) : NULL;
-    if (way == NULL) {
+    struct inflight *inflight = status == 0 ? request_inflight_find(session, &header) : NULL;
+    if (inflight == NULL) {
         session_break(client, session, status != 0 ? status : KHO_EMALFORMED, now);
         return;
     }
-    const uint8_t *body = frame + KHO_FRAME_HEAD;
-    if (!session->remote->seed && !session->foreign) {
-        request_heard(session, &head, way, now);
-        /* What is asked next must not wait for a tick to find the node in reach again. */
+    const uint8_t *body = frame + KHO_FRAME_HEADER;
+    if (!session->endpoint->seed && !session->foreign) {
+        request_note_response(session, &header, inflight, now);
+        /* Clear the flag now, so that the next request does not wait for a tick to find the node
+         * reachable. */
         session->given_up = session->given_up && session_unavailable(client, session, now);
     }
-    if (head.status != 0) {
-        request_answer_refusal(client, session, way, &head, body, now);
+    if (header.status != 0) {
+        request_response_refusal(client, session, inflight, &header, body, now);
         return;
     }
-    uint64_t id = way->id;
-    uint8_t type = way->type;
-    if (way->request != NULL) {
-        way->request->may_resend = false;
-        if (head.length > KHO_FRAME_HEAD)
-            way->request->deadline_ns =
-                kho_max(way->request->deadline_ns, now.mono_ns + way->request->stall_ns);
+    uint64_t id = inflight->id;
+    uint8_t type = inflight->type;
+    if (inflight->request != NULL) {
+        inflight->request->may_resend = false;
+        if (header.length > KHO_FRAME_HEADER)
+            inflight->request->deadline_ns =
+                kho_max(inflight->request->deadline_ns, now.mono_ns + inflight->request->stall_ns);
     }
-    if (way->request != NULL && way->request->frame != NULL)
-        way->request->frame(client, way->request, &head, body, head.length - KHO_FRAME_HEAD, now);
-    /* The handler may have broken the session (a map that retires it, a body of the wrong length):
-     * then its ways are free already. */
-    if (!way->used || way->id != id || session->state != SESSION_UP)
+    if (inflight->request != NULL && inflight->request->frame != NULL)
+        inflight->request->frame(client, inflight->request, &header, body,
+                                 header.length - KHO_FRAME_HEADER, now);
+    /* The callback may have broken the session, through a map that retires it or a malformed body.
+     * The entries are then already free. */
+    if (!inflight->used || inflight->id != id || session->state != SESSION_UP)
         return;
-    if (request_answer_is_last(&head)) {
-        struct request *request = way->request;
-        request_way_free(session, way);
+    if (request_response_is_last(&header)) {
+        struct request *request = inflight->request;
+        request_inflight_free(session, inflight);
         if (request != NULL)
             request_finish(client, request, 0, now);
     }
-    /* A map that was brought and couldn't be put in force isn't asked for again at once. */
-    if (type != WIRE_MAP && session->state == SESSION_UP && session->remote != NULL &&
-        client_has_map(client) && head.epoch > client->map.epoch)
+    /* Not after a MAP response: a map that could not be installed must not be requested again at
+     * once. */
+    if (type != WIRE_MAP && session->state == SESSION_UP && session->endpoint != NULL &&
+        client_has_map(client) && header.epoch > client->map.epoch)
         (void)epoch_ahead_heard(client, session, now);
 }

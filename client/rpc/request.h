@@ -5,86 +5,94 @@
 #include "client/base/context.h"
 
 struct request;
-struct way;
+struct inflight;
 
-/* One frame of an answer. `body` is lent for the call. Also DATA frames that follow a READ answer
- * with KHO_FRAME_LARGE. head->status is 0 here: refusals of the whole request come as the end. The
- * handler may send and drop other requests; dropping this one is allowed, too (no end then). */
+/* Receives one frame of a response, including each DATA frame after a READ response with
+ * KHO_FRAME_LARGE. `body` is borrowed for the call. header->status is always 0, because a refusal
+ * of the whole request goes to `end`. The callback may send and drop other requests. It may also
+ * drop this one, and `end` then does not run. */
 typedef void (*request_frame_fn)(struct client *client, struct request *request,
-                                 const struct wire_head *head, const uint8_t *body, size_t len,
+                                 const struct wire_header *header, const uint8_t *body, size_t len,
                                  struct kho_now now);
-/* The end, exactly once, never within request_send: 0 after the last frame; the answer's status;
- * KHO_EDEADLINE, or KHO_ECONNLIMIT or KHO_ENODEBUSY if the node admitted no connection until then;
- * KHO_EUNAVAILABLE (the connection broke after it was sent, so it may have been
- * carried out; or the node is unreachable, or is in a newer epoch
- * than the client stays in: epoch.h); KHO_EINCARNATION, KHO_EROLLEDBACK, KHO_ECLUSTER, KHO_EVERSION
- * (who answers at the address isn't the map's node);
- * KHO_EEPOCHOLD (a newer map was installed; or the node told one, which is installed already);
- * KHO_EBEHIND, KHO_ENOMAP (the node's map is older or none); KHO_EMALFORMED; -ENOMEM. From then on
- * the request is the owner's again: it may be freed or sent anew within. */
+/* Runs exactly once when the request ends, and never from within request_send(). The owner may free
+ * the request or send it again from the callback. `status` is one of:
+ * - 0, after the last frame, or the error status of the response.
+ * - KHO_EDEADLINE. It is KHO_ECONNLIMIT or KHO_ENODEBUSY instead if the node admitted no connection
+ *   before the deadline.
+ * - KHO_EUNAVAILABLE: the node is unreachable, or serves a newer epoch than the client uses
+ *   (epoch.h), or the connection broke after the request was sent. In the last case the request may
+ *   have been executed.
+ * - KHO_EINCARNATION, KHO_EROLLEDBACK, KHO_ECLUSTER or KHO_EVERSION: the peer is not the node that
+ *   the map names.
+ * - KHO_EEPOCHOLD: a newer map has been installed, possibly one that this node sent.
+ * - KHO_EBEHIND or KHO_ENOMAP: the node has an older map, or none.
+ * - KHO_EMALFORMED or -ENOMEM. */
 typedef void (*request_end_fn)(struct client *client, struct request *request, int status,
                                struct kho_now now);
 
-/* Filled by its owner, who keeps it and the bytes that it points to until the end or the drop.
- * Zero it, fill the first part, send it. */
+/* A request. The owner zeroes it, sets the members up to `user_data`, and sends it. The struct and
+ * the bytes that it points to must stay valid until the request ends or is dropped. */
 struct request {
-    uint8_t type;   /* enum wire_type, not DATA */
-    uint8_t flags;  /* KHO_FRAME_COPY or 0; the session adds MORE where data follow */
-    uint16_t count; /* of entries */
+    uint8_t type;   /* enum wire_type, except WIRE_DATA */
+    uint8_t flags;  /* the write-back flag or 0; the session adds KHO_FRAME_MORE if data follows */
+    uint16_t count; /* number of entries */
     /* The request carries key ops, and is the first member of a block from client_allocate().
      * session_destroy() frees that block. If the node is unreachable, such a request keeps waiting.
      */
     bool key_ops;
-    const uint8_t *body; /* lent; at most KHO_FRAME_MAX - KHO_FRAME_HEAD */
+    const uint8_t *body; /* borrowed; must fit into one frame with its header */
     uint32_t body_len;
-    const uint8_t
-        *data; /* WRITE_LARGE: the value, sent as DATA frames behind the body; else NULL */
+    /* For WRITE_LARGE, the value, which follows the body as DATA frames; otherwise NULL. */
+    const uint8_t *data;
     uint32_t data_len;
-    uint64_t deadline_ns;   /* CLIENT_NEVER: none of its own */
-    uint64_t stall_ns;      /* each frame of the response leaves at least this long for the next */
-    request_frame_fn frame; /* may be NULL: frames are skipped */
+    uint64_t deadline_ns; /* CLIENT_NEVER if there is none */
+    /* Each response frame extends the deadline to at least this long from now. */
+    uint64_t stall_ns;
+    request_frame_fn frame; /* if NULL, response frames are ignored */
     request_end_fn end;
-    void *owner;  /* the owner's own */
-    uint64_t tag; /* the owner's own */
+    void *owner;        /* private to the owner */
+    uint64_t user_data; /* private to the owner */
 
-    /* The session's. */
-    struct queue link;       /* in session->pending while not sent, else alone */
-    struct session *session; /* NULL: not under way */
-    uint32_t way;            /* index in session->ways once sent */
+    /* Private to the session. */
+    struct queue link;       /* in a queue of the session until it is sent */
+    struct session *session; /* NULL unless the request is queued or in flight */
+    uint32_t inflight_index; /* index in session->inflights once sent */
     bool sent;
     bool may_resend; /* read-only, with no partial response, and not yet resent */
 };
 
-/* Sends a request to a shard of a node of the map in force. It waits for the session to be up, in
- * order of sending. It goes to nodes that hold an older map or none, too: those refuse what they
- * must. 0, or -ENOMEM (nothing happened). */
+/* Queues a request for a shard of a node of the current map. Requests wait until the session is up,
+ * and are sent in order. They also go to nodes with an older map or none, which refuse what they
+ * cannot serve. Returns 0, or -ENOMEM if nothing was queued. */
 int request_send(struct client *client, struct request *request, uint32_t node, uint32_t shard,
                  struct kho_now now);
-/* The same on a session at hand (a seed's, too). */
+/* Queues a request on the given session, which may be a seed's. */
 void request_send_on(struct client *client, struct request *request, struct session *session,
                      struct kho_now now);
-/* Forgets a request: its end won't be called, an answer is ignored. If it may be on its way already
- * it is not called back. Takes one that isn't under way. */
+/* Abandons a request. Its `end` callback does not run, and a response is ignored. If it was already
+ * sent, the node may still execute it. It does nothing if the request is neither queued nor in
+ * flight. */
 void request_drop(struct client *client, struct request *request);
 
 /* --- For client/rpc and send.c -----------------------------------------------------------------
  */
 
-/* Ends requests that were asked under an older map with KHO_EEPOCHOLD (see route_map_install). */
+/* Ends the requests that were made under an older map with KHO_EEPOCHOLD (see
+ * routing_map_install()). */
 void session_epoch_changed(struct client *client, struct session *session, struct kho_now now);
-/* A whole answer frame of wire_frame_length() bytes. */
-void request_answered(struct client *client, struct session *session, const uint8_t *frame,
-                      struct kho_now now);
-/* Ends all that are under way (the connection broke), except those that can be sent again. */
+/* Handles one complete response frame of wire_frame_length() bytes. */
+void request_on_response(struct client *client, struct session *session, const uint8_t *frame,
+                         struct kho_now now);
+/* Ends the requests in flight after the connection broke, except those that can be sent again. */
 void request_end_sent(struct client *client, struct session *session, int status,
                       struct kho_now now);
-/* Ends all that wait. */
+/* Ends the requests that wait to be sent. */
 void request_end_pending(struct client *client, struct session *session, int status,
                          struct kho_now now);
-/* Ends those whose deadline has passed. */
+/* Ends the requests whose deadline has passed. */
 void request_expire(struct client *client, struct session *session, struct kho_now now);
-/* Takes a free way for a request, or returns NULL when all are taken. */
-struct way *request_way(struct session *session, struct request *request, uint32_t bytes,
-                        bool batch, struct kho_now now);
+/* Assigns a free in-flight entry to the request. Returns NULL if all entries are in use. */
+struct inflight *request_inflight_take(struct session *session, struct request *request,
+                                       uint32_t bytes, bool is_key_op_frame, struct kho_now now);
 
 #endif

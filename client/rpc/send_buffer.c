@@ -3,29 +3,30 @@
 
 #define SEND_POOL_MAX 16u /* buffers kept for reuse: 4 MiB */
 
-struct send_block *send_block_take(struct client *client)
+struct send_buffer *send_buffer_take(struct client *client)
 {
     struct block_pool *pool = &client->blocks;
-    struct send_block *block = pool->free_blocks;
+    struct send_buffer *block = pool->free_blocks;
     if (block != NULL) {
         pool->free_blocks = block->next;
         pool->free_count--;
     } else {
-        block = (struct send_block *)client_allocate(client, sizeof *block);
+        block = (struct send_buffer *)client_allocate(client, sizeof *block);
     }
     if (block == NULL)
         return NULL;
     memset(&block->op, 0, sizeof block->op);
     block->next = NULL;
     block->len = 0;
-    block->bundled = 0;
+    block->raw_bytes = 0;
     block->streams = false;
     return block;
 }
 
-void send_block_give(struct client *client, struct send_block *block)
+void send_buffer_give(struct client *client, struct send_buffer *block)
 {
     struct block_pool *pool = &client->blocks;
+    KHO_ASSERT(pool->free_count <= SEND_POOL_MAX);
     if (pool->free_count == SEND_POOL_MAX) {
         client_release(client, block);
         return;
@@ -35,10 +36,10 @@ void send_block_give(struct client *client, struct send_block *block)
     pool->free_count++;
 }
 
-void send_blocks_free(struct client *client)
+void send_buffers_free(struct client *client)
 {
     while (client->blocks.free_blocks != NULL) {
-        struct send_block *block = client->blocks.free_blocks;
+        struct send_buffer *block = client->blocks.free_blocks;
         client->blocks.free_blocks = block->next;
         client_release(client, block);
     }

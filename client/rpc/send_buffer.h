@@ -4,23 +4,24 @@
 
 #include "client/base/context.h"
 
-/* A block of bytes on its way out, or a frame that is only partly here. */
-struct send_block {
+/* A buffer for one send, or for a partly received frame. */
+struct send_buffer {
     struct client_op op;
-    struct send_block *next; /* in the pool */
-    uint64_t serial;         /* of the session's sends */
+    struct send_buffer *next; /* next buffer in the pool */
+    uint64_t serial;          /* serial number among the session's sends */
     uint32_t len;
-    uint32_t bundled; /* bytes of the records in its bundles, before compression */
-    bool streams;     /* a part of a large value */
+    uint32_t raw_bytes; /* uncompressed size of the records in its write blocks */
+    bool streams;       /* it carries part of a large value */
     uint8_t bytes[KHO_FRAME_MAX];
 };
 
-/* Returns an empty buffer, which the caller owns until send_block_give(), or NULL if memory is out.
+/* Returns an empty buffer, which the caller owns until send_buffer_give(), or NULL if memory is
+ * out.
  */
-struct send_block *send_block_take(struct client *client);
+struct send_buffer *send_buffer_take(struct client *client);
 /* Returns a buffer to the pool, or frees it if the pool is full. */
-void send_block_give(struct client *client, struct send_block *block);
+void send_buffer_give(struct client *client, struct send_buffer *block);
 /* Frees the buffers in the pool. */
-void send_blocks_free(struct client *client);
+void send_buffers_free(struct client *client);
 
 #endif

@@ -1,14 +1,14 @@
-/* session.c: the life of one connection to one (node, shard).
+/* session.c: owns the state of a session, its connection handle, and the ops that connect, send
+ * HELLO and close.
  *
- * It owns the states of a session, its handle and the ops that connect, greet and close it. The
- * happy path: BACKOFF (with nothing to wait for at first) -> CONNECTING -> HELLO -> UP, where
- * request.c reads the answers and pack.c fills the sends.
+ * A session goes from BACKOFF, which has no delay the first time, through CONNECTING and HELLO to
+ * UP. request.c then handles the responses, and send.c fills the sends.
  *
- * How it fails: whatever breaks it (the peer, silence, bytes that aren't ours, no memory) goes
- * through session_break(): what was sent is told to its owners, what waits goes on waiting, the
- * handle is closed, and after the backoff it connects again. A node that isn't the map's (another
- * incarnation or cluster, or a durable sequence that went back: R2) breaks it, too, and is asked
- * again after the backoff, since an operator may put it right. */
+ * Every failure goes through session_break(): a close by the peer, a timeout, malformed bytes or
+ * lack of memory. The owners of requests in flight are notified, queued work stays queued, and the
+ * session reconnects after the backoff. The session also breaks if the peer is not the map's node,
+ * because it has another incarnation or cluster, or its durable sequence has decreased (R2). It is
+ * retried too, because an operator may fix the problem. */
 #include "client/rpc/session.h"
 
 #include "client/rpc/clock_skew.h"
@@ -25,10 +25,11 @@ static void session_state_set(struct session *session, enum session_state state,
 
 /* --- Handles ---------------------------------------------------------------------------------- */
 
-/* The lowest free handle, so that the driver's table stays small. */
+/* Assigns the lowest free handle, so that the driver's table stays small. Returns 0 or -ENOMEM. */
 static int session_conn_open(struct client *client, struct session *session)
 {
     uint32_t at = 0;
+    KHO_ASSERT(session->conn < 0);
     while (at < client->conn_capacity && client->conns[at] != NULL)
         at++;
     if (at == client->conn_capacity) {
@@ -66,27 +67,27 @@ static void session_op(struct client *client, struct session *session, struct cl
     queue_push(&client->outbox, &op->link);
 }
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Lifecycle -------------------------------------------------------------------------------- */
 
-struct session *session_create(struct client *client, struct remote *remote, uint32_t shard,
+struct session *session_create(struct client *client, struct endpoint *endpoint, uint32_t shard,
                                struct kho_now now)
 {
     struct session *session = (struct session *)client_allocate_zeroed(client, sizeof *session);
     if (session == NULL)
         return NULL;
-    session->remote = remote;
+    session->endpoint = endpoint;
     session->shard = shard;
     session->conn = -1;
     session->down_since_ns = now.mono_ns;
     session->backoff_ns = SESSION_BACKOFF_MIN;
     session->retry_ns = now.mono_ns;
     session->pending_deadline_ns = CLIENT_NEVER;
-    memcpy(session->host, remote->address, sizeof session->host);
+    memcpy(session->host, endpoint->address, sizeof session->host);
     queue_init(&session->pending);
-    queue_init(&session->larges);
-    for (int kind = 0; kind < SLOT_KINDS; kind++)
+    queue_init(&session->large_writes);
+    for (int kind = 0; kind < REPLICA_OP_KINDS; kind++)
         queue_init(&session->waiting[kind]);
-    for (int kind = 0; kind < SLOT_KINDS; kind++)
+    for (int kind = 0; kind < REPLICA_OP_KINDS; kind++)
         queue_init(&session->unhedged[kind]);
     queue_push(&client->sessions, &session->link);
     session_state_set(session, SESSION_BACKOFF, now);
@@ -99,7 +100,7 @@ static void session_free(struct client *client, struct session *session)
     client_release(client, session);
 }
 
-/* What belongs to slots goes with the session; other requests are their owners'. */
+/* Frees a request that carries key ops. Other requests belong to their owners. */
 static void session_request_free(struct client *client, struct request *request)
 {
     if (request->key_ops)
@@ -108,26 +109,26 @@ static void session_request_free(struct client *client, struct request *request)
 
 void session_destroy(struct client *client, struct session *session)
 {
-    for (uint32_t i = 0; i < SESSION_WAYS; i++)
-        if (session->ways[i].request != NULL)
-            session_request_free(client, session->ways[i].request);
+    for (uint32_t i = 0; i < SESSION_INFLIGHT_MAX; i++)
+        if (session->inflights[i].request != NULL)
+            session_request_free(client, session->inflights[i].request);
     struct queue *link;
-    while ((link = queue_pop(&session->larges)) != NULL)
+    while ((link = queue_pop(&session->large_writes)) != NULL)
         session_request_free(client, KHO_CONTAINER_OF(link, struct request, link));
     for (uint32_t i = 0; i < SESSION_SENDS_MAX; i++)
-        if (session->flying[i] != NULL)
-            send_block_give(client, session->flying[i]);
+        if (session->send_buffers[i] != NULL)
+            send_buffer_give(client, session->send_buffers[i]);
     if (session->partial != NULL)
-        send_block_give(client, session->partial);
+        send_buffer_give(client, session->partial);
     session_free(client, session);
 }
 
 void session_retire(struct client *client, struct session *session, struct kho_now now)
 {
-    session->remote = NULL;
+    session->endpoint = NULL;
     session_break(client, session, KHO_EUNAVAILABLE, now);
     request_end_pending(client, session, KHO_EUNAVAILABLE, now);
-    for (int kind = 0; kind < SLOT_KINDS; kind++)
+    for (int kind = 0; kind < REPLICA_OP_KINDS; kind++)
         KHO_ASSERT(queue_empty(&session->waiting[kind]));
 }
 
@@ -135,7 +136,7 @@ void session_sweep(struct client *client)
 {
     QUEUE_FOREACH_SAFE (link, &client->sessions) {
         struct session *session = KHO_CONTAINER_OF(link, struct session, link);
-        if (session->remote != NULL || session->state != SESSION_BACKOFF)
+        if (session->endpoint != NULL || session->state != SESSION_BACKOFF)
             continue;
         KHO_ASSERT(session->ops == 0);
         session_free(client, session);
@@ -144,18 +145,19 @@ void session_sweep(struct client *client)
 
 static void session_backoff(struct client *client, struct session *session, struct kho_now now)
 {
-    /* At first it is tried often: one that was only started anew is found before it is given up. */
+    /* Retry often at first, so that a node that has only restarted is found before it is given
+     * up. */
     uint64_t often = kho_max(client->unavailable_after_ns / SESSION_TRIES, SESSION_BACKOFF_MIN);
     bool early = session->tries < 2 * SESSION_TRIES;
     session->tries += early;
-    /* Half of it fixed, half random, so that the clients of a node that comes back don't all knock
-     * at once. */
+    /* Half of the delay is random, so that clients do not all reconnect to a recovered node at
+     * once. */
     uint64_t half = (early ? kho_min(session->backoff_ns, often) : session->backoff_ns) / 2;
     session->retry_ns = now.mono_ns + half + kho_random_below(&client->random, half + 1);
-    /* The attempt that decides whether the node is unreachable is not delayed. */
+    /* The attempt that determines whether the node is unreachable is not delayed. */
     uint64_t decisive_ns =
         kho_max(session->down_since_ns + client->unavailable_after_ns, now.mono_ns + CLIENT_MS_NS);
-    if (!session->unreachable && !session_turned_away(session))
+    if (!session->unreachable && !session_overloaded(session))
         session->retry_ns = kho_min(session->retry_ns, decisive_ns);
     session->backoff_ns = kho_min(session->backoff_ns * 2, SESSION_BACKOFF_MAX);
     session_state_set(session, SESSION_BACKOFF, now);
@@ -163,10 +165,10 @@ static void session_backoff(struct client *client, struct session *session, stru
 
 bool session_has_work(const struct session *session)
 {
-    for (int kind = 0; kind < SLOT_KINDS; kind++)
+    for (int kind = 0; kind < REPLICA_OP_KINDS; kind++)
         if (session->waiting_count[kind] > 0)
             return true;
-    return !queue_empty(&session->pending) || !queue_empty(&session->larges);
+    return !queue_empty(&session->pending) || !queue_empty(&session->large_writes);
 }
 
 void session_wake(struct session *session, struct kho_now now)
@@ -177,10 +179,10 @@ void session_wake(struct session *session, struct kho_now now)
     session->error = 0;
     session->retry_ns = now.mono_ns;
     session_state_set(session, SESSION_BACKOFF, now);
-    reach_reset(session, now);
+    reachability_reset(session, now);
 }
 
-/* Returns true if an admin's call is in progress. */
+/* Returns true if an admin call is in progress. */
 static bool session_serves_admin(const struct client *client)
 {
     QUEUE_FOREACH (link, &client->calls) {
@@ -193,27 +195,28 @@ static bool session_serves_admin(const struct client *client)
 
 static void session_connect(struct client *client, struct session *session, struct kho_now now)
 {
-    session->parked = session_turned_away(session) && !session->remote->seed &&
+    session->parked = session_overloaded(session) && !session->endpoint->seed &&
                       !session_has_work(session) && !session_serves_admin(client);
     if (session->parked)
         return;
-    if (session_turned_away(session))
-        reach_reset(session, now); /* the backoff was no time without a response */
+    if (session_overloaded(session))
+        /* The backoff does not count as time without a response. */
+        reachability_reset(session, now);
     session_state_set(session, SESSION_CONNECTING, now);
     if (session_conn_open(client, session) != 0) {
         session->error = -ENOMEM;
-        reach_broke(client, session, now);
+        reachability_broke(client, session, now);
         session_backoff(client, session, now);
         return;
     }
     session->connect_op.host = session->host;
-    session->connect_op.port = session->remote->port;
+    session->connect_op.port = session->endpoint->port;
     session->connect_op.attempt_ns = now.mono_ns;
     session_op(client, session, &session->connect_op, CLIENT_OP_CONNECT);
 }
 
-/* One that was up is lost, so the others count for more: those that wait out a long backoff,
- * perhaps for a node that is back since, try again soon. */
+/* Shortens the backoff of all other sessions after a working one is lost. They now matter more, and
+ * their nodes may have recovered. */
 static void session_hurry_others(struct client *client, struct kho_now now)
 {
     QUEUE_FOREACH (link, &client->sessions) {
@@ -231,11 +234,11 @@ void session_break(struct client *client, struct session *session, int error, st
 {
     if (session->state == SESSION_BACKOFF || session->state == SESSION_CLOSING)
         return;
-    bool seed = session->remote != NULL && session->remote->seed && !session->remote->visit;
+    bool seed = session->endpoint != NULL && session->endpoint->seed && !session->endpoint->adhoc;
     if (session->state == SESSION_UP && !session->foreign && !seed && error != KHO_ECONNLIMIT)
         session_hurry_others(client, now);
     session->error = error;
-    reach_broke(client, session, now);
+    reachability_broke(client, session, now);
     if (seed && error != 0 && !client_has_map(client))
         client->map_error = error;
     session->foreign = false;
@@ -243,7 +246,7 @@ void session_break(struct client *client, struct session *session, int error, st
     session->behind_since_ns = 0;
     session->hold_until_ns = 0;
     if (session->partial != NULL)
-        send_block_give(client, session->partial);
+        send_buffer_give(client, session->partial);
     session->partial = NULL;
     session->streaming = false;
     session_op(client, session, &session->close_op, CLIENT_OP_CLOSE);
@@ -264,12 +267,13 @@ static void session_hello_send(struct client *client, struct session *session, s
 {
     struct wire_hello_client hello = {
         .protocol_min = KHO_PROTOCOL, .protocol_max = KHO_PROTOCOL, .shard = session->shard};
-    /* A connection to a seed is brief, and an admin needs one before it can show what it is. */
-    bool admin = session->remote->seed || session_serves_admin(client);
+    /* A connection to a seed counts as an admin's: it is brief, and an admin needs one before it
+     * can make any call. */
+    bool admin = session->endpoint->seed || session_serves_admin(client);
     hello.flags = KHO_CLIENT_NOTICES | (admin ? KHO_CLIENT_ADMIN : 0);
-    if (!session->remote->visit)
+    if (!session->endpoint->adhoc)
         hello.cluster = client->cluster;
-    if (client_has_map(client) && !session->remote->seed) {
+    if (client_has_map(client) && !session->endpoint->seed) {
         hello.cluster = client->map.cluster;
         hello.epoch = client->map.epoch;
     }
@@ -283,17 +287,17 @@ static void session_hello_send(struct client *client, struct session *session, s
 static void session_sent(struct client *client, struct session *session, struct client_op *op,
                          int result, struct kho_now now)
 {
-    struct send_block *block = KHO_CONTAINER_OF(op, struct send_block, op);
+    struct send_buffer *block = KHO_CONTAINER_OF(op, struct send_buffer, op);
     for (uint32_t i = 0; i < SESSION_SENDS_MAX; i++)
-        if (session->flying[i] == block)
-            session->flying[i] = NULL;
-    /* A silence begins when the node was asked, not with the step that asked, which may have been
-     * long. Later sends don't make it begin anew, but for those of a large value, which the node
-     * answers when it has all of it: while they get through it is there. */
-    if (block->serial == session->asking_send || (block->streams && result >= 0))
-        session->asked_ns = kho_max(session->asked_ns, now.mono_ns);
+        if (session->send_buffers[i] == block)
+            session->send_buffers[i] = NULL;
+    /* The wait for a response starts when the send completes, because the step that queued it may
+     * have been long. Later sends do not restart it, except those of a large value. The node
+     * responds only to the complete value, and completed sends show that it is alive. */
+    if (block->serial == session->first_send_serial || (block->streams && result >= 0))
+        session->waiting_since_ns = kho_max(session->waiting_since_ns, now.mono_ns);
     client->hooks->session_sent(session, block->serial, now);
-    send_block_give(client, block);
+    send_buffer_give(client, block);
     KHO_ASSERT(session->sends > 0);
     session->sends--;
     if (result < 0)
@@ -311,7 +315,7 @@ void session_completed(struct client *client, struct session *session, struct cl
     } else if (op == &session->connect_op) {
         if (session->state != SESSION_CONNECTING)
             return;
-        reach_discount(client, session, now);
+        reachability_discount(client, session, now);
         if (result < 0)
             session_break(client, session, result, now);
         else
@@ -326,31 +330,32 @@ void session_completed(struct client *client, struct session *session, struct cl
 
 /* --- HELLO ------------------------------------------------------------------------------------ */
 
-/* Who answered, against the map. 0, or why it can't be used. */
+/* Checks the peer's HELLO against the map. Returns 0, or why the peer cannot be used. */
 static int session_hello_check(const struct client *client, const struct session *session,
                                const struct wire_hello_node *hello)
 {
-    const struct remote *remote = session->remote;
-    if (hello->status == KHO_EBUSY || hello->status == KHO_EFULL) /* as older nodes put it */
+    const struct endpoint *endpoint = session->endpoint;
+    /* The codes that older nodes use. */
+    if (hello->status == KHO_EBUSY || hello->status == KHO_EFULL)
         return hello->status == KHO_EBUSY ? KHO_ECONNLIMIT : KHO_ENODEBUSY;
     if (hello->status != 0)
         return hello->status;
-    if (remote->visit)
-        return 0; /* whoever it is */
-    if (remote->seed && kho_id_is_zero(&hello->cluster))
+    if (endpoint->adhoc)
+        return 0; /* any node is acceptable */
+    if (endpoint->seed && kho_id_is_zero(&hello->cluster))
         return KHO_ENOMAP;
-    if (remote->seed)
+    if (endpoint->seed)
         return kho_id_is_zero(&client->cluster) || kho_id_equal(&hello->cluster, &client->cluster)
                    ? 0
                    : KHO_ECLUSTER;
-    /* A node without a map has no cluster yet: it is behind, and may be brought the map. */
+    /* A node without a map has no cluster id yet. It counts as behind, and may be sent the map. */
     if (!kho_id_is_zero(&hello->cluster) && !kho_id_equal(&hello->cluster, &client->map.cluster))
         return KHO_ECLUSTER;
-    if (!kho_id_equal(&hello->incarnation, &remote->incarnation))
+    if (!kho_id_equal(&hello->incarnation, &endpoint->incarnation))
         return KHO_EINCARNATION;
-    if (hello->shard_count != remote->shards)
+    if (hello->shard_count != endpoint->shards)
         return KHO_ESHARD;
-    if (hello->durable < session->durable && (hello->flags & KHO_HELLO_EPISODE) == 0)
+    if (hello->durable < session->durable && (hello->flags & KHO_HELLO_DAMAGED) == 0)
         return KHO_EROLLEDBACK;
     return 0;
 }
@@ -358,20 +363,20 @@ static int session_hello_check(const struct client *client, const struct session
 static void session_up(struct client *client, struct session *session, struct kho_now now)
 {
     session_state_set(session, SESSION_UP, now);
-    session->asked_ns = now.mono_ns;
+    session->waiting_since_ns = now.mono_ns;
     if (!session->foreign) {
-        reach_reset(session, now);
+        reachability_reset(session, now);
         session->error = 0;
     }
-    if (session->remote->visit)
+    if (session->endpoint->adhoc)
         return;
     session->epoch = session->hello.epoch;
     session->map_hash = session->hello.map_hash;
-    if (session->remote->seed && client_has_map(client) && session->epoch <= client->map.epoch) {
-        session_break(client, session, 0, now); /* the seed knows no more than we do */
+    if (session->endpoint->seed && client_has_map(client) && session->epoch <= client->map.epoch) {
+        session_break(client, session, 0, now); /* the seed has no newer map */
         return;
     }
-    if (session->remote->seed || session->foreign) {
+    if (session->endpoint->seed || session->foreign) {
         session_fetch_map(client, session, now);
         return;
     }
@@ -401,7 +406,8 @@ static void session_hello_received(struct client *client, struct session *sessio
     session->hello = hello;
     session->hello_known = true;
     status = session_hello_check(client, session, &hello);
-    /* Another incarnation under a higher epoch: perhaps it was readmitted, and its map says so. */
+    /* Another incarnation with a higher epoch may have been readmitted, which its map would
+     * show. */
     session->foreign = status == KHO_EINCARNATION && hello.epoch > client->map.epoch &&
                        kho_id_equal(&hello.cluster, &client->map.cluster);
     if (status != 0)
@@ -415,14 +421,14 @@ static void session_hello_received(struct client *client, struct session *sessio
 /* --- The node's map --------------------------------------------------------------------------- */
 
 static void session_map_frame(struct client *client, struct request *request,
-                              const struct wire_head *head, const uint8_t *body, size_t len,
+                              const struct wire_header *header, const uint8_t *body, size_t len,
                               struct kho_now now)
 {
     struct session *session = request->session;
-    int status = head->count == 0 ? KHO_ENOMAP : epoch_map_heard(client, session, body, len, now);
+    int status = header->count == 0 ? KHO_ENOMAP : epoch_map_heard(client, session, body, len, now);
     if (status < 0 && !client_has_map(client))
         client->map_error = status;
-    if (status < 0 && session->remote != NULL)
+    if (status < 0 && session->endpoint != NULL)
         session->error = status;
 }
 
@@ -432,12 +438,13 @@ static void session_map_end(struct client *client, struct request *request, int 
     struct session *session = KHO_CONTAINER_OF(request, struct session, map_request);
     client->refreshing -= session->refresh;
     session->refresh = false;
-    if (session->remote == NULL)
+    if (session->endpoint == NULL)
         return;
-    if (status != 0 && session->remote->seed && !client_has_map(client))
+    if (status != 0 && session->endpoint->seed && !client_has_map(client))
         client->map_error = status;
-    /* A seed has said what it knows; a foreign node's map didn't name it. */
-    if (session->remote->seed || session->foreign)
+    /* The connection is no longer needed: a seed has sent its map, or a foreign node's map did not
+     * name it. */
+    if (session->endpoint->seed || session->foreign)
         session_break(client, session, session->error, now);
 }
 
@@ -460,7 +467,7 @@ static void session_behind_end(struct client *client, struct request *request, i
     (void)client, (void)request, (void)status, (void)now;
 }
 
-void session_ask_epoch(struct client *client, struct session *session, struct kho_now now)
+void session_query_epoch(struct client *client, struct session *session, struct kho_now now)
 {
     struct request *request = &session->behind_request;
     if (request->session != NULL)
@@ -472,13 +479,14 @@ void session_ask_epoch(struct client *client, struct session *session, struct kh
     request_send_on(client, request, session, now);
 }
 
-/* A node of another epoch isn't asked for records once it is given up: an empty PROBE finds out
- * when it serves ours. */
-static void session_ask_behind(struct client *client, struct session *session, struct kho_now now)
+/* Once a node of another epoch is given up, it gets no requests for records. An empty PROBE detects
+ * when it serves our epoch. */
+static void session_probe_other_epoch(struct client *client, struct session *session,
+                                      struct kho_now now)
 {
     if (session->state == SESSION_UP && !session->foreign && session->behind_since_ns != 0 &&
         now.mono_ns >= session->hold_until_ns)
-        session_ask_epoch(client, session, now);
+        session_query_epoch(client, session, now);
 }
 
 void session_hold(struct session *session, struct kho_now now)
@@ -492,7 +500,8 @@ void session_hold(struct session *session, struct kho_now now)
 
 /* --- Input ------------------------------------------------------------------------------------ */
 
-/* How many bytes the message at the front has; 0: too few are here to say; or an error. */
+/* Returns the length of the first message in `bytes`, 0 if too few bytes have arrived to know, or
+ * an error. */
 static int session_message_length(const struct session *session, const uint8_t *bytes, size_t len)
 {
     if (session->state == SESSION_HELLO)
@@ -507,15 +516,15 @@ static void session_message(struct client *client, struct session *session, cons
     if (session->state == SESSION_HELLO)
         session_hello_received(client, session, bytes, now);
     else
-        request_answered(client, session, bytes, now);
+        request_on_response(client, session, bytes, now);
 }
 
-/* Moves bytes into the partial block until it holds a message (then returns true) or they are used
- * up. `*bytes` and `*len` move on. */
+/* Appends input to the partial buffer, and advances `*bytes` and `*len`. Returns true if the buffer
+ * holds a complete message, and false if the input is used up or *ret_error was set. */
 static bool session_gather(struct session *session, const uint8_t **bytes, size_t *len,
                            int *ret_error)
 {
-    struct send_block *block = session->partial;
+    struct send_buffer *block = session->partial;
     for (;;) {
         int need = session_message_length(session, block->bytes, block->len);
         if (need < 0) {
@@ -555,37 +564,37 @@ void session_received(struct client *client, struct session *session, const uint
                 len -= (size_t)need;
                 continue;
             }
-            session->partial = need < 0 ? NULL : send_block_take(client);
+            session->partial = need < 0 ? NULL : send_buffer_take(client);
             if (session->partial == NULL) {
                 session_break(client, session, need < 0 ? need : -ENOMEM, now);
                 return;
             }
         }
         if (session_gather(session, &bytes, &len, &error)) {
-            struct send_block *block = session->partial;
+            struct send_buffer *block = session->partial;
             session->partial = NULL;
             session_message(client, session, block->bytes, now);
-            send_block_give(client, block);
+            send_buffer_give(client, block);
         } else if (error != 0) {
             session_break(client, session, error, now);
         }
     }
     if (session->partial != NULL) /* a response is arriving */
-        session->asked_ns = now.mono_ns;
+        session->waiting_since_ns = now.mono_ns;
 }
 
 /* --- Time ------------------------------------------------------------------------------------- */
 
 void session_tick(struct client *client, struct session *session, struct kho_now now)
 {
-    if (session->remote == NULL || client->drained)
+    if (session->endpoint == NULL || client->drained)
         return;
-    bool due = reach_tick(client, session, now);
+    bool due = reachability_tick(client, session, now);
     if (due && session->state == SESSION_BACKOFF)
         session_connect(client, session, now);
     else if (due)
         session_break(client, session, -ETIMEDOUT, now);
-    if (session->remote == NULL || (session->remote->seed && !session->remote->visit))
+    if (session->endpoint == NULL || (session->endpoint->seed && !session->endpoint->adhoc))
         return;
     if (now.mono_ns >= session->pending_deadline_ns)
         request_expire(client, session, now);
@@ -595,19 +604,19 @@ void session_tick(struct client *client, struct session *session, struct kho_now
         client->hooks->session_given_up(client, session, now);
     }
     session->given_up = unavailable;
-    if (session_mute(session) && !session->foreign)
+    if (session_unusable(session) && !session->foreign)
         request_end_pending(client, session, session_cause(session), now);
     if (unavailable)
-        session_ask_behind(client, session, now);
+        session_probe_other_epoch(client, session, now);
     client->hooks->session_tick(client, session, now);
 }
 
 uint64_t session_deadline(const struct client *client, const struct session *session)
 {
-    if (session->remote == NULL || client->drained)
+    if (session->endpoint == NULL || client->drained)
         return CLIENT_NEVER;
-    uint64_t at = reach_deadline(client, session);
-    if (session->remote->seed && !session->remote->visit)
+    uint64_t at = reachability_deadline(client, session);
+    if (session->endpoint->seed && !session->endpoint->adhoc)
         return at;
     at = kho_min(at, session->pending_deadline_ns);
     if (session->hold_until_ns != 0)

@@ -1,22 +1,27 @@
-/* list.c: owns CLIENT_LIST: one page of a collection, in order of (partition, tag).
+/* list.c: implements CLIENT_LIST, which returns one page of a collection in (partition,
+ * fingerprint) order.
  *
- * Happy path: from the cursor on, consecutive partitions with the same replicas are one range; Q of
- * them are asked for its index, one with records (merge.c). An entry whose newest version W
- * replicas have, and whose record came along, is a result as it is. The others (too large to come
- * along, newer elsewhere, or on too few replicas) are settled as a get would (mend.c): read by tag,
- * written back until W have them. Then the next range, until the page is full or the collection
- * ends. Tombstones are passed over once W have them.
+ * Starting at the cursor, consecutive partitions with the same replicas form a range. Q replicas
+ * list their index for the range, and one of them includes the records (list_merge.c). An entry
+ * becomes a result at once if W replicas have its newest version and its record was included. Other
+ * entries are too large, newer on another replica, or on too few replicas. They are settled as in a
+ * get: read by fingerprint, and written back until W replicas have them (reconcile.c). Tombstones
+ * are skipped once W replicas have them. Ranges are listed until the page is full or the collection
+ * ends.
  *
- * The cursor: partition 4, tag's high part 8, tag's low part 1, 1 (so that it isn't the zeroed
- * cursor, which means the start), the collection's mark 2: another one may get its name between two
- * pages.
+ * The cursor has this format:
+ *   4 bytes  partition
+ *   8 bytes  high part of the fingerprint
+ *   1 byte   low part of the fingerprint
+ *   1 byte   always 1, because a zeroed cursor means the start
+ *   2 bytes  mark of the collection, to detect that another one has taken its name
  *
- * How it fails: episodes that leave a range too few votes make it begin anew with one partition,
- * then with twice as many each time; a newer map, a node that goes away or comes back lead to
- * another try after a pause, until the deadline or until too few replicas are in reach. What is
- * complete by then is a page that ends there; an error is told only where nothing is. A record
- * whose newest value nobody can give is a result without a key, status KHO_EDAMAGED: a listing
- * never skips it silently. */
+ * If damage markers leave a range with too few votes, the listing retries with one partition, and
+ * then doubles the range after each success. It also retries if the map changes or a node
+ * disconnects or reconnects, until the deadline passes or too few replicas are reachable. The
+ * results completed by then form a short page, and an error is reported only if there are none. A
+ * record whose newest value is lost is never skipped silently: it becomes a result with no key and
+ * the status KHO_EDAMAGED. */
 #include "client/scan/list.h"
 
 #include "client/scan/list_internal.h"
@@ -27,25 +32,26 @@
 #include <proto/value_codec.h>
 
 #define LIST_LIMIT_MAX   65536u
-#define LIST_BATCH       64u         /* entries settled at once */
-#define LIST_PAGE_BYTES  (4u << 20)  /* a page ends behind the record that passes it */
-#define LIST_ROUND_BYTES (1u << 20)  /* records of one range, about */
-#define LIST_CHUNK       (64u << 10) /* of results' bytes */
-#define LIST_HELD_BYTES  (8u << 20)  /* of a page, beyond which no batch is settled at once */
-#define LIST_PASSED_MAX  65536u      /* entries without a result, behind which a page ends */
+#define LIST_BATCH       64u         /* maximum number of entries reconciled at once */
+#define LIST_PAGE_BYTES  (4u << 20)  /* a page ends after the record that reaches this size */
+#define LIST_ROUND_BYTES (1u << 20)  /* approximate record bytes requested per range */
+#define LIST_CHUNK       (64u << 10) /* allocation unit for the keys and values of results */
+/* Above this page size, entries are reconciled one at a time. */
+#define LIST_HELD_BYTES  (8u << 20)
+#define LIST_SKIPPED_MAX 65536u /* a page ends after this many entries have been skipped */
 #define LIST_PART_LIMIT  4096u
 #define LIST_PAUSE_NS    (100 * CLIENT_MS_NS)
 #define LIST_HEDGE_NS    (500 * CLIENT_MS_NS)
 #define LIST_LATE_MAX    10u
-#define LIST_ASK_NS      (3000 * CLIENT_MS_NS)
+#define LIST_TIMEOUT_NS  (3000 * CLIENT_MS_NS)
 
-enum list_phase { LIST_WAIT, LIST_MERGE, LIST_MEND, LIST_ENDED };
+enum list_phase { LIST_WAIT, LIST_MERGE, LIST_RECONCILE, LIST_ENDED };
 
-/* Allowed moves, as bits of the phases that may follow. */
-static const uint8_t list_moves[] = {
+/* For each phase, a bit mask of the phases that may follow it. */
+static const uint8_t list_transitions[] = {
     [LIST_WAIT] = 1u << LIST_MERGE | 1u << LIST_WAIT | 1u << LIST_ENDED,
-    [LIST_MERGE] = 1u << LIST_MERGE | 1u << LIST_MEND | 1u << LIST_WAIT | 1u << LIST_ENDED,
-    [LIST_MEND] = 1u << LIST_MEND | 1u << LIST_MERGE | 1u << LIST_WAIT | 1u << LIST_ENDED,
+    [LIST_MERGE] = 1u << LIST_MERGE | 1u << LIST_RECONCILE | 1u << LIST_WAIT | 1u << LIST_ENDED,
+    [LIST_RECONCILE] = 1u << LIST_RECONCILE | 1u << LIST_MERGE | 1u << LIST_WAIT | 1u << LIST_ENDED,
     [LIST_ENDED] = 0,
 };
 
@@ -61,34 +67,37 @@ struct list {
     char name[KHO_NAME_MAX + 1];
     bool values;
     uint32_t limit;
-    uint32_t late; /* ranges that timed out; each doubles the timeout, for the sake of slow nodes */
-    struct list_part *part; /* NULL: all is listed */
+    /* Number of ranges that timed out; each doubles the timeout, to allow for slow nodes. */
+    uint32_t late;
+    struct list_part *part; /* the part that a scan lists, or NULL for the whole collection */
 
-    struct place from; /* where the page began */
-    /* What is complete lies before `at`. */
-    struct place at;
-    uint32_t complete; /* results before `at` */
+    struct position from; /* where the page began */
+    /* All entries before this position are complete. */
+    struct position at;
+    uint32_t complete; /* number of results before `at` */
     struct kho_result *results;
     uint32_t count, capacity;
-    uint32_t passed; /* entries that had no result */
+    uint32_t skipped; /* number of entries that produced no result */
     struct list_chunk *chunks;
-    uint64_t bytes, complete_bytes; /* used in the chunks; of those, by complete results */
-    int refusal;                    /* why the last try's write-back wasn't taken, or 0 */
+    uint64_t bytes, complete_bytes; /* bytes used in the chunks, in total and by complete results */
+    int refusal;                    /* why the write-back of the last attempt was refused, or 0 */
 
-    /* The range under way. */
+    /* The current range. */
     uint32_t collection;
-    uint16_t mark; /* of the collection that is listed; 0: no range has been listed yet */
+    uint16_t mark; /* list_mark() of the collection; 0 until a range has been listed */
     uint8_t replicas, write_quorum, read_quorum;
-    uint32_t width; /* partitions of the next range, at most: 1 behind damage, then more again */
+    /* Maximum partitions in the next range; set to 1 after damage, and then doubled. */
+    uint32_t width;
     uint32_t reach;
-    uint64_t hedge_ns; /* from when on the other replicas are asked, though all are answering */
+    /* When to query the other replicas even if the queried ones are responding. */
+    uint64_t hedge_ns;
     struct merge merge;
-    uint32_t merge_at; /* entries before it have their results */
-    struct mend mend;
-    struct mend_entry batch[LIST_BATCH];
-    uint32_t batch_results[LIST_BATCH]; /* where each result goes */
+    uint32_t merge_at; /* index of the next merged entry to process */
+    struct reconcile reconcile;
+    struct reconcile_entry batch[LIST_BATCH];
+    uint32_t batch_results[LIST_BATCH]; /* the index in `results` of each batch entry */
     uint32_t batch_count, batch_max;
-    bool overflows; /* the values of the batch are too large to be held together */
+    bool overflows; /* the values of the batch are too large to buffer together */
     bool out_of_memory;
 };
 
@@ -99,43 +108,43 @@ static struct list *list_of(struct call *call)
     return KHO_CONTAINER_OF(call, struct list, call);
 }
 
-static void list_move(struct list *list, enum list_phase to)
+static void list_set_phase(struct list *list, enum list_phase to)
 {
-    KHO_ASSERT((list_moves[list->phase] & (1u << to)) != 0);
+    KHO_ASSERT((list_transitions[list->phase] & (1u << to)) != 0);
     list->phase = to;
 }
 
 /* --- Cursor ----------------------------------------------------------------------------------- */
 
-/* Tells a collection from nearly all others; never 0. */
+/* Returns a 16-bit mark that distinguishes the collection from almost all others. It is never 0. */
 static uint16_t list_mark(uint32_t collection)
 {
     return (uint16_t)(1 + collection % UINT16_MAX);
 }
 
-static void list_cursor_encode(struct place place, uint16_t mark, struct kho_cursor *ret)
+static void list_cursor_encode(struct position position, uint16_t mark, struct kho_cursor *ret)
 {
     memset(ret, 0, sizeof *ret);
-    kho_store32(ret->bytes, place.partition);
-    kho_store64(ret->bytes + 4, place.tag.high);
-    ret->bytes[12] = place.tag.low;
+    kho_store32(ret->bytes, position.partition);
+    kho_store64(ret->bytes + 4, position.fingerprint.high);
+    ret->bytes[12] = position.fingerprint.low;
     ret->bytes[13] = 1;
     kho_store16(ret->bytes + 14, mark);
 }
 
-static int list_cursor_decode(const struct kho_cursor *cursor, struct place *ret,
+static int list_cursor_decode(const struct kho_cursor *cursor, struct position *ret,
                               uint16_t *ret_mark)
 {
     static const struct kho_cursor zero;
-    struct place place = {0};
+    struct position position = {0};
     if (cursor != NULL && memcmp(cursor, &zero, sizeof zero) != 0) {
-        place.partition = kho_load32(cursor->bytes);
-        place.tag.high = kho_load64(cursor->bytes + 4);
-        place.tag.low = cursor->bytes[12];
-        if (cursor->bytes[13] != 1 || place.partition > KHO_PARTITIONS_MAX)
+        position.partition = kho_load32(cursor->bytes);
+        position.fingerprint.high = kho_load64(cursor->bytes + 4);
+        position.fingerprint.low = cursor->bytes[12];
+        if (cursor->bytes[13] != 1 || position.partition > KHO_PARTITIONS_MAX)
             return -EINVAL;
     }
-    *ret = place;
+    *ret = position;
     *ret_mark = cursor != NULL ? kho_load16(cursor->bytes + 14) : 0;
     return 0;
 }
@@ -161,7 +170,8 @@ static uint8_t *list_bytes(struct client *client, struct list *list, size_t len)
     return bytes;
 }
 
-/* Forgets the results of a try that failed. Their bytes would fill the page, try by try. */
+/* Removes the results of a failed attempt. Otherwise the bytes of repeated attempts would fill the
+ * page. */
 static void list_rewind(struct client *client, struct list *list)
 {
     list->count = list->complete;
@@ -177,7 +187,7 @@ static void list_rewind(struct client *client, struct list *list)
     }
 }
 
-/* A place for one more result, in order. False: no memory. */
+/* Appends a zeroed result, and stores its index. Returns false if memory runs out. */
 static bool list_result(struct client *client, struct list *list, uint32_t *ret_index)
 {
     if (list->count == list->capacity) {
@@ -206,7 +216,7 @@ static bool list_fill(struct client *client, struct list *list, uint32_t index,
     if (bytes == NULL)
         return false;
     memcpy(bytes, record->key, record->key_len);
-    /* The value was checked, so that it unpacks. */
+    /* The value has been verified, so decompression is expected to succeed. */
     if (value_len > 0 && value_unpack(record, bytes + record->key_len) != 0)
         return false;
     *result = (struct kho_result){
@@ -220,12 +230,12 @@ static bool list_fill(struct client *client, struct list *list, uint32_t index,
     return true;
 }
 
-/* --- The end ---------------------------------------------------------------------------------- */
+/* --- Ending a page ---------------------------------------------------------------------------- */
 
 static void list_stop(struct client *client, struct list *list)
 {
     merge_stop(client, &list->merge);
-    mend_stop(client, &list->mend);
+    reconcile_stop(client, &list->reconcile);
 }
 
 static void list_part_end(struct list *list, int status)
@@ -233,15 +243,15 @@ static void list_part_end(struct list *list, int status)
     if (status == 0)
         list->part->at = list->at;
     else
-        list->call.done.records.count = 0; /* they come again */
+        list->call.done.records.count = 0; /* the next page returns these records again */
     list->part->ended(list->part);
 }
 
 static void list_end(struct client *client, struct list *list, int status)
 {
     list_stop(client, list);
-    list_move(list, LIST_ENDED);
-    /* A record that was passed over left its place behind. */
+    list_set_phase(list, LIST_ENDED);
+    /* Remove the results that were reserved for records that turned out not to exist. */
     uint32_t kept = 0;
     for (uint32_t i = 0; i < list->complete; i++)
         if (list->results[i].status != KHO_ENOTFOUND)
@@ -257,43 +267,44 @@ static void list_end(struct client *client, struct list *list, int status)
     call_end(client, &list->call, status);
 }
 
-/* Tells what is complete; the cause only where nothing is. Time that went on passing over entries
- * was no failure. */
+/* Ends the page early with the complete results. The error is reported only if there are none. A
+ * timeout is not an error if the cursor has advanced over skipped entries. */
 static void list_give_up(struct client *client, struct list *list, int status)
 {
     bool went_on =
-        status == KHO_EDEADLINE && list->passed > 0 && place_compare(list->at, list->from) > 0;
+        status == KHO_EDEADLINE && list->skipped > 0 && position_compare(list->at, list->from) > 0;
     list_end(client, list, list->complete > 0 || went_on ? 0 : status);
 }
 
-/* Can Q replicas of the partition under way be reached, as far as is known? */
+/* Returns true unless it is known that fewer than Q replicas of the current partition are
+ * reachable. */
 static bool list_in_reach(struct client *client, const struct list *list, struct kho_now now)
 {
-    columns_t reachable = 0;
-    uint16_t nodes[COLUMNS_MAX];
-    struct layouts layouts;
+    replica_mask_t reachable = 0;
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct placements placements;
     uint32_t count =
-        layouts_nodes(&client->map, list->at.partition, list->replicas, nodes, &layouts);
+        placements_nodes(&client->map, list->at.partition, list->replicas, nodes, &placements);
     for (uint32_t k = 0; k < count; k++) {
-        uint32_t shard = route_shard(client, nodes[k], list->at.partition);
-        struct session *session = route_session(client, nodes[k], shard, now);
+        uint32_t shard = routing_shard(client, nodes[k], list->at.partition);
+        struct session *session = routing_session(client, nodes[k], shard, now);
         if (session != NULL && !session_unavailable(client, session, now))
-            reachable |= column_bit(k);
+            reachable |= replica_bit(k);
     }
-    return layouts_have(layouts, reachable, list->read_quorum);
+    return placements_have(placements, reachable, list->read_quorum);
 }
 
-/* Is a replica of the partition under way not connected, or behind our map, only since a moment? It
- * may have a vote soon. */
+/* Returns true if a replica of the current partition has only recently been disconnected or had an
+ * outdated map. It may be able to vote soon. */
 static bool list_awaits(struct client *client, const struct list *list, struct kho_now now)
 {
-    uint16_t nodes[COLUMNS_MAX];
-    struct layouts layouts;
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct placements placements;
     uint32_t count =
-        layouts_nodes(&client->map, list->at.partition, list->replicas, nodes, &layouts);
+        placements_nodes(&client->map, list->at.partition, list->replicas, nodes, &placements);
     for (uint32_t k = 0; k < count; k++) {
-        uint32_t shard = route_shard(client, nodes[k], list->at.partition);
-        struct session *session = route_session(client, nodes[k], shard, now);
+        uint32_t shard = routing_shard(client, nodes[k], list->at.partition);
+        struct session *session = routing_session(client, nodes[k], shard, now);
         bool away =
             session != NULL && (session->state != SESSION_UP || session->behind_since_ns != 0);
         if (away && !session_unavailable(client, session, now))
@@ -302,7 +313,7 @@ static bool list_awaits(struct client *client, const struct list *list, struct k
     return false;
 }
 
-/* The range under way failed: it is tried again after a pause where that can help. */
+/* Handles a failed range. Schedules a retry if that can help, and otherwise ends the page. */
 static void list_retry(struct client *client, struct list *list, int status, struct kho_now now)
 {
     bool late = merge_late(&list->merge);
@@ -322,7 +333,7 @@ static void list_retry(struct client *client, struct list *list, int status, str
     } else {
         bool narrower = status == KHO_EUNKNOWN && list->width > 1;
         list->width = narrower ? 1 : list->width;
-        list_move(list, LIST_WAIT);
+        list_set_phase(list, LIST_WAIT);
         uint64_t pause = fresh_map || narrower ? 0 : LIST_PAUSE_NS;
         call_timer_set(client, &list->call, kho_min(now.mono_ns + pause, list->call.deadline_ns));
     }
@@ -332,22 +343,24 @@ static void list_retry(struct client *client, struct list *list, int status, str
 
 static void list_take(struct client *client, struct list *list, struct kho_now now);
 
-static void list_mended_record(struct client *client, struct mend *mend, uint32_t index,
-                               const struct record *record, struct kho_now now)
+static void list_reconciled_record(struct client *client, struct reconcile *reconcile,
+                                   uint32_t index, const struct record *record, struct kho_now now)
 {
-    struct list *list = mend->owner;
+    struct list *list = reconcile->owner;
     if (list->batch_count > 1 && list->bytes >= LIST_HELD_BYTES) {
         list->overflows = true;
         if (list->part != NULL)
-            list->part->ways[list->batch[index].place.partition] = LIST_WAY_RECORDS;
-        call_timer_set(client, &list->call, now.mono_ns); /* a mend isn't stopped from within */
+            list->part->modes[list->batch[index].position.partition] = LIST_MODE_RECORDS;
+        /* This callback must not stop the reconciliation, so the timer does. */
+        call_timer_set(client, &list->call, now.mono_ns);
     } else if (!record_is_tombstone(record) &&
                !list_fill(client, list, list->batch_results[index], record)) {
         list->out_of_memory = true;
     }
 }
 
-/* Where no records came along, only reading tells which are large. */
+/* Retries the range, reconciling one entry at a time. This is needed if the listing included no
+ * records, because only a read then shows which values are large. */
 static void list_one_by_one(struct client *client, struct list *list, struct kho_now now)
 {
     list_stop(client, list);
@@ -357,15 +370,16 @@ static void list_one_by_one(struct client *client, struct list *list, struct kho
     list_round(client, list, now);
 }
 
-static void list_mended(struct client *client, struct mend *mend, int status, struct kho_now now)
+static void list_reconciled(struct client *client, struct reconcile *reconcile, int status,
+                            struct kho_now now)
 {
-    struct list *list = mend->owner;
+    struct list *list = reconcile->owner;
     if (list->overflows)
-        return; /* the timer is due */
+        return; /* the timer has been set, and will retry */
     if (list->out_of_memory)
         status = -ENOMEM;
     for (uint32_t i = 0; i < list->batch_count && status == 0; i++) {
-        const struct mend_entry *entry = &list->batch[i];
+        const struct reconcile_entry *entry = &list->batch[i];
         struct kho_result *result = &list->results[list->batch_results[i]];
         if (entry->status == KHO_EDAMAGED)
             *result = (struct kho_result){
@@ -373,7 +387,7 @@ static void list_mended(struct client *client, struct mend *mend, int status, st
         else if (entry->status != 0)
             status = entry->status;
         else if (entry->state != WIRE_PRESENT)
-            result->status = KHO_ENOTFOUND; /* passed over */
+            result->status = KHO_ENOTFOUND; /* list_end() removes this result */
         else
             KHO_ASSERT(result->key != NULL);
     }
@@ -383,78 +397,83 @@ static void list_mended(struct client *client, struct mend *mend, int status, st
         list_take(client, list, now);
 }
 
-static void list_mend(struct client *client, struct list *list, struct kho_now now)
+static void list_reconcile(struct client *client, struct list *list, struct kho_now now)
 {
-    struct mend *mend = &list->mend;
-    list_move(list, LIST_MEND);
-    mend->collection = list->collection;
-    mend->replicas = list->merge.replicas;
-    mend->layouts = list->merge.layouts;
-    memcpy(mend->nodes, list->merge.nodes, sizeof mend->nodes);
-    mend->votes = list->read_quorum;
-    mend->acks = list->write_quorum;
-    mend->heads = !list->values;
-    mend->entries = list->batch;
-    mend->count = list->batch_count;
-    mend->deadline_ns = kho_min(list->call.deadline_ns, now.mono_ns + (LIST_ASK_NS << list->late));
-    mend->stall_ns = LIST_ASK_NS << list->late;
-    mend->record = list_mended_record;
-    mend->end = list_mended;
-    mend->owner = list;
-    if (mend_start(client, mend, now) != 0)
+    struct reconcile *reconcile = &list->reconcile;
+    list_set_phase(list, LIST_RECONCILE);
+    reconcile->collection = list->collection;
+    reconcile->replicas = list->merge.replicas;
+    reconcile->placements = list->merge.placements;
+    memcpy(reconcile->nodes, list->merge.nodes, sizeof reconcile->nodes);
+    reconcile->votes = list->read_quorum;
+    reconcile->acks = list->write_quorum;
+    reconcile->headers_only = !list->values;
+    reconcile->entries = list->batch;
+    reconcile->count = list->batch_count;
+    reconcile->deadline_ns =
+        kho_min(list->call.deadline_ns, now.mono_ns + (LIST_TIMEOUT_NS << list->late));
+    reconcile->stall_ns = LIST_TIMEOUT_NS << list->late;
+    reconcile->record = list_reconciled_record;
+    reconcile->end = list_reconciled;
+    reconcile->owner = list;
+    if (reconcile_start(client, reconcile, now) != 0)
         list_retry(client, list, -ENOMEM, now);
 }
 
-/* The record that came along, checked. False: it can't be used, its replicas are asked for it. */
+/* Decodes and verifies the record that the listing included. Returns false if it is missing or
+ * invalid, so that it must be read from the replicas. */
 static bool list_record(const struct client *client, const struct list *list,
                         const struct merge_entry *entry, struct record *ret)
 {
     return entry->record != NULL &&
            record_decode(entry->record, entry->record_len, ret) == (int)entry->record_len &&
            version_compare(ret->version, entry->version) == 0 &&
-           fetch_check(client, list->collection, entry->place.partition, entry->place.tag, ret) ==
-               0;
+           fetch_check(client, list->collection, entry->position.partition,
+                       entry->position.fingerprint, ret) == 0;
 }
 
-enum list_verdict { LIST_TAKEN, LIST_PASSED, LIST_UNSETTLED, LIST_NO_MEMORY };
+enum list_verdict { LIST_TAKEN, LIST_SKIPPED, LIST_UNSETTLED, LIST_NO_MEMORY };
 
 static enum list_verdict list_entry(struct client *client, struct list *list,
                                     const struct merge_entry *entry)
 {
     struct record record = {0};
     uint32_t index;
-    bool enough = layouts_have(list->merge.layouts, entry->have, list->write_quorum);
+    bool enough = placements_have(list->merge.placements, entry->have, list->write_quorum);
     bool settled = enough && entry->state == WIRE_PRESENT;
     if ((enough && entry->state == WIRE_TOMBSTONE) ||
-        (list->part != NULL && list->part->passes(client, list->part, entry, settled))) {
-        list->passed++;
-        return LIST_PASSED;
+        (list->part != NULL && list->part->skips(client, list->part, entry, settled))) {
+        list->skipped++;
+        return LIST_SKIPPED;
     }
     if (!list_result(client, list, &index))
         return LIST_NO_MEMORY;
     if (settled && list_record(client, list, entry, &record))
         return list_fill(client, list, index, &record) ? LIST_TAKEN : LIST_NO_MEMORY;
-    list->batch[list->batch_count] = (struct mend_entry){.place = entry->place};
+    list->batch[list->batch_count] = (struct reconcile_entry){.position = entry->position};
     list->batch_results[list->batch_count++] = index;
     return LIST_UNSETTLED;
 }
 
-/* The page ends before this place. */
+/* Returns true if the page has reached its record limit or its byte limit. */
 static bool list_full(const struct list *list)
 {
     return list->count >= list->limit || list->bytes >= LIST_PAGE_BYTES;
 }
 
-/* All entries before merge_at have their results: from here on another try would begin. */
+/* Marks all entries before merge_at as complete, so that a retry starts after them. */
 static void list_settled(struct list *list)
 {
     const struct merge *merge = &list->merge;
+    KHO_ASSERT(list->merge_at <= merge->count);
     list->complete = list->count;
     list->complete_bytes = list->bytes;
-    list->at = list->merge_at == merge->count ? merge->next : merge->entries[list->merge_at].place;
+    list->at =
+        list->merge_at == merge->count ? merge->next : merge->entries[list->merge_at].position;
 }
 
-/* Goes through the merged entries in order; stops to settle a batch, or when the page is full. */
+/* Turns the merged entries into results, in order. Stops to reconcile a batch, or when the page is
+ * full. */
 static void list_take(struct client *client, struct list *list, struct kho_now now)
 {
     struct merge *merge = &list->merge;
@@ -465,7 +484,7 @@ static void list_take(struct client *client, struct list *list, struct kho_now n
         if (list_full(list))
             break;
         if (entry->large && list->batch_count > 0)
-            break; /* a large value is settled by itself, to bound memory */
+            break; /* a large value is reconciled on its own, to limit memory use */
         if (list_entry(client, list, entry) == LIST_NO_MEMORY) {
             list_end(client, list, -ENOMEM);
             return;
@@ -475,14 +494,14 @@ static void list_take(struct client *client, struct list *list, struct kho_now n
             break;
     }
     if (list->batch_count > 0) {
-        list_mend(client, list, now);
+        list_reconcile(client, list, now);
         return;
     }
     list_settled(list);
     list->refusal = 0;
     if (list->merge_at == merge->count)
         list->width = (uint32_t)kho_min((uint64_t)list->width * 2, KHO_PARTITIONS_MAX);
-    if (list_full(list) || list->passed >= LIST_PASSED_MAX)
+    if (list_full(list) || list->skipped >= LIST_SKIPPED_MAX)
         list_end(client, list, 0);
     else
         list_round(client, list, now);
@@ -503,7 +522,7 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
         list->part->collection = list->collection;
         list->part->bound = true;
     }
-    /* The next range's size follows from this one's records. */
+    /* Derive the entry limit of the next range from the mean record size of this one. */
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < merge->count; i++)
         bytes += merge->entries[i].record_len;
@@ -517,20 +536,20 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
 
 /* --- Ranges ----------------------------------------------------------------------------------- */
 
-static uint8_t list_way(const struct list *list, uint32_t partition)
+static uint8_t list_mode(const struct list *list, uint32_t partition)
 {
-    return list->part != NULL ? list->part->ways[partition] : LIST_WAY_RECORDS;
+    return list->part != NULL ? list->part->modes[partition] : LIST_MODE_RECORDS;
 }
 
-/* Does the partition have the same replicas, in either layout, as the first of the range? */
+/* Returns true if the partition has the same replicas as the first partition of the range. */
 static bool list_same_replicas(const struct list *list, const struct map *map, uint32_t partition)
 {
     const struct merge *merge = &list->merge;
-    uint16_t nodes[COLUMNS_MAX];
-    struct layouts layouts;
-    uint32_t count = layouts_nodes(map, partition, list->replicas, nodes, &layouts);
-    /* A range with two layouts is the one partition. */
-    if (layouts_joint(layouts) || layouts_joint(merge->layouts))
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct placements placements;
+    uint32_t count = placements_nodes(map, partition, list->replicas, nodes, &placements);
+    /* A partition that is being rebalanced always forms a range of its own. */
+    if (placements_joint(placements) || placements_joint(merge->placements))
         return false;
     for (uint32_t k = 0; k < count; k++) {
         bool found = false;
@@ -547,17 +566,18 @@ static void list_range(struct list *list, const struct map *map)
 {
     struct merge *merge = &list->merge;
     bool wide = true;
-    merge->replicas = (uint8_t)layouts_nodes(map, list->at.partition, list->replicas, merge->nodes,
-                                             &merge->layouts);
+    merge->replicas = (uint8_t)placements_nodes(map, list->at.partition, list->replicas,
+                                                merge->nodes, &merge->placements);
     for (uint32_t k = 0; k < merge->replicas; k++) {
         struct map_node node;
         map_node(map, merge->nodes[k], &node);
-        wide &= node.shards == 1; /* else neighbours belong to different shards */
+        /* With several shards, adjacent partitions are on different ones. */
+        wide &= node.shards == 1;
     }
     merge->partition_to = list->at.partition + 1;
     while (wide && merge->partition_to < map->partitions &&
            merge->partition_to - list->at.partition < list->width &&
-           list_way(list, merge->partition_to) == list_way(list, list->at.partition) &&
+           list_mode(list, merge->partition_to) == list_mode(list, list->at.partition) &&
            list_same_replicas(list, map, merge->partition_to))
         merge->partition_to++;
 }
@@ -572,10 +592,10 @@ static void list_round(struct client *client, struct list *list, struct kho_now 
         return;
     }
     while (list->at.partition < map->partitions &&
-           list_way(list, list->at.partition) == LIST_WAY_NOT)
-        list->at = (struct place){list->at.partition + 1, {0}};
+           list_mode(list, list->at.partition) == LIST_MODE_SKIP)
+        list->at = (struct position){list->at.partition + 1, {0}};
     if (list->at.partition >= map->partitions) {
-        list->at = (struct place){map->partitions, {0}};
+        list->at = (struct position){map->partitions, {0}};
         list_end(client, list, 0);
         return;
     }
@@ -589,7 +609,7 @@ static void list_round(struct client *client, struct list *list, struct kho_now 
     list->replicas = collection.replicas;
     list->write_quorum = quorum_write(map, collection.replicas);
     list->read_quorum = quorum_read(map, collection.replicas);
-    list_move(list, LIST_MERGE);
+    list_set_phase(list, LIST_MERGE);
     struct merge *merge = &list->merge;
     merge_stop(client, merge);
     list_range(list, map);
@@ -597,9 +617,10 @@ static void list_round(struct client *client, struct list *list, struct kho_now 
     merge->from = list->at;
     merge->limit = (uint32_t)kho_min(list->reach, list->limit - list->count);
     merge->votes = list->read_quorum;
-    merge->records = list_way(list, list->at.partition) == LIST_WAY_RECORDS;
-    merge->deadline_ns = kho_min(list->call.deadline_ns, now.mono_ns + (LIST_ASK_NS << list->late));
-    merge->stall_ns = LIST_ASK_NS << list->late;
+    merge->records = list_mode(list, list->at.partition) == LIST_MODE_RECORDS;
+    merge->deadline_ns =
+        kho_min(list->call.deadline_ns, now.mono_ns + (LIST_TIMEOUT_NS << list->late));
+    merge->stall_ns = LIST_TIMEOUT_NS << list->late;
     merge->end = list_merged;
     merge->owner = list;
     if (merge_start(client, merge, now) != 0) {
@@ -611,7 +632,8 @@ static void list_round(struct client *client, struct list *list, struct kho_now 
     call_timer_set(client, &list->call, kho_min(now.mono_ns + silence_ns, list->hedge_ns));
 }
 
-/* A replica that says nothing is hedged as a get's is; one that is reading records has longer. */
+/* Hedges a slow range. A silent replica gets the same delay as in a get. A replica that is already
+ * sending records gets longer. */
 static void list_hedge(struct client *client, struct list *list, struct kho_now now)
 {
     bool late = now.mono_ns >= list->hedge_ns;
@@ -642,7 +664,7 @@ static void list_cancel(struct client *client, struct call *call, struct kho_now
 {
     struct list *list = list_of(call);
     (void)now;
-    /* Nothing is told, so the page begins again where it began. */
+    /* No results are returned, so the cursor goes back to the start of the page. */
     list->complete = 0;
     list->at = list->from;
     list_end(client, list, KHO_ECANCELED);
@@ -672,12 +694,12 @@ static const struct call_kind list_kind = {
     .timer = list_timer,
     .cancel = list_cancel,
     .map_changed = list_map_changed,
-    .older_will_do = true,
+    .accepts_older_map = true,
     .release = list_release,
 };
 
 static int list_begin(struct client *client, enum client_verb verb, const char *collection,
-                      struct place at, uint32_t deadline_ms, void *context, struct kho_now now,
+                      struct position at, uint32_t deadline_ms, void *context, struct kho_now now,
                       struct list **ret_list)
 {
     struct list *list = client_allocate_zeroed(client, sizeof *list);
@@ -704,7 +726,7 @@ int client_list(struct client *client, const char *collection, const struct kho_
                 size_t limit, unsigned flags, uint32_t deadline_ms, void *context,
                 struct kho_now now, kho_call_id *ret_call)
 {
-    struct place at;
+    struct position at;
     uint16_t mark;
     int rc = list_cursor_decode(from, &at, &mark);
     if (rc != 0 || limit < 1 || limit > LIST_LIMIT_MAX ||

@@ -1,35 +1,39 @@
-/* list_internal.h: a listing of a part of a collection, as a scan makes them: of some partitions,
- * and of those entries that its owner doesn't take care of. Votes, write-backs, tries and errors
- * are those of client_list(). */
-#ifndef KHO_CLIENT_LIST_INTERNAL_H
-#define KHO_CLIENT_LIST_INTERNAL_H
+/* list_internal.h: lists part of a collection for a scan. The owner selects the partitions, and can
+ * skip entries that it handles itself. Votes, write-backs, retries and errors are the same as in
+ * client_list(). */
+#ifndef KHO_CLIENT_SCAN_LIST_INTERNAL_H
+#define KHO_CLIENT_SCAN_LIST_INTERNAL_H
 
 #include "client/reconcile/list_merge.h"
 
 /* How a partition is listed. */
-enum list_way {
-    LIST_WAY_NOT,
-    LIST_WAY_INDEX,  /* few of its records will be wanted: those are read by their tags */
-    LIST_WAY_RECORDS /* one replica sends all of them along */
+enum list_mode {
+    LIST_MODE_SKIP,
+    LIST_MODE_INDEX,  /* few records are wanted, so they are read by fingerprint */
+    LIST_MODE_RECORDS /* one replica includes all records in its listing */
 };
 
-/* The owner's, and in place while a page is under way. */
+/* The caller owns this struct, which must stay at the same address while a page is in flight. */
 struct list_part {
     char name[KHO_NAME_MAX + 1];
-    uint32_t collection; /* which has to have that name */
+    uint32_t collection; /* id of the collection that `name` must refer to */
     bool bound;          /* a range has been listed, so `collection` no longer follows the name */
-    struct place at;     /* where the next page begins: it moves when one ends well */
-    uint8_t *ways;       /* by partition; INDEX becomes RECORDS where values turn out to be large */
-    /* True: the entry is to have no result. `settled`: W replicas have its version, which is no
-     * tombstone. After a try that failed it is asked again, and may have changed. */
-    bool (*passes)(struct client *client, struct list_part *part, const struct merge_entry *entry,
-                   bool settled);
-    /* The page has ended, well or not; its done is yet to be told. */
+    struct position at;  /* where the next page begins; it advances when a page succeeds */
+    /* An enum list_mode per partition; INDEX changes to RECORDS if the values turn out to be
+     * large. */
+    uint8_t *modes;
+    /* Returns true if the entry must not produce a result. `settled` means that W replicas have its
+     * version, and that it is not a tombstone. After a failed attempt, the callback runs again for
+     * the same key, whose entry may have changed. */
+    bool (*skips)(struct client *client, struct list_part *part, const struct merge_entry *entry,
+                  bool settled);
+    /* Called when the page has succeeded or failed, before its result is delivered. */
     void (*ended)(struct list_part *part);
 };
 
-/* The next page with its values, as a call of CLIENT_SCAN that never says `done`: the part is
- * listed when `at` is behind the last partition. 0, or as call_begin(). */
+/* Starts a CLIENT_SCAN call that lists the next page with its values. The result never sets `done`.
+ * Instead, the part is finished when `at` is past the last partition. Returns 0, or an error as
+ * call_begin() does. */
 int list_part_page(struct client *client, struct list_part *part, uint32_t deadline_ms,
                    void *context, struct kho_now now, struct call **ret_call);
 

@@ -1,97 +1,106 @@
-/* roster.c: the seats of a roster (roster.h).
+/* pending_set.c: the hash table of a pending set (pending_set.h).
  *
- * A tag sits at its first seat or behind it, before the next free one. The way is bounded, so that
- * tags which were chosen to fall together are turned away and cost no time. */
+ * Collisions are resolved by linear probing. The probe length is limited, so that fingerprints
+ * crafted to collide are rejected instead of slowing down the table. */
 #include "client/scan/pending_set.h"
 
-/* With a fifth of the seats free, tags that come in their order go two seats on average. */
-enum { ROSTER_WAY_MAX = 64 };
+/* With a fifth of the slots free, sorted insertion probes two slots on average. */
+enum { PENDING_SET_PROBES_MAX = 64 };
 
-static uint32_t seats_for(uint32_t records)
+static uint32_t slots_for(uint32_t records)
 {
-    KHO_ASSERT(records <= ROSTER_RECORDS_MAX);
+    KHO_ASSERT(records <= PENDING_SET_RECORDS_MAX);
     return records + (records + 3) / 4;
 }
 
-size_t roster_bytes(uint32_t records)
+size_t pending_set_bytes(uint32_t records)
 {
-    return seats_for(records) * sizeof(struct roster_seat);
+    return slots_for(records) * sizeof(struct pending_set_slot);
 }
 
-int roster_init(struct client *client, struct roster *roster, uint32_t records)
+int pending_set_init(struct client *client, struct pending_set *pending_set, uint32_t records)
 {
-    struct roster_seat *seats = client_allocate_zeroed(client, roster_bytes(records));
-    if (seats == NULL)
+    struct pending_set_slot *slots = client_allocate_zeroed(client, pending_set_bytes(records));
+    if (slots == NULL)
         return -ENOMEM;
-    *roster = (struct roster){.seats = seats, .seat_count = seats_for(records)};
+    *pending_set = (struct pending_set){.slots = slots, .slot_count = slots_for(records)};
     return 0;
 }
 
-void roster_fini(struct client *client, struct roster *roster)
+void pending_set_fini(struct client *client, struct pending_set *pending_set)
 {
-    client_release(client, roster->seats);
-    *roster = (struct roster){0};
+    client_release(client, pending_set->slots);
+    *pending_set = (struct pending_set){0};
 }
 
-static uint32_t seat_first(const struct roster *roster, struct key_tag tag)
+static uint32_t slot_first(const struct pending_set *pending_set,
+                           struct key_fingerprint fingerprint)
 {
-    return (uint32_t)((tag.high >> 32) * roster->seat_count >> 32);
+    return (uint32_t)((fingerprint.high >> 32) * pending_set->slot_count >> 32);
 }
 
-/* The tag's seat, or the free one that it would get, or NULL. */
-static struct roster_seat *seat_find(const struct roster *roster, struct key_tag tag)
+/* Returns the slot that holds the fingerprint, or else the free slot for it. Returns NULL if the
+ * probe limit is reached. */
+static struct pending_set_slot *slot_find(const struct pending_set *pending_set,
+                                          struct key_fingerprint fingerprint)
 {
-    uint32_t at = seat_first(roster, tag);
-    for (uint64_t left = kho_min(roster->seat_count, ROSTER_WAY_MAX); left > 0; left--) {
-        struct roster_seat *seat = &roster->seats[at];
-        if (seat->counter == 0 || (seat->tag_high == tag.high && seat->tag_low == tag.low))
-            return seat;
-        at = at + 1 < roster->seat_count ? at + 1 : 0;
+    uint32_t at = slot_first(pending_set, fingerprint);
+    for (uint64_t left = kho_min(pending_set->slot_count, PENDING_SET_PROBES_MAX); left > 0;
+         left--) {
+        struct pending_set_slot *slot = &pending_set->slots[at];
+        if (slot->counter == 0 || (slot->fingerprint_high == fingerprint.high &&
+                                   slot->fingerprint_low == fingerprint.low))
+            return slot;
+        at = at + 1 < pending_set->slot_count ? at + 1 : 0;
     }
     return NULL;
 }
 
-static bool seat_owed(const struct roster_seat *seat)
+static bool slot_is_pending(const struct pending_set_slot *slot)
 {
-    return seat != NULL && seat->counter != 0 && !seat->given;
+    return slot != NULL && slot->counter != 0 && !slot->returned;
 }
 
-bool roster_enter(struct roster *roster, struct key_tag tag, struct version version)
+bool pending_set_add(struct pending_set *pending_set, struct key_fingerprint fingerprint,
+                     struct version version)
 {
-    struct roster_seat *seat = seat_find(roster, tag);
+    struct pending_set_slot *slot = slot_find(pending_set, fingerprint);
     KHO_ASSERT(version.counter != 0);
-    if (seat == NULL || seat->counter != 0)
-        return seat != NULL;
-    *seat = (struct roster_seat){.tag_high = tag.high,
-                                 .counter = version.counter,
-                                 .writer = version.writer,
-                                 .tag_low = tag.low};
-    roster->entered++;
-    roster->owed++;
+    if (slot == NULL || slot->counter != 0)
+        return slot != NULL;
+    *slot = (struct pending_set_slot){.fingerprint_high = fingerprint.high,
+                                      .counter = version.counter,
+                                      .writer = version.writer,
+                                      .fingerprint_low = fingerprint.low};
+    pending_set->added++;
+    pending_set->pending++;
     return true;
 }
 
-bool roster_owes(const struct roster *roster, struct key_tag tag)
+bool pending_set_contains(const struct pending_set *pending_set, struct key_fingerprint fingerprint)
 {
-    return seat_owed(seat_find(roster, tag));
+    return slot_is_pending(slot_find(pending_set, fingerprint));
 }
 
-bool roster_tick(struct roster *roster, struct key_tag tag, struct version version)
+bool pending_set_take(struct pending_set *pending_set, struct key_fingerprint fingerprint,
+                      struct version version)
 {
-    struct roster_seat *seat = seat_find(roster, tag);
-    if (!seat_owed(seat) || seat->counter != version.counter || seat->writer != version.writer)
+    struct pending_set_slot *slot = slot_find(pending_set, fingerprint);
+    if (!slot_is_pending(slot) || slot->counter != version.counter ||
+        slot->writer != version.writer)
         return false;
-    seat->given = true;
-    roster->owed--;
+    slot->returned = true;
+    pending_set->pending--;
     return true;
 }
 
-void roster_prefetch(const struct roster *roster, struct key_tag tag)
+void pending_set_prefetch(const struct pending_set *pending_set, struct key_fingerprint fingerprint)
 {
-    enum { LINE_SEATS = 3 }; /* so far on begins the next line of the cache */
-    if (roster->seat_count == 0)
+    enum { CACHE_LINE_SLOTS = 3 }; /* the slot at this distance is in the next cache line */
+    if (pending_set->slot_count == 0)
         return;
-    uint32_t at = seat_first(roster, tag);
-    kho_prefetch_write(&roster->seats[at]);
-    kho_prefetch_write(&roster->seats[kho_min(at + LINE_SEATS, roster->seat_count - 1)]);
+    uint32_t at = slot_first(pending_set, fingerprint);
+    kho_prefetch_write(&pending_set->slots[at]);
+    kho_prefetch_write(
+        &pending_set->slots[kho_min(at + CACHE_LINE_SLOTS, pending_set->slot_count - 1)]);
 }

@@ -1,43 +1,50 @@
-/* roster.h: which records of one partition a scan owes its caller, each by tag and version.
+/* pending_set.h: the records of one partition that a scan has yet to return, identified by
+ * fingerprint and version.
  *
- * A table of fixed size with open addressing. A tag's first seat rises with the tag, so a listing
- * fills the table front to back, and a record that comes in any order costs one miss of the
- * processor's cache. Nothing is ever removed: a record that was given is ticked off. A zeroed
- * roster has no seats, and is good for every call. */
-#ifndef KHO_CLIENT_ROSTER_H
-#define KHO_CLIENT_ROSTER_H
+ * The set is a fixed-size hash table with open addressing. The hash preserves order, so inserting a
+ * sorted listing writes the table sequentially. A lookup in random order costs one CPU cache miss.
+ * Entries are never removed, only marked as returned. A zeroed set has no slots, and is valid for
+ * every function. */
+#ifndef KHO_CLIENT_SCAN_PENDING_SET_H
+#define KHO_CLIENT_SCAN_PENDING_SET_H
 
 #include "client/base/context.h"
 
-struct roster_seat {
-    uint64_t tag_high;
-    uint64_t counter; /* 0: the seat is free */
+struct pending_set_slot {
+    uint64_t fingerprint_high;
+    uint64_t counter; /* 0 if the slot is free */
     uint32_t writer;
-    uint8_t tag_low;
-    bool given;
+    uint8_t fingerprint_low;
+    bool returned;
 };
 
-struct roster {
-    struct roster_seat *seats;
-    uint32_t seat_count;
-    uint32_t entered, owed; /* records; of them, those that aren't ticked off */
+struct pending_set {
+    struct pending_set_slot *slots;
+    uint32_t slot_count;
+    /* Number of records added, and how many of them have not been returned. */
+    uint32_t added, pending;
 };
 
-#define ROSTER_RECORDS_MAX (1u << 26)
+#define PENDING_SET_RECORDS_MAX (1u << 26)
 
-/* The memory for so many records, ROSTER_RECORDS_MAX at most: 30 bytes each. */
-size_t roster_bytes(uint32_t records);
-/* 0, or -ENOMEM. */
-int roster_init(struct client *client, struct roster *roster, uint32_t records);
-void roster_fini(struct client *client, struct roster *roster);
+/* Returns the memory needed for this many records, at 30 bytes each. `records` must not exceed
+ * PENDING_SET_RECORDS_MAX. */
+size_t pending_set_bytes(uint32_t records);
+/* Allocates a set for this many records. Returns 0 or -ENOMEM. */
+int pending_set_init(struct client *client, struct pending_set *pending_set, uint32_t records);
+void pending_set_fini(struct client *client, struct pending_set *pending_set);
 
-/* The record is owed from now on; a tag that is there keeps its version. False: no seat is left for
- * it. */
-bool roster_enter(struct roster *roster, struct key_tag tag, struct version version);
-bool roster_owes(const struct roster *roster, struct key_tag tag);
-/* True, once, if this very version is owed. */
-bool roster_tick(struct roster *roster, struct key_tag tag, struct version version);
-/* Fetches towards the processor's cache what these three will read. */
-void roster_prefetch(const struct roster *roster, struct key_tag tag);
+/* Adds a pending record. If the fingerprint is already present, it keeps its version. Returns false
+ * if no slot is available. */
+bool pending_set_add(struct pending_set *pending_set, struct key_fingerprint fingerprint,
+                     struct version version);
+bool pending_set_contains(const struct pending_set *pending_set,
+                          struct key_fingerprint fingerprint);
+/* If exactly this version is pending, marks it as returned and returns true. */
+bool pending_set_take(struct pending_set *pending_set, struct key_fingerprint fingerprint,
+                      struct version version);
+/* Prefetches the slots that a lookup of this fingerprint will read into the CPU cache. */
+void pending_set_prefetch(const struct pending_set *pending_set,
+                          struct key_fingerprint fingerprint);
 
 #endif

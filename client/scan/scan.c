@@ -1,20 +1,21 @@
-/* scan.c: owns CLIENT_SCAN: all records of a collection, in the order in which disks have them.
+/* scan.c: implements CLIENT_SCAN, which returns all records of a collection in disk order.
  *
- * A listing goes by the hashes of keys, so a node reads and unpacks a block for each record. A scan
- * takes from a listing only what the indexes know, and the records from one sweep over a log. It
- * goes in passes, each over partitions of one shard, the *source*:
- *   PLAN   chooses source and partitions, as many as the memory has rosters for.
- *   ENTER  lists their indexes from a majority. A version that W replicas have is entered in a
- *          roster; all else is settled and given at once, as by any listing.
- *   PULL   the source sends what lies in its log. A record is given if a roster owes that very
- *          version, and ticked off.
- *   REST   lists again where something is still owed, and gives just that: what was overwritten
- *          meanwhile, is large, or didn't come.
- * So every key is decided once, by a majority, in ENTER, and given in one of the three phases.
- * Nothing rests on the source: whatever it leaves out, sends twice or has too old costs time only.
+ * A listing is ordered by key hash, so the node reads and decompresses one block per record. A scan
+ * lists only the indexes, and takes the records from one sequential read of a log. It runs in
+ * passes. Each pass covers partitions of one shard, called the source, and has four phases:
+ *   PLAN    Choose the source, and as many partitions as the memory for pending sets allows.
+ *   INDEX   List their indexes from a majority. A version that W replicas have is added to a
+ *           pending set. Any other entry is settled and returned at once, as in a listing.
+ *   STREAM  Read the source's log. A record is returned if exactly that version is pending.
+ *   REST    List again the partitions that have pending records, and return only those records.
+ *           They were overwritten in the meantime, are large, or did not arrive.
  *
- * How it fails: pages of ENTER and REST as those of a listing, the others for want of memory or of
- * a map. A page that fails has given nothing and leaves the scan where it was. */
+ * A majority therefore decides once about every key, in INDEX, and the key is returned in exactly
+ * one phase. Correctness does not depend on the source. Missing, duplicate or outdated records from
+ * it only cost time.
+ *
+ * Pages of INDEX and REST can fail like those of a listing. Other pages fail only if memory runs
+ * out or there is no map. A failed page returns no records, and does not advance the scan. */
 #include "client/scan/scan.h"
 
 #include "client/scan/scan_internal.h"
@@ -23,44 +24,46 @@
 
 #define SCAN_MEMORY_DEFAULT ((size_t)512 << 20)
 
-/* Allowed moves, as bits of the phases that may follow. */
-static const uint8_t scan_moves[] = {
-    [SCAN_PLAN] = 1u << SCAN_ENTER | 1u << SCAN_DONE,
-    [SCAN_ENTER] = 1u << SCAN_PULL,
-    [SCAN_PULL] = 1u << SCAN_REST,
+/* For each phase, a bit mask of the phases that may follow it. */
+static const uint8_t scan_transitions[] = {
+    [SCAN_PLAN] = 1u << SCAN_INDEX | 1u << SCAN_DONE,
+    [SCAN_INDEX] = 1u << SCAN_STREAM,
+    [SCAN_STREAM] = 1u << SCAN_REST,
     [SCAN_REST] = 1u << SCAN_PLAN,
     [SCAN_DONE] = 0,
 };
 
-void scan_move(struct kho_scan *scan, enum scan_phase to)
+void scan_set_phase(struct kho_scan *scan, enum scan_phase to)
 {
-    KHO_ASSERT((scan_moves[scan->phase] & (1u << to)) != 0);
+    KHO_ASSERT((scan_transitions[scan->phase] & (1u << to)) != 0);
     scan->phase = to;
-    scan->part.at = (struct place){0};
+    scan->part.at = (struct position){0};
 }
 
-/* --- The two listings ------------------------------------------------------------------------- */
+/* --- The listings of INDEX and REST ----------------------------------------------------------- */
 
 static bool scan_lists(const struct kho_scan *scan)
 {
-    return scan->phase == SCAN_ENTER || scan->phase == SCAN_REST;
+    return scan->phase == SCAN_INDEX || scan->phase == SCAN_REST;
 }
 
-static bool scan_passes(struct client *client, struct list_part *part,
-                        const struct merge_entry *entry, bool settled)
+static bool scan_skips(struct client *client, struct list_part *part,
+                       const struct merge_entry *entry, bool settled)
 {
     struct kho_scan *scan = KHO_CONTAINER_OF(part, struct kho_scan, part);
-    struct scan_partition *partition = &scan->partitions[entry->place.partition];
-    struct roster *roster = &partition->roster;
+    struct scan_partition *partition = &scan->partitions[entry->position.partition];
+    struct pending_set *pending_set = &partition->pending_set;
     if (scan->phase == SCAN_REST)
-        return !roster_owes(roster, entry->place.tag);
+        return !pending_set_contains(pending_set, entry->position.fingerprint);
     if (!settled)
-        return roster_owes(roster, entry->place.tag); /* a try before may have entered it */
-    /* Made one by one, since all at once would hold up the caller's loop. */
-    if (roster->seats == NULL && partition->records > 0 &&
-        roster_init(client, roster, partition->records) != 0)
+        /* An earlier attempt may have added it. */
+        return pending_set_contains(pending_set, entry->position.fingerprint);
+    /* Each set is allocated on first use, because allocating all at once would stall the caller's
+     * event loop. */
+    if (pending_set->slots == NULL && partition->records > 0 &&
+        pending_set_init(client, pending_set, partition->records) != 0)
         partition->records = 0;
-    return roster_enter(roster, entry->place.tag, entry->version);
+    return pending_set_add(pending_set, entry->position.fingerprint, entry->version);
 }
 
 static void scan_listed(struct list_part *part)
@@ -70,49 +73,51 @@ static void scan_listed(struct list_part *part)
 
 static void scan_rest_begin(struct client *client, struct kho_scan *scan)
 {
-    scan_pull_stop(client, scan);
-    scan_move(scan, SCAN_REST);
+    scan_stream_stop(client, scan);
+    scan_set_phase(scan, SCAN_REST);
     for (uint32_t p = 0; p < scan->partition_count; p++) {
-        const struct roster *roster = &scan->partitions[p].roster;
-        if (roster->owed == 0)
-            scan->part.ways[p] = LIST_WAY_NOT;
-        else if (roster->owed > roster->entered / 2)
-            scan->part.ways[p] = LIST_WAY_RECORDS;
+        const struct pending_set *pending_set = &scan->partitions[p].pending_set;
+        if (pending_set->pending == 0)
+            scan->part.modes[p] = LIST_MODE_SKIP;
+        else if (pending_set->pending > pending_set->added / 2)
+            scan->part.modes[p] = LIST_MODE_RECORDS;
     }
 }
 
-static void scan_rosters_free(struct client *client, struct kho_scan *scan)
+static void scan_pending_free(struct client *client, struct kho_scan *scan)
 {
     for (uint32_t p = 0; p < scan->partition_count; p++)
-        roster_fini(client, &scan->partitions[p].roster);
+        pending_set_fini(client, &scan->partitions[p].pending_set);
 }
 
-/* One of the listings has come to its end. */
+/* Advances to the next phase after the listing of INDEX or REST has finished. */
 static void scan_list_end(struct client *client, struct kho_scan *scan)
 {
-    if (scan->phase == SCAN_ENTER) {
-        scan_move(scan, SCAN_PULL);
-        scan_pull_begin(scan);
+    KHO_ASSERT(scan_lists(scan));
+    if (scan->phase == SCAN_INDEX) {
+        scan_set_phase(scan, SCAN_STREAM);
+        scan_stream_begin(scan);
     } else {
-        scan_move(scan, SCAN_PLAN);
-        scan_rosters_free(client, scan);
+        scan_set_phase(scan, SCAN_PLAN);
+        scan_pending_free(client, scan);
     }
 }
 
 /* --- The collection --------------------------------------------------------------------------- */
 
-/* Finds the collection, at the first page that has a map. */
+/* Checks that the collection exists, and allocates the per-partition state. It runs on the first
+ * page that has a map. */
 static int scan_find(struct client *client, struct kho_scan *scan)
 {
     uint32_t count = client->map.partitions;
     if (map_collection_by_name(&client->map, scan->part.name) < 0)
         return KHO_ENOCOLLECTION;
-    size_t bytes = count * (sizeof *scan->partitions + 1) + scan_ask_bytes(count);
+    size_t bytes = count * (sizeof *scan->partitions + 1) + scan_query_bytes(count);
     scan->partitions = client_allocate_zeroed(client, bytes);
     if (scan->partitions == NULL)
         return -ENOMEM;
-    scan->part.ways = (uint8_t *)(scan->partitions + count);
-    scan->ask = scan->part.ways + count;
+    scan->part.modes = (uint8_t *)(scan->partitions + count);
+    scan->query = scan->part.modes + count;
     scan->partition_count = count;
     return 0;
 }
@@ -133,11 +138,11 @@ static void scan_follow_name(const struct client *client, struct kho_scan *scan)
     scan->replicas = collection.replicas;
 }
 
-/* --- Pages that are no listing's -------------------------------------------------------------- */
+/* --- Pages of PLAN and STREAM ----------------------------------------------------------------- */
 
 struct scan_page {
     struct call call;
-    struct kho_scan *scan; /* until it has ended */
+    struct kho_scan *scan; /* NULL once the page has ended */
     struct scan_records records;
 };
 
@@ -156,19 +161,20 @@ static void page_end(struct client *client, struct scan_page *page, int status)
     call_end(client, &page->call, status);
 }
 
-/* 1: the page is complete; 0: it waits for the source; or an error. */
+/* Advances the scan. Returns 1 if the page is complete, 0 if it is waiting for the source, or an
+ * error. */
 static int page_fill(struct client *client, struct scan_page *page, struct kho_now now)
 {
     struct kho_scan *scan = page->scan;
     int rc = scan->partition_count == 0 ? scan_find(client, scan) : 0;
     scan_follow_name(client, scan);
-    if (rc == 0 && scan->phase == SCAN_PLAN && !scan_asks(scan))
+    if (rc == 0 && scan->phase == SCAN_PLAN && !scan_in_flight(scan))
         rc = scan_plan(client, scan, now);
-    if (rc == 0 && scan->phase == SCAN_PULL)
-        rc = scan_pull_next(client, scan, now, &page->records);
-    if (rc != 0 || scan_asks(scan))
+    if (rc == 0 && scan->phase == SCAN_STREAM)
+        rc = scan_stream_next(client, scan, now, &page->records);
+    if (rc != 0 || scan_in_flight(scan))
         return rc;
-    if (scan->phase == SCAN_PULL)
+    if (scan->phase == SCAN_STREAM)
         scan_rest_begin(client, scan);
     return 1;
 }
@@ -181,7 +187,8 @@ static void page_timer(struct client *client, struct call *call, struct kho_now 
         return;
     }
     int rc = page_fill(client, page, now);
-    /* A source that is slower than the deadline is no error: it is given up in its own time. */
+    /* If the source misses the page's deadline, the page is empty but succeeds. The request to the
+     * source has its own timeout. */
     if (rc != 0 || now.mono_ns >= call->deadline_ns)
         page_end(client, page, rc < 0 ? rc : 0);
     else
@@ -209,7 +216,7 @@ static const struct call_kind page_kind = {
     .timer = page_timer,
     .cancel = page_cancel,
     .map_changed = page_map_changed,
-    .older_will_do = true,
+    .accepts_older_map = true,
     .release = page_release,
 };
 
@@ -239,7 +246,7 @@ void scan_wake(struct client *client, struct kho_scan *scan, struct kho_now now)
     call_timer_set(client, scan->call, now.mono_ns);
 }
 
-/* --- The door --------------------------------------------------------------------------------- */
+/* --- Interface -------------------------------------------------------------------------------- */
 
 int client_scan_open(struct client *client, const char *collection, size_t memory_max,
                      struct kho_scan **ret_scan)
@@ -254,9 +261,9 @@ int client_scan_open(struct client *client, const char *collection, size_t memor
     scan->phase = SCAN_PLAN;
     scan->memory_max = memory_max != 0 ? memory_max : SCAN_MEMORY_DEFAULT;
     memcpy(scan->part.name, collection, strlen(collection) + 1);
-    scan->part.passes = scan_passes;
+    scan->part.skips = scan_skips;
     scan->part.ended = scan_listed;
-    queue_init(&scan->pull.frames);
+    queue_init(&scan->stream.frames);
     queue_push(&client->scans, &scan->link);
     *ret_scan = scan;
     return 0;
@@ -265,7 +272,7 @@ int client_scan_open(struct client *client, const char *collection, size_t memor
 int client_scan_next(struct client *client, struct kho_scan *scan, uint32_t deadline_ms,
                      void *context, struct kho_now now, kho_call_id *ret_call)
 {
-    if (scan->call != NULL || call_untold(client, scan->last) != NULL)
+    if (scan->call != NULL || call_undelivered(client, scan->last) != NULL)
         return -EALREADY;
     if (scan_lists(scan) && scan->part.at.partition >= scan->partition_count)
         scan_list_end(client, scan);
@@ -279,8 +286,8 @@ int client_scan_next(struct client *client, struct kho_scan *scan, uint32_t dead
 
 static void scan_free(struct client *client, struct kho_scan *scan)
 {
-    scan_pull_stop(client, scan);
-    scan_rosters_free(client, scan);
+    scan_stream_stop(client, scan);
+    scan_pending_free(client, scan);
     queue_remove(&scan->link);
     client_release(client, scan->partitions);
     client_release(client, scan);
@@ -289,8 +296,9 @@ static void scan_free(struct client *client, struct kho_scan *scan)
 void client_scan_close(struct client *client, struct kho_scan *scan, struct kho_now now)
 {
     call_cancel(client, scan->last, now);
-    /* The callback of a page that has just ended well would ask for the next one. */
-    struct client_done *done = call_untold(client, scan->last);
+    /* Cancel a finished page that has not been delivered yet. If it succeeded, its callback would
+     * request the next page of the closed scan. */
+    struct client_done *done = call_undelivered(client, scan->last);
     if (done != NULL) {
         done->status = KHO_ECANCELED;
         done->records.count = 0;

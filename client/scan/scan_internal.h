@@ -1,76 +1,79 @@
-/* scan_inside.h: what the files of a scan share: scan.c (its phases and pages), scan_plan.c (which
- * partitions come next, and from whom), scan_pull.c (records in the order of a disk). */
-#ifndef KHO_CLIENT_SCAN_INSIDE_H
-#define KHO_CLIENT_SCAN_INSIDE_H
+/* scan_internal.h: declarations shared by scan.c (phases and pages), scan_plan.c (choice of
+ * partitions and source) and scan_stream.c (records in disk order). */
+#ifndef KHO_CLIENT_SCAN_SCAN_INTERNAL_H
+#define KHO_CLIENT_SCAN_SCAN_INTERNAL_H
 
 #include "client/scan/list_internal.h"
 #include "client/scan/pending_set.h"
 
-#define SCAN_ASK_NS (3000 * CLIENT_MS_NS) /* of one request to the source */
+#define SCAN_TIMEOUT_NS (3000 * CLIENT_MS_NS) /* timeout of one request to the source */
 
-enum scan_phase { SCAN_PLAN, SCAN_ENTER, SCAN_PULL, SCAN_REST, SCAN_DONE };
+enum scan_phase { SCAN_PLAN, SCAN_INDEX, SCAN_STREAM, SCAN_REST, SCAN_DONE };
 
 struct scan_partition {
-    struct roster roster;
-    uint32_t records; /* that its roster is to have room for; 0: it gets none */
-    bool planned;     /* it is of this pass, or of an earlier one */
+    struct pending_set pending_set;
+    uint32_t records; /* capacity of the partition's pending set; 0 if it gets none */
+    bool planned;     /* the partition belongs to this pass or an earlier one */
 };
 
-/* The shard that a pass reads. Nodes are known by incarnation: their numbers are those of a map. */
+/* The shard that a pass reads. Its node is identified by incarnation, because node indices can
+ * change with the map. */
 struct scan_source {
     struct kho_id incarnation;
     uint32_t shard;
-    uint64_t epoch;          /* in which it was chosen */
-    uint64_t records, bytes; /* that it has of the collection */
+    uint64_t epoch;          /* the epoch in which the source was chosen */
+    uint64_t records, bytes; /* how much of the collection the shard holds */
 };
 
-struct scan_pull {
-    struct wire_pull_place at; /* where the next page of the log begins */
-    uint64_t budget;           /* bytes of the log that are still worth looking at */
-    uint32_t trouble;          /* since the last page that came whole */
-    struct queue frames;       /* that came, still compressed */
+struct scan_stream {
+    struct wire_stream_position at; /* where the next page of the log begins */
+    uint64_t budget;                /* remaining log bytes that are worth scanning */
+    uint32_t trouble;    /* failure score since the last complete page (STREAM_TROUBLE_MAX) */
+    struct queue frames; /* received frames, still compressed */
     size_t frame_bytes;
 };
 
 struct kho_scan {
-    struct queue link; /* in client->scans */
+    struct queue link; /* link in client->scans */
     enum scan_phase phase;
     size_t memory_max;
-    struct call *call; /* the page under way, or NULL */
-    kho_call_id last;  /* the page that was asked for last */
+    struct call *call; /* the page in flight, or NULL */
+    kho_call_id last;  /* the most recently requested page */
     struct list_part part;
     uint16_t separator;
     uint8_t replicas;
-    uint32_t partition_count; /* 0: the collection wasn't looked for yet */
+    uint32_t partition_count; /* 0 until the collection has been looked up */
     struct scan_partition *partitions;
-    bool shunned[KHO_MAP_NODES_MAX]; /* by node: it was to be a source and didn't answer */
-    bool met_empty; /* a source without records was passed over: once, since all may be so */
+    /* Per node: it failed as a source, and is not chosen again for now. */
+    bool excluded[KHO_MAP_NODES_MAX];
+    /* An empty source has been excluded; this happens only once, because all may be empty. */
+    bool met_empty;
 
-    /* The pass under way. */
+    /* The current pass. */
     struct scan_source source;
-    uint64_t owed;          /* by all rosters */
-    struct request request; /* to the source, under way between the pages, too */
-    uint8_t *ask;           /* its body: scan_ask_bytes() */
-    struct scan_pull pull;
+    uint64_t pending;       /* number of pending records in all sets */
+    struct request request; /* the request to the source, which can stay in flight between pages */
+    uint8_t *query;         /* the body of that request, of scan_query_bytes() bytes */
+    struct scan_stream stream;
 };
 
-/* Records of one frame, unpacked. */
+/* The decompressed records of one frame. */
 struct scan_records {
-    struct kho_result *results; /* keys and values lie behind them, in the same allocation */
+    struct kho_result *results; /* the keys and values follow the array in the same allocation */
     size_t count;
 };
 
-static inline uint32_t scan_ask_bytes(uint32_t partitions)
+static inline uint32_t scan_query_bytes(uint32_t partitions)
 {
-    return WIRE_PULL_ASK + partitions + WIRE_PULL_COLLECTION;
+    return WIRE_STREAM_REQUEST + partitions + WIRE_STREAM_COLLECTION;
 }
-static inline bool scan_asks(const struct kho_scan *scan)
+static inline bool scan_in_flight(const struct kho_scan *scan)
 {
     return scan->request.session != NULL;
 }
 
-void scan_move(struct kho_scan *scan, enum scan_phase to);
-/* The source has said something: a page that waits for it looks again. */
+void scan_set_phase(struct kho_scan *scan, enum scan_phase to);
+/* Wakes the page that is waiting for the source, if there is one. */
 void scan_wake(struct client *client, struct kho_scan *scan, struct kho_now now);
 
 #endif

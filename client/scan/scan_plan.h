@@ -4,8 +4,8 @@
 
 #include "client/scan/scan_internal.h"
 
-/* Moves the scan on to SCAN_ENTER or SCAN_DONE, or asks a source, after whose answer
- * it has moved on or is to be planned again. 0, or -ENOMEM. */
+/* Either advances the scan to SCAN_INDEX or SCAN_DONE, or queries a possible source. If the scan is
+ * still in SCAN_PLAN after that response, call this function again. Returns 0 or -ENOMEM. */
 int scan_plan(struct client *client, struct kho_scan *scan, struct kho_now now);
 
 #endif

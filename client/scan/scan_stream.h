@@ -4,13 +4,14 @@
 
 #include "client/scan/scan_internal.h"
 
-void scan_pull_begin(struct kho_scan *scan);
-/* The owed records of the next frame, ticked off; there may be none. 1: *ret_records is the
- * caller's; 0: no frame is there, and none will come unless scan_asks(); -ENOMEM: nothing is
- * lost. */
-int scan_pull_next(struct client *client, struct kho_scan *scan, struct kho_now now,
-                   struct scan_records *ret_records);
-/* Forgets what is under way and what came. */
-void scan_pull_stop(struct client *client, struct kho_scan *scan);
+void scan_stream_begin(struct kho_scan *scan);
+/* Takes the pending records from the next frame, and marks them as returned. Returns 1 if a frame
+ * was processed. The caller then owns *ret_records, which may be empty. Returns 0 if no frame is
+ * available; more can arrive only if scan_in_flight() is true. Returns -ENOMEM without losing any
+ * records. */
+int scan_stream_next(struct client *client, struct kho_scan *scan, struct kho_now now,
+                     struct scan_records *ret_records);
+/* Cancels the request in flight, and frees the received frames. */
+void scan_stream_stop(struct client *client, struct kho_scan *scan);
 
 #endif

@@ -4,8 +4,8 @@
  * An address is HOST or HOST:PORT. HOST is a DNS name of up to 253 characters, an IPv4 address, or
  * an IPv6 address. An IPv6 address needs brackets if a port follows it (RFC 3986, section 3.2.2).
  * The items of a list are separated by a comma, by white space, or by both. */
-#ifndef KHO_ADDRESS_H
-#define KHO_ADDRESS_H
+#ifndef KHO_BASE_ADDRESS_H
+#define KHO_BASE_ADDRESS_H
 
 #include <arpa/inet.h>
 #include <strings.h>

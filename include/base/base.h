@@ -1,11 +1,10 @@
-/* base.h: what every room of kho stands on: endian loads and stores, an intrusive queue, a seeded
- * generator, asserts that stay on in release builds.
+/* base.h: utilities that every module uses: assertions that stay on in release builds, endian loads
+ * and stores, an intrusive queue and a seeded random number generator.
  *
  * Nothing here allocates, does I/O or reads a clock. Integers on the wire and on disk are
- * little-endian; the helpers below work on unaligned bytes, so a layout can be read where it lies.
- */
-#ifndef KHO_BASE_H
-#define KHO_BASE_H
+ * little-endian. The helpers accept unaligned bytes, so a format can be decoded in place. */
+#ifndef KHO_BASE_BASE_H
+#define KHO_BASE_BASE_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -16,18 +15,18 @@
 
 #include <base/mutation.h>
 
-/* An assert states what our own code guarantees. Bytes from a disk or a network never reach one:
- * they are checked and earn an error. */
+/* An assertion states what kho's own code guarantees. Never assert on bytes from a disk or the
+ * network: validate them and return an error. */
 #define KHO_ASSERT(condition)                                                                      \
     do {                                                                                           \
         if (__builtin_expect(!(condition), 0))                                                     \
             kho_assert_failed(#condition, __FILE__, __LINE__);                                     \
     } while (0)
 
-/* Cores may not print, so a failed assert only aborts. */
+/* The cores must not do I/O, so a failed assertion aborts without printing. */
 _Noreturn static inline void kho_assert_failed(const char *condition, const char *file, int line)
 {
-    /* abort() alone would hide the place; a volatile copy keeps it readable in a core dump. */
+    /* The volatile copies keep the condition and its source line visible in a core dump. */
     const char *volatile where[2] = {condition, file};
     volatile int at = line;
     (void)where;
@@ -52,9 +51,9 @@ static inline uint64_t kho_round_up(uint64_t n, uint64_t power_of_two)
     return (n + power_of_two - 1) & ~(power_of_two - 1);
 }
 
-/* Fetch a line towards the processor's cache; any address will do. gcc takes a function that only
- * prefetches for one without an effect, and leaves out the calls of it wherever it sees both: the
- * empty statement is an effect. */
+/* Prefetches a cache line; the address need not be valid. gcc treats a function that only
+ * prefetches as having no effect, and removes calls to it. The empty asm statement prevents
+ * that. */
 static inline void kho_prefetch(const void *address)
 {
     __builtin_prefetch(address);
@@ -66,7 +65,7 @@ static inline void kho_prefetch_write(const void *address)
     __asm__ volatile("");
 }
 
-/* Endian loads and stores. memcpy compiles to one move; the swap to nothing on little-endian. */
+/* Endian loads and stores. The memcpy compiles to one move, and little-endian CPUs need no swap. */
 #if __BYTE_ORDER__ != __ORDER_LITTLE_ENDIAN__
 #define KHO_LE16(x) __builtin_bswap16(x)
 #define KHO_LE32(x) __builtin_bswap32(x)
@@ -111,7 +110,7 @@ static inline void kho_store64(void *p, uint64_t x)
     memcpy(p, &x, sizeof x);
 }
 
-/* A 128-bit identity (cluster, incarnation, boot) or hash: bytes, compared and copied whole. */
+/* A 128-bit id (cluster, incarnation or boot) or hash. It is compared and copied as bytes. */
 struct kho_id {
     uint8_t bytes[16];
 };
@@ -125,13 +124,14 @@ static inline bool kho_id_is_zero(const struct kho_id *id)
     return (kho_load64(id->bytes) | kho_load64(id->bytes + 8)) == 0;
 }
 
-/* The moment of a step. Cores never read a clock: the driver reads it once a turn and passes it. */
+/* The time of a step. The cores never read a clock: the driver reads it and passes it in. */
 struct kho_now {
     uint64_t mono_ns; /* monotonic, for deadlines and intervals */
-    uint64_t wall_ms; /* since 1970, for versions and for people */
+    uint64_t wall_ms; /* milliseconds since 1970, for versions and for display */
 };
 
-/* Intrusive doubly-linked queue. A link that is in no queue points to itself (after queue_init). */
+/* An intrusive doubly linked queue. After queue_init(), a link that is in no queue points to
+ * itself. */
 struct queue {
     struct queue *next;
     struct queue *prev;
@@ -166,7 +166,7 @@ static inline void queue_remove(struct queue *link)
     link->next->prev = link->prev;
     queue_init(link);
 }
-/* The first link, removed, or NULL. */
+/* Removes and returns the first link, or returns NULL if the queue is empty. */
 static inline struct queue *queue_pop(struct queue *head)
 {
     if (queue_empty(head))
@@ -175,7 +175,7 @@ static inline struct queue *queue_pop(struct queue *head)
     queue_remove(link);
     return link;
 }
-/* Moves all links of `from` behind those of `to`. */
+/* Moves all links of `from` to the end of `to`. */
 static inline void queue_append_all(struct queue *to, struct queue *from)
 {
     if (queue_empty(from))
@@ -188,13 +188,14 @@ static inline void queue_append_all(struct queue *to, struct queue *from)
 }
 #define QUEUE_FOREACH(link, head)                                                                  \
     for (struct queue *link = (head)->next; link != (head); link = link->next)
-/* Safe against removal of the current link only. */
+/* The loop body may remove the current link, but no other. */
 #define QUEUE_FOREACH_SAFE(link, head)                                                             \
     for (struct queue *link = (head)->next, *link##_next = link->next; link != (head);             \
          link = link##_next, link##_next = link->next)
 
-/* xoshiro256** by Blackman and Vigna (prng.di.unimi.it), seeded through splitmix64: the one source
- * of randomness of a core, so that a seed replays a run. Not for secrets. */
+/* The xoshiro256** generator by Blackman and Vigna (prng.di.unimi.it), seeded through splitmix64.
+ * It is a core's only source of randomness, so a seed reproduces a run. Do not use it for
+ * secrets. */
 struct kho_random {
     uint64_t state[4];
 };
@@ -225,7 +226,7 @@ static inline uint64_t kho_random_next(struct kho_random *r)
     s[3] = (s[3] << 45) | (s[3] >> 19);
     return result;
 }
-/* Uniform in [0, bound), bound > 0; the bias of the multiplication is below bound / 2^64. */
+/* Returns a uniform number in [0, bound), for bound > 0. The bias is below bound / 2^64. */
 static inline uint64_t kho_random_below(struct kho_random *r, uint64_t bound)
 {
     return (uint64_t)(((unsigned __int128)kho_random_next(r) * bound) >> 64);

@@ -1,13 +1,13 @@
-/* hash.h: XXH3, the hash under every byte of kho, in the fastest form that libxxhash has here.
+/* hash.h: XXH3, kho's hash function, in the fastest form that libxxhash provides.
  *
- * Where libxxhash carries its dispatcher (Debian's does on amd64), the names of XXH3 become those
- * of the dispatcher, which takes the widest vectors that the processor has: 1.5 times as fast as
- * SSE2 on 300 bytes, four times on a block, and the same hash. Elsewhere they stay what they are.
- * Include this and never <xxhash.h>, so that all rooms hash with the same speed. */
-#ifndef KHO_HASH_H
-#define KHO_HASH_H
+ * If libxxhash includes its CPU dispatcher, as Debian's does on amd64, this header redirects the
+ * XXH3 functions to it. The dispatcher uses the widest vectors that the CPU has. It gives the same
+ * hashes, and is 1.5 times as fast as SSE2 for 300 bytes and four times as fast for a block. Always
+ * include this header instead of <xxhash.h>. */
+#ifndef KHO_BASE_HASH_H
+#define KHO_BASE_HASH_H
 
-/* The size of XXH3's state (576 bytes since 0.8.0), for a state that is part of a struct. */
+/* This exposes the size of XXH3_state_t (576 bytes since 0.8.0), so that structs can embed it. */
 #define XXH_STATIC_LINKING_ONLY
 #include <xxhash.h>
 
@@ -16,9 +16,9 @@
 #define XXH_DISPATCH_DISABLE_REPLACE
 #include <xxh_x86dispatch.h>
 
-/* The dispatcher of xxHash 0.8.1 returns with the upper halves of the vector registers in use. The
- * next SSE instruction then stalls, and the next hash once more: 300 bytes take 155 ns on a Zen 3,
- * and 36 with this. Up to 240 bytes XXH3 takes no vectors. */
+/* Clears the upper halves of the vector registers, which the dispatcher of xxHash 0.8.1 leaves in
+ * use. Otherwise the next SSE instruction and the next hash both stall: on a Zen 3, hashing 300
+ * bytes takes 155 ns instead of 36. XXH3 uses no vectors for up to 240 bytes. */
 static inline void hash_vectors_leave(size_t len)
 {
     if (len > 240 && __builtin_cpu_supports("avx"))
@@ -55,7 +55,8 @@ static inline XXH128_hash_t hash_wide128_seeded(const void *bytes, size_t len, X
 static inline void hash_wide128_update(XXH3_state_t *state, const void *bytes, size_t len)
 {
     XXH3_128bits_update_dispatch(state, bytes, len);
-    hash_vectors_leave(SIZE_MAX); /* with what the state had kept */
+    /* Buffered input may have made the data long enough for vectors. */
+    hash_vectors_leave(SIZE_MAX);
 }
 
 #define XXH3_64bits           hash_wide64

@@ -4,8 +4,8 @@
  * process after one log line. SIGPIPE and SIGXFSZ are ignored, because the system call that raises
  * them also returns an error. Every other signal that would end the process is logged and ignored.
  */
-#ifndef KHO_SIGNALS_H
-#define KHO_SIGNALS_H
+#ifndef KHO_BASE_SIGNALS_H
+#define KHO_BASE_SIGNALS_H
 
 #include <signal.h>
 #include <stdio.h>

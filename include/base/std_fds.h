@@ -1,14 +1,14 @@
-/* standard.h: descriptors 0 to 2 are there. Where a program is started without one of them, the
- * next file or socket that it opens gets that number, and what is meant for a terminal goes there.
- */
-#ifndef KHO_STANDARD_H
-#define KHO_STANDARD_H
+/* std_fds.h: ensures that file descriptors 0 to 2 are open. If a program starts without one of
+ * them, the next file or socket that it opens gets that number, and would receive terminal
+ * output. */
+#ifndef KHO_BASE_STD_FDS_H
+#define KHO_BASE_STD_FDS_H
 
 #include <fcntl.h>
 #include <unistd.h>
 
-/* Opens /dev/null for those that are missing; to be called first of all. */
-static inline void kho_standard_open(void)
+/* Opens /dev/null for each missing standard descriptor. Call this first in main(). */
+static inline void kho_std_fds_open(void)
 {
     int fd;
     do

@@ -3,8 +3,8 @@
  * The size and duration parsers accept everything that their formatters print. A parser returns
  * false, and leaves its output untouched, if the text is malformed or the value exceeds 64 bits. A
  * formatter writes to `ret_text`, which has UNITS_TEXT_SIZE bytes, and returns it. */
-#ifndef KHO_UNITS_H
-#define KHO_UNITS_H
+#ifndef KHO_BASE_UNITS_H
+#define KHO_BASE_UNITS_H
 
 #include <stdbool.h>
 #include <stdint.h>

@@ -16,10 +16,10 @@ extern "C" {
 /* The largest size of an encoded map in bytes. A map must fit in one frame with its headers. */
 #define KHO_MAP_SIZE_MAX ((256u << 10) - 64u - 24u)
 
-/* The client's map as bytes, lent until the next callback or call: what kho_cluster_init handed
- * over, as changes have made it since. A copy is for people to keep and look at: the nodes keep the
- * map themselves, and nothing ever takes one back from a file, since an older one would undo what
- * was decided after it. KHO_ENOMAP before `opened`. */
+/* Returns the client's current map in encoded form. The bytes are valid until the next callback or
+ * call on this client. A saved copy is only for inspection. The nodes store the map themselves, and
+ * kho never loads one from a file, because an older map would undo later changes. Returns 0,
+ * KHO_ENOMAP (the client has no map yet) or KHO_ECLOSED. */
 KHO_API int kho_map_export(struct kho *client, const void **ret_map, size_t *ret_len);
 
 /* The largest number of nodes that hold one partition in one placement. */
@@ -30,7 +30,7 @@ KHO_API int kho_map_export(struct kho *client, const void **ret_map, size_t *ret
 struct kho_map {
     uint8_t cluster[16]; /* the cluster's id */
     uint64_t epoch;
-    uint64_t changed_ms; /* when this map was made, in milliseconds since 1970 */
+    uint64_t changed_ms; /* when this map was created, in milliseconds since 1970 */
     uint32_t partitions;
     uint32_t partitions_rebalancing; /* partitions that also have a previous placement */
     unsigned replicas, write_quorum, read_quorum;
@@ -97,17 +97,21 @@ KHO_API void kho_map_partition(const struct kho_map *map, uint32_t index,
 #define KHO_MAP_PREFIX_SIZE 24
 KHO_API int kho_map_cluster_id(const void *bytes, size_t len, uint8_t ret_id[16]);
 
-/* Fetches the latest committed map from the map authority: the home node, or etcd. Other calls
- * check names and states against the client's map, which may be outdated, so an admin tool calls
- * this first. Ends with 0 when the client's map is current, or when the home node has lost its data
+/* Fetches the latest committed map from the map authority, which is the node or the etcd cluster
+ * that commits map changes. Other calls check names and states against the client's map, which may
+ * be outdated, so an admin tool calls this first.
+ *
+ * Ends with 0 when the client's map is current, or when the authority node has lost its data
  * directory and no other node has a newer map. Otherwise the client has the newest map of the
- * reachable nodes, and the status says why the authority could not confirm it: KHO_EHOMEAWAY,
- * KHO_EETCDAWAY, KHO_EETCD (options.etcd is NULL), or another error of kho_cluster_move. */
+ * reachable nodes, and the status says why the authority could not confirm it:
+ * KHO_EAUTHORITYUNREACHABLE, KHO_EETCDUNREACHABLE, KHO_EETCD (options.etcd is NULL), or another
+ * error of kho_set_authority. */
 KHO_API int kho_map_refresh(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
-/* Brings the client's map to the nodes that hold an older one or none. Ends with the first error,
- * or KHO_EUNAVAILABLE where a node couldn't be reached. A node answers when all its shards have the
- * map, or a second after the first one: a slow shard follows by itself. */
+/* Sends the client's map to the nodes that have an older one or none. Ends with 0, with the first
+ * error that a node reports, or with KHO_EUNAVAILABLE if a node is unreachable. A node responds
+ * when all its shards have the map, or one second after the first shard has it. A slower shard
+ * installs the map later by itself. */
 KHO_API int kho_map_push(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
 /* --- Node status ------------------------------------------------------------------------------ */
@@ -115,330 +119,392 @@ KHO_API int kho_map_push(struct kho *client, uint32_t deadline_ms, kho_done_cb c
 /* Finds nodes whose addresses have changed. It connects to every address in the map and in the list
  * `addresses` (copied), and recognises the nodes by their incarnations. If a node does not respond
  * at its address in the map but responds at another, this client uses the other from then on, and
- * kho_peer_errors reports it. The map is unchanged until KHO_NODE_MOVE records the address.
+ * kho_peer_errors reports it. The map is unchanged until KHO_NODE_SET_ADDRESS records the address.
  * Addresses that are still silent at the deadline count as failed. The callback receives 0,
  * KHO_ECANCELED or -ENOMEM. Errors of the call: KHO_ENOMAP before `opened`, -EINVAL for an invalid
  * address, KHO_ECLOSED, -ENOMEM. */
 KHO_API int kho_locate(struct kho *client, const char *addresses, uint32_t deadline_ms,
                        kho_done_cb cb, void *arg);
 
-/* What one node says of itself. */
+/* The status that one node reports. */
 struct kho_node_status {
     const char *name;
     const char *address;
     uint16_t port;
     const char *zone;
-    int status; /* 0, or why it couldn't be asked */
+    int status; /* 0, or the reason why the node could not be queried */
     uint8_t incarnation[16];
-    uint64_t epoch;   /* of the map it holds */
-    const char *role; /* in our map: "member", "joining", "draining" or "out" */
-    int forked;       /* it holds another map of the epoch in force: 'kho repair' ends that */
+    uint64_t epoch; /* the epoch of the node's map */
+    /* The node's state in the client's map: "member", "joining", "draining" or "out". */
+    const char *role;
+    /* 1 if the node has a different map with the current epoch; 'kho repair' resolves this. */
+    int map_conflict;
     size_t stat_count;
-    const char *const *stat_names; /* kho_stat_sentence() says what each means */
+    /* `stat_count` names, parallel to `stats`; see kho_stat_description. */
+    const char *const *stat_names;
     const uint64_t *stats;
 };
 typedef void (*kho_status_cb)(struct kho *client, int status, const struct kho_node_status *nodes,
                               size_t count, void *arg);
+/* Queries every node of the map. The callback receives one entry per node, and an unreachable node
+ * is reported in the status of its entry. */
 KHO_API int kho_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void *arg);
-/* What a number of that name means, or NULL. */
-KHO_API const char *kho_stat_sentence(const char *name);
+/* Returns the static description of the statistic with this name, or NULL if it is unknown. */
+KHO_API const char *kho_stat_description(const char *name);
 
 /* --- Verification and repair ------------------------------------------------------------------ */
 
-/* The digest of one collection on one node: equal digests, equal (key hash, version) sets.
- * `records` counts tombstones too. */
+/* The digest of one collection on one node. Equal digests mean equal sets of (key hash, version).
+ * `records` includes tombstones. */
 struct kho_digest {
     const char *collection;
     const char *node;
-    int status; /* 0, or why it couldn't be asked */
+    int status; /* 0, or the reason why the node could not be queried */
     uint64_t records;
     uint64_t bytes;
     uint8_t sum[16];
-    uint64_t episodes; /* partitions in which a damage episode is open */
+    uint64_t damaged_partitions; /* partitions that have a damage marker */
 };
 typedef void (*kho_digests_cb)(struct kho *client, int status, const struct kho_digest *digests,
                                size_t count, void *arg);
-/* collection NULL: all. */
+/* Fetches each node's digest of `collection`, or of all collections if it is NULL. An unreachable
+ * node is reported in the status of its entries. An unknown name gives KHO_ENOCOLLECTION. */
 KHO_API int kho_digests(struct kho *client, const char *collection, uint32_t deadline_ms,
                         kho_digests_cb cb, void *arg);
 
-/* Comparison of all replicas of one collection, partition by partition. */
+/* The result of comparing all replicas of one collection, partition by partition. */
 struct kho_verify_result {
     const char *collection;
-    uint64_t records; /* the largest count among the replicas, summed */
+    uint64_t records; /* the sum, over all partitions, of the largest count among the replicas */
     uint64_t bytes;
-    uint32_t partitions; /* that hold records */
+    uint32_t partitions; /* partitions that hold records */
     uint32_t partitions_differing;
-    uint32_t partitions_unreached; /* some replica couldn't be asked */
-    uint32_t partitions_damaged;   /* some replica has an open episode */
+    uint32_t partitions_unreached; /* partitions with a replica that could not be queried */
+    uint32_t partitions_damaged;   /* partitions with a replica that has a damage marker */
 };
 typedef void (*kho_verify_cb)(struct kho *client, int status,
                               const struct kho_verify_result *results, size_t count, void *arg);
+/* Compares the replicas' digests of `collection`, or of all collections if it is NULL, and changes
+ * nothing. The callback receives one result per collection. Differences and unreachable replicas
+ * are counted in the results. An unknown name gives KHO_ENOCOLLECTION. */
 KHO_API int kho_verify(struct kho *client, const char *collection, uint32_t deadline_ms,
                        kho_verify_cb cb, void *arg);
 
-/* A partition of a collection of which so many copies are damaged, or were made anew, that nobody
- * can say whether all that was acknowledged is still there. */
+/* A partition of a collection that may have lost acknowledged writes, because too many of its
+ * replicas are damaged or were reinitialised. */
 struct kho_loss {
     char collection[65];
     uint32_t partition;
     unsigned replicas;
     unsigned replicas_damaged;
-    uint64_t records;                         /* that are known; they stay */
-    uint64_t records_lost;                    /* others, whose newest value no replica can give, */
-    struct kho_version lost_first, lost_last; /* and the oldest and newest of those */
+    uint64_t records; /* records that are still known and will be kept */
+    /* Other records, whose newest value no replica can supply. */
+    uint64_t records_lost;
+    /* The oldest and newest version among the lost records. */
+    struct kho_version lost_first, lost_last;
 };
 
-/* Progress and result of a repair. */
+/* The progress and result of a repair. */
 struct kho_repair_result {
-    uint32_t partitions; /* to look at */
+    uint32_t partitions; /* partitions to examine */
     uint32_t partitions_done;
     uint32_t partitions_differing;
     uint64_t records_compared;
     uint64_t records_copied;
     uint64_t bytes_copied;
-    uint64_t records_lost; /* no replica could give the newest value */
-    /* Of puts that were never acknowledged and left a version whose value no replica has: given
-     * up, for the version before. */
-    uint64_t records_dropped;
-    uint64_t episodes_found; /* partitions with an open episode, replica by replica */
-    uint64_t episodes_closed;
+    uint64_t records_lost; /* records whose newest value no replica could supply */
+    /* Versions that were never acknowledged and whose value no replica has. The repair discarded
+     * them in favour of the previous version. */
+    uint64_t records_discarded;
+    uint64_t markers_found; /* partitions with a damage marker, counted once per replica */
+    uint64_t markers_cleared;
     uint64_t nodes_unreached;
     uint64_t epoch;
-    uint32_t partitions_moving; /* whose replica sets change still */
-    uint32_t partitions_moved;  /* of them, those whose new replicas have everything */
-    uint64_t layouts_finished;  /* changes of the layout that this repair brought to their end */
-    /* At the end: what it couldn't mend for want of copies; lent for the callback. */
+    uint32_t partitions_rebalancing; /* partitions that are still rebalancing */
+    uint32_t partitions_rebalanced;  /* those among them whose new replicas have all records */
+    uint64_t rebalances_finished;    /* rebalancing rounds that this repair completed */
+    /* Set in the final result: the partitions that had too few intact replicas to be repaired. The
+     * array is valid during the callback. */
     const struct kho_loss *losses;
     size_t loss_count;
-    /* With accept_loss: of the episodes closed, those that were by the caller's word alone; and
-     * versions, replica by replica, that were given up though they may have been acknowledged. */
-    uint64_t episodes_accepted;
+    /* Set with accept_loss. markers_accepted counts the damage markers that were cleared only
+     * because the caller accepted the loss. records_accepted counts, once per replica, the
+     * discarded versions that may have been acknowledged. */
+    uint64_t markers_accepted;
     uint64_t records_accepted;
-    uint64_t deletes_dropped; /* so old that no replica has to remember them any longer */
-    uint64_t records_filled;  /* of those copied, what came in whole blocks */
+    uint64_t tombstones_purged;  /* tombstones that were old enough to be removed (R7) */
+    uint64_t records_backfilled; /* copied records that were transferred in whole blocks */
 };
 typedef void (*kho_repair_cb)(struct kho *client, int status,
                               const struct kho_repair_result *result, int done, void *arg);
-/* As fast as nodes and disks allow. */
-#define KHO_PACE_NONE UINT64_MAX
+/* A value of bytes_per_second: copy as fast as the nodes and disks allow. */
+#define KHO_RATE_UNLIMITED UINT64_MAX
 struct kho_repair_options {
     size_t struct_size;
-    const char *collection; /* NULL: all */
-    /* What it copies at most; 0: 64 MiB. It copies less while services put or get records and nodes
-     * answer later than they do at best: down to a 64th, or to 1 MiB. KHO_PACE_NONE: all that goes,
-     * whoever waits. */
+    const char *collection; /* NULL for all collections */
+    /* The maximum copy rate; 0 selects 64 MiB per second. The repair slows down while services are
+     * reading or writing and the nodes respond more slowly than at their best, down to 1/64 of this
+     * rate or to 1 MiB per second. KHO_RATE_UNLIMITED turns all throttling off. */
     uint64_t bytes_per_second;
-    /* For who repairs all the time, under writes: what is on its way to the last replica differs
-     * for a moment and needs no repair. Only partitions that differ in four looks, so far apart
-     * each, are worked on. 0: one look is enough. */
+    /* For continuous repair under load. A write that is still in flight to its last replica causes
+     * a brief difference that needs no repair. If this is set, a partition is repaired only if it
+     * differs in four comparisons that are settle_ms apart. If it is 0, one comparison is
+     * enough. */
     uint32_t settle_ms;
-    /* Goes on where so many copies are damaged that acknowledged records may be lost, which else
-     * ends it with KHO_EOVERLAP or KHO_EDAMAGED: what the replicas have left is from then on what
-     * there is, an older value in place of a lost one. Only where all replicas of a partition
-     * answer. It can't be undone: tell a person the losses of a repair without it first, and ask.
-     * The nodes' logs keep it. -EOPNOTSUPP: some node is too old for it. */
+    /* If set, the repair continues even if so many replicas are damaged that acknowledged records
+     * may be lost. Otherwise it ends with KHO_EOVERLAP or KHO_EDAMAGED. The data that remains on
+     * the replicas becomes authoritative, so an older value may replace a lost one. This applies
+     * only to partitions whose replicas all respond.
+     *
+     * Accepting a loss cannot be undone. First run a repair without this option, show its `losses`
+     * to an operator, and get confirmation. The nodes log the decision. The repair ends with
+     * -EOPNOTSUPP if a node is too old to support it. */
     int accept_loss;
 };
-/* `options` NULL: all collections at the default pace. Makes the replicas of a collection equal:
- * brings the map to nodes that are behind, raises the epoch where episodes are open, compares,
- * copies what differs, closes episodes. A repair of all collections also brings a change of the
- * layout to its end (kho_node_add and what follows it): copies the partitions that change to their
- * new replicas, and decides the map in which the new layout stands alone once a majority of it has
- * everything; and where it found all equal, it has the replicas forget old deletes, for
- * which it raises the epoch once more. `cb` runs with done 0 when there is something to do and as
- * it goes on (about twice a second), and once with done 1. Ends with 0; KHO_EUNAVAILABLE: some
- * replica was out of reach, the rest is done; KHO_EOVERLAP: episodes overlap; KHO_EDAMAGED:
- * records_lost; KHO_EMOVING: the layout still changes, since some new replica lacks something. */
+/* Makes the replicas equal. `options` is copied; NULL repairs all collections at the default rate.
+ * The repair pushes the map to nodes that are behind, raises the epoch if there are damage markers,
+ * compares the replicas, copies the differences, and clears the markers (R2). It has no deadline;
+ * use ret_call and kho_cancel to stop it.
+ *
+ * A repair of all collections also completes the rebalancing round that kho_node_change began. It
+ * copies the affected partitions to their new replicas. When a majority of those has everything, it
+ * commits a map without the previous placement (R5). If it found all replicas equal, it also purges
+ * old tombstones, which raises the epoch once more (R7).
+ *
+ * If there is work to do, `cb` runs with `done` 0 about twice per second. It runs once with `done`
+ * 1 and one of these statuses, or with the error that stopped the repair:
+ * - 0: the repair is complete.
+ * - KHO_EUNAVAILABLE: a replica was unreachable; everything else was repaired.
+ * - KHO_EOVERLAP: too many replicas of one partition have damage markers.
+ * - KHO_EDAMAGED: records are lost; see records_lost.
+ * - KHO_EREBALANCING: the round is incomplete, because a new replica still lacks records. */
 KHO_API int kho_repair(struct kho *client, const struct kho_repair_options *options,
                        kho_repair_cb cb, void *arg, kho_call_id *ret_call);
 
-/* Who repairs, of several programs that could: each copy is harmless however many make it, but one
- * at work is enough. */
+/* The repair lease selects one of several repair daemons to do the work. Concurrent repairs are
+ * safe, but wasteful. KHO_LEASE_NAME is the maximum length of a holder's name in bytes. */
 #define KHO_LEASE_NAME 40
 struct kho_lease {
-    int held;         /* by this client */
-    uint32_t left_ms; /* how long the lease lasts unless its holder renews it: 60 s at most */
-    const char *name; /* whose it is: the name that the holder gave; lent for the callback */
+    int held;         /* 1 if this client holds the lease */
+    uint32_t left_ms; /* the time until the lease expires unless it is renewed; at most 60 s */
+    const char *name; /* the name that the holder gave; valid during the callback */
 };
 typedef void (*kho_lease_cb)(struct kho *client, int status, const struct kho_lease *lease,
                              void *arg);
-/* Takes the cluster's lease of repairs for ttl_ms, or renews it, unless another client holds it.
- * ttl_ms 0: gives it back. `name`: for people, up to 40 bytes of it are kept; may be NULL. It is
- * advice: a node keeps it in memory, the home or the first after it that answers, and two clients
- * that reach different nodes may both have one. KHO_EUNAVAILABLE: no node answers; -EOPNOTSUPP:
- * those that do are too old to know leases. */
+/* Acquires or renews the repair lease for ttl_ms, unless another client holds it. A ttl_ms of 0
+ * releases it. `name` identifies the holder to operators. It may be NULL, and is truncated to 40
+ * bytes.
+ *
+ * The lease is advisory. It is kept in the memory of the authority node, or of the next node in the
+ * map that responds. Two clients that reach different nodes may therefore both hold it. Ends with
+ * 0, KHO_EUNAVAILABLE (no node responds) or -EOPNOTSUPP (the responding nodes are too old to
+ * support leases). */
 KHO_API int kho_lease(struct kho *client, const char *name, uint32_t ttl_ms, uint32_t deadline_ms,
                       kho_lease_cb cb, void *arg);
 
 /* --- Collections ------------------------------------------------------------------------------ */
 
-/* Drops a collection with all its records, for good. Ends when a majority of the nodes has the new
- * map: from then on nobody reads or writes there, whoever still does is told KHO_ENOCOLLECTION. A
- * node discards the records when it gets the map, one that slept when it wakes up, and compaction
- * gives back what they take of the disk. One made later under the same name is another one.
- * KHO_ENOCOLLECTION: there is none of that name. KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_EHOMEAWAY and
- * KHO_EETCDAWAY are no refusal: call it again. */
+/* Permanently deletes a collection and all its records. Ends when a majority of the nodes has the
+ * new map. From then on, reads and writes of the collection fail with KHO_ENOCOLLECTION. Each node
+ * discards the records when it receives the map, even if it was down during the call. Compaction
+ * then frees the disk space. A collection created later with the same name is unrelated.
+ *
+ * Ends with KHO_ENOCOLLECTION if no collection has this name. After KHO_EUNAVAILABLE,
+ * KHO_EDEADLINE, KHO_EAUTHORITYUNREACHABLE or KHO_EETCDUNREACHABLE, the change may have been
+ * committed; repeat the call. */
 KHO_API int kho_collection_drop(struct kho *client, const char *name, uint32_t deadline_ms,
                                 kho_done_cb cb, void *arg);
 
-/* Gives a collection another name, in one step: whoever reads `to` finds the old records until then
- * and the new ones from then on. With take_over, one that has that name already is called
- * "<to>.<id>" instead; else that is KHO_ECOLLECTIONEXISTS. Writes under way to a name that goes to
- * another one end with KHO_ECOLLECTIONGONE and may be made again. KHO_ENOCOLLECTION: there is none
- * of the old name, which is also what a second call says. */
+/* Renames the collection `name` to `to` atomically. If a collection named `to` exists, the call
+ * ends with KHO_ECOLLECTIONEXISTS, unless take_over is set. With take_over, the existing collection
+ * is renamed to "<to>.<id>" in the same change, so readers of `to` switch from the old records to
+ * the new ones at one instant.
+ *
+ * Writes in flight to a name that passes to another collection end with KHO_ECOLLECTIONGONE, and
+ * may be retried. The call ends with KHO_ENOCOLLECTION if `name` does not exist, which is also the
+ * result of repeating a successful call. */
 KHO_API int kho_collection_rename(struct kho *client, const char *name, const char *to,
                                   int take_over, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
-/* --- Changes of the nodes --------------------------------------------------------------------- */
+/* --- Membership changes ----------------------------------------------------------------------- */
 
-/* Takes a node back whose data folder was made anew: puts its present incarnation into the map,
- * every partition of it as an open episode, for kho_repair to close. -ENOENT: no node of that
- * name; -EALREADY: the map names its present incarnation, and it has a map (where it has none, that
- * of an interrupted call is brought to all); -EEXIST: another node of the map answers there. */
+/* Readmits a node whose data directory was reinitialised. The call records the node's new
+ * incarnation in the map. All of the node's partitions get a damage marker, which kho_repair clears
+ * (R2). Errors:
+ * - -ENOENT: no node has this name.
+ * - -EALREADY: the map already names this incarnation, and the node has a map. If the node has
+ *   none, an earlier call was interrupted, and this call pushes the map to all nodes.
+ * - -EEXIST: another node of the map responds at the node's address. */
 KHO_API int kho_node_readmit(struct kho *client, const char *name, uint32_t deadline_ms,
                              kho_done_cb cb, void *arg);
 
-/* A change of the nodes says what shall be: who is there, with which weight, in which zone. What
- * that moves is done in rounds. A round is one decided map in which some partitions have their old
- * replicas and their new ones, so that every operation needs a majority of both; kho_repair
- * copies them and decides the map in which the new ones stand alone; KHO_NODE_BALANCE begins the
- * next round, until none is left. Each step may be interrupted at any point and run again, by
- * whomever.
+/* A membership change sets the desired state: the nodes, their weights and their zones. The
+ * resulting rebalancing is done in rounds. A round is one committed map in which some partitions
+ * have both old and new replicas, so that every operation needs a quorum of both (R5). kho_repair
+ * copies those partitions and commits a map with only the new replicas. KHO_NODE_REBALANCE then
+ * begins the next round, until none remains. Each step may be interrupted at any point, and any
+ * client may repeat it.
  *
- * UNDRAIN of a node that gives partitions away, and REMOVE of one that gets some, take the whole
- * round under way back and begin none. What weights and zones still call for then is told in
- * `partitions_left`, for KHO_NODE_BALANCE. */
+ * KHO_NODE_UNDRAIN of a node that is handing over partitions, and KHO_NODE_REMOVE of a node that is
+ * receiving some, cancel the whole current round and do not begin another. `partitions_left` then
+ * reports what the weights and zones still require of KHO_NODE_REBALANCE. */
 enum kho_node_verb {
-    KHO_NODE_ADD = 1, /* `name` at `address`, a running node that belongs to no cluster */
-    KHO_NODE_DRAIN,   /* `name` gives all it holds to the others; reads and writes go on there */
-    KHO_NODE_UNDRAIN, /* `name` takes its share again */
-    KHO_NODE_REPLACE, /* `by` at `address` takes the place of `name`, which may be lost for good */
-    KHO_NODE_REMOVE,  /* `name`, which holds nothing any more, leaves the map */
-    KHO_NODE_SET,     /* `weight` and `zone` of `name` */
-    KHO_NODE_HOME,    /* `name` decides the changes from now on */
-    KHO_NODE_BALANCE, /* nothing but the next round */
-    KHO_NODE_MOVE /* `name` answers at `address` from now on; with a new folder it is readmitted */
+    KHO_NODE_ADD = 1, /* add the running node at `address`, which is in no cluster, as `name` */
+    KHO_NODE_DRAIN,   /* move all partitions off `name`, which keeps serving meanwhile */
+    KHO_NODE_UNDRAIN, /* assign partitions to `name` again */
+    KHO_NODE_REPLACE, /* replace `name`, which may be permanently lost, with `by` at `address` */
+    KHO_NODE_REMOVE,  /* remove `name`, which holds no partitions, from the map */
+    KHO_NODE_SET,     /* set the `weight` and `zone` of `name` */
+    KHO_NODE_SET_AUTHORITY, /* make `name` the map authority */
+    KHO_NODE_REBALANCE,     /* only begin the next round */
+    /* Set the `address` of `name`, and readmit it if its data directory is new. */
+    KHO_NODE_SET_ADDRESS
 };
 struct kho_node_change {
     size_t struct_size;
     enum kho_node_verb verb;
-    const char *name; /* [a-z0-9-], up to 32 characters */
+    const char *name; /* up to 32 of a-z, 0-9 and '-' */
     const char *by;
     const char *address; /* "HOST:PORT" */
-    const char *zone;    /* NULL: ADD: a zone of its own; REPLACE, SET: as it was */
-    unsigned weight;     /* 0: ADD: 100; REPLACE, SET: as it was */
-    /* HOME: the present home is lost for good. The other nodes are told at once, without its word.
-     * It must be true: where it still runs somewhere, two sides may decide different maps. */
+    /* If NULL, ADD puts the node in a zone of its own, and REPLACE and SET keep the zone. */
+    const char *zone;
+    unsigned weight; /* if 0, ADD uses 100, and REPLACE and SET keep the weight */
+    /* For SET_AUTHORITY: declares that the current authority is permanently lost. The new map goes
+     * to the other nodes without its consent. If the old authority is in fact still running, the
+     * two may commit conflicting maps. */
     int force;
-    int plan;                /* nothing is changed: what it would take is told */
-    uint32_t partitions_max; /* of one round; 0: as many as a map can hold */
-    /* HOME with force: names of all nodes that are lost for good, the old home's, too: "a,b". The
-     * others than it else have a say in what is decided. NULL: only the home is lost. */
+    int plan;                /* if set, only report what the change would do */
+    uint32_t partitions_max; /* the limit per round; 0 selects as many as fit in a map */
+    /* For SET_AUTHORITY with force: the names of all permanently lost nodes, including the old
+     * authority, as "a,b". The listed nodes do not count towards the majority that must accept the
+     * map. NULL means that only the authority is lost. */
     const char *lost;
 };
 struct kho_node_change_result {
-    uint64_t epoch;            /* of the map that was decided, or is in force */
-    uint32_t partitions;       /* whose replica sets change in this round */
-    uint32_t partitions_left;  /* and in rounds after it */
-    uint64_t replicas;         /* to be filled, in all rounds */
-    uint64_t replicas_at_risk; /* plan: partitions of which a present replica is out of reach now */
-    uint64_t records, bytes;   /* plan: what those replicas have to be sent, uncompressed */
-    uint32_t fullest, fullest_after; /* the fullest node over its share, in thousandths */
+    uint64_t epoch;           /* the epoch of the committed map, or of the current one */
+    uint32_t partitions;      /* partitions whose replica sets change in this round */
+    uint32_t partitions_left; /* partitions whose replica sets change in later rounds */
+    uint64_t replicas;        /* new replicas to populate, over all rounds */
+    /* With `plan`: partitions with a current replica that is unreachable. */
+    uint64_t replicas_at_risk;
+    uint64_t records, bytes; /* with `plan`: the uncompressed data that the new replicas need */
+    /* The load of the fullest node relative to its target, in thousandths, before and after. */
+    uint32_t fullest, fullest_after;
     int unchanged; /* 1: the map already contained the result, so no new map was committed */
 };
-/* `result` is lent for the call. */
+/* `result` is valid during the callback. */
 typedef void (*kho_node_change_cb)(struct kho *client, int status,
                                    const struct kho_node_change_result *result, void *arg);
-/* Ends when a majority of the nodes has the new map; a change that is in force already ends with 0.
- * -ENOENT: no node of that name; -EEXIST: a node of that name, or that node, is in the map;
- * -EINVAL: a name, an address, a zone or a weight is no good, HOME of a node that joins or drains,
- * or fewer nodes would take records than each has replicas;
- * -EBUSY: REMOVE, and it holds partitions still, or MOVE to a new folder, and the node answers
- * where it was; KHO_EMOVING: another change's round is under way, run kho_repair; a cause
- * from struct kho_peer_error: no node responds at the address; KHO_EADDRESS: the address cannot
- * work from other machines; -EADDRINUSE: another node of the map has it; -EOPNOTSUPP: the host name
- * has more than 64 characters and a node is too old for that; KHO_ECLUSTER: the one there belongs
- * to another cluster; KHO_EINCARNATION: MOVE, and it has held something else; KHO_EHOMEAWAY: the
- * home, which decides, doesn't answer; KHO_ETOOLARGE. */
+/* Applies a membership change; `change` is copied. Ends with 0 when a majority of the nodes has the
+ * new map, or if the map already contains the change. Errors:
+ * - -ENOENT: no node has this name.
+ * - -EEXIST: the name, or the node itself, is already in the map.
+ * - -EINVAL: a name, address, zone or weight is invalid; SET_AUTHORITY names a joining or draining
+ *   node; or fewer nodes would remain than a record has replicas.
+ * - -EBUSY: REMOVE names a node that still holds partitions, or SET_ADDRESS names a new data
+ *   directory while the node still responds at its old address.
+ * - KHO_EREBALANCING: the round of another change is in progress; run kho_repair.
+ * - A `cause` of struct kho_peer_error: no node responds at the address.
+ * - KHO_EADDRESS: the address cannot work from other machines.
+ * - -EADDRINUSE: another node of the map has the address.
+ * - -EOPNOTSUPP: the host name has more than 64 characters, and a node is too old for that.
+ * - KHO_ECLUSTER: the node at the address belongs to another cluster.
+ * - KHO_EINCARNATION: for SET_ADDRESS, the data directory at the address has held other data.
+ * - KHO_EAUTHORITYUNREACHABLE: the authority node does not respond.
+ * - KHO_ETOOLARGE: the new map would exceed KHO_MAP_SIZE_MAX. */
 KHO_API int kho_node_change(struct kho *client, const struct kho_node_change *change,
                             uint32_t deadline_ms, kho_node_change_cb cb, void *arg);
 
-/* --- Where changes are decided ---------------------------------------------------------------- */
+/* --- The map authority ------------------------------------------------------------------------ */
 
-struct kho_cluster_move {
+struct kho_set_authority {
     size_t struct_size;
-    /* NULL: etcd (options.etcd) decides from now on. A name: that node does, in its place. */
-    const char *home;
-    /* Etcd decides, but what it held is lost for good, or shall be left: the one named here takes
-     * its place. A node decides, and etcd holds a map of before it did: that is replaced. It must
-     * be true: where the other still decides, two sides may decide different maps. */
+    /* The name of the node that takes over from etcd, or NULL to make etcd (options.etcd) the
+     * authority. */
+    const char *node;
+    /* If etcd is the authority, this declares that its data is permanently lost or abandoned, and
+     * the authority named here replaces it. If a node is the authority, this overwrites a map that
+     * etcd holds from an earlier time. If the old authority is in fact still in use, the two may
+     * commit conflicting maps. */
     int force;
-    int reserved; /* 0 */
+    int reserved; /* must be 0 */
 };
-/* Safe to interrupt at any point, and to call again. Ends when the new decider holds the map and a
- * majority of the nodes has it; 0 also where it was so already. KHO_EETCD: options.etcd is NULL;
- * KHO_EETCDAWAY: no member answers; KHO_EETCDMAP: this etcd isn't the one that the map names, or
- * has lost what it held; KHO_EDENIED: its user or password is refused; KHO_ENOTHOME: `home` names
- * another node than the one that decides, and etcd doesn't (KHO_NODE_HOME is for that); -ENOENT: no
- * node of that name; -EINVAL: it joins or drains; KHO_EUNAVAILABLE: it doesn't answer, or too few
- * do; and what kho_node_change may end with. */
-KHO_API int kho_cluster_move(struct kho *client, const struct kho_cluster_move *move,
-                             uint32_t deadline_ms, kho_done_cb cb, void *arg);
+/* Transfers the map authority to or from etcd; `request` is copied. The call may be interrupted at
+ * any point and repeated. It ends with 0 when the new authority and a majority of the nodes have
+ * the map, or if nothing had to change. It can end with the errors of kho_node_change, and with:
+ * - KHO_EETCD: options.etcd is NULL.
+ * - KHO_EETCDUNREACHABLE: no etcd member responds.
+ * - KHO_EETCDMAP: this is not the etcd cluster that the map names, or it has lost its data.
+ * - KHO_EDENIED: etcd rejected the user or password.
+ * - KHO_ENOTAUTHORITY: the authority is a node other than `node`. Use KHO_NODE_SET_AUTHORITY to
+ *   transfer it between nodes.
+ * - -ENOENT: no node has this name.
+ * - -EINVAL: the node is joining or draining.
+ * - KHO_EUNAVAILABLE: the node does not respond, or too few nodes do. */
+KHO_API int kho_set_authority(struct kho *client, const struct kho_set_authority *request,
+                              uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
-/* What a change of the layout has still to do. */
-enum kho_moving_cause {
-    KHO_MOVING_GOES = 0,    /* nothing holds it up: it needs a repair at work */
-    KHO_MOVING_SOURCE_AWAY, /* `node` doesn't answer, and of the partition's old replicas fewer are
-                               left than must be copied from (the read quorum) */
-    KHO_MOVING_SOURCE_DAMAGED, /* `node` has an episode open there: kho_repair closes it */
-    KHO_MOVING_TARGET_AWAY, /* `node` doesn't answer, and of the new replicas no write quorum does
-                             */
-    KHO_MOVING_RECORD_LOST  /* `node` has `version` of a record of `collection`, and nobody in reach
-                               can give its value */
+/* The reason why rebalancing is blocked. The fields named here are those of struct
+ * kho_rebalance_status. */
+enum kho_rebalance_cause {
+    KHO_REBALANCE_NOT_BLOCKED = 0, /* Nothing blocks it. It only needs a running repair. */
+    /* `node` does not respond, and fewer than a read quorum of the old replicas remain. */
+    KHO_REBALANCE_SOURCE_UNREACHABLE,
+    /* `node` has a damage marker in the partition. kho_repair clears it. */
+    KHO_REBALANCE_SOURCE_DAMAGED,
+    /* `node` does not respond, and fewer than a write quorum of the new replicas remain. */
+    KHO_REBALANCE_TARGET_UNREACHABLE,
+    /* `node` has `version` of a record in `collection`, but no reachable node has its value. */
+    KHO_REBALANCE_RECORD_LOST
 };
-struct kho_moving {
+struct kho_rebalance_status {
     uint64_t epoch;
-    uint32_t partitions; /* whose replica sets change; 0: none */
-    uint32_t
-        partitions_whole;     /* of them, whose new replicas have as many records as the old ones */
-    uint32_t partitions_held; /* of them, held up; the first of them is told */
-    /* To be sent in this round, and of that still; uncompressed, replica by replica. Under writes
-     * they are off by what is in flight. */
+    uint32_t partitions; /* partitions that are rebalancing; 0 if no round is in progress */
+    /* Partitions whose new replicas have as many records as the old ones. */
+    uint32_t partitions_complete;
+    uint32_t partitions_blocked; /* blocked partitions; `cause` describes the first */
+    /* The data to copy in this round, and the part that remains. It is uncompressed and counted
+     * once per replica. Writes in flight make these numbers approximate. */
     uint64_t records, bytes;
     uint64_t records_left, bytes_left;
-    enum kho_moving_cause cause;
-    /* Of the cause; without one, of the first new replica that lacks something: where it takes
-     * nothing, kho_status tells why. `node` is NULL where nothing is lacking. */
+    enum kho_rebalance_cause cause;
+    /* Where `cause` applies. If nothing is blocked, these describe the first new replica that lacks
+     * records; if it makes no progress, kho_status shows why. `node` is NULL if no replica lacks
+     * records. */
     uint32_t partition;
-    const char *node, *collection; /* lent for the callback */
+    const char *node, *collection; /* valid during the callback */
     struct kho_version version;
 };
-typedef void (*kho_moving_cb)(struct kho *client, int status, const struct kho_moving *moving,
-                              void *arg);
-/* How far the change under way has come, as the nodes' digests tell it. */
-KHO_API int kho_moving(struct kho *client, uint32_t deadline_ms, kho_moving_cb cb, void *arg);
+typedef void (*kho_rebalance_status_cb)(struct kho *client, int status,
+                                        const struct kho_rebalance_status *progress, void *arg);
+/* Reports the progress of the current rebalancing round, computed from the nodes' digests. It
+ * changes nothing. The result is valid during the callback. */
+KHO_API int kho_rebalance_status(struct kho *client, uint32_t deadline_ms,
+                                 kho_rebalance_status_cb cb, void *arg);
 
 /* --- Creating a cluster ----------------------------------------------------------------------- */
 
-/* How a new cluster is made from running nodes that have no map yet. */
+/* Describes a new cluster, which is built from running nodes that have no map yet. */
 struct kho_cluster_plan {
     size_t struct_size;
-    const char *addresses; /* "HOST:PORT,…": the nodes; the first is the map's home */
-    const char *names;     /* "a,b,c": one a node, or NULL: a, b, c, … */
-    const char *zones;     /* one a node, or NULL: each its own */
-    uint32_t partitions;   /* 0: 4,096 */
-    unsigned replicas;     /* 0: 3, or the number of nodes if that is less */
-    unsigned write_quorum; /* 0: a majority of replicas */
-    unsigned read_quorum;  /* 0: the fewest that overlap with the write quorum */
+    const char *addresses; /* "HOST:PORT,..."; the first node becomes the map authority */
+    const char *names;     /* one name per node, as "a,b,c"; NULL selects a, b, c and so on */
+    const char *zones;     /* one zone per node; NULL puts each node in a zone of its own */
+    uint32_t partitions;   /* a power of two up to 8,192; 0 selects 4,096 */
+    unsigned replicas;     /* 0 selects 3, or the number of nodes if that is smaller */
+    unsigned write_quorum; /* 0 selects a majority of the replicas */
+    unsigned read_quorum;  /* 0 selects the smallest quorum that overlaps the write quorum */
 };
 typedef void (*kho_init_cb)(int status, const char *message, const void *map, size_t map_len,
                             void *arg);
-/* Asks each node for incarnation and shard count, computes the map and pushes it. `message` names
- * the node and the cause of a failure. `map` is lent: write it to a file for safe keeping. With a
- * failure it is NULL, unless the cluster exists by then and only some nodes lack the map: a repair
- * brings it. Refused with -EEXIST where a node has a map already, and with KHO_EADDRESS if an
- * address cannot work from other machines. */
+/* Creates a cluster. It queries each node for its incarnation and shard count, computes the first
+ * map, and pushes it. `plan` is copied. This call needs no client.
+ *
+ * After a failure, `message` names the node and the cause. `message` and `map` are valid during the
+ * callback; save the map to a file for reference. After a failure `map` is NULL, unless the cluster
+ * was created and only some nodes lack the map. A repair then pushes it to them. Ends with -EEXIST
+ * if a node already has a map, and with KHO_EADDRESS if an address cannot work from other
+ * machines. */
 KHO_API int kho_cluster_init(struct uv_loop_s *loop, const struct kho_cluster_plan *plan,
                              uint32_t deadline_ms, kho_init_cb cb, void *arg);
 

@@ -1,24 +1,24 @@
-/* compress.h: how records are compressed together, by the node and the client alike. */
-#ifndef KHO_COMPRESS_H
-#define KHO_COMPRESS_H
+/* block_codec.h: compresses a block of records. The node and the client both use it. */
+#ifndef KHO_PROTO_BLOCK_CODEC_H
+#define KHO_PROTO_BLOCK_CODEC_H
 
 #include <base/base.h>
 #include <lz4.h>
 
-/* Compresses `raw_len` bytes to one block of LZ4 in `to`. Returns its length; 0: it needs more than
- * `room`.
+/* Compresses `raw_len` bytes into one LZ4 block at `to`. Returns the block's length, or 0 if it
+ * needs more than `capacity` bytes.
  *
- * As the first block of a stream, for which LZ4 looks for matches of five bytes; for a short input
- * by itself it looks for four. The block is of the same format and, within a hundredth, of the same
- * length, but has fewer matches: it takes 7 % less to make and 12 % less to unpack (citizens and
- * Debian's package records, in blocks of 16 KiB). */
+ * This uses LZ4's streaming interface, which looks for matches of five bytes, whereas the one-shot
+ * interface uses four for short inputs. The format is the same and the length differs by less than
+ * 1 %, but there are fewer matches. Compression takes 7 % less time and decompression 12 % less
+ * (measured on 16 KiB blocks of citizen records and of Debian package records). */
 static inline uint32_t compress_block(const uint8_t *raw, uint32_t raw_len, uint8_t *to,
-                                      uint32_t room)
+                                      uint32_t capacity)
 {
     LZ4_stream_t stream;
     LZ4_initStream(&stream, sizeof stream);
     int len = LZ4_compress_fast_continue(&stream, (const char *)raw, (char *)to, (int)raw_len,
-                                         (int)room, 1);
+                                         (int)capacity, 1);
     return len > 0 ? (uint32_t)len : 0;
 }
 

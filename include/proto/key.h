@@ -1,15 +1,17 @@
-/* key.h: the hash of a key, its partition, and the bits that the index keeps.
+/* key.h: the hash, partition and fingerprint of a key.
  *
- * Key hash: XXH3-128 over collection id (4 bytes, little-endian) and key, seeded with the cluster's
- * seed, which makes crafted collisions hard. Partition: low 64 bits of the same hash over the
- * collection id and the *placement key*, modulo P (a power of two). The placement key is the key up
- * to and without the collection's first separator byte, by default the whole key.
+ * The key hash is XXH3-128 of the collection id (4 bytes, little-endian) and the key. It is seeded
+ * with the cluster's seed, which makes collisions hard to craft.
  *
- * Tag: the 72 bits by which the index of one (collection, partition) knows a key: all 64 high bits
- * of the key hash, and the top 8 of the low ones; neither takes part in choosing the partition
- * (P <= 2^16). Order by tag is the order of listing. */
-#ifndef KHO_KEY_H
-#define KHO_KEY_H
+ * The placement key is the part of the key before the collection's first separator byte, or the
+ * whole key by default. A key's partition is the low 64 bits of the key hash of its placement key,
+ * modulo the number of partitions P, which is a power of two.
+ *
+ * The fingerprint identifies a key within the index of one (collection, partition). It has 72 bits:
+ * the high 64 bits of the key hash, and the top 8 of the low 64. None of these bits affects the
+ * partition, because P <= 2^16. Listings are in fingerprint order. */
+#ifndef KHO_PROTO_KEY_H
+#define KHO_PROTO_KEY_H
 
 #include <base/base.h>
 #include <base/hash.h>
@@ -25,7 +27,7 @@ struct key_hash {
     uint64_t high;
 };
 
-struct key_tag {
+struct key_fingerprint {
     uint64_t high;
     uint8_t low;
 };
@@ -41,8 +43,8 @@ static inline struct key_hash key_hash(uint32_t collection, const void *key, siz
     return (struct key_hash){.low = h.low64, .high = h.high64};
 }
 
-/* The partition of a key whose hash is known: hashes again only where the collection has a
- * separator (a byte value, or KHO_NO_SEPARATOR) and the key contains it. */
+/* Returns the partition of a key, given its `hash`. `separator` is a byte value or
+ * KHO_NO_SEPARATOR. A second hash is computed only if the key contains the separator. */
 static inline uint32_t key_partition(uint32_t collection, const void *key, size_t key_len,
                                      uint64_t seed, uint16_t separator, uint32_t partitions,
                                      struct key_hash hash)
@@ -55,19 +57,19 @@ static inline uint32_t key_partition(uint32_t collection, const void *key, size_
     return (uint32_t)(hash.low & (partitions - 1));
 }
 
-static inline struct key_tag key_tag(struct key_hash hash)
+static inline struct key_fingerprint key_fingerprint(struct key_hash hash)
 {
-    return (struct key_tag){.high = hash.high, .low = (uint8_t)(hash.low >> 56)};
+    return (struct key_fingerprint){.high = hash.high, .low = (uint8_t)(hash.low >> 56)};
 }
-static inline int key_tag_compare(struct key_tag a, struct key_tag b)
+static inline int key_fingerprint_compare(struct key_fingerprint a, struct key_fingerprint b)
 {
     if (a.high != b.high)
         return a.high < b.high ? -1 : 1;
     return (int)a.low - (int)b.low;
 }
 
-/* The content hash: XXH3-128, unseeded, of the uncompressed value, in XXH's canonical byte order.
- * It finds damage; it is no proof against forgery. */
+/* Returns the content hash: the unseeded XXH3-128 of the uncompressed value, in canonical byte
+ * order. It detects corruption, but not forgery. */
 static inline struct kho_id content_hash(const void *value, size_t len)
 {
     struct kho_id id;

@@ -1,86 +1,96 @@
-/* map.h: the cluster map as bytes: the same on the wire, in a node's folder and in a file.
+/* map.h: the encoding of the cluster map, which is the same on the wire, in a node's data directory
+ * and in a file. A map is small and rarely changes, so `struct map` is only a validated view of the
+ * caller's bytes.
  *
- * Head (128)
+ * Header (128 bytes)
  *   off len field
  *     0   4 magic "khoM"
  *     4   2 format       4, or least_reader if that is higher
- *     6   2 least_reader the oldest format whose readers may use this map: 1; 2 while a layout
- *                        changes, since a reader that knows one layout only would break R5; 3 where
- *                        etcd decides, since a home that doesn't know that would go on deciding;
- *                        4 where there is a floor, since who doesn't know it brings deletes back;
+ *     6   2 least_reader the oldest format whose readers may use this map. It is the highest of:
+ *                        1 by default
+ *                        2 during rebalancing, because a reader that knows only one placement
+ *                          would break R5
+ *                        3 if etcd is the authority, because an older authority node would
+ *                          continue to commit changes
+ *                        4 if there is a watermark, because an older reader would bring deleted
+ *                          records back
  *                        5 if a host name has more than 64 characters
- *     8  16 cluster      id, drawn at creation, never zero
- *    24   8 epoch        1 at creation, one more with each change; below 2^32
+ *     8  16 cluster      a random id, chosen at creation; never zero
+ *    24   8 epoch        1 at creation, incremented by each change; below 2^32
  *    32  16 hash         XXH3-128, canonical order (big-endian, high half first), of all that
  *                        follows this field, seeded with the XXH3-64 of the 32 bytes before it.
  *                        Frames and HELLO carry its first 8 bytes, in the same order, as map_hash
- *    48   8 seed         of the key hash
+ *    48   8 seed         the seed of the key hash
  *    56   4 partitions   P: a power of two, 1 to 8,192
- *    60   1 R            replicas, 1 to 7
+ *    60   1 R            the number of replicas, 1 to 7
  *    61   1 W            durable acknowledgements that a write needs
- *    62   1 Q            votes that a read needs; W + Q > R, W and Q at most R
- *    63   1 width        columns of the table, at least R
+ *    62   1 Q            votes that a read needs; W + Q > R, and W and Q are at most R
+ *    63   1 width        nodes per partition in the placement table; at least R
  *    64   2 node_count   1 to 1,024
  *    66   2 collection_count  0 to 1,024
- *    68   2 home         index of the node that decides changes, unless etcd does
- *    70   2 flags        bit 0: a layout changes, and the rows of the previous one follow
- *                        bit 1: etcd decides changes: no node does, home or not
- *                        bit 2: there is a floor
+ *    68   2 authority    index of the node that commits map changes, unless etcd does
+ *    70   2 flags        bit 0: the cluster is rebalancing, and previous rows follow the table
+ *                        bit 1: etcd commits map changes, and no node does
+ *                        bit 2: there is a watermark
  *                        bit 3: a host name has more than 64 characters
  *    72   4 feature_level  1
  *    76   4 length       of the whole map
- *    80   8 changed_ms   wall time of this change, for people
- *    88   4 previous_count  rows of the previous layout, 0 unless flags bit 0, then at least 1
- *    92   8 etcd_id      of the etcd cluster that decides; 0 unless flags bit 1
- *   100   8 etcd_since   the epoch in which it began to, of the last map that a home decided; 0
- *                        unless flags bit 1, then 1 to epoch
- *   108   8 change_id    the random id of whoever proposed this map, and a number of his: two who
- *                        make the same change make different maps, so that one is told that he lost
- *   116   8 floor        tombstones at or below this counter may have been dropped (R7); never
- *                        falls; at most KHO_COUNTER_MAX; 0 unless flags bit 2
+ *    80   8 changed_ms   the wall time of this change; informational only
+ *    88   4 previous_count  the number of previous rows; at least 1 with flags bit 0, else 0
+ *    92   8 etcd_id      the id of the etcd cluster with flags bit 1, else 0
+ *   100   8 etcd_since   the epoch in which etcd took over, which is that of the last map that a
+ *                        node committed; 1 to `epoch` with flags bit 1, else 0
+ *   108   8 change_id    the proposer's random id and a counter. Two clients that make the same
+ *                        change thus propose different maps, and the loser can tell that it lost
+ *   116   8 watermark    tombstones at or below this counter may have been purged (R7). It never
+ *                        decreases, is at most KHO_COUNTER_MAX, and is 0 without flags bit 2
  *   124   4 term         the epoch of the latest forced map in this map's history, or 1 if there
  *                        was none; at most `epoch`. A forced map is distributed before it is
- *                        committed, because no authority is left to commit it (R5). 0: unknown, as
- *                        in a first map and in the maps of older programs
- * then node_count nodes (192 each)
+ *                        committed, because no authority is left to commit it (R5). 0 means
+ *                        unknown, as in a first map and in the maps of older programs
+ *
+ * Nodes (node_count entries of 192 bytes)
  *     0  32 name         [a-z0-9-], NUL-padded, unique
- *    32  16 incarnation
+ *    32  16 incarnation  the id of the node's data directory
  *    48  64 address      host name or IP, NUL-padded; the first 64 characters of a longer name
  *   112   2 port
  *   114   2 shards       1 to 256
  *   116   4 weight
  *   120  32 zone         NUL-padded, may be empty
  *   152   1 state        enum map_node_state
- *   153   1 host_tail    with flags bit 3, the name's characters beyond 64: 0 to 189; else reserved
+ *   153   1 host_tail    with flags bit 3, the name's length beyond 64 (0 to 189); else reserved
  *   154   6 reserved
- *   160   8 since        epoch in which the node came in
- *   168   8 readmitted   epoch in which its incarnation was replaced last, 0: never
+ *   160   8 since        the epoch in which the node was added
+ *   168   8 readmitted   the epoch in which its incarnation last changed, or 0
  *   176  16 reserved
- * then collection_count collections (128 each), by rising id
+ *
+ * Collections (collection_count entries of 128 bytes, sorted by id)
  *     0  64 name         NUL-padded, unique
- *    64   4 id           from 1, never given again: the epoch of creation. A first map with several
- *                        has an epoch that isn't below their ids
- *    68   1 R            0: the cluster's; else 1 to width
- *    69   1 mode         0 register (1 reserved: cas)
- *    70   2 separator    of the placement key: a byte, or 0xFFFF for none
- *    72   8 since        epoch of creation
+ *    64   4 id           the epoch of creation, so it is at least 1 and never reused. The epoch
+ *                        of a first map with several collections is at least their highest id
+ *    68   1 R            1 to width, or 0 for the cluster's R
+ *    69   1 mode         0 for a register; 1 is reserved for compare-and-swap
+ *    70   2 separator    the byte that ends the placement key, or 0xFFFF for none
+ *    72   8 since        the epoch of creation
  *    80  24 reserved     (retention 8, quota 8, history 4, encryption 4)
- *   104  24 agency       owner, NUL-padded, may be empty
- * then the table: for each partition `width` x { node 2 }, distinct nodes, the first R the
- * replicas; then for each partition `width` x { since 4 }: the epoch since which that node is a
- * replica of it. No epoch that a map names is above its own: a node drops what is older than
- * `since`.
- * Then, while a layout changes, the rows that were others before, by rising partition:
+ *   104  24 agency       the owner, NUL-padded, may be empty
+ *
+ * The placement table follows: for each partition `width` x { node 2 }. The nodes of a partition
+ * are distinct, and the first R are its replicas. The epochs come next:
+ * for each partition `width` x { since 4 }. `since` is the epoch in which the node became a
+ * replica of the partition. A node discards data that is older than `since`, so no epoch in a map
+ * may be above the map's own.
+ *
+ * During rebalancing, the previous rows of the changing partitions follow, sorted by partition. In
+ * such a partition, every phase of an operation needs a quorum among the first R nodes of its table
+ * row, and also among the first R nodes of its previous row (R5).
  *     0   4 partition
  *     4   width x { node 2 }, width x { since 4 }, both as in the table
- * Every phase of an operation in such a partition needs its majority among the first R of its row
- * in the table and among the first R of this row (R5).
- * Last, with flags bit 3, come the host_tail remaining characters of each node's host name, in the
- * order of the nodes and without terminators.
  *
- * A map is small and read-mostly: `struct map` is a checked view over the caller's bytes. */
-#ifndef KHO_MAP_H
-#define KHO_MAP_H
+ * Last, with flags bit 3, come the host_tail remaining characters of each node's host name, in the
+ * order of the nodes and without terminators. */
+#ifndef KHO_PROTO_MAP_H
+#define KHO_PROTO_MAP_H
 
 #include <base/base.h>
 #include <base/hash.h>
@@ -89,23 +99,23 @@
 #include <proto/key.h>
 #include <proto/version.h>
 
-#define KHO_MAP_MAGIC           0x4D6F686Bu /* "khoM" */
-#define KHO_MAP_FORMAT          5u
-#define KHO_MAP_FLAG_MOVING     1u
-#define KHO_MAP_FLAG_ETCD       2u
-#define KHO_MAP_FLAG_FLOOR      4u
-#define KHO_MAP_FLAG_LONG_HOSTS 8u
-#define KHO_MAP_HOST_INLINE     64u /* characters of a host name that fit in a node's entry */
-#define KHO_MAP_HEAD            128u
-#define KHO_MAP_NODE            192u
-#define KHO_MAP_COLLECTION      128u
-#define KHO_MAP_NODES_MAX       1024u
-#define KHO_MAP_COLLECTIONS_MAX 1024u
-#define KHO_MAP_REPLICAS_MAX    7u
-#define KHO_PARTITIONS_DEFAULT  4096u
-/* Limits on a pushed map (node/map_limits.h). */
-#define KHO_MAP_EPOCH_SKIP_MAX (1u << 20)
-#define KHO_MAP_FLOOR_AHEAD_MS (50 * KHO_YEAR_MS)
+#define KHO_MAP_MAGIC            0x4D6F686Bu /* "khoM" */
+#define KHO_MAP_FORMAT           5u
+#define KHO_MAP_FLAG_REBALANCING 1u
+#define KHO_MAP_FLAG_ETCD        2u
+#define KHO_MAP_FLAG_WATERMARK   4u
+#define KHO_MAP_FLAG_LONG_HOSTS  8u
+#define KHO_MAP_HOST_INLINE      64u /* characters of a host name that fit in a node's entry */
+#define KHO_MAP_HEADER           128u
+#define KHO_MAP_NODE             192u
+#define KHO_MAP_COLLECTION       128u
+#define KHO_MAP_NODES_MAX        1024u
+#define KHO_MAP_COLLECTIONS_MAX  1024u
+#define KHO_MAP_REPLICAS_MAX     7u
+#define KHO_PARTITIONS_DEFAULT   4096u
+/* Limits on a pushed map; see node/server/admin/map_limits.h. */
+#define KHO_MAP_EPOCH_SKIP_MAX     (1u << 20)
+#define KHO_MAP_WATERMARK_AHEAD_MS (50 * KHO_YEAR_MS)
 
 enum map_node_state {
     MAP_NODE_JOINING = 1,
@@ -130,28 +140,28 @@ struct map_node {
 struct map_collection {
     char name[65];
     uint32_t id;
-    uint8_t replicas; /* never 0 here: the cluster's R is filled in */
+    uint8_t replicas; /* never 0 after decoding, which substitutes the cluster's R */
     uint8_t mode;
     uint16_t separator;
     uint64_t since;
     char agency[25];
 };
 
-/* A checked view. `bytes` belong to whoever decoded it and must outlive the view. */
+/* A validated view of an encoded map. It borrows `bytes`, which must outlive it. */
 struct map {
     const uint8_t *bytes;
     uint32_t length;
     struct kho_id cluster;
     uint64_t epoch;
-    uint64_t hash; /* first 8 bytes of the hash: what frames and HELLO carry */
+    uint64_t hash; /* the first 8 bytes of the hash, as sent in frames and HELLO */
     uint64_t seed;
     uint32_t partitions;
     uint8_t replicas, write_quorum, read_quorum, width;
-    uint16_t node_count, collection_count, home;
+    uint16_t node_count, collection_count, authority;
     uint64_t changed_ms;
-    uint64_t etcd_id, etcd_since; /* etcd_since 0: the home decides */
+    uint64_t etcd_id, etcd_since; /* etcd_since is 0 if a node is the authority */
     uint64_t change_id;
-    uint64_t floor;
+    uint64_t watermark;
     uint32_t term;
     const uint8_t *nodes, *collections, *table, *since;
     const uint8_t *previous; /* previous_count rows of map_row_size() bytes */
@@ -169,12 +179,13 @@ static inline struct kho_id map_hash(const uint8_t *bytes, size_t length)
     return id;
 }
 
-/* Who decides the next map: etcd, or the home? */
+/* Returns true if etcd is the map authority, and false if a node is. */
 static inline bool map_in_etcd(const struct map *m)
 {
     return m->etcd_since > 0;
 }
-/* Returns true if the map is forced: that a node holds it does not show that it is committed. */
+/* Returns true if the map is forced. A node that holds such a map is no evidence that the map is
+ * committed. */
 static inline bool map_is_forced(const struct map *m)
 {
     return m->term == m->epoch;
@@ -185,12 +196,12 @@ static inline bool map_is_marked_committed(const struct map *m)
 {
     return m->term != 0 && m->term < m->epoch;
 }
-/* The index of a node in a replica set: column k (0: first) of a partition. */
+/* Returns the node index of replica k (from 0) of a partition. */
 static inline uint16_t map_replica(const struct map *m, uint32_t partition, uint32_t k)
 {
     return kho_load16(m->table + ((size_t)partition * m->width + k) * 2);
 }
-/* Fetches a partition's replicas towards the cache, if there is one of that number. */
+/* Prefetches a partition's table row into the CPU cache. An invalid partition is ignored. */
 static inline void map_prefetch(const struct map *m, uint32_t partition)
 {
     if (partition < m->partitions)
@@ -200,13 +211,13 @@ static inline uint32_t map_replica_since(const struct map *m, uint32_t partition
 {
     return kho_load32(m->since + ((size_t)partition * m->width + k) * 4);
 }
-/* Bytes of a row of the previous layout. */
+/* Returns the size in bytes of a row of the previous placement. */
 static inline size_t map_row_size(uint32_t width)
 {
     return 4 + (size_t)width * 6;
 }
-/* The previous layout's row of a partition, or NULL: it doesn't change. For map_row_replica() and
- * map_row_since(). */
+/* Returns a partition's previous row, for map_row_replica() and map_row_since(). Returns NULL if
+ * the partition is not rebalancing. */
 static inline const uint8_t *map_previous(const struct map *m, uint32_t partition)
 {
     size_t size = map_row_size(m->width);
@@ -263,7 +274,7 @@ static inline void map_node(const struct map *m, uint32_t index, struct map_node
     ret->since = kho_load64(p + 160);
     ret->readmitted = kho_load64(p + 168);
 }
-/* Index of the node of that incarnation (or name), or -1. */
+/* These return the index of the node with this incarnation or name, or -1. */
 static inline int map_node_by_incarnation(const struct map *m, const struct kho_id *incarnation)
 {
     for (uint32_t i = 0; i < m->node_count; i++)
@@ -293,7 +304,7 @@ static inline void map_collection(const struct map *m, uint32_t index, struct ma
     ret->since = kho_load64(p + 72);
     map_text(ret->agency, p + 104, 24);
 }
-/* Index of the collection of that id (or name), or -1. */
+/* These return the index of the collection with this id or name, or -1. */
 static inline int map_collection_by_id(const struct map *m, uint32_t id)
 {
     uint32_t low = 0, high = m->collection_count;
@@ -321,17 +332,18 @@ static inline int map_collection_by_name(const struct map *m, const char *name)
     }
     return -1;
 }
-/* True if the node is among the first `replicas` of the partition. */
+/* Returns true if the node is among the first `replicas` nodes of the partition. */
 static inline bool map_is_replica(const struct map *m, uint32_t partition, uint32_t replicas,
                                   uint32_t node)
 {
     bool found = false;
-    /* Where the node stands is as good as random: to look at all costs less than to guess. */
+    /* The node's position is effectively random, so comparing all entries costs less than a
+     * mispredicted branch. */
     for (uint32_t k = 0; k < replicas; k++)
         found |= map_replica(m, partition, k) == node;
     return found;
 }
-/* The same in either layout: what a node serves, and keeps. */
+/* Like map_is_replica(), but for either placement. A node serves and keeps these partitions. */
 static inline bool map_is_listed(const struct map *m, uint32_t partition, uint32_t replicas,
                                  uint32_t node)
 {
@@ -343,7 +355,8 @@ static inline bool map_is_listed(const struct map *m, uint32_t partition, uint32
         found |= map_row_replica(row, k) == node;
     return found;
 }
-/* The epoch since which the node is a replica of the partition, in either layout; 0: it is none. */
+/* Returns the epoch since which the node is a replica of the partition in either placement, or 0 if
+ * it is not one. */
 static inline uint64_t map_listed_since(const struct map *m, uint32_t partition, uint32_t node)
 {
     for (uint32_t k = 0; k < m->width; k++)
@@ -434,34 +447,35 @@ static inline int map_check_previous(const struct map *m)
     }
     return 0;
 }
-static inline uint16_t map_flags(uint32_t previous_count, uint64_t etcd_since, uint64_t floor,
+static inline uint16_t map_flags(uint32_t previous_count, uint64_t etcd_since, uint64_t watermark,
                                  bool long_hosts)
 {
-    return (uint16_t)((previous_count > 0 ? KHO_MAP_FLAG_MOVING : 0) |
+    return (uint16_t)((previous_count > 0 ? KHO_MAP_FLAG_REBALANCING : 0) |
                       (etcd_since > 0 ? KHO_MAP_FLAG_ETCD : 0) |
-                      (floor > 0 ? KHO_MAP_FLAG_FLOOR : 0) |
+                      (watermark > 0 ? KHO_MAP_FLAG_WATERMARK : 0) |
                       (long_hosts ? KHO_MAP_FLAG_LONG_HOSTS : 0));
 }
 static inline uint16_t map_least_reader(uint16_t flags)
 {
     if ((flags & KHO_MAP_FLAG_LONG_HOSTS) != 0)
         return 5;
-    if ((flags & KHO_MAP_FLAG_FLOOR) != 0)
+    if ((flags & KHO_MAP_FLAG_WATERMARK) != 0)
         return 4;
-    return (flags & KHO_MAP_FLAG_ETCD) != 0 ? 3 : (flags & KHO_MAP_FLAG_MOVING) != 0 ? 2 : 1;
+    return (flags & KHO_MAP_FLAG_ETCD) != 0 ? 3 : (flags & KHO_MAP_FLAG_REBALANCING) != 0 ? 2 : 1;
 }
-/* Checks `length` bytes and makes the view. 0; KHO_EMALFORMED (no map, or cut short);
- * KHO_ECHECKSUM; KHO_EVERSION (a newer format); KHO_EMAP (a field breaks its rule above). */
+/* Validates `length` bytes and creates a view of them. Returns 0, KHO_EMALFORMED (not a map, or
+ * truncated), KHO_ECHECKSUM, KHO_EVERSION (a newer format) or KHO_EMAP (a field breaks its rule
+ * above). */
 static inline int map_decode(const uint8_t *bytes, size_t length, struct map *ret)
 {
-    if (length < KHO_MAP_HEAD || kho_load32(bytes) != KHO_MAP_MAGIC ||
+    if (length < KHO_MAP_HEADER || kho_load32(bytes) != KHO_MAP_MAGIC ||
         kho_load32(bytes + 76) != length || length > KHO_MAP_SIZE_MAX)
         return KHO_EMALFORMED;
     struct kho_id hash = map_hash(bytes, length);
     if (memcmp(hash.bytes, bytes + 32, 16) != 0)
         return KHO_ECHECKSUM;
-    /* All formats keep length and hash as they are: so a flipped bit isn't taken for a newer one.
-     */
+    /* Every format has the same length and hash fields. They are checked first, so that a flipped
+     * bit is not mistaken for a newer format. */
     if (kho_load16(bytes + 6) > KHO_MAP_FORMAT)
         return KHO_EVERSION;
     struct map m = {
@@ -477,13 +491,13 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
         .width = bytes[63],
         .node_count = kho_load16(bytes + 64),
         .collection_count = kho_load16(bytes + 66),
-        .home = kho_load16(bytes + 68),
+        .authority = kho_load16(bytes + 68),
         .changed_ms = kho_load64(bytes + 80),
         .previous_count = kho_load32(bytes + 88),
         .etcd_id = kho_load64(bytes + 92),
         .etcd_since = kho_load64(bytes + 100),
         .change_id = kho_load64(bytes + 108),
-        .floor = kho_load64(bytes + 116),
+        .watermark = kho_load64(bytes + 116),
         .term = kho_load32(bytes + 124),
     };
     memcpy(m.cluster.bytes, bytes + 8, 16);
@@ -496,20 +510,21 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
         m.write_quorum + m.read_quorum <= m.replicas || m.width < m.replicas ||
         m.width > KHO_MAP_REPLICAS_MAX)
         return KHO_EMAP;
-    if (m.node_count < m.width || m.node_count > KHO_MAP_NODES_MAX || m.home >= m.node_count ||
+    if (m.node_count < m.width || m.node_count > KHO_MAP_NODES_MAX || m.authority >= m.node_count ||
         m.collection_count > KHO_MAP_COLLECTIONS_MAX ||
-        kho_load16(bytes + 70) != map_flags(m.previous_count, m.etcd_since, m.floor, long_hosts) ||
-        m.floor > KHO_COUNTER_MAX || m.previous_count > m.partitions ||
+        kho_load16(bytes + 70) !=
+            map_flags(m.previous_count, m.etcd_since, m.watermark, long_hosts) ||
+        m.watermark > KHO_COUNTER_MAX || m.previous_count > m.partitions ||
         kho_load16(bytes + 6) != map_least_reader(kho_load16(bytes + 70)))
         return KHO_EMAP;
     if (m.etcd_since > m.epoch || (m.etcd_since == 0 && m.etcd_id != 0) || m.term > m.epoch)
         return KHO_EMAP;
-    size_t cells = (size_t)m.partitions * m.width;
-    m.nodes = bytes + KHO_MAP_HEAD;
+    size_t entries = (size_t)m.partitions * m.width;
+    m.nodes = bytes + KHO_MAP_HEADER;
     m.collections = m.nodes + (size_t)m.node_count * KHO_MAP_NODE;
     m.table = m.collections + (size_t)m.collection_count * KHO_MAP_COLLECTION;
-    m.since = m.table + cells * 2;
-    m.previous = m.since + cells * 4;
+    m.since = m.table + entries * 2;
+    m.previous = m.since + entries * 4;
     size_t end = (size_t)(m.previous - bytes) + m.previous_count * map_row_size(m.width);
     if (long_hosts ? end > length : end != length)
         return KHO_EMALFORMED;
@@ -534,16 +549,16 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
     return 0;
 }
 
-/* --- Building: admin tools and tests only. ---------------------------------------------------- */
+/* --- Encoding, for admin calls and tests ------------------------------------------------------ */
 
-/* The parts of a map to be encoded. `table` and `since` hold partitions x width cells, `previous`
- * previous_count rows in their bytes. */
+/* The input of map_encode(). `table` and `since` have partitions x width entries. `previous` has
+ * previous_count rows that are already encoded. */
 struct map_parts {
     struct kho_id cluster;
-    uint64_t epoch, seed, changed_ms, etcd_id, etcd_since, change_id, floor;
+    uint64_t epoch, seed, changed_ms, etcd_id, etcd_since, change_id, watermark;
     uint32_t partitions;
     uint8_t replicas, write_quorum, read_quorum, width;
-    uint16_t home, node_count, collection_count;
+    uint16_t authority, node_count, collection_count;
     const struct map_node *nodes;
     const struct map_collection *collections;
     const uint16_t *table;
@@ -568,25 +583,27 @@ static inline size_t map_parts_host_tails(const struct map_parts *parts)
 }
 static inline size_t map_size(const struct map_parts *parts)
 {
-    return KHO_MAP_HEAD + map_parts_host_tails(parts) + (size_t)parts->node_count * KHO_MAP_NODE +
+    return KHO_MAP_HEADER + map_parts_host_tails(parts) + (size_t)parts->node_count * KHO_MAP_NODE +
            (size_t)parts->collection_count * KHO_MAP_COLLECTION +
            (size_t)parts->partitions * parts->width * 6 +
            parts->previous_count * map_row_size(parts->width);
 }
-/* Copies at most `size` bytes of a text; the rest was zeroed by the caller. */
+/* Copies at most `size` bytes of a string into a field that the caller has zeroed. */
 static inline void map_put_text(uint8_t *to, const char *text, size_t size)
 {
     size_t len = strlen(text);
     memcpy(to, text, len < size ? len : size);
 }
-/* Writes map_size() bytes to `to`, hash included. The caller checks the result with map_decode. */
+/* Writes map_size() bytes, including the hash, to `to`. The caller validates the result with
+ * map_decode(). */
 static inline void map_encode(const struct map_parts *parts, uint8_t *to)
 {
-    size_t length = map_size(parts), cells = (size_t)parts->partitions * parts->width;
+    size_t length = map_size(parts), entries = (size_t)parts->partitions * parts->width;
     memset(to, 0, length);
     kho_store32(to, KHO_MAP_MAGIC);
     size_t tails = map_parts_host_tails(parts);
-    uint16_t flags = map_flags(parts->previous_count, parts->etcd_since, parts->floor, tails > 0);
+    uint16_t flags =
+        map_flags(parts->previous_count, parts->etcd_since, parts->watermark, tails > 0);
     kho_store16(to + 4, tails > 0 ? 5 : 4);
     kho_store16(to + 6, map_least_reader(flags));
     memcpy(to + 8, parts->cluster.bytes, 16);
@@ -599,7 +616,7 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     to[63] = parts->width;
     kho_store16(to + 64, parts->node_count);
     kho_store16(to + 66, parts->collection_count);
-    kho_store16(to + 68, parts->home);
+    kho_store16(to + 68, parts->authority);
     kho_store16(to + 70, flags);
     kho_store32(to + 72, 1);
     kho_store32(to + 76, (uint32_t)length);
@@ -608,9 +625,9 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     kho_store64(to + 92, parts->etcd_id);
     kho_store64(to + 100, parts->etcd_since);
     kho_store64(to + 108, parts->change_id);
-    kho_store64(to + 116, parts->floor);
+    kho_store64(to + 116, parts->watermark);
     kho_store32(to + 124, parts->term);
-    uint8_t *p = to + KHO_MAP_HEAD, *tail = to + length - tails;
+    uint8_t *p = to + KHO_MAP_HEADER, *tail = to + length - tails;
     for (uint32_t i = 0; i < parts->node_count; i++, p += KHO_MAP_NODE) {
         const struct map_node *n = &parts->nodes[i];
         map_put_text(p, n->name, 32);
@@ -637,13 +654,14 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         kho_store64(p + 72, c->since);
         map_put_text(p + 104, c->agency, 24);
     }
-    for (size_t i = 0; i < cells; i++)
+    for (size_t i = 0; i < entries; i++)
         kho_store16(p + i * 2, parts->table[i]);
-    p += cells * 2;
-    for (size_t i = 0; i < cells; i++)
+    p += entries * 2;
+    for (size_t i = 0; i < entries; i++)
         kho_store32(p + i * 4, parts->since[i]);
     if (parts->previous_count > 0)
-        memcpy(p + cells * 4, parts->previous, parts->previous_count * map_row_size(parts->width));
+        memcpy(p + entries * 4, parts->previous,
+               parts->previous_count * map_row_size(parts->width));
     struct kho_id hash = map_hash(to, length);
     memcpy(to + 32, hash.bytes, 16);
 }

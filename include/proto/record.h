@@ -1,44 +1,45 @@
-/* record.h: one record as bytes, the same on the wire and in a block on disk.
+/* record.h: the encoding of one record, which is the same on the wire and in a block on disk.
  *
  *   off len field
- *     0   4 collection   id of the collection
+ *     0   4 collection   the id of the collection
  *     4   2 key_len      1 to 1,024
- *     6   1 flags        KHO_RECORD_TOMBSTONE (1); others reserved (promise), must be 0
- *     7   1 codec        of the value bytes: 0 none; 1 LZ4, compressed by the writer, once for all
- *                        replicas: pieces of at most 64 KiB raw (piece.h). Every node and client
- *                        takes it; whoever copies a record copies its bytes as they are
- *     8   8 counter      of the version, 1 to KHO_COUNTER_MAX
- *    16   4 writer       of the version
- *    20   4 raw_len      length of the value uncompressed, 0 to 16 MiB; 0 for a tombstone
- *    24   4 stored_len   length of the value bytes that follow; equals raw_len where codec is 0;
- *                        where it is 1, less, but more than a 255th of it, as LZ4 has it
+ *     6   1 flags        KHO_RECORD_TOMBSTONE (1); the other bits are reserved and must be 0
+ *     7   1 codec        0 if the value is uncompressed. 1 if the writer compressed it with LZ4,
+ *                        once for all replicas, in chunks (value_codec.h). All nodes and clients
+ *                        accept both, and copy a record without recompressing it
+ *     8   8 counter      the version's counter, 1 to KHO_COUNTER_MAX
+ *    16   4 writer       the version's writer
+ *    20   4 raw_len      the uncompressed length of the value, 0 to 16 MiB; 0 for a tombstone
+ *    24   4 stored_len   the length of the stored value. With codec 0 it equals raw_len. With
+ *                        codec 1 it is less, but more than raw_len / 255, which is LZ4's limit
  *    28   4 expiry       reserved, must be 0
  *    32  16 hash         XXH3-128 of the uncompressed value (content_hash), unseeded, in canonical
  *                        order (big-endian, high half first); zero for a tombstone
- *    48   … key, then stored_len value bytes
+ *    48     the key, then stored_len bytes of value
  *
- * A version names one value (R6) by its content hash: the same value may have other bytes here.
+ * A version identifies one value (R6). Values are compared by content hash, because the same value
+ * can be stored with different bytes.
  *
- * record_decode checks all of this but the hash and the pieces; value_matches (piece.h) checks
- * those. */
-#ifndef KHO_RECORD_H
-#define KHO_RECORD_H
+ * record_decode() checks everything except the hash and the chunks. value_matches() in
+ * value_codec.h checks those. */
+#ifndef KHO_PROTO_RECORD_H
+#define KHO_PROTO_RECORD_H
 
 #include <base/base.h>
 #include <kho/error.h>
 #include <proto/key.h>
 #include <proto/version.h>
 
-/* Of records that are compressed together, uncompressed: on disk and in a frame alike. */
+/* The maximum uncompressed size of records that are compressed together, on disk or in a frame. */
 #define KHO_BLOCK_RAW_MAX    (16u << 10)
-#define KHO_RECORD_HEAD      48u
+#define KHO_RECORD_HEADER    48u
 #define KHO_RECORD_TOMBSTONE 1u
-#define KHO_RECORD_MAX       (KHO_RECORD_HEAD + KHO_KEY_MAX + KHO_VALUE_MAX)
+#define KHO_RECORD_MAX       (KHO_RECORD_HEADER + KHO_KEY_MAX + KHO_VALUE_MAX)
 
 enum { KHO_CODEC_NONE = 0, KHO_CODEC_LZ4 = 1 };
 
-/* A record decoded in place: `key` and `value` point into the bytes it was decoded from, or, on the
- * way out, to wherever they are. `value` may be NULL where only the head and key are at hand. */
+/* A decoded record. `key` and `value` are borrowed, either from the decoded bytes or from the
+ * caller that encodes the record. `value` may be NULL if only the header and key are available. */
 struct record {
     uint32_t collection;
     uint16_t key_len;
@@ -54,15 +55,15 @@ struct record {
 
 static inline size_t record_size(const struct record *r)
 {
-    return (size_t)KHO_RECORD_HEAD + r->key_len + r->stored_len;
+    return (size_t)KHO_RECORD_HEADER + r->key_len + r->stored_len;
 }
 static inline bool record_is_tombstone(const struct record *r)
 {
     return (r->flags & KHO_RECORD_TOMBSTONE) != 0;
 }
 
-/* Writes head and key (48 + key_len bytes), not the value. Returns the bytes written. */
-static inline size_t record_encode_head(const struct record *r, uint8_t *to)
+/* Writes the header and key, without the value. Returns the bytes written: 48 + key_len. */
+static inline size_t record_encode_header(const struct record *r, uint8_t *to)
 {
     kho_store32(to, r->collection);
     kho_store16(to + 4, r->key_len);
@@ -74,31 +75,31 @@ static inline size_t record_encode_head(const struct record *r, uint8_t *to)
     kho_store32(to + 24, r->stored_len);
     kho_store32(to + 28, 0);
     memcpy(to + 32, r->hash.bytes, 16);
-    memcpy(to + KHO_RECORD_HEAD, r->key, r->key_len);
-    return (size_t)KHO_RECORD_HEAD + r->key_len;
+    memcpy(to + KHO_RECORD_HEADER, r->key, r->key_len);
+    return (size_t)KHO_RECORD_HEADER + r->key_len;
 }
-/* The size of an encoded record of which the first KHO_RECORD_HEAD bytes are at hand; what of it is
- * compressed is added to *packed. */
+/* Returns the size of an encoded record, given its first KHO_RECORD_HEADER bytes. If the value is
+ * compressed, its stored length is added to *packed. */
 static inline uint64_t record_span(const uint8_t *from, uint32_t *packed)
 {
     uint32_t stored_len = kho_load32(from + 24);
     *packed += from[7] != KHO_CODEC_NONE ? stored_len : 0;
-    return (uint64_t)KHO_RECORD_HEAD + kho_load16(from + 4) + stored_len;
+    return (uint64_t)KHO_RECORD_HEADER + kho_load16(from + 4) + stored_len;
 }
-/* Writes the whole record, record_size() bytes. */
+/* Writes the whole record and returns its size, which is record_size(). */
 static inline size_t record_encode(const struct record *r, uint8_t *to)
 {
-    size_t n = record_encode_head(r, to);
+    size_t n = record_encode_header(r, to);
     if (r->stored_len > 0)
         memcpy(to + n, r->value, r->stored_len);
     return n + r->stored_len;
 }
 
-/* The bytes of head and key at `from`, or KHO_EMALFORMED: they end too early, or a field is out of
- * its range. */
-static inline int record_check_head(const uint8_t *from, size_t len)
+/* Returns the size of the header and key at `from`, or KHO_EMALFORMED if they are truncated or a
+ * field is out of range. */
+static inline int record_check_header(const uint8_t *from, size_t len)
 {
-    if (len < KHO_RECORD_HEAD)
+    if (len < KHO_RECORD_HEADER)
         return KHO_EMALFORMED;
     uint32_t key_len = kho_load16(from + 4), flags = from[6], codec = from[7];
     uint64_t counter = kho_load64(from + 8);
@@ -112,18 +113,18 @@ static inline int record_check_head(const uint8_t *from, size_t len)
         return KHO_EMALFORMED;
     if (codec == KHO_CODEC_NONE && stored_len != raw_len)
         return KHO_EMALFORMED;
-    /* What claims more would only make its reader take memory for nothing. */
+    /* LZ4 cannot reach a higher ratio, so such a length would only waste the reader's memory. */
     if (codec == KHO_CODEC_LZ4 && (stored_len == raw_len || raw_len / 255 >= stored_len))
         return KHO_EMALFORMED;
     if ((flags & KHO_RECORD_TOMBSTONE) != 0 &&
         (raw_len != 0 || (kho_load64(from + 32) | kho_load64(from + 40)) != 0))
         return KHO_EMALFORMED;
-    if (len < KHO_RECORD_HEAD + (size_t)key_len)
+    if (len < KHO_RECORD_HEADER + (size_t)key_len)
         return KHO_EMALFORMED;
-    return (int)(KHO_RECORD_HEAD + key_len);
+    return (int)(KHO_RECORD_HEADER + key_len);
 }
-/* The fields of a head that was checked, each straight to its place: a copy of a struct that was
- * just filled has to wait until all of that has reached the processor's cache. */
+/* Decodes a validated header directly into *ret. Filling a local struct and copying it would be
+ * slower, because the copy stalls until the stores have reached the CPU cache. */
 static inline void record_fill(const uint8_t *from, const uint8_t *value, struct record *ret)
 {
     ret->collection = kho_load32(from);
@@ -135,33 +136,33 @@ static inline void record_fill(const uint8_t *from, const uint8_t *value, struct
     ret->raw_len = kho_load32(from + 20);
     ret->stored_len = kho_load32(from + 24);
     memcpy(ret->hash.bytes, from + 32, 16);
-    ret->key = from + KHO_RECORD_HEAD;
+    ret->key = from + KHO_RECORD_HEADER;
     ret->value = value;
 }
-/* Decodes head and key from the first bytes of `from`; `value` is left NULL. Returns as
- * record_check_head(). */
-static inline int record_decode_head(const uint8_t *from, size_t len, struct record *ret)
+/* Decodes the header and key, and sets `value` to NULL. Returns what record_check_header()
+ * returns. */
+static inline int record_decode_header(const uint8_t *from, size_t len, struct record *ret)
 {
-    int head = record_check_head(from, len);
-    if (head < 0)
-        return head;
+    int header = record_check_header(from, len);
+    if (header < 0)
+        return header;
     record_fill(from, NULL, ret);
-    return head;
+    return header;
 }
 /* Decodes a whole record. Returns its size in bytes, or KHO_EMALFORMED. */
 static inline int record_decode(const uint8_t *from, size_t len, struct record *ret)
 {
-    int head = record_check_head(from, len);
-    if (head < 0)
-        return head;
-    if (len - (size_t)head < kho_load32(from + 24))
+    int header = record_check_header(from, len);
+    if (header < 0)
+        return header;
+    if (len - (size_t)header < kho_load32(from + 24))
         return KHO_EMALFORMED;
-    record_fill(from, from + head, ret);
-    return head + (int)ret->stored_len;
+    record_fill(from, from + header, ret);
+    return header + (int)ret->stored_len;
 }
 
-/* True where the value bytes have the record's content hash. Only for codec 0 (else: piece.h);
- * `value` is set. */
+/* Returns true if the value matches the record's content hash. `value` must be set and the codec
+ * must be 0; value_matches() handles both codecs. */
 static inline bool record_value_matches(const struct record *r)
 {
     KHO_ASSERT(r->codec == KHO_CODEC_NONE);

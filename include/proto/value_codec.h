@@ -1,113 +1,113 @@
-/* piece.h: the value bytes of a record whose writer compressed them (record.h, codec 1).
+/* value_codec.h: the encoding of a value that its writer compressed (record.h, codec 1).
  *
- * They are a row of pieces, one for each 64 KiB of the raw value, the last one for what is left of
- * it. So a value of any size is hashed on receipt, and read, with 64 KiB of memory beside it.
+ * The value is a sequence of chunks. Each chunk holds 64 KiB of the raw value, and the last holds
+ * the remainder. A value of any size can therefore be hashed or read with 64 KiB of extra memory.
  *
  *   off len field
- *     0   4 stored      length of the bytes that follow, at least 1; with KHO_PIECE_PLAIN set they
- *                       are the raw bytes themselves, exactly as many; else an LZ4 block, shorter
- *                       than the raw bytes, that unpacks to exactly them
- *     4   … bytes
+ *     0   4 stored      the length of the data, at least 1. If the bit KHO_CHUNK_PLAIN is set, the
+ *                       data is exactly the raw bytes. Otherwise it is an LZ4 block that is
+ *                       shorter than the raw bytes and decompresses to exactly them
+ *     4     data
  *
- * Together the pieces are exactly stored_len bytes and unpack to exactly raw_len. The first is an
- * LZ4 block wherever our own writer made them: a value whose first piece doesn't save an eighth is
- * taken for one that doesn't compress. All of it has to save an eighth, too. */
-#ifndef KHO_PIECE_H
-#define KHO_PIECE_H
+ * The chunks total exactly stored_len bytes, and decompress to exactly raw_len bytes. kho's writer
+ * compresses a value only if that saves an eighth of the first chunk and an eighth of the whole.
+ * Its first chunk is therefore always an LZ4 block. */
+#ifndef KHO_PROTO_VALUE_CODEC_H
+#define KHO_PROTO_VALUE_CODEC_H
 
 #include <base/hash.h>
 #include <proto/record.h>
 
 #include <lz4.h>
 
-#define KHO_PIECE_MAX   (64u << 10) /* raw bytes of a piece */
-#define KHO_PIECE_HEAD  4u
-#define KHO_PIECE_PLAIN 0x80000000u
+#define KHO_CHUNK_MAX    (64u << 10) /* the maximum raw size of a chunk */
+#define KHO_CHUNK_HEADER 4u
+#define KHO_CHUNK_PLAIN  0x80000000u
 
-struct piece {
+struct value_chunk {
     const uint8_t *bytes;
     uint32_t stored_len;
     uint32_t raw_len;
     bool plain;
 };
 
-/* The piece that begins `from`, of a value of which `raw_left` bytes (at least 1) are still to be
- * unpacked. Returns its size, head included; 0: `len` bytes are too few to hold it; or
- * KHO_EMALFORMED. */
-static inline int piece_decode(const uint8_t *from, size_t len, uint32_t raw_left,
-                               struct piece *ret)
+/* Decodes the chunk at `from`. `raw_left` is the number of raw bytes that remain in the value, at
+ * least 1. Returns the chunk's size including its header, 0 if `len` bytes do not contain the whole
+ * chunk, or KHO_EMALFORMED. */
+static inline int value_chunk_decode(const uint8_t *from, size_t len, uint32_t raw_left,
+                                     struct value_chunk *ret)
 {
     KHO_ASSERT(raw_left > 0);
-    if (len < KHO_PIECE_HEAD)
+    if (len < KHO_CHUNK_HEADER)
         return 0;
-    uint32_t head = kho_load32(from);
-    struct piece piece = {
-        .bytes = from + KHO_PIECE_HEAD,
-        .stored_len = head & ~KHO_PIECE_PLAIN,
-        .raw_len = (uint32_t)kho_min(raw_left, KHO_PIECE_MAX),
-        .plain = (head & KHO_PIECE_PLAIN) != 0,
+    uint32_t header = kho_load32(from);
+    struct value_chunk chunk = {
+        .bytes = from + KHO_CHUNK_HEADER,
+        .stored_len = header & ~KHO_CHUNK_PLAIN,
+        .raw_len = (uint32_t)kho_min(raw_left, KHO_CHUNK_MAX),
+        .plain = (header & KHO_CHUNK_PLAIN) != 0,
     };
-    bool fits = piece.plain ? piece.stored_len == piece.raw_len
-                            : piece.stored_len >= 1 && piece.stored_len < piece.raw_len;
+    bool fits = chunk.plain ? chunk.stored_len == chunk.raw_len
+                            : chunk.stored_len >= 1 && chunk.stored_len < chunk.raw_len;
     if (!fits)
         return KHO_EMALFORMED;
-    if (len - KHO_PIECE_HEAD < piece.stored_len)
+    if (len - KHO_CHUNK_HEADER < chunk.stored_len)
         return 0;
-    *ret = piece;
-    return (int)(KHO_PIECE_HEAD + piece.stored_len);
+    *ret = chunk;
+    return (int)(KHO_CHUNK_HEADER + chunk.stored_len);
 }
 
-/* Writes the raw_len raw bytes of a piece. 0, or KHO_EMALFORMED. */
-static inline int piece_unpack(const struct piece *piece, uint8_t *to)
+/* Writes the chunk's raw_len raw bytes to `to`. Returns 0 or KHO_EMALFORMED. */
+static inline int value_chunk_unpack(const struct value_chunk *chunk, uint8_t *to)
 {
-    if (piece->plain) {
-        memcpy(to, piece->bytes, piece->raw_len);
+    if (chunk->plain) {
+        memcpy(to, chunk->bytes, chunk->raw_len);
         return 0;
     }
-    int n = LZ4_decompress_safe((const char *)piece->bytes, (char *)to, (int)piece->stored_len,
-                                (int)piece->raw_len);
-    return n >= 0 && (uint32_t)n == piece->raw_len ? 0 : KHO_EMALFORMED;
+    int n = LZ4_decompress_safe((const char *)chunk->bytes, (char *)to, (int)chunk->stored_len,
+                                (int)chunk->raw_len);
+    return n >= 0 && (uint32_t)n == chunk->raw_len ? 0 : KHO_EMALFORMED;
 }
 
 /* --- Whole values ----------------------------------------------------------------------------- */
 
-/* What a packed value may take: it saves an eighth. */
+/* Returns the largest compressed size that still saves an eighth. */
 static inline uint32_t value_packed_max(uint32_t raw_len)
 {
     return raw_len - raw_len / 8;
 }
 
-/* Packs one piece into `room` bytes. Returns its size, or 0: it doesn't fit. */
-static inline uint32_t piece_pack(const uint8_t *raw, uint32_t raw_len, uint8_t *to, uint32_t room,
-                                  bool may_be_plain)
+/* Encodes one chunk into `capacity` bytes. Returns its size, or 0 if it does not fit. */
+static inline uint32_t value_chunk_pack(const uint8_t *raw, uint32_t raw_len, uint8_t *to,
+                                        uint32_t capacity, bool may_be_plain)
 {
-    if (room <= KHO_PIECE_HEAD)
+    if (capacity <= KHO_CHUNK_HEADER)
         return 0;
-    uint32_t most = (uint32_t)kho_min(value_packed_max(raw_len), room - KHO_PIECE_HEAD);
-    /* In whole pieces LZ4 may look less closely: two fifths faster, and a twentieth longer. */
-    int speed = raw_len == KHO_PIECE_MAX ? 4 : 1;
-    int n = LZ4_compress_fast((const char *)raw, (char *)to + KHO_PIECE_HEAD, (int)raw_len,
-                              (int)most, speed);
+    uint32_t limit = (uint32_t)kho_min(value_packed_max(raw_len), capacity - KHO_CHUNK_HEADER);
+    /* Full chunks use LZ4's acceleration, which is 40 % faster and yields 5 % more bytes. */
+    int speed = raw_len == KHO_CHUNK_MAX ? 4 : 1;
+    int n = LZ4_compress_fast((const char *)raw, (char *)to + KHO_CHUNK_HEADER, (int)raw_len,
+                              (int)limit, speed);
     if (n > 0 && (uint32_t)n < raw_len) {
         kho_store32(to, (uint32_t)n);
-        return KHO_PIECE_HEAD + (uint32_t)n;
+        return KHO_CHUNK_HEADER + (uint32_t)n;
     }
-    if (!may_be_plain || raw_len > room - KHO_PIECE_HEAD)
+    if (!may_be_plain || raw_len > capacity - KHO_CHUNK_HEADER)
         return 0;
-    kho_store32(to, raw_len | KHO_PIECE_PLAIN);
-    memcpy(to + KHO_PIECE_HEAD, raw, raw_len);
-    return KHO_PIECE_HEAD + raw_len;
+    kho_store32(to, raw_len | KHO_CHUNK_PLAIN);
+    memcpy(to + KHO_CHUNK_HEADER, raw, raw_len);
+    return KHO_CHUNK_HEADER + raw_len;
 }
 
-/* Packs a value of at least 1 byte into `to`, which has value_packed_max(raw_len) bytes. Returns
- * the bytes written, or 0 where it wouldn't save an eighth: what is in `to` is void then. */
+/* Compresses a non-empty value into `to`, which has value_packed_max(raw_len) bytes. Returns the
+ * bytes written, or 0 if that would not save an eighth; the contents of `to` are then undefined. */
 static inline uint32_t value_pack(const uint8_t *raw, uint32_t raw_len, uint8_t *to)
 {
-    uint32_t room = value_packed_max(raw_len), used = 0, at = 0;
+    uint32_t capacity = value_packed_max(raw_len), used = 0, at = 0;
     KHO_ASSERT(raw_len > 0 && raw_len <= KHO_VALUE_MAX);
     while (at < raw_len) {
-        uint32_t len = (uint32_t)kho_min(raw_len - at, KHO_PIECE_MAX);
-        uint32_t n = piece_pack(raw + at, len, to + used, room - used, at > 0);
+        uint32_t len = (uint32_t)kho_min(raw_len - at, KHO_CHUNK_MAX);
+        uint32_t n = value_chunk_pack(raw + at, len, to + used, capacity - used, at > 0);
         if (n == 0)
             return 0;
         used += n;
@@ -116,7 +116,7 @@ static inline uint32_t value_pack(const uint8_t *raw, uint32_t raw_len, uint8_t 
     return used;
 }
 
-/* Writes the raw_len raw bytes of a record's value. 0, or KHO_EMALFORMED. */
+/* Writes the raw_len raw bytes of a record's value to `to`. Returns 0 or KHO_EMALFORMED. */
 static inline int value_unpack(const struct record *r, uint8_t *to)
 {
     uint32_t at = 0, raw = 0;
@@ -126,22 +126,22 @@ static inline int value_unpack(const struct record *r, uint8_t *to)
         return 0;
     }
     while (raw < r->raw_len) {
-        struct piece piece;
-        int size = piece_decode(r->value + at, r->stored_len - at, r->raw_len - raw, &piece);
-        if (size <= 0 || piece_unpack(&piece, to + raw) != 0)
+        struct value_chunk chunk;
+        int size = value_chunk_decode(r->value + at, r->stored_len - at, r->raw_len - raw, &chunk);
+        if (size <= 0 || value_chunk_unpack(&chunk, to + raw) != 0)
             return KHO_EMALFORMED;
         at += (uint32_t)size;
-        raw += piece.raw_len;
+        raw += chunk.raw_len;
     }
     return at == r->stored_len ? 0 : KHO_EMALFORMED;
 }
 
 /* --- The content hash ------------------------------------------------------------------------- */
 
-/* Checks a value while its bytes come in. */
+/* The state for verifying a value incrementally while it is being received. */
 struct value_check {
     XXH3_state_t hash;
-    uint32_t stored, raw; /* bytes that are done */
+    uint32_t stored, raw; /* bytes processed so far */
     bool broken;
 };
 
@@ -152,10 +152,10 @@ static inline void value_check_begin(struct value_check *check)
     check->broken = false;
 }
 
-/* Goes on with what is new and whole in the first `have` of the value bytes, all of which are in
- * place. `scratch` has KHO_PIECE_MAX bytes. */
-static inline void value_check_go(struct value_check *check, const struct record *r, uint32_t have,
-                                  uint8_t *scratch)
+/* Processes the new complete chunks among the first `have` bytes of r->value. `scratch` has
+ * KHO_CHUNK_MAX bytes. */
+static inline void value_check_update(struct value_check *check, const struct record *r,
+                                      uint32_t have, uint8_t *scratch)
 {
     KHO_ASSERT(have >= check->stored && have <= r->stored_len);
     if (r->codec == KHO_CODEC_NONE) {
@@ -164,21 +164,21 @@ static inline void value_check_go(struct value_check *check, const struct record
         return;
     }
     while (!check->broken && check->raw < r->raw_len) {
-        struct piece piece;
-        int size = piece_decode(r->value + check->stored, have - check->stored,
-                                r->raw_len - check->raw, &piece);
+        struct value_chunk chunk;
+        int size = value_chunk_decode(r->value + check->stored, have - check->stored,
+                                      r->raw_len - check->raw, &chunk);
         if (size == 0)
             return;
-        check->broken = size < 0 || piece_unpack(&piece, scratch) != 0;
+        check->broken = size < 0 || value_chunk_unpack(&chunk, scratch) != 0;
         if (check->broken)
             return;
-        XXH3_128bits_update(&check->hash, scratch, piece.raw_len);
+        XXH3_128bits_update(&check->hash, scratch, chunk.raw_len);
         check->stored += (uint32_t)size;
-        check->raw += piece.raw_len;
+        check->raw += chunk.raw_len;
     }
 }
 
-/* True where the value was whole and has the record's content hash. */
+/* Returns true if the value was complete and matches the record's content hash. */
 static inline bool value_check_end(const struct value_check *check, const struct record *r)
 {
     if (check->broken || check->stored != r->stored_len || check->raw != r->raw_len)
@@ -188,13 +188,13 @@ static inline bool value_check_end(const struct value_check *check, const struct
     return memcmp(canonical.digest, r->hash.bytes, sizeof r->hash.bytes) == 0;
 }
 
-/* True where a record's value bytes unpack to a value that has its content hash. `scratch` as
- * above; it isn't looked at where the codec is 0. */
+/* Returns true if the record's value decompresses and matches its content hash. `scratch` has
+ * KHO_CHUNK_MAX bytes, and is unused if the codec is 0. */
 static inline bool value_matches(const struct record *r, uint8_t *scratch)
 {
     if (r->codec == KHO_CODEC_NONE)
         return record_value_matches(r);
-    if (r->raw_len <= KHO_PIECE_MAX) {
+    if (r->raw_len <= KHO_CHUNK_MAX) {
         struct kho_id hash;
         if (value_unpack(r, scratch) != 0)
             return false;
@@ -203,7 +203,7 @@ static inline bool value_matches(const struct record *r, uint8_t *scratch)
     }
     struct value_check check;
     value_check_begin(&check);
-    value_check_go(&check, r, r->stored_len, scratch);
+    value_check_update(&check, r, r->stored_len, scratch);
     return value_check_end(&check, r);
 }
 

@@ -1,24 +1,26 @@
-/* version.h: the order of writes.
+/* version.h: versions, which order the writes to a key.
  *
- * A version is (counter, writer), in that order of weight, and total. The
- * counter holds milliseconds since 1970 times 2^20 plus 20 random bits, or one more than what was
- * there before; a counter above KHO_COUNTER_MAX is refused everywhere, so the index may use the top
- * bit. The writer is 32 random bits of one client instance. Version zero is "nothing". */
-#ifndef KHO_VERSION_H
-#define KHO_VERSION_H
+ * A version is a pair (counter, writer). Versions are totally ordered, first by counter and then by
+ * writer. A counter is the time in milliseconds since 1970 times 2^20, plus 20 random bits. If that
+ * would not exceed the key's previous counter, it is the previous counter plus 1. Counters above
+ * KHO_COUNTER_MAX are always rejected, so the index may use the top bit. The writer is 32 random
+ * bits per client instance. Version zero means that there is no record. */
+#ifndef KHO_PROTO_VERSION_H
+#define KHO_PROTO_VERSION_H
 
 #include <base/base.h>
 
 #define KHO_COUNTER_MAX       ((uint64_t)INT64_MAX)
 #define KHO_COUNTER_TIME_BITS 20
-/* R6: a first-hand counter further than this above the node's time, index and floor is refused. */
+/* R6: a node rejects a new write, as opposed to a copy, whose counter is more than this above its
+ * time, its index and its watermark. */
 #define KHO_COUNTER_AHEAD_MS (UINT64_C(24) * 60 * 60 * 1000)
 #define KHO_YEAR_MS          (KHO_COUNTER_AHEAD_MS * 1461 / 4)
-/* R6: a counter further than this above the node's time is refused, even in a copy, unless it is at
- * most KHO_COUNTER_STEP above the counter that the node has for the key. */
+/* R6: a node rejects even a copy whose counter is more than this above its time, unless the counter
+ * is at most KHO_COUNTER_STEP above the one that the node has for the key. */
 #define KHO_COUNTER_COPY_AHEAD_MS (100 * KHO_YEAR_MS)
 #define KHO_COUNTER_STEP          256u
-/* No write has a higher counter. It stands for 1 January 2200. */
+/* No write has a higher counter. It corresponds to 1 January 2200. */
 #define KHO_COUNTER_CEILING (UINT64_C(7258118400000) << KHO_COUNTER_TIME_BITS)
 
 struct version {
@@ -43,7 +45,7 @@ static inline struct version version_max(struct version a, struct version b)
     return version_compare(a, b) < 0 ? b : a;
 }
 
-/* The smallest counter of a millisecond. A wall time beyond the year 2248 saturates. */
+/* Returns the smallest counter of a millisecond. Times beyond the year 2248 saturate. */
 static inline uint64_t version_counter_at(uint64_t wall_ms)
 {
     uint64_t limit = KHO_COUNTER_MAX >> KHO_COUNTER_TIME_BITS;
@@ -57,7 +59,7 @@ static inline uint64_t version_counter_at(uint64_t wall_ms)
 static inline uint64_t version_counter_limit(uint64_t wall_ms, uint64_t known)
 {
     uint64_t by_clock = version_counter_at(wall_ms) + version_counter_at(KHO_COUNTER_COPY_AHEAD_MS);
-    uint64_t by_key = known + (KHO_PLANTED(limit_without_step) ? 0 : KHO_COUNTER_STEP);
+    uint64_t by_key = known + (KHO_MUTATION(limit_without_step) ? 0 : KHO_COUNTER_STEP);
     return kho_min(kho_max(by_clock, by_key), KHO_COUNTER_CEILING);
 }
 
@@ -70,20 +72,20 @@ static inline uint64_t version_counter_stored(uint64_t counter)
                                          : counter;
 }
 
-/* The counter of a put: above everything the majority has, above the floor, and
- * not below the lowest node time heard; `random` supplies the 20 low bits. Returns 0 when the
- * counters are used up (a record at KHO_COUNTER_MAX), which no clock of this era reaches. */
-static inline uint64_t version_stamp(uint64_t highest, uint64_t floor, uint64_t lowest_wall_ms,
-                                     uint64_t random)
+/* Returns the counter for a new write. It is above `highest`, the highest counter in the quorum,
+ * above the purge watermark, and not below the lowest time that a node reported. `random` supplies
+ * the low 20 bits. Returns 0 if no higher counter exists, which no realistic clock can cause. */
+static inline uint64_t version_next_counter(uint64_t highest, uint64_t watermark,
+                                            uint64_t lowest_wall_ms, uint64_t random)
 {
     uint64_t low_bits = random & ((1u << KHO_COUNTER_TIME_BITS) - 1);
     uint64_t counter = version_counter_at(lowest_wall_ms) | low_bits;
-    if (highest >= KHO_COUNTER_MAX || floor >= KHO_COUNTER_MAX)
+    if (highest >= KHO_COUNTER_MAX || watermark >= KHO_COUNTER_MAX)
         return 0;
     if (counter <= highest)
-        counter = highest + !KHO_PLANTED(stamp_not_above);
-    if (counter <= floor)
-        counter = floor + 1;
+        counter = highest + !KHO_MUTATION(version_not_above);
+    if (counter <= watermark)
+        counter = watermark + 1;
     return counter;
 }
 

@@ -1,170 +1,235 @@
 /* wire.h: the messages between a client and a node.
  *
- * A connection opens with one HELLO of 64 bytes from the client, answered by one of 128 bytes from
- * the shard that it names; the client sends nothing more until that answer is there. From then on
- * both sides send *frames*: a head of 64 bytes and a body, at most 256 KiB together. A request
- * carries many operations of one type; its answer names it by `request`. Answers come in any order,
- * and an answer may come as several frames: all but the last have KHO_FRAME_MORE. All integers are
- * little-endian. Reserved fields are sent as 0. A node refuses a frame in which one is not 0, but
- * ignores those of HELLO and of a map. Hashes are unseeded unless a seed is named.
+ * A connection starts with a 64-byte HELLO from the client. The shard that it names responds with a
+ * 128-byte HELLO, and the client sends nothing until then. After that, both sides send frames. A
+ * frame is a 64-byte header and a body, at most 256 KiB in total. A request carries many operations
+ * of one type, and its response has the same `request` id. Responses arrive in any order. A
+ * response may span several frames; all but the last have KHO_FRAME_MORE.
+ *
+ * All integers are little-endian. Reserved fields are sent as 0. A node rejects a frame with a
+ * nonzero reserved field, but ignores the reserved fields of HELLO and of a map. Hashes are
+ * unseeded unless a seed is named. ARCHITECTURE.md defines the terms and the rules R1 to R7.
  *
  * client/doc/protocol-limits.md gives the limit of every number in these messages, and
- * tests/unit/wire_vectors.txt has examples of their bytes.
+ * tests/unit/include/proto/wire_vectors.txt has examples of their bytes.
  *
- * HELLO, client to node (64)                  HELLO, node to client (128)
- *   off len field                               off len field
- *     0   4 magic "khoH"                          0   4 magic "khoH"
- *     4   2 protocol_min                          4   2 protocol   the one to speak
- *     6   2 protocol_max                          6   2 flags      KHO_HELLO_*
- *     8  16 cluster     zero: not known           8   4 status     0, or a code of error.h: then
- *    24   4 shard                                                  the node closes after this
- *    28   4 flags       KHO_CLIENT_*             12   4 shard_count
- *    32   8 epoch       of the client's map      16  16 cluster    zero: the node has no map
- *    40  16 reserved                             32  16 incarnation
- *    56   8 XXH3-64 of the 56 bytes before       48  16 boot       drawn at each start
- *                                                64   8 epoch      of the node's map, 0: none
- *                                                72   8 map_hash   bytes 32 to 39 of the map
- *                                                80   8 durable    the shard's durable sequence
- *                                                88   8 wall_ms
- *                                                96   8 features   KHO_FEATURE_*
- *                                               104  16 reserved
- *                                               120   8 XXH3-64 of the 120 bytes before
+ * HELLO from the client (64 bytes)
+ *   off len field
+ *     0   4 magic "khoH"
+ *     4   2 protocol_min
+ *     6   2 protocol_max
+ *     8  16 cluster      zero if the client does not know it yet
+ *    24   4 shard
+ *    28   4 flags        KHO_CLIENT_*
+ *    32   8 epoch        of the client's map
+ *    40  16 reserved
+ *    56   8 XXH3-64 of the 56 bytes before
  *
- * Frame head (64)
- *     0   4 length      of the whole frame, head included: 64 to 262,144
- *     4   1 type        enum wire_type; an answer has the type of its request
+ * HELLO from the node (128 bytes)
+ *     0   4 magic "khoH"
+ *     4   2 protocol     the version that both sides use
+ *     6   2 flags        KHO_HELLO_*
+ *     8   4 status       0, or a code of error.h, after which the node closes the connection
+ *    12   4 shard_count
+ *    16  16 cluster      zero if the node has no map
+ *    32  16 incarnation  the id of the node's data directory
+ *    48  16 boot         a random id that changes at each start
+ *    64   8 epoch        of the node's map; 0 if it has none
+ *    72   8 map_hash     bytes 32 to 39 of the map
+ *    80   8 durable      the shard's durable sequence
+ *    88   8 wall_ms      the node's time in milliseconds since 1970
+ *    96   8 features     KHO_FEATURE_*
+ *   104  16 reserved
+ *   120   8 XXH3-64 of the 120 bytes before
+ *
+ * Frame header (64 bytes)
+ *     0   4 length      of the whole frame, including the header: 64 to 262,144
+ *     4   1 type        enum wire_type; a response has the type of its request
  *     5   1 flags       KHO_FRAME_*
- *     6   2 count       of entries in the body
+ *     6   2 count       the number of entries in the body
  *     8   8 checksum    XXH3-64 of the body, even an empty one, with a seed. The seed is the
- *                       XXH3-64 of 56 bytes: bytes 0 to 7 of this head, then bytes 16 to 63
- *    16   8 request     chosen by the client, unique among its requests under way
- *    24   8 epoch       request: of the map it was asked under; answer: of the node's map
- *    32   8 map_hash    the same map's
- *    40  16 cluster     request: the cluster's id
- *        or, answer:    40 8 wall_ms of the node, 48 8 durable sequence of the shard
- *    56   4 status      answer: 0, or why the whole request was refused; then count is 0 and the
- *                       body is empty, or, for KHO_EEPOCHOLD, the node's map
+ *                       XXH3-64 of 56 bytes: bytes 0 to 7 of this header, then bytes 16 to 63
+ *    16   8 request     an id that is unique among the client's requests in flight
+ *    24   8 epoch       of the sender's map
+ *    32   8 map_hash    of the sender's map
+ *    40  16 cluster     in a request: the cluster's id
+ *    40   8 wall_ms     in a response: the node's time
+ *    48   8 durable     in a response: the shard's durable sequence
+ *    56   4 status      in a response: 0, or why the whole request was rejected. After a rejection,
+ *                       count is 0 and the body is empty, except that KHO_EEPOCHOLD carries the
+ *                       node's map
  *    60   4 reserved
  *
- * HELLO, MAP and MAP_PUSH are exempt from the check of epoch and cluster; STATUS from that of the
- * epoch.
+ * A node checks the cluster and epoch of every request (R5). HELLO, MAP and MAP_PUSH are exempt
+ * from both checks, and STATUS is exempt from the epoch check.
  *
- * Bodies (request -> answer). Entries follow one another without padding. A record's value may have
- * been compressed by its writer (record.h, codec 1), wherever a record stands: all that speak this
- * protocol take it, nodes give it back as it came, and readers unpack it. The lengths of a record
- * and of its DATA frames are those of the bytes sent.
- *   PROBE   ask { collection 4, partition 4, hash_low 8, hash_high 8 } x count
- *        -> { counter 8, writer 4, state 1, reserved 3, floor 8, drops 8 } x count, same order.
- *           Serves the stamp of a put and the votes of a get: an index look-up, no disk. `state`
- *           is enum wire_state; `floor` and `drops` are the partition's (R7).
- *   WRITE   { record } x count, or, with KHO_FRAME_COPY (write-back or repair: an existing
- *           version, R6), { drops 8, record } x count: the drop number that this node told before
- *           the source was read (R7). The values of all records have at most KHO_FRAME_VALUES_MAX
- *           bytes uncompressed: as many as one may have
- *        -> { status 4, reserved 4 } x count, same order: 0 is a durable acknowledgement
- *   WRITE_LARGE  as WRITE with count 1, but the body ends before the value; the value follows in
- *           DATA frames of the same request id, the last without KHO_FRAME_MORE -> as WRITE.
- *           Mandatory where the frame would pass 256 KiB.
- *   WRITE_BLOCKS  as WRITE, with the records compressed by the client, once for all replicas: {
- *           raw_len 4, stored_len 4, records 4, reserved 4, LZ4 block of stored_len bytes } once
- *           or more. A block unpacks to `records` records end to end, raw_len bytes of them (at
- *           most KHO_BLOCK_RAW_MAX), none of which is compressed by itself; all of a frame to at
- *           most KHO_FRAME_RAW_MAX. `count` is of records, in all blocks. A node stores a block
- *           as it came where it takes all that is in it. With KHO_FRAME_COPY the records are
- *           existing versions, which came from a PULL; no drop numbers are told, and what would
- *           need one (R7: a key that isn't here, at or below the floor of a partition whose
- *           tombstones were dropped) is refused with KHO_EDROPPED
- *        -> as WRITE
- *   READ    { collection 4, key_len 2, ask 2, partition 4, reserved 4, hash_low 8, hash_high 8,
- *           key } x count; `ask` is KHO_READ_*. With key_len 0 the record is named by its tag
- *           (the hash's upper 72 bits; listing and repair know no more), else by its key.
- *        -> { index 4, status 4, floor 8, drops 8, state 1, reserved 3, record_len 4, record }:
- *           in any order, over several frames; `index` says which entry it answers. status 0 with
- *           state PRESENT or TOMBSTONE: the record follows (its value left out, record_len
- *           shorter, if KHO_READ_HEAD asked so). status 0 with state ABSENT: no record. Other
- *           statuses (KHO_EUNKNOWN, KHO_EDAMAGED, -EIO): no vote, no record. A record that
- *           doesn't fit in a frame comes in a frame of its own with KHO_FRAME_LARGE: one entry
- *           whose record ends before the value; DATA frames of the same request id follow at
- *           once, the last with KHO_FRAME_LAST_DATA.
- *   LIST    { collection 4, partition_from 4, partition_to 4 (past the last), tag_low 1, ask 1,
- *             reserved 2, tag_high 8, limit 4, reserved 4 }, count 1
- *        -> each frame: { next_partition 4, next_tag_low 1, done 1, reserved 2, next_tag_high 8
- *           }, then { partition 4, writer 4, counter 8, tag_high 8, tag_low 1, state 1, reserved
- *           2, record_len 4, record } x count in order of (partition, tag). Records are sent only
- *           with ask KHO_LIST_RECORDS, and never those over 64 KiB uncompressed (record_len 0:
- *           READ them by tag). `next` (of the last frame) is where to go on; done 1: nothing is
- *           left in the range. KHO_FRAME_EPISODE: a damage episode is open in a partition of the
- *           range.
- *   DIGEST  { collection 4 (KHO_ALL: every one), partition_from 4, partition_to 4, reserved 4 }
- *        -> { collection 4, partition 4, count 8, bytes 8, sum 16, floor 8, drops 8, episode 8 }
- *           x count over several frames; empty tables are left out. `count` is of entries,
- *           tombstones included; `episode` is the id of an open one, or 0. Where an episode is
- *           open over a partition without records, an entry with collection KHO_ALL tells it.
- *   EPISODES  empty -> { id 8, kind 4, partitions 4, epoch 8, opened_ms 8, first_partition 4,
- *           reserved 4 } x count; partitions: how many are open; epoch: the node's when it opened
- *   EPISODE_CLOSE  { id 8, partition 4, accepted 4 } x count -> { status 4, reserved 4 } x count.
- *           accepted 1: nobody can show that nothing is lost there, and an admin goes on all the
- *           same; the node's log says so. KHO_EEPISODE: the request's epoch isn't above that in
- *           which the episode opened.
- *   FORGET  { collection 4, partition 4, hash_low 8, hash_high 8, counter 8, writer 4, accepted 4
- *           } x count -> { status 4, reserved 4 } x count: the node gives up a version whose
- *           value it lost, named by tag, since nobody else has it and it was never acknowledged,
- *           or (accepted 1) an admin goes on without it; until repair has closed the partition's
- *           episodes, that answers unknown. -ENOENT: the node has another version of the key, or
- *           the value; KHO_EBUSY: the key is being written; KHO_EEPISODE: no episode is open
- *           there, or one that opened in the request's epoch.
- *   TOMBSTONES  { collection 4, partition 4, counter 8 } x count -> { count 8, sum 16, floor 8,
- *           clean 8 } x count, same order: the table's tombstones at or below the counter, and the
- *           sum of a hash of each; up to where the partition's were dropped here; up to where they
- *           could be, as far as this node knows (R7); with KHO_ALL, where there are none, no
- *           further than that. At most KHO_TOMBSTONES_ASKS entries, each of which may look at a
- *           whole table; counter 0 doesn't.
- *   DROP    { partition 4, reserved 4, counter 8 } x count -> { status 4, reserved 4 } x count:
- *           the partition's tombstones up to there go, in all collections. KHO_EMALFORMED: above
- *           the map's floor. KHO_ENOTPURGEABLE: the counter is too recent by the node's clock, or
- *           there are such tombstones and the counter is above `clean`.
- *   NOTICE  Sent by the node without a request, and only to a client that set KHO_CLIENT_NOTICES.
- *           It has no body, and `request` is 0. Status 0 is a heartbeat: the node is alive, and
- *           the client's requests are being served or wait for their turn. Status KHO_ECONNLIMIT
- *           is an eviction: the node closes the connection and has carried out no request that it
- *           has not answered. The client must not connect again until it has a request to send.
- *   STATUS  empty -> { value 8 } x count, in the order of KHO_STATS; more may follow in time.
- *           With KHO_FEATURE_HEALTH the request may carry a report, { clock_skew_ms 8, epoch 8 },
- *           count 0: how far the node's clock is ahead of the cluster's time (signed; -2^63:
- *           unknown) and the cluster's epoch (0: unknown). Any value is accepted, because a
- *           report affects only the node's statistics and log.
- *   MAP     empty -> the node's map (count 1), or count 0 where it has none
- *   MAP_PUSH  { expected_epoch 8, expected_hash 8, decide 1, reserved 7, map }. decide 1: a
- *           change, compared with and swapped for the expected map, at its home node only
- *           (KHO_ENOTHOME); decide 0: a decided map, brought to a node that is behind. Answered
- *           once it is durable. KHO_EEPOCHOLD with the node's map: the node has a higher one, or
- *           the swap lost. decide 2 (KHO_FEATURE_RELAY): as 0, but relayed by any client. The node
- *           refuses a relayed map of an earlier term than its own (map.h) with KHO_ENOTHOME.
- *   FLUSH   empty -> empty, when all that was accepted before is durable
- *   LEASE   { holder 16, ttl_ms 4, reserved 4, name 40 }, count 1
- *        -> { held 1, reserved 3, left_ms 4, name 40 }, count 1: who repairs the cluster, of
- *           several programs that could. It is the holder's for ttl_ms where nobody else has it;
- *           ttl_ms 0 gives it back. held 0: another one's, `name`, for left_ms more. The shard
- *           that is asked keeps it in memory: it is advice, and nothing is refused for want of
- *           it. A ttl_ms above WIRE_LEASE_MS_MAX is shortened to that.
- *   PULL    { segment 8, offset 8, until 8, limit 4, frame 4, wanted 1 x partitions of the map,
- *           collection 4 or nothing }, count 1: small records of many partitions, in the order in
- *           which they lie on the disk: of all collections for a replica that lacks most of them,
- *           of one for a scan. `wanted` has a byte for each partition: records of collections
- *           with more copies than that are wanted, 255: none. The first page begins at segment 0,
- *           offset 0, until 0, others where the one before ended; who doesn't mind a record twice
- *           may raise `until`. A page looks at some `limit` bytes of the log; its frames unpack to
- *           at most `frame` each, at least KHO_BLOCK_RAW_MAX
- *        -> each frame: { segment 8, offset 8, until 8, looked 4, done 1, reserved 3 }, then
- *           blocks as in WRITE_BLOCKS; `count` is of their records. In the last frame stands
- *           where to go on and how many bytes were looked at; done 1: all that was there at the
- *           first page was (`until`: the durable sequence then). Not every record comes: those
- *           that are large, compressed by their writers, or were moved within the log meanwhile
- *           are left to LIST and READ. Pages of several requests take turns. KHO_EBUSY: too many
- *           wait (without KHO_FEATURE_SCAN: one is under way), or there is no memory for it.
- */
-#ifndef KHO_WIRE_H
-#define KHO_WIRE_H
+ * The bodies follow. Each field is shown with its length in bytes, and entries have no padding
+ * between them. In any message, a record's value may have been compressed by its writer (record.h,
+ * codec 1). Nodes return such a value as they received it, and readers decompress it. The lengths
+ * of a record and of its DATA frames count the bytes that are sent.
+ *
+ * PROBE looks keys up in the index, without disk I/O. It serves the version query of a put and the
+ * votes of a get. `state` is enum wire_state. `watermark` and `purge_generation` are those of the
+ * partition (R7).
+ *   request   { collection 4, partition 4, hash_low 8, hash_high 8 } x count
+ *   response  { counter 8, writer 4, state 1, reserved 3, watermark 8, purge_generation 8 }
+ *             x count, in the same order
+ *
+ * WRITE stores records. A status of 0 means that the record is durable. The values of one request
+ * total at most KHO_FRAME_VALUES_MAX bytes uncompressed. With KHO_FRAME_COPY, the records are
+ * existing versions from a write-back or repair (R6). Each then carries the purge generation that
+ * this node reported before the source replica was read (R7).
+ *   request   { record } x count; with KHO_FRAME_COPY, { purge_generation 8, record } x count
+ *   response  { status 4, reserved 4 } x count, in the same order
+ *
+ * WRITE_LARGE is a WRITE with count 1 whose body ends before the value. The value follows in DATA
+ * frames with the same request id; all but the last have KHO_FRAME_MORE. It is required if the
+ * frame would exceed 256 KiB. The response is that of WRITE.
+ *
+ * WRITE_BLOCKS is a WRITE whose records the client has compressed together, once for all replicas.
+ * A block decompresses to `records` consecutive records of raw_len bytes in total, at most
+ * KHO_BLOCK_RAW_MAX. None of them may be compressed individually. All blocks of a frame decompress
+ * to at most KHO_FRAME_RAW_MAX bytes, and `count` is their total number of records. If the node
+ * accepts every record of a block, it stores the block unchanged.
+ *   request   { raw_len 4, stored_len 4, records 4, reserved 4, LZ4 block of stored_len bytes },
+ *             once or more
+ *   response  as for WRITE
+ *
+ * With KHO_FRAME_COPY, the records of WRITE_BLOCKS are existing versions that came from a STREAM.
+ * They carry no purge generation, so the node rejects a record that would need one with
+ * KHO_EPURGED. That is a record whose key is absent and whose counter is at or below the watermark
+ * of a partition that has purged tombstones (R7).
+ *
+ * READ returns records. `mode` is KHO_READ_*. With key_len 0, the record is identified by its
+ * fingerprint (key.h), which is all that listing and repair know.
+ *   request   { collection 4, key_len 2, mode 2, partition 4, reserved 4, hash_low 8, hash_high 8,
+ *             key } x count
+ *   response  { index 4, status 4, watermark 8, purge_generation 8, state 1, reserved 3,
+ *             record_len 4, record } x count, in any order, over one or more frames
+ *
+ * `index` identifies the entry of the request. With status 0 and state PRESENT or TOMBSTONE, the
+ * record follows; KHO_READ_HEADER omits its value and shortens record_len. With status 0 and state
+ * ABSENT, no record follows. Any other status (KHO_EUNKNOWN, KHO_EDAMAGED, -EIO) has no record and
+ * is not a vote. A record that is too large for a frame is sent alone with KHO_FRAME_LARGE, in an
+ * entry that ends before the value. DATA frames with the same request id follow immediately, and
+ * the last has KHO_FRAME_LAST_DATA.
+ *
+ * LIST returns index entries in (partition, fingerprint) order. partition_to is exclusive.
+ *   request   { collection 4, partition_from 4, partition_to 4, fingerprint_low 1, mode 1,
+ *             reserved 2, fingerprint_high 8, limit 4, reserved 4 }, count 1
+ *   response  each frame has { next_partition 4, next_fingerprint_low 1, done 1, reserved 2,
+ *             next_fingerprint_high 8 }, then { partition 4, writer 4, counter 8,
+ *             fingerprint_high 8, fingerprint_low 1, state 1, reserved 2, record_len 4, record }
+ *             x count
+ *
+ * Records are included only with mode KHO_LIST_RECORDS. A record above 64 KiB uncompressed has
+ * record_len 0, and must be fetched with READ. The `next` fields of the last frame say where to
+ * continue, and `done` is 1 if the range is exhausted. KHO_FRAME_DAMAGED means that a partition in
+ * the range has a damage marker.
+ *
+ * DIGEST returns the digest of each non-empty table, that is, of each (collection, partition).
+ * Collection KHO_ALL selects all collections. The field `count` includes tombstones. `marker` is
+ * the id of the partition's damage marker, or 0. A partition that has a marker but no records is
+ * reported in an entry with collection KHO_ALL.
+ *   request   { collection 4, partition_from 4, partition_to 4, reserved 4 }
+ *   response  { collection 4, partition 4, count 8, bytes 8, sum 16, watermark 8,
+ *             purge_generation 8, marker 8 } x count, over one or more frames
+ *
+ * DAMAGE_MARKERS lists the shard's damage markers. `partitions` is the number of partitions in
+ * which the marker is still set, and `epoch` is the node's epoch when it was set.
+ *   request   empty
+ *   response  { id 8, kind 4, partitions 4, epoch 8, opened_ms 8, first_partition 4, reserved 4 }
+ *             x count
+ *
+ * MARKER_CLEAR clears a damage marker in a partition (R2). `accepted` is 1 if data may be lost and
+ * an admin has accepted that; the node logs it. The status is KHO_EDAMAGEMARKER unless the
+ * request's epoch is above the one in which the marker was set.
+ *   request   { id 8, partition 4, accepted 4 } x count
+ *   response  { status 4, reserved 4 } x count
+ *
+ * DISCARD makes the node give up a version, identified by fingerprint, whose value it has lost.
+ * Either no other replica has the version and it was never acknowledged, or an admin has accepted
+ * the loss (`accepted` 1). The partition then responds with unknown until repair has cleared its
+ * markers.
+ *   request   { collection 4, partition 4, hash_low 8, hash_high 8, counter 8, writer 4,
+ *             accepted 4 } x count
+ *   response  { status 4, reserved 4 } x count
+ *
+ * The status is -ENOENT if the node has the value or another version of the key, and KHO_EBUSY if
+ * the key is being written. It is KHO_EDAMAGEMARKER if the partition has no marker, or one that was
+ * set in the request's epoch.
+ *
+ * TOMBSTONES returns the number of a table's tombstones at or below `counter`, and the sum of their
+ * hashes. `watermark` is the counter up to which this node has purged the partition. `purgeable` is
+ * the counter up to which the node knows that purging is safe (R7). With collection KHO_ALL, it is
+ * at most `watermark` if the partition has no tombstones. A request has at most
+ * KHO_TOMBSTONES_ENTRIES_MAX entries, because each may scan a whole table unless its counter is 0.
+ *   request   { collection 4, partition 4, counter 8 } x count
+ *   response  { count 8, sum 16, watermark 8, purgeable 8 } x count, in the same order
+ *
+ * PURGE removes a partition's tombstones up to `counter`, in all collections. The status is
+ * KHO_EMALFORMED if the counter is above the map's watermark. It is KHO_ENOTPURGEABLE if the
+ * counter is too recent by the node's clock, or if there are such tombstones and the counter is
+ * above `purgeable`.
+ *   request   { partition 4, reserved 4, counter 8 } x count
+ *   response  { status 4, reserved 4 } x count
+ *
+ * NOTICE is sent by the node without a request, and only to a client that set KHO_CLIENT_NOTICES.
+ * It has no body, and `request` is 0. Status 0 is a heartbeat: the node is alive, and the client's
+ * requests are being served or are queued. Status KHO_ECONNLIMIT is an eviction: the node closes
+ * the connection, and has executed no request to which it has not responded. The client must not
+ * reconnect until it has a request to send.
+ *
+ * STATUS returns the shard's statistics. With KHO_FEATURE_HEALTH, the request may carry a report.
+ * clock_skew_ms says how far the node's clock is ahead of the cluster's time (signed; -2^63 if
+ * unknown), and `epoch` is the cluster's epoch (0 if unknown). Any values are accepted, because a
+ * report affects only the node's statistics and log.
+ *   request   empty, or { clock_skew_ms 8, epoch 8 }; count 0
+ *   response  { value 8 } x count, in the order of KHO_STATS; newer nodes may send more
+ *
+ * MAP has an empty request. The response is the node's map with count 1, or is empty with count 0
+ * if the node has no map.
+ *
+ * MAP_PUSH gives the node a map. The node responds when the map is durable. It responds with
+ * KHO_EEPOCHOLD and its own map if that is newer, or if the compare-and-swap fails.
+ *   request   { expected_epoch 8, expected_hash 8, commit 1, reserved 7, map }
+ *   commit 0  The map is already committed, and the node is behind.
+ *   commit 1  The node commits the map if its current one is the expected one. A node that is not
+ *             the map authority responds with KHO_ENOTAUTHORITY.
+ *   commit 2  Like 0, but relayed by any client (KHO_FEATURE_RELAY). The node rejects a map of an
+ *             earlier term than its own (map.h) with KHO_ENOTAUTHORITY.
+ *
+ * FLUSH has an empty request. The node sends an empty response when all writes that it accepted
+ * earlier are durable.
+ *
+ * LEASE selects one of several repair daemons. `holder` gets the lease for ttl_ms unless another
+ * holder has it, and ttl_ms 0 releases it. A ttl_ms above WIRE_LEASE_MS_MAX is shortened to that.
+ * If `held` is 0, the holder called `name` has the lease for another left_ms. The lease is
+ * advisory: the shard keeps it only in memory, and no request requires it.
+ *   request   { holder 16, ttl_ms 4, reserved 4, name 40 }, count 1
+ *   response  { held 1, reserved 3, left_ms 4, name 40 }, count 1
+ *
+ * STREAM returns one page of small records from many partitions, in disk order. A backfill streams
+ * all collections, and a scan streams one.
+ *   request   { segment 8, offset 8, until 8, limit 4, frame 4, wanted 1 x partitions of the map,
+ *             optional collection 4 }, count 1
+ *   response  each frame has { segment 8, offset 8, until 8, scanned 4, done 1, reserved 3 }, then
+ *             blocks as in WRITE_BLOCKS; `count` is their number of records
+ *
+ * `wanted` has one byte per partition. It selects the collections that have more replicas than its
+ * value, so 255 selects none. The first page starts with segment, offset and until 0. Each later
+ * page starts where the previous one ended; a client that tolerates duplicates may raise `until`. A
+ * page scans about `limit` bytes of the log. Each frame decompresses to at most `frame` bytes,
+ * which must be at least KHO_BLOCK_RAW_MAX.
+ *
+ * The last frame says where to continue and how many bytes were scanned. `until` is the durable
+ * sequence at the time of the first page, and `done` is 1 when the stream has reached it. A stream
+ * omits records that are large, were compressed by their writers, or have moved within the log
+ * meanwhile; the client gets those with LIST and READ. Concurrent requests are served one page at a
+ * time. The status is KHO_EBUSY if the node lacks memory or too many requests are waiting. A node
+ * without KHO_FEATURE_SCAN allows only one at a time. */
+#ifndef KHO_PROTO_WIRE_H
+#define KHO_PROTO_WIRE_H
 
 #include <base/base.h>
 #include <kho/error.h>
@@ -172,59 +237,58 @@
 #include <proto/record.h>
 #include <proto/version.h>
 
-#define KHO_PROTOCOL          1u
-#define KHO_HELLO_MAGIC       0x486F686Bu /* "khoH" */
-#define KHO_HELLO_CLIENT_SIZE 64u
-#define KHO_HELLO_NODE_SIZE   128u
-#define KHO_FRAME_HEAD        64u
-#define KHO_FRAME_MAX         (256u << 10)
-#define KHO_FRAME_ENTRIES_MAX 4096u
-#define KHO_FRAME_RAW_MAX     KHO_FRAME_MAX /* of WRITE_BLOCKS, uncompressed */
-#define KHO_FRAME_VALUES_MAX  KHO_VALUE_MAX /* of WRITE, uncompressed */
-#define KHO_TOMBSTONES_ASKS   16u
-#define KHO_LIST_RECORD_MAX   (64u << 10)
-#define KHO_ALL               0xFFFFFFFFu
-#define WIRE_LEASE_MS_MAX     60000u
-#define WIRE_DURABLE_MAX      (UINT64_C(1) << 56) /* no log reaches this sequence */
-#define KHO_PULL_NOTHING      255u                /* of a partition: nothing of it is wanted */
+#define KHO_PROTOCOL               1u
+#define KHO_HELLO_MAGIC            0x486F686Bu /* "khoH" */
+#define KHO_HELLO_CLIENT_SIZE      64u
+#define KHO_HELLO_NODE_SIZE        128u
+#define KHO_FRAME_HEADER           64u
+#define KHO_FRAME_MAX              (256u << 10)
+#define KHO_FRAME_ENTRIES_MAX      4096u
+#define KHO_FRAME_RAW_MAX          KHO_FRAME_MAX /* limit on the uncompressed size of a WRITE_BLOCKS */
+#define KHO_FRAME_VALUES_MAX       KHO_VALUE_MAX /* limit on the uncompressed values of a WRITE */
+#define KHO_TOMBSTONES_ENTRIES_MAX 16u
+#define KHO_LIST_RECORD_MAX        (64u << 10)
+#define KHO_ALL                    0xFFFFFFFFu
+#define WIRE_LEASE_MS_MAX          60000u
+#define WIRE_DURABLE_MAX           (UINT64_C(1) << 56) /* no log reaches this sequence */
+#define KHO_STREAM_NOTHING         255u                /* in `wanted`: skip this partition */
 
 /* HELLO flags of a client. A node ignores the flags that it does not know. */
 #define KHO_CLIENT_NOTICES 1u /* the client accepts NOTICE frames */
 #define KHO_CLIENT_ADMIN   2u /* the client may use a connection that is reserved for admins */
 
 /* HELLO flags of a node. */
-#define KHO_HELLO_SUSPECT  1u /* an episode of the whole shard is open (R3) */
-#define KHO_HELLO_READONLY 2u /* a write to disk failed (R4) */
-#define KHO_HELLO_EPISODE                                                                          \
-    4u /* some episode is open: a durable sequence that went back is known                         \
-        */
+#define KHO_HELLO_SUSPECT  1u /* a damage marker covers the whole shard (R3) */
+#define KHO_HELLO_READONLY 2u /* a disk write failed (R4) */
+#define KHO_HELLO_DAMAGED                                                                          \
+    4u /* A damage marker is set. This explains a durable sequence that has decreased. */
 
-/* What a node can do that older ones can't: what is missing isn't asked of it. */
-#define KHO_FEATURE_LEASE      1u   /* LEASE */
-#define KHO_FEATURE_ACCEPT     2u   /* `accepted` in EPISODE_CLOSE and FORGET */
-#define KHO_FEATURE_PULL       4u   /* PULL, and WRITE_BLOCKS of copies */
-#define KHO_FEATURE_SCAN       8u   /* PULL of one collection */
+/* Features that older nodes lack. A client uses only those that the node announces. */
+#define KHO_FEATURE_LEASE      1u   /* the LEASE request */
+#define KHO_FEATURE_ACCEPT     2u   /* `accepted` in MARKER_CLEAR and DISCARD */
+#define KHO_FEATURE_STREAM     4u   /* STREAM, and WRITE_BLOCKS with KHO_FRAME_COPY */
+#define KHO_FEATURE_SCAN       8u   /* STREAM of one collection */
 #define KHO_FEATURE_RELAY      16u  /* MAP_PUSH of a relayed map */
 #define KHO_FEATURE_LONG_HOSTS 64u  /* reads map format 5 */
-#define KHO_FEATURE_HEALTH     128u /* a report in STATUS */
+#define KHO_FEATURE_HEALTH     128u /* a report in the STATUS request */
 #define KHO_FEATURES                                                                               \
-    (KHO_FEATURE_LEASE | KHO_FEATURE_ACCEPT | KHO_FEATURE_PULL | KHO_FEATURE_SCAN |                \
+    (KHO_FEATURE_LEASE | KHO_FEATURE_ACCEPT | KHO_FEATURE_STREAM | KHO_FEATURE_SCAN |              \
      KHO_FEATURE_RELAY | KHO_FEATURE_LONG_HOSTS | KHO_FEATURE_HEALTH)
 
 /* Frame flags. */
-#define KHO_FRAME_MORE      1u  /* more frames of this answer, or of this value, follow */
-#define KHO_FRAME_COPY      2u  /* WRITE: an existing version, with drop numbers; WRITE_BLOCKS */
-#define KHO_FRAME_SUSPECT   4u  /* answer: the shard is suspect; this is no vote (R3) */
-#define KHO_FRAME_LARGE     8u  /* READ answer: the value follows in DATA frames */
+#define KHO_FRAME_MORE      1u  /* more frames of this response or value follow */
+#define KHO_FRAME_COPY      2u  /* WRITE, WRITE_BLOCKS: the records are existing versions */
+#define KHO_FRAME_SUSPECT   4u  /* response: the shard is suspect, so this is not a vote (R3) */
+#define KHO_FRAME_LARGE     8u  /* READ response: the value follows in DATA frames */
 #define KHO_FRAME_LAST_DATA 16u /* DATA: the value ends with this frame */
-#define KHO_FRAME_EPISODE   32u /* LIST answer: an episode is open in the range */
-#define KHO_FRAME_QUIET     64u /* answer: nobody put or got records by their keys in KHO_QUIET_NS */
+#define KHO_FRAME_DAMAGED   32u /* LIST response: the range has a damage marker */
+#define KHO_FRAME_QUIET     64u /* response: no put or get by key within the last KHO_QUIET_NS */
 #define KHO_QUIET_NS        1000000000ull
 
 #define KHO_READ_RECORD  0u
-#define KHO_READ_HEAD    1u
+#define KHO_READ_HEADER  1u
 #define KHO_LIST_RECORDS 1u
-#define KHO_PUSH_RELAY   2u /* `decide` of MAP_PUSH */
+#define KHO_PUSH_RELAY   2u /* a value of `commit` in MAP_PUSH */
 
 enum wire_type {
     WIRE_PROBE = 1,
@@ -235,34 +299,34 @@ enum wire_type {
     WIRE_READ = 6,
     WIRE_LIST = 7,
     WIRE_DIGEST = 8,
-    WIRE_EPISODES = 9,
-    WIRE_EPISODE_CLOSE = 10,
+    WIRE_DAMAGE_MARKERS = 9,
+    WIRE_MARKER_CLEAR = 10,
     WIRE_STATUS = 11,
     WIRE_MAP = 12,
     WIRE_MAP_PUSH = 13,
     WIRE_FLUSH = 14,
-    WIRE_FORGET = 15,
+    WIRE_DISCARD = 15,
     WIRE_LEASE = 16,
     WIRE_TOMBSTONES = 17,
-    WIRE_DROP = 18,
-    WIRE_PULL = 19,
+    WIRE_PURGE = 18,
+    WIRE_STREAM = 19,
     WIRE_NOTICE = 20,
     WIRE_TYPE_END
 };
 
-/* What a replica knows of a key. */
+/* The state of a key on one replica. */
 enum wire_state {
     WIRE_ABSENT = 0,
     WIRE_PRESENT = 1,
     WIRE_TOMBSTONE = 2,
-    WIRE_VALUE_UNKNOWN = 3, /* version known and a vote, the value is damaged (R2) */
-    WIRE_UNKNOWN = 4        /* no vote: an episode hides what the replica may have lost */
+    WIRE_VALUE_UNKNOWN = 3, /* the version is known and is a vote, but the value is damaged (R2) */
+    WIRE_UNKNOWN = 4        /* not a vote: the partition is damaged and may have lost versions */
 };
 
-enum wire_episode_kind {
-    WIRE_EPISODE_SUSPECT = 1, /* the log's tail was neither whole nor plainly torn (R3) */
-    WIRE_EPISODE_ROT = 2,     /* damaged blocks (R2) */
-    WIRE_EPISODE_WIPED = 3    /* the folder was made anew and readmitted */
+enum wire_marker_kind {
+    WIRE_MARKER_SUSPECT = 1,    /* the log's tail was neither complete nor clearly torn (R3) */
+    WIRE_MARKER_CORRUPTION = 2, /* blocks are corrupt (R2) */
+    WIRE_MARKER_WIPED = 3       /* the data directory was reinitialised and readmitted */
 };
 
 /* The thresholds of the health statistics; see node/doc/health.md. */
@@ -271,48 +335,48 @@ enum wire_episode_kind {
 #define KHO_MAP_LAG_MS         2000u
 #define KHO_CLOCK_SKEW_UNKNOWN INT64_MIN
 
-/* The numbers that STATUS answers: X(name, sentence). Only ever add at the end. */
+/* The statistics in a STATUS response: X(name, description). Add new ones only at the end. */
 #define KHO_STATS(X)                                                                               \
-    X(records, "index entries, tombstones included")                                               \
-    X(tombstones, "index entries that are deletes")                                                \
-    X(value_bytes, "bytes of records as written, before compression")                              \
+    X(records, "index entries, including tombstones")                                              \
+    X(tombstones, "index entries that mark deleted keys")                                          \
+    X(value_bytes, "bytes of records before compression")                                          \
     X(segments, "segment files")                                                                   \
     X(segment_bytes, "bytes of the log in use, in all segments")                                   \
     X(commits, "commits made durable since start")                                                 \
-    X(commit_bytes, "bytes of those commits, padding included")                                    \
-    X(written, "records stored since start")                                                       \
+    X(commit_bytes, "bytes committed since start, including padding")                              \
+    X(records_written, "records stored since start")                                               \
     X(reads, "records read since start")                                                           \
     X(disk_reads, "reads that went to the disk since start")                                       \
-    X(cache_hits, "reads that the block cache answered since start")                               \
-    X(memory_bytes, "memory in use by index, buffers and cache")                                   \
-    X(memory_max, "the bound on it")                                                               \
-    X(index_bytes, "memory in use by the index")                                                   \
+    X(cache_hits, "reads served from the block cache since start")                                 \
+    X(memory_bytes, "memory used by the index, buffers and cache")                                 \
+    X(memory_max, "the memory limit in bytes")                                                     \
+    X(index_bytes, "memory used by the index")                                                     \
     X(connections, "open connections")                                                             \
-    X(disk_free, "free bytes of the folder's file system at the last look")                        \
-    X(damaged_blocks, "damaged blocks known")                                                      \
-    X(values_unknown, "index entries whose value is damaged")                                      \
-    X(episodes, "open damage episodes")                                                            \
-    X(episode_partitions, "partitions in which an episode is open")                                \
-    X(suspect, "1 if the shard is suspect")                                                        \
-    X(readonly, "1 if a disk write failed and the shard takes no more")                            \
-    X(durable, "durable sequence")                                                                 \
-    X(epoch, "epoch of the map")                                                                   \
-    X(recovery_ms, "how long the last start read the log")                                         \
-    X(refused, "requests refused since start")                                                     \
+    X(disk_free, "free bytes in the data directory's file system at the last check")               \
+    X(damaged_blocks, "blocks known to be damaged")                                                \
+    X(damaged_values, "index entries whose value is damaged")                                      \
+    X(damage_markers, "damage markers that repair has not cleared yet")                            \
+    X(damaged_partitions, "partitions that have a damage marker")                                  \
+    X(suspect, "1 if the end of the shard's log is in doubt, so that its responses are not votes") \
+    X(readonly, "1 if a disk write failed and the shard refuses writes")                           \
+    X(durable_sequence, "sequence number of the last durable commit")                              \
+    X(epoch, "epoch of the cluster map")                                                           \
+    X(recovery_ms, "time that the last start spent reading the log")                               \
+    X(requests_refused, "requests refused since start")                                            \
     X(sealed_bytes, "bytes of segment files that are full")                                        \
-    X(dead_bytes, "bytes of those that nobody needs any more: overwritten, or padding")            \
-    X(compacted_segments, "segments that compaction gave back since start")                        \
-    X(compacted_in, "bytes of segments that compaction read since start")                          \
-    X(compacted_out, "bytes of records that it copied, uncompressed")                              \
+    X(dead_bytes, "overwritten records and padding in full segments, in bytes")                    \
+    X(compacted_segments, "segments that compaction freed since start")                            \
+    X(compaction_read_bytes, "bytes of segments that compaction read since start")                 \
+    X(compaction_copied_bytes, "uncompressed bytes of records that compaction copied since start") \
     X(zeroed_bytes, "bytes of zeros written into new segments since start")                        \
     X(footer_bytes, "bytes of footers written since start")                                        \
     X(scrubbed_bytes, "bytes of segments that the scrub read since start")                         \
-    X(scrub_age, "seconds since the scrub read the segment that waits longest for it")             \
-    X(recycled_segments, "segments whose files became new ones since start")                       \
-    X(as_written, "bytes of small records that wait to be put in the order of partitions")         \
-    X(disk_full, "1 if the disk has no room for a new record, not even from a repair")             \
-    X(memory_full, "1 if new keys are refused for want of memory, or just were")                   \
-    X(disk_low, "1 if less than the reserve is free: users' writes are refused")                   \
+    X(scrub_age, "seconds since the least recently scrubbed segment was scrubbed")                 \
+    X(recycled_segments, "segment files reused since start")                                       \
+    X(unclustered_bytes, "bytes of small records that are not yet sorted by partition")            \
+    X(disk_full, "1 if the disk has no space for new records, even those from a repair")           \
+    X(memory_full, "1 if new keys are refused, or were just refused, for lack of memory")          \
+    X(disk_low, "1 if free disk space is below the reserve, so that user writes are refused")      \
     X(disk_stalled_ms, "how long a disk operation has been waiting, if 10 s or more")              \
     X(writes_stalled_ms,                                                                           \
       "how long writes have waited although the disk responds, if 10 s or more")                   \
@@ -352,8 +416,8 @@ struct wire_hello_node {
     uint64_t features;
 };
 
-/* A frame's head, decoded. `cluster` belongs to requests, `wall_ms` and `durable` to answers. */
-struct wire_head {
+/* A decoded frame header. Requests use `cluster`; responses use `wall_ms` and `durable`. */
+struct wire_header {
     uint32_t length;
     uint8_t type;
     uint8_t flags;
@@ -368,107 +432,107 @@ struct wire_head {
 };
 
 enum {
-    WIRE_PROBE_ASK = 24,
-    WIRE_PROBE_ANSWER = 32,
-    WIRE_STATUS_ANSWER = 8, /* of WRITE, EPISODE_CLOSE, FORGET and DROP */
-    WIRE_DROPS = 8,         /* before each record of a COPY */
-    WIRE_BLOCK_HEAD = 16,   /* of WRITE_BLOCKS */
-    WIRE_READ_ASK = 32,
-    WIRE_READ_ANSWER = 32,
-    WIRE_LIST_ASK = 32,
-    WIRE_LIST_HEAD = 16,
+    WIRE_PROBE_REQUEST = 24,
+    WIRE_PROBE_RESPONSE = 32,
+    WIRE_STATUS_RESPONSE = 8,  /* for WRITE, MARKER_CLEAR, DISCARD and PURGE */
+    WIRE_PURGE_GENERATION = 8, /* precedes each record with KHO_FRAME_COPY */
+    WIRE_BLOCK_HEADER = 16,    /* in WRITE_BLOCKS */
+    WIRE_READ_REQUEST = 32,
+    WIRE_READ_RESPONSE = 32,
+    WIRE_LIST_REQUEST = 32,
+    WIRE_LIST_HEADER = 16,
     WIRE_LIST_ENTRY = 32,
-    WIRE_DIGEST_ASK = 16,
+    WIRE_DIGEST_REQUEST = 16,
     WIRE_DIGEST_ENTRY = 64,
-    WIRE_EPISODE_ENTRY = 40,
-    WIRE_EPISODE_CLOSE_ASK = 16,
-    WIRE_FORGET_ASK = 40,
-    WIRE_TOMBSTONES_ASK = 16,
-    WIRE_TOMBSTONES_ANSWER = 40,
-    WIRE_DROP_ASK = 16,
+    WIRE_MARKER_ENTRY = 40,
+    WIRE_MARKER_CLEAR_REQUEST = 16,
+    WIRE_DISCARD_REQUEST = 40,
+    WIRE_TOMBSTONES_REQUEST = 16,
+    WIRE_TOMBSTONES_RESPONSE = 40,
+    WIRE_PURGE_REQUEST = 16,
     WIRE_STAT_VALUE = 8,
     WIRE_HEALTH_REPORT = 16,
     WIRE_LEASE_NAME = 40,
-    WIRE_LEASE_ASK = 64,
-    WIRE_LEASE_ANSWER = 48,
-    WIRE_MAP_PUSH_HEAD = 24,
-    WIRE_PULL_ASK = 32,       /* before the partitions */
-    WIRE_PULL_COLLECTION = 4, /* behind them */
-    WIRE_PULL_HEAD = 32
+    WIRE_LEASE_REQUEST = 64,
+    WIRE_LEASE_RESPONSE = 48,
+    WIRE_MAP_PUSH_HEADER = 24,
+    WIRE_STREAM_REQUEST = 32,   /* the part before `wanted` */
+    WIRE_STREAM_COLLECTION = 4, /* the optional part after `wanted` */
+    WIRE_STREAM_HEADER = 32
 };
 
-struct wire_probe_ask {
+struct wire_probe_request {
     uint32_t collection;
     uint32_t partition;
     struct key_hash hash;
 };
-struct wire_probe_answer {
+struct wire_probe_response {
     struct version version;
     uint8_t state; /* enum wire_state */
-    uint64_t floor;
-    uint64_t drops;
+    uint64_t watermark;
+    uint64_t purge_generation;
 };
-struct wire_block_head {
+struct wire_block_header {
     uint32_t raw_len;
     uint32_t stored_len;
     uint32_t records;
 };
-struct wire_forget_ask {
+struct wire_discard_request {
     uint32_t collection;
     uint32_t partition;
     struct key_hash hash;
     struct version version;
     bool accepted;
 };
-struct wire_tombstones_ask {
+struct wire_tombstones_request {
     uint32_t collection;
     uint32_t partition;
     uint64_t counter;
 };
-struct wire_tombstones_answer {
+struct wire_tombstones_response {
     uint64_t count;
     uint64_t sum_low;
     uint64_t sum_high;
-    uint64_t floor;
-    uint64_t clean;
+    uint64_t watermark;
+    uint64_t purgeable;
 };
-struct wire_drop_ask {
+struct wire_purge_request {
     uint32_t partition;
     uint64_t counter;
 };
-struct wire_read_ask {
+struct wire_read_request {
     uint32_t collection;
     uint16_t key_len;
-    uint16_t ask;
+    uint16_t mode;
     uint32_t partition;
     struct key_hash hash;
     const uint8_t *key;
 };
-struct wire_read_answer {
+struct wire_read_response {
     uint32_t index;
     int32_t status;
-    uint64_t floor;
-    uint64_t drops;
+    uint64_t watermark;
+    uint64_t purge_generation;
     uint8_t state;
     uint32_t record_len;
 };
-struct wire_list_ask {
+struct wire_list_request {
     uint32_t collection;
     uint32_t partition_from;
     uint32_t partition_to;
-    struct key_tag tag;
-    uint8_t ask;
+    struct key_fingerprint fingerprint;
+    uint8_t mode;
     uint32_t limit;
 };
-struct wire_list_head {
+struct wire_list_header {
     uint32_t next_partition;
-    struct key_tag next_tag;
+    struct key_fingerprint next_fingerprint;
     bool done;
 };
 struct wire_list_entry {
     uint32_t partition;
     struct version version;
-    struct key_tag tag;
+    struct key_fingerprint fingerprint;
     uint8_t state;
     uint32_t record_len;
 };
@@ -479,44 +543,44 @@ struct wire_digest_entry {
     uint64_t bytes;
     uint64_t sum_low;
     uint64_t sum_high;
-    uint64_t floor;
-    uint64_t drops;
-    uint64_t episode;
+    uint64_t watermark;
+    uint64_t purge_generation;
+    uint64_t marker;
 };
 struct wire_health_report {
     int64_t clock_skew_ms;
     uint64_t epoch;
 };
-struct wire_lease_ask {
+struct wire_lease_request {
     struct kho_id holder;
     uint32_t ttl_ms;
-    char name[WIRE_LEASE_NAME]; /* filled up with zeros; it may have none at the end */
+    char name[WIRE_LEASE_NAME]; /* padded with zeros; not terminated if it is full */
 };
-struct wire_lease_answer {
+struct wire_lease_response {
     bool held;
     uint32_t left_ms;
     char name[WIRE_LEASE_NAME];
 };
-/* Where a pull has come to. */
-struct wire_pull_place {
+/* The position of a stream in the log. */
+struct wire_stream_position {
     uint64_t segment;
     uint64_t offset;
-    uint64_t until; /* the last sequence that belongs to it */
+    uint64_t until; /* the last commit sequence that the stream includes */
 };
-struct wire_pull_ask {
-    struct wire_pull_place from;
+struct wire_stream_request {
+    struct wire_stream_position from;
     uint32_t limit;
     uint32_t frame;
-    /* What stands behind the WIRE_PULL_ASK bytes says: */
-    bool everywhere;     /* `wanted` is 0 for all partitions */
-    uint32_t collection; /* 0: all */
+    /* These are derived from the bytes after the first WIRE_STREAM_REQUEST. */
+    bool all_partitions; /* `wanted` is 0 for every partition */
+    uint32_t collection; /* 0 for all collections */
 };
-struct wire_pull_head {
-    struct wire_pull_place next;
-    uint32_t looked;
+struct wire_stream_header {
+    struct wire_stream_position next;
+    uint32_t scanned;
     bool done;
 };
-struct wire_episode {
+struct wire_marker {
     uint64_t id;
     uint32_t kind;
     uint32_t partitions;

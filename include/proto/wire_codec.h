@@ -1,10 +1,10 @@
-/* wire_codec.h: turns the messages of wire.h into bytes and back.
+/* wire_codec.h: encodes and decodes the messages of wire.h.
  *
- * Decoders take bytes that nobody has checked: they say how many belong to a message, or why it is
- * none. Those without a result read a fixed size (the enum in wire.h), which the caller has shown
- * to be there, and leave it to the caller what the numbers in it may be. */
-#ifndef KHO_WIRE_CODEC_H
-#define KHO_WIRE_CODEC_H
+ * Decoders take untrusted bytes. A decoder with a length parameter returns the size of the message,
+ * or an error. The others read a fixed size (see the enum in wire.h). The caller must check that
+ * this many bytes are available, and must validate the decoded numbers. */
+#ifndef KHO_PROTO_WIRE_CODEC_H
+#define KHO_PROTO_WIRE_CODEC_H
 
 #include <base/hash.h>
 #include <proto/wire.h>
@@ -30,7 +30,7 @@ static inline void wire_hello_client_encode(const struct wire_hello_client *h, u
     kho_store64(to + 32, h->epoch);
     kho_store64(to + 56, XXH3_64bits(to, 56));
 }
-/* 0, KHO_EMALFORMED (not a HELLO, or a hash that differs), or KHO_EVERSION (no common protocol). */
+/* Returns 0, KHO_EMALFORMED (wrong magic or checksum) or KHO_EVERSION (no common protocol). */
 static inline int wire_hello_client_decode(const uint8_t *from, struct wire_hello_client *ret)
 {
     if (kho_load32(from) != KHO_HELLO_MAGIC || kho_load64(from + 56) != XXH3_64bits(from, 56))
@@ -95,63 +95,62 @@ static inline int wire_hello_node_decode(const uint8_t *from, struct wire_hello_
 static inline uint64_t wire_checksum_apart(const uint8_t *frame, const uint8_t *body,
                                            size_t body_len)
 {
-    /* Head without its checksum (56 bytes gathered), then the body, seeded with the head's hash. */
-    uint8_t head[KHO_FRAME_HEAD - 8];
-    memcpy(head, frame, 8);
-    memcpy(head + 8, frame + 16, KHO_FRAME_HEAD - 16);
-    uint64_t hash = XXH3_64bits(head, sizeof head);
+    /* The hash of the header without its checksum field (56 bytes) seeds the hash of the body. */
+    uint8_t header[KHO_FRAME_HEADER - 8];
+    memcpy(header, frame, 8);
+    memcpy(header + 8, frame + 16, KHO_FRAME_HEADER - 16);
+    uint64_t hash = XXH3_64bits(header, sizeof header);
     return XXH3_64bits_withSeed(body, body_len, hash);
 }
 static inline uint64_t wire_checksum(const uint8_t *frame, size_t length)
 {
-    return wire_checksum_apart(frame, frame + KHO_FRAME_HEAD, length - KHO_FRAME_HEAD);
+    return wire_checksum_apart(frame, frame + KHO_FRAME_HEADER, length - KHO_FRAME_HEADER);
 }
-/* Writes the 64 bytes of a frame's head, and into them the checksum over it and the body
- * (head->length - 64 bytes), which lies elsewhere. `answer` chooses which of the two meanings
- * 40..55 have. */
-static inline void wire_frame_seal_apart(uint8_t *frame, const struct wire_head *head, bool answer,
-                                         const uint8_t *body)
+/* Writes a 64-byte frame header, including the checksum, for a body that is stored separately. The
+ * body has header->length - 64 bytes. `response` selects the meaning of bytes 40 to 55. */
+static inline void wire_frame_seal_apart(uint8_t *frame, const struct wire_header *header,
+                                         bool response, const uint8_t *body)
 {
-    KHO_ASSERT(head->length >= KHO_FRAME_HEAD && head->length <= KHO_FRAME_MAX);
-    kho_store32(frame, head->length);
-    frame[4] = head->type;
-    frame[5] = head->flags;
-    kho_store16(frame + 6, head->count);
-    kho_store64(frame + 16, head->request);
-    kho_store64(frame + 24, head->epoch);
-    kho_store64(frame + 32, head->map_hash);
-    if (answer) {
-        kho_store64(frame + 40, head->wall_ms);
-        kho_store64(frame + 48, head->durable);
+    KHO_ASSERT(header->length >= KHO_FRAME_HEADER && header->length <= KHO_FRAME_MAX);
+    kho_store32(frame, header->length);
+    frame[4] = header->type;
+    frame[5] = header->flags;
+    kho_store16(frame + 6, header->count);
+    kho_store64(frame + 16, header->request);
+    kho_store64(frame + 24, header->epoch);
+    kho_store64(frame + 32, header->map_hash);
+    if (response) {
+        kho_store64(frame + 40, header->wall_ms);
+        kho_store64(frame + 48, header->durable);
     } else {
-        memcpy(frame + 40, head->cluster.bytes, 16);
+        memcpy(frame + 40, header->cluster.bytes, 16);
     }
-    kho_store32(frame + 56, (uint32_t)head->status);
+    kho_store32(frame + 56, (uint32_t)header->status);
     kho_store32(frame + 60, 0);
-    kho_store64(frame + 8, wire_checksum_apart(frame, body, head->length - KHO_FRAME_HEAD));
+    kho_store64(frame + 8, wire_checksum_apart(frame, body, header->length - KHO_FRAME_HEADER));
 }
-/* The same where the body follows the head already. */
-static inline void wire_frame_seal(uint8_t *frame, const struct wire_head *head, bool answer)
+/* Writes the header of a frame whose body is already in place after it. */
+static inline void wire_frame_seal(uint8_t *frame, const struct wire_header *header, bool response)
 {
-    wire_frame_seal_apart(frame, head, answer, frame + KHO_FRAME_HEAD);
+    wire_frame_seal_apart(frame, header, response, frame + KHO_FRAME_HEADER);
 }
-/* How long the frame is that begins at `bytes`: 0 while fewer than 4 bytes are there, else its
- * length, or KHO_EMALFORMED: the connection can't be read any further. */
+/* Returns the length of the frame that starts at `bytes`, or 0 if fewer than 4 bytes are available.
+ * Returns KHO_EMALFORMED if the length is invalid; the connection is then unusable. */
 static inline int wire_frame_length(const uint8_t *bytes, size_t len)
 {
     if (len < 4)
         return 0;
     uint32_t length = kho_load32(bytes);
-    if (length < KHO_FRAME_HEAD || length > KHO_FRAME_MAX)
+    if (length < KHO_FRAME_HEADER || length > KHO_FRAME_MAX)
         return KHO_EMALFORMED;
     return (int)length;
 }
-/* Decodes and checks a whole frame of wire_frame_length() bytes. 0; KHO_ECHECKSUM; KHO_EMALFORMED:
- * an unknown type, too many entries, or a status above 0. The body is frame + 64, head.length - 64
- * bytes. */
-static inline int wire_frame_decode(const uint8_t *frame, struct wire_head *ret)
+/* Checks a complete frame of wire_frame_length() bytes and decodes its header. The body starts at
+ * frame + 64. Returns 0, KHO_ECHECKSUM, or KHO_EMALFORMED (an unknown type, too many entries, a
+ * positive status or a nonzero reserved field). */
+static inline int wire_frame_decode(const uint8_t *frame, struct wire_header *ret)
 {
-    struct wire_head h = {
+    struct wire_header h = {
         .length = kho_load32(frame),
         .type = frame[4],
         .flags = frame[5],
@@ -164,7 +163,7 @@ static inline int wire_frame_decode(const uint8_t *frame, struct wire_head *ret)
         .status = (int32_t)kho_load32(frame + 56),
     };
     memcpy(h.cluster.bytes, frame + 40, 16);
-    KHO_ASSERT(h.length >= KHO_FRAME_HEAD && h.length <= KHO_FRAME_MAX);
+    KHO_ASSERT(h.length >= KHO_FRAME_HEADER && h.length <= KHO_FRAME_MAX);
     if (kho_load64(frame + 8) != wire_checksum(frame, h.length))
         return KHO_ECHECKSUM;
     if (h.type < WIRE_PROBE || h.type >= WIRE_TYPE_END || h.count > KHO_FRAME_ENTRIES_MAX ||
@@ -174,156 +173,156 @@ static inline int wire_frame_decode(const uint8_t *frame, struct wire_head *ret)
     return 0;
 }
 
-/* --- Entries: the encoders write fixed sizes named in the enum above; the decoders read the same.
- * Callers check first that so many bytes are there. ------------------------------------------- */
+/* --- Entries, with the sizes that the enum in wire.h gives ------------------------------------ */
 
-static inline void wire_probe_ask_encode(const struct wire_probe_ask *e, uint8_t *to)
+static inline void wire_probe_request_encode(const struct wire_probe_request *e, uint8_t *to)
 {
     kho_store32(to, e->collection);
     kho_store32(to + 4, e->partition);
     kho_store64(to + 8, e->hash.low);
     kho_store64(to + 16, e->hash.high);
 }
-static inline void wire_probe_ask_decode(const uint8_t *from, struct wire_probe_ask *ret)
+static inline void wire_probe_request_decode(const uint8_t *from, struct wire_probe_request *ret)
 {
     ret->collection = kho_load32(from);
     ret->partition = kho_load32(from + 4);
     ret->hash.low = kho_load64(from + 8);
     ret->hash.high = kho_load64(from + 16);
 }
-static inline void wire_probe_answer_encode(const struct wire_probe_answer *e, uint8_t *to)
+static inline void wire_probe_response_encode(const struct wire_probe_response *e, uint8_t *to)
 {
     kho_store64(to, e->version.counter);
     kho_store32(to + 8, e->version.writer);
     kho_store32(to + 12, e->state);
-    kho_store64(to + 16, e->floor);
-    kho_store64(to + 24, e->drops);
+    kho_store64(to + 16, e->watermark);
+    kho_store64(to + 24, e->purge_generation);
 }
-static inline void wire_probe_answer_decode(const uint8_t *from, struct wire_probe_answer *ret)
+static inline void wire_probe_response_decode(const uint8_t *from, struct wire_probe_response *ret)
 {
     ret->version.counter = kho_load64(from);
     ret->version.writer = kho_load32(from + 8);
     ret->state = from[12];
-    ret->floor = kho_load64(from + 16);
-    ret->drops = kho_load64(from + 24);
+    ret->watermark = kho_load64(from + 16);
+    ret->purge_generation = kho_load64(from + 24);
 }
-static inline void wire_block_head_encode(const struct wire_block_head *e, uint8_t *to)
+static inline void wire_block_header_encode(const struct wire_block_header *e, uint8_t *to)
 {
     kho_store32(to, e->raw_len);
     kho_store32(to + 4, e->stored_len);
     kho_store32(to + 8, e->records);
     kho_store32(to + 12, 0);
 }
-/* Returns the bytes of the entry, the compressed ones included, or KHO_EMALFORMED. */
-static inline int wire_block_head_decode(const uint8_t *from, size_t len,
-                                         struct wire_block_head *ret)
+/* Returns the size of the entry, including its compressed bytes, or KHO_EMALFORMED. */
+static inline int wire_block_header_decode(const uint8_t *from, size_t len,
+                                           struct wire_block_header *ret)
 {
-    if (len < WIRE_BLOCK_HEAD)
+    if (len < WIRE_BLOCK_HEADER)
         return KHO_EMALFORMED;
-    struct wire_block_head e = {
+    struct wire_block_header e = {
         .raw_len = kho_load32(from),
         .stored_len = kho_load32(from + 4),
         .records = kho_load32(from + 8),
     };
     if (e.raw_len > KHO_BLOCK_RAW_MAX || e.stored_len < 1 || e.stored_len >= e.raw_len ||
-        e.records < 1 || e.records > e.raw_len / (KHO_RECORD_HEAD + 1) ||
-        kho_load32(from + 12) != 0 || len - WIRE_BLOCK_HEAD < e.stored_len)
+        e.records < 1 || e.records > e.raw_len / (KHO_RECORD_HEADER + 1) ||
+        kho_load32(from + 12) != 0 || len - WIRE_BLOCK_HEADER < e.stored_len)
         return KHO_EMALFORMED;
     *ret = e;
-    return (int)(WIRE_BLOCK_HEAD + e.stored_len);
+    return (int)(WIRE_BLOCK_HEADER + e.stored_len);
 }
-static inline void wire_read_ask_encode(const struct wire_read_ask *e, uint8_t *to)
+static inline void wire_read_request_encode(const struct wire_read_request *e, uint8_t *to)
 {
     kho_store32(to, e->collection);
     kho_store16(to + 4, e->key_len);
-    kho_store16(to + 6, e->ask);
+    kho_store16(to + 6, e->mode);
     kho_store32(to + 8, e->partition);
     kho_store32(to + 12, 0);
     kho_store64(to + 16, e->hash.low);
     kho_store64(to + 24, e->hash.high);
     if (e->key_len > 0)
-        memcpy(to + WIRE_READ_ASK, e->key, e->key_len);
+        memcpy(to + WIRE_READ_REQUEST, e->key, e->key_len);
 }
-/* Returns the bytes of the entry, key included, or KHO_EMALFORMED. */
-static inline int wire_read_ask_decode(const uint8_t *from, size_t len, struct wire_read_ask *ret)
+/* Returns the size of the entry, including its key, or KHO_EMALFORMED. */
+static inline int wire_read_request_decode(const uint8_t *from, size_t len,
+                                           struct wire_read_request *ret)
 {
-    if (len < WIRE_READ_ASK)
+    if (len < WIRE_READ_REQUEST)
         return KHO_EMALFORMED;
-    struct wire_read_ask e = {
+    struct wire_read_request e = {
         .collection = kho_load32(from),
         .key_len = kho_load16(from + 4),
-        .ask = kho_load16(from + 6),
+        .mode = kho_load16(from + 6),
         .partition = kho_load32(from + 8),
         .hash = {.low = kho_load64(from + 16), .high = kho_load64(from + 24)},
-        .key = from + WIRE_READ_ASK,
+        .key = from + WIRE_READ_REQUEST,
     };
-    if (e.key_len > KHO_KEY_MAX || e.ask > KHO_READ_HEAD || kho_load32(from + 12) != 0 ||
-        len - WIRE_READ_ASK < e.key_len)
+    if (e.key_len > KHO_KEY_MAX || e.mode > KHO_READ_HEADER || kho_load32(from + 12) != 0 ||
+        len - WIRE_READ_REQUEST < e.key_len)
         return KHO_EMALFORMED;
     *ret = e;
-    return WIRE_READ_ASK + e.key_len;
+    return WIRE_READ_REQUEST + e.key_len;
 }
-static inline void wire_read_answer_encode(const struct wire_read_answer *e, uint8_t *to)
+static inline void wire_read_response_encode(const struct wire_read_response *e, uint8_t *to)
 {
     kho_store32(to, e->index);
     kho_store32(to + 4, (uint32_t)e->status);
-    kho_store64(to + 8, e->floor);
-    kho_store64(to + 16, e->drops);
+    kho_store64(to + 8, e->watermark);
+    kho_store64(to + 16, e->purge_generation);
     kho_store32(to + 24, e->state);
     kho_store32(to + 28, e->record_len);
 }
-static inline void wire_read_answer_decode(const uint8_t *from, struct wire_read_answer *ret)
+static inline void wire_read_response_decode(const uint8_t *from, struct wire_read_response *ret)
 {
     ret->index = kho_load32(from);
     ret->status = (int32_t)kho_load32(from + 4);
-    ret->floor = kho_load64(from + 8);
-    ret->drops = kho_load64(from + 16);
+    ret->watermark = kho_load64(from + 8);
+    ret->purge_generation = kho_load64(from + 16);
     ret->state = from[24];
     ret->record_len = kho_load32(from + 28);
 }
-static inline void wire_list_ask_encode(const struct wire_list_ask *e, uint8_t *to)
+static inline void wire_list_request_encode(const struct wire_list_request *e, uint8_t *to)
 {
-    memset(to, 0, WIRE_LIST_ASK);
+    memset(to, 0, WIRE_LIST_REQUEST);
     kho_store32(to, e->collection);
     kho_store32(to + 4, e->partition_from);
     kho_store32(to + 8, e->partition_to);
-    to[12] = e->tag.low;
-    to[13] = e->ask;
-    kho_store64(to + 16, e->tag.high);
+    to[12] = e->fingerprint.low;
+    to[13] = e->mode;
+    kho_store64(to + 16, e->fingerprint.high);
     kho_store32(to + 24, e->limit);
 }
-static inline void wire_list_ask_decode(const uint8_t *from, struct wire_list_ask *ret)
+static inline void wire_list_request_decode(const uint8_t *from, struct wire_list_request *ret)
 {
     ret->collection = kho_load32(from);
     ret->partition_from = kho_load32(from + 4);
     ret->partition_to = kho_load32(from + 8);
-    ret->tag.low = from[12];
-    ret->ask = from[13];
-    ret->tag.high = kho_load64(from + 16);
+    ret->fingerprint.low = from[12];
+    ret->mode = from[13];
+    ret->fingerprint.high = kho_load64(from + 16);
     ret->limit = kho_load32(from + 24);
 }
-static inline void wire_list_head_encode(const struct wire_list_head *e, uint8_t *to)
+static inline void wire_list_header_encode(const struct wire_list_header *e, uint8_t *to)
 {
-    memset(to, 0, WIRE_LIST_HEAD);
+    memset(to, 0, WIRE_LIST_HEADER);
     kho_store32(to, e->next_partition);
-    to[4] = e->next_tag.low;
+    to[4] = e->next_fingerprint.low;
     to[5] = e->done;
-    kho_store64(to + 8, e->next_tag.high);
+    kho_store64(to + 8, e->next_fingerprint.high);
 }
-static inline void wire_list_head_decode(const uint8_t *from, struct wire_list_head *ret)
+static inline void wire_list_header_decode(const uint8_t *from, struct wire_list_header *ret)
 {
     ret->next_partition = kho_load32(from);
-    ret->next_tag.low = from[4];
+    ret->next_fingerprint.low = from[4];
     ret->done = from[5] != 0;
-    ret->next_tag.high = kho_load64(from + 8);
+    ret->next_fingerprint.high = kho_load64(from + 8);
 }
 static inline void wire_list_entry_encode(const struct wire_list_entry *e, uint8_t *to)
 {
     kho_store32(to, e->partition);
     kho_store32(to + 4, e->version.writer);
     kho_store64(to + 8, e->version.counter);
-    kho_store64(to + 16, e->tag.high);
-    to[24] = e->tag.low;
+    kho_store64(to + 16, e->fingerprint.high);
+    to[24] = e->fingerprint.low;
     to[25] = e->state;
     kho_store16(to + 26, 0);
     kho_store32(to + 28, e->record_len);
@@ -333,8 +332,8 @@ static inline void wire_list_entry_decode(const uint8_t *from, struct wire_list_
     ret->partition = kho_load32(from);
     ret->version.writer = kho_load32(from + 4);
     ret->version.counter = kho_load64(from + 8);
-    ret->tag.high = kho_load64(from + 16);
-    ret->tag.low = from[24];
+    ret->fingerprint.high = kho_load64(from + 16);
+    ret->fingerprint.low = from[24];
     ret->state = from[25];
     ret->record_len = kho_load32(from + 28);
 }
@@ -346,9 +345,9 @@ static inline void wire_digest_entry_encode(const struct wire_digest_entry *e, u
     kho_store64(to + 16, e->bytes);
     kho_store64(to + 24, e->sum_low);
     kho_store64(to + 32, e->sum_high);
-    kho_store64(to + 40, e->floor);
-    kho_store64(to + 48, e->drops);
-    kho_store64(to + 56, e->episode);
+    kho_store64(to + 40, e->watermark);
+    kho_store64(to + 48, e->purge_generation);
+    kho_store64(to + 56, e->marker);
 }
 static inline void wire_digest_entry_decode(const uint8_t *from, struct wire_digest_entry *ret)
 {
@@ -358,11 +357,11 @@ static inline void wire_digest_entry_decode(const uint8_t *from, struct wire_dig
     ret->bytes = kho_load64(from + 16);
     ret->sum_low = kho_load64(from + 24);
     ret->sum_high = kho_load64(from + 32);
-    ret->floor = kho_load64(from + 40);
-    ret->drops = kho_load64(from + 48);
-    ret->episode = kho_load64(from + 56);
+    ret->watermark = kho_load64(from + 40);
+    ret->purge_generation = kho_load64(from + 48);
+    ret->marker = kho_load64(from + 56);
 }
-static inline void wire_episode_encode(const struct wire_episode *e, uint8_t *to)
+static inline void wire_marker_encode(const struct wire_marker *e, uint8_t *to)
 {
     kho_store64(to, e->id);
     kho_store32(to + 8, e->kind);
@@ -372,7 +371,7 @@ static inline void wire_episode_encode(const struct wire_episode *e, uint8_t *to
     kho_store32(to + 32, e->first_partition);
     kho_store32(to + 36, 0);
 }
-static inline void wire_episode_decode(const uint8_t *from, struct wire_episode *ret)
+static inline void wire_marker_decode(const uint8_t *from, struct wire_marker *ret)
 {
     ret->id = kho_load64(from);
     ret->kind = kho_load32(from + 8);
@@ -382,7 +381,7 @@ static inline void wire_episode_decode(const uint8_t *from, struct wire_episode 
     ret->first_partition = kho_load32(from + 32);
 }
 
-static inline void wire_forget_ask_encode(const struct wire_forget_ask *e, uint8_t *to)
+static inline void wire_discard_request_encode(const struct wire_discard_request *e, uint8_t *to)
 {
     kho_store32(to, e->collection);
     kho_store32(to + 4, e->partition);
@@ -392,8 +391,9 @@ static inline void wire_forget_ask_encode(const struct wire_forget_ask *e, uint8
     kho_store32(to + 32, e->version.writer);
     kho_store32(to + 36, e->accepted);
 }
-/* False: a reserved bit is set. */
-static inline bool wire_forget_ask_decode(const uint8_t *from, struct wire_forget_ask *ret)
+/* Returns false if a reserved bit is set. */
+static inline bool wire_discard_request_decode(const uint8_t *from,
+                                               struct wire_discard_request *ret)
 {
     ret->collection = kho_load32(from);
     ret->partition = kho_load32(from + 4);
@@ -423,113 +423,116 @@ static inline void wire_clock_stats(int64_t skew_ms, uint64_t *stats)
     stats[STAT_clock_behind_ms] = skew_ms < -limit ? -(uint64_t)skew_ms : 0;
 }
 
-static inline void wire_lease_ask_encode(const struct wire_lease_ask *e, uint8_t *to)
+static inline void wire_lease_request_encode(const struct wire_lease_request *e, uint8_t *to)
 {
     memcpy(to, e->holder.bytes, 16);
     kho_store32(to + 16, e->ttl_ms);
     kho_store32(to + 20, 0);
     memcpy(to + 24, e->name, WIRE_LEASE_NAME);
 }
-/* False: a reserved bit is set. */
-static inline bool wire_lease_ask_decode(const uint8_t *from, struct wire_lease_ask *ret)
+/* Returns false if a reserved bit is set. */
+static inline bool wire_lease_request_decode(const uint8_t *from, struct wire_lease_request *ret)
 {
     memcpy(ret->holder.bytes, from, 16);
     ret->ttl_ms = kho_load32(from + 16);
     memcpy(ret->name, from + 24, WIRE_LEASE_NAME);
     return kho_load32(from + 20) == 0;
 }
-static inline void wire_lease_answer_encode(const struct wire_lease_answer *e, uint8_t *to)
+static inline void wire_lease_response_encode(const struct wire_lease_response *e, uint8_t *to)
 {
     kho_store32(to, e->held);
     kho_store32(to + 4, e->left_ms);
     memcpy(to + 8, e->name, WIRE_LEASE_NAME);
 }
-static inline void wire_lease_answer_decode(const uint8_t *from, struct wire_lease_answer *ret)
+static inline void wire_lease_response_decode(const uint8_t *from, struct wire_lease_response *ret)
 {
     ret->held = from[0] != 0;
     ret->left_ms = kho_load32(from + 4);
     memcpy(ret->name, from + 8, WIRE_LEASE_NAME);
 }
-static inline void wire_tombstones_ask_encode(const struct wire_tombstones_ask *e, uint8_t *to)
+static inline void wire_tombstones_request_encode(const struct wire_tombstones_request *e,
+                                                  uint8_t *to)
 {
     kho_store32(to, e->collection);
     kho_store32(to + 4, e->partition);
     kho_store64(to + 8, e->counter);
 }
-static inline void wire_tombstones_ask_decode(const uint8_t *from, struct wire_tombstones_ask *ret)
+static inline void wire_tombstones_request_decode(const uint8_t *from,
+                                                  struct wire_tombstones_request *ret)
 {
     ret->collection = kho_load32(from);
     ret->partition = kho_load32(from + 4);
     ret->counter = kho_load64(from + 8);
 }
-static inline void wire_tombstones_answer_encode(const struct wire_tombstones_answer *e,
-                                                 uint8_t *to)
+static inline void wire_tombstones_response_encode(const struct wire_tombstones_response *e,
+                                                   uint8_t *to)
 {
     kho_store64(to, e->count);
     kho_store64(to + 8, e->sum_low);
     kho_store64(to + 16, e->sum_high);
-    kho_store64(to + 24, e->floor);
-    kho_store64(to + 32, e->clean);
+    kho_store64(to + 24, e->watermark);
+    kho_store64(to + 32, e->purgeable);
 }
-static inline void wire_tombstones_answer_decode(const uint8_t *from,
-                                                 struct wire_tombstones_answer *ret)
+static inline void wire_tombstones_response_decode(const uint8_t *from,
+                                                   struct wire_tombstones_response *ret)
 {
     ret->count = kho_load64(from);
     ret->sum_low = kho_load64(from + 8);
     ret->sum_high = kho_load64(from + 16);
-    ret->floor = kho_load64(from + 24);
-    ret->clean = kho_load64(from + 32);
+    ret->watermark = kho_load64(from + 24);
+    ret->purgeable = kho_load64(from + 32);
 }
-static inline void wire_drop_ask_encode(const struct wire_drop_ask *e, uint8_t *to)
+static inline void wire_purge_request_encode(const struct wire_purge_request *e, uint8_t *to)
 {
     kho_store32(to, e->partition);
     kho_store32(to + 4, 0);
     kho_store64(to + 8, e->counter);
 }
-/* False: a reserved bit is set. */
-static inline bool wire_drop_ask_decode(const uint8_t *from, struct wire_drop_ask *ret)
+/* Returns false if a reserved bit is set. */
+static inline bool wire_purge_request_decode(const uint8_t *from, struct wire_purge_request *ret)
 {
     ret->partition = kho_load32(from);
     ret->counter = kho_load64(from + 8);
     return kho_load32(from + 4) == 0;
 }
 
-static inline void wire_pull_place_encode(const struct wire_pull_place *e, uint8_t *to)
+static inline void wire_stream_position_encode(const struct wire_stream_position *e, uint8_t *to)
 {
     kho_store64(to, e->segment);
     kho_store64(to + 8, e->offset);
     kho_store64(to + 16, e->until);
 }
-static inline void wire_pull_place_decode(const uint8_t *from, struct wire_pull_place *ret)
+static inline void wire_stream_position_decode(const uint8_t *from,
+                                               struct wire_stream_position *ret)
 {
     ret->segment = kho_load64(from);
     ret->offset = kho_load64(from + 8);
     ret->until = kho_load64(from + 16);
 }
-static inline void wire_pull_ask_encode(const struct wire_pull_ask *e, uint8_t *to)
+static inline void wire_stream_request_encode(const struct wire_stream_request *e, uint8_t *to)
 {
-    wire_pull_place_encode(&e->from, to);
+    wire_stream_position_encode(&e->from, to);
     kho_store32(to + 24, e->limit);
     kho_store32(to + 28, e->frame);
 }
-static inline void wire_pull_ask_decode(const uint8_t *from, struct wire_pull_ask *ret)
+static inline void wire_stream_request_decode(const uint8_t *from, struct wire_stream_request *ret)
 {
-    wire_pull_place_decode(from, &ret->from);
+    wire_stream_position_decode(from, &ret->from);
     ret->limit = kho_load32(from + 24);
     ret->frame = kho_load32(from + 28);
-    ret->everywhere = false;
+    ret->all_partitions = false;
     ret->collection = 0;
 }
-static inline void wire_pull_head_encode(const struct wire_pull_head *e, uint8_t *to)
+static inline void wire_stream_header_encode(const struct wire_stream_header *e, uint8_t *to)
 {
-    wire_pull_place_encode(&e->next, to);
-    kho_store32(to + 24, e->looked);
+    wire_stream_position_encode(&e->next, to);
+    kho_store32(to + 24, e->scanned);
     kho_store32(to + 28, e->done);
 }
-static inline void wire_pull_head_decode(const uint8_t *from, struct wire_pull_head *ret)
+static inline void wire_stream_header_decode(const uint8_t *from, struct wire_stream_header *ret)
 {
-    wire_pull_place_decode(from, &ret->next);
-    ret->looked = kho_load32(from + 24);
+    wire_stream_position_decode(from, &ret->next);
+    ret->scanned = kho_load32(from + 24);
     ret->done = kho_load32(from + 28) == 1;
 }
 

@@ -1,6 +1,6 @@
 /* config.h: the configuration of one shard. */
-#ifndef KHO_NODE_CONFIG_H
-#define KHO_NODE_CONFIG_H
+#ifndef KHO_NODE_BASE_CONFIG_H
+#define KHO_NODE_BASE_CONFIG_H
 
 #include <base/base.h>
 
@@ -8,30 +8,41 @@
 enum { FOOTER_ENTRIES = 16384 };
 
 struct shard_options {
-    uint32_t shard;       /* this one's number */
-    uint32_t shard_count; /* of the folder */
+    uint32_t shard;       /* the index of this shard */
+    uint32_t shard_count; /* the number of shards in the data directory */
     struct kho_id incarnation;
     struct kho_id boot;
     uint64_t seed;
-    uint64_t segment_bytes;   /* 32 MiB to 256 MiB, a multiple of 1 MiB; fewer, down to 1 MiB, only
-                                 for tests, in which each record fits */
-    uint32_t alignment;       /* of direct I/O: a power of two, 512 to 65,536 */
-    uint64_t memory_max;      /* bytes, index and buffers included; at least 64 MiB */
-    uint32_t connections_max; /* size of the connection table */
-    uint32_t clients_max;     /* of those, for others than admins; 0: seven eighths, rounded up */
-    uint32_t commits_max;     /* commits in flight, 1 to 16 */
-    uint32_t
-        footer_entries;     /* records after which a footer is written, at most 16,384 (footer.h) */
-    uint32_t idle_mark_ms;  /* after so long without a write an empty commit marks the end (R3) */
-    uint32_t calm_ms;       /* after so long without one the disk is free for other things */
-    uint64_t reserve_bytes; /* R4: below this much free disk user writes are refused; deletes,
-                               repair and write-back below half of it; compaction below a quarter */
-    uint64_t compact_rate;  /* bytes of segments that compaction reads a second; 0: none */
-    uint64_t regroup_rate; /* bytes a second of what it puts in the order of partitions while nobody
-                              asks (compact.h); 0: records stay as they were written */
-    uint64_t scrub_ms;     /* for a pass of the scrub over all sealed segments; 0: none is made */
-    uint64_t tombstone_ms; /* tombstones stay at least so long: the longest deadline (R7) */
-    uint32_t compact_dead_percent; /* of the sealed segments, from which on it works: 10 to 90 */
+    /* 32 MiB to 256 MiB, a multiple of 1 MiB. Tests may use as little as 1 MiB if each of their
+     * records fits. */
+    uint64_t segment_bytes;
+    uint32_t alignment;       /* the alignment for direct I/O: a power of two, 512 to 65,536 */
+    uint64_t memory_max;      /* bytes, including index and buffers; at least 64 MiB */
+    uint32_t connections_max; /* the size of the connection table */
+    /* The limit on connections that are not admins. 0 means 7/8 of connections_max, rounded up. */
+    uint32_t clients_max;
+    uint32_t commits_max; /* the limit on commits in flight, 1 to 16 */
+    /* A footer is written after this many records, at most 16,384 (footer.h). */
+    uint32_t footer_entries;
+    /* After this long without a write, an empty commit proves that the log's end is durable
+     * (R3). */
+    uint32_t empty_commit_ms;
+    /* After this long without a write, background work may treat the disk as idle. */
+    uint32_t write_idle_ms;
+    /* User writes are refused if less disk space than this is free. Deletes, repair and write-back
+     * are refused below half of it, and compaction stops below a quarter (R4). */
+    uint64_t reserve_bytes;
+    /* Segment bytes that compaction reads per second; 0 disables compaction. */
+    uint64_t compact_rate;
+    /* Bytes per second that are sorted by partition while the shard is idle (compaction.h); 0
+     * leaves records in the order in which they were written. */
+    uint64_t recluster_rate;
+    /* The duration of one scrub pass over all sealed segments; 0 disables the scrub. */
+    uint64_t scrub_ms;
+    /* The minimum age of a tombstone before it is purged: the longest deadline of a call (R7). */
+    uint64_t tombstone_ms;
+    /* Compaction starts when this percentage of the sealed segments is dead: 10 to 90. */
+    uint32_t compact_dead_percent;
 };
 
 /* Sets every option to its default. */

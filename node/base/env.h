@@ -1,28 +1,30 @@
 /* env.h: what all modules of a shard share: the memory budget, the outbox of I/O operations, the
  * pending log events and the random number generator. */
-#ifndef KHO_NODE_ENV_H
-#define KHO_NODE_ENV_H
+#ifndef KHO_NODE_BASE_ENV_H
+#define KHO_NODE_BASE_ENV_H
 
 #include "node/base/op.h"
 
-/* What all rooms of a shard share: outbox, events, memory in use. */
-struct shard_world {
-    struct queue outbox;     /* of struct op.link */
-    struct event events[64]; /* ring; when full the oldest are lost and counted */
+struct shard_env {
+    struct queue outbox; /* ops for the driver, linked by op.link */
+    /* A ring buffer. If it is full, the oldest event is dropped and counted. */
+    struct event events[64];
     uint32_t event_head, event_count;
     uint64_t events_lost;
-    uint64_t memory_bytes; /* in use; world_allocate and world_release keep it */
+    uint64_t memory_bytes; /* in use; updated by env_allocate() and env_release() */
     uint64_t memory_max;
-    uint64_t transient_bytes; /* of memory_bytes: large values that are being read or written */
+    /* The part of memory_bytes used by large values being read or written. */
+    uint64_t transient_bytes;
     struct kho_random random;
 };
 
-void world_init(struct shard_world *world, uint64_t memory_max, uint64_t seed);
-/* NULL when memory_max would be passed or the heap has none. `alignment` 0: the heap's own. */
-void *world_allocate(struct shard_world *world, size_t size, size_t alignment);
-void world_release(struct shard_world *world, void *memory, size_t size);
-void world_event(struct shard_world *world, enum event_level level, const char *format, ...)
+void env_init(struct shard_env *env, uint64_t memory_max, uint64_t seed);
+/* Allocates from the shard's memory budget. Returns NULL if memory_max would be exceeded or the
+ * heap is exhausted. An `alignment` of 0 selects the alignment of malloc(). */
+void *env_allocate(struct shard_env *env, size_t size, size_t alignment);
+void env_release(struct shard_env *env, void *memory, size_t size);
+void env_log(struct shard_env *env, enum event_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-void world_push(struct shard_world *world, struct op *op);
+void env_push_op(struct shard_env *env, struct op *op);
 
 #endif

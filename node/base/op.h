@@ -1,99 +1,108 @@
-/* op.h: what a shard's core asks of the world, as data.
+/* op.h: the I/O operations (ops) that a shard's core requests from its driver.
  *
- * An op is embedded in its owner and pushed to the shard's outbox. The driver (uring.c, or the
- * simulator) drains the outbox after each turn, carries every op out, and hands it back exactly
- * once through shard_completed() with `result` set: 0 or a count, or -errno. Ops under way at the
- * same time are not ordered among each other: what must come later, the core asks for later. Until
- * an op has ended its owner and its buffers stay where they are, whatever happens to the
- * connection.
+ * An op is embedded in its owner and pushed to the shard's outbox. The driver (node/io/ or the
+ * simulator) drains the outbox after each step and executes every op. It returns each op exactly
+ * once through shard_completed(), with `result` set to 0, a count or -errno. Concurrent ops may
+ * complete in any order, so the core submits an op only after those that it depends on have
+ * completed. The owner and the buffers must stay valid until the op completes, even if the
+ * connection closes.
  *
- * The driver continues short reads and writes and retries EINTR, EAGAIN and ENOMEM a bounded number
- * of times; it reports final results only: a read or write of fewer bytes than asked is a failure
- * (-EIO), but for OP_READ past the end of a file, which reports the bytes there were.
+ * The driver continues short reads and writes, and retries EINTR, EAGAIN and ENOMEM a bounded
+ * number of times. It reports only final results. An incomplete read or write fails with -EIO,
+ * except that an OP_READ past the end of a file returns the number of bytes that were read.
  *
- * Files and connections have small integers as handles: the core picks a file's before it opens it,
- * the driver picks a connection's before it hands it over. A file handle may be used again only
- * after OP_CLOSE_FILE ended, a connection's only after OP_CLOSE ended. */
-#ifndef KHO_NODE_OP_H
-#define KHO_NODE_OP_H
+ * Files and connections are identified by small integer handles. The core chooses a file's handle
+ * before it opens the file. The driver chooses a connection's handle before it passes the
+ * connection to the core. A handle may be reused only after its OP_CLOSE_FILE or OP_CLOSE has
+ * completed. */
+#ifndef KHO_NODE_BASE_OP_H
+#define KHO_NODE_BASE_OP_H
 
 #include <base/base.h>
 
 enum op_kind {
-    /* Opens `name` as handle `file`. flags: OP_OPEN_CREATE (O_CREAT | O_EXCL; an old temporary file
-     * of that name is unlinked first), OP_OPEN_DIRECT (O_DIRECT). Result 0 or -errno. */
+    /* Opens `name` as handle `file`. The flags are OP_OPEN_CREATE (O_CREAT | O_EXCL, after
+     * unlinking a leftover temporary file of that name) and OP_OPEN_DIRECT (O_DIRECT). The result
+     * is 0 or -errno. */
     OP_OPEN = 1,
-    /* Fallocates `file` to `len` bytes: -ENOSPC before anything else is written. Flag
-     * OP_ALLOCATE_ZEROS: what it has already reads as zeros from then on, though nothing is written
-     * for that; -EOPNOTSUPP where the file system can't. */
+    /* Allocates `len` bytes for `file` with fallocate(), so that -ENOSPC occurs before any write.
+     * With OP_ALLOCATE_ZEROS, the existing contents then read as zeros without being overwritten;
+     * the result is -EOPNOTSUPP if the file system cannot do that. */
     OP_ALLOCATE,
-    OP_READ,   /* `len` bytes at `offset` into `data`; result: bytes read */
-    OP_WRITE,  /* `len` bytes at `offset`; flag OP_WRITE_DURABLE: RWF_DSYNC, done when stable */
-    OP_SYNC,   /* fsync of `file` */
-    OP_RENAME, /* `name` to `target`, replacing what is there */
-    OP_SYNC_FOLDER, /* fsync of the shard's folder: creations, renames and unlinks become durable */
-    OP_UNLINK,      /* `name` */
-    OP_CLOSE_FILE,  /* ends after all other ops of `file` have ended */
-    OP_SPACE,       /* free bytes of the file system into `offset`; result 0 */
-    OP_SEND,        /* `len` bytes of `data` to `conn`, whole or an error */
-    OP_RECEIVE, /* starts (len 1) or stops (len 0) delivery of bytes from `conn`; ends at once */
-    OP_CLOSE    /* closes `conn`; its ops under way end first, cancelled ones with -ECANCELED */
+    OP_READ, /* Reads `len` bytes at `offset` into `data`. The result is the number read. */
+    /* Writes `len` bytes at `offset`. With OP_WRITE_DURABLE (RWF_DSYNC), it completes only when
+     * they are durable. */
+    OP_WRITE,
+    OP_SYNC,   /* Calls fsync() on `file`. */
+    OP_RENAME, /* Renames `name` to `target`, replacing an existing file. */
+    /* Syncs the shard's directory, which makes creations, renames and unlinks durable. */
+    OP_SYNC_DIR,
+    OP_UNLINK,     /* Removes the file `name`. */
+    OP_CLOSE_FILE, /* Closes `file`, after all its other ops have completed. */
+    OP_SPACE,      /* Stores the free bytes of the file system in `offset`. The result is 0. */
+    OP_SEND,       /* Sends all `len` bytes of `data` to `conn`, or fails. */
+    /* Starts (len 1) or stops (len 0) the delivery of bytes from `conn`. It completes
+     * immediately. */
+    OP_RECEIVE,
+    OP_CLOSE /* Closes `conn`. Its ops in flight complete first, with -ECANCELED if cancelled. */
 };
 
 enum { OP_OPEN_CREATE = 1, OP_OPEN_DIRECT = 2, OP_WRITE_DURABLE = 4, OP_ALLOCATE_ZEROS = 8 };
 
-/* Which part of the core gets the completion. */
+/* The part of the core that receives an op's completion. */
 enum op_owner { OP_OWNER_STORE = 1, OP_OWNER_CONN };
 
 enum file_kind { FILE_SEGMENT = 1, FILE_MANIFEST, FILE_MAP };
 
-/* A file of the shard's folder. The driver makes the path: "segment-%016llx", "manifest", "map",
- * with
- * ".new" behind a temporary one. `id` is a segment's; 0 for the others. */
+/* Identifies a file in the shard's directory. The driver builds the name: "segment-%016llx",
+ * "manifest" or "map", with ".new" appended for a temporary file. `id` is 0 unless the file is a
+ * segment. */
 struct file_name {
     uint8_t kind; /* enum file_kind */
     bool temporary;
     uint64_t id;
 };
 
-/* A file that is in the folder at start. */
+/* A file that was found in the shard's directory at startup. */
 struct file_found {
     struct file_name name;
     uint64_t size;
 };
 
 struct op {
-    struct queue link; /* in the outbox, then free for the driver */
+    struct queue link; /* links the op in the outbox; afterwards the driver may use it */
     uint8_t kind;      /* enum op_kind */
     uint8_t owner;     /* enum op_owner */
     uint8_t flags;
-    uint8_t purpose; /* the owner's own: what to do at completion */
+    uint8_t purpose; /* tells the owner what to do on completion */
     int32_t file;
     int32_t conn;
     int32_t result;
     struct file_name name, target;
     uint64_t offset;
-    uint8_t *data; /* file I/O: aligned to the shard's alignment, as are offset and len */
+    /* For file I/O, `data`, `offset` and `len` are multiples of the shard's alignment. */
+    uint8_t *data;
     uint32_t len;
-    void *context;          /* the owner's own */
-    uint64_t driver;        /* the driver's own */
-    struct queue in_flight; /* of a disk operation: see health.h */
+    void *context;          /* private to the owner */
+    uint64_t driver;        /* private to the driver */
+    struct queue in_flight; /* links disk ops for stall detection (health.h) */
     uint64_t started_ns;
 };
 
-/* Memory that ops of files use again and again, from the core's beginning to its end. */
+/* A buffer that file ops reuse for the whole lifetime of the core. */
 struct io_area {
     uint8_t *memory;
     size_t bytes;
 };
 enum { IO_AREAS_MAX = 128 };
 
-/* A log line of the core, an output like an op. The driver prints and frees nothing: it copies. */
+/* An event is a log line that the core outputs. The driver receives a copy and has nothing to
+ * free. */
 enum event_level { EVENT_INFO = 1, EVENT_WARNING, EVENT_ERROR };
 
 struct event {
     uint8_t level;
-    char text[320]; /* names the thing, the cause and the remedy; NUL-terminated */
+    char text[320]; /* NUL-terminated; names the subject, the cause and the remedy */
 };
 
 #endif

@@ -146,12 +146,12 @@ void capacity_check_memory(uint64_t memory_bytes)
     if (getrlimit(RLIMIT_DATA, &process) == 0)
         limit_lower(&limit, process.rlim_cur, "the data segment limit (ulimit -d)");
     if (memory_bytes > limit.bytes)
-        journal_write(EVENT_WARNING,
-                      "--memory is %llu MiB, but %s%s allows only %llu MiB: the node may be killed "
-                      "or stall before it reports that it is full; lower --memory",
-                      (unsigned long long)(memory_bytes / MIB),
-                      cgroup && limit.bytes == cgroup_bytes ? "the cgroup limit in " : "",
-                      limit.source, (unsigned long long)(limit.bytes / MIB));
+        logger_write(EVENT_WARNING,
+                     "--memory is %llu MiB, but %s%s allows only %llu MiB: the node may be killed "
+                     "or stall before it reports that it is full; lower --memory",
+                     (unsigned long long)(memory_bytes / MIB),
+                     cgroup && limit.bytes == cgroup_bytes ? "the cgroup limit in " : "",
+                     limit.source, (unsigned long long)(limit.bytes / MIB));
 }
 
 /* --- Disk ------------------------------------------------------------------------------------- */
@@ -199,21 +199,21 @@ bool capacity_volume_fits(const char *path, uint64_t available_bytes, uint32_t s
 
 /* A shard's directory may be a mount point, so shards are grouped by device. The space that their
  * files already occupy counts as available. */
-void capacity_check_volumes(const char *path, const struct folder *folder, uint64_t reserve_bytes)
+void capacity_check_volumes(const char *path, const struct datadir *datadir, uint64_t reserve_bytes)
 {
-    uint32_t count = folder->identity.shard_count;
-    dev_t devices[FOLDER_SHARDS_MAX];
-    bool checked[FOLDER_SHARDS_MAX] = {false};
+    uint32_t count = datadir->identity.shard_count;
+    dev_t devices[DATADIR_SHARDS_MAX];
+    bool checked[DATADIR_SHARDS_MAX] = {false};
     for (uint32_t i = 0; i < count; i++) {
         struct stat st;
-        if (fstat(folder->shards[i].fd, &st) != 0)
+        if (fstat(datadir->shards[i].fd, &st) != 0)
             return;
         devices[i] = st.st_dev;
     }
     for (uint32_t first = 0; first < count; first++) {
         char text[CAPACITY_TEXT_MAX], directory[PATH_MAX + 32];
         struct statvfs volume;
-        if (checked[first] || fstatvfs(folder->shards[first].fd, &volume) != 0)
+        if (checked[first] || fstatvfs(datadir->shards[first].fd, &volume) != 0)
             continue;
         uint64_t available = (uint64_t)volume.f_bavail * volume.f_frsize;
         uint32_t shards = 0;
@@ -222,12 +222,12 @@ void capacity_check_volumes(const char *path, const struct folder *folder, uint6
                 continue;
             checked[i] = true;
             shards++;
-            for (size_t k = 0; k < folder->shards[i].file_count; k++)
-                available += folder->shards[i].files[k].size;
+            for (size_t k = 0; k < datadir->shards[i].file_count; k++)
+                available += datadir->shards[i].files[k].size;
         }
-        snprintf(directory, sizeof directory, "%s/%s", path, folder->shards[first].name);
+        snprintf(directory, sizeof directory, "%s/%s", path, datadir->shards[first].name);
         if (!capacity_volume_fits(shards == count ? path : directory, available, shards,
-                                  folder->identity.segment_bytes, reserve_bytes, text))
-            journal_write(EVENT_WARNING, "%s", text);
+                                  datadir->identity.segment_bytes, reserve_bytes, text))
+            logger_write(EVENT_WARNING, "%s", text);
     }
 }

@@ -2,8 +2,8 @@
  *
  * A failed check is a warning, not a refusal: the node works until it reaches the limit, and an
  * admin may be about to raise that limit. */
-#ifndef KHO_NODE_CAPACITY_H
-#define KHO_NODE_CAPACITY_H
+#ifndef KHO_NODE_DAEMON_CAPACITY_H
+#define KHO_NODE_DAEMON_CAPACITY_H
 
 #include "node/io/datadir.h"
 
@@ -29,6 +29,7 @@ uint64_t capacity_segment_bytes(uint64_t available_bytes, uint32_t shards, uint6
 bool capacity_volume_fits(const char *path, uint64_t available_bytes, uint32_t shards,
                           uint64_t segment_bytes, uint64_t reserve_bytes, char *ret_text);
 /* Logs a warning for each volume of an open data directory that is too small for its shards. */
-void capacity_check_volumes(const char *path, const struct folder *folder, uint64_t reserve_bytes);
+void capacity_check_volumes(const char *path, const struct datadir *datadir,
+                            uint64_t reserve_bytes);
 
 #endif

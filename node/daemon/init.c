@@ -1,7 +1,7 @@
-/* init.c: `kho-node init`: draws an incarnation and makes the data folder that carries it.
+/* init.c: creates a data directory with a new random incarnation.
  *
- * It prints what was made (as JSON with --json) once all of it is on stable storage; it refuses a
- * folder with anything in it, so that no records can be lost by a mistyped path. */
+ * The command prints the result (as JSON with --json) once everything is durable. It refuses a
+ * directory that is not empty, so that a mistyped path cannot destroy records. */
 #include "node/daemon/init.h"
 
 #include <errno.h>
@@ -14,8 +14,8 @@
 #include "node/io/datadir.h"
 #include "node/shard.h"
 
-/* Warns if the volume is too small for the default reserve and the chosen segment size, and says
- * so if it made the default segment size smaller. */
+/* Warns if the volume is too small for the default reserve and the chosen segment size, or if the
+ * default segment size was reduced to fit the volume. */
 static void volume_report(const struct options *options, const struct identity *identity,
                           uint64_t free_bytes, const struct shard_options *defaults)
 {
@@ -33,7 +33,7 @@ static void volume_report(const struct options *options, const struct identity *
 
 int init_run(const struct options *options)
 {
-    char error[FOLDER_ERROR_MAX], incarnation[33], size[UNITS_TEXT_SIZE];
+    char error[DATADIR_ERROR_MAX], incarnation[33], size[UNITS_TEXT_SIZE];
     struct identity identity = {.shard_count = (uint32_t)options->shards,
                                 .segment_bytes = options->segment_bytes};
     struct shard_options defaults;
@@ -48,23 +48,24 @@ int init_run(const struct options *options)
     ssize_t drawn = getrandom(identity.incarnation.bytes, sizeof identity.incarnation.bytes, 0);
     if (drawn != (ssize_t)sizeof identity.incarnation.bytes ||
         kho_id_is_zero(&identity.incarnation)) {
-        fprintf(stderr, "kho-node: no random bytes for the incarnation: %s\n", strerror(errno));
+        fprintf(stderr, "kho-node: cannot generate a random incarnation: %s\n", strerror(errno));
         return 1;
     }
-    if (folder_init(options->data, &identity, error) != 0) {
+    if (datadir_init(options->data, &identity, error) != 0) {
         fprintf(stderr, "kho-node: %s\n", error);
         return 1;
     }
     volume_report(options, &identity, free_bytes, &defaults);
-    folder_id_text(&identity.incarnation, incarnation);
+    datadir_id_text(&identity.incarnation, incarnation);
     units_format_size(identity.segment_bytes, size);
     if (options->json)
-        printf("{\"incarnation\":\"%s\",\"shards\":%u,\"segment_bytes\":%llu,"
+        printf("{\"code\":\"OK\",\"incarnation\":\"%s\",\"shards\":%u,\"segment_bytes\":%llu,"
                "\"created_ms\":%llu}\n",
                incarnation, identity.shard_count, (unsigned long long)identity.segment_bytes,
                (unsigned long long)identity.created_ms);
     else
-        printf("%s: incarnation %s, %u shard%s, segments of %s\nstart it: kho-node run %s\n",
+        printf("%s: incarnation %s, %u shard%s, segments of %s\nstart the node with: kho-node run "
+               "%s\n",
                options->data, incarnation, identity.shard_count,
                identity.shard_count == 1 ? "" : "s", size, options->data);
     return fflush(stdout) == 0 ? 0 : 1;

@@ -1,10 +1,10 @@
-/* init.h: `kho-node init`: makes a data folder. */
-#ifndef KHO_NODE_INIT_H
-#define KHO_NODE_INIT_H
+/* init.h: the command `kho-node init`, which creates a data directory. */
+#ifndef KHO_NODE_DAEMON_INIT_H
+#define KHO_NODE_DAEMON_INIT_H
 
 #include "node/daemon/options.h"
 
-/* The command's exit code. */
+/* Runs the command and returns its exit code. */
 int init_run(const struct options *options);
 
 #endif

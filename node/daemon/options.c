@@ -1,12 +1,12 @@
-/* options.c: flags (getopt_long) and the configuration file (inih) of kho-node.
+/* options.c: parses the command line (getopt_long) and the configuration file (inih) of kho-node.
  *
- * One table describes each option: its name on the command line and in the file, its kind, its
- * range and where it goes. Flags are read first and remembered as given; the file then fills what
- * no flag has set, so that its order on the command line doesn't matter.
+ * A table gives each option's name, type, range and destination. The command line is parsed first.
+ * The file then sets only the options that were not given, so the position of --config does not
+ * matter.
  *
- * The file is INI: "name = value" lines, at the top or in a section [node]; comments are lines that
- * begin with "#" or ";", and what stands behind " ;". A name that isn't an option is refused rather
- * than ignored: a mistyped limit would otherwise be no limit at all. */
+ * The file has INI syntax: "name = value" lines, at the top level or in the section [node]. A
+ * comment is a line that starts with "#" or ";", or the text after " ;". An unknown name is an
+ * error, because a mistyped limit would otherwise be ignored silently. */
 #include "node/daemon/options.h"
 
 #include <assert.h>
@@ -28,13 +28,13 @@ struct spec {
     enum kind kind;
     bool in_file;
     size_t offset;
-    uint64_t min, max; /* TEXT: max is the room */
+    uint64_t min, max; /* for text, `max` is the buffer size */
 };
 
 #define MIB    ((uint64_t)1 << 20)
 #define GIB    ((uint64_t)1 << 30)
 #define DAY_MS ((uint64_t)24 * 3600 * 1000)
-/* The driver's own of a shard: its receive buffer and its ring. */
+/* The memory that the driver needs per shard, for its receive buffer and its ring. */
 #define DRIVER_BYTES ((uint64_t)2 << 20)
 #define AT(member)   offsetof(struct options, member)
 
@@ -43,39 +43,39 @@ static const struct spec run_specs[] = {
     {"config", KIND_TEXT, false, AT(config), 1, OPTIONS_PATH_MAX},
     {"listen", KIND_ADDRESS, true, AT(listen), 1, KHO_ADDRESS_SIZE},
     {"insecure", KIND_SWITCH, true, AT(insecure), 0, 1},
-    {"shards", KIND_NUMBER, true, AT(shards), 1, FOLDER_SHARDS_MAX},
+    {"shards", KIND_NUMBER, true, AT(shards), 1, DATADIR_SHARDS_MAX},
     {"memory", KIND_SIZE, true, AT(memory_bytes), 64 * MIB, 16384 * GIB},
     {"connections", KIND_NUMBER, true, AT(connections), 1, 16384},
     {"reserve", KIND_SIZE, true, AT(reserve_bytes), 0, 16384 * GIB},
     {"compact-rate", KIND_SIZE, true, AT(compact_rate), 0, 16 * GIB},
-    {"regroup-rate", KIND_SIZE, true, AT(regroup_rate), 0, 16 * GIB},
+    {"recluster-rate", KIND_SIZE, true, AT(recluster_rate), 0, 16 * GIB},
     {"scrub-days", KIND_NUMBER, true, AT(scrub_days), 0, 3650},
-    {"idle-mark-ms", KIND_NUMBER, true, AT(idle_mark_ms), 1, 60000},
+    {"empty-commit-ms", KIND_NUMBER, true, AT(empty_commit_ms), 1, 60000},
     {"commits", KIND_NUMBER, true, AT(commits), 1, 16},
-    {"watch-us", KIND_NUMBER, true, AT(watch_us), 0, 1000},
+    {"busy-poll-us", KIND_NUMBER, true, AT(busy_poll_us), 0, 1000},
     {"log-level", KIND_LEVEL, true, AT(log_level), 0, 0},
     {"help", KIND_SWITCH, false, AT(help), 0, 1},
 };
 
 static const struct spec init_specs[] = {
     {"data", KIND_TEXT, false, AT(data), 1, OPTIONS_PATH_MAX},
-    {"shards", KIND_NUMBER, false, AT(shards), 1, FOLDER_SHARDS_MAX},
+    {"shards", KIND_NUMBER, false, AT(shards), 1, DATADIR_SHARDS_MAX},
     {"segment-size", KIND_SIZE, false, AT(segment_bytes), 32 * MIB, 256 * MIB},
     {"json", KIND_SWITCH, false, AT(json), 0, 1},
     {"help", KIND_SWITCH, false, AT(help), 0, 1},
 };
 
 enum { SPECS_MAX = 16 };
-static_assert(KHO_COUNT_OF(run_specs) <= SPECS_MAX, "room in the tables below");
-static_assert(KHO_COUNT_OF(init_specs) <= SPECS_MAX, "room in the tables below");
+static_assert(KHO_COUNT_OF(run_specs) <= SPECS_MAX, "SPECS_MAX is too small");
+static_assert(KHO_COUNT_OF(init_specs) <= SPECS_MAX, "SPECS_MAX is too small");
 
 struct reader {
     const struct spec *specs;
     size_t count;
     struct options *options;
     bool given[SPECS_MAX];
-    bool in_file; /* reading the file: what a flag gave stays */
-    char *error;  /* of OPTIONS_ERROR_MAX bytes; the first refusal stays */
+    bool in_file; /* the file is being read; it does not override the command line */
+    char *error;  /* OPTIONS_ERROR_MAX bytes; only the first error is kept */
 };
 
 static void refuse(struct reader *reader, const struct spec *spec, const char *value,
@@ -107,7 +107,8 @@ static bool number_set(struct reader *reader, const struct spec *spec, const cha
     return false;
 }
 
-/* A switch stands alone on the command line (value NULL) and has a value in the file. */
+/* Sets a boolean option. It has no value on the command line (`value` is NULL), but needs one in
+ * the file. */
 static bool switch_set(struct reader *reader, const struct spec *spec, const char *value,
                        uint64_t *to)
 {
@@ -147,7 +148,7 @@ static bool text_set(struct reader *reader, const struct spec *spec, const char 
     size_t len = strlen(value);
     if (len < spec->min || len >= spec->max) {
         char allowed[64];
-        snprintf(allowed, sizeof allowed, "a text of 1 to %llu bytes",
+        snprintf(allowed, sizeof allowed, "a string of 1 to %llu bytes",
                  (unsigned long long)spec->max - 1);
         refuse(reader, spec, value, allowed);
         return false;
@@ -187,12 +188,12 @@ static bool option_set(struct reader *reader, const struct spec *spec, const cha
     return false;
 }
 
-/* A bare word is the data folder. */
-static bool word_take(struct reader *reader, const char *word)
+/* Takes a positional argument as the data directory. */
+static bool positional_set(struct reader *reader, const char *word)
 {
     if (reader->given[0]) {
         snprintf(reader->error, OPTIONS_ERROR_MAX,
-                 "\"%.200s\": one data folder only, and \"%.200s\" is named already", word,
+                 "unexpected argument \"%.200s\": the data directory is already \"%.200s\"", word,
                  reader->options->data);
         return false;
     }
@@ -210,7 +211,7 @@ static bool flags_read(struct reader *reader, int argc, char **argv)
         table[i].has_arg = alone ? no_argument : required_argument;
         table[i].val = 256 + (int)i;
     }
-    /* argv[0] is the command's name, which getopt passes over like a program's. */
+    /* argv[0] is the command name, which getopt skips as if it were the program name. */
     optind = 0;
     opterr = 0;
     for (;;) {
@@ -222,7 +223,7 @@ static bool flags_read(struct reader *reader, int argc, char **argv)
         if (code == 'h') {
             reader->options->help = 1;
         } else if (code == 1) {
-            if (!word_take(reader, optarg))
+            if (!positional_set(reader, optarg))
                 return false;
         } else if (code == ':') {
             snprintf(reader->error, OPTIONS_ERROR_MAX, "%.200s needs a value", argv[at]);
@@ -237,13 +238,14 @@ static bool flags_read(struct reader *reader, int argc, char **argv)
                 return false;
         }
     }
-    while (optind < argc) /* behind "--" */
-        if (!word_take(reader, argv[optind++]))
+    while (optind < argc) /* the arguments after "--" */
+        if (!positional_set(reader, argv[optind++]))
             return false;
     return true;
 }
 
-/* An indented line is one like others: the parser would add it to the option above. */
+/* Reads a line and strips its indentation. inih would treat an indented line as a continuation of
+ * the previous value. */
 static char *line_read(char *to, int size, void *file)
 {
     char *line = fgets(to, size, file);
@@ -260,7 +262,7 @@ static int file_entry(void *argument, const char *section, const char *name, con
     if (section[0] != '\0' && strcmp(section, "node") != 0) {
         if (reader->error[0] == '\0')
             snprintf(reader->error, OPTIONS_ERROR_MAX,
-                     "[%.100s] is not a section of this file; options stand in [node]", section);
+                     "unknown section [%.100s]; put the options in [node]", section);
         return 0;
     }
     for (size_t i = 0; i < reader->count; i++) {
@@ -291,7 +293,7 @@ static bool file_read(struct reader *reader)
         return true;
     char cause[OPTIONS_ERROR_MAX];
     snprintf(cause, sizeof cause, "%s",
-             unread                     ? "it can't be read"
+             unread                     ? "the file cannot be read"
              : reader->error[0] != '\0' ? reader->error
                                         : "expected \"name = value\"");
     snprintf(reader->error, OPTIONS_ERROR_MAX, "--config %.400s, line %d: %.500s", path, line,
@@ -309,13 +311,12 @@ int options_shards_check(const struct options *options, uint32_t shards, char *e
 {
     char memory[UNITS_TEXT_SIZE];
     if (options->shards != 0 && options->shards != shards) {
-        snprintf(
-            error, OPTIONS_ERROR_MAX,
-            "--shards %llu: %.700s was made with %u, and that is fixed: leave --shards out, or "
-            "make a new folder with kho-node init --shards %llu and let it in with "
-            "'kho node readmit'",
-            (unsigned long long)options->shards, options->data, shards,
-            (unsigned long long)options->shards);
+        snprintf(error, OPTIONS_ERROR_MAX,
+                 "--shards %llu: %.700s was created with %u, which cannot be changed; omit "
+                 "--shards, or create a new directory with 'kho-node init --shards %llu' and admit "
+                 "it with 'kho node readmit'",
+                 (unsigned long long)options->shards, options->data, shards,
+                 (unsigned long long)options->shards);
         return -1;
     }
     const uint64_t need = (uint64_t)shards * 72 * MIB;
@@ -323,18 +324,19 @@ int options_shards_check(const struct options *options, uint32_t shards, char *e
         return 0;
     /* The minimum is printed in MiB, because a rounded value could be too small. */
     snprintf(error, OPTIONS_ERROR_MAX,
-             "--memory %s is too little for %u shard%s (72 MiB each): at least %llu MiB",
+             "--memory %s is too little for %u shard%s (72 MiB each); use at least %llu MiB",
              units_format_size(options->memory_bytes, memory), shards, shards == 1 ? "" : "s",
              (unsigned long long)(need / MIB));
     return -1;
 }
 
-/* What spans options. */
+/* Checks the constraints that involve several options. */
 static bool run_check(struct options *options, char *error)
 {
     if (options->data[0] == '\0') {
         snprintf(error, OPTIONS_ERROR_MAX,
-                 "no data folder: name it (kho-node run DIR), or set data in the file");
+                 "no data directory given; use 'kho-node run DIR', or set data in the "
+                 "configuration file");
         return false;
     }
     return options_shards_check(options, (uint32_t)kho_max(options->shards, 1), error) == 0;
@@ -349,11 +351,11 @@ int options_read_run(int argc, char **argv, struct options *ret_options, char *e
     shard_options_init(&shard);
     options.reserve_bytes = shard.reserve_bytes;
     options.compact_rate = shard.compact_rate;
-    options.regroup_rate = shard.regroup_rate;
+    options.recluster_rate = shard.recluster_rate;
     options.scrub_days = shard.scrub_ms / DAY_MS;
-    options.idle_mark_ms = shard.idle_mark_ms;
+    options.empty_commit_ms = shard.empty_commit_ms;
     options.commits = shard.commits_max;
-    options.watch_us = 50;
+    options.busy_poll_us = 50;
     snprintf(options.listen, sizeof options.listen, "127.0.0.1:7700");
     error[0] = '\0';
     if (!flags_read(&reader, argc, argv))
@@ -379,7 +381,7 @@ int options_read_init(int argc, char **argv, struct options *ret_options, char *
     if (!flags_read(&reader, argc, argv))
         return -1;
     if (!options.help && options.data[0] == '\0') {
-        snprintf(error, OPTIONS_ERROR_MAX, "no data folder: name it (kho-node init DIR)");
+        snprintf(error, OPTIONS_ERROR_MAX, "no data directory given; use 'kho-node init DIR'");
         return -1;
     }
     if (!options.help && options.segment_bytes % MIB != 0) {

@@ -1,15 +1,14 @@
-/* disk.c: the core's file ops, carried out by the ring.
+/* disk.c: executes the core's file ops with io_uring.
  *
- * An op becomes one job (a pooled struct with the ring's task in it) and mostly one request. More
- * than one where the world makes it so: a short read or write goes on where it stopped, rounded
- * down to the alignment that direct I/O wants; a file that is created has its old namesake unlinked
- * first. EINTR, EAGAIN and ENOMEM are tried again RETRIES_MAX times, a little later each time; a
- * sync is not, since the kernel may forget what it reported once (R4). OP_CLOSE_FILE waits until
- * all other ops of its file have ended. OP_SPACE is a system call: statvfs doesn't wait for the
- * disk.
+ * Each op gets a job, a pooled struct that contains the ring's task. Most jobs need one request. A
+ * short read or write continues where it stopped, rounded down to the direct I/O alignment.
+ * Creating a file first unlinks an old file of the same name. OP_CLOSE_FILE waits for all other ops
+ * of its file. OP_SPACE calls fstatvfs() directly, because that does not wait for the disk.
  *
- * Every op ends once, with its final result, in the `done` queue; the driver's loop hands it back.
- */
+ * EINTR, EAGAIN and ENOMEM are retried RETRIES_MAX times with exponential backoff. A failed sync is
+ * not retried, because the kernel may report a write error only once (R4). Every op is appended to
+ * the `done` queue exactly once, with its final result, and the event loop returns it to the
+ * core. */
 #include "node/io/disk.h"
 
 #include <errno.h>
@@ -23,42 +22,42 @@ struct job {
     struct task task;
     struct disk *disk;
     struct op *op;
-    struct queue link; /* among the waiting, or in the pool */
-    uint64_t retry_ns; /* when waiting */
-    uint32_t base;     /* READ, WRITE: where the request under way starts, within the op */
-    uint32_t reached;  /* and how far all of them came */
+    struct queue link; /* in disk->waiting or disk->pool */
+    uint64_t retry_ns; /* the time of the next attempt, while waiting */
+    uint32_t base;     /* READ, WRITE: the offset within the op of the request in flight */
+    uint32_t reached;  /* READ, WRITE: the bytes transferred so far */
     uint32_t tries;
-    bool unlinked; /* OPEN: the old namesake is gone */
-    char name[FOLDER_NAME_MAX];
-    char target[FOLDER_NAME_MAX];
+    bool unlinked; /* OPEN: an old file of the same name has been removed */
+    char name[DATADIR_NAME_MAX];
+    char target[DATADIR_NAME_MAX];
 };
 
 struct file {
-    int fd; /* -1: not open */
+    int fd; /* -1 if not open */
     uint32_t jobs;
-    struct op *closing; /* OP_CLOSE_FILE, waiting for the jobs */
+    struct op *closing; /* an OP_CLOSE_FILE that waits for the jobs to complete */
 };
 
 struct disk {
     struct uring *uring;
-    const struct shard_folder *folder;
+    const struct shard_dir *dir;
     struct queue *done;
     struct file *files;
     uint32_t file_count;
-    struct queue pool;    /* of struct job.link */
-    struct queue waiting; /* of struct job.link, for another try */
+    struct queue pool;    /* unused jobs */
+    struct queue waiting; /* jobs that wait for a retry */
     struct kho_now now;
 };
 
 static void job_ended(struct task *task, int result);
 
-struct disk *disk_create(struct uring *uring, const struct shard_folder *folder, struct queue *done)
+struct disk *disk_create(struct uring *uring, const struct shard_dir *dir, struct queue *done)
 {
     struct disk *disk = calloc(1, sizeof *disk);
     if (disk == NULL)
         return NULL;
     disk->uring = uring;
-    disk->folder = folder;
+    disk->dir = dir;
     disk->done = done;
     queue_init(&disk->pool);
     queue_init(&disk->waiting);
@@ -99,8 +98,8 @@ static struct file *file_of(struct disk *disk, int32_t handle)
     return &disk->files[handle];
 }
 
-/* Makes room in the table for a handle that the core picked. */
-static bool file_room(struct disk *disk, int32_t handle)
+/* Grows the file table to include `handle`. Returns false if there is no memory. */
+static bool file_table_grow(struct disk *disk, int32_t handle)
 {
     KHO_ASSERT(handle >= 0 && handle < FILES_MAX);
     if ((uint32_t)handle < disk->file_count)
@@ -126,7 +125,7 @@ static void file_close(struct disk *disk, struct file *file)
 {
     struct op *op = file->closing;
     KHO_ASSERT(file->jobs == 0 && op != NULL);
-    /* What was written is stable already or was never promised: close() has nothing to tell. */
+    /* The result of close() is irrelevant: all data that must be durable has been synced. */
     if (file->fd >= 0)
         close(file->fd);
     *file = (struct file){.fd = -1};
@@ -167,24 +166,24 @@ static int open_flags(const struct job *job)
     int flags = O_RDWR | O_CLOEXEC | O_NOFOLLOW;
     if ((job->op->flags & OP_OPEN_CREATE) != 0)
         flags |= O_CREAT | O_EXCL;
-    if ((job->op->flags & OP_OPEN_DIRECT) != 0 && job->disk->folder->direct)
+    if ((job->op->flags & OP_OPEN_DIRECT) != 0 && job->disk->dir->direct)
         flags |= O_DIRECT;
     return flags;
 }
 
-/* Fills the request that the job needs next. */
+/* Queues the job's next request on the ring. */
 static void job_submit(struct job *job)
 {
     struct uring *uring = job->disk->uring;
-    int folder_fd = job->disk->folder->fd;
+    int dir_fd = job->disk->dir->fd;
     struct op *op = job->op;
     int fd = op_has_file(op) ? file_of(job->disk, op->file)->fd : -1;
     switch (op->kind) {
     case OP_OPEN:
         if ((op->flags & OP_OPEN_CREATE) != 0 && !job->unlinked)
-            uring_unlink(uring, &job->task, folder_fd, job->name);
+            uring_unlink(uring, &job->task, dir_fd, job->name);
         else
-            uring_open(uring, &job->task, folder_fd, job->name, open_flags(job));
+            uring_open(uring, &job->task, dir_fd, job->name, open_flags(job));
         break;
     case OP_ALLOCATE:
         uring_allocate(uring, &job->task, fd, op->len, (op->flags & OP_ALLOCATE_ZEROS) != 0);
@@ -200,34 +199,35 @@ static void job_submit(struct job *job)
     case OP_SYNC:
         uring_sync(uring, &job->task, fd);
         break;
-    case OP_SYNC_FOLDER:
-        uring_sync(uring, &job->task, folder_fd);
+    case OP_SYNC_DIR:
+        uring_sync(uring, &job->task, dir_fd);
         break;
     case OP_RENAME:
-        uring_rename(uring, &job->task, folder_fd, job->name, job->target);
+        uring_rename(uring, &job->task, dir_fd, job->name, job->target);
         break;
     default:
         KHO_ASSERT(op->kind == OP_UNLINK);
-        uring_unlink(uring, &job->task, folder_fd, job->name);
+        uring_unlink(uring, &job->task, dir_fd, job->name);
     }
 }
 
-/* True: the job goes on by itself a little later. -ECANCELED: the kernel had no thread for it, so
- * that nothing of it was done: of a sync, too, which else is never repeated. */
+/* Schedules a retry if the error is transient, and returns true if it did. -ECANCELED means that
+ * the kernel had no worker thread and did nothing, so it is the only error after which a sync is
+ * retried. */
 static bool job_retry(struct job *job, int result)
 {
-    bool sync = job->op->kind == OP_SYNC || job->op->kind == OP_SYNC_FOLDER;
-    bool passes = result == -EINTR || result == -EAGAIN || result == -ENOMEM;
-    if (!(result == -ECANCELED || (passes && !sync)) || job->tries >= RETRIES_MAX)
+    bool sync = job->op->kind == OP_SYNC || job->op->kind == OP_SYNC_DIR;
+    bool transient = result == -EINTR || result == -EAGAIN || result == -ENOMEM;
+    if (!(result == -ECANCELED || (transient && !sync)) || job->tries >= RETRIES_MAX)
         return false;
-    /* 1 ms, 2 ms, … 512 ms: a second in all. */
+    /* The delays are 1, 2, ... 512 ms, about one second in total. */
     job->retry_ns = job->disk->now.mono_ns + ((uint64_t)1000000 << job->tries);
     job->tries++;
     queue_push(&job->disk->waiting, &job->link);
     return true;
 }
 
-/* A request of a read or write ended with `result` bytes, at least 0. */
+/* Handles a read or write request that transferred `result` bytes. */
 static void transfer_ended(struct job *job, uint32_t result)
 {
     const struct op *op = job->op;
@@ -240,11 +240,11 @@ static void transfer_ended(struct job *job, uint32_t result)
         return;
     }
     if (!progress) {
-        /* A read that gets no further is at the file's end. */
+        /* A read that makes no progress has reached the end of the file. */
         job_end(job, op->kind == OP_READ ? (int)job->reached : -EIO);
         return;
     }
-    job->base = job->reached & ~(job->disk->folder->alignment - 1);
+    job->base = job->reached & ~(job->disk->dir->alignment - 1);
     job_submit(job);
 }
 
@@ -269,8 +269,8 @@ static void job_ended(struct task *task, int result)
 {
     struct job *job = KHO_CONTAINER_OF(task, struct job, task);
     struct op *op = job->op;
-    /* Direct I/O passes on the block layer's words for what a disk can't read, and file systems
-     * have their own for what they can't find on it. */
+    /* The block layer (with direct I/O) and the file systems have several error codes for
+     * unreadable data. The core expects -EIO for all of them. */
     if (op->kind == OP_READ && (result == -ENODATA || result == -EILSEQ || result == -EREMOTEIO ||
                                 result == -EUCLEAN || result == -EBADMSG))
         result = -EIO;
@@ -282,7 +282,8 @@ static void job_ended(struct task *task, int result)
         transfer_ended(job, (uint32_t)result);
     } else if (op->kind == OP_ALLOCATE && result == -EOPNOTSUPP &&
                (op->flags & OP_ALLOCATE_ZEROS) == 0) {
-        /* No fallocate here: the zeros that the core writes ahead of need allocate as well. */
+        /* The file system lacks fallocate(). The core zeroes the file before use, which also
+         * allocates its blocks. */
         int fd = file_of(job->disk, op->file)->fd;
         job_end(job, ftruncate(fd, (off_t)op->len) == 0 ? 0 : -errno);
     } else {
@@ -290,13 +291,13 @@ static void job_ended(struct task *task, int result)
     }
 }
 
-/* --- The door --------------------------------------------------------------------------------- */
+/* --- Interface -------------------------------------------------------------------------------- */
 
-static void space_look(struct disk *disk, struct op *op)
+static void space_query(struct disk *disk, struct op *op)
 {
     struct statvfs fs;
     int result = 0;
-    if (fstatvfs(disk->folder->fd, &fs) != 0)
+    if (fstatvfs(disk->dir->fd, &fs) != 0)
         result = -errno;
     else
         op->offset = (uint64_t)fs.f_bavail * fs.f_frsize;
@@ -316,7 +317,7 @@ void disk_start(struct disk *disk, struct op *op, struct kho_now now)
 {
     disk->now = now;
     if (op->kind == OP_SPACE) {
-        space_look(disk, op);
+        space_query(disk, op);
         return;
     }
     if (op->kind == OP_CLOSE_FILE) {
@@ -324,7 +325,7 @@ void disk_start(struct disk *disk, struct op *op, struct kho_now now)
         return;
     }
     if (op->kind == OP_OPEN) {
-        if (!file_room(disk, op->file)) {
+        if (!file_table_grow(disk, op->file)) {
             op_end(disk, op, -ENOMEM);
             return;
         }
@@ -336,9 +337,9 @@ void disk_start(struct disk *disk, struct op *op, struct kho_now now)
         return;
     }
     if (op->kind == OP_OPEN || op->kind == OP_UNLINK || op->kind == OP_RENAME) {
-        folder_file_name(&op->name, job->name);
+        datadir_file_name(&op->name, job->name);
         if (op->kind == OP_RENAME)
-            folder_file_name(&op->target, job->target);
+            datadir_file_name(&op->target, job->target);
     }
     job_submit(job);
 }
@@ -366,11 +367,11 @@ void disk_tick(struct disk *disk, struct kho_now now)
 void disk_ended(struct queue *done, struct queue *ret_ops)
 {
     uint32_t reads = 0;
-    bool left = false; /* reads for the next turn */
+    bool left = false; /* some reads are left for the next step */
     queue_init(ret_ops);
     QUEUE_FOREACH_SAFE (link, done) {
         const struct op *op = KHO_CONTAINER_OF(link, struct op, link);
-        left = left || (op->kind == OP_READ && reads == DISK_READS_TURN);
+        left = left || (op->kind == OP_READ && reads == DISK_READS_PER_STEP);
         if (left && (op->kind == OP_READ || op->kind == OP_CLOSE_FILE))
             continue;
         reads += op->kind == OP_READ;

@@ -1,31 +1,31 @@
-/* disk.h: carries out the core's file ops on the ring. */
-#ifndef KHO_NODE_DISK_H
-#define KHO_NODE_DISK_H
+/* disk.h: executes the core's file ops with io_uring. */
+#ifndef KHO_NODE_IO_DISK_H
+#define KHO_NODE_IO_DISK_H
 
 #include "node/base/op.h"
 #include "node/io/datadir.h"
 #include "node/io/uring.h"
 
-/* Reads that a shard gets back in one turn. A block that was read is unpacked at once, and what is
- * read next is submitted at the turn's end: with many in one turn the disk would wait for the
- * core. Nothing else waits behind them: not a commit's end, and no connection's number. */
-enum { DISK_READS_TURN = 8 };
+/* The maximum number of completed reads that a shard receives per step. The core decompresses each
+ * block at once, but its next reads are submitted only at the end of the step, so a long step would
+ * leave the disk idle. Completions of commits and of connection ops are never delayed by this
+ * limit. */
+enum { DISK_READS_PER_STEP = 8 };
 
 struct disk;
 
-/* The shard's folder and the ring are borrowed until disk_destroy(); ended ops go to `done` (of
- * struct op.link) with their results. NULL: no memory. */
-struct disk *disk_create(struct uring *uring, const struct shard_folder *folder,
-                         struct queue *done);
-/* Takes NULL. The ring must have been destroyed: buffers under way would otherwise be touched. */
+/* Returns NULL if there is no memory. The ring and the directory are borrowed until disk_destroy().
+ * Completed ops are appended to `done` by op.link, with their results set. */
+struct disk *disk_create(struct uring *uring, const struct shard_dir *dir, struct queue *done);
+/* NULL is allowed. Destroy the ring first, or the kernel could still access buffers in flight. */
 void disk_destroy(struct disk *disk);
 /* Starts a file op (OP_OPEN to OP_SPACE). */
 void disk_start(struct disk *disk, struct op *op, struct kho_now now);
-/* When disk_tick() is wanted, monotonic ns: requests that the kernel had no memory for. */
+/* Returns the monotonic time in ns at which disk_tick() must retry a request, or UINT64_MAX. */
 uint64_t disk_deadline(const struct disk *disk);
 void disk_tick(struct disk *disk, struct kho_now now);
-/* Moves the ended ops that the shard gets in this turn to `ret_ops`: all but the reads beyond
- * DISK_READS_TURN, and files that are closed behind those. */
+/* Moves the completed ops for this step from `done` to `ret_ops`. Reads beyond DISK_READS_PER_STEP
+ * stay in `done`, and so does any OP_CLOSE_FILE that follows them. */
 void disk_ended(struct queue *done, struct queue *ret_ops);
 
 #endif

@@ -1,13 +1,13 @@
-/* greet.c: sockets from accept to HELLO.
+/* handshake.c: accepts sockets and receives their HELLO.
  *
- * It owns the accept request on the listening socket and the *greetings*: sockets whose 64 bytes of
- * HELLO are awaited. Exactly these are received, so that the rest is the shard's. A whole HELLO
- * names a shard: the socket becomes one of this shard's connections, or goes into the mailbox of
- * the shard that it names.
+ * This file owns the accept request and the sockets whose HELLO is incomplete. It receives exactly
+ * the 64 bytes of the HELLO, so that all later bytes go to the shard. The HELLO names a shard. The
+ * socket then becomes a connection of this shard, or is passed to the mailbox of the other shard.
  *
- * What strangers can cost is bounded: GREETINGS_MAX sockets without a HELLO, each for ten seconds,
- * where a new one drives out the oldest, so that those who keep silent can't keep the others out.
- * A HELLO that can be answered is refused with its reason; random bytes are not worth one. */
+ * The cost of hostile clients is bounded. At most HANDSHAKES_MAX sockets wait for a HELLO, each for
+ * ten seconds. At that limit a new socket replaces the oldest, so that silent clients cannot lock
+ * others out. An invalid HELLO gets a response with the reason, unless it lacks the magic
+ * number. */
 #include "node/io/handshake.h"
 
 #include <errno.h>
@@ -23,17 +23,17 @@
 #define SECOND_NS ((uint64_t)1000000000)
 
 enum {
-    GREETINGS_MAX = 1024,
-    ACCEPTS_PER_TURN = 48,
-    GREETINGS_ROOM = 2 * GREETINGS_MAX, /* with those that are being closed */
-    GREETING_SECONDS = 10,
-    FAILURES_SECONDS = 10 /* from one log line about a failed accept to the next */
+    HANDSHAKES_MAX = 1024,
+    ACCEPTS_PER_STEP = 48,
+    HANDSHAKE_SLOTS = 2 * HANDSHAKES_MAX, /* includes the sockets that are being closed */
+    HANDSHAKE_SECONDS = 10,
+    FAILURES_SECONDS = 10 /* the minimum interval between log lines about a failed accept */
 };
 
-struct greeting {
+struct handshake {
     struct task task;
-    struct greet *greet;
-    struct queue link; /* free, or waiting in order of age, or dropped */
+    struct acceptor *acceptor;
+    struct queue link; /* in the acceptor's free, waiting (oldest first) or dropped queue */
     int fd;
     uint64_t deadline_ns;
     uint32_t got;
@@ -41,112 +41,112 @@ struct greeting {
     uint8_t hello[KHO_HELLO_CLIENT_SIZE];
 };
 
-struct greet {
+struct acceptor {
     struct uring *uring;
-    struct peers *peers;
-    struct team *team;
+    struct sockets *sockets;
+    struct mailboxes *mailboxes;
     uint32_t shard;
     struct kho_now now;
     int listen_fd;
     struct task accept;
-    bool accepting;           /* the accept request is under way */
-    bool stopped;             /* no more accepting */
-    uint64_t accept_again_ns; /* after a failed accept; UINT64_MAX: not waiting */
-    uint64_t failure_log_ns;  /* when the next line about one may be written */
+    bool accepting;           /* an accept request is in flight */
+    bool stopped;             /* handshake_stop() was called */
+    uint64_t accept_retry_ns; /* when to retry a failed accept; UINT64_MAX if none failed */
+    uint64_t failure_log_ns;  /* the earliest time for the next log line about a failed accept */
     struct queue free, waiting, dropped;
     uint32_t waiting_count;
-    struct greeting greetings[GREETINGS_ROOM];
+    struct handshake handshakes[HANDSHAKE_SLOTS];
 };
 
 static void accept_ended(struct task *task, int result);
-static void greeting_ended(struct task *task, int result);
+static void hello_ended(struct task *task, int result);
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Lifecycle -------------------------------------------------------------------------------- */
 
-struct greet *greet_create(struct uring *uring, struct peers *peers, struct team *team,
-                           uint32_t shard, int listen_fd)
+struct acceptor *handshake_create(struct uring *uring, struct sockets *sockets,
+                                  struct mailboxes *mailboxes, uint32_t shard, int listen_fd)
 {
-    struct greet *greet = calloc(1, sizeof *greet);
-    if (greet == NULL)
+    struct acceptor *acceptor = calloc(1, sizeof *acceptor);
+    if (acceptor == NULL)
         return NULL;
-    greet->uring = uring;
-    greet->peers = peers;
-    greet->team = team;
-    greet->shard = shard;
-    greet->listen_fd = listen_fd;
-    greet->accept.ended = accept_ended;
-    greet->accept_again_ns = UINT64_MAX;
-    queue_init(&greet->free);
-    queue_init(&greet->waiting);
-    queue_init(&greet->dropped);
-    for (uint32_t i = 0; i < GREETINGS_ROOM; i++) {
-        struct greeting *greeting = &greet->greetings[i];
-        greeting->task.ended = greeting_ended;
-        greeting->greet = greet;
-        greeting->fd = -1;
-        queue_push(&greet->free, &greeting->link);
+    acceptor->uring = uring;
+    acceptor->sockets = sockets;
+    acceptor->mailboxes = mailboxes;
+    acceptor->shard = shard;
+    acceptor->listen_fd = listen_fd;
+    acceptor->accept.ended = accept_ended;
+    acceptor->accept_retry_ns = UINT64_MAX;
+    queue_init(&acceptor->free);
+    queue_init(&acceptor->waiting);
+    queue_init(&acceptor->dropped);
+    for (uint32_t i = 0; i < HANDSHAKE_SLOTS; i++) {
+        struct handshake *handshake = &acceptor->handshakes[i];
+        handshake->task.ended = hello_ended;
+        handshake->acceptor = acceptor;
+        handshake->fd = -1;
+        queue_push(&acceptor->free, &handshake->link);
     }
-    return greet;
+    return acceptor;
 }
 
-void greet_destroy(struct greet *greet)
+void handshake_destroy(struct acceptor *acceptor)
 {
-    if (greet == NULL)
+    if (acceptor == NULL)
         return;
-    for (uint32_t i = 0; i < GREETINGS_ROOM; i++) {
-        if (greet->greetings[i].fd >= 0)
-            close(greet->greetings[i].fd);
+    for (uint32_t i = 0; i < HANDSHAKE_SLOTS; i++) {
+        if (acceptor->handshakes[i].fd >= 0)
+            close(acceptor->handshakes[i].fd);
     }
-    free(greet);
+    free(acceptor);
 }
 
-void greet_turn(struct greet *greet, struct kho_now now)
+void handshake_set_time(struct acceptor *acceptor, struct kho_now now)
 {
-    greet->now = now;
+    acceptor->now = now;
 }
 
-bool greet_idle(const struct greet *greet)
+bool handshake_idle(const struct acceptor *acceptor)
 {
-    return !greet->accepting && greet->waiting_count == 0 && queue_empty(&greet->dropped);
+    return !acceptor->accepting && acceptor->waiting_count == 0 && queue_empty(&acceptor->dropped);
 }
 
-/* --- Greetings -------------------------------------------------------------------------------- */
+/* --- Handshakes ------------------------------------------------------------------------------- */
 
-static void greeting_release(struct greeting *greeting)
+static void hello_release(struct handshake *handshake)
 {
-    struct greet *greet = greeting->greet;
-    if (!greeting->is_dropped)
-        greet->waiting_count--;
-    queue_remove(&greeting->link);
-    queue_push(&greet->free, &greeting->link);
-    greeting->fd = -1;
+    struct acceptor *acceptor = handshake->acceptor;
+    if (!handshake->is_dropped)
+        acceptor->waiting_count--;
+    queue_remove(&handshake->link);
+    queue_push(&acceptor->free, &handshake->link);
+    handshake->fd = -1;
 }
 
-/* Its receive ends soon, and the socket is closed then. */
-static void greeting_drop(struct greeting *greeting)
+/* Shuts the socket down. Its pending receive then completes, and hello_ended() closes it. */
+static void hello_drop(struct handshake *handshake)
 {
-    KHO_ASSERT(!greeting->is_dropped);
-    greeting->is_dropped = true;
-    greeting->greet->waiting_count--;
-    queue_remove(&greeting->link);
-    queue_push(&greeting->greet->dropped, &greeting->link);
-    shutdown(greeting->fd, SHUT_RDWR);
+    KHO_ASSERT(!handshake->is_dropped);
+    handshake->is_dropped = true;
+    handshake->acceptor->waiting_count--;
+    queue_remove(&handshake->link);
+    queue_push(&handshake->acceptor->dropped, &handshake->link);
+    shutdown(handshake->fd, SHUT_RDWR);
 }
 
-static struct greeting *greeting_oldest(const struct greet *greet)
+static struct handshake *hello_oldest(const struct acceptor *acceptor)
 {
-    return KHO_CONTAINER_OF(greet->waiting.next, struct greeting, link);
+    return KHO_CONTAINER_OF(acceptor->waiting.next, struct handshake, link);
 }
 
-static void greeting_receive(struct greeting *greeting)
+static void hello_receive(struct handshake *handshake)
 {
-    uring_receive(greeting->greet->uring, &greeting->task, greeting->fd,
-                  greeting->hello + greeting->got,
-                  (uint32_t)(sizeof greeting->hello - greeting->got));
+    uring_receive(handshake->acceptor->uring, &handshake->task, handshake->fd,
+                  handshake->hello + handshake->got,
+                  (uint32_t)(sizeof handshake->hello - handshake->got));
 }
 
-/* Answers leave at once; a client whose machine vanished is noticed within two minutes, since it
- * holds one of the connections. Where the kernel refuses an option the socket still works. */
+/* Disables Nagle's algorithm, and enables keepalive so that a vanished client frees its connection
+ * within two minutes. Errors are ignored, because the socket works without these options. */
 static void socket_tune(int fd)
 {
     static const struct {
@@ -161,150 +161,153 @@ static void socket_tune(int fd)
                    sizeof tunings[i].value);
 }
 
-static void greeting_begin(struct greet *greet, int fd)
+static void hello_begin(struct acceptor *acceptor, int fd)
 {
     socket_tune(fd);
-    if (greet->waiting_count >= GREETINGS_MAX) {
-        peers_refused(greet->peers, greeting_oldest(greet)->fd,
-                      "too many connections say no HELLO, and it was the oldest");
-        greeting_drop(greeting_oldest(greet));
+    if (acceptor->waiting_count >= HANDSHAKES_MAX) {
+        sockets_log_refusal(acceptor->sockets, hello_oldest(acceptor)->fd,
+                            "it was the oldest of too many connections without a HELLO");
+        hello_drop(hello_oldest(acceptor));
     }
-    struct queue *link = queue_pop(&greet->free);
+    struct queue *link = queue_pop(&acceptor->free);
     if (link == NULL) {
         close(fd);
         return;
     }
-    struct greeting *greeting = KHO_CONTAINER_OF(link, struct greeting, link);
-    greeting->fd = fd;
-    greeting->got = 0;
-    greeting->is_dropped = false;
-    greeting->deadline_ns = greet->now.mono_ns + GREETING_SECONDS * SECOND_NS;
-    queue_push(&greet->waiting, &greeting->link);
-    greet->waiting_count++;
-    greeting_receive(greeting);
+    struct handshake *handshake = KHO_CONTAINER_OF(link, struct handshake, link);
+    handshake->fd = fd;
+    handshake->got = 0;
+    handshake->is_dropped = false;
+    handshake->deadline_ns = acceptor->now.mono_ns + HANDSHAKE_SECONDS * SECOND_NS;
+    queue_push(&acceptor->waiting, &handshake->link);
+    acceptor->waiting_count++;
+    hello_receive(handshake);
 }
 
-/* The HELLO is whole: the socket goes to its shard, or is closed here. */
-static void greeting_finish(struct greeting *greeting)
+/* Passes a socket with a complete HELLO to its shard, or refuses and closes it. */
+static void hello_finish(struct handshake *handshake)
 {
-    struct greet *greet = greeting->greet;
+    struct acceptor *acceptor = handshake->acceptor;
     struct wire_hello_client hello;
-    int fd = greeting->fd;
-    int code = wire_hello_client_decode(greeting->hello, &hello);
-    greeting_release(greeting);
-    if (code == KHO_EMALFORMED && kho_load32(greeting->hello) != KHO_HELLO_MAGIC) {
-        peers_refused(greet->peers, fd, "its first bytes are no HELLO of kho's");
+    int fd = handshake->fd;
+    int code = wire_hello_client_decode(handshake->hello, &hello);
+    hello_release(handshake);
+    if (code == KHO_EMALFORMED && kho_load32(handshake->hello) != KHO_HELLO_MAGIC) {
+        sockets_log_refusal(acceptor->sockets, fd, "its first bytes are not a kho HELLO");
         close(fd);
     } else if (code != 0) {
-        peers_refuse(greet->peers, fd, code);
-    } else if (hello.shard == greet->shard || hello.shard >= team_shards(greet->team)) {
-        peers_take(greet->peers, fd, &hello); /* the shard refuses one that isn't its own */
-    } else if (!team_hand_over(greet->team, hello.shard, fd, &hello)) {
-        peers_refuse(greet->peers, fd, KHO_ESTOPPING);
+        sockets_refuse(acceptor->sockets, fd, code);
+    } else if (hello.shard == acceptor->shard ||
+               hello.shard >= mailbox_shards(acceptor->mailboxes)) {
+        /* This shard refuses a shard index that is out of range. */
+        sockets_adopt(acceptor->sockets, fd, &hello);
+    } else if (!mailbox_hand_over(acceptor->mailboxes, hello.shard, fd, &hello)) {
+        sockets_refuse(acceptor->sockets, fd, KHO_ESTOPPING);
     }
 }
 
-static void greeting_ended(struct task *task, int result)
+static void hello_ended(struct task *task, int result)
 {
-    struct greeting *greeting = KHO_CONTAINER_OF(task, struct greeting, task);
+    struct handshake *handshake = KHO_CONTAINER_OF(task, struct handshake, task);
     bool again = result == -EINTR || result == -EAGAIN;
-    if (greeting->is_dropped || (result <= 0 && !again)) {
-        close(greeting->fd);
-        greeting_release(greeting);
+    if (handshake->is_dropped || (result <= 0 && !again)) {
+        close(handshake->fd);
+        hello_release(handshake);
         return;
     }
-    greeting->got += again ? 0 : (uint32_t)result;
-    if (greeting->got < sizeof greeting->hello)
-        greeting_receive(greeting); /* until its deadline at most */
+    handshake->got += again ? 0 : (uint32_t)result;
+    if (handshake->got < sizeof handshake->hello)
+        hello_receive(handshake); /* the deadline bounds these retries */
     else
-        greeting_finish(greeting);
+        hello_finish(handshake);
 }
 
 /* --- Accepting -------------------------------------------------------------------------------- */
 
-static void accept_arm(struct greet *greet)
+static void accept_arm(struct acceptor *acceptor)
 {
-    KHO_ASSERT(!greet->accepting);
-    greet->accept_again_ns = UINT64_MAX;
-    greet->accepting = true;
-    uring_accept(greet->uring, &greet->accept, greet->listen_fd);
+    KHO_ASSERT(!acceptor->accepting);
+    acceptor->accept_retry_ns = UINT64_MAX;
+    acceptor->accepting = true;
+    uring_accept(acceptor->uring, &acceptor->accept, acceptor->listen_fd);
 }
 
-void greet_accept(struct greet *greet)
+void handshake_accept(struct acceptor *acceptor)
 {
-    if (!greet->stopped)
-        accept_arm(greet);
+    if (!acceptor->stopped)
+        accept_arm(acceptor);
 }
 
-/* Takes more connections from the listen queue. With one accept per turn, a loaded shard would
+/* Accepts further connections from the listen queue. With one accept per step, a loaded shard would
  * leave a burst of clients waiting until they considered it dead. Only this thread accepts, so the
  * call does not block if the socket is readable. */
-static void accept_queued(struct greet *greet)
+static void accept_queued(struct acceptor *acceptor)
 {
-    struct pollfd listener = {.fd = greet->listen_fd, .events = POLLIN};
-    for (int i = 1; i < ACCEPTS_PER_TURN && poll(&listener, 1, 0) == 1; i++) {
-        int fd = accept4(greet->listen_fd, NULL, NULL, SOCK_CLOEXEC);
+    struct pollfd listener = {.fd = acceptor->listen_fd, .events = POLLIN};
+    for (int i = 1; i < ACCEPTS_PER_STEP && poll(&listener, 1, 0) == 1; i++) {
+        int fd = accept4(acceptor->listen_fd, NULL, NULL, SOCK_CLOEXEC);
         if (fd < 0)
-            return; /* the next accept on the ring reports a lasting error */
-        greeting_begin(greet, fd);
+            return; /* the next accept on the ring reports the error if it persists */
+        hello_begin(acceptor, fd);
     }
 }
 
 static void accept_ended(struct task *task, int result)
 {
-    struct greet *greet = KHO_CONTAINER_OF(task, struct greet, accept);
-    greet->accepting = false;
-    if (result >= 0 && greet->stopped) {
+    struct acceptor *acceptor = KHO_CONTAINER_OF(task, struct acceptor, accept);
+    acceptor->accepting = false;
+    if (result >= 0 && acceptor->stopped) {
         close(result);
     } else if (result >= 0) {
-        greeting_begin(greet, result);
-        accept_queued(greet);
+        hello_begin(acceptor, result);
+        accept_queued(acceptor);
     }
-    if (greet->stopped || result == -EINVAL) /* another shard shut the socket down */
+    if (acceptor->stopped || result == -EINVAL) /* -EINVAL: another shard shut the socket down */
         return;
     if (result >= 0 || result == -EINTR || result == -ECONNABORTED) {
-        accept_arm(greet);
+        accept_arm(acceptor);
         return;
     }
-    /* EMFILE and its like pass when sockets close; trying at once would only burn the core. */
-    greet->accept_again_ns = greet->now.mono_ns + SECOND_NS / 10;
-    if (greet->now.mono_ns >= greet->failure_log_ns) {
-        greet->failure_log_ns = greet->now.mono_ns + FAILURES_SECONDS * SECOND_NS;
-        journal_write(EVENT_WARNING, "no connection can be accepted: %s%s", strerror(-result),
-                      result == -EMFILE ? "; raise the limit of open files (LimitNOFILE)" : "");
+    /* Errors such as EMFILE last until sockets are closed, so an immediate retry would waste
+     * CPU. */
+    acceptor->accept_retry_ns = acceptor->now.mono_ns + SECOND_NS / 10;
+    if (acceptor->now.mono_ns >= acceptor->failure_log_ns) {
+        acceptor->failure_log_ns = acceptor->now.mono_ns + FAILURES_SECONDS * SECOND_NS;
+        logger_write(EVENT_WARNING, "cannot accept a connection: %s%s", strerror(-result),
+                     result == -EMFILE ? "; raise the limit of open files (LimitNOFILE)" : "");
     }
 }
 
-void greet_stop(struct greet *greet)
+void handshake_stop(struct acceptor *acceptor)
 {
-    if (greet->stopped)
+    if (acceptor->stopped)
         return;
-    greet->stopped = true;
-    greet->accept_again_ns = UINT64_MAX;
-    /* Ends the accept under way, and refuses who comes from now on. */
-    shutdown(greet->listen_fd, SHUT_RDWR);
-    while (!queue_empty(&greet->waiting))
-        greeting_drop(greeting_oldest(greet));
+    acceptor->stopped = true;
+    acceptor->accept_retry_ns = UINT64_MAX;
+    /* This ends the accept in flight, and makes the kernel refuse new connections. */
+    shutdown(acceptor->listen_fd, SHUT_RDWR);
+    while (!queue_empty(&acceptor->waiting))
+        hello_drop(hello_oldest(acceptor));
 }
 
-/* --- Once a turn ------------------------------------------------------------------------------ */
+/* --- Timers ----------------------------------------------------------------------------------- */
 
-void greet_tick(struct greet *greet)
+void handshake_tick(struct acceptor *acceptor)
 {
-    while (!queue_empty(&greet->waiting) &&
-           greeting_oldest(greet)->deadline_ns <= greet->now.mono_ns) {
-        peers_refused(greet->peers, greeting_oldest(greet)->fd,
-                      "it sent no whole HELLO within 10 s");
-        greeting_drop(greeting_oldest(greet));
+    while (!queue_empty(&acceptor->waiting) &&
+           hello_oldest(acceptor)->deadline_ns <= acceptor->now.mono_ns) {
+        sockets_log_refusal(acceptor->sockets, hello_oldest(acceptor)->fd,
+                            "it did not send a complete HELLO within 10 s");
+        hello_drop(hello_oldest(acceptor));
     }
-    if (greet->accept_again_ns <= greet->now.mono_ns)
-        accept_arm(greet);
+    if (acceptor->accept_retry_ns <= acceptor->now.mono_ns)
+        accept_arm(acceptor);
 }
 
-uint64_t greet_deadline(const struct greet *greet)
+uint64_t handshake_deadline(const struct acceptor *acceptor)
 {
-    uint64_t first = greet->accept_again_ns;
-    if (!queue_empty(&greet->waiting))
-        first = kho_min(first, greeting_oldest(greet)->deadline_ns);
+    uint64_t first = acceptor->accept_retry_ns;
+    if (!queue_empty(&acceptor->waiting))
+        first = kho_min(first, hello_oldest(acceptor)->deadline_ns);
     return first;
 }

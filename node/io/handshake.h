@@ -1,28 +1,30 @@
-/* greet.h: the node's new sockets, from accept to HELLO: one shard accepts for all. */
-#ifndef KHO_NODE_GREET_H
-#define KHO_NODE_GREET_H
+/* handshake.h: handles new sockets from accept() until their HELLO has arrived. One shard accepts
+ * for the whole node. */
+#ifndef KHO_NODE_IO_HANDSHAKE_H
+#define KHO_NODE_IO_HANDSHAKE_H
 
 #include "node/io/mailbox.h"
 #include "node/io/sockets.h"
 
-struct greet;
+struct acceptor;
 
-/* All is borrowed until greet_destroy(). NULL: no memory. */
-struct greet *greet_create(struct uring *uring, struct peers *peers, struct team *team,
-                           uint32_t shard, int listen_fd);
-/* Takes NULL. The ring must have been destroyed. */
-void greet_destroy(struct greet *greet);
-/* Starts accepting on the listening socket, which listens. */
-void greet_accept(struct greet *greet);
-/* Accepts no more and drops the sockets that have not said HELLO. */
-void greet_stop(struct greet *greet);
-/* The time of this turn, for all that follows in it. */
-void greet_turn(struct greet *greet, struct kho_now now);
-/* Once a turn: closes what took too long over its HELLO. */
-void greet_tick(struct greet *greet);
-/* When the next turn is wanted, monotonic ns. */
-uint64_t greet_deadline(const struct greet *greet);
-/* Nothing is under way but the listening. */
-bool greet_idle(const struct greet *greet);
+/* Returns NULL if there is no memory. All arguments are borrowed until handshake_destroy(). */
+struct acceptor *handshake_create(struct uring *uring, struct sockets *sockets,
+                                  struct mailboxes *mailboxes, uint32_t shard, int listen_fd);
+/* NULL is allowed. Destroy the ring first. */
+void handshake_destroy(struct acceptor *acceptor);
+/* Starts accepting. listen_start() must have been called on the socket. */
+void handshake_accept(struct acceptor *acceptor);
+/* Stops accepting, and closes the sockets that have not sent their HELLO. */
+void handshake_stop(struct acceptor *acceptor);
+/* Sets the current time. Call it at the start of each step. */
+void handshake_set_time(struct acceptor *acceptor, struct kho_now now);
+/* Closes the sockets whose HELLO has timed out, and retries a failed accept. Call it once per
+ * step. */
+void handshake_tick(struct acceptor *acceptor);
+/* Returns the monotonic time in ns at which handshake_tick() is due, or UINT64_MAX. */
+uint64_t handshake_deadline(const struct acceptor *acceptor);
+/* Returns true if no accept and no handshake is in flight. */
+bool handshake_idle(const struct acceptor *acceptor);
 
 #endif

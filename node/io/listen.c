@@ -1,8 +1,8 @@
 /* listen.c: the node's listening socket.
  *
- * It is bound before recovery, so that a port in use is said soon, and listens only once the
- * shard serves: until then a client's connect is refused at once and it tries elsewhere, rather
- * than waiting in a queue that nobody empties. */
+ * The socket is bound before recovery, so that a port conflict is reported early. It listens only
+ * once the shards serve. Until then, a client is refused immediately and tries another node,
+ * instead of waiting in the listen queue. */
 #include "node/io/listen.h"
 
 #include <arpa/inet.h>
@@ -30,9 +30,9 @@ static int socket_bind(const struct addrinfo *info)
     return fd;
 }
 
-/* The kernel takes a ring apart some time after its process was killed, and with it the listening
- * socket that the ring holds: a node that is started again at once finds its own port taken. */
-static int socket_bind_patiently(const struct addrinfo *info)
+/* Binds the socket, and retries for 3 s if the address is in use. After a node is killed, the
+ * kernel needs some time to destroy its ring, which still holds the old listening socket. */
+static int socket_bind_with_retry(const struct addrinfo *info)
 {
     enum { TRIES = 150, PAUSE_MS = 20 };
     int fd = socket_bind(info);
@@ -82,16 +82,16 @@ int listen_bind(const char *text, bool insecure, char *ret_address, size_t addre
     if (address_scope_socket(found->ai_addr) != ADDRESS_LOOPBACK && !insecure) {
         snprintf(error, error_size,
                  "--listen %s is reachable from other machines, and this version has no TLS: "
-                 "listen on 127.0.0.1, or accept that anyone on the network can read and write "
-                 "with --insecure",
+                 "listen on 127.0.0.1, or pass --insecure to let anyone on the network read and "
+                 "write all records",
                  text);
         fd = -2;
         goto out;
     }
-    fd = socket_bind_patiently(found);
+    fd = socket_bind_with_retry(found);
     if (fd < 0) {
         snprintf(error, error_size, "--listen %s: %s%s", text, strerror(-fd),
-                 fd == -EADDRINUSE      ? "; stop what listens there or choose another port"
+                 fd == -EADDRINUSE ? "; stop the process that uses the port, or choose another port"
                  : fd == -EADDRNOTAVAIL ? "; no interface of this machine has that address"
                                         : "");
         fd = -1;

@@ -1,11 +1,12 @@
-/* journal.c: log lines on standard error, and notifications to systemd.
+/* logger.c: writes log lines to standard error, and notifies systemd.
  *
- * A line is time, level and text: "2026-01-31T08:15:00.123Z info serving on …". Colours only on a
- * terminal (and not with NO_COLOR). Where standard error is the journal's own stream
- * (JOURNAL_STREAM names its device and inode) the line is "<6>text" instead: the journal keeps the
- * time itself and reads the priority from the prefix (sd-daemon(3)).
+ * A line has the time, the level and the text: "2026-01-31T08:15:00.123Z info serving on ...".
+ * Colours are used only on a terminal, and only if NO_COLOR is not set. If standard error is the
+ * systemd journal (JOURNAL_STREAM names its device and inode), the line is "<6>text" instead. The
+ * journal adds the time and reads the priority from the prefix; see sd-daemon(3).
  *
- * A line that can't be written at once is lost, and counted: a node must not stop for it. */
+ * A line that cannot be written immediately is dropped and counted, so that logging never blocks
+ * the node. */
 #include "node/io/logger.h"
 
 #include <errno.h>
@@ -27,8 +28,8 @@ static struct {
     enum event_level level;
     enum style style;
     int out;
-    atomic_uint lost; /* lines since the last one that was written */
-} journal = {.level = EVENT_INFO, .style = STYLE_PLAIN, .out = STDERR_FILENO};
+    atomic_uint lost; /* lines dropped since the last successful write */
+} logger = {.level = EVENT_INFO, .style = STYLE_PLAIN, .out = STDERR_FILENO};
 
 static bool stream_is_journal(void)
 {
@@ -42,19 +43,20 @@ static bool stream_is_journal(void)
     return strcmp(stream, own) == 0;
 }
 
-void journal_open(enum event_level level)
+void logger_open(enum event_level level)
 {
     const char *no_color = getenv("NO_COLOR");
-    journal.level = level;
+    logger.level = level;
     if (stream_is_journal())
-        journal.style = STYLE_JOURNAL;
+        logger.style = STYLE_JOURNAL;
     else if (isatty(STDERR_FILENO) && (no_color == NULL || no_color[0] == '\0'))
-        journal.style = STYLE_COLOR;
-    /* Others have the same pipe or terminal open, and may want to wait for it. */
+        logger.style = STYLE_COLOR;
+    /* Reopen a pipe or terminal to set O_NONBLOCK, because other processes share the original open
+     * file and may expect it to block. */
     struct stat st;
     if (isatty(STDERR_FILENO) || (fstat(STDERR_FILENO, &st) == 0 && S_ISFIFO(st.st_mode))) {
         int out = open("/proc/self/fd/2", O_WRONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
-        journal.out = out < 0 ? STDERR_FILENO : out;
+        logger.out = out < 0 ? STDERR_FILENO : out;
     }
 }
 
@@ -66,7 +68,7 @@ static size_t line_prefix(enum event_level level, char *to, size_t size)
                                           [EVENT_WARNING] = "\033[33mwarning\033[0m",
                                           [EVENT_ERROR] = "\033[31merror\033[0m"};
     static const int priorities[] = {[EVENT_INFO] = 6, [EVENT_WARNING] = 4, [EVENT_ERROR] = 3};
-    if (journal.style == STYLE_JOURNAL)
+    if (logger.style == STYLE_JOURNAL)
         return (size_t)snprintf(to, size, "<%d>", priorities[level]);
     struct timespec now;
     struct tm utc;
@@ -74,43 +76,44 @@ static size_t line_prefix(enum event_level level, char *to, size_t size)
     gmtime_r(&now.tv_sec, &utc);
     size_t len = strftime(to, size, "%Y-%m-%dT%H:%M:%S", &utc);
     return len + (size_t)snprintf(to + len, size - len, ".%03dZ %s ", (int)(now.tv_nsec / 1000000),
-                                  (journal.style == STYLE_COLOR ? colored : names)[level]);
+                                  (logger.style == STYLE_COLOR ? colored : names)[level]);
 }
 
-/* False: it would have to wait. Nobody may be reading the pipe, or the terminal stand still. */
+/* Writes a line. Returns false if that would block, as with a full pipe or a paused terminal. */
 static bool line_out(const char *line, size_t len)
 {
-    struct pollfd out = {.fd = journal.out, .events = POLLOUT};
-    if (journal.out == STDERR_FILENO && poll(&out, 1, 0) == 0)
+    struct pollfd out = {.fd = logger.out, .events = POLLOUT};
+    if (logger.out == STDERR_FILENO && poll(&out, 1, 0) == 0)
         return false;
-    return write(journal.out, line, len) >= 0 || errno != EAGAIN;
+    return write(logger.out, line, len) >= 0 || errno != EAGAIN;
 }
 
 static void lines_lost(uint32_t count)
 {
-    atomic_fetch_add_explicit(&journal.lost, count, memory_order_relaxed);
+    atomic_fetch_add_explicit(&logger.lost, count, memory_order_relaxed);
 }
 
-/* What is missing before the line that comes now. */
-static void tell_lost(void)
+/* Logs the number of dropped lines, if any. */
+static void report_lost_lines(void)
 {
     char line[LINE_MAX_BYTES];
-    uint32_t lost = atomic_exchange_explicit(&journal.lost, 0, memory_order_relaxed);
+    uint32_t lost = atomic_exchange_explicit(&logger.lost, 0, memory_order_relaxed);
     if (lost == 0)
         return;
     size_t start = line_prefix(EVENT_WARNING, line, sizeof line);
-    int text = snprintf(line + start, sizeof line - start,
-                        "%u lines are missing here: nobody was reading them\n", lost);
+    int text =
+        snprintf(line + start, sizeof line - start,
+                 "%u log lines were dropped because standard error was not being read\n", lost);
     if (!line_out(line, start + (size_t)text))
         lines_lost(lost);
 }
 
-void journal_write(enum event_level level, const char *format, ...)
+void logger_write(enum event_level level, const char *format, ...)
 {
     KHO_ASSERT(level >= EVENT_INFO && level <= EVENT_ERROR);
-    if (level < journal.level)
+    if (level < logger.level)
         return;
-    tell_lost();
+    report_lost_lines();
     char line[LINE_MAX_BYTES + 2];
     size_t start = line_prefix(level, line, sizeof line);
     va_list arguments;
@@ -120,7 +123,7 @@ void journal_write(enum event_level level, const char *format, ...)
     if (text < 0)
         return;
     size_t len = kho_min(start + (size_t)text, LINE_MAX_BYTES - 1);
-    /* A name from the network or the disk must not be able to begin a line of its own. */
+    /* Text from the network or the disk must not be able to forge a log line. */
     for (size_t i = start; i < len; i++) {
         if ((unsigned char)line[i] < 0x20 || line[i] == 0x7f)
             line[i] = '?';
@@ -130,7 +133,7 @@ void journal_write(enum event_level level, const char *format, ...)
         lines_lost(1);
 }
 
-void journal_notify(const char *state)
+void logger_notify(const char *state)
 {
     const char *path = getenv("NOTIFY_SOCKET");
     struct sockaddr_un address = {.sun_family = AF_UNIX};
@@ -140,13 +143,13 @@ void journal_notify(const char *state)
     size_t len = strlen(path);
     memcpy(address.sun_path, path, len);
     if (path[0] == '@')
-        address.sun_path[0] = '\0'; /* the abstract name space */
+        address.sun_path[0] = '\0'; /* the abstract socket namespace */
     int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return;
     socklen_t size = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + len);
     if (sendto(fd, state, strlen(state), MSG_NOSIGNAL | MSG_DONTWAIT, (struct sockaddr *)&address,
                size) < 0)
-        journal_write(EVENT_WARNING, "NOTIFY_SOCKET %s: the service manager can't be told", path);
+        logger_write(EVENT_WARNING, "NOTIFY_SOCKET %s: cannot notify the service manager", path);
     close(fd);
 }

@@ -1,16 +1,17 @@
-/* journal.h: the node's log lines and its words to the service manager. Driver only: it writes to
- * standard error and reads the environment. */
-#ifndef KHO_NODE_JOURNAL_H
-#define KHO_NODE_JOURNAL_H
+/* logger.h: the node's log lines and its notifications to systemd. The core must not use this,
+ * because it writes to standard error and reads the environment. */
+#ifndef KHO_NODE_IO_LOGGER_H
+#define KHO_NODE_IO_LOGGER_H
 
 #include "node/base/op.h"
 
-/* What is less grave than `level` (EVENT_INFO: nothing) is left out from now on. */
-void journal_open(enum event_level level);
-/* One line, whatever the text holds: control bytes are replaced, what passes 1,000 bytes is cut. */
-void journal_write(enum event_level level, const char *format, ...)
+/* Configures the logger. Lines less severe than `level` are discarded from now on. */
+void logger_open(enum event_level level);
+/* Writes exactly one line. Control characters are replaced, and the line is truncated to 1,000
+ * bytes. */
+void logger_write(enum event_level level, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-/* Tells the service manager `state` ("READY=1"), where one listens (NOTIFY_SOCKET). */
-void journal_notify(const char *state);
+/* Sends `state`, such as "READY=1", to the service manager if NOTIFY_SOCKET is set. */
+void logger_notify(const char *state);
 
 #endif

@@ -1,26 +1,26 @@
-/* driver.h: one shard's thread: the loop that joins its core with the world. */
-#ifndef KHO_NODE_DRIVER_H
-#define KHO_NODE_DRIVER_H
+/* loop.h: the event loop of one shard, which connects its core to the disk and the network. */
+#ifndef KHO_NODE_IO_LOOP_H
+#define KHO_NODE_IO_LOOP_H
 
 #include "node/io/datadir.h"
 #include "node/io/mailbox.h"
 #include "node/shard.h"
 
-struct driver_options {
+struct loop_options {
     struct shard_options shard;
-    const struct shard_folder *folder; /* opened; borrowed */
-    struct team *team;                 /* borrowed */
-    uint64_t watch_ns;                 /* uring_watch() */
-    int listen_fd;                     /* bound; listens by the time that the team says accept */
-    /* The loop stores here when its current step began or its next one is due (UINT64_MAX: none
-     * is), so that another thread can tell that it is blocked. */
+    const struct shard_dir *dir; /* already open; borrowed */
+    struct mailboxes *mailboxes; /* borrowed */
+    uint64_t busy_poll_ns;       /* see uring_set_busy_poll() */
+    int listen_fd;               /* bound; it listens before the accept command arrives */
+    /* The loop stores the time at which its current step began or its next one is due (UINT64_MAX
+     * if none is), so that another thread can detect a stall. */
     _Atomic uint64_t *due_ns;
 };
 
-enum driver_exit { DRIVER_DONE, DRIVER_FAILED, DRIVER_NO_URING };
+enum loop_exit { LOOP_DONE, LOOP_FAILED, LOOP_NO_URING };
 
-/* Recovers and serves until the team says stop, in the calling thread. Tells the team when it
- * serves, but not that it has ended: its caller's thread does that. */
-enum driver_exit driver_run(const struct driver_options *options);
+/* Recovers the shard and serves in the calling thread until the stop command arrives. It reports
+ * MAILBOX_SERVING; the caller must report MAILBOX_ENDED. */
+enum loop_exit loop_run(const struct loop_options *options);
 
 #endif

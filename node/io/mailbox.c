@@ -1,8 +1,8 @@
-/* team.c: mailboxes, the map board and the count of steps (team.h).
+/* mailbox.c: the mailboxes, the published map and the shard states (mailbox.h).
  *
- * Owns one mutex for all of it, since all of it is rare, and an eventfd for each mailbox and for
- * the news. The epoch stands beside the mutex as an atomic: it is looked at in every turn, and a
- * stale look is put right by the bell that follows. */
+ * One mutex protects everything, because all operations are rare. Each mailbox has an eventfd, and
+ * another one signals state changes. The epochs are atomic, because every step reads them. A thread
+ * that reads a stale epoch is woken again by its eventfd. */
 #include "node/io/mailbox.h"
 
 #include <errno.h>
@@ -11,257 +11,259 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
-struct parcel {
+struct handoff {
     struct queue link;
     int fd;
     struct wire_hello_client hello;
 };
 
 struct mailbox {
-    struct team_mail mail;
-    struct queue parcels;
-    bool closed;    /* its shard has ended */
-    uint64_t epoch; /* of the map that it goes by */
-    int bell;
+    struct mailbox_commands commands;
+    struct queue handoffs;
+    bool closed;    /* the shard has ended */
+    uint64_t epoch; /* the epoch of the shard's current map */
+    int event_fd;
 };
 
-struct team {
-    pthread_mutex_t lock; /* of all below but the descriptors */
+struct mailboxes {
+    pthread_mutex_t lock; /* protects the fields below, except the descriptors */
     uint32_t shards;
-    int news;
-    struct team_count count;
+    int state_fd;
+    struct mailbox_summary count;
     uint8_t *map;
     size_t map_len;
     _Atomic uint64_t newest, lowest; /* epochs; written under the lock */
-    struct mailbox mailboxes[];
+    struct mailbox boxes[];
 };
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Lifecycle -------------------------------------------------------------------------------- */
 
-int team_create(uint32_t shards, struct team **ret_team)
+int mailbox_create(uint32_t shards, struct mailboxes **ret_mailboxes)
 {
-    struct team *team = calloc(1, sizeof *team + shards * sizeof team->mailboxes[0]);
-    if (team == NULL)
+    struct mailboxes *mailboxes =
+        calloc(1, sizeof *mailboxes + shards * sizeof mailboxes->boxes[0]);
+    if (mailboxes == NULL)
         return -ENOMEM;
-    pthread_mutex_init(&team->lock, NULL);
-    team->shards = shards;
-    team->news = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    int error = team->news < 0 ? -errno : 0;
+    pthread_mutex_init(&mailboxes->lock, NULL);
+    mailboxes->shards = shards;
+    mailboxes->state_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    int error = mailboxes->state_fd < 0 ? -errno : 0;
     for (uint32_t i = 0; i < shards; i++) {
-        struct mailbox *box = &team->mailboxes[i];
-        queue_init(&box->parcels);
-        box->bell = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-        if (box->bell < 0 && error == 0)
+        struct mailbox *box = &mailboxes->boxes[i];
+        queue_init(&box->handoffs);
+        box->event_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+        if (box->event_fd < 0 && error == 0)
             error = -errno;
     }
     if (error != 0) {
-        team_destroy(team);
+        mailbox_destroy(mailboxes);
         return error;
     }
-    *ret_team = team;
+    *ret_mailboxes = mailboxes;
     return 0;
 }
 
-void team_destroy(struct team *team)
+void mailbox_destroy(struct mailboxes *mailboxes)
 {
-    if (team == NULL)
+    if (mailboxes == NULL)
         return;
     struct wire_hello_client hello;
     int fd;
-    for (uint32_t i = 0; i < team->shards; i++) {
-        while (team_next_socket(team, i, &fd, &hello))
+    for (uint32_t i = 0; i < mailboxes->shards; i++) {
+        while (mailbox_next_socket(mailboxes, i, &fd, &hello))
             close(fd);
-        if (team->mailboxes[i].bell >= 0)
-            close(team->mailboxes[i].bell);
+        if (mailboxes->boxes[i].event_fd >= 0)
+            close(mailboxes->boxes[i].event_fd);
     }
-    if (team->news >= 0)
-        close(team->news);
-    pthread_mutex_destroy(&team->lock);
-    free(team->map);
-    free(team);
+    if (mailboxes->state_fd >= 0)
+        close(mailboxes->state_fd);
+    pthread_mutex_destroy(&mailboxes->lock);
+    free(mailboxes->map);
+    free(mailboxes);
 }
 
-uint32_t team_shards(const struct team *team)
+uint32_t mailbox_shards(const struct mailboxes *mailboxes)
 {
-    return team->shards;
+    return mailboxes->shards;
 }
 
-/* --- Mail ------------------------------------------------------------------------------------- */
+/* --- Messages --------------------------------------------------------------------------------- */
 
-static struct mailbox *mailbox_of(struct team *team, uint32_t shard)
+static struct mailbox *mailbox_of(struct mailboxes *mailboxes, uint32_t shard)
 {
-    KHO_ASSERT(shard < team->shards);
-    return &team->mailboxes[shard];
+    KHO_ASSERT(shard < mailboxes->shards);
+    return &mailboxes->boxes[shard];
 }
 
-static void ring(int bell)
+static void wake(int event_fd)
 {
     uint64_t one = 1;
-    ssize_t written = write(bell, &one, sizeof one);
-    (void)written; /* a bell that is full rings already */
+    ssize_t written = write(event_fd, &one, sizeof one);
+    (void)written; /* the write fails only if the eventfd is already readable */
 }
 
-int team_bell(const struct team *team, uint32_t shard)
+int mailbox_eventfd(const struct mailboxes *mailboxes, uint32_t shard)
 {
-    KHO_ASSERT(shard < team->shards);
-    return team->mailboxes[shard].bell;
+    KHO_ASSERT(shard < mailboxes->shards);
+    return mailboxes->boxes[shard].event_fd;
 }
 
-void team_collect(struct team *team, uint32_t shard, struct team_mail *ret_mail)
+void mailbox_collect(struct mailboxes *mailboxes, uint32_t shard,
+                     struct mailbox_commands *ret_commands)
 {
-    struct mailbox *box = mailbox_of(team, shard);
-    pthread_mutex_lock(&team->lock);
-    *ret_mail = box->mail;
-    box->mail.accept = false;
-    pthread_mutex_unlock(&team->lock);
+    struct mailbox *box = mailbox_of(mailboxes, shard);
+    pthread_mutex_lock(&mailboxes->lock);
+    *ret_commands = box->commands;
+    box->commands.accept = false;
+    pthread_mutex_unlock(&mailboxes->lock);
 }
 
-bool team_next_socket(struct team *team, uint32_t shard, int *ret_fd,
-                      struct wire_hello_client *ret_hello)
+bool mailbox_next_socket(struct mailboxes *mailboxes, uint32_t shard, int *ret_fd,
+                         struct wire_hello_client *ret_hello)
 {
-    pthread_mutex_lock(&team->lock);
-    struct queue *link = queue_pop(&mailbox_of(team, shard)->parcels);
-    pthread_mutex_unlock(&team->lock);
+    pthread_mutex_lock(&mailboxes->lock);
+    struct queue *link = queue_pop(&mailbox_of(mailboxes, shard)->handoffs);
+    pthread_mutex_unlock(&mailboxes->lock);
     if (link == NULL)
         return false;
-    struct parcel *parcel = KHO_CONTAINER_OF(link, struct parcel, link);
-    *ret_fd = parcel->fd;
-    *ret_hello = parcel->hello;
-    free(parcel);
+    struct handoff *handoff = KHO_CONTAINER_OF(link, struct handoff, link);
+    *ret_fd = handoff->fd;
+    *ret_hello = handoff->hello;
+    free(handoff);
     return true;
 }
 
-bool team_hand_over(struct team *team, uint32_t shard, int fd,
-                    const struct wire_hello_client *hello)
+bool mailbox_hand_over(struct mailboxes *mailboxes, uint32_t shard, int fd,
+                       const struct wire_hello_client *hello)
 {
-    struct mailbox *box = mailbox_of(team, shard);
-    struct parcel *parcel = malloc(sizeof *parcel);
-    if (parcel == NULL)
+    struct mailbox *box = mailbox_of(mailboxes, shard);
+    struct handoff *handoff = malloc(sizeof *handoff);
+    if (handoff == NULL)
         return false;
-    *parcel = (struct parcel){.fd = fd, .hello = *hello};
-    queue_init(&parcel->link);
-    pthread_mutex_lock(&team->lock);
+    *handoff = (struct handoff){.fd = fd, .hello = *hello};
+    queue_init(&handoff->link);
+    pthread_mutex_lock(&mailboxes->lock);
     bool taken = !box->closed;
     if (taken)
-        queue_push(&box->parcels, &parcel->link);
-    pthread_mutex_unlock(&team->lock);
+        queue_push(&box->handoffs, &handoff->link);
+    pthread_mutex_unlock(&mailboxes->lock);
     if (taken)
-        ring(box->bell);
+        wake(box->event_fd);
     else
-        free(parcel);
+        free(handoff);
     return taken;
 }
 
-void team_accept(struct team *team, uint32_t shard)
+void mailbox_accept(struct mailboxes *mailboxes, uint32_t shard)
 {
-    struct mailbox *box = mailbox_of(team, shard);
-    pthread_mutex_lock(&team->lock);
-    box->mail.accept = true;
-    pthread_mutex_unlock(&team->lock);
-    ring(box->bell);
+    struct mailbox *box = mailbox_of(mailboxes, shard);
+    pthread_mutex_lock(&mailboxes->lock);
+    box->commands.accept = true;
+    pthread_mutex_unlock(&mailboxes->lock);
+    wake(box->event_fd);
 }
 
-void team_stop(struct team *team)
+void mailbox_stop(struct mailboxes *mailboxes)
 {
-    pthread_mutex_lock(&team->lock);
-    for (uint32_t i = 0; i < team->shards; i++)
-        team->mailboxes[i].mail.stop = true;
-    pthread_mutex_unlock(&team->lock);
-    for (uint32_t i = 0; i < team->shards; i++)
-        ring(team->mailboxes[i].bell);
+    pthread_mutex_lock(&mailboxes->lock);
+    for (uint32_t i = 0; i < mailboxes->shards; i++)
+        mailboxes->boxes[i].commands.stop = true;
+    pthread_mutex_unlock(&mailboxes->lock);
+    for (uint32_t i = 0; i < mailboxes->shards; i++)
+        wake(mailboxes->boxes[i].event_fd);
 }
 
-/* --- The map ---------------------------------------------------------------------------------- */
+/* --- The cluster map -------------------------------------------------------------------------- */
 
-uint64_t team_epoch(const struct team *team)
+uint64_t mailbox_epoch(const struct mailboxes *mailboxes)
 {
-    return atomic_load_explicit(&team->newest, memory_order_relaxed);
+    return atomic_load_explicit(&mailboxes->newest, memory_order_relaxed);
 }
 
-uint64_t team_epoch_lowest(const struct team *team)
+uint64_t mailbox_epoch_lowest(const struct mailboxes *mailboxes)
 {
-    return atomic_load_explicit(&team->lowest, memory_order_relaxed);
+    return atomic_load_explicit(&mailboxes->lowest, memory_order_relaxed);
 }
 
-/* Under the lock. True: it has risen. */
-static bool lowest_update(struct team *team)
+/* Recomputes the lowest epoch, and returns true if it rose. The caller holds the lock. */
+static bool lowest_update(struct mailboxes *mailboxes)
 {
     uint64_t lowest = UINT64_MAX;
-    for (uint32_t i = 0; i < team->shards; i++)
-        lowest = kho_min(lowest, team->mailboxes[i].epoch);
-    bool risen = lowest > team_epoch_lowest(team);
-    atomic_store_explicit(&team->lowest, lowest, memory_order_relaxed);
+    for (uint32_t i = 0; i < mailboxes->shards; i++)
+        lowest = kho_min(lowest, mailboxes->boxes[i].epoch);
+    bool risen = lowest > mailbox_epoch_lowest(mailboxes);
+    atomic_store_explicit(&mailboxes->lowest, lowest, memory_order_relaxed);
     return risen;
 }
 
-bool team_map_in_force(struct team *team, uint32_t shard, const struct map *map)
+bool mailbox_publish_map(struct mailboxes *mailboxes, uint32_t shard, const struct map *map)
 {
     uint8_t *copy = malloc(map->length);
     if (copy == NULL)
         return false;
     memcpy(copy, map->bytes, map->length);
-    pthread_mutex_lock(&team->lock);
-    bool newer = map->epoch > team_epoch(team);
+    pthread_mutex_lock(&mailboxes->lock);
+    bool newer = map->epoch > mailbox_epoch(mailboxes);
     if (newer) {
-        uint8_t *old = team->map;
-        team->map = copy;
-        team->map_len = map->length;
-        atomic_store_explicit(&team->newest, map->epoch, memory_order_relaxed);
+        uint8_t *old = mailboxes->map;
+        mailboxes->map = copy;
+        mailboxes->map_len = map->length;
+        atomic_store_explicit(&mailboxes->newest, map->epoch, memory_order_relaxed);
         copy = old;
     }
-    mailbox_of(team, shard)->epoch = map->epoch;
-    bool risen = lowest_update(team);
-    pthread_mutex_unlock(&team->lock);
+    mailbox_of(mailboxes, shard)->epoch = map->epoch;
+    bool risen = lowest_update(mailboxes);
+    pthread_mutex_unlock(&mailboxes->lock);
     free(copy);
-    for (uint32_t i = 0; (newer || risen) && i < team->shards; i++)
-        ring(team->mailboxes[i].bell);
+    for (uint32_t i = 0; (newer || risen) && i < mailboxes->shards; i++)
+        wake(mailboxes->boxes[i].event_fd);
     return true;
 }
 
-uint8_t *team_map_copy(struct team *team, size_t *ret_length)
+uint8_t *mailbox_map_copy(struct mailboxes *mailboxes, size_t *ret_length)
 {
-    pthread_mutex_lock(&team->lock);
-    uint8_t *copy = team->map != NULL ? malloc(team->map_len) : NULL;
+    pthread_mutex_lock(&mailboxes->lock);
+    uint8_t *copy = mailboxes->map != NULL ? malloc(mailboxes->map_len) : NULL;
     if (copy != NULL) {
-        memcpy(copy, team->map, team->map_len);
-        *ret_length = team->map_len;
+        memcpy(copy, mailboxes->map, mailboxes->map_len);
+        *ret_length = mailboxes->map_len;
     }
-    pthread_mutex_unlock(&team->lock);
+    pthread_mutex_unlock(&mailboxes->lock);
     return copy;
 }
 
-/* --- How far they are ------------------------------------------------------------------------- */
+/* --- Shard states ----------------------------------------------------------------------------- */
 
-int team_news(const struct team *team)
+int mailbox_state_eventfd(const struct mailboxes *mailboxes)
 {
-    return team->news;
+    return mailboxes->state_fd;
 }
 
-void team_reached(struct team *team, uint32_t shard, enum team_step step, uint64_t records,
-                  int result)
+void mailbox_report_state(struct mailboxes *mailboxes, uint32_t shard, enum mailbox_state state,
+                          uint64_t records, int result)
 {
-    struct mailbox *box = mailbox_of(team, shard);
-    KHO_ASSERT(step == TEAM_SERVING || step == TEAM_ENDED);
-    pthread_mutex_lock(&team->lock);
-    if (step == TEAM_SERVING) {
-        team->count.serving++;
-        team->count.records += records;
+    struct mailbox *box = mailbox_of(mailboxes, shard);
+    KHO_ASSERT(state == MAILBOX_SERVING || state == MAILBOX_ENDED);
+    pthread_mutex_lock(&mailboxes->lock);
+    if (state == MAILBOX_SERVING) {
+        mailboxes->count.serving++;
+        mailboxes->count.records += records;
     } else {
         KHO_ASSERT(!box->closed);
         box->closed = true;
-        box->epoch = UINT64_MAX; /* nobody waits for it */
-        lowest_update(team);
-        team->count.ended++;
-        if (team->count.result == 0)
-            team->count.result = result;
+        box->epoch = UINT64_MAX; /* other shards must not wait for this one to store a map */
+        lowest_update(mailboxes);
+        mailboxes->count.ended++;
+        if (mailboxes->count.result == 0)
+            mailboxes->count.result = result;
     }
-    pthread_mutex_unlock(&team->lock);
-    ring(team->news);
+    pthread_mutex_unlock(&mailboxes->lock);
+    wake(mailboxes->state_fd);
 }
 
-void team_count(struct team *team, struct team_count *ret_count)
+void mailbox_summary(struct mailboxes *mailboxes, struct mailbox_summary *ret_count)
 {
-    pthread_mutex_lock(&team->lock);
-    *ret_count = team->count;
-    pthread_mutex_unlock(&team->lock);
+    pthread_mutex_lock(&mailboxes->lock);
+    *ret_count = mailboxes->count;
+    pthread_mutex_unlock(&mailboxes->lock);
 }

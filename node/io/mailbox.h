@@ -1,74 +1,78 @@
-/* team.h: what the shards of one node, each in a thread of its own, have in common: a mailbox each,
- * the newest map, and how far each has come.
+/* mailbox.h: communication between the shard threads of a node: one mailbox per shard, the newest
+ * cluster map, and the state of each shard.
  *
- * Every call may be made from any thread. None is on the path of a request: sockets change hands
- * once in their life, maps rarely; a turn costs a look at the epochs, which are plain loads.
- * A shard watches its bell (an eventfd) in its ring and empties its mailbox when that rings. */
-#ifndef KHO_NODE_TEAM_H
-#define KHO_NODE_TEAM_H
+ * Every function may be called from any thread. None is on the path of a request: a socket is
+ * handed over once, maps change rarely, and a step only loads the epochs without a lock. A shard
+ * polls its eventfd in its ring, and reads its mailbox when the eventfd is readable. */
+#ifndef KHO_NODE_IO_MAILBOX_H
+#define KHO_NODE_IO_MAILBOX_H
 
 #include <base/base.h>
 #include <proto/map.h>
 #include <proto/wire.h>
 
-struct team;
+struct mailboxes;
 
-enum team_step { TEAM_STARTING, TEAM_SERVING, TEAM_ENDED };
+enum mailbox_state { MAILBOX_STARTING, MAILBOX_SERVING, MAILBOX_ENDED };
 
-struct team_mail {
-    bool accept; /* all shards serve: take connections */
+struct mailbox_commands {
+    bool accept; /* all shards are serving, so this shard must start accepting connections */
     bool stop;
 };
 
-/* -ENOMEM, or -errno of an eventfd. */
-int team_create(uint32_t shards, struct team **ret_team);
-/* Takes NULL. Sockets that nobody took are closed. */
-void team_destroy(struct team *team);
-uint32_t team_shards(const struct team *team);
+/* Returns 0, -ENOMEM, or the -errno of eventfd(). */
+int mailbox_create(uint32_t shards, struct mailboxes **ret_mailboxes);
+/* NULL is allowed. Sockets that are still in a mailbox are closed. */
+void mailbox_destroy(struct mailboxes *mailboxes);
+uint32_t mailbox_shards(const struct mailboxes *mailboxes);
 
-/* --- Mail ------------------------------------------------------------------------------------- */
+/* --- Messages --------------------------------------------------------------------------------- */
 
-/* Readable when mail waits; reading it (8 bytes) silences it. */
-int team_bell(const struct team *team, uint32_t shard);
-/* Takes the words that wait. */
-void team_collect(struct team *team, uint32_t shard, struct team_mail *ret_mail);
-/* Takes the next socket whose HELLO names this shard, the caller's from now on. False: none waits.
- */
-bool team_next_socket(struct team *team, uint32_t shard, int *ret_fd,
-                      struct wire_hello_client *ret_hello);
-/* Hands `fd` to its shard. False: that one takes none any more, or there is no memory; `fd` stays
- * the caller's. */
-bool team_hand_over(struct team *team, uint32_t shard, int fd,
-                    const struct wire_hello_client *hello);
-void team_accept(struct team *team, uint32_t shard);
-/* To all shards. */
-void team_stop(struct team *team);
+/* Returns the shard's eventfd. It is readable if a message is waiting; an 8-byte read resets it. */
+int mailbox_eventfd(const struct mailboxes *mailboxes, uint32_t shard);
+/* Returns the pending commands in *ret_commands, and clears the accept command. */
+void mailbox_collect(struct mailboxes *mailboxes, uint32_t shard,
+                     struct mailbox_commands *ret_commands);
+/* Takes the next socket that was handed to this shard. The caller then owns it. Returns false if
+ * there is none. */
+bool mailbox_next_socket(struct mailboxes *mailboxes, uint32_t shard, int *ret_fd,
+                         struct wire_hello_client *ret_hello);
+/* Hands `fd` to the shard. Returns false if the shard has ended or there is no memory; the caller
+ * then still owns `fd`. */
+bool mailbox_hand_over(struct mailboxes *mailboxes, uint32_t shard, int fd,
+                       const struct wire_hello_client *hello);
+void mailbox_accept(struct mailboxes *mailboxes, uint32_t shard);
+/* Sends the stop command to all shards. */
+void mailbox_stop(struct mailboxes *mailboxes);
 
-/* --- The map ---------------------------------------------------------------------------------- */
+/* --- The cluster map -------------------------------------------------------------------------- */
 
-/* Epochs of the newest map that a shard holds durably, and of the oldest that any goes by; 0: no
- * map. Plain loads: a bell follows each change. */
-uint64_t team_epoch(const struct team *team);
-uint64_t team_epoch_lowest(const struct team *team);
-/* A shard has put a map in force: the others are told. False: there is no memory to keep it, and it
- * is to be said again. */
-bool team_map_in_force(struct team *team, uint32_t shard, const struct map *map);
-/* A copy of the newest map, the caller's to free, or NULL: there is none, or no memory. */
-uint8_t *team_map_copy(struct team *team, size_t *ret_length);
+/* These return the highest and the lowest epoch of the shards' durable maps; 0 means no map. They
+ * take no lock. A stale value is harmless, because each change also signals the eventfds. */
+uint64_t mailbox_epoch(const struct mailboxes *mailboxes);
+uint64_t mailbox_epoch_lowest(const struct mailboxes *mailboxes);
+/* Publishes the shard's current map to the other shards. Returns false if there is no memory; the
+ * caller must then try again. */
+bool mailbox_publish_map(struct mailboxes *mailboxes, uint32_t shard, const struct map *map);
+/* Returns a copy of the newest map, which the caller must free, or NULL if there is no map or no
+ * memory. */
+uint8_t *mailbox_map_copy(struct mailboxes *mailboxes, size_t *ret_length);
 
-/* --- How far they are ------------------------------------------------------------------------- */
+/* --- Shard states ----------------------------------------------------------------------------- */
 
-/* Readable when a shard has made a step; reading it (8 bytes) silences it. */
-int team_news(const struct team *team);
-/* `records`: at TEAM_SERVING, how many it found. `result`: at TEAM_ENDED, its thread's. */
-void team_reached(struct team *team, uint32_t shard, enum team_step step, uint64_t records,
-                  int result);
-struct team_count {
-    uint32_t serving; /* that have served, if they ended since, too */
+/* Returns an eventfd that is readable after a shard has reported a state; an 8-byte read resets
+ * it. */
+int mailbox_state_eventfd(const struct mailboxes *mailboxes);
+/* Reports a shard's new state. `records` is the number of recovered records for MAILBOX_SERVING.
+ * `result` is the thread's result for MAILBOX_ENDED. */
+void mailbox_report_state(struct mailboxes *mailboxes, uint32_t shard, enum mailbox_state state,
+                          uint64_t records, int result);
+struct mailbox_summary {
+    uint32_t serving; /* shards that have reached MAILBOX_SERVING, even if they ended later */
     uint32_t ended;
     uint64_t records;
-    int result; /* 0, or the first one that differs */
+    int result; /* the first result that was not 0, else 0 */
 };
-void team_count(struct team *team, struct team_count *ret_count);
+void mailbox_summary(struct mailboxes *mailboxes, struct mailbox_summary *ret_count);
 
 #endif

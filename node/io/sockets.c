@@ -1,15 +1,16 @@
-/* peers.c: the connections of the shard, from HELLO to close.
+/* sockets.c: the sockets of a shard's connections, from HELLO to close.
  *
- * A socket that said HELLO becomes a *peer* with a connection number. While the core wants its
- * bytes (OP_RECEIVE) the ring tells when it is readable, once; then as much as one buffer holds is
- * taken and lent to the shard, and the ring is asked again. All peers share that buffer, since the
- * shard has used the bytes or copied them when it returns: so a connection that is silent costs no
- * memory, and the buffer stays in the core's cache. What arrives after a stop waits in the socket.
- * OP_CLOSE shuts the socket down, which ends what is under way on it, and ends itself last; the
- * number is free again only after the shard has been told.
+ * A socket that has sent its HELLO gets a connection handle. While the core wants its bytes
+ * (OP_RECEIVE), the ring polls it. When it is readable, up to one buffer is received and passed to
+ * the shard, and the poll is armed again. All sockets share that buffer, because the shard consumes
+ * or copies the bytes before it returns. An idle connection therefore needs no buffer, and the
+ * buffer stays in the CPU cache. While receiving is stopped, bytes stay in the socket.
  *
- * What strangers can cost is bounded: `connections_max` peers, a log line about refusals every ten
- * seconds. */
+ * OP_CLOSE shuts the socket down, which ends its requests in flight, and completes last. The handle
+ * is reused only after the shard has received that completion.
+ *
+ * The cost of hostile clients is bounded: there are at most `connections_max` sockets, and one log
+ * line about refusals per ten seconds. */
 #include "node/io/sockets.h"
 
 #include <arpa/inet.h>
@@ -27,283 +28,283 @@
 
 enum { BUFFER_BYTES = KHO_FRAME_MAX, REFUSALS_SECONDS = 10, RETRIES_MAX = 16 };
 
-struct peer {
-    struct task task; /* ends when the socket is readable */
-    struct peers *peers;
-    struct queue link; /* free, or closed */
+struct sock {
+    struct task task; /* completes when the socket is readable */
+    struct sockets *sockets;
+    struct queue link; /* in sockets->free or sockets->closed */
     int32_t conn;
-    int fd;         /* -1: free */
-    uint32_t sends; /* under way */
+    int fd;         /* -1 if this entry is free */
+    uint32_t sends; /* sends in flight */
     uint32_t tries;
     bool receiving; /* the core wants bytes */
-    bool armed;     /* the task is under way */
-    bool broken;    /* the shard knows that there are no more */
+    bool armed;     /* `task` is in flight */
+    bool broken;    /* shard_disconnected() has been called */
     struct op *closing;
 };
 
 struct send {
     struct task task;
-    struct peer *peer;
+    struct sock *sock;
     struct op *op;
-    struct queue link; /* in the pool */
+    struct queue link; /* in sockets->send_pool */
     uint32_t sent;
     uint32_t tries;
 };
 
-struct peers {
+struct sockets {
     struct uring *uring;
     struct shard *shard;
     struct queue *done;
     struct kho_now now;
-    bool stopped; /* takes none any more */
-    struct peer *table;
+    bool stopped; /* new sockets are refused */
+    struct sock *table;
     uint32_t connections_max;
     uint32_t open;
-    struct queue free;   /* of struct peer.link */
-    struct queue closed; /* their OP_CLOSE is in `done` and not yet with the shard */
-    uint8_t *buffer;     /* of BUFFER_BYTES: what was just received */
+    struct queue free;   /* unused entries of `table` */
+    struct queue closed; /* entries whose OP_CLOSE is still in `done` */
+    uint8_t *buffer;     /* the shared receive buffer, BUFFER_BYTES long */
     struct queue send_pool;
-    uint64_t refused;        /* since the last line about it */
-    uint64_t refused_log_ns; /* when the next may be written */
+    uint64_t refused;        /* refusals since the last log line */
+    uint64_t refused_log_ns; /* the earliest time for the next log line */
 };
 
 static void readable_ended(struct task *task, int result);
 static void send_ended(struct task *task, int result);
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Lifecycle -------------------------------------------------------------------------------- */
 
-struct peers *peers_create(struct uring *uring, struct shard *shard, uint32_t connections_max,
-                           struct queue *done)
+struct sockets *sockets_create(struct uring *uring, struct shard *shard, uint32_t connections_max,
+                               struct queue *done)
 {
-    struct peers *peers = calloc(1, sizeof *peers);
-    if (peers == NULL)
+    struct sockets *sockets = calloc(1, sizeof *sockets);
+    if (sockets == NULL)
         return NULL;
-    peers->table = calloc(connections_max, sizeof *peers->table);
-    peers->buffer = malloc(BUFFER_BYTES);
-    if (peers->table == NULL || peers->buffer == NULL) {
-        free(peers->table);
-        free(peers->buffer);
-        free(peers);
+    sockets->table = calloc(connections_max, sizeof *sockets->table);
+    sockets->buffer = malloc(BUFFER_BYTES);
+    if (sockets->table == NULL || sockets->buffer == NULL) {
+        free(sockets->table);
+        free(sockets->buffer);
+        free(sockets);
         return NULL;
     }
-    peers->uring = uring;
-    peers->shard = shard;
-    peers->done = done;
-    peers->connections_max = connections_max;
-    struct queue *heads[] = {&peers->free, &peers->closed, &peers->send_pool};
-    for (size_t i = 0; i < KHO_COUNT_OF(heads); i++)
-        queue_init(heads[i]);
+    sockets->uring = uring;
+    sockets->shard = shard;
+    sockets->done = done;
+    sockets->connections_max = connections_max;
+    struct queue *queues[] = {&sockets->free, &sockets->closed, &sockets->send_pool};
+    for (size_t i = 0; i < KHO_COUNT_OF(queues); i++)
+        queue_init(queues[i]);
     for (uint32_t i = 0; i < connections_max; i++) {
-        peers->table[i] = (struct peer){
-            .task = {.ended = readable_ended}, .peers = peers, .conn = (int32_t)i, .fd = -1};
-        queue_push(&peers->free, &peers->table[i].link);
+        sockets->table[i] = (struct sock){
+            .task = {.ended = readable_ended}, .sockets = sockets, .conn = (int32_t)i, .fd = -1};
+        queue_push(&sockets->free, &sockets->table[i].link);
     }
-    return peers;
+    return sockets;
 }
 
-void peers_destroy(struct peers *peers)
+void sockets_destroy(struct sockets *sockets)
 {
-    if (peers == NULL)
+    if (sockets == NULL)
         return;
-    for (uint32_t i = 0; i < peers->connections_max; i++) {
-        if (peers->table[i].fd >= 0)
-            close(peers->table[i].fd);
+    for (uint32_t i = 0; i < sockets->connections_max; i++) {
+        if (sockets->table[i].fd >= 0)
+            close(sockets->table[i].fd);
     }
-    QUEUE_FOREACH_SAFE (link, &peers->send_pool)
+    QUEUE_FOREACH_SAFE (link, &sockets->send_pool)
         free(KHO_CONTAINER_OF(link, struct send, link));
-    free(peers->table);
-    free(peers->buffer);
-    free(peers);
+    free(sockets->table);
+    free(sockets->buffer);
+    free(sockets);
 }
 
-void peers_turn(struct peers *peers, struct kho_now now)
+void sockets_set_time(struct sockets *sockets, struct kho_now now)
 {
-    peers->now = now;
+    sockets->now = now;
 }
 
-bool peers_idle(const struct peers *peers)
+bool sockets_idle(const struct sockets *sockets)
 {
-    return peers->open == 0;
+    return sockets->open == 0;
 }
 
-/* --- Taking and refusing ---------------------------------------------------------------------- */
+/* --- Adopting and refusing -------------------------------------------------------------------- */
 
-void peers_refused(struct peers *peers, int fd, const char *why)
+void sockets_log_refusal(struct sockets *sockets, int fd, const char *why)
 {
     struct sockaddr_storage address;
     socklen_t len = sizeof address;
     char host[NI_MAXHOST] = "?", port[NI_MAXSERV] = "?";
-    peers->refused++;
-    if (peers->now.mono_ns < peers->refused_log_ns)
+    sockets->refused++;
+    if (sockets->now.mono_ns < sockets->refused_log_ns)
         return;
     if (getpeername(fd, (struct sockaddr *)&address, &len) == 0)
         getnameinfo((struct sockaddr *)&address, len, host, sizeof host, port, sizeof port,
                     NI_NUMERICHOST | NI_NUMERICSERV);
-    journal_write(EVENT_WARNING,
-                  "refused the connection from %s port %s: %s (%llu since the last "
-                  "line like this)",
-                  host, port, why, (unsigned long long)peers->refused);
-    peers->refused = 0;
-    peers->refused_log_ns = peers->now.mono_ns + REFUSALS_SECONDS * SECOND_NS;
+    logger_write(
+        EVENT_WARNING,
+        "refused the connection from %s port %s: %s (%llu refused since the last such line)", host,
+        port, why, (unsigned long long)sockets->refused);
+    sockets->refused = 0;
+    sockets->refused_log_ns = sockets->now.mono_ns + REFUSALS_SECONDS * SECOND_NS;
 }
 
-void peers_refuse(struct peers *peers, int fd, int status)
+void sockets_refuse(struct sockets *sockets, int fd, int status)
 {
     struct wire_hello_node hello;
     uint8_t bytes[KHO_HELLO_NODE_SIZE];
-    shard_hello(peers->shard, peers->now, &hello);
+    shard_hello(sockets->shard, sockets->now, &hello);
     hello.protocol = KHO_PROTOCOL;
     hello.status = status;
     wire_hello_node_encode(&hello, bytes);
-    /* A fresh socket has room for 128 bytes: no need to wait for the send. */
+    /* The send buffer of a new socket always holds these 128 bytes, so the call does not block. */
     ssize_t sent = send(fd, bytes, sizeof bytes, MSG_DONTWAIT | MSG_NOSIGNAL);
-    (void)sent; /* who is gone needs no reason */
-    peers_refused(peers, fd, kho_error_sentence(status));
+    (void)sent; /* a failure means that the client is gone */
+    sockets_log_refusal(sockets, fd, kho_error_sentence(status));
     close(fd);
 }
 
-void peers_take(struct peers *peers, int fd, const struct wire_hello_client *hello)
+void sockets_adopt(struct sockets *sockets, int fd, const struct wire_hello_client *hello)
 {
-    if (peers->stopped || shard_phase(peers->shard) != SHARD_SERVING) {
-        peers_refuse(peers, fd, KHO_ESTOPPING);
+    if (sockets->stopped || shard_phase(sockets->shard) != SHARD_SERVING) {
+        sockets_refuse(sockets, fd, KHO_ESTOPPING);
         return;
     }
-    struct queue *link = queue_pop(&peers->free);
+    struct queue *link = queue_pop(&sockets->free);
     if (link == NULL) {
-        peers_refuse(peers, fd, KHO_ECONNLIMIT);
+        sockets_refuse(sockets, fd, KHO_ECONNLIMIT);
         return;
     }
-    struct peer *peer = KHO_CONTAINER_OF(link, struct peer, link);
-    *peer = (struct peer){
-        .task = {.ended = readable_ended}, .peers = peers, .conn = peer->conn, .fd = fd};
-    queue_init(&peer->link);
-    peers->open++;
-    shard_accepted(peers->shard, peer->conn, hello, peers->now);
+    struct sock *sock = KHO_CONTAINER_OF(link, struct sock, link);
+    *sock = (struct sock){
+        .task = {.ended = readable_ended}, .sockets = sockets, .conn = sock->conn, .fd = fd};
+    queue_init(&sock->link);
+    sockets->open++;
+    shard_accepted(sockets->shard, sock->conn, hello, sockets->now);
 }
 
-void peers_stop(struct peers *peers)
+void sockets_stop(struct sockets *sockets)
 {
-    peers->stopped = true;
+    sockets->stopped = true;
 }
 
 /* --- Receiving -------------------------------------------------------------------------------- */
 
-static struct peer *peer_of(struct peers *peers, int32_t conn)
+static struct sock *socket_of(struct sockets *sockets, int32_t conn)
 {
-    KHO_ASSERT(conn >= 0 && (uint32_t)conn < peers->connections_max);
-    struct peer *peer = &peers->table[conn];
-    KHO_ASSERT(peer->fd >= 0);
-    return peer;
+    KHO_ASSERT(conn >= 0 && (uint32_t)conn < sockets->connections_max);
+    struct sock *sock = &sockets->table[conn];
+    KHO_ASSERT(sock->fd >= 0);
+    return sock;
 }
 
-static void op_end(struct peers *peers, struct op *op, int result)
+static void op_end(struct sockets *sockets, struct op *op, int result)
 {
     op->result = result;
-    queue_push(peers->done, &op->link);
+    queue_push(sockets->done, &op->link);
 }
 
-static void peer_arm(struct peer *peer)
+static void socket_arm(struct sock *sock)
 {
-    if (!peer->receiving || peer->armed || peer->broken || peer->closing != NULL)
+    if (!sock->receiving || sock->armed || sock->broken || sock->closing != NULL)
         return;
-    peer->armed = true;
-    uring_readable(peer->peers->uring, &peer->task, peer->fd);
+    sock->armed = true;
+    uring_readable(sock->sockets->uring, &sock->task, sock->fd);
 }
 
-/* Closes the socket once nothing is under way on it. */
-static void peer_settle(struct peer *peer)
+/* Completes a pending OP_CLOSE if the socket has no request in flight. */
+static void socket_close_if_done(struct sock *sock)
 {
-    struct peers *peers = peer->peers;
-    struct op *op = peer->closing;
-    if (op == NULL || peer->armed || peer->sends > 0)
+    struct sockets *sockets = sock->sockets;
+    struct op *op = sock->closing;
+    if (op == NULL || sock->armed || sock->sends > 0)
         return;
-    close(peer->fd);
-    peer->fd = -1;
-    peer->closing = NULL;
-    peers->open--;
-    queue_push(&peers->closed, &peer->link);
-    op_end(peers, op, 0);
+    close(sock->fd);
+    sock->fd = -1;
+    sock->closing = NULL;
+    sockets->open--;
+    queue_push(&sockets->closed, &sock->link);
+    op_end(sockets, op, 0);
 }
 
-static void peer_broke(struct peer *peer)
+static void socket_failed(struct sock *sock)
 {
-    peer->broken = true;
-    shard_disconnected(peer->peers->shard, peer->conn, peer->peers->now);
+    sock->broken = true;
+    shard_disconnected(sock->sockets->shard, sock->conn, sock->sockets->now);
 }
 
-static void peer_receive(struct peer *peer)
+static void socket_receive(struct sock *sock)
 {
-    struct peers *peers = peer->peers;
-    size_t most = kho_min(shard_receive_max(peers->shard, peer->conn), BUFFER_BYTES);
-    ssize_t len = recv(peer->fd, peers->buffer, most, MSG_DONTWAIT);
+    struct sockets *sockets = sock->sockets;
+    size_t most = kho_min(shard_receive_max(sockets->shard, sock->conn), BUFFER_BYTES);
+    ssize_t len = recv(sock->fd, sockets->buffer, most, MSG_DONTWAIT);
     int error = len < 0 ? -errno : 0;
     bool again =
-        error == -EAGAIN || error == -EINTR || (error == -ENOMEM && peer->tries++ < RETRIES_MAX);
+        error == -EAGAIN || error == -EINTR || (error == -ENOMEM && sock->tries++ < RETRIES_MAX);
     if (len <= 0 && !again) {
-        peer_broke(peer);
+        socket_failed(sock);
         return;
     }
     if (len > 0) {
-        peer->tries = 0;
-        shard_received(peers->shard, peer->conn, peers->buffer, (size_t)len, peers->now);
+        sock->tries = 0;
+        shard_received(sockets->shard, sock->conn, sockets->buffer, (size_t)len, sockets->now);
     }
-    peer_arm(peer);
+    socket_arm(sock);
 }
 
 static void readable_ended(struct task *task, int result)
 {
-    struct peer *peer = KHO_CONTAINER_OF(task, struct peer, task);
-    peer->armed = false;
-    if (peer->closing != NULL) {
-        peer_settle(peer);
+    struct sock *sock = KHO_CONTAINER_OF(task, struct sock, task);
+    sock->armed = false;
+    if (sock->closing != NULL) {
+        socket_close_if_done(sock);
     } else if ((result == -EINTR || result == -EAGAIN || result == -ENOMEM) &&
-               peer->tries++ < RETRIES_MAX) {
-        peer_arm(peer);
-    } else if (result >= 0 && peer->receiving) {
-        peer_receive(peer);
+               sock->tries++ < RETRIES_MAX) {
+        socket_arm(sock);
+    } else if (result >= 0 && sock->receiving) {
+        socket_receive(sock);
     } else if (result < 0 || (result & (POLLERR | POLLHUP)) != 0) {
-        peer_broke(peer); /* what it still holds nobody could answer */
+        socket_failed(sock); /* unread requests are dropped, since no response could be sent */
     }
 }
 
-static void receive_start(struct peers *peers, struct peer *peer, struct op *op)
+static void receive_start(struct sockets *sockets, struct sock *sock, struct op *op)
 {
-    peer->receiving = op->len != 0;
-    peer_arm(peer);
-    op_end(peers, op, 0);
+    sock->receiving = op->len != 0;
+    socket_arm(sock);
+    op_end(sockets, op, 0);
 }
 
 /* --- Sending and closing ---------------------------------------------------------------------- */
 
 static void send_submit(struct send *send)
 {
-    uring_send(send->peer->peers->uring, &send->task, send->peer->fd, send->op->data + send->sent,
+    uring_send(send->sock->sockets->uring, &send->task, send->sock->fd, send->op->data + send->sent,
                send->op->len - send->sent);
 }
 
-static void send_start(struct peers *peers, struct peer *peer, struct op *op)
+static void send_start(struct sockets *sockets, struct sock *sock, struct op *op)
 {
-    if (peer->closing != NULL) {
-        op_end(peers, op, -ECANCELED);
+    if (sock->closing != NULL) {
+        op_end(sockets, op, -ECANCELED);
         return;
     }
-    struct queue *link = queue_pop(&peers->send_pool);
+    struct queue *link = queue_pop(&sockets->send_pool);
     struct send *send =
         link != NULL ? KHO_CONTAINER_OF(link, struct send, link) : malloc(sizeof *send);
     if (send == NULL) {
-        op_end(peers, op, -ENOMEM);
+        op_end(sockets, op, -ENOMEM);
         return;
     }
-    *send = (struct send){.task = {.ended = send_ended}, .peer = peer, .op = op};
+    *send = (struct send){.task = {.ended = send_ended}, .sock = sock, .op = op};
     queue_init(&send->link);
-    peer->sends++;
+    sock->sends++;
     send_submit(send);
 }
 
 static void send_ended(struct task *task, int result)
 {
     struct send *send = KHO_CONTAINER_OF(task, struct send, task);
-    struct peer *peer = send->peer;
+    struct sock *sock = send->sock;
     struct op *op = send->op;
     if (result > 0)
         send->sent += (uint32_t)result;
@@ -311,44 +312,44 @@ static void send_ended(struct task *task, int result)
     bool whole = send->sent == op->len;
     bool again = result > 0 || ((result == -EINTR || result == -EAGAIN || result == -ENOMEM) &&
                                 send->tries++ < RETRIES_MAX);
-    if (!whole && again && peer->closing == NULL) {
+    if (!whole && again && sock->closing == NULL) {
         send_submit(send);
         return;
     }
     int code = whole                   ? (int)op->len
-               : peer->closing != NULL ? -ECANCELED
+               : sock->closing != NULL ? -ECANCELED
                : result < 0            ? result
                                        : -EPIPE;
-    queue_push_front(&peer->peers->send_pool, &send->link);
-    peer->sends--;
-    op_end(peer->peers, op, code);
-    peer_settle(peer);
+    queue_push_front(&sock->sockets->send_pool, &send->link);
+    sock->sends--;
+    op_end(sock->sockets, op, code);
+    socket_close_if_done(sock);
 }
 
-static void close_start(struct peer *peer, struct op *op)
+static void close_start(struct sock *sock, struct op *op)
 {
-    KHO_ASSERT(peer->closing == NULL);
-    peer->closing = op;
-    /* What the kernel has taken for sending still leaves; requests under way end now. */
-    if (peer->armed || peer->sends > 0)
-        shutdown(peer->fd, SHUT_RDWR);
-    peer_settle(peer);
+    KHO_ASSERT(sock->closing == NULL);
+    sock->closing = op;
+    /* The kernel still sends the bytes that it has accepted. Requests in flight end now. */
+    if (sock->armed || sock->sends > 0)
+        shutdown(sock->fd, SHUT_RDWR);
+    socket_close_if_done(sock);
 }
 
-void peers_start(struct peers *peers, struct op *op)
+void sockets_start(struct sockets *sockets, struct op *op)
 {
-    struct peer *peer = peer_of(peers, op->conn);
+    struct sock *sock = socket_of(sockets, op->conn);
     if (op->kind == OP_SEND)
-        send_start(peers, peer, op);
+        send_start(sockets, sock, op);
     else if (op->kind == OP_RECEIVE)
-        receive_start(peers, peer, op);
+        receive_start(sockets, sock, op);
     else
-        close_start(peer, op);
+        close_start(sock, op);
 }
 
-/* --- Once a turn ------------------------------------------------------------------------------ */
+/* --- Once per step ---------------------------------------------------------------------------- */
 
-void peers_settled(struct peers *peers)
+void sockets_recycle(struct sockets *sockets)
 {
-    queue_append_all(&peers->free, &peers->closed);
+    queue_append_all(&sockets->free, &sockets->closed);
 }

@@ -1,36 +1,37 @@
-/* peers.h: the shard's connections: receiving, sending, closing. */
-#ifndef KHO_NODE_PEERS_H
-#define KHO_NODE_PEERS_H
+/* sockets.h: receives from, sends to and closes the sockets of a shard's connections. */
+#ifndef KHO_NODE_IO_SOCKETS_H
+#define KHO_NODE_IO_SOCKETS_H
 
 #include "node/base/op.h"
 #include "node/io/uring.h"
 #include "node/shard.h"
 
-struct peers;
+struct sockets;
 
-/* All is borrowed until peers_destroy(). Ended ops go to `done`; connections and their bytes go
- * straight to the shard, from peers_take() and uring_reap(). NULL: no memory. */
-struct peers *peers_create(struct uring *uring, struct shard *shard, uint32_t connections_max,
-                           struct queue *done);
-/* Takes NULL. The ring must have been destroyed. */
-void peers_destroy(struct peers *peers);
-/* A socket that said HELLO, the peers' own from now on: it becomes a connection, or is refused with
- * the reason and closed. */
-void peers_take(struct peers *peers, int fd, const struct wire_hello_client *hello);
-/* Answers a HELLO with `status` and closes the socket. */
-void peers_refuse(struct peers *peers, int fd, int status);
-/* A log line about a refused socket, not too often; it stays open. */
-void peers_refused(struct peers *peers, int fd, const char *why);
-/* Takes no more. */
-void peers_stop(struct peers *peers);
-/* The time of this turn, for all that follows in it. */
-void peers_turn(struct peers *peers, struct kho_now now);
+/* Returns NULL if there is no memory. All arguments are borrowed until sockets_destroy(). Completed
+ * ops are appended to `done`. New connections and received bytes go directly to the shard, from
+ * sockets_adopt() and uring_reap(). */
+struct sockets *sockets_create(struct uring *uring, struct shard *shard, uint32_t connections_max,
+                               struct queue *done);
+/* NULL is allowed. Destroy the ring first. */
+void sockets_destroy(struct sockets *sockets);
+/* Takes ownership of a socket that has sent its HELLO. The socket becomes a connection, or is
+ * refused with a reason and closed. */
+void sockets_adopt(struct sockets *sockets, int fd, const struct wire_hello_client *hello);
+/* Responds to a HELLO with `status` and closes the socket. */
+void sockets_refuse(struct sockets *sockets, int fd, int status);
+/* Logs that a socket is refused, with a rate limit. It does not close the socket. */
+void sockets_log_refusal(struct sockets *sockets, int fd, const char *why);
+/* Refuses all new sockets from now on. */
+void sockets_stop(struct sockets *sockets);
+/* Sets the current time. Call it at the start of each step. */
+void sockets_set_time(struct sockets *sockets, struct kho_now now);
 /* Starts OP_SEND, OP_RECEIVE or OP_CLOSE. */
-void peers_start(struct peers *peers, struct op *op);
-/* Once a turn, when the shard has got all ended ops of connections: the numbers of closed ones are
- * free. */
-void peers_settled(struct peers *peers);
-/* No connection is open. */
-bool peers_idle(const struct peers *peers);
+void sockets_start(struct sockets *sockets, struct op *op);
+/* Makes the handles of closed connections reusable. Call it once per step, after the shard has
+ * received all completed connection ops. */
+void sockets_recycle(struct sockets *sockets);
+/* Returns true if no connection is open. */
+bool sockets_idle(const struct sockets *sockets);
 
 #endif

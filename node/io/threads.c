@@ -1,13 +1,13 @@
-/* shards.c: the node's shards as threads, and what the process does as a whole.
+/* threads.c: starts and supervises the shard threads, and handles signals.
  *
- * The calling thread makes the team, starts a thread for each shard (driver.c) and then only waits:
- * for signals and for the shards' news. When all of them have recovered it listens, lets the first
- * one accept, and says that the node serves. The first SIGTERM or SIGINT stops them all, each in
- * order; a second leaves on the spot, as a crash would.
+ * The calling thread creates the mailboxes and starts one thread per shard (loop.c). It then waits
+ * for signals and for state changes. When all shards have recovered, it starts listening, commands
+ * shard 0 to accept, and logs that the node is serving. The first SIGTERM or SIGINT stops all
+ * shards cleanly. A second one exits immediately, like a crash.
  *
- * A shard that can't start, or ends before it was told to, takes the node with it: the others are
- * stopped in order, and the exit code is the failed one's. A disk that fails leaves its shard
- * read-only (R4), and the others go on. */
+ * If a shard cannot start or ends unexpectedly, the others are stopped cleanly, and the node exits
+ * with that shard's result. A disk failure only makes its shard read-only (R4); the other shards
+ * continue. */
 #include "node/io/threads.h"
 
 #include <errno.h>
@@ -28,20 +28,20 @@ enum { CHECK_INTERVAL_MS = 1000 };
 
 struct worker {
     pthread_t thread;
-    struct driver_options driver;
-    _Atomic uint64_t due_ns; /* see driver_options; 0 until the loop runs */
+    struct loop_options driver;
+    _Atomic uint64_t due_ns; /* see loop_options; 0 until the loop runs */
     uint64_t checked_due_ns; /* its value at the previous check */
-    bool blocked;            /* a log line has said so */
+    bool blocked;            /* the stall has been logged */
 };
 
 struct node {
-    const struct shards_options *options;
-    struct team *team;
+    const struct threads_options *options;
+    struct mailboxes *mailboxes;
     int signal_fd;
     uint64_t started_ns;
-    uint32_t signals; /* that came */
+    uint32_t signals; /* the number of stop signals received */
     bool listening, stopping;
-    bool failed; /* to listen */
+    bool failed; /* a thread could not be started, or listening failed */
     uint32_t count;
     struct worker *workers;
 };
@@ -58,32 +58,32 @@ static uint64_t mono_ns(void)
 static void *worker_run(void *argument)
 {
     struct worker *worker = argument;
-    const struct driver_options *driver = &worker->driver;
-    char name[16]; /* the kernel's bound; top and perf show it */
+    const struct loop_options *driver = &worker->driver;
+    char name[16]; /* the kernel's limit for a thread name, which top and perf show */
     snprintf(name, sizeof name, "kho shard %u", driver->shard.shard % 1000);
     pthread_setname_np(pthread_self(), name);
-    enum driver_exit result = driver_run(driver);
+    enum loop_exit result = loop_run(driver);
     atomic_store_explicit(&worker->due_ns, UINT64_MAX, memory_order_relaxed);
-    team_reached(driver->team, driver->shard.shard, TEAM_ENDED, 0, (int)result);
+    mailbox_report_state(driver->mailboxes, driver->shard.shard, MAILBOX_ENDED, 0, (int)result);
     return NULL;
 }
 
-/* False: it could not be started, and nothing of it is left. */
+/* Starts a shard's thread. Returns false on failure, with nothing to clean up. */
 static bool worker_start(struct node *node, uint32_t number)
 {
-    const struct shards_options *options = node->options;
+    const struct threads_options *options = node->options;
     struct worker *worker = &node->workers[number];
-    const struct shard_folder *folder = &options->folder->shards[number];
-    worker->driver = (struct driver_options){.shard = options->shard,
-                                             .folder = folder,
-                                             .team = node->team,
-                                             .watch_ns = options->watch_ns,
-                                             .due_ns = &worker->due_ns,
-                                             .listen_fd = options->listen_fd};
+    const struct shard_dir *dir = &options->datadir->shards[number];
+    worker->driver = (struct loop_options){.shard = options->shard,
+                                           .dir = dir,
+                                           .mailboxes = node->mailboxes,
+                                           .busy_poll_ns = options->busy_poll_ns,
+                                           .due_ns = &worker->due_ns,
+                                           .listen_fd = options->listen_fd};
     struct shard_options *shard = &worker->driver.shard;
     shard->shard = number;
     shard->shard_count = node->count;
-    shard->alignment = folder->alignment;
+    shard->alignment = dir->alignment;
     int code = 0;
     if (getrandom(&shard->seed, sizeof shard->seed, 0) != (ssize_t)sizeof shard->seed)
         code = EIO;
@@ -91,20 +91,19 @@ static bool worker_start(struct node *node, uint32_t number)
         code = pthread_create(&worker->thread, NULL, worker_run, worker);
     if (code == 0)
         return true;
-    journal_write(EVENT_ERROR, "the thread of shard %u can't be started: %s", number,
-                  strerror(code));
+    logger_write(EVENT_ERROR, "cannot start the thread of shard %u: %s", number, strerror(code));
     return false;
 }
 
-/* --- What happens ----------------------------------------------------------------------------- */
+/* --- Supervision ------------------------------------------------------------------------------ */
 
 static void stop_begin(struct node *node)
 {
     if (node->stopping)
         return;
     node->stopping = true;
-    journal_notify("STOPPING=1\nSTATUS=stopping");
-    team_stop(node->team);
+    logger_notify("STOPPING=1\nSTATUS=stopping");
+    mailbox_stop(node->mailboxes);
 }
 
 static void signals_read(struct node *node)
@@ -114,39 +113,39 @@ static void signals_read(struct node *node)
         struct kho_signal_name signal_name = kho_signal_name((int)info.ssi_signo);
         const char *name = signal_name.text;
         if (info.ssi_signo != SIGTERM && info.ssi_signo != SIGINT) {
-            journal_write(EVENT_WARNING, KHO_SIGNAL_IGNORED_FORMAT, name);
+            logger_write(EVENT_WARNING, KHO_SIGNAL_IGNORED_FORMAT, name);
             continue;
         }
         if (++node->signals > 1) {
-            journal_write(EVENT_WARNING,
-                          "a second signal (%s): leaving at once; what was acknowledged is safe, "
-                          "and the next start reads the log as after a crash",
-                          name);
-            _exit(DRIVER_FAILED);
+            logger_write(EVENT_WARNING,
+                         "received a second signal (%s): exiting immediately; acknowledged writes "
+                         "are safe, and the next start will recover as after a crash",
+                         name);
+            _exit(LOOP_FAILED);
         }
-        journal_write(EVENT_INFO, "%s from pid %u: stopping", name, info.ssi_pid);
+        logger_write(EVENT_INFO, "%s from pid %u: stopping", name, info.ssi_pid);
         stop_begin(node);
     }
 }
 
-static void listen_begin(struct node *node, const struct team_count *count)
+static void listen_begin(struct node *node, const struct mailbox_summary *count)
 {
-    const struct shards_options *options = node->options;
+    const struct threads_options *options = node->options;
     int code = listen_start(options->listen_fd);
     node->listening = true;
     if (code != 0) {
-        journal_write(EVENT_ERROR, "can't listen on %s: %s%s", options->address, strerror(-code),
-                      code == -EADDRINUSE ? "; another process took the port meanwhile" : "");
+        logger_write(EVENT_ERROR, "cannot listen on %s: %s%s", options->address, strerror(-code),
+                     code == -EADDRINUSE ? "; another process took the port meanwhile" : "");
         node->failed = true;
         stop_begin(node);
         return;
     }
-    team_accept(node->team, 0);
-    journal_write(EVENT_INFO, "serving on %s: %s, %u shard%s, %llu records, started in %llu ms",
-                  options->address, options->serving, node->count, node->count == 1 ? "" : "s",
-                  (unsigned long long)count->records,
-                  (unsigned long long)(mono_ns() - node->started_ns) / 1000000);
-    journal_notify("READY=1\nSTATUS=serving");
+    mailbox_accept(node->mailboxes, 0);
+    logger_write(EVENT_INFO, "serving on %s: %s, %u shard%s, %llu records, started in %llu ms",
+                 options->address, options->serving, node->count, node->count == 1 ? "" : "s",
+                 (unsigned long long)count->records,
+                 (unsigned long long)(mono_ns() - node->started_ns) / 1000000);
+    logger_notify("READY=1\nSTATUS=serving");
 }
 
 /* A shard whose thread is blocked in a system call cannot log that itself (health.h). It must be
@@ -160,34 +159,35 @@ static void workers_check(struct node *node, uint32_t started)
         uint64_t late_ms = (now_ns - kho_min(due_ns, now_ns)) / 1000000;
         bool blocked = due_ns != 0 && due_ns == worker->checked_due_ns && late_ms >= KHO_STALL_MS;
         if (blocked && !worker->blocked)
-            journal_write(EVENT_WARNING,
-                          "shard %u is stalled: its thread has been blocked for %llu s and serves "
-                          "no requests; check the device, the file system and the kernel log",
-                          i, (unsigned long long)late_ms / 1000);
+            logger_write(EVENT_WARNING,
+                         "shard %u is stalled: its thread has been blocked for %llu s and serves "
+                         "no requests; check the device, the file system and the kernel log",
+                         i, (unsigned long long)late_ms / 1000);
         else if (!blocked && worker->blocked)
-            journal_write(EVENT_INFO, "shard %u is no longer stalled", i);
+            logger_write(EVENT_INFO, "shard %u is no longer stalled", i);
         worker->blocked = blocked;
         worker->checked_due_ns = due_ns;
     }
 }
 
-/* Until all of `started` threads have ended. */
-static void news_follow(struct node *node, uint32_t started)
+/* Handles signals and state changes until all `started` threads have ended. */
+static void supervise(struct node *node, uint32_t started)
 {
-    struct team_count count = {.ended = 0};
+    struct mailbox_summary count = {.ended = 0};
     while (count.ended < started) {
-        struct pollfd watched[] = {{.fd = node->signal_fd, .events = POLLIN},
-                                   {.fd = team_news(node->team), .events = POLLIN}};
-        uint64_t news;
+        struct pollfd watched[] = {
+            {.fd = node->signal_fd, .events = POLLIN},
+            {.fd = mailbox_state_eventfd(node->mailboxes), .events = POLLIN}};
+        uint64_t state_fd;
         int ready = poll(watched, KHO_COUNT_OF(watched), CHECK_INTERVAL_MS);
         if (ready == 0)
             workers_check(node, started);
         if (ready <= 0)
             continue; /* a timeout, or EINTR */
-        ssize_t len = read(team_news(node->team), &news, sizeof news);
-        (void)len; /* none is no harm */
+        ssize_t len = read(mailbox_state_eventfd(node->mailboxes), &state_fd, sizeof state_fd);
+        (void)len; /* the read fails harmlessly if only a signal arrived */
         signals_read(node);
-        team_count(node->team, &count);
+        mailbox_summary(node->mailboxes, &count);
         if (count.ended > 0)
             stop_begin(node);
         else if (count.serving == node->count && !node->listening && !node->stopping)
@@ -195,9 +195,10 @@ static void news_follow(struct node *node, uint32_t started)
     }
 }
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Lifecycle -------------------------------------------------------------------------------- */
 
-/* Blocked before there are other threads, which inherit it. */
+/* Blocks the handled signals, and returns a signalfd or -errno. It runs before other threads start,
+ * so that they inherit the mask. */
 static int signals_open(void)
 {
     sigset_t set;
@@ -210,46 +211,46 @@ static int signals_open(void)
     return fd < 0 ? -errno : fd;
 }
 
-static enum driver_exit node_run(struct node *node)
+static enum loop_exit node_run(struct node *node)
 {
     uint32_t started = 0;
-    struct team_count count;
+    struct mailbox_summary count;
     while (started < node->count && worker_start(node, started))
         started++;
     if (started < node->count) {
         node->failed = true;
         stop_begin(node);
     }
-    news_follow(node, started);
+    supervise(node, started);
     for (uint32_t i = 0; i < started; i++)
         pthread_join(node->workers[i].thread, NULL);
-    team_count(node->team, &count);
+    mailbox_summary(node->mailboxes, &count);
     if (count.result != 0)
-        return (enum driver_exit)count.result;
-    return node->failed ? DRIVER_FAILED : DRIVER_DONE;
+        return (enum loop_exit)count.result;
+    return node->failed ? LOOP_FAILED : LOOP_DONE;
 }
 
-enum driver_exit shards_run(const struct shards_options *options)
+enum loop_exit threads_run(const struct threads_options *options)
 {
     struct node node = {.options = options,
-                        .count = options->folder->identity.shard_count,
+                        .count = options->datadir->identity.shard_count,
                         .started_ns = mono_ns()};
-    enum driver_exit result = DRIVER_FAILED;
+    enum loop_exit result = LOOP_FAILED;
     int code;
     node.signal_fd = signals_open();
     if (node.signal_fd < 0) {
-        journal_write(EVENT_ERROR, "signals can't be set up: %s", strerror(-node.signal_fd));
-        return DRIVER_FAILED;
+        logger_write(EVENT_ERROR, "cannot set up signal handling: %s", strerror(-node.signal_fd));
+        return LOOP_FAILED;
     }
     node.workers = calloc(node.count, sizeof *node.workers);
-    code = node.workers == NULL ? -ENOMEM : team_create(node.count, &node.team);
+    code = node.workers == NULL ? -ENOMEM : mailbox_create(node.count, &node.mailboxes);
     if (code != 0)
-        journal_write(EVENT_ERROR, "the shards can't be made: %s", strerror(-code));
+        logger_write(EVENT_ERROR, "cannot create the shards: %s", strerror(-code));
     else
         result = node_run(&node);
-    if (result == DRIVER_DONE)
-        journal_write(EVENT_INFO, "stopped");
-    team_destroy(node.team);
+    if (result == LOOP_DONE)
+        logger_write(EVENT_INFO, "stopped");
+    mailbox_destroy(node.mailboxes);
     free(node.workers);
     close(node.signal_fd);
     return result;

@@ -1,19 +1,20 @@
-/* shards.h: the node at work: its shards as threads, from start to stop. */
-#ifndef KHO_NODE_SHARDS_H
-#define KHO_NODE_SHARDS_H
+/* threads.h: runs the node's shards, one thread each, from start to stop. */
+#ifndef KHO_NODE_IO_THREADS_H
+#define KHO_NODE_IO_THREADS_H
 
 #include "node/io/loop.h"
 
-struct shards_options {
-    struct shard_options shard;  /* of each; its number, count, alignment and seed are filled in */
-    const struct folder *folder; /* opened and locked; borrowed */
-    uint64_t watch_ns;           /* uring_watch() */
-    int listen_fd;               /* bound, not listening yet; borrowed */
-    const char *address;         /* what it is bound to */
-    const char *serving;         /* what to say of the node when it serves */
+struct threads_options {
+    /* A template: the index, count, alignment and seed are set per shard. */
+    struct shard_options shard;
+    const struct datadir *datadir; /* opened and locked; borrowed */
+    uint64_t busy_poll_ns;         /* see uring_set_busy_poll() */
+    int listen_fd;                 /* bound, not listening yet; borrowed */
+    const char *address;           /* the address of listen_fd */
+    const char *serving;           /* a description of the node for the "serving on" log line */
 };
 
-/* Recovers and serves until SIGTERM or SIGINT. */
-enum driver_exit shards_run(const struct shards_options *options);
+/* Recovers the shards and serves until SIGTERM or SIGINT arrives. */
+enum loop_exit threads_run(const struct threads_options *options);
 
 #endif

@@ -1,15 +1,14 @@
-/* uring.c: the only file that knows liburing: makes the ring and fills its requests.
+/* uring.c: creates the ring and prepares its requests. No other file uses liburing.
  *
- * The ring is asked for with everything that suits one thread which submits and reaps once a turn
- * (SINGLE_ISSUER, DEFER_TASKRUN: 6.1; COOP_TASKRUN, TASKRUN_FLAG: 5.19) and then with less, as long
- * as the kernel says EINVAL. It takes a short list of operations only. A full submission queue is
- * submitted early; the completion queue is sized for all that may be under way, so that it doesn't
- * overflow.
+ * Creation first tries all flags that benefit a single thread which submits and reaps once per
+ * step: SINGLE_ISSUER and DEFER_TASKRUN (Linux 6.1), COOP_TASKRUN and TASKRUN_FLAG (5.19). It
+ * retries with fewer flags while the kernel returns EINVAL. The ring is restricted to a short list
+ * of operations. A full submission queue is submitted early. The completion queue is sized for all
+ * requests in flight, so that it does not overflow.
  *
- * Where the kernel refuses rings the cause is named with its remedy: the sysctl
- * kernel.io_uring_disabled, a seccomp filter (containers), a kernel without io_uring. A ring that
- * fails later (uring_wait) can't be mended: the node leaves, as in a crash, and recovery does the
- * rest. */
+ * If the kernel refuses io_uring, the error names the cause and its remedy: the sysctl
+ * kernel.io_uring_disabled, a seccomp filter (as in containers), or an old kernel. A ring that
+ * fails later cannot be repaired: the node exits as in a crash, and recovers at its next start. */
 #include "node/io/uring.h"
 
 #include <errno.h>
@@ -25,17 +24,17 @@
 struct uring {
     struct io_uring ring;
     char mode[96];
-    struct io_area areas[IO_AREAS_MAX]; /* that are registered, by rising address */
+    struct io_area areas[IO_AREAS_MAX]; /* the registered buffers, sorted by address */
     uint32_t area_count;
-    uint64_t watch_ns; /* how long uring_wait() looks before it sleeps; 0: not at all */
-    uint32_t trust;    /* that watching pays, up to TRUST_MAX */
+    uint64_t busy_poll_ns; /* how long uring_wait() polls before it sleeps; 0 disables polling */
+    uint32_t poll_score;   /* 0 to POLL_SCORE_MAX; polling is used from POLL_SCORE_MIN upward */
 };
 
-enum { SUBMISSIONS = 1024, COMPLETIONS_MAX = 65536, TRUST_MAX = 8, TRUST_MIN = 4 };
+enum { SUBMISSIONS = 1024, COMPLETIONS_MAX = 65536, POLL_SCORE_MAX = 8, POLL_SCORE_MIN = 4 };
 
-/* --- Making it -------------------------------------------------------------------------------- */
+/* --- Creating --------------------------------------------------------------------------------- */
 
-/* kernel.io_uring_disabled: 0 to 2, or -1 where the kernel has no such switch (before 6.6). */
+/* Returns kernel.io_uring_disabled (0 to 2), or -1 if the kernel lacks it (before Linux 6.6). */
 static int sysctl_disabled(void)
 {
     FILE *file = fopen("/proc/sys/kernel/io_uring_disabled", "re");
@@ -52,16 +51,15 @@ static bool refusal_explain(int code, char *error)
     if (code == -ENOSYS) {
         snprintf(
             error, URING_ERROR_MAX,
-            "this kernel has no io_uring, or a seccomp filter hides it: Linux 5.15 or newer is "
-            "needed, in a container with io_uring_setup, io_uring_enter and "
-            "io_uring_register allowed");
+            "this kernel has no io_uring, or a seccomp filter hides it: use Linux 5.15 or newer, "
+            "and in a container allow io_uring_setup, io_uring_enter and io_uring_register");
     } else if (code == -EPERM && disabled > 0) {
-        snprintf(error, URING_ERROR_MAX,
-                 "io_uring is switched off (kernel.io_uring_disabled = %d): %s", disabled,
-                 disabled == 1
-                     ? "put kho-node's user into the group of kernel.io_uring_group, or set the "
-                       "sysctl to 0"
-                     : "set it to 0 with sysctl -w kernel.io_uring_disabled=0");
+        snprintf(error, URING_ERROR_MAX, "io_uring is disabled (kernel.io_uring_disabled = %d): %s",
+                 disabled,
+                 disabled == 1 ? "add the user that runs kho-node to the group in "
+                                 "kernel.io_uring_group, or set the "
+                                 "sysctl to 0"
+                               : "set it to 0 with sysctl -w kernel.io_uring_disabled=0");
     } else if (code == -EPERM || code == -EACCES) {
         snprintf(error, URING_ERROR_MAX,
                  "io_uring is refused (%s) though the sysctl allows it: a seccomp or security "
@@ -69,23 +67,24 @@ static bool refusal_explain(int code, char *error)
                  "io_uring_enter and io_uring_register",
                  strerror(-code));
     } else {
-        snprintf(error, URING_ERROR_MAX, "io_uring can't be set up: %s%s", strerror(-code),
+        snprintf(error, URING_ERROR_MAX, "cannot set up io_uring: %s%s", strerror(-code),
                  code == -ENOMEM ? "; on kernels before 5.12 raise RLIMIT_MEMLOCK" : "");
         return false;
     }
     return true;
 }
 
-/* liburing 2.3 declares the two calls below, but its shared library lacks them. */
+/* Calls io_uring_register(2) directly. liburing 2.3 declares wrappers for restricting and enabling
+ * a ring, but its shared library lacks them. */
 static int ring_register(const struct io_uring *ring, unsigned what, const void *list, size_t count)
 {
     long code = syscall(SYS_io_uring_register, ring->ring_fd, what, list, (unsigned)count);
     return code < 0 ? -errno : 0;
 }
 
-/* From now on the ring carries out what is listed here and registers nothing but buffers, whoever
- * comes to fill its queue. It was made disabled for that, and is enabled by the thread that uses
- * it. */
+/* Restricts the ring to the operations listed here and to buffer registration, which limits what an
+ * attacker could do with it. The ring was created disabled for this purpose. The thread that will
+ * use it enables it here. */
 static int ring_enable(struct io_uring *ring)
 {
     static const uint8_t operations[] = {
@@ -93,7 +92,7 @@ static int ring_enable(struct io_uring *ring)
         IORING_OP_FALLOCATE,  IORING_OP_READ,     IORING_OP_WRITE,    IORING_OP_ACCEPT,
         IORING_OP_RECV,       IORING_OP_SEND,     IORING_OP_POLL_ADD, IORING_OP_READ_FIXED,
         IORING_OP_WRITE_FIXED};
-    /* The latter is what io_uring_queue_exit() asks for. */
+    /* io_uring_queue_exit() needs the second one. */
     static const uint8_t registrations[] = {IORING_REGISTER_BUFFERS, IORING_UNREGISTER_RING_FDS};
     struct io_uring_restriction list[KHO_COUNT_OF(operations) + KHO_COUNT_OF(registrations)];
     memset(list, 0, sizeof list);
@@ -135,10 +134,10 @@ struct uring *uring_create(uint32_t tasks_max, char *error, bool *ret_refused)
             continue;
         snprintf(uring->mode, sizeof uring->mode, "%s, %u/%u entries", attempts[i].text,
                  params.sq_entries, params.cq_entries);
-        /* The process has several threads, so each look-up of the ring's descriptor would cost
-         * atomic operations; where the kernel can't keep it (before 5.18), it goes without. */
+        /* In a multithreaded process, each lookup of the ring's descriptor costs atomic operations.
+         * Registering it avoids them. Before Linux 5.18 the call fails, which is harmless. */
         io_uring_register_ring_fd(&uring->ring);
-        /* Older than 5.11: no wait with a timeout. */
+        /* Kernels before 5.11 cannot wait with a timeout. */
         bool old = (params.features & IORING_FEAT_EXT_ARG) == 0 ||
                    (params.features & IORING_FEAT_NODROP) == 0;
         code = old ? -ENOSYS : ring_enable(&uring->ring);
@@ -164,7 +163,7 @@ const char *uring_mode(const struct uring *uring)
     return uring->mode;
 }
 
-/* --- Areas ------------------------------------------------------------------------------------ */
+/* --- Registered buffers ----------------------------------------------------------------------- */
 
 static int area_order(const void *a, const void *b)
 {
@@ -188,7 +187,7 @@ int uring_register(struct uring *uring, struct io_area *areas, uint32_t count)
     return 0;
 }
 
-/* The number of the area that the bytes lie in, or -1. */
+/* Returns the index of the registered buffer that contains the bytes, or -1. */
 static int area_of(const struct uring *uring, const uint8_t *bytes, uint32_t len)
 {
     uint32_t low = 0, high = uring->area_count;
@@ -206,11 +205,11 @@ static int area_of(const struct uring *uring, const uint8_t *bytes, uint32_t len
     return at < area->bytes && len <= area->bytes - at ? (int)low - 1 : -1;
 }
 
-/* --- Turning it ------------------------------------------------------------------------------- */
+/* --- Waiting for completions ------------------------------------------------------------------ */
 
-void uring_watch(struct uring *uring, uint64_t watch_ns)
+void uring_set_busy_poll(struct uring *uring, uint64_t busy_poll_ns)
 {
-    uring->watch_ns = watch_ns;
+    uring->busy_poll_ns = busy_poll_ns;
 }
 
 static uint64_t mono_ns(void)
@@ -220,40 +219,40 @@ static uint64_t mono_ns(void)
     return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
 }
 
-/* Something has ended, or its end only waits for an entry into the kernel. */
-static bool ended_some(const struct uring *uring)
+/* Returns true if a completion is ready, or will be ready after the next entry into the kernel. */
+static bool has_completions(const struct uring *uring)
 {
     const struct io_uring *ring = &uring->ring;
     return io_uring_cq_ready(ring) > 0 ||
            (IO_URING_READ_ONCE(*ring->sq.kflags) & IORING_SQ_TASKRUN) != 0;
 }
 
-/* A wait that could have been watched to its end speaks for watching the next, another against. */
-static void watch_learn(struct uring *uring, bool soon)
+/* Raises the score if the last wait was short enough for polling, and lowers it otherwise. */
+static void busy_poll_record(struct uring *uring, bool soon)
 {
     if (soon)
-        uring->trust = (uint32_t)kho_min(uring->trust + 1, TRUST_MAX);
-    else if (uring->trust > 0)
-        uring->trust--;
+        uring->poll_score = (uint32_t)kho_min(uring->poll_score + 1, POLL_SCORE_MAX);
+    else if (uring->poll_score > 0)
+        uring->poll_score--;
 }
 
-/* Submits, and looks for what ends soon without sleeping: waking a core that sleeps takes longer
- * than much of what is waited for. Whoever else can use the core gets it at each look. False:
- * nothing has ended, or it isn't worth a try. */
-static bool watch(struct uring *uring, uint64_t timeout_ns, int *ret_code)
+/* Submits, then polls for a completion without sleeping, because waking a sleeping CPU takes longer
+ * than many operations do. It yields the CPU between checks. Returns false if nothing completed or
+ * polling was skipped. */
+static bool busy_poll(struct uring *uring, uint64_t timeout_ns, int *ret_code)
 {
-    if (uring->watch_ns == 0 || uring->trust < TRUST_MIN)
+    if (uring->busy_poll_ns == 0 || uring->poll_score < POLL_SCORE_MIN)
         return false;
     *ret_code = io_uring_submit(&uring->ring);
     if (*ret_code < 0)
         return true;
-    uint64_t end = mono_ns() + kho_min(timeout_ns, uring->watch_ns);
-    bool soon = ended_some(uring);
+    uint64_t end = mono_ns() + kho_min(timeout_ns, uring->busy_poll_ns);
+    bool soon = has_completions(uring);
     while (!soon && mono_ns() < end) {
         sched_yield();
-        soon = ended_some(uring);
+        soon = has_completions(uring);
     }
-    watch_learn(uring, soon);
+    busy_poll_record(uring, soon);
     if (soon)
         *ret_code = io_uring_get_events(&uring->ring);
     return soon;
@@ -264,12 +263,12 @@ static int sleep_until_ended(struct uring *uring, uint64_t timeout_ns)
     struct io_uring_cqe *cqe;
     struct __kernel_timespec timeout = {.tv_sec = (long long)(timeout_ns / 1000000000u),
                                         .tv_nsec = (long long)(timeout_ns % 1000000000u)};
-    bool learning = uring->watch_ns > 0 && uring->trust < TRUST_MIN;
+    bool learning = uring->busy_poll_ns > 0 && uring->poll_score < POLL_SCORE_MIN;
     uint64_t begun = learning ? mono_ns() : 0;
     int code = io_uring_submit_and_wait_timeout(&uring->ring, &cqe, 1,
                                                 timeout_ns == UINT64_MAX ? NULL : &timeout, NULL);
     if (learning)
-        watch_learn(uring, mono_ns() - begun < uring->watch_ns);
+        busy_poll_record(uring, mono_ns() - begun < uring->busy_poll_ns);
     return code;
 }
 
@@ -279,11 +278,11 @@ int uring_wait(struct uring *uring, uint64_t timeout_ns)
     if (timeout_ns == 0) {
         /* Deferred task work runs only on entering the kernel with GETEVENTS. */
         code = io_uring_submit_and_get_events(&uring->ring);
-    } else if (!watch(uring, timeout_ns, &code)) {
+    } else if (!busy_poll(uring, timeout_ns, &code)) {
         code = sleep_until_ended(uring, timeout_ns);
     }
-    /* EAGAIN and EBUSY: the kernel lacks memory or room right now; what wasn't taken is still in
-     * the queue and goes with the next turn. */
+    /* EAGAIN and EBUSY mean that the kernel is temporarily short of resources. The remaining
+     * requests stay queued and are submitted in the next step. */
     if (code >= 0 || code == -ETIME || code == -EINTR || code == -EAGAIN || code == -EBUSY)
         return 0;
     return code;
@@ -293,8 +292,8 @@ uint32_t uring_reap(struct uring *uring)
 {
     struct io_uring_cqe *cqe;
     uint32_t count = 0;
-    /* Only what is there now: tasks started by `ended` are not submitted before the next wait, and
-     * looking into an empty queue may enter the kernel once more. */
+    /* Reap only what is ready now. Tasks that the callbacks start are not submitted before the next
+     * wait, and peeking into an empty queue may cost a system call. */
     while (io_uring_cq_ready(&uring->ring) > 0 && io_uring_peek_cqe(&uring->ring, &cqe) == 0) {
         struct task *task = io_uring_cqe_get_data(cqe);
         int result = cqe->res;
@@ -311,7 +310,7 @@ uint32_t uring_reap(struct uring *uring)
 static struct io_uring_sqe *request(struct uring *uring)
 {
     struct io_uring_sqe *sqe = io_uring_get_sqe(&uring->ring);
-    /* A full queue empties by submitting; the kernel takes all of it unless memory is short. */
+    /* Submitting empties a full queue, unless the kernel is short of memory. */
     for (int tries = 0; sqe == NULL && tries < 1000; tries++) {
         io_uring_submit(&uring->ring);
         sqe = io_uring_get_sqe(&uring->ring);
@@ -320,25 +319,25 @@ static struct io_uring_sqe *request(struct uring *uring)
     return sqe;
 }
 
-void uring_open(struct uring *uring, struct task *task, int folder_fd, const char *name, int flags)
+void uring_open(struct uring *uring, struct task *task, int dir_fd, const char *name, int flags)
 {
     struct io_uring_sqe *sqe = request(uring);
-    io_uring_prep_openat(sqe, folder_fd, name, flags, 0600);
+    io_uring_prep_openat(sqe, dir_fd, name, flags, 0600);
     io_uring_sqe_set_data(sqe, task);
 }
 
-void uring_unlink(struct uring *uring, struct task *task, int folder_fd, const char *name)
+void uring_unlink(struct uring *uring, struct task *task, int dir_fd, const char *name)
 {
     struct io_uring_sqe *sqe = request(uring);
-    io_uring_prep_unlinkat(sqe, folder_fd, name, 0);
+    io_uring_prep_unlinkat(sqe, dir_fd, name, 0);
     io_uring_sqe_set_data(sqe, task);
 }
 
-void uring_rename(struct uring *uring, struct task *task, int folder_fd, const char *from,
+void uring_rename(struct uring *uring, struct task *task, int dir_fd, const char *from,
                   const char *to)
 {
     struct io_uring_sqe *sqe = request(uring);
-    io_uring_prep_renameat(sqe, folder_fd, from, folder_fd, to, 0);
+    io_uring_prep_renameat(sqe, dir_fd, from, dir_fd, to, 0);
     io_uring_sqe_set_data(sqe, task);
 }
 

@@ -1,7 +1,7 @@
 /* access.c: access checks and key placement, both based on the current cluster map. */
 #include "node/rpc/access.h"
 
-bool serve_allowed(const struct conn *conn, uint32_t collection, enum serve_verb verb)
+bool access_allowed(const struct conn *conn, uint32_t collection, enum access_verb verb)
 {
     (void)conn;
     (void)collection;
@@ -9,8 +9,8 @@ bool serve_allowed(const struct conn *conn, uint32_t collection, enum serve_verb
     return true;
 }
 
-int serve_policy(const struct conn *conn, struct serve_policy *policy, uint32_t collection,
-                 enum serve_verb verb)
+int access_policy(const struct conn *conn, struct access_policy *policy, uint32_t collection,
+                  enum access_verb verb)
 {
     if (policy->collection == collection && collection != 0)
         return 0;
@@ -18,7 +18,7 @@ int serve_policy(const struct conn *conn, struct serve_policy *policy, uint32_t 
     int index = map_collection_by_id(map, collection);
     if (index < 0)
         return KHO_ENOCOLLECTION;
-    if (!serve_allowed(conn, collection, verb))
+    if (!access_allowed(conn, collection, verb))
         return KHO_EDENIED;
     const uint8_t *at = map->collections + (size_t)index * KHO_MAP_COLLECTION;
     policy->collection = collection;
@@ -27,21 +27,22 @@ int serve_policy(const struct conn *conn, struct serve_policy *policy, uint32_t 
     return 0;
 }
 
-bool serve_is_replica(const struct serve *serve, uint32_t partition, uint32_t replicas)
+bool access_is_replica(const struct server *server, uint32_t partition, uint32_t replicas)
 {
-    int self = store_map_self(serve->store);
-    const struct map *map = store_map(serve->store);
-    const struct shard_options *options = serve->options;
-    /* Another shard's partition would be answered as absent here. */
+    int self = store_map_self(server->store);
+    const struct map *map = store_map(server->store);
+    const struct shard_options *options = server->options;
+    /* Without the shard check, the keys of another shard's partition would be reported as
+     * absent. */
     return self >= 0 && partition < map->partitions &&
-           (partition % options->shard_count == options->shard || KHO_PLANTED(wrong_shard)) &&
+           (partition % options->shard_count == options->shard || KHO_MUTATION(wrong_shard)) &&
            map_is_listed(map, partition, replicas, (uint32_t)self);
 }
 
-uint32_t serve_locate(const struct serve *serve, const struct serve_policy *policy,
-                      const uint8_t *key, size_t key_len, struct key_hash *ret_hash)
+uint32_t access_locate(const struct server *server, const struct access_policy *policy,
+                       const uint8_t *key, size_t key_len, struct key_hash *ret_hash)
 {
-    const struct map *map = store_map(serve->store);
+    const struct map *map = store_map(server->store);
     *ret_hash = key_hash(policy->collection, key, key_len, map->seed);
     return key_partition(policy->collection, key, key_len, map->seed, policy->separator,
                          map->partitions, *ret_hash);

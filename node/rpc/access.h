@@ -1,30 +1,32 @@
 /* access.h: checks whether a caller may access a collection, and whether a key belongs to this
  * shard. */
-#ifndef KHO_NODE_ACCESS_H
-#define KHO_NODE_ACCESS_H
+#ifndef KHO_NODE_RPC_ACCESS_H
+#define KHO_NODE_RPC_ACCESS_H
 
 #include "node/rpc/context.h"
 
-/* What a caller wants to do, for serve_allowed(). */
-enum serve_verb { SERVE_VERB_READ, SERVE_VERB_WRITE, SERVE_VERB_LIST, SERVE_VERB_ADMIN };
+/* The kind of access that access_allowed() checks. */
+enum access_verb { ACCESS_READ, ACCESS_WRITE, ACCESS_LIST, ACCESS_ADMIN };
 
-/* The single place at which a caller's rights are checked: before anything of `collection` (KHO_ALL
- * for what belongs to none) is told or changed. Today every caller may do everything; a grant's
- * check comes here, from what the connection's certificate says. */
-bool serve_allowed(const struct conn *conn, uint32_t collection, enum serve_verb verb);
+/* Returns true if the client may access `collection` (KHO_ALL for requests that concern no single
+ * collection). Handlers call this before they reveal or change anything, so it is the only place
+ * for authorisation. It currently allows everything; checks of the client's certificate belong
+ * here. */
+bool access_allowed(const struct conn *conn, uint32_t collection, enum access_verb verb);
 
-/* A collection's policy, kept from one entry of a frame to the next. */
-struct serve_policy {
-    uint32_t collection; /* 0: none looked up yet, or unknown */
+/* Caches a collection's settings between the entries of a frame. */
+struct access_policy {
+    uint32_t collection; /* 0 if nothing is cached */
     uint32_t replicas;
     uint16_t separator;
 };
-/* 0, KHO_ENOCOLLECTION or KHO_EDENIED. */
-int serve_policy(const struct conn *conn, struct serve_policy *policy, uint32_t collection,
-                 enum serve_verb verb);
-/* The key's partition, and its hash. */
-uint32_t serve_locate(const struct serve *serve, const struct serve_policy *policy,
-                      const uint8_t *key, size_t key_len, struct key_hash *ret_hash);
-bool serve_is_replica(const struct serve *serve, uint32_t partition, uint32_t replicas);
+/* Checks the access and loads the collection's settings into `policy`. Returns 0, KHO_ENOCOLLECTION
+ * or KHO_EDENIED. */
+int access_policy(const struct conn *conn, struct access_policy *policy, uint32_t collection,
+                  enum access_verb verb);
+/* Returns the key's partition, and stores its hash in *ret_hash. */
+uint32_t access_locate(const struct server *server, const struct access_policy *policy,
+                       const uint8_t *key, size_t key_len, struct key_hash *ret_hash);
+bool access_is_replica(const struct server *server, uint32_t partition, uint32_t replicas);
 
 #endif

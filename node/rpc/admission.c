@@ -1,41 +1,44 @@
-/* serve_admit.c: decides which clients get one of the shard's connections.
+/* admission.c: decides which clients get one of the shard's connections.
  *
- * A shard serves up to `clients_max` connections. The rest of its table is a reserve for admins. If
- * the limit is reached, a new client takes the place of the least recently used connection that has
- * nothing in flight. Each connection keeps its place for a minimum time, so more active clients
- * than the limit take turns. An admin is admitted at once, and later sweeps evict other connections
- * until the reserve is free again.
+ * A shard serves up to `clients_max` connections. The rest of its table is a reserve for admins. At
+ * the limit, a new client replaces the least recently used connection that has nothing in flight. A
+ * connection cannot be evicted for a minimum time, so if more clients are active than the limit
+ * allows, they are served in rotation. An admin is admitted at once, and later sweeps evict other
+ * connections until the reserve is free again.
  *
- * If no connection can be evicted, the new client is refused with KHO_ECONNLIMIT and tries again
- * until its deadline. */
+ * If no connection can be evicted, the new client is refused with KHO_ECONNLIMIT and retries until
+ * its deadline. */
 #include "node/rpc/admission.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 
-static const uint64_t ADMIT_TENURE_NS = SECOND_NS;         /* before a client may be evicted */
-static const uint64_t ADMIT_ADMIN_IDLE_NS = 5 * SECOND_NS; /* before an admin may be evicted */
-static const uint64_t ADMIT_LOG_NS = 10 * SECOND_NS;       /* between two log lines */
+/* The age at which a client may be evicted. */
+static const uint64_t ADMIT_TENURE_NS = SECOND_NS;
+/* The idle time after which an admin may be evicted. */
+static const uint64_t ADMIT_ADMIN_IDLE_NS = 5 * SECOND_NS;
+/* The minimum interval between log lines. */
+static const uint64_t ADMIT_LOG_NS = 10 * SECOND_NS;
 
 /* One search for a connection to evict examines at most this many. */
 enum { ADMIT_SEARCH_MAX = 64 };
 
-static uint32_t clients_max(const struct serve *serve)
+static uint32_t clients_max(const struct server *server)
 {
-    uint32_t table = serve->options->connections_max;
-    return serve->options->clients_max != 0 ? serve->options->clients_max : table - table / 8;
+    uint32_t table = server->options->connections_max;
+    return server->options->clients_max != 0 ? server->options->clients_max : table - table / 8;
 }
 
-static void log_limit(struct serve *serve)
+static void log_limit(struct server *server)
 {
-    if (serve->host.now.mono_ns < serve->limit_log_ns)
+    if (server->host.now.mono_ns < server->limit_log_ns)
         return;
-    world_event(serve->world, EVENT_WARNING,
-                "all %u connections are in use (%llu evicted and %llu refused since the last such "
-                "line); raise --connections",
-                clients_max(serve), (unsigned long long)serve->evictions,
-                (unsigned long long)serve->refusals);
-    serve->evictions = serve->refusals = 0;
-    serve->limit_log_ns = serve->host.now.mono_ns + ADMIT_LOG_NS;
+    env_log(server->env, EVENT_WARNING,
+            "all %u connections are in use (%llu evicted and %llu refused since the last such "
+            "line); raise --connections",
+            clients_max(server), (unsigned long long)server->evictions,
+            (unsigned long long)server->refusals);
+    server->evictions = server->refusals = 0;
+    server->limit_log_ns = server->host.now.mono_ns + ADMIT_LOG_NS;
 }
 
 static bool may_evict(const struct conn *conn, uint64_t now_ns)
@@ -45,38 +48,39 @@ static bool may_evict(const struct conn *conn, uint64_t now_ns)
 }
 
 /* Returns true if a connection was evicted. The next search continues where this one ends. */
-static bool evict_one(struct serve *serve)
+static bool evict_one(struct server *server)
 {
-    struct conn_host *host = &serve->host;
+    struct conn_host *host = &server->host;
+    KHO_ASSERT(host->admitted <= host->open);
     for (uint32_t i = 0; i < kho_min(host->open, ADMIT_SEARCH_MAX); i++) {
         struct conn *conn = KHO_CONTAINER_OF(queue_pop(&host->in_use), struct conn, use);
         queue_push(&host->in_use, &conn->use);
         if (may_evict(conn, host->now.mono_ns)) {
             conn_evict(conn);
-            serve->evictions++;
-            log_limit(serve);
+            server->evictions++;
+            log_limit(server);
             return true;
         }
     }
     return false;
 }
 
-int serve_admit(struct serve *serve, bool admin)
+int admission_check(struct server *server, bool admin)
 {
-    struct conn_host *host = &serve->host;
-    if (!share_has(&host->share, SHARE_BUFFER_SMALL, admin))
+    struct conn_host *host = &server->host;
+    if (!buffers_available(&host->budget, RESPONSE_BUFFER_SMALL, admin))
         return KHO_ENODEBUSY;
-    if (host->admitted < clients_max(serve) || admin || evict_one(serve))
+    if (host->admitted < clients_max(server) || admin || evict_one(server))
         return 0;
-    serve->refusals++;
-    log_limit(serve);
+    server->refusals++;
+    log_limit(server);
     return KHO_ECONNLIMIT;
 }
 
-bool serve_restore_reserve(struct serve *serve)
+bool admission_restore_reserve(struct server *server)
 {
-    while (serve->host.admitted > clients_max(serve))
-        if (!evict_one(serve))
+    while (server->host.admitted > clients_max(server))
+        if (!evict_one(server))
             return true;
     return false;
 }

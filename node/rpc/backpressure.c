@@ -4,98 +4,102 @@
  * socket, and checks in each step whether the connection may resume. */
 #include "node/rpc/backpressure.h"
 
-/* What user writes leave to copies and to deletes when room is scarce. */
-enum { SERVE_ROOM_RESERVE_BYTES = 256 << 10, SERVE_ROOM_RESERVE_RECORDS = 256 };
+/* The store capacity that user writes must leave free for repairs, write-backs and deletes. */
+enum { STORE_CAPACITY_RESERVE_BYTES = 256 << 10, STORE_CAPACITY_RESERVE_RECORDS = 256 };
 
-enum serve_verdict serve_wait(struct conn *conn, enum conn_wait why)
+enum frame_result backpressure_wait(struct conn *conn, enum conn_wait why)
 {
+    KHO_ASSERT(why != CONN_WAIT_NOTHING);
     conn->waiting = (uint8_t)why;
-    if (why == CONN_WAIT_ROOM)
-        serve_of(conn)->room_waiters++;
-    return SERVE_WAIT;
+    if (why == CONN_WAIT_STORE)
+        server_of(conn)->store_waiters++;
+    return FRAME_WAIT;
 }
 
-/* User writes leave the reserve free, unless the store has nothing under way: then waiting would
- * not give them more. */
-static bool serve_room_now(const struct serve *serve, uint64_t bytes, uint32_t records, bool copy)
+/* Returns true if the write need not wait. A user write must leave the reserve free, unless the
+ * store has no commit in flight, in which case waiting would not help. */
+static bool store_accepts_now(const struct server *server, uint64_t bytes, uint32_t records,
+                              bool copy)
 {
-    const struct store *store = serve->store;
+    const struct store *store = server->store;
     if (store_failed(store) != 0)
         return true;
-    bool idle = store_durable(store) == store_sequence_taken(store);
+    bool idle = store_durable(store) == store_sequence_accepted(store);
     if (!copy && !idle) {
-        bytes += SERVE_ROOM_RESERVE_BYTES;
-        records += SERVE_ROOM_RESERVE_RECORDS;
+        bytes += STORE_CAPACITY_RESERVE_BYTES;
+        records += STORE_CAPACITY_RESERVE_RECORDS;
     }
-    return store_room(store, bytes, records);
+    return store_has_capacity(store, bytes, records);
 }
 
-bool serve_room(struct conn *conn, uint64_t bytes, uint32_t records, bool copy)
+bool backpressure_check_store(struct conn *conn, uint64_t bytes, uint32_t records, bool copy)
 {
-    struct serve *serve = serve_of(conn);
-    bool behind_others = !copy && !serve->resuming && serve->room_waiters > 0;
-    if (!behind_others && serve_room_now(serve, bytes, records, copy))
+    struct server *server = server_of(conn);
+    bool behind_others = !copy && !server->resuming && server->store_waiters > 0;
+    if (!behind_others && store_accepts_now(server, bytes, records, copy))
         return true;
     conn->wait_bytes = bytes;
     conn->wait_records = records;
-    conn->copy_waits = copy;
-    store_room_awaited(serve->store, serve->host.now);
-    serve_wait(conn, CONN_WAIT_ROOM);
+    conn->wait_reserved = copy;
+    store_capacity_awaited(server->store, server->host.now);
+    backpressure_wait(conn, CONN_WAIT_STORE);
     return false;
 }
 
-static bool conn_over(const struct conn *conn, uint32_t part)
+static bool conn_over_limit(const struct conn *conn, uint32_t part)
 {
     return conn->frames >= CONN_FRAMES_MAX / part || conn->frame_bytes >= CONN_BYTES_MAX / part ||
            conn->unsent >= CONN_UNSENT_MAX / part;
 }
 
-bool serve_may_resume(struct serve *serve, const struct conn *conn, bool *room_denied)
+bool backpressure_may_resume(struct server *server, const struct conn *conn, bool *store_full)
 {
-    const struct share *share = &serve->host.share;
+    const struct buffer_budget *budget = &server->host.budget;
     bool may = true;
     switch ((enum conn_wait)conn->waiting) {
     case CONN_WAIT_NOTHING:
         break;
-    case CONN_WAIT_ITSELF:
-        may = !conn_over(conn, 2);
+    case CONN_WAIT_OWN_LIMIT:
+        may = !conn_over_limit(conn, 2);
         break;
-    case CONN_WAIT_ROOM:
-        may = (conn->copy_waits || !*room_denied) &&
-              serve_room_now(serve, conn->wait_bytes, conn->wait_records, conn->copy_waits);
-        *room_denied = *room_denied || !may;
+    case CONN_WAIT_STORE:
+        may = (conn->wait_reserved || !*store_full) &&
+              store_accepts_now(server, conn->wait_bytes, conn->wait_records, conn->wait_reserved);
+        *store_full = *store_full || !may;
         break;
-    case CONN_WAIT_SHARE:
-        may = share_has(share, conn->wait_bytes, conn->copy_waits);
+    case CONN_WAIT_BUDGET:
+        may = buffers_available(budget, conn->wait_bytes, conn->wait_reserved);
         break;
     case CONN_WAIT_LARGE:
-        may = share->large_used + conn->wait_bytes <= share->large_max &&
-              share_has(share, conn->wait_bytes, true);
+        may = budget->large_used + conn->wait_bytes <= budget->large_max &&
+              buffers_available(budget, conn->wait_bytes, true);
         break;
     case CONN_WAIT_POOL:
-        may = !queue_empty(&serve->free_requests) || serve->requests_made < SERVE_REQUESTS_MAX;
+        may = !queue_empty(&server->free_requests) ||
+              server->requests_allocated < SERVER_REQUESTS_MAX;
         break;
     }
     return may;
 }
 
-/* Copies and an admin's requests use the reserve; what they need for the answer is there then. */
-bool serve_admits(struct serve *serve, struct conn *conn, const struct wire_head *head)
+/* Write-backs, repairs and the request types after WIRE_READ may use the budget's reserve. The
+ * check includes the memory for the response. */
+bool backpressure_check(struct server *server, struct conn *conn, const struct wire_header *header)
 {
-    if (conn_over(conn, 1)) {
-        serve_wait(conn, CONN_WAIT_ITSELF);
+    if (conn_over_limit(conn, 1)) {
+        backpressure_wait(conn, CONN_WAIT_OWN_LIMIT);
         return false;
     }
-    uint64_t bytes = SHARE_BUFFER_SMALL;
-    if (head->type == WIRE_PROBE)
-        bytes += (uint64_t)head->count * WIRE_PROBE_ANSWER;
-    else if (head->type == WIRE_READ)
-        bytes += head->length;
-    bool reserved = head->type > WIRE_READ || (head->flags & KHO_FRAME_COPY) != 0;
-    if (!share_has(&serve->host.share, bytes, reserved)) {
+    uint64_t bytes = RESPONSE_BUFFER_SMALL;
+    if (header->type == WIRE_PROBE)
+        bytes += (uint64_t)header->count * WIRE_PROBE_RESPONSE;
+    else if (header->type == WIRE_READ)
+        bytes += header->length;
+    bool reserved = header->type > WIRE_READ || (header->flags & KHO_FRAME_COPY) != 0;
+    if (!buffers_available(&server->host.budget, bytes, reserved)) {
         conn->wait_bytes = bytes;
-        conn->copy_waits = reserved;
-        serve_wait(conn, CONN_WAIT_SHARE);
+        conn->wait_reserved = reserved;
+        backpressure_wait(conn, CONN_WAIT_BUDGET);
         return false;
     }
     return true;

@@ -1,25 +1,28 @@
 /* backpressure.h: decides whether a frame is handled now, or waits for memory or for the store. */
-#ifndef KHO_NODE_BACKPRESSURE_H
-#define KHO_NODE_BACKPRESSURE_H
+#ifndef KHO_NODE_RPC_BACKPRESSURE_H
+#define KHO_NODE_RPC_BACKPRESSURE_H
 
 #include "node/rpc/context.h"
 
-/* What became of a frame. */
-enum serve_verdict {
-    SERVE_DONE,     /* the frame is consumed */
-    SERVE_WAIT,     /* it is to be offered again: conn->waiting says when */
-    SERVE_MALFORMED /* it breaks the layout: the connection ends */
+/* The result of handling a frame. */
+enum frame_result {
+    FRAME_DONE,     /* the frame was consumed */
+    FRAME_WAIT,     /* the frame must be retried; conn->waiting gives the reason */
+    FRAME_MALFORMED /* the frame is invalid, and the connection will be closed */
 };
 
-/* Records why the connection waits, and returns SERVE_WAIT. */
-enum serve_verdict serve_wait(struct conn *conn, enum conn_wait why);
-/* True if the store takes `bytes` in `records` now; false: the connection waits. */
-bool serve_room(struct conn *conn, uint64_t bytes, uint32_t records, bool copy);
+/* Records why the connection waits, and returns FRAME_WAIT. */
+enum frame_result backpressure_wait(struct conn *conn, enum conn_wait why);
+/* Returns true if the store can accept `records` records of `bytes` in total now. Otherwise the
+ * connection waits. `copy` is set for write-backs and repairs, which may use the store's
+ * reserve. */
+bool backpressure_check_store(struct conn *conn, uint64_t bytes, uint32_t records, bool copy);
 /* Returns true if the connection is within its limits and the buffer budget has memory for the
  * response. Otherwise the connection waits. */
-bool serve_admits(struct serve *serve, struct conn *conn, const struct wire_head *head);
-/* Returns true if what the connection waits for may be available. `*room_denied` is set once a
- * connection finds no capacity in the store, so that later user writes do not overtake it. */
-bool serve_may_resume(struct serve *serve, const struct conn *conn, bool *room_denied);
+bool backpressure_check(struct server *server, struct conn *conn, const struct wire_header *header);
+/* Returns true if the resource that the connection waits for may be available. `*store_full` is set
+ * once a connection finds no capacity in the store, so that later user writes do not overtake
+ * it. */
+bool backpressure_may_resume(struct server *server, const struct conn *conn, bool *store_full);
 
 #endif

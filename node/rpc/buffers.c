@@ -1,109 +1,113 @@
-/* share.c: the serving side's memory, accounted apart from the rest of the shard.
+/* buffers.c: accounts for the memory of connections separately from the rest of the shard.
  *
- * Happy path: a reply buffer is taken from the spare ones of its size, filled, sent, given back.
- * A few spare ones of each size are kept; the others return to the heap. Fails only where the heap
- * does, or where the bound says no to work that wasn't admitted yet. */
+ * A response buffer is taken from the cache for its size, filled, sent and returned. Each cache
+ * keeps a few buffers, and the others are freed. An allocation fails if the heap is exhausted, or
+ * if work that is not yet admitted would exceed the budget. */
 #include "node/rpc/buffers.h"
 
 #include <errno.h>
 
-/* A quarter of the shard's memory, within these: the least holds one value of 16 MiB on its way in
- * beside some hundred connections; more than the most helps nobody. */
-static const uint64_t SHARE_MIN = 22u << 20, SHARE_MAX = 256u << 20;
-static const uint32_t SHARE_SPARE_MAX[SHARE_BUFFER_KINDS] = {64, 32, 4};
-static const uint32_t SHARE_SIZES[SHARE_BUFFER_KINDS] = {SHARE_BUFFER_SMALL, SHARE_BUFFER_MIDDLE,
-                                                         SHARE_BUFFER_LARGE};
+/* The budget is a quarter of the shard's memory, within these limits. The minimum holds one
+ * incoming value of 16 MiB and a few hundred connections. More than the maximum brings no
+ * benefit. */
+static const uint64_t BUDGET_MIN = 22u << 20, BUDGET_MAX = 256u << 20;
+static const uint32_t CACHED_BUFFERS_MAX[RESPONSE_BUFFER_KINDS] = {64, 32, 4};
+static const uint32_t BUFFER_SIZES[RESPONSE_BUFFER_KINDS] = {
+    RESPONSE_BUFFER_SMALL, RESPONSE_BUFFER_MIDDLE, RESPONSE_BUFFER_LARGE};
 
-int share_init(struct share *share, struct shard_world *world)
+int buffers_init(struct buffer_budget *budget, struct shard_env *env)
 {
-    uint64_t max = world->memory_max / 4;
-    max = kho_min(kho_max(max, SHARE_MIN), SHARE_MAX);
-    if (world->memory_bytes + max > world->memory_max)
+    uint64_t max = env->memory_max / 4;
+    max = kho_min(kho_max(max, BUDGET_MIN), BUDGET_MAX);
+    if (env->memory_bytes + max > env->memory_max)
         return -ENOMEM;
-    memset(share, 0, sizeof *share);
-    share->world = world;
-    share->max = max;
-    share->large_max = max * 3 / 4;
-    for (int i = 0; i < SHARE_BUFFER_KINDS; i++)
-        queue_init(&share->spare[i]);
-    world->memory_bytes += max;
+    memset(budget, 0, sizeof *budget);
+    budget->env = env;
+    budget->max = max;
+    budget->large_max = max * 3 / 4;
+    for (int i = 0; i < RESPONSE_BUFFER_KINDS; i++)
+        queue_init(&budget->cached[i]);
+    env->memory_bytes += max;
     return 0;
 }
 
-void share_fini(struct share *share)
+void buffers_fini(struct buffer_budget *budget)
 {
-    if (share->world == NULL)
+    if (budget->env == NULL)
         return;
-    for (int i = 0; i < SHARE_BUFFER_KINDS; i++)
-        QUEUE_FOREACH_SAFE (link, &share->spare[i])
-            free(KHO_CONTAINER_OF(link, struct reply_buffer, link));
-    share->world->memory_bytes -= share->max;
-    share->world = NULL;
+    for (int i = 0; i < RESPONSE_BUFFER_KINDS; i++)
+        QUEUE_FOREACH_SAFE (link, &budget->cached[i])
+            free(KHO_CONTAINER_OF(link, struct response_buffer, link));
+    budget->env->memory_bytes -= budget->max;
+    budget->env = NULL;
 }
 
-bool share_has(const struct share *share, uint64_t bytes, bool reserved)
+bool buffers_available(const struct buffer_budget *budget, uint64_t bytes, bool reserved)
 {
-    uint64_t max = reserved ? share->max : share->max - share->max / 8;
-    return share->used + bytes <= max;
+    uint64_t max = reserved ? budget->max : budget->max - budget->max / 8;
+    return budget->used + bytes <= max;
 }
 
-void *share_allocate_admitted(struct share *share, size_t size)
+void *buffers_allocate_admitted(struct buffer_budget *budget, size_t size)
 {
     void *memory = malloc(size > 0 ? size : 1);
     if (memory != NULL)
-        share->used += size;
+        budget->used += size;
     return memory;
 }
 
-void *share_allocate(struct share *share, size_t size)
+void *buffers_allocate(struct buffer_budget *budget, size_t size)
 {
-    return share_has(share, size, true) ? share_allocate_admitted(share, size) : NULL;
+    return buffers_available(budget, size, true) ? buffers_allocate_admitted(budget, size) : NULL;
 }
 
-void share_release(struct share *share, void *memory, size_t size)
+void buffers_release(struct buffer_budget *budget, void *memory, size_t size)
 {
     if (memory == NULL)
         return;
-    KHO_ASSERT(share->used >= size);
-    share->used -= size;
+    KHO_ASSERT(budget->used >= size);
+    budget->used -= size;
     free(memory);
 }
 
-struct reply_buffer *share_buffer(struct share *share, uint32_t bytes, bool stream)
+struct response_buffer *buffers_get(struct buffer_budget *budget, uint32_t bytes, bool stream)
 {
-    KHO_ASSERT(bytes <= SHARE_BUFFER_LARGE);
-    int kind = bytes > SHARE_BUFFER_MIDDLE ? 2 : bytes > SHARE_BUFFER_SMALL || stream ? 1 : 0;
-    struct queue *link = queue_pop(&share->spare[kind]);
-    struct reply_buffer *buffer;
+    KHO_ASSERT(bytes <= RESPONSE_BUFFER_LARGE);
+    int kind = bytes > RESPONSE_BUFFER_MIDDLE ? 2 : bytes > RESPONSE_BUFFER_SMALL || stream ? 1 : 0;
+    struct queue *link = queue_pop(&budget->cached[kind]);
+    struct response_buffer *buffer;
     if (link != NULL) {
-        share->spare_count[kind]--;
-        buffer = KHO_CONTAINER_OF(link, struct reply_buffer, link);
+        KHO_ASSERT(budget->cached_count[kind] > 0);
+        budget->cached_count[kind]--;
+        buffer = KHO_CONTAINER_OF(link, struct response_buffer, link);
     } else {
-        buffer = malloc(sizeof *buffer + SHARE_SIZES[kind]);
+        buffer = malloc(sizeof *buffer + BUFFER_SIZES[kind]);
         if (buffer == NULL)
             return NULL;
     }
     queue_init(&buffer->link);
-    buffer->size = SHARE_SIZES[kind];
+    buffer->size = BUFFER_SIZES[kind];
     buffer->len = 0;
     buffer->rest = NULL;
     buffer->rest_len = 0;
     buffer->kept = NULL;
-    share->used += buffer->size;
+    budget->used += buffer->size;
     return buffer;
 }
 
-void share_buffer_release(struct share *share, struct reply_buffer *buffer)
+void buffers_put(struct buffer_budget *budget, struct response_buffer *buffer)
 {
     if (buffer == NULL)
         return;
-    KHO_ASSERT(share->used >= buffer->size);
-    share->used -= buffer->size;
-    int kind = buffer->size == SHARE_BUFFER_LARGE ? 2 : buffer->size == SHARE_BUFFER_MIDDLE ? 1 : 0;
-    if (share->spare_count[kind] >= SHARE_SPARE_MAX[kind]) {
+    KHO_ASSERT(budget->used >= buffer->size);
+    budget->used -= buffer->size;
+    int kind = buffer->size == RESPONSE_BUFFER_LARGE    ? 2
+               : buffer->size == RESPONSE_BUFFER_MIDDLE ? 1
+                                                        : 0;
+    if (budget->cached_count[kind] >= CACHED_BUFFERS_MAX[kind]) {
         free(buffer);
         return;
     }
-    share->spare_count[kind]++;
-    queue_push_front(&share->spare[kind], &buffer->link);
+    budget->cached_count[kind]++;
+    queue_push_front(&budget->cached[kind], &buffer->link);
 }

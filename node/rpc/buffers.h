@@ -1,60 +1,61 @@
-/* share.h: the serving side's share of a shard's memory: partial frames, reply buffers, large
- * values on their way in, request bodies.
+/* buffers.h: the buffer budget, which is the part of a shard's memory set aside for connections. It
+ * pays for partial frames, response buffers, incoming large values and request bodies.
  *
- * The share is taken from the world's budget once, at creation, so that the index can't starve the
- * connections nor they it. Whatever admits new work asks share_has() first and waits otherwise;
- * replies of work that was admitted are allocated past the bound if need be, which their rounding
- * to buffers limits. */
-#ifndef KHO_NODE_SHARE_H
-#define KHO_NODE_SHARE_H
+ * The budget is taken from the shard's memory once, at creation, so that the index and the
+ * connections cannot starve each other. Code that admits new work calls buffers_available() first,
+ * and waits if it returns false. Responses to admitted work may exceed the budget, but only by
+ * their rounding to whole buffers. */
+#ifndef KHO_NODE_RPC_BUFFERS_H
+#define KHO_NODE_RPC_BUFFERS_H
 
 #include "node/store/store.h"
 
-/* Reply buffers come in three sizes: for a lone answer, for a stream of them, for the largest
+/* Response buffers have three sizes: for a single response, for many responses, and for the largest
  * frame. */
 enum {
-    SHARE_BUFFER_SMALL = 8 << 10,
-    SHARE_BUFFER_MIDDLE = 64 << 10,
-    SHARE_BUFFER_LARGE = KHO_FRAME_MAX,
-    SHARE_BUFFER_KINDS = 3
+    RESPONSE_BUFFER_SMALL = 8 << 10,
+    RESPONSE_BUFFER_MIDDLE = 64 << 10,
+    RESPONSE_BUFFER_LARGE = KHO_FRAME_MAX,
+    RESPONSE_BUFFER_KINDS = 3
 };
 
-struct reply_buffer {
+struct response_buffer {
     struct queue link;
     uint32_t size;
     uint32_t len;
-    /* What is sent behind `data` from where it lies, the end of the last frame, or NULL; and what
-     * keeps it there (store_read_keep). */
+    /* If `rest` is not NULL, it is the body of the last frame, which is sent after `data` without
+     * copying. `kept` pins that memory (store_read_keep()). */
     const uint8_t *rest;
     uint32_t rest_len;
     void *kept;
     uint8_t data[];
 };
 
-struct share {
-    struct shard_world *world;
+struct buffer_budget {
+    struct shard_env *env;
     uint64_t max;
     uint64_t used;
-    uint64_t large_max; /* of it, for values of WRITE_LARGE */
+    uint64_t large_max; /* the part of `max` that WRITE_LARGE values may use */
     uint64_t large_used;
-    struct queue spare[SHARE_BUFFER_KINDS];
-    uint32_t spare_count[SHARE_BUFFER_KINDS];
+    struct queue cached[RESPONSE_BUFFER_KINDS];
+    uint32_t cached_count[RESPONSE_BUFFER_KINDS];
 };
 
-/* -ENOMEM: the world's budget doesn't hold the share. */
-int share_init(struct share *share, struct shard_world *world);
-void share_fini(struct share *share);
-/* True if `bytes` more fit. Work of users (not reserved) leaves an eighth for copies and admin. */
-bool share_has(const struct share *share, uint64_t bytes, bool reserved);
-/* NULL: it would pass the bound, or the heap has none. */
-void *share_allocate(struct share *share, size_t size);
-/* Past the bound too; NULL: the heap has none. */
-void *share_allocate_admitted(struct share *share, size_t size);
-void share_release(struct share *share, void *memory, size_t size);
+/* Returns 0, or -ENOMEM if the shard's memory cannot hold the buffer budget. */
+int buffers_init(struct buffer_budget *budget, struct shard_env *env);
+void buffers_fini(struct buffer_budget *budget);
+/* Returns true if `bytes` more fit into the budget. Unless `reserved` is set, one eighth stays free
+ * for write-backs, repairs and admin requests. */
+bool buffers_available(const struct buffer_budget *budget, uint64_t bytes, bool reserved);
+/* Returns NULL if the budget would be exceeded or the heap is exhausted. */
+void *buffers_allocate(struct buffer_budget *budget, size_t size);
+/* Allocates even beyond the budget. Returns NULL if the heap is exhausted. */
+void *buffers_allocate_admitted(struct buffer_budget *budget, size_t size);
+void buffers_release(struct buffer_budget *budget, void *memory, size_t size);
 
-/* A buffer for at least `bytes` (at most SHARE_BUFFER_LARGE); `stream`: more will follow. NULL: the
- * heap has none. */
-struct reply_buffer *share_buffer(struct share *share, uint32_t bytes, bool stream);
-void share_buffer_release(struct share *share, struct reply_buffer *buffer);
+/* Returns a buffer for at least `bytes` (at most RESPONSE_BUFFER_LARGE), or NULL if the heap is
+ * exhausted. Set `stream` if more responses will follow. */
+struct response_buffer *buffers_get(struct buffer_budget *budget, uint32_t bytes, bool stream);
+void buffers_put(struct buffer_budget *budget, struct response_buffer *buffer);
 
 #endif

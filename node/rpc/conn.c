@@ -1,28 +1,30 @@
-/* conn.c: framing, reply buffers, receiving and closing of one connection.
+/* conn.c: the framing, response buffers, flow control and closing of one connection.
  *
- * Happy path: bytes come in whole frames and are consumed where they lie; answers are written into
- * the gathering buffer, sealed, and sent at the end of the turn; the buffer is given back when the
- * send has ended. What doesn't fit the path: half a frame is kept until its rest is there; bytes
- * that arrive while reading pauses are kept, too; a send that fails, or memory that the heap
- * doesn't have, ends the connection, which costs the client a reconnection and nobody else
- * anything. */
+ * Normally, bytes arrive as whole frames and are handled without copying. Responses are written
+ * into the last buffer, sealed, and sent at the end of the step. The buffer is released when the
+ * send completes.
+ *
+ * A partial frame is buffered until its rest arrives, and so are bytes that arrive while reading is
+ * paused. A failed send or allocation closes the connection. The client must then reconnect, but
+ * other clients are not affected. */
 #include "node/rpc/conn.h"
 
 #include <errno.h>
 
 enum { CONN_PURPOSE_SEND = 1, CONN_PURPOSE_RECEIVE, CONN_PURPOSE_CLOSE };
 
-/* How much the kept bytes' buffer grows by at least. */
+/* The size of the input buffer is a multiple of this. */
 enum { CONN_INPUT_STEP = 4 << 10 };
-/* That buffer may exceed the share if the incoming large values are so many times its size. */
+/* The input buffer may exceed the budget if the incoming large values are at least this many times
+ * its size. */
 enum { CONN_VALUE_PER_INPUT = 8 };
 
-void conn_host_init(struct conn_host *host, struct shard_world *world, struct store *store)
+void conn_host_init(struct conn_host *host, struct shard_env *env, struct store *store)
 {
-    host->world = world;
+    host->env = env;
     host->store = store;
     queue_init(&host->dirty);
-    queue_init(&host->gone);
+    queue_init(&host->closed);
     queue_init(&host->in_use);
     host->open = 0;
     host->admitted = 0;
@@ -35,10 +37,10 @@ static void conn_mark_dirty(struct conn *conn)
         queue_push(&conn->host->dirty, &conn->dirty);
 }
 
-static void conn_mark_gone(struct conn *conn)
+static void conn_mark_closed(struct conn *conn)
 {
-    if (queue_empty(&conn->gone))
-        queue_push(&conn->host->gone, &conn->gone);
+    if (queue_empty(&conn->closed))
+        queue_push(&conn->host->closed, &conn->closed);
 }
 
 static void conn_push(struct conn *conn, struct op *op, uint8_t kind, uint8_t purpose)
@@ -52,7 +54,7 @@ static void conn_push(struct conn *conn, struct op *op, uint8_t kind, uint8_t pu
     op->conn = conn->handle;
     op->context = conn;
     conn->ops++;
-    world_push(conn->host->world, op);
+    env_push_op(conn->host->env, op);
 }
 
 static void conn_receive_update(struct conn *conn)
@@ -80,17 +82,18 @@ void conn_open(struct conn *conn, struct conn_host *host, int32_t handle, uint32
     conn->handle = handle;
     conn->phase = CONN_OPEN;
     conn->opened_ns = conn->progress_ns = host->now.mono_ns;
+    KHO_ASSERT(handle >= 0);
     conn->admitted = hello->status == 0;
     conn->notices = (client_flags & KHO_CLIENT_NOTICES) != 0;
     conn->admin = (client_flags & KHO_CLIENT_ADMIN) != 0;
-    struct queue *heads[] = {&conn->dirty, &conn->gone, &conn->paused,     &conn->work,
-                             &conn->out,   &conn->jobs, &conn->assemblies, &conn->large_wait};
-    for (size_t i = 0; i < KHO_COUNT_OF(heads); i++)
-        queue_init(heads[i]);
+    struct queue *queues[] = {&conn->dirty, &conn->closed, &conn->paused,     &conn->work,
+                              &conn->out,   &conn->jobs,   &conn->assemblies, &conn->large_wait};
+    for (size_t i = 0; i < KHO_COUNT_OF(queues); i++)
+        queue_init(queues[i]);
     queue_push(&host->in_use, &conn->use);
     host->open++;
     host->admitted += conn->admitted;
-    struct reply_buffer *buffer = share_buffer(&host->share, KHO_HELLO_NODE_SIZE, false);
+    struct response_buffer *buffer = buffers_get(&host->budget, KHO_HELLO_NODE_SIZE, false);
     if (buffer == NULL) {
         conn_abort(conn);
         return;
@@ -108,30 +111,30 @@ void conn_open(struct conn *conn, struct conn_host *host, int32_t handle, uint32
 
 static void conn_input_release(struct conn *conn)
 {
-    share_release(&conn->host->share, conn->input, conn->input_size);
+    buffers_release(&conn->host->budget, conn->input, conn->input_size);
     conn->input = NULL;
     conn->input_from = conn->input_len = conn->input_size = 0;
 }
 
-static void conn_buffer_release(struct conn *conn, struct reply_buffer *buffer)
+static void conn_buffer_release(struct conn *conn, struct response_buffer *buffer)
 {
-    struct share *share = &conn->host->share;
+    struct buffer_budget *budget = &conn->host->budget;
     if (buffer != NULL && buffer->kept != NULL) {
-        KHO_ASSERT(share->used >= buffer->rest_len);
-        share->used -= buffer->rest_len;
+        KHO_ASSERT(budget->used >= buffer->rest_len);
+        budget->used -= buffer->rest_len;
         if (conn->host->store != NULL)
             store_kept_end(conn->host->store, buffer->kept);
     }
-    share_buffer_release(share, buffer);
+    buffers_put(budget, buffer);
 }
 
-/* All but what is under way. */
+/* Releases all response buffers, except one whose send is in flight. */
 static void conn_out_release(struct conn *conn)
 {
     struct queue *link;
     memset(&conn->frame, 0, sizeof conn->frame);
     while ((link = queue_pop(&conn->out)) != NULL)
-        conn_buffer_release(conn, KHO_CONTAINER_OF(link, struct reply_buffer, link));
+        conn_buffer_release(conn, KHO_CONTAINER_OF(link, struct response_buffer, link));
     conn->unsent = conn->send_busy && conn->sending != NULL ? conn->send_op.len : 0;
     if (!conn->send_busy) {
         conn_buffer_release(conn, conn->sending);
@@ -150,8 +153,8 @@ void conn_drain(struct conn *conn)
     queue_remove(&conn->paused);
     conn_input_release(conn);
     conn_want_receive(conn, false);
-    conn_owes(conn);
-    conn_mark_gone(conn);
+    conn_arm_sweep(conn);
+    conn_mark_closed(conn);
     conn_mark_dirty(conn);
 }
 
@@ -165,13 +168,13 @@ void conn_abort(struct conn *conn)
     conn_input_release(conn);
     conn_out_release(conn);
     conn_want_receive(conn, false);
-    conn_mark_gone(conn);
+    conn_mark_closed(conn);
     conn_mark_dirty(conn);
 }
 
-/* OP_CLOSE ends the ops under way, too, so only requests are waited for: their answers would go to
- * a slot that may belong to the next client. */
-void conn_settle(struct conn *conn)
+/* OP_CLOSE also ends the ops in flight, so this waits only for requests. Their responses could
+ * otherwise reach the next client that uses this slot. */
+void conn_close_if_done(struct conn *conn)
 {
     if (conn->phase == CONN_DRAINING && conn->frames == 0 && conn->unsent == 0 && !conn->send_busy)
         conn_abort(conn);
@@ -185,7 +188,7 @@ void conn_request_began(struct conn *conn, uint32_t bytes)
 {
     conn->frames++;
     conn->frame_bytes += bytes;
-    conn_owes(conn);
+    conn_arm_sweep(conn);
 }
 
 void conn_request_ended(struct conn *conn, uint32_t bytes)
@@ -200,9 +203,10 @@ void conn_request_ended(struct conn *conn, uint32_t bytes)
 static void conn_free(struct conn *conn)
 {
     KHO_ASSERT(conn->frames == 0 && conn->sending == NULL);
-    struct queue *links[] = {&conn->use, &conn->dirty, &conn->gone, &conn->paused, &conn->work};
+    struct queue *links[] = {&conn->use, &conn->dirty, &conn->closed, &conn->paused, &conn->work};
     for (size_t i = 0; i < KHO_COUNT_OF(links); i++)
         queue_remove(links[i]);
+    KHO_ASSERT(conn->host->open > 0 && conn->host->admitted >= (uint32_t)conn->admitted);
     conn->phase = CONN_FREE;
     conn->host->open--;
     conn->host->admitted -= conn->admitted;
@@ -210,19 +214,21 @@ static void conn_free(struct conn *conn)
 
 static void conn_send(struct conn *conn, const uint8_t *data, uint32_t len)
 {
+    KHO_ASSERT(!conn->send_busy);
     conn->send_busy = true;
     conn_push(conn, &conn->send_op, OP_SEND, CONN_PURPOSE_SEND);
     conn->send_op.data = (uint8_t *)data;
     conn->send_op.len = len;
-    conn_owes(conn);
+    conn_arm_sweep(conn);
 }
 
 static void conn_sent(struct conn *conn, int32_t result)
 {
-    struct reply_buffer *buffer = conn->sending;
+    struct response_buffer *buffer = conn->sending;
+    KHO_ASSERT(conn->send_busy);
     if (result < 0)
         conn_abort(conn);
-    if (buffer == NULL) { /* a notice, which is no progress of the peer's */
+    if (buffer == NULL) { /* a NOTICE was sent, which does not count as progress by the client */
         conn->send_busy = false;
         conn_mark_dirty(conn);
         return;
@@ -247,6 +253,7 @@ void conn_completed(struct conn *conn, struct op *op)
     if (op->purpose == CONN_PURPOSE_SEND) {
         conn_sent(conn, op->result);
     } else if (op->purpose == CONN_PURPOSE_RECEIVE) {
+        KHO_ASSERT(conn->receive_busy);
         conn->receive_busy = false;
         if (op->result < 0)
             conn_abort(conn);
@@ -255,7 +262,7 @@ void conn_completed(struct conn *conn, struct op *op)
         KHO_ASSERT(op->purpose == CONN_PURPOSE_CLOSE);
         conn->phase = CONN_CLOSING;
     }
-    /* The driver ends the close last, but the core doesn't count on it. */
+    /* The driver completes OP_CLOSE last, but the core does not rely on that. */
     if (conn->close_pushed && conn->ops == 0)
         conn_free(conn);
 }
@@ -268,10 +275,10 @@ void conn_flush(struct conn *conn)
         conn_send(conn, conn->sending->rest, conn->sending->rest_len);
     } else if (can_send && !conn->send_busy && !queue_empty(&conn->out)) {
         struct queue *link = queue_pop(&conn->out);
-        conn->sending = KHO_CONTAINER_OF(link, struct reply_buffer, link);
+        conn->sending = KHO_CONTAINER_OF(link, struct response_buffer, link);
         conn_send(conn, conn->sending->data, conn->sending->len);
     }
-    conn_settle(conn);
+    conn_close_if_done(conn);
 }
 
 void conn_fini(struct conn *conn)
@@ -284,14 +291,15 @@ void conn_fini(struct conn *conn)
     conn->phase = CONN_FREE;
 }
 
-/* --- Bytes kept ------------------------------------------------------------------------------- */
+/* --- Buffered input --------------------------------------------------------------------------- */
 
-/* The frame whose first bytes are kept tells how much it needs; but a peer that only says so gets
- * no more than twice what it has sent. More than a frame comes only while reading pauses. */
+/* Returns the size for the input buffer. The frame's header gives the size needed, but a client
+ * gets at most twice what it has actually sent. The buffer holds more than one frame only while
+ * reading is paused. */
 static uint32_t conn_input_wanted(const struct conn *conn, const uint8_t *bytes, size_t len)
 {
     uint32_t total = conn->input_len + (uint32_t)len;
-    const uint8_t *first = conn->input_len > 0 ? conn_held(conn) : bytes;
+    const uint8_t *first = conn->input_len > 0 ? conn_input(conn) : bytes;
     int frame = wire_frame_length(first, conn->input_len > 0 ? conn->input_len : len);
     uint32_t wanted = total;
     if (frame > 0 && (uint32_t)frame > total)
@@ -299,23 +307,23 @@ static uint32_t conn_input_wanted(const struct conn *conn, const uint8_t *bytes,
     return (uint32_t)kho_round_up(wanted, CONN_INPUT_STEP);
 }
 
-bool conn_hold(struct conn *conn, const uint8_t *bytes, size_t len)
+bool conn_buffer_input(struct conn *conn, const uint8_t *bytes, size_t len)
 {
     if (len == 0)
         return true;
-    if (conn->input_len + len > CONN_HELD_MAX)
+    if (conn->input_len + len > CONN_INPUT_MAX)
         return false;
     if (conn->input_from + conn->input_len + len > conn->input_size) {
         uint32_t wanted = conn_input_wanted(conn, bytes, len);
-        /* A large value must be able to complete even if other connections fill the share. */
+        /* A large value must be able to complete even if other connections exhaust the budget. */
         bool admitted = conn->value_bytes >= (uint64_t)CONN_VALUE_PER_INPUT * wanted;
-        uint8_t *larger = admitted ? share_allocate_admitted(&conn->host->share, wanted)
-                                   : share_allocate(&conn->host->share, wanted);
+        uint8_t *larger = admitted ? buffers_allocate_admitted(&conn->host->budget, wanted)
+                                   : buffers_allocate(&conn->host->budget, wanted);
         if (larger == NULL)
             return false;
         uint32_t kept = conn->input_len;
         if (kept > 0)
-            memcpy(larger, conn_held(conn), kept);
+            memcpy(larger, conn_input(conn), kept);
         conn_input_release(conn);
         conn->input = larger;
         conn->input_size = wanted;
@@ -323,11 +331,11 @@ bool conn_hold(struct conn *conn, const uint8_t *bytes, size_t len)
     }
     memcpy(conn->input + conn->input_from + conn->input_len, bytes, len);
     conn->input_len += (uint32_t)len;
-    conn_owes(conn);
+    conn_arm_sweep(conn);
     return true;
 }
 
-void conn_held_consume(struct conn *conn, size_t len)
+void conn_input_consume(struct conn *conn, size_t len)
 {
     KHO_ASSERT(len <= conn->input_len);
     conn->input_from += (uint32_t)len;
@@ -336,15 +344,16 @@ void conn_held_consume(struct conn *conn, size_t len)
         conn_input_release(conn);
 }
 
-/* --- Answers ---------------------------------------------------------------------------------- */
+/* --- Responses -------------------------------------------------------------------------------- */
 
 static void conn_frame_seal(struct conn *conn, uint8_t flags, int32_t status)
 {
     struct conn_host *host = conn->host;
-    struct reply_buffer *buffer = conn->frame.buffer;
+    struct response_buffer *buffer = conn->frame.buffer;
+    KHO_ASSERT(buffer != NULL && conn->frame.at + conn->frame.len <= buffer->size);
     uint8_t *frame = buffer->data + conn->frame.at;
     const struct map *map = store_map(host->store);
-    struct wire_head head = {
+    struct wire_header header = {
         .length = conn->frame.len + buffer->rest_len,
         .type = conn->frame.type,
         .flags = conn->frame.flags | flags,
@@ -357,15 +366,15 @@ static void conn_frame_seal(struct conn *conn, uint8_t flags, int32_t status)
         .status = status,
     };
     if (store_suspect(host->store))
-        head.flags |= KHO_FRAME_SUSPECT;
+        header.flags |= KHO_FRAME_SUSPECT;
     if (host->now.mono_ns - host->served_ns >= KHO_QUIET_NS)
-        head.flags |= KHO_FRAME_QUIET;
-    wire_frame_seal_apart(frame, &head, true,
-                          buffer->rest != NULL ? buffer->rest : frame + KHO_FRAME_HEAD);
+        header.flags |= KHO_FRAME_QUIET;
+    wire_frame_seal_apart(frame, &header, true,
+                          buffer->rest != NULL ? buffer->rest : frame + KHO_FRAME_HEADER);
     buffer->len = conn->frame.at + conn->frame.len;
     if (conn->unsent == 0)
         conn->progress_ns = host->now.mono_ns;
-    conn->unsent += head.length;
+    conn->unsent += header.length;
     memset(&conn->frame, 0, sizeof conn->frame);
     conn_mark_dirty(conn);
 }
@@ -382,26 +391,28 @@ void conn_frame_end(struct conn *conn, uint8_t flags, int32_t status)
         conn_frame_seal(conn, flags, status);
 }
 
-static struct reply_buffer *conn_buffer(struct conn *conn, uint32_t bytes)
+static struct response_buffer *conn_buffer(struct conn *conn, uint32_t bytes)
 {
     if (!queue_empty(&conn->out)) {
-        struct reply_buffer *last = KHO_CONTAINER_OF(conn->out.prev, struct reply_buffer, link);
+        struct response_buffer *last =
+            KHO_CONTAINER_OF(conn->out.prev, struct response_buffer, link);
         if (last->rest == NULL && last->size - last->len >= bytes)
             return last;
     }
-    struct reply_buffer *fresh = share_buffer(&conn->host->share, bytes, !queue_empty(&conn->out));
+    struct response_buffer *fresh =
+        buffers_get(&conn->host->budget, bytes, !queue_empty(&conn->out));
     if (fresh != NULL)
         queue_push(&conn->out, &fresh->link);
     return fresh;
 }
 
 uint8_t *conn_frame(struct conn *conn, const void *owner, uint8_t type, uint64_t request,
-                    uint32_t head_bytes, uint32_t bytes)
+                    uint32_t header_bytes, uint32_t bytes)
 {
     if (conn->phase != CONN_OPEN && conn->phase != CONN_DRAINING)
         return NULL;
-    KHO_ASSERT(KHO_FRAME_HEAD + head_bytes + bytes <= KHO_FRAME_MAX);
-    struct reply_buffer *buffer = conn->frame.buffer;
+    KHO_ASSERT(KHO_FRAME_HEADER + header_bytes + bytes <= KHO_FRAME_MAX);
+    struct response_buffer *buffer = conn->frame.buffer;
     uint8_t flags = 0;
     if (buffer != NULL && owner != NULL && conn->frame.owner == owner) {
         if (buffer->size - conn->frame.at - conn->frame.len >= bytes &&
@@ -410,7 +421,7 @@ uint8_t *conn_frame(struct conn *conn, const void *owner, uint8_t type, uint64_t
         flags = conn->frame.flags;
     }
     conn_frame_close(conn);
-    buffer = conn_buffer(conn, KHO_FRAME_HEAD + head_bytes + bytes);
+    buffer = conn_buffer(conn, KHO_FRAME_HEADER + header_bytes + bytes);
     if (buffer == NULL) {
         conn_abort(conn);
         return NULL;
@@ -419,10 +430,10 @@ uint8_t *conn_frame(struct conn *conn, const void *owner, uint8_t type, uint64_t
     conn->frame.buffer = buffer;
     conn->frame.request = request;
     conn->frame.at = buffer->len;
-    conn->frame.len = KHO_FRAME_HEAD + head_bytes;
+    conn->frame.len = KHO_FRAME_HEADER + header_bytes;
     conn->frame.type = type;
     conn->frame.flags = flags;
-    memset(buffer->data + buffer->len + KHO_FRAME_HEAD, 0, head_bytes);
+    memset(buffer->data + buffer->len + KHO_FRAME_HEADER, 0, header_bytes);
     conn_mark_dirty(conn);
     return buffer->data + conn->frame.at + conn->frame.len;
 }
@@ -435,19 +446,20 @@ void conn_frame_added(struct conn *conn, uint32_t bytes, uint32_t entries)
     conn->frame.count = (uint16_t)(conn->frame.count + entries);
 }
 
-void conn_frame_apart(struct conn *conn, uint8_t type, uint64_t request, uint8_t flags,
-                      const uint8_t *body, uint32_t len, void *kept)
+void conn_frame_zero_copy(struct conn *conn, uint8_t type, uint64_t request, uint8_t flags,
+                          const uint8_t *body, uint32_t len, void *kept)
 {
     if (conn_frame(conn, NULL, type, request, 0, 0) == NULL) {
         store_kept_end(conn->host->store, kept);
         return;
     }
-    struct reply_buffer *buffer = conn->frame.buffer;
+    struct response_buffer *buffer = conn->frame.buffer;
     buffer->rest = body;
     buffer->rest_len = len;
     buffer->kept = kept;
-    /* The read's page is the store's, but others wait for it as for written answers. */
-    conn->host->share.used += len;
+    /* The store owns this memory, but it is charged to the budget like any other unsent
+     * response. */
+    conn->host->budget.used += len;
     conn_frame_end(conn, flags, 0);
 }
 
@@ -461,19 +473,19 @@ uint8_t *conn_frame_body(struct conn *conn, const void *owner)
 {
     if (conn->frame.buffer == NULL || conn->frame.owner != owner)
         return NULL;
-    return conn->frame.buffer->data + conn->frame.at + KHO_FRAME_HEAD;
+    return conn->frame.buffer->data + conn->frame.at + KHO_FRAME_HEADER;
 }
 
 /* --- Notices ---------------------------------------------------------------------------------- */
 
-/* Sends a NOTICE unless other bytes are on their way to the client. It has its own buffer because
- * it is needed most when the share is used up. */
+/* Sends a NOTICE unless other bytes are waiting to be sent. It has its own buffer, because it is
+ * needed most when the budget is exhausted. */
 static void conn_notify(struct conn *conn, int32_t status)
 {
     if (!conn->notices || conn->send_busy || conn->unsent > 0)
         return;
-    struct wire_head head = {.length = KHO_FRAME_HEAD, .type = WIRE_NOTICE, .status = status};
-    wire_frame_seal(conn->notice, &head, true);
+    struct wire_header header = {.length = KHO_FRAME_HEADER, .type = WIRE_NOTICE, .status = status};
+    wire_frame_seal(conn->notice, &header, true);
     conn_send(conn, conn->notice, sizeof conn->notice);
 }
 
@@ -492,9 +504,9 @@ void conn_evict(struct conn *conn)
     conn_drain(conn);
 }
 
-/* --- Stalled peers ---------------------------------------------------------------------------- */
+/* --- Stalled clients -------------------------------------------------------------------------- */
 
-void conn_owes(struct conn *conn)
+void conn_arm_sweep(struct conn *conn)
 {
     struct conn_host *host = conn->host;
     if (host->sweep_at_ns == UINT64_MAX)
@@ -506,69 +518,73 @@ void conn_received(struct conn *conn, size_t len)
     conn->received += len;
     queue_remove(&conn->use);
     queue_push(&conn->host->in_use, &conn->use);
-    /* Who doesn't take his answers gains no time by asking for more. */
+    /* A client that does not read its responses cannot extend its timeout by sending more
+     * requests. */
     if (conn->unsent == 0)
         conn->progress_ns = conn->host->now.mono_ns;
 }
 
-/* Does its value come so slowly that who waits for the memory would wait for ever? */
-static bool conn_trickles(struct conn *conn, bool large_wanted)
+/* Returns true if the client sends its large value too slowly while other connections wait for the
+ * memory. */
+static bool conn_sends_too_slowly(struct conn *conn, bool large_wanted)
 {
     uint64_t now_ns = conn->host->now.mono_ns;
     if (!large_wanted || queue_empty(&conn->assemblies) || conn->waiting != CONN_WAIT_NOTHING) {
         conn->slow_ns = 0;
         return false;
     }
-    uint64_t least = conn->value_bytes / CONN_PRESSED_PART;
+    uint64_t least = conn->value_bytes / CONN_MIN_PROGRESS_DIVISOR;
     if (conn->slow_ns == 0 || conn->received - conn->slow_from >= least) {
         conn->slow_ns = now_ns;
         conn->slow_from = conn->received;
     }
-    return now_ns - conn->slow_ns > CONN_STALL_PRESSED_NS;
+    return now_ns - conn->slow_ns > CONN_STALL_LOW_MEMORY_NS;
 }
 
-/* What the peer is waited for, as a person reads it; NULL: nothing, or only for ourselves. */
-static const char *conn_owed(const struct conn *conn)
+/* Returns a text for the log that says why the connection may be stalled, or NULL if the client is
+ * not at fault. */
+static const char *conn_stall_reason(const struct conn *conn)
 {
     bool partial = conn->input_len > 0 || !queue_empty(&conn->assemblies);
     if (conn->unsent > 0 || (conn->phase == CONN_DRAINING && conn->send_busy))
-        return "answers waited for it";
+        return "it had unread responses";
     if (conn->waiting == CONN_WAIT_NOTHING && partial)
-        return "a message of its was incomplete";
-    /* Its own incomplete value may be part of what is used up. */
-    if (conn->waiting == CONN_WAIT_SHARE)
-        return "there was no memory for its next message";
+        return "its frame or value was incomplete";
+    /* The connection's own incomplete value may be what exhausts the budget. */
+    if (conn->waiting == CONN_WAIT_BUDGET)
+        return "there was no memory for its next frame";
     return NULL;
 }
 
-/* Closes the connection if its peer has stalled. */
+/* Closes the connection if its client has stalled. */
 static void conn_close_stalled(struct conn *conn, bool large_wanted)
 {
-    /* Too little is left for the next frame of a user: what stalls is what keeps others out. */
-    bool pressed = !share_has(&conn->host->share, SHARE_BUFFER_LARGE, false);
-    /* The same holds if a large value does not fit although no other one is in its way. */
-    pressed = pressed || (large_wanted && conn->host->share.large_used == 0);
-    const char *owed = conn_owed(conn);
-    uint64_t patience_ns = pressed || (large_wanted && !queue_empty(&conn->assemblies))
-                               ? CONN_STALL_PRESSED_NS
-                               : CONN_STALL_NS;
-    /* It waits for us, but what it has sent until now is in everybody's way. */
-    if (owed == NULL && pressed && conn->waiting == CONN_WAIT_LARGE)
-        owed = "there was no memory for its large value";
-    if (conn_trickles(conn, large_wanted)) {
-        world_event(conn->host->world, EVENT_WARNING,
-                    "connection %d: closed, others waited for the memory of its large value, of "
-                    "which less than a %uth came in %u s",
-                    (int)conn->handle, CONN_PRESSED_PART,
-                    (unsigned)(CONN_STALL_PRESSED_NS / 1000000000u));
+    /* If a user's next frame would not fit, stalled connections are blocking the others. */
+    bool low_memory = !buffers_available(&conn->host->budget, RESPONSE_BUFFER_LARGE, false);
+    /* The same holds if a large value does not fit although no other large value is using
+     * memory. */
+    low_memory = low_memory || (large_wanted && conn->host->budget.large_used == 0);
+    const char *reason = conn_stall_reason(conn);
+    uint64_t timeout_ns = low_memory || (large_wanted && !queue_empty(&conn->assemblies))
+                              ? CONN_STALL_LOW_MEMORY_NS
+                              : CONN_STALL_NS;
+    /* This connection waits for the node, but its buffered input uses memory that others need. */
+    if (reason == NULL && low_memory && conn->waiting == CONN_WAIT_LARGE)
+        reason = "there was no memory for its large value";
+    if (conn_sends_too_slowly(conn, large_wanted)) {
+        env_log(conn->host->env, EVENT_WARNING,
+                "connection %d: closed because less than 1/%u of its large value arrived in %u s "
+                "while other clients waited for the memory",
+                (int)conn->handle, CONN_MIN_PROGRESS_DIVISOR,
+                (unsigned)(CONN_STALL_LOW_MEMORY_NS / 1000000000u));
         conn_abort(conn);
         return;
     }
-    if (owed == NULL || conn->host->now.mono_ns - conn->progress_ns <= patience_ns)
+    if (reason == NULL || conn->host->now.mono_ns - conn->progress_ns <= timeout_ns)
         return;
-    world_event(conn->host->world, EVENT_WARNING,
-                "connection %d: closed, its client has moved nothing for %u s while %s",
-                (int)conn->handle, (unsigned)(patience_ns / 1000000000u), owed);
+    env_log(conn->host->env, EVENT_WARNING,
+            "connection %d: closed because its client made no progress for %u s while %s",
+            (int)conn->handle, (unsigned)(timeout_ns / 1000000000u), reason);
     conn_abort(conn);
 }
 

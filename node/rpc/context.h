@@ -1,33 +1,34 @@
 /* context.h: the state of a shard's server, which the request layer and all handlers share. */
-#ifndef KHO_NODE_CONTEXT_H
-#define KHO_NODE_CONTEXT_H
+#ifndef KHO_NODE_RPC_CONTEXT_H
+#define KHO_NODE_RPC_CONTEXT_H
 
 #include "node/rpc/conn.h"
 
 enum {
-    SERVE_READS_MAX = 512,          /* under way in the shard */
-    SERVE_READS_PER_REQUEST = 128,  /* of one frame */
-    SERVE_LIST_WINDOW = 128,        /* reads ahead of one LIST */
-    SERVE_LIST_BYTES_MAX = 1 << 20, /* records of one page */
-    SERVE_REQUESTS_MAX = 16384,     /* in flight in the shard */
-    SERVE_PULLS_MAX = 8,            /* one under way, and those that wait for it */
-    SERVE_WORK_UNITS = 4096,        /* entries that jobs may look at in a turn */
-    SERVE_MALFORMED_EVENTS = 4      /* log lines on malformed messages in a second */
+    SERVER_READS_MAX = 512,          /* reads in flight per shard */
+    SERVER_READS_PER_REQUEST = 128,  /* reads in flight per READ request */
+    SERVER_LIST_WINDOW = 128,        /* reads that one LIST may issue ahead */
+    SERVER_LIST_BYTES_MAX = 1 << 20, /* record bytes per LIST page */
+    SERVER_REQUESTS_MAX = 16384,     /* requests in flight per shard */
+    /* Stream requests per shard: one runs, and the others wait. */
+    SERVER_STREAMS_MAX = 8,
+    SERVER_WORK_UNITS = 4096,   /* entries that jobs may process per step */
+    SERVER_MALFORMED_EVENTS = 4 /* log lines about malformed frames per second */
 };
 
-/* Pages of pulls, in the order of their coming: the store has one at a time. */
-struct pull_line {
-    struct pull_page {
+/* The stream requests in order of arrival. The store serves one page at a time. */
+struct stream_queue {
+    struct stream_page {
         struct request *request;
-        struct wire_pull_ask ask;
+        struct wire_stream_request query;
         bool begun;
-    } pages[SERVE_PULLS_MAX];
+    } pages[SERVER_STREAMS_MAX];
     uint32_t count;
 };
 
-/* Who repairs the cluster, as far as this shard was asked (serve_lease.c). */
+/* The repair lease that this shard has granted (handle_lease.c). */
 struct lease {
-    struct kho_id holder; /* zero: nobody */
+    struct kho_id holder; /* zero if the lease was never granted */
     uint64_t until_ns;
     char name[WIRE_LEASE_NAME];
 };
@@ -37,7 +38,7 @@ struct health {
     uint64_t check_ns; /* when the next periodic check is due; 0 before the first one */
     uint32_t active;   /* one bit per condition whose start was logged */
 
-    struct queue disk_ops;       /* in flight, oldest first; of struct op.in_flight */
+    struct queue disk_ops;       /* disk ops in flight, oldest first; linked by op.in_flight */
     uint64_t disk_checked_op_ns; /* start time of the oldest one at the previous check */
 
     uint64_t writes_since_ns; /* since when writes have waited without progress; 0: none wait */
@@ -53,37 +54,37 @@ struct health {
     uint64_t behind_epoch;    /* this shard's epoch at that time */
 };
 
-struct serve {
-    struct conn_host host; /* first: conn->host is the serve */
+struct server {
+    struct conn_host host; /* must be first, because server_of() casts conn->host */
     const struct shard_options *options;
-    struct shard_world *world;
+    struct shard_env *env;
     struct store *store;
-    struct conn *conns; /* options->connections_max, by handle */
+    struct conn *conns; /* options->connections_max entries, indexed by handle */
     size_t conns_bytes;
 
     struct queue free_requests;
-    struct queue chunks; /* of requests */
-    uint32_t requests;   /* in flight */
-    uint32_t requests_made;
+    struct queue chunks; /* the allocations that make up the request pool */
+    uint32_t requests;   /* the number of requests in flight */
+    uint32_t requests_allocated;
 
-    struct queue waiting; /* writes and flushes by rising sequence */
-    struct queue paused;  /* connections whose next frame waits, first come first */
-    uint32_t room_waiters;
-    bool resuming; /* the frame at hand is one that has waited */
+    struct queue waiting; /* writes and flushes that wait for a commit, sorted by sequence */
+    struct queue paused;  /* connections whose next frame waits, in order of arrival */
+    uint32_t store_waiters;
+    bool resuming; /* the current frame is being retried after a wait */
 
-    struct queue spreading; /* MAP_PUSHes whose map isn't yet in force in all shards of the node */
-    uint64_t spread;        /* epoch up to which it is */
+    struct queue map_pushes;   /* MAP_PUSH requests that wait for the node's other shards */
+    uint64_t propagated_epoch; /* the highest epoch that all shards have stored */
 
-    struct queue work;    /* connections whose jobs can go on */
-    struct queue starved; /* connections whose jobs wait for a read slot, or for the share */
+    struct queue work;    /* connections whose jobs can run */
+    struct queue starved; /* connections whose jobs wait for a read slot or for the buffer budget */
     struct read_slot *slots;
     struct queue free_slots;
     uint32_t slots_free;
     uint64_t pinned, pinned_max;
-    uint64_t charged; /* of the share, by all slots */
-    uint32_t units;   /* of work left in this turn */
-    bool more_work;   /* jobs go on in the next turn, at once */
-    bool slot_ended;  /* since the starved ones were asked last */
+    uint64_t charged; /* the buffer budget that all read slots have reserved */
+    uint32_t units;   /* work units left in this step */
+    bool more_work;   /* jobs need another step immediately */
+    bool slot_ended;  /* a slot was freed since the starved connections last ran */
 
     struct lease lease;
     struct health health;
@@ -93,24 +94,25 @@ struct serve {
 
     bool stopping;
     uint64_t refused;
-    uint64_t malformed_second; /* mono second of the counts below */
+    uint64_t malformed_second; /* the monotonic second that malformed_events refers to */
     uint32_t malformed_events;
-    uint64_t malformed_silent; /* not logged since the last line */
+    uint64_t malformed_silent; /* malformed frames that were not logged since the last line */
     int32_t statuses[KHO_FRAME_ENTRIES_MAX];
-    struct store_entry *entries; /* KHO_FRAME_ENTRIES_MAX: of the frame at hand */
-    uint8_t *raw;                /* KHO_FRAME_RAW_MAX bytes: its blocks, unpacked */
-    uint8_t *piece;              /* KHO_PIECE_MAX bytes: of a value, unpacked */
-    struct pull_line pulls;
+    struct store_entry *entries; /* the current frame's entries, up to KHO_FRAME_ENTRIES_MAX */
+    /* The current frame's decompressed blocks, KHO_FRAME_RAW_MAX bytes. */
+    uint8_t *raw;
+    uint8_t *chunk_buffer; /* scratch space for one decompressed chunk of a value */
+    struct stream_queue streams;
 };
 
-static inline struct serve *serve_of(const struct conn *conn)
+static inline struct server *server_of(const struct conn *conn)
 {
-    return (struct serve *)(void *)conn->host;
+    return (struct server *)(void *)conn->host;
 }
 
-static inline uint64_t serve_epoch(const struct serve *serve)
+static inline uint64_t server_epoch(const struct server *server)
 {
-    const struct map *map = store_map(serve->store);
+    const struct map *map = store_map(server->store);
     return map != NULL ? map->epoch : 0;
 }
 

@@ -1,86 +1,91 @@
-/* serve_job.c: requests that go on over several turns (READ, LIST, PULL, DIGEST), and the slots of
- * the reads that they have under way.
+/* job.c: requests that run over several steps (reads, listings, streams and digests), and the slots
+ * for their reads.
  *
- * Happy path: a job runs in steps, connection by connection, until it has issued all its reads or
- * written all its entries; its reads come back in any order and end it. A step stops where the
- * turn's units are used up (the shard then asks for another turn at once), where the connection's
- * answers wait to be taken, where those of all connections fill the share, or where all read slots
- * are in use. A job whose map is no longer in
- * force, or whose connection is gone, stops issuing and ends when its reads have. */
+ * Jobs run connection by connection, until they have issued all their reads or written all their
+ * entries. Reads complete in any order, and the last one ends the job. A job pauses if:
+ *
+ * - the step's work units are used up (the shard then requests another step immediately);
+ * - its connection has too many unsent responses;
+ * - the responses of all connections exhaust the buffer budget; or
+ * - all read slots are in use.
+ *
+ * If the map changes or the connection closes, the job stops issuing reads and ends when those in
+ * flight have completed. */
 #include "node/rpc/job.h"
 
 #include <errno.h>
 
-/* A small record pins the block that it lies in. */
+/* Reading a small record pins its whole block. */
 enum { SLOT_BLOCK_BYTES = 16 << 10 };
 static const uint64_t PINNED_MIN = 20u << 20;
 
-int serve_jobs_init(struct serve *serve)
+int job_slots_init(struct server *server)
 {
-    size_t bytes = sizeof *serve->slots * SERVE_READS_MAX;
-    serve->slots = world_allocate(serve->world, bytes, 0);
-    if (serve->slots == NULL)
+    size_t bytes = sizeof *server->slots * SERVER_READS_MAX;
+    server->slots = env_allocate(server->env, bytes, 0);
+    if (server->slots == NULL)
         return -ENOMEM;
-    memset(serve->slots, 0, bytes);
-    for (int i = 0; i < SERVE_READS_MAX; i++) {
-        queue_init(&serve->slots[i].link);
-        queue_push(&serve->free_slots, &serve->slots[i].link);
+    memset(server->slots, 0, bytes);
+    for (int i = 0; i < SERVER_READS_MAX; i++) {
+        queue_init(&server->slots[i].link);
+        queue_push(&server->free_slots, &server->slots[i].link);
     }
-    serve->slots_free = SERVE_READS_MAX;
-    serve->pinned_max = kho_max(serve->world->memory_max / 8, PINNED_MIN);
+    server->slots_free = SERVER_READS_MAX;
+    server->pinned_max = kho_max(server->env->memory_max / 8, PINNED_MIN);
     return 0;
 }
 
-void serve_jobs_fini(struct serve *serve)
+void job_slots_fini(struct server *server)
 {
-    world_release(serve->world, serve->slots, sizeof *serve->slots * SERVE_READS_MAX);
-    serve->slots = NULL;
+    env_release(server->env, server->slots, sizeof *server->slots * SERVER_READS_MAX);
+    server->slots = NULL;
 }
 
 /* --- Slots ------------------------------------------------------------------------------------ */
 
-/* What an answer of so many bytes takes of the share, in whole buffers. */
+/* Returns the budget that a response of `expected` bytes needs, allowing for whole buffers. */
 static uint32_t slot_charge(uint32_t expected)
 {
-    uint32_t bytes = expected + 2 * KHO_FRAME_HEAD;
-    if (bytes > SHARE_BUFFER_MIDDLE)
-        return SHARE_BUFFER_LARGE;
-    return bytes > SHARE_BUFFER_MIDDLE / 2 ? SHARE_BUFFER_MIDDLE : bytes;
+    uint32_t bytes = expected + 2 * KHO_FRAME_HEADER;
+    if (bytes > RESPONSE_BUFFER_MIDDLE)
+        return RESPONSE_BUFFER_LARGE;
+    return bytes > RESPONSE_BUFFER_MIDDLE / 2 ? RESPONSE_BUFFER_MIDDLE : bytes;
 }
 
 struct read_slot *slot_begin(struct request *request, uint32_t record_bytes, uint32_t expected,
                              enum job_result *ret_why)
 {
     struct conn *conn = request->conn;
-    struct serve *serve = serve_of(conn);
+    struct server *server = server_of(conn);
     uint32_t pinned = record_bytes + SLOT_BLOCK_BYTES;
     uint64_t coming = conn->unsent + conn->expected;
-    /* A LIST writes in order: what has arrived behind its first read counts, too. */
-    bool full = request->type == WIRE_LIST ? request->slots >= SERVE_LIST_WINDOW
-                                           : request->reads >= SERVE_READS_PER_REQUEST;
-    if (full || (coming > 0 && coming + expected + WIRE_READ_ANSWER > CONN_UNSENT_MAX)) {
+    /* A LIST responds in order, so completed reads that wait for an earlier one count too. */
+    bool full = request->type == WIRE_LIST ? request->slots >= SERVER_LIST_WINDOW
+                                           : request->reads >= SERVER_READS_PER_REQUEST;
+    if (full || (coming > 0 && coming + expected + WIRE_READ_RESPONSE > CONN_UNSENT_MAX)) {
         *ret_why = JOB_BLOCKED;
         return NULL;
     }
-    uint32_t charged = slot_charge(expected + WIRE_READ_ANSWER);
-    if (serve->slots_free == 0 || !serve_may_write(serve, charged) ||
-        (serve->pinned > 0 && serve->pinned + pinned > serve->pinned_max)) {
+    uint32_t charged = slot_charge(expected + WIRE_READ_RESPONSE);
+    if (server->slots_free == 0 || !job_may_write(server, charged) ||
+        (server->pinned > 0 && server->pinned + pinned > server->pinned_max)) {
         *ret_why = JOB_STARVED;
         return NULL;
     }
-    struct queue *link = queue_pop(&serve->free_slots);
+    struct queue *link = queue_pop(&server->free_slots);
+    KHO_ASSERT(link != NULL);
     struct read_slot *slot = KHO_CONTAINER_OF(link, struct read_slot, link);
-    serve->slots_free--;
+    server->slots_free--;
     static const struct read_slot blank;
     *slot = blank;
     queue_init(&slot->link);
     slot->request = request;
     slot->pinned = pinned;
-    slot->expected = expected + WIRE_READ_ANSWER;
+    slot->expected = expected + WIRE_READ_RESPONSE;
     slot->charged = charged;
     slot->read.owner = slot;
-    serve->pinned += pinned;
-    serve->charged += charged;
+    server->pinned += pinned;
+    server->charged += charged;
     conn->expected += slot->expected;
     request->reads++;
     request->slots++;
@@ -96,53 +101,55 @@ void slot_arrived(struct read_slot *slot)
     slot->arrived = true;
     request->reads--;
     request->conn->expected -= slot->expected;
-    serve_ready(request->conn);
+    job_schedule(request->conn);
 }
 
 void slot_end(struct read_slot *slot)
 {
-    struct serve *serve = serve_of(slot->request->conn);
+    struct server *server = server_of(slot->request->conn);
     slot_arrived(slot);
     if (slot->reading)
-        store_read_end(serve->store, &slot->read);
+        store_read_end(server->store, &slot->read);
     slot->reading = false;
-    KHO_ASSERT(serve->pinned >= slot->pinned && serve->charged >= slot->charged);
-    serve->pinned -= slot->pinned;
-    serve->charged -= slot->charged;
+    KHO_ASSERT(server->pinned >= slot->pinned && server->charged >= slot->charged);
+    server->pinned -= slot->pinned;
+    server->charged -= slot->charged;
     queue_remove(&slot->link);
-    queue_push_front(&serve->free_slots, &slot->link);
-    serve->slots_free++;
+    queue_push_front(&server->free_slots, &slot->link);
+    KHO_ASSERT(server->slots_free < SERVER_READS_MAX);
+    server->slots_free++;
     KHO_ASSERT(slot->request->slots > 0);
     slot->request->slots--;
-    serve->slot_ended = true;
-    serve_ready(slot->request->conn);
+    server->slot_ended = true;
+    job_schedule(slot->request->conn);
     slot->request = NULL;
 }
 
 /* --- Jobs ------------------------------------------------------------------------------------- */
 
-void serve_ready(struct conn *conn)
+void job_schedule(struct conn *conn)
 {
     bool work = !queue_empty(&conn->jobs) || conn->large != NULL;
-    /* Its own reads or sends may be all that a starved connection needs, and it may hold slots. */
+    /* A starved connection runs again too: it may hold slots, and may need only its own reads or
+     * sends to complete. */
     if (work && conn->starved)
         queue_remove(&conn->work);
     conn->starved = false;
     if (work && queue_empty(&conn->work))
-        queue_push(&serve_of(conn)->work, &conn->work);
+        queue_push(&server_of(conn)->work, &conn->work);
 }
 
 void job_begin(struct request *request)
 {
     queue_push(&request->conn->jobs, &request->link);
-    serve_ready(request->conn);
+    job_schedule(request->conn);
 }
 
-bool job_settle(struct request *request)
+bool job_finish_if_stopped(struct request *request)
 {
     if (request->refused == 0 || request->reads > 0 || request->large != NULL)
         return false;
-    request_answer(request, request->refused);
+    request_respond(request, request->refused);
     request_end(request);
     return true;
 }
@@ -150,6 +157,7 @@ bool job_settle(struct request *request)
 void job_stop(struct request *request, int32_t status)
 {
     struct queue *link = request->window.next;
+    KHO_ASSERT(status < 0);
     queue_remove(&request->link);
     if (request->refused == 0)
         request->refused = status;
@@ -162,5 +170,5 @@ void job_stop(struct request *request, int32_t status)
             queue_remove(link);
         link = next;
     }
-    job_settle(request);
+    job_finish_if_stopped(request);
 }

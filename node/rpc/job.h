@@ -1,57 +1,59 @@
 /* job.h: jobs, which are requests that run over several steps, and the slots that hold their
  * reads. */
-#ifndef KHO_NODE_JOB_H
-#define KHO_NODE_JOB_H
+#ifndef KHO_NODE_RPC_JOB_H
+#define KHO_NODE_RPC_JOB_H
 
 #include "node/rpc/request.h"
 
-/* A read under way. */
+/* The state of one read of a job. */
 struct read_slot {
     struct store_read read;
-    struct queue link; /* free, or request->window, or conn->large_wait */
+    struct queue link; /* in server->free_slots, request->window or conn->large_wait */
     struct request *request;
-    struct wire_list_entry entry; /* LIST */
-    uint32_t index;               /* READ */
-    uint32_t ask;
-    uint32_t pinned;   /* bytes of memory that it may hold */
-    uint32_t expected; /* bytes of its answer */
-    uint32_t charged;  /* of the share, until the answer is written: those bytes as buffers */
-    bool reading;      /* store_read_end() is due */
+    struct wire_list_entry entry; /* LIST: the entry that is being read */
+    uint32_t index;               /* READ: the entry's position in the request */
+    uint32_t mode;
+    uint32_t pinned;   /* the store memory that the read may pin, in bytes */
+    uint32_t expected; /* the expected size of its response */
+    /* `expected` rounded up to buffers; reserved in the budget until the response is written. */
+    uint32_t charged;
+    bool reading; /* store_read_end() must be called */
     bool arrived;
 };
 
 enum job_result {
-    JOB_DONE,    /* it is off the list of jobs */
-    JOB_BLOCKED, /* reads or answers of this connection come first */
-    JOB_STARVED, /* it waits for a read slot, or for the share */
-    JOB_UNITS    /* the turn's work is used up */
+    JOB_DONE,    /* the job has left the connection's list of jobs */
+    JOB_BLOCKED, /* it waits for this connection's reads or sends */
+    JOB_STARVED, /* it waits for a read slot or for the buffer budget */
+    JOB_UNITS    /* this step's work units are used up */
 };
 
-int serve_jobs_init(struct serve *serve);
-void serve_jobs_fini(struct serve *serve);
-/* Jobs of the connection may go on. */
-void serve_ready(struct conn *conn);
-/* The request goes on in steps of its own from here. */
+int job_slots_init(struct server *server);
+void job_slots_fini(struct server *server);
+/* Schedules the connection's jobs to run. */
+void job_schedule(struct conn *conn);
+/* Makes the request a job, which dispatch_jobs() runs from now on. */
 void job_begin(struct request *request);
-/* No more reads are issued for it; it is answered with `status` when those under way have ended. */
+/* Stops issuing reads for the job. It responds with `status` once its reads in flight have
+ * completed. */
 void job_stop(struct request *request, int32_t status);
-/* Ends a stopped job that has nothing under way any more: true if it did. */
-bool job_settle(struct request *request);
-/* A slot for a read of a record of so many bytes, of which `expected` will be written at once,
- * charged to the request; NULL: *ret_why. */
+/* Ends the job if it was stopped and has nothing in flight. Returns true if it ended. */
+bool job_finish_if_stopped(struct request *request);
+/* Takes a slot to read a record of `record_bytes`, of which `expected` bytes will be written to the
+ * response at once. If the job must wait, it returns NULL and sets *ret_why. */
 struct read_slot *slot_begin(struct request *request, uint32_t record_bytes, uint32_t expected,
                              enum job_result *ret_why);
-/* True if the share holds another reply buffer besides all that the slots will fill: each
- * connection bounds what it has unsent, but many that don't take their answers are bounded by this
- * alone. */
-static inline bool serve_may_write(const struct serve *serve, uint32_t bytes)
+/* Returns true if the budget has `bytes` free beyond what the slots have reserved. Each connection
+ * limits its own unsent bytes, but only this check limits the total of many clients that do not
+ * read their responses. */
+static inline bool job_may_write(const struct server *server, uint32_t bytes)
 {
-    return share_has(&serve->host.share, serve->charged + bytes, false);
+    return buffers_available(&server->host.budget, server->charged + bytes, false);
 }
 
-/* Its read has ended. */
+/* Records that the slot's read has completed. */
 void slot_arrived(struct read_slot *slot);
-/* Its bytes are no longer needed. */
+/* Releases the slot and the record that it holds. */
 void slot_end(struct read_slot *slot);
 
 #endif

@@ -1,70 +1,75 @@
 /* request.h: the requests that a shard cannot complete at once, and the responses that consist
  * only of statuses. */
-#ifndef KHO_NODE_REQUEST_H
-#define KHO_NODE_REQUEST_H
+#ifndef KHO_NODE_RPC_REQUEST_H
+#define KHO_NODE_RPC_REQUEST_H
 
 #include "node/rpc/context.h"
 
 struct request {
-    struct queue link; /* free, or serve->waiting, or conn->jobs, or conn->assemblies */
+    /* In server->free_requests, server->waiting, conn->jobs or conn->assemblies. */
+    struct queue link;
     struct conn *conn;
     uint64_t id;
     uint64_t epoch;
-    uint32_t charged; /* to the connection */
+    uint32_t charged; /* the bytes charged to the connection */
     uint16_t count;
     uint8_t type;
     uint8_t flags;
-    uint64_t sequence; /* WRITE, FLUSH: answered when it is durable */
-    int32_t *statuses; /* of `count` entries; NULL: all 0 */
-    int32_t refused;   /* why the whole of it is refused, or 0 */
-    uint32_t left;     /* entries (READ) or changes (admin) without an answer */
-    uint32_t reads;    /* under way */
-    uint32_t slots;    /* that it holds: those reads, and what waits to be written */
-    uint8_t *body;     /* copied, or a value that is being put together */
+    uint64_t sequence; /* WRITE, FLUSH: the commit that must be durable before the response */
+    int32_t *statuses; /* one per entry; NULL if all are 0 */
+    int32_t refused;   /* the error for the whole request, or 0 */
+    uint32_t left;     /* entries (READ) or changes (admin requests) that are still pending */
+    uint32_t reads;    /* reads in flight */
+    uint32_t slots;    /* slots held: reads in flight, and results not yet written */
+    uint8_t *body;     /* a copy of the request body, or a large value being assembled */
     uint32_t body_len;
-    uint32_t body_size;       /* as allocated */
-    bool body_large;          /* counted in share.large_used */
-    uint32_t offset;          /* READ: of the next entry; WRITE_LARGE: bytes that are there */
-    struct queue window;      /* LIST: reads in order; READ: what waits behind a large value */
-    struct read_slot *large;  /* READ: its large value that is being sent or waits to be */
-    bool alone;               /* READ: the read under way is of a large value */
-    bool done;                /* LIST: nothing more to issue */
-    struct wire_list_ask ask; /* LIST, DIGEST: the range; partition_from and tag are the cursor */
+    uint32_t body_size; /* the allocated size of `body` */
+    bool body_large;    /* `body` is counted in budget.large_used */
+    /* READ: the offset of the next entry; WRITE_LARGE: the bytes received. */
+    uint32_t offset;
+    /* LIST: the slots in order; READ: the slots that wait for a large value to be sent. */
+    struct queue window;
+    struct read_slot *large; /* READ: the large value that is being sent or waits to be sent */
+    bool reading_large;      /* READ: the read in flight is for a large value */
+    bool done;               /* LIST: all reads have been issued */
+    /* LIST, DIGEST: the range. partition_from and the fingerprint are the cursor. */
+    struct wire_list_request query;
     uint32_t page_bytes, page_entries;
-    uint32_t replicas; /* LIST: of its collection */
-    uint64_t drops;    /* WRITE_LARGE */
+    uint32_t replicas;         /* LIST: the collection's replica count */
+    uint64_t purge_generation; /* WRITE_LARGE: the purge generation of a write-back or repair */
 
     /* If not NULL, request_end() calls this first, so that the handler can release its state. */
     void (*release)(struct request *request);
 };
 
-/* A request in flight, zeroed but for conn, id, epoch, type, flags and count; NULL: none is free.
- * It is charged to the connection. */
-struct request *request_begin(struct conn *conn, const struct wire_head *head);
-/* Frees what it holds, gives its charge back. */
+/* Takes a request from the pool and charges it to the connection. The request is zeroed, except for
+ * the connection and the fields from the header. Returns NULL if the pool is exhausted. */
+struct request *request_begin(struct conn *conn, const struct wire_header *header);
+/* Releases the request's memory and its charge, and returns it to the pool. */
 void request_end(struct request *request);
-/* Memory for its body; false: not now. */
+/* Allocates the request's body. Returns false if there is no memory now. */
 bool request_body(struct request *request, uint32_t size, bool large);
-/* The same for a request whose frame was admitted with its body's size; false: the heap has none.
- */
+/* Allocates the body even beyond the budget, for a frame whose admission included that size.
+ * Returns false if the heap is exhausted. */
 bool request_body_admitted(struct request *request, uint32_t size);
 void request_body_release(struct request *request);
 
-/* Answers without entries: `status` for the whole request, with the map where it is
- * KHO_EEPOCHOLD. */
-void serve_answer(struct conn *conn, uint8_t type, uint64_t id, int32_t status);
-static inline void request_answer(struct request *request, int32_t status)
+/* Sends a response that has no entries, with `status` for the whole request. KHO_EEPOCHOLD is sent
+ * with the current map. */
+void request_send_status(struct conn *conn, uint8_t type, uint64_t id, int32_t status);
+static inline void request_respond(struct request *request, int32_t status)
 {
-    serve_answer(request->conn, request->type, request->id, status);
+    request_send_status(request->conn, request->type, request->id, status);
 }
-/* { status 4, reserved 4 } x count. */
-void serve_answer_statuses(struct conn *conn, uint8_t type, uint64_t id, uint32_t count,
+/* Sends a response of `count` entries, each a 4-byte status and 4 reserved bytes. If `statuses` is
+ * NULL, all are 0. */
+void request_send_statuses(struct conn *conn, uint8_t type, uint64_t id, uint32_t count,
                            const int32_t *statuses);
 
-/* Puts a write or flush among those that wait for a commit. */
-void serve_await(struct serve *serve, struct request *request);
+/* Queues a write or flush until the commit request->sequence is durable. */
+void request_await_commit(struct server *server, struct request *request);
 
 /* Frees the pool of requests, including those that are still in flight. */
-void request_pool_fini(struct serve *serve);
+void request_pool_fini(struct server *server);
 
 #endif

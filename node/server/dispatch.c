@@ -1,11 +1,13 @@
-/* serve_frame.c: from bytes to dispatch: frames are taken from a connection, checked, carried out;
- * a connection whose frame has to wait is offered its turn when what it waits for may be there.
+/* dispatch.c: splits a connection's bytes into frames, checks them and calls their handlers. It
+ * also resumes paused connections and runs jobs.
  *
- * Happy path: a frame lies whole in the received bytes, names our cluster and epoch, and is carried
- * out by its kind where it lies. What may fail: the bytes are no frame (an answer where the request
- * can be named, a log line, and the connection ends); cluster or epoch differ (a status, with our
- * map where the client is behind); there is no room (the frame is kept, and the socket isn't read).
- */
+ * Normally a frame is complete within the received bytes, has this node's cluster id and epoch, and
+ * is handled without copying.
+ *
+ * A malformed frame is logged and closes the connection, after an error response if it has a
+ * request id. A wrong cluster id or epoch gets an error response, which includes the current map if
+ * the client is behind. If a resource is short, the frame is buffered and reading from the socket
+ * pauses. */
 #include "node/server/dispatch.h"
 
 #include "node/rpc/backpressure.h"
@@ -26,63 +28,63 @@
 
 /* --- Waiting ---------------------------------------------------------------------------------- */
 
-void serve_resume(struct serve *serve)
+void dispatch_resume(struct server *server)
 {
     struct queue waiting, *link;
-    bool room_denied = false;
+    bool store_full = false;
     queue_init(&waiting);
-    queue_append_all(&waiting, &serve->paused);
-    serve->room_waiters = 0;
-    serve->resuming = true;
+    queue_append_all(&waiting, &server->paused);
+    server->store_waiters = 0;
+    server->resuming = true;
     while ((link = queue_pop(&waiting)) != NULL) {
         struct conn *conn = KHO_CONTAINER_OF(link, struct conn, paused);
-        if (!serve_may_resume(serve, conn, &room_denied)) {
-            queue_push(&serve->paused, &conn->paused);
-            serve->room_waiters += conn->waiting == CONN_WAIT_ROOM;
+        if (!backpressure_may_resume(server, conn, &store_full)) {
+            queue_push(&server->paused, &conn->paused);
+            server->store_waiters += conn->waiting == CONN_WAIT_STORE;
             continue;
         }
         conn->waiting = CONN_WAIT_NOTHING;
-        conn->progress_ns = serve->host.now.mono_ns;
-        serve_consume(serve, conn, NULL, 0);
-        room_denied = room_denied || conn->waiting == CONN_WAIT_ROOM;
-        if (conn->phase == CONN_OPEN && conn->waiting == CONN_WAIT_NOTHING && !serve->stopping)
+        conn->progress_ns = server->host.now.mono_ns;
+        dispatch_bytes(server, conn, NULL, 0);
+        store_full = store_full || conn->waiting == CONN_WAIT_STORE;
+        if (conn->phase == CONN_OPEN && conn->waiting == CONN_WAIT_NOTHING && !server->stopping)
             conn_want_receive(conn, true);
     }
-    serve->resuming = false;
+    server->resuming = false;
 }
 
 /* --- Frames ----------------------------------------------------------------------------------- */
 
-static void serve_malformed(struct serve *serve, struct conn *conn, const uint8_t *bytes,
-                            size_t len, int code)
+static void reject_malformed(struct server *server, struct conn *conn, const uint8_t *bytes,
+                             size_t len, int code)
 {
-    uint64_t second = serve->host.now.mono_ns / 1000000000u;
-    if (second != serve->malformed_second) {
-        serve->malformed_second = second;
-        serve->malformed_events = 0;
+    uint64_t second = server->host.now.mono_ns / 1000000000u;
+    if (second != server->malformed_second) {
+        server->malformed_second = second;
+        server->malformed_events = 0;
     }
-    if (serve->malformed_events < SERVE_MALFORMED_EVENTS) {
-        serve->malformed_events++;
-        world_event(serve->world, EVENT_WARNING,
-                    "connection %d: closed after a message that can't be read: %s (%s); %llu "
-                    "others since the last such line",
-                    (int)conn->handle, kho_error_sentence(code), kho_error_name(code),
-                    (unsigned long long)serve->malformed_silent);
-        serve->malformed_silent = 0;
+    if (server->malformed_events < SERVER_MALFORMED_EVENTS) {
+        server->malformed_events++;
+        env_log(server->env, EVENT_WARNING,
+                "connection %d: closed after a malformed frame: %s (%s); %llu "
+                "others since the last such line",
+                (int)conn->handle, kho_error_sentence(code), kho_error_name(code),
+                (unsigned long long)server->malformed_silent);
+        server->malformed_silent = 0;
     } else {
-        serve->malformed_silent++;
+        server->malformed_silent++;
     }
-    if (len >= KHO_FRAME_HEAD) {
+    if (len >= KHO_FRAME_HEADER) {
         uint8_t type = bytes[4] >= WIRE_PROBE && bytes[4] < WIRE_TYPE_END ? bytes[4] : WIRE_STATUS;
-        serve_answer(conn, type, kho_load64(bytes + 16), code);
+        request_send_status(conn, type, kho_load64(bytes + 16), code);
     } else {
-        serve->refused++;
+        server->refused++;
     }
     conn_drain(conn);
 }
 
-/* Flags that a request of the type may have. */
-static uint8_t serve_flags(uint8_t type)
+/* Returns the flags that a request of this type may have. */
+static uint8_t allowed_flags(uint8_t type)
 {
     switch (type) {
     case WIRE_WRITE:
@@ -97,117 +99,119 @@ static uint8_t serve_flags(uint8_t type)
     }
 }
 
-/* The checks of R5, in their order; MAP, MAP_PUSH and DATA (checked with the value's end) aside. */
-static int serve_check(const struct serve *serve, const struct wire_head *head)
+/* Checks the cluster id, the epoch and the map hash, in that order (R5). MAP and MAP_PUSH are
+ * exempt. DATA is checked when its value is complete. */
+static int check_epoch(const struct server *server, const struct wire_header *header)
 {
-    if (head->type == WIRE_MAP || head->type == WIRE_MAP_PUSH)
+    if (header->type == WIRE_MAP || header->type == WIRE_MAP_PUSH)
         return 0;
-    const struct map *map = store_map(serve->store);
+    const struct map *map = store_map(server->store);
     if (map == NULL)
         return KHO_ENOMAP;
-    if (!kho_id_equal(&head->cluster, &map->cluster))
+    if (!kho_id_equal(&header->cluster, &map->cluster))
         return KHO_ECLUSTER;
-    if (head->type == WIRE_STATUS)
+    if (header->type == WIRE_STATUS)
         return 0;
-    if (head->epoch != map->epoch)
-        return head->epoch < map->epoch ? KHO_EEPOCHOLD : KHO_EBEHIND;
-    return head->map_hash == map->hash ? 0 : KHO_EMAP;
+    if (header->epoch != map->epoch)
+        return header->epoch < map->epoch ? KHO_EEPOCHOLD : KHO_EBEHIND;
+    return header->map_hash == map->hash ? 0 : KHO_EMAP;
 }
 
-/* Does a service put or get records? Repairs copy, and name what they read by its tag. (So do
- * listings: they don't count.) */
-static bool serve_is_service(const struct wire_head *head, const uint8_t *body, uint32_t len)
+/* Returns true if the frame is an application's put or get. Repairs and listings do not count: they
+ * write with KHO_FRAME_COPY, and read by fingerprint instead of by key. */
+static bool is_user_request(const struct wire_header *header, const uint8_t *body, uint32_t len)
 {
-    if (head->type == WIRE_READ)
+    if (header->type == WIRE_READ)
         return len >= 6 && kho_load16(body + 4) != 0;
-    return head->type >= WIRE_WRITE && head->type <= WIRE_WRITE_BLOCKS &&
-           (head->flags & KHO_FRAME_COPY) == 0;
+    return header->type >= WIRE_WRITE && header->type <= WIRE_WRITE_BLOCKS &&
+           (header->flags & KHO_FRAME_COPY) == 0;
 }
 
-static enum serve_verdict serve_dispatch(struct conn *conn, const struct wire_head *head,
-                                         const uint8_t *body, uint32_t len)
+static enum frame_result call_handler(struct conn *conn, const struct wire_header *header,
+                                      const uint8_t *body, uint32_t len)
 {
-    switch ((enum wire_type)head->type) {
+    switch ((enum wire_type)header->type) {
     case WIRE_PROBE:
-        return serve_probe(conn, head, body, len);
+        return handle_probe(conn, header, body, len);
     case WIRE_WRITE:
-        return serve_write(conn, head, body, len);
+        return handle_write(conn, header, body, len);
     case WIRE_WRITE_LARGE:
-        return serve_large(conn, head, body, len);
+        return handle_large(conn, header, body, len);
     case WIRE_WRITE_BLOCKS:
-        return serve_blocks(conn, head, body, len);
+        return handle_blocks(conn, header, body, len);
     case WIRE_DATA:
-        return serve_data(conn, head, body, len);
+        return handle_data(conn, header, body, len);
     case WIRE_READ:
-        return serve_read(conn, head, body, len);
+        return handle_read(conn, header, body, len);
     case WIRE_LIST:
-        return serve_list(conn, head, body, len);
-    case WIRE_PULL:
-        return serve_pull(conn, head, body, len);
+        return handle_list(conn, header, body, len);
+    case WIRE_STREAM:
+        return handle_stream(conn, header, body, len);
     case WIRE_DIGEST:
-        return serve_digest(conn, head, body, len);
-    case WIRE_EPISODES:
-        return serve_episodes(conn, head, body, len);
-    case WIRE_EPISODE_CLOSE:
-        return serve_episode_close(conn, head, body, len);
-    case WIRE_FORGET:
-        return serve_forget(conn, head, body, len);
+        return handle_digest(conn, header, body, len);
+    case WIRE_DAMAGE_MARKERS:
+        return handle_damage_markers(conn, header, body, len);
+    case WIRE_MARKER_CLEAR:
+        return handle_marker_clear(conn, header, body, len);
+    case WIRE_DISCARD:
+        return handle_discard(conn, header, body, len);
     case WIRE_LEASE:
-        return serve_lease(conn, head, body, len);
+        return handle_lease(conn, header, body, len);
     case WIRE_TOMBSTONES:
-        return serve_tombstones(conn, head, body, len);
-    case WIRE_DROP:
-        return serve_drop(conn, head, body, len);
+        return handle_tombstones(conn, header, body, len);
+    case WIRE_PURGE:
+        return handle_purge(conn, header, body, len);
     case WIRE_STATUS:
-        return serve_status(conn, head, body, len);
+        return handle_status(conn, header, body, len);
     case WIRE_MAP:
-        return serve_map(conn, head, body, len);
+        return handle_map(conn, header, body, len);
     case WIRE_MAP_PUSH:
-        return serve_map_push(conn, head, body, len);
+        return handle_map_push(conn, header, body, len);
     case WIRE_FLUSH:
-        return serve_flush_request(conn, head, body, len);
+        return handle_flush(conn, header, body, len);
     case WIRE_NOTICE:
     case WIRE_TYPE_END:
         break;
     }
-    return SERVE_MALFORMED;
+    return FRAME_MALFORMED;
 }
 
-static enum serve_verdict serve_frame(struct serve *serve, struct conn *conn, const uint8_t *frame,
-                                      int *ret_code)
+static enum frame_result dispatch_frame(struct server *server, struct conn *conn,
+                                        const uint8_t *frame, int *ret_code)
 {
-    struct wire_head head;
-    int status = wire_frame_decode(frame, &head);
-    if (status == 0 && ((head.flags & ~serve_flags(head.type)) != 0 || head.status != 0))
+    struct wire_header header;
+    int status = wire_frame_decode(frame, &header);
+    if (status == 0 && ((header.flags & ~allowed_flags(header.type)) != 0 || header.status != 0))
         status = KHO_EMALFORMED;
     if (status < 0) {
         *ret_code = status;
-        return SERVE_MALFORMED;
+        return FRAME_MALFORMED;
     }
     *ret_code = KHO_EMALFORMED;
-    if (head.type != WIRE_DATA) {
-        if (!serve->stopping && !serve_admits(serve, conn, &head))
-            return SERVE_WAIT;
-        status = serve->stopping ? KHO_ESTOPPING : serve_check(serve, &head);
+    if (header.type != WIRE_DATA) {
+        if (!server->stopping && !backpressure_check(server, conn, &header))
+            return FRAME_WAIT;
+        status = server->stopping ? KHO_ESTOPPING : check_epoch(server, &header);
         if (status == KHO_EBEHIND)
-            health_epoch_seen(serve, head.epoch);
+            health_epoch_seen(server, header.epoch);
         if (status < 0) {
-            serve_answer(conn, head.type, head.request, status);
-            return SERVE_DONE;
+            request_send_status(conn, header.type, header.request, status);
+            return FRAME_DONE;
         }
     }
-    const uint8_t *body = frame + KHO_FRAME_HEAD;
-    uint32_t len = head.length - KHO_FRAME_HEAD;
-    if (serve_is_service(&head, body, len)) {
-        serve->host.served_ns = serve->host.now.mono_ns;
+    const uint8_t *body = frame + KHO_FRAME_HEADER;
+    uint32_t len = header.length - KHO_FRAME_HEADER;
+    if (is_user_request(&header, body, len)) {
+        server->host.served_ns = server->host.now.mono_ns;
         conn->admin = false;
     }
-    return serve_dispatch(conn, &head, body, len);
+    return call_handler(conn, &header, body, len);
 }
 
-/* Takes the whole frames at the front of the bytes. Returns the bytes consumed; stops where the
- * connection has to wait, ends, or a frame isn't whole. */
-static size_t serve_frames(struct serve *serve, struct conn *conn, const uint8_t *bytes, size_t len)
+/* Handles the complete frames at the start of `bytes`, and returns the number of bytes consumed. It
+ * stops at a partial frame, or if the connection must wait or closes. */
+static size_t dispatch_frames(struct server *server, struct conn *conn, const uint8_t *bytes,
+                              size_t len)
 {
     size_t used = 0;
     while (used < len && conn->phase == CONN_OPEN) {
@@ -215,16 +219,16 @@ static size_t serve_frames(struct serve *serve, struct conn *conn, const uint8_t
         if (code == 0 || (code > 0 && (size_t)code > len - used))
             break;
         size_t frame_len = code > 0 ? (size_t)code : len - used;
-        enum serve_verdict verdict = SERVE_MALFORMED;
+        enum frame_result verdict = FRAME_MALFORMED;
         if (code > 0)
-            verdict = serve_frame(serve, conn, bytes + used, &code);
-        if (verdict == SERVE_WAIT) {
-            queue_push(&serve->paused, &conn->paused);
+            verdict = dispatch_frame(server, conn, bytes + used, &code);
+        if (verdict == FRAME_WAIT) {
+            queue_push(&server->paused, &conn->paused);
             conn_want_receive(conn, false);
             break;
         }
-        if (verdict == SERVE_MALFORMED) {
-            serve_malformed(serve, conn, bytes + used, len - used, code);
+        if (verdict == FRAME_MALFORMED) {
+            reject_malformed(server, conn, bytes + used, len - used, code);
             break;
         }
         used += frame_len;
@@ -232,108 +236,109 @@ static size_t serve_frames(struct serve *serve, struct conn *conn, const uint8_t
     return used;
 }
 
-static void serve_hold(struct conn *conn, const uint8_t *bytes, size_t len)
+static void buffer_input(struct conn *conn, const uint8_t *bytes, size_t len)
 {
-    if (len == 0 || conn->phase != CONN_OPEN || conn_hold(conn, bytes, len))
+    if (len == 0 || conn->phase != CONN_OPEN || conn_buffer_input(conn, bytes, len))
         return;
-    world_event(conn->host->world, EVENT_WARNING,
-                "connection %d: closed, there is no memory for %zu bytes of a message that isn't "
-                "whole yet; raise the node's memory or lower the number of clients",
-                (int)conn->handle, len + conn->input_len);
+    env_log(conn->host->env, EVENT_WARNING,
+            "connection %d: closed because there is no memory to buffer %zu bytes of an incomplete "
+            "frame; raise --memory or reduce the number of clients",
+            (int)conn->handle, len + conn->input_len);
     conn_abort(conn);
 }
 
-/* A held partial frame is made whole first; the rest is taken where it lies. */
-void serve_consume(struct serve *serve, struct conn *conn, const uint8_t *bytes, size_t len)
+/* A buffered partial frame is completed first. The remaining bytes are handled without copying. */
+void dispatch_bytes(struct server *server, struct conn *conn, const uint8_t *bytes, size_t len)
 {
     while (conn->input_len > 0 && conn->phase == CONN_OPEN && conn->waiting == CONN_WAIT_NOTHING) {
-        int frame = wire_frame_length(conn_held(conn), conn->input_len);
-        size_t wanted = frame > 0 ? (size_t)frame : KHO_FRAME_HEAD;
+        int frame = wire_frame_length(conn_input(conn), conn->input_len);
+        size_t wanted = frame > 0 ? (size_t)frame : KHO_FRAME_HEADER;
         if (frame >= 0 && wanted > conn->input_len) {
             size_t more = kho_min(wanted - conn->input_len, len);
             if (more == 0)
                 return;
-            serve_hold(conn, bytes, more);
+            buffer_input(conn, bytes, more);
             bytes += more;
             len -= more;
             continue;
         }
-        size_t used = serve_frames(serve, conn, conn_held(conn), conn->input_len);
+        size_t used = dispatch_frames(server, conn, conn_input(conn), conn->input_len);
         if (conn->phase != CONN_OPEN)
             return;
-        conn_held_consume(conn, used);
+        conn_input_consume(conn, used);
     }
     size_t used = 0;
     if (len > 0 && conn->phase == CONN_OPEN && conn->waiting == CONN_WAIT_NOTHING)
-        used = serve_frames(serve, conn, bytes, len);
+        used = dispatch_frames(server, conn, bytes, len);
     if (len > used)
-        serve_hold(conn, bytes + used, len - used);
+        buffer_input(conn, bytes + used, len - used);
 }
 
 /* --- Jobs ------------------------------------------------------------------------------------- */
 
-static enum job_result job_step(struct request *request)
+static enum job_result job_run(struct request *request)
 {
-    if (serve_epoch(serve_of(request->conn)) != request->epoch) {
+    if (server_epoch(server_of(request->conn)) != request->epoch) {
         job_stop(request, KHO_EEPOCHOLD);
         return JOB_DONE;
     }
     if (request->type == WIRE_READ)
-        return serve_read_step(request);
+        return handle_read_run(request);
     if (request->type == WIRE_LIST)
-        return serve_list_step(request);
-    if (request->type == WIRE_PULL)
-        return serve_pull_step(request);
-    return serve_digest_step(request);
+        return handle_list_run(request);
+    if (request->type == WIRE_STREAM)
+        return handle_stream_run(request);
+    return handle_digest_run(request);
 }
 
-/* One round over the connection's jobs: each goes as far as it can. */
+/* Runs each of the connection's jobs once, as far as it can go. */
 static enum job_result conn_work(struct conn *conn)
 {
     struct queue round, *link;
-    enum job_result result = serve_read_pump(conn) ? JOB_DONE : JOB_STARVED;
+    enum job_result result = handle_read_send_large(conn) ? JOB_DONE : JOB_STARVED;
     queue_init(&round);
     queue_append_all(&round, &conn->jobs);
     while (result != JOB_UNITS && (link = queue_pop(&round)) != NULL) {
         struct request *request = KHO_CONTAINER_OF(link, struct request, link);
         queue_push(&conn->jobs, link);
-        enum job_result one = job_step(request);
+        enum job_result one = job_run(request);
         if (one == JOB_STARVED || one == JOB_UNITS)
             result = one;
     }
-    /* Those that had no turn come first in the next round. */
+    /* The jobs that did not run come first next time. */
     queue_append_all(&round, &conn->jobs);
     queue_append_all(&conn->jobs, &round);
     return result;
 }
 
-void serve_work(struct serve *serve)
+void dispatch_jobs(struct server *server)
 {
     struct queue *link;
-    serve->slot_ended = false;
-    /* Who waited comes first: whoever holds slots is at hand whenever one is free. */
-    if (serve->slots_free > 0 || serve_may_write(serve, SHARE_BUFFER_LARGE)) {
-        queue_append_all(&serve->starved, &serve->work);
-        queue_append_all(&serve->work, &serve->starved);
+    server->slot_ended = false;
+    /* Starved connections go first. Otherwise the connections that hold slots would take every slot
+     * that becomes free. */
+    if (server->slots_free > 0 || job_may_write(server, RESPONSE_BUFFER_LARGE)) {
+        queue_append_all(&server->starved, &server->work);
+        queue_append_all(&server->work, &server->starved);
     }
-    /* A connection that is starved or made ready meanwhile comes again in the next turn. */
+    /* A connection that becomes starved or runnable during this loop runs in the next step. */
     struct queue round;
     queue_init(&round);
-    queue_append_all(&round, &serve->work);
-    while (serve->units > 0 && (link = queue_pop(&round)) != NULL) {
+    queue_append_all(&round, &server->work);
+    while (server->units > 0 && (link = queue_pop(&round)) != NULL) {
         struct conn *conn = KHO_CONTAINER_OF(link, struct conn, work);
         conn->starved = false;
         enum job_result result = conn_work(conn);
         if (result == JOB_STARVED) {
             queue_remove(&conn->work);
-            queue_push(&serve->starved, &conn->work);
+            queue_push(&server->starved, &conn->work);
             conn->starved = true;
         } else if (result == JOB_UNITS) {
-            serve_ready(conn);
+            job_schedule(conn);
         }
     }
     if (!queue_empty(&round)) {
-        queue_append_all(&round, &serve->work);
-        queue_append_all(&serve->work, &round);
+        queue_append_all(&round, &server->work);
+        queue_append_all(&server->work, &round);
     }
 }

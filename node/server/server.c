@@ -1,9 +1,9 @@
-/* serve.c: the life of the serving side: connections by handle, the order of a turn, the end.
+/* server.c: the server's lifecycle, its connection table, and the order of work within a step.
  *
- * Happy path: a connection is accepted, its frames are carried out as they come (serve_frame.c), a
- * turn hands on what the store has finished, runs jobs, offers waiting connections their turn, and
- * sends. What may fail: a connection is not admitted (serve_admit.c), or there is no memory for a
- * request (its frame waits). */
+ * The frames of an accepted connection are handled as they arrive (dispatch.c). Each step then
+ * processes the store's completions, resumes paused connections, runs jobs and sends the responses.
+ * A connection may be refused (admission.c), and a frame waits if there is no memory for its
+ * request. */
 #include "node/server/server.h"
 
 #include "node/rpc/admission.h"
@@ -20,81 +20,83 @@
 
 #include <errno.h>
 
-/* While a connection waits for the store's room and nothing else happens, it is asked again. */
-static const uint64_t SERVE_ROOM_POLL_NS = 5ull * 1000 * 1000;
+/* The interval at which a connection that waits for store capacity is retried if nothing else wakes
+ * the shard. */
+static const uint64_t STORE_CAPACITY_POLL_NS = 5ull * 1000 * 1000;
 
 /* How far a connection is read beyond its current frame while memory for large values is short. */
-enum { SERVE_READ_AHEAD_BYTES = 4 << 10 };
+enum { SERVER_READ_AHEAD_BYTES = 4 << 10 };
 
-enum { SERVE_ENTRIES_BYTES = KHO_FRAME_ENTRIES_MAX * sizeof(struct store_entry) };
+enum { SERVER_ENTRIES_BYTES = KHO_FRAME_ENTRIES_MAX * sizeof(struct store_entry) };
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Lifecycle -------------------------------------------------------------------------------- */
 
-int serve_init(struct serve *serve, const struct shard_options *options, struct shard_world *world)
+int server_init(struct server *server, const struct shard_options *options, struct shard_env *env)
 {
-    memset(serve, 0, sizeof *serve);
-    serve->options = options;
-    serve->world = world;
-    struct queue *heads[] = {&serve->free_requests, &serve->chunks,   &serve->waiting,
-                             &serve->paused,        &serve->work,     &serve->starved,
-                             &serve->free_slots,    &serve->spreading};
-    for (size_t i = 0; i < KHO_COUNT_OF(heads); i++)
-        queue_init(heads[i]);
-    queue_init(&serve->health.disk_ops);
-    serve->spread = options->shard_count > 1 ? 0 : UINT64_MAX;
-    conn_host_init(&serve->host, world, NULL);
-    int status = share_init(&serve->host.share, world);
+    memset(server, 0, sizeof *server);
+    server->options = options;
+    server->env = env;
+    struct queue *queues[] = {&server->free_requests, &server->chunks,    &server->waiting,
+                              &server->paused,        &server->work,      &server->starved,
+                              &server->free_slots,    &server->map_pushes};
+    for (size_t i = 0; i < KHO_COUNT_OF(queues); i++)
+        queue_init(queues[i]);
+    queue_init(&server->health.disk_ops);
+    server->propagated_epoch = options->shard_count > 1 ? 0 : UINT64_MAX;
+    conn_host_init(&server->host, env, NULL);
+    int status = buffers_init(&server->host.budget, env);
     if (status < 0)
         return status;
-    serve->conns_bytes = sizeof *serve->conns * options->connections_max;
-    serve->conns = world_allocate(world, serve->conns_bytes, 0);
-    if (serve->conns == NULL)
+    server->conns_bytes = sizeof *server->conns * options->connections_max;
+    server->conns = env_allocate(env, server->conns_bytes, 0);
+    if (server->conns == NULL)
         return -ENOMEM;
-    memset(serve->conns, 0, serve->conns_bytes);
-    serve->entries = world_allocate(world, SERVE_ENTRIES_BYTES, 0);
-    serve->raw = world_allocate(world, KHO_FRAME_RAW_MAX, 0);
-    serve->piece = world_allocate(world, KHO_PIECE_MAX, 0);
-    if (serve->entries == NULL || serve->raw == NULL || serve->piece == NULL)
+    memset(server->conns, 0, server->conns_bytes);
+    server->entries = env_allocate(env, SERVER_ENTRIES_BYTES, 0);
+    server->raw = env_allocate(env, KHO_FRAME_RAW_MAX, 0);
+    server->chunk_buffer = env_allocate(env, KHO_CHUNK_MAX, 0);
+    if (server->entries == NULL || server->raw == NULL || server->chunk_buffer == NULL)
         return -ENOMEM;
-    return serve_jobs_init(serve);
+    return job_slots_init(server);
 }
 
-void serve_attach(struct serve *serve, struct store *store)
+void server_attach(struct server *server, struct store *store)
 {
-    serve->store = store;
-    serve->host.store = store;
+    KHO_ASSERT(server->store == NULL && store != NULL);
+    server->store = store;
+    server->host.store = store;
 }
 
-void serve_fini(struct serve *serve)
+void server_fini(struct server *server)
 {
-    if (serve->world == NULL)
+    if (server->env == NULL)
         return;
-    /* It is gone already, and with it what it kept for answers on their way. */
-    serve->host.store = NULL;
-    for (uint32_t i = 0; serve->conns != NULL && i < serve->options->connections_max; i++)
-        conn_fini(&serve->conns[i]);
-    serve_jobs_fini(serve);
-    world_release(serve->world, serve->conns, serve->conns_bytes);
-    world_release(serve->world, serve->entries, SERVE_ENTRIES_BYTES);
-    world_release(serve->world, serve->raw, KHO_FRAME_RAW_MAX);
-    world_release(serve->world, serve->piece, KHO_PIECE_MAX);
-    request_pool_fini(serve);
-    share_fini(&serve->host.share);
-    serve->world = NULL;
+    /* The store is already destroyed, including the memory that it pinned for unsent responses. */
+    server->host.store = NULL;
+    for (uint32_t i = 0; server->conns != NULL && i < server->options->connections_max; i++)
+        conn_fini(&server->conns[i]);
+    job_slots_fini(server);
+    env_release(server->env, server->conns, server->conns_bytes);
+    env_release(server->env, server->entries, SERVER_ENTRIES_BYTES);
+    env_release(server->env, server->raw, KHO_FRAME_RAW_MAX);
+    env_release(server->env, server->chunk_buffer, KHO_CHUNK_MAX);
+    request_pool_fini(server);
+    buffers_fini(&server->host.budget);
+    server->env = NULL;
 }
 
 /* --- Inputs ----------------------------------------------------------------------------------- */
 
-static struct conn *serve_conn(struct serve *serve, int32_t handle)
+static struct conn *server_conn(struct server *server, int32_t handle)
 {
-    KHO_ASSERT(handle >= 0 && (uint32_t)handle < serve->options->connections_max);
-    return &serve->conns[handle];
+    KHO_ASSERT(handle >= 0 && (uint32_t)handle < server->options->connections_max);
+    return &server->conns[handle];
 }
 
-void serve_hello(const struct serve *serve, struct wire_hello_node *ret_hello)
+void server_hello(const struct server *server, struct wire_hello_node *ret_hello)
 {
-    const struct shard_options *options = serve->options;
-    const struct store *store = serve->store;
+    const struct shard_options *options = server->options;
+    const struct store *store = server->store;
     const struct map *map = store_map(store);
     struct wire_hello_node hello = {
         .protocol = KHO_PROTOCOL,
@@ -102,7 +104,7 @@ void serve_hello(const struct serve *serve, struct wire_hello_node *ret_hello)
         .incarnation = options->incarnation,
         .boot = options->boot,
         .durable = store_durable(store),
-        .wall_ms = serve->host.now.wall_ms,
+        .wall_ms = server->host.now.wall_ms,
         .features = KHO_FEATURES,
     };
     if (map != NULL) {
@@ -114,209 +116,211 @@ void serve_hello(const struct serve *serve, struct wire_hello_node *ret_hello)
         hello.flags |= KHO_HELLO_SUSPECT;
     if (store_failed(store) != 0)
         hello.flags |= KHO_HELLO_READONLY;
-    if (store_suspect(store) || store_episodes(store, NULL, 0) > 0)
-        hello.flags |= KHO_HELLO_EPISODE;
+    if (store_suspect(store) || store_markers(store, NULL, 0) > 0)
+        hello.flags |= KHO_HELLO_DAMAGED;
     *ret_hello = hello;
 }
 
-void serve_accepted(struct serve *serve, int32_t handle, const struct wire_hello_client *hello,
-                    int refusal)
+void server_accepted(struct server *server, int32_t handle, const struct wire_hello_client *hello,
+                     int refusal)
 {
-    struct wire_hello_node answer;
-    struct conn *conn = serve_conn(serve, handle);
-    serve_hello(serve, &answer);
-    answer.status = refusal;
-    if (answer.status == 0 && hello->shard != serve->options->shard)
-        answer.status = KHO_ESHARD;
-    if (answer.status == 0 && !kho_id_is_zero(&hello->cluster) &&
-        !kho_id_is_zero(&answer.cluster) && !kho_id_equal(&hello->cluster, &answer.cluster))
-        answer.status = KHO_ECLUSTER;
-    if (answer.status == 0)
-        answer.status = serve_admit(serve, (hello->flags & KHO_CLIENT_ADMIN) != 0);
-    if (answer.status == KHO_ECONNLIMIT)
-        health_client_refused(&serve->health, serve->host.now);
-    if (answer.status != 0)
-        serve->refused++;
+    struct wire_hello_node response;
+    struct conn *conn = server_conn(server, handle);
+    server_hello(server, &response);
+    response.status = refusal;
+    if (response.status == 0 && hello->shard != server->options->shard)
+        response.status = KHO_ESHARD;
+    if (response.status == 0 && !kho_id_is_zero(&hello->cluster) &&
+        !kho_id_is_zero(&response.cluster) && !kho_id_equal(&hello->cluster, &response.cluster))
+        response.status = KHO_ECLUSTER;
+    if (response.status == 0)
+        response.status = admission_check(server, (hello->flags & KHO_CLIENT_ADMIN) != 0);
+    if (response.status == KHO_ECONNLIMIT)
+        health_client_refused(&server->health, server->host.now);
+    if (response.status != 0)
+        server->refused++;
     else
-        health_epoch_seen(serve, hello->epoch);
-    conn_open(conn, &serve->host, handle, hello->flags, &answer);
+        health_epoch_seen(server, hello->epoch);
+    conn_open(conn, &server->host, handle, hello->flags, &response);
 }
 
-size_t serve_receive_max(struct serve *serve, int32_t handle)
+size_t server_receive_max(struct server *server, int32_t handle)
 {
-    const struct share *share = &serve->host.share;
-    if (share->large_used + KHO_VALUE_MAX + KHO_FRAME_MAX <= share->large_max)
+    const struct buffer_budget *budget = &server->host.budget;
+    if (budget->large_used + KHO_VALUE_MAX + KHO_FRAME_MAX <= budget->large_max)
         return KHO_FRAME_MAX;
-    /* The next large value may have to wait. Its data must then stay in the socket, or those who
-     * wait would fill the share that they are waiting for. */
-    const struct conn *conn = serve_conn(serve, handle);
-    int frame = conn->input_len > 0 ? wire_frame_length(conn_held(conn), conn->input_len) : 0;
+    /* The next large value may have to wait. Its data must then stay in the socket, or the waiting
+     * connections would exhaust the budget that they wait for. */
+    const struct conn *conn = server_conn(server, handle);
+    int frame = conn->input_len > 0 ? wire_frame_length(conn_input(conn), conn->input_len) : 0;
     size_t rest = frame > (int)conn->input_len ? (size_t)frame - conn->input_len : 0;
-    return kho_min(rest + SERVE_READ_AHEAD_BYTES, KHO_FRAME_MAX);
+    return kho_min(rest + SERVER_READ_AHEAD_BYTES, KHO_FRAME_MAX);
 }
 
-void serve_received(struct serve *serve, int32_t handle, const uint8_t *bytes, size_t len)
+void server_received(struct server *server, int32_t handle, const uint8_t *bytes, size_t len)
 {
-    struct conn *conn = serve_conn(serve, handle);
+    struct conn *conn = server_conn(server, handle);
     if (conn->phase != CONN_OPEN)
         return;
     conn_received(conn, len);
-    serve_consume(serve, conn, bytes, len);
+    dispatch_bytes(server, conn, bytes, len);
 }
 
-void serve_disconnected(struct serve *serve, int32_t handle)
+void server_disconnected(struct server *server, int32_t handle)
 {
-    struct conn *conn = serve_conn(serve, handle);
-    /* An end in order may come behind requests whose answers nobody waits for any more. */
+    struct conn *conn = server_conn(server, handle);
+    /* Even after an orderly close, the client no longer waits for responses, so they are
+     * discarded. */
     if (conn->phase != CONN_FREE)
         conn_abort(conn);
 }
 
-void serve_completed(struct op *op)
+void server_completed(struct op *op)
 {
     struct conn *conn = op->context;
     conn_completed(conn, op);
     if (conn->phase == CONN_OPEN || conn->phase == CONN_DRAINING)
-        serve_ready(conn);
+        job_schedule(conn);
 }
 
-/* --- The turn --------------------------------------------------------------------------------- */
+/* --- One step --------------------------------------------------------------------------------- */
 
-/* What a closed connection can't finish. */
-static void serve_gone(struct serve *serve)
+/* Ends the requests that closed connections cannot complete. */
+static void end_closed_requests(struct server *server)
 {
     struct queue *link;
-    while ((link = queue_pop(&serve->host.gone)) != NULL) {
-        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, gone);
+    while ((link = queue_pop(&server->host.closed)) != NULL) {
+        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, closed);
         while (!queue_empty(&conn->assemblies))
             request_end(KHO_CONTAINER_OF(conn->assemblies.next, struct request, link));
         if (conn->phase != CONN_CLOSING)
             continue;
-        serve_read_drop(conn);
+        handle_read_cancel_large(conn);
         while (!queue_empty(&conn->jobs))
             job_stop(KHO_CONTAINER_OF(conn->jobs.next, struct request, link), KHO_ECLOSED);
     }
 }
 
-static void serve_store_done(struct serve *serve)
+static void server_store_done(struct server *server)
 {
     struct store_done done;
-    while (store_next_done(serve->store, &done)) {
-        if (done.kind == STORE_DONE_PULL) {
-            serve_ready(((const struct request *)done.owner)->conn);
+    while (store_next_done(server->store, &done)) {
+        if (done.kind == STORE_DONE_STREAM) {
+            job_schedule(((const struct request *)done.owner)->conn);
             continue;
         }
         if (done.kind != STORE_DONE_READ) {
-            serve_admin_done(&done);
+            handle_admin_done(&done);
             continue;
         }
         struct read_slot *slot = done.read->owner;
         if (slot->request->type == WIRE_LIST)
-            serve_list_done(slot);
+            handle_list_done(slot);
         else
-            serve_read_done(slot);
+            handle_read_done(slot);
     }
 }
 
-void serve_turn(struct serve *serve)
+void server_step(struct server *server)
 {
-    serve->units = SERVE_WORK_UNITS;
-    serve->more_work = false;
-    serve_gone(serve);
-    serve_store_done(serve);
-    serve_write_progress(serve);
-    serve_resume(serve);
-    serve_work(serve);
-    /* What the store could do without the disk. */
-    serve_store_done(serve);
-    bool starved_may_go_on = serve->slot_ended && !queue_empty(&serve->starved);
-    if (!queue_empty(&serve->work) || starved_may_go_on)
-        serve->more_work = true;
+    server->units = SERVER_WORK_UNITS;
+    server->more_work = false;
+    end_closed_requests(server);
+    server_store_done(server);
+    handle_write_progress(server);
+    dispatch_resume(server);
+    dispatch_jobs(server);
+    /* Collect what the store has just completed without disk I/O. */
+    server_store_done(server);
+    bool starved_may_go_on = server->slot_ended && !queue_empty(&server->starved);
+    if (!queue_empty(&server->work) || starved_may_go_on)
+        server->more_work = true;
 }
 
-void serve_flush(struct serve *serve)
+void server_flush(struct server *server)
 {
     struct queue dirty, *link;
-    serve_gone(serve);
+    end_closed_requests(server);
     queue_init(&dirty);
-    queue_append_all(&dirty, &serve->host.dirty);
+    queue_append_all(&dirty, &server->host.dirty);
     while ((link = queue_pop(&dirty)) != NULL)
         conn_flush(KHO_CONTAINER_OF(link, struct conn, dirty));
-    serve_gone(serve);
+    end_closed_requests(server);
 }
 
 /* Reverses the order in which connections wait for the memory of a large value. Senders often stall
  * together, for example behind a failed switch, and the node notices a stall only after it has
  * given the sender the memory. After one stall, the newest sender is the most likely to be alive.
  */
-static void serve_reverse_large_waiters(struct serve *serve)
+static void server_reverse_large_waiters(struct server *server)
 {
     struct queue reversed;
     queue_init(&reversed);
-    QUEUE_FOREACH_SAFE (link, &serve->paused) {
+    QUEUE_FOREACH_SAFE (link, &server->paused) {
         if (KHO_CONTAINER_OF(link, struct conn, paused)->waiting != CONN_WAIT_LARGE)
             continue;
         queue_remove(link);
         queue_push_front(&reversed, link);
     }
-    queue_append_all(&serve->paused, &reversed);
+    queue_append_all(&server->paused, &reversed);
 }
 
-void serve_tick(struct serve *serve)
+void server_tick(struct server *server)
 {
-    if (serve->host.now.mono_ns < serve->host.sweep_at_ns)
+    if (server->host.now.mono_ns < server->host.sweep_at_ns)
         return;
-    bool owed = false, large_wanted = false, sender_stalled = false;
-    QUEUE_FOREACH (link, &serve->paused)
+    bool sweep_again = false, large_wanted = false, sender_stalled = false;
+    QUEUE_FOREACH (link, &server->paused)
         large_wanted |= KHO_CONTAINER_OF(link, struct conn, paused)->waiting == CONN_WAIT_LARGE;
-    QUEUE_FOREACH (link, &serve->host.in_use) {
+    QUEUE_FOREACH (link, &server->host.in_use) {
         struct conn *conn = KHO_CONTAINER_OF(link, struct conn, use);
         bool sending_value = conn->phase == CONN_OPEN && !queue_empty(&conn->assemblies);
-        owed |= conn_sweep(conn, large_wanted);
+        sweep_again |= conn_sweep(conn, large_wanted);
         sender_stalled |= sending_value && conn->phase == CONN_CLOSING;
     }
     if (sender_stalled)
-        serve_reverse_large_waiters(serve);
-    owed |= serve_restore_reserve(serve);
-    serve->host.sweep_at_ns = owed ? serve->host.now.mono_ns + CONN_SWEEP_NS : UINT64_MAX;
+        server_reverse_large_waiters(server);
+    sweep_again |= admission_restore_reserve(server);
+    server->host.sweep_at_ns = sweep_again ? server->host.now.mono_ns + CONN_SWEEP_NS : UINT64_MAX;
 }
 
-uint64_t serve_deadline(const struct serve *serve)
+uint64_t server_deadline(const struct server *server)
 {
-    uint64_t deadline = serve->host.sweep_at_ns;
-    if (serve->more_work)
-        return serve->host.now.mono_ns;
-    if (serve->room_waiters > 0)
-        deadline = kho_min(deadline, serve->host.now.mono_ns + SERVE_ROOM_POLL_NS);
+    uint64_t deadline = server->host.sweep_at_ns;
+    if (server->more_work)
+        return server->host.now.mono_ns;
+    if (server->store_waiters > 0)
+        deadline = kho_min(deadline, server->host.now.mono_ns + STORE_CAPACITY_POLL_NS);
     return deadline;
 }
 
-/* --- The end ---------------------------------------------------------------------------------- */
+/* --- Stopping --------------------------------------------------------------------------------- */
 
-void serve_stop(struct serve *serve)
+void server_stop(struct server *server)
 {
-    serve->stopping = true;
-    for (uint32_t i = 0; i < serve->options->connections_max; i++) {
-        struct conn *conn = &serve->conns[i];
+    server->stopping = true;
+    for (uint32_t i = 0; i < server->options->connections_max; i++) {
+        struct conn *conn = &server->conns[i];
         if (conn->phase != CONN_OPEN)
             continue;
-        /* What is held is answered: the client then knows that it wasn't done. */
+        /* Refuse the buffered requests explicitly, so that the client knows that they were not
+         * applied. */
         queue_remove(&conn->paused);
         conn->waiting = CONN_WAIT_NOTHING;
-        serve_consume(serve, conn, NULL, 0);
+        dispatch_bytes(server, conn, NULL, 0);
         conn_drain(conn);
     }
-    serve->room_waiters = 0;
-    serve_map_spread(serve, UINT64_MAX);
+    server->store_waiters = 0;
+    handle_map_propagated(server, UINT64_MAX);
 }
 
-bool serve_stopped(struct serve *serve)
+bool server_stopped(struct server *server)
 {
-    return serve->requests == 0 && serve->host.open == 0;
+    return server->requests == 0 && server->host.open == 0;
 }
 
-void serve_abort(struct serve *serve)
+void server_abort(struct server *server)
 {
-    for (uint32_t i = 0; i < serve->options->connections_max; i++)
-        conn_abort(&serve->conns[i]);
+    for (uint32_t i = 0; i < server->options->connections_max; i++)
+        conn_abort(&server->conns[i]);
 }

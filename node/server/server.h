@@ -1,41 +1,44 @@
-/* server.h: the server of one shard, as shard.c drives it. dispatch.c passes frames to the handlers
+/* server.h: the server of one shard, which shard.c drives. dispatch.c passes frames to the handlers
  * in data/ and admin/, which build on the request layer in node/rpc/.
  *
- * A frame is checked, then carried out where it lies: its bytes are lent for the call. What can't
- * be answered at once becomes a struct request: a write or flush that waits for its commit, a job
- * (READ, LIST, PULL, DIGEST) that goes on in later turns, a value that comes in parts, or an
- * admin's change that is being persisted. A frame for which there is no room stays with its
- * connection, which isn't read until there is (SERVE_WAIT). */
-#ifndef KHO_NODE_SERVE_H
-#define KHO_NODE_SERVE_H
+ * A frame is checked and handled in place; its bytes are borrowed for the call. If the response is
+ * not immediate, the handler creates a struct request. That applies to a write or flush that waits
+ * for its commit, a job that continues in later steps, a value that arrives in several frames, and
+ * an admin's change that is being persisted. If a resource is short, the frame stays buffered in
+ * its connection, and reading pauses (FRAME_WAIT). */
+#ifndef KHO_NODE_SERVER_SERVER_H
+#define KHO_NODE_SERVER_SERVER_H
 
 #include "node/rpc/context.h"
 
-int serve_init(struct serve *serve, const struct shard_options *options, struct shard_world *world);
-/* The store comes later, since the share is taken first. */
-void serve_attach(struct serve *serve, struct store *store);
-void serve_fini(struct serve *serve);
+int server_init(struct server *server, const struct shard_options *options, struct shard_env *env);
+/* Attaches the store. It is created after the server, so that the buffer budget is reserved
+ * first. */
+void server_attach(struct server *server, struct store *store);
+void server_fini(struct server *server);
 
-void serve_hello(const struct serve *serve, struct wire_hello_node *ret_hello);
-/* `refusal`: 0, or what the shard's phase says. */
-void serve_accepted(struct serve *serve, int32_t handle, const struct wire_hello_client *hello,
-                    int refusal);
-/* As shard_receive_max(). */
-size_t serve_receive_max(struct serve *serve, int32_t handle);
-void serve_received(struct serve *serve, int32_t handle, const uint8_t *bytes, size_t len);
-void serve_disconnected(struct serve *serve, int32_t handle);
-void serve_completed(struct op *op);
-/* What the store has finished, jobs, connections that waited. */
-void serve_turn(struct serve *serve);
-/* Seals and sends what the turn wrote. */
-void serve_flush(struct serve *serve);
-void serve_tick(struct serve *serve);
-uint64_t serve_deadline(const struct serve *serve);
-/* No new requests from now on. */
-void serve_stop(struct serve *serve);
-/* True when all requests have ended; connections without answers to send are closed. */
-bool serve_stopped(struct serve *serve);
-/* Gives up on peers that don't take their answers. */
-void serve_abort(struct serve *serve);
+void server_hello(const struct server *server, struct wire_hello_node *ret_hello);
+/* Admits or refuses a new connection. `refusal` is 0, or the error to send because the shard is not
+ * serving. */
+void server_accepted(struct server *server, int32_t handle, const struct wire_hello_client *hello,
+                     int refusal);
+/* Implements shard_receive_max(). */
+size_t server_receive_max(struct server *server, int32_t handle);
+void server_received(struct server *server, int32_t handle, const uint8_t *bytes, size_t len);
+void server_disconnected(struct server *server, int32_t handle);
+void server_completed(struct op *op);
+/* Handles the store's completions, resumes paused connections and runs jobs. Call it once per
+ * step. */
+void server_step(struct server *server);
+/* Seals and sends the responses of this step. */
+void server_flush(struct server *server);
+void server_tick(struct server *server);
+uint64_t server_deadline(const struct server *server);
+/* Refuses new requests from now on, and drains all connections. */
+void server_stop(struct server *server);
+/* Returns true if all requests have ended and all connections are closed. */
+bool server_stopped(struct server *server);
+/* Closes all connections, without waiting for their clients to read the remaining responses. */
+void server_abort(struct server *server);
 
 #endif

@@ -1,17 +1,16 @@
-/* store.h: the durable records of one shard, as the serving side sees them: log, index, cache,
- * manifest, episodes and map behind one door. (Rooms inside: log segment block index cache recover
- * manifest.) It knows nothing of connections and messages.
+/* store.h: the durable records of one shard. This is the only interface to the log, index, cache,
+ * manifest, damage markers and map. The store knows nothing about connections or messages.
  *
- * Order and durability (R1): store_write() gives the sequence of the commit that will carry the
- * record; it is durable, visible and may be acknowledged once store_durable() has reached it. A
- * sequence is reached only when all before it are. When store_failed() is not 0, sequences not yet
- * reached never will be (R4).
+ * Ordering and durability (R1): store_write() returns the sequence of the commit that will contain
+ * the record. The record is durable and visible, and may be acknowledged, once store_durable() has
+ * reached that sequence. Sequences become durable in order. If store_failed() is non-zero, the
+ * remaining sequences never become durable (R4).
  *
- * Ops go to the outbox given at creation, owner OP_OWNER_STORE; the shard routes their completions
- * to store_completed(). Asynchronous results (reads, persisted changes) come out of
- * store_next_done() after the step. */
-#ifndef KHO_NODE_STORE_H
-#define KHO_NODE_STORE_H
+ * The store queues its ops in the environment's outbox, with the owner OP_OWNER_STORE. The shard
+ * passes their completions to store_completed(). Asynchronous results (reads and persisted changes)
+ * are returned by store_next_done() after the step. */
+#ifndef KHO_NODE_STORE_STORE_H
+#define KHO_NODE_STORE_STORE_H
 
 #include <proto/map.h>
 #include <proto/wire.h>
@@ -22,12 +21,12 @@
 
 struct store;
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Lifecycle -------------------------------------------------------------------------------- */
 
-int store_create(const struct shard_options *options, struct shard_world *world,
+int store_create(const struct shard_options *options, struct shard_env *env,
                  struct store **ret_store);
 void store_destroy(struct store *store);
-/* shard_areas(). */
+/* Lists the store's I/O buffers; see shard_areas(). */
 uint32_t store_areas(const struct store *store, struct io_area *ret_areas);
 void store_start(struct store *store, const struct file_found *files, size_t count,
                  struct kho_now now);
@@ -36,175 +35,200 @@ enum store_phase store_phase(const struct store *store);
 void store_progress(const struct store *store, uint64_t *ret_done, uint64_t *ret_total);
 void store_completed(struct store *store, struct op *op, struct kho_now now);
 void store_tick(struct store *store, struct kho_now now);
-/* Seals the gathering commit where one may start, starts zero-filling and idle marks. */
-void store_turn_end(struct store *store, struct kho_now now);
+/* Ends a step: starts writing the filling commit if possible, submits reads, and runs background
+ * work. */
+void store_step_end(struct store *store, struct kho_now now);
 void store_stop(struct store *store, struct kho_now now);
-/* The time of a stop is up: writes that wait for memory, not for the disk, are given up. */
-void store_hurry(struct store *store, struct kho_now now);
+/* Called when the shutdown timeout expires. Abandons writes that wait for memory, but not those
+ * that wait for the disk. */
+void store_stop_timeout(struct store *store, struct kho_now now);
 uint64_t store_deadline(const struct store *store);
-/* Adds the store's part of the numbers to `stats` (STAT_COUNT of them). */
+/* Adds the store's statistics to `stats`, which has STAT_COUNT elements. */
 void store_stats(const struct store *store, uint64_t *stats);
 /* Adds only the statistics that are health conditions (health.h), which is cheap. */
 void store_health_stats(const struct store *store, uint64_t *stats);
 
 /* --- Writing ---------------------------------------------------------------------------------- */
 
-/* How a write counts at the thresholds of R4. */
+/* The priority of a write when disk space is low (R4). */
 enum store_class { STORE_USER, STORE_DELETE_OR_REPAIR };
 
-/* True if `records` records of `bytes` bytes in all (as wire records) can be taken now without
- * -EAGAIN. The serving side asks before it accepts a frame, and stops reading the socket if not. */
-bool store_room(const struct store *store, uint64_t bytes, uint32_t records);
-/* A write waits for that. */
-void store_room_awaited(struct store *store, struct kho_now now);
+/* Returns true if `records` records with a total wire size of `bytes` can be written now without
+ * -EAGAIN. The server calls this before it accepts a frame, and stops reading the socket if it is
+ * false. */
+bool store_has_capacity(const struct store *store, uint64_t bytes, uint32_t records);
+/* Tells the store that a write is waiting for capacity. */
+void store_capacity_awaited(struct store *store, struct kho_now now);
 
-/* Takes a record whose bytes, hash, partition and rights the caller has checked. The bytes are
- * copied within the call. `drops` (copies only): the drop number that this node told before the
- * source was read. 0 with *ret_sequence (one that is reached already, if an equal or higher version
- * is durable). KHO_ECONFLICT (R6: same version, other content hash, where the hash is at hand: in a
- * commit in flight or the cache), KHO_ESTALE, KHO_EDROPPED (R7), KHO_EFULL, KHO_ENOSPACE,
- * KHO_EREADONLY, KHO_ETOOFAR (R6).
- * KHO_EBUSY: there is no memory until the large values in flight have been read or written. */
+/* Writes a record. The caller has checked its encoding, hash, partition and access rights. The
+ * bytes are copied during the call. `copy` is true for a write-back or repair, and false for an
+ * original write. For a copy, `purge_generation` is the value that this node reported before the
+ * source was read.
+ *
+ * Returns 0 and sets *ret_sequence. If an equal or higher version is already durable, that sequence
+ * is durable too. The errors are:
+ * - KHO_ECONFLICT: the same version exists with another content hash (R6). Hashes are compared only
+ *   if the record is in flight or cached.
+ * - KHO_ETOOFAR: the version counter is too far in the future (R6).
+ * - KHO_ESTALE, KHO_EPURGED: the write could undo a purged delete (R7).
+ * - KHO_EBUSY: there is no memory until the large values in flight have been read or written.
+ * - KHO_EFULL, KHO_ENOSPACE, KHO_EREADONLY: no memory, no disk space, or a failed disk. */
 int store_write(struct store *store, uint32_t partition, struct key_hash hash,
-                const struct record *record, bool copy, uint64_t drops, struct kho_now now,
-                uint64_t *ret_sequence);
-/* Fetches towards the cache the partition's replicas in the map, and the head of its table. */
+                const struct record *record, bool copy, uint64_t purge_generation,
+                struct kho_now now, uint64_t *ret_sequence);
+/* Prefetches the partition's replica set in the map, and the header of its index table. */
 void store_prefetch_partition(const struct store *store, uint32_t collection, uint32_t partition);
-/* Fetches towards the cache what store_write() of those with status 0 will touch, of STORE_GROUP
- * entries at most. */
+/* Prefetches what store_write() will touch for the entries with status 0. `count` is at most
+ * STORE_GROUP. */
 void store_prefetch_writes(const struct store *store, const struct store_entry *entries,
                            uint32_t count);
-enum { STORE_BLOCK_RECORDS = KHO_BLOCK_RAW_MAX / (KHO_RECORD_HEAD + 1) };
-/* Takes records, first-hand or copies, that came compressed together, and stores the block as it
- * came: `stored_len` bytes of LZ4 that unpack to the records of `entries` end to end, `raw_len`
- * bytes. All or nothing: true with *ret_sequence; false: something isn't taken (refused, there
- * already, one key twice), and the caller takes each record by itself. Asked for store_room()
- * before, as for store_write(). */
+enum { STORE_BLOCK_RECORDS = KHO_BLOCK_RAW_MAX / (KHO_RECORD_HEADER + 1) };
+/* Writes records that arrived compressed together, and stores the block unchanged. `stored` is
+ * `stored_len` bytes of LZ4 data that unpack to the concatenated records of `entries`, `raw_len`
+ * bytes in total. Call store_has_capacity() first, as for store_write().
+ *
+ * The write is all or nothing. Returns true and sets *ret_sequence on success. Returns false if any
+ * record is refused, already exists, or repeats a key; the caller must then write the records one
+ * by one. */
 bool store_write_block(struct store *store, struct store_entry *entries, uint32_t count,
                        const uint8_t *stored, uint32_t stored_len, uint32_t raw_len, bool copies,
                        struct kho_now now, uint64_t *ret_sequence);
-/* The sequence that will cover all that was taken so far: FLUSH waits for it. */
-uint64_t store_sequence_taken(const struct store *store);
+/* Returns the sequence that covers all writes accepted so far. A FLUSH request waits for it. */
+uint64_t store_sequence_accepted(const struct store *store);
 uint64_t store_durable(const struct store *store);
-/* 0, or why the shard takes no more writes (KHO_EREADONLY). */
+/* Returns 0, or KHO_EREADONLY if the shard accepts no more writes. */
 int store_failed(const struct store *store);
 
 /* --- Reading ---------------------------------------------------------------------------------- */
 
-/* Floor and drop number of a partition; zeros where there is none of that number. */
-void store_floor(const struct store *store, uint32_t partition, uint64_t *ret_floor,
-                 uint64_t *ret_drops);
-/* State, version, floor and drop number of 1 to STORE_GROUP keys: what is durable and visible.
- */
-void store_probe(const struct store *store, const struct wire_probe_ask *asks, uint32_t count,
-                 struct wire_probe_answer *ret_answers);
+/* Returns the purge watermark and purge generation of a partition, or zeros if it does not
+ * exist. */
+void store_watermark(const struct store *store, uint32_t partition, uint64_t *ret_watermark,
+                     uint64_t *ret_purge_generation);
+/* Returns the durable state and version of 1 to STORE_GROUP keys, with the purge watermark and
+ * purge generation of their partitions. */
+void store_probe(const struct store *store, const struct wire_probe_request *requests,
+                 uint32_t count, struct wire_probe_response *ret_responses);
 
-/* Starts a read. True: done at once (index miss, cache hit, episode); false: it comes out of
- * store_next_done() later. Call store_read_end() in either case when its bytes are no longer
- * needed. Never fails for want of memory: a read that finds no buffer waits for one. What is begun
- * in a turn goes to the disk at its end, sorted by place, neighbours with one read. */
+/* Starts a read. Returns true if it completed immediately (index miss, cache hit or damage marker).
+ * Otherwise store_next_done() returns it later. In both cases, call store_read_end() when the bytes
+ * are no longer needed. A read never fails for lack of memory; it waits for a buffer. The reads of
+ * a step are submitted at its end, sorted by location, and adjacent ones are merged. */
 bool store_read(struct store *store, struct store_read *read, struct kho_now now);
-/* Looks up STORE_GROUP reads at most together, and begins none. Each may be copied, and is either
- * forgotten or handed to store_read() before anything is written, completed or dropped. */
-void store_look(struct store *store, struct store_read *reads, uint32_t count);
-/* Does those of the reads that can be done at once, their look-ups overlapping. Bit i of the answer
- * says that reads[i] is done, and wants store_read_end(); the others have not begun. `count` is at
- * most STORE_GROUP. */
+/* Looks up at most STORE_GROUP reads in the index, without starting them. Each struct may then be
+ * copied. It must be discarded or passed to store_read() before the next write, completion or
+ * purge. */
+void store_lookup(struct store *store, struct store_read *reads, uint32_t count);
+/* Completes those reads that need no disk access, overlapping their lookups. Bit i of the result is
+ * set if reads[i] is done and needs store_read_end(). The other reads have not started. `count` is
+ * at most STORE_GROUP. */
 uint32_t store_read_cached(struct store *store, struct store_read *reads, uint32_t count);
 void store_read_end(struct store *store, struct store_read *read);
-/* Keeps the bytes of a read's record, one too large to be packed with others, beyond
- * store_read_end(), until store_kept_end(). NULL: its memory is needed for other reads soon. */
+/* Keeps the bytes of a large record (one with its own block) valid after store_read_end(), until
+ * store_kept_end(). Returns NULL if other reads will soon need the memory. */
 void *store_read_keep(struct store *store, const struct store_read *read);
 void store_kept_end(struct store *store, void *kept);
-/* Reads that wait for a buffer or the disk: for tests. */
+/* Returns the number of reads that wait for a buffer or the disk. Used by tests. */
 uint32_t store_reads_pending(const struct store *store);
 
-/* The first entry of (collection, partition) at or after `from`, in order of tags. False: none.
- * record_len is that of the record without its key: the index doesn't know keys. */
+/* Finds the first entry of (collection, partition) at or after `from`, in fingerprint order.
+ * Returns false if there is none. record_len excludes the key, because the index does not store
+ * keys. */
 bool store_next(const struct store *store, uint32_t collection, uint32_t partition,
-                struct key_tag from, struct wire_list_entry *ret_entry);
+                struct key_fingerprint from, struct wire_list_entry *ret_entry);
 
-/* Digest, floor and drop number of one table. False, zeros but for floor and drops: no records. */
+/* Returns the digest, purge watermark and purge generation of one table. If the table has no
+ * records, the digest is zero and the function returns false. */
 bool store_digest(const struct store *store, uint32_t collection, uint32_t partition,
                   struct wire_digest_entry *ret_digest);
-/* As index_collections(). */
+/* Lists the collections that have records; see index_collections(). */
 uint32_t store_collections(const struct store *store, uint32_t partition, uint32_t *ret_ids,
                            uint32_t max);
 
-/* --- Pulling ---------------------------------------------------------------------------------- */
+/* --- Streaming -------------------------------------------------------------------------------- */
 
-/* Small records of many partitions in the order of the disk (pull.h). One pull at a time.
- * `wanted`: a byte a partition as in PULL (wire.h), lent until store_pull_end(). 0; KHO_EBUSY:
- * another one is under way; -ENOMEM. */
-int store_pull(struct store *store, void *owner, const struct wire_pull_ask *ask,
-               const uint8_t *wanted);
-/* *units: records that may still be looked at in this turn. */
-enum store_pulled store_pull_next(struct store *store, uint32_t *units,
-                                  struct store_pulled_block *ret_block);
-/* Where the page has come to. */
-void store_pull_place(const struct store *store, struct wire_pull_head *ret_head);
-/* Ends the pull of that owner, if there is one. */
-void store_pull_end(struct store *store, const void *owner, struct kho_now now);
+/* Starts streaming the small records of many partitions in disk order (stream.h). `wanted` has one
+ * byte per partition, as in the stream request (wire.h), and is borrowed until store_stream_end().
+ * Returns 0, KHO_EBUSY if another stream is running, or -ENOMEM. */
+int store_stream_begin(struct store *store, void *owner, const struct wire_stream_request *request,
+                       const uint8_t *wanted);
+/* Produces the next block. *units is the number of records that may still be examined in this
+ * step. */
+enum store_stream_result store_stream_next(struct store *store, uint32_t *units,
+                                           struct store_stream_block *ret_block);
+/* Returns the position that the current page has reached. */
+void store_stream_position(const struct store *store, struct wire_stream_header *ret_header);
+/* Ends the stream of this owner, if there is one. */
+void store_stream_end(struct store *store, const void *owner, struct kho_now now);
 
-/* --- Episodes (R2, R3) ------------------------------------------------------------------------ */
+/* --- Damage markers (R2, R3) ------------------------------------------------------------------ */
 
-/* An episode is open in the partition: reads and stamps of what it may hide are no votes. The id,
- * or 0. A suspect shard (R3) isn't reported here but by store_suspect(): its answers are given,
- * flagged. */
-uint64_t store_episode_of(const struct store *store, uint32_t partition);
+/* Returns the id of a damage marker that makes the partition respond "unknown", or 0. Reads and
+ * version queries in such a partition do not count as votes. A suspect tail (R3) is reported by
+ * store_suspect() instead, because such a shard does respond, with a flag. */
+uint64_t store_unknown_marker(const struct store *store, uint32_t partition);
 bool store_suspect(const struct store *store);
-/* How many are open, each kind; at most `max` are written. */
-uint32_t store_episodes(const struct store *store, struct wire_episode *ret, uint32_t max);
-/* Closes one partition of an episode under the map's epoch. 0: persisting began, and
- * store_next_done() tells its end; KHO_EEPISODE: opened in this epoch or later; -ENOENT. */
-int store_episode_close(struct store *store, uint64_t id, uint32_t partition, void *owner,
-                        uint64_t context);
+/* Lists the open markers of all kinds. Writes at most `max`, and returns the total number. */
+uint32_t store_markers(const struct store *store, struct wire_marker *ret, uint32_t max);
+/* Clears a marker in one partition. Returns 0 if persisting has begun; store_next_done() then
+ * reports the result. Returns KHO_EDAMAGEMARKER if the marker was opened in the current epoch or
+ * later, or -ENOENT if the partition has no such marker. */
+int store_marker_clear(struct store *store, uint64_t id, uint32_t partition, void *owner,
+                       uint64_t context);
 
-/* Gives up a version that a repair found on this replica only, without its value: fewer than W
- * replicas have it, so it was never acknowledged, and nobody can give what it stood for. The
- * partition hides until its episodes are closed (store_episode_of()), since what was there before
- * that version isn't known any more. 0; -ENOENT: another version, or its value, is there;
- * KHO_EBUSY: a write of the key is in flight; KHO_EEPISODE: no episode is open in the partition, or
- * one that began in the map's epoch, so that the version may have been acknowledged under it;
- * KHO_EFULL; KHO_EREADONLY. */
-int store_forget(struct store *store, uint32_t collection, uint32_t partition, struct key_hash hash,
-                 struct version version, struct kho_now now);
+/* Discards a version that repair found only on this replica, with a damaged value. Fewer than W
+ * replicas have it, so it was never acknowledged, and its value cannot be recovered. The key's
+ * previous version is no longer known, so the partition responds "unknown" until its markers are
+ * cleared (store_unknown_marker()).
+ *
+ * Returns 0, or one of:
+ * - -ENOENT: the key has another version, or its value is intact.
+ * - KHO_EBUSY: a write of the key is in flight.
+ * - KHO_EDAMAGEMARKER: the partition has no marker, or has one from the current epoch, in which the
+ *   version may have been acknowledged.
+ * - KHO_EFULL or KHO_EREADONLY. */
+int store_discard(struct store *store, uint32_t collection, uint32_t partition,
+                  struct key_hash hash, struct version version, struct kho_now now);
 
 /* --- Tombstones (R7) -------------------------------------------------------------------------- */
 
-/* The tombstones of a table at or below `counter` (0: they aren't looked at), and how far the
- * partition has come with dropping them. One sweep over the table, where it has any. */
+/* Summarises a table's tombstones at or below `counter`, and reports the partition's purge
+ * progress. If `counter` is 0, only the progress is reported. The call scans the table once if it
+ * has tombstones. */
 void store_tombstones(const struct store *store, uint32_t collection, uint32_t partition,
                       uint64_t counter, struct kho_now now,
-                      struct wire_tombstones_answer *ret_answer);
-/* Drops the partition's tombstones at or below `counter`, in all collections: who asks has shown
- * that all replicas have them, and nothing older, or that one has dropped them. 0, also where there
- * is none any more; KHO_EMALFORMED: above the map's floor; KHO_ENOTPURGEABLE: the counter is too
- * recent, or a tombstone may shadow an older version in this log; KHO_ENOMAP; KHO_ESTOPPING. */
-int store_drop(struct store *store, uint32_t partition, uint64_t counter, struct kho_now now);
+                      struct wire_tombstones_response *ret_response);
+/* Purges the partition's tombstones at or below `counter`, in all collections. The client has
+ * verified that all replicas have them and no older versions, or that one replica has already
+ * purged them. Returns 0, even if none were left; KHO_EMALFORMED if `counter` is above the map's
+ * purge watermark; KHO_ENOTPURGEABLE if it is too recent or a tombstone may shadow an older version
+ * in this log; KHO_ENOMAP; or KHO_ESTOPPING. */
+int store_purge(struct store *store, uint32_t partition, uint64_t counter, struct kho_now now);
 
 /* --- The map (R5) ----------------------------------------------------------------------------- */
 
-/* The map in force (the newest durable one), or NULL. */
+/* Returns the current map (the newest durable one), or NULL. */
 const struct map *store_map(const struct store *store);
-/* This node's index in it, or -1. */
+/* Returns this node's index in the current map, or -1. */
 int store_map_self(const struct store *store);
-/* Checks and persists a decided map (the bytes are copied), then puts it in force: a new
- * incarnation that the map readmitted opens its WIPED episode first; data of partitions that this
- * node holds from before its `since` is discarded. 0: begun, store_next_done() tells its end;
- * KHO_EEPOCHOLD: not newer (equal epoch and hash: 0 and done at once, *ret_done true); KHO_EMAP;
- * KHO_ECLUSTER; KHO_EINCARNATION: the map doesn't name this folder; KHO_EBUSY: another is being
- * persisted. */
+/* Validates and persists a committed map, then makes it current. The bytes are copied. If the map
+ * readmits this node, a damage marker is opened first. Data from before the node became a replica
+ * of a partition is discarded.
+ *
+ * Returns 0 if persisting has begun; store_next_done() then reports the result. If the map is
+ * already current, it returns 0 and sets *ret_done. The errors are KHO_EEPOCHOLD (an older map),
+ * KHO_EMAP (an invalid or conflicting map), KHO_ECLUSTER, KHO_EINCARNATION (the map does not list
+ * this data directory) and KHO_EBUSY (another map is being persisted). */
 int store_map_set(struct store *store, const uint8_t *bytes, size_t length, void *owner,
                   uint64_t context, struct kho_now now, bool *ret_done);
 
-/* --- What was finished ------------------------------------------------------------------------ */
+/* --- Asynchronous results --------------------------------------------------------------------- */
 
-enum store_done_kind { STORE_DONE_READ = 1, STORE_DONE_EPISODE, STORE_DONE_MAP, STORE_DONE_PULL };
+enum store_done_kind { STORE_DONE_READ = 1, STORE_DONE_MARKER, STORE_DONE_MAP, STORE_DONE_STREAM };
 struct store_done {
     enum store_done_kind kind;
-    struct store_read *read; /* READ */
-    void *owner;             /* EPISODE, MAP, PULL */
+    struct store_read *read; /* for STORE_DONE_READ */
+    void *owner;             /* as given when the operation was started */
     uint64_t context;
     int status;
 };

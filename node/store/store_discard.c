@@ -1,27 +1,29 @@
-/* store_forget.c: the end of a version whose value is lost everywhere (store.h).
+/* store_discard.c: discards a version whose value is lost on all replicas (store.h).
  *
- * Who asks has listed all replicas under the epoch in force: R - W + 1 of them know all their
- * versions and lack this one, so no write of it was acknowledged. Nor can one still be: an epoch
- * later than that of the damage restarts every write, and this replica acknowledges none of it
- * without storing the value. So nothing may be in flight here, and no damage may be of this epoch.
+ * The client has listed all replicas in the current epoch. R - W + 1 of them know all their
+ * versions and lack this one, so the version was never acknowledged. It also cannot be acknowledged
+ * in the future: a newer epoch restarts every write, and this replica does not acknowledge the
+ * version without storing its value. The store therefore requires that no write of the key is in
+ * flight, and that no damage marker is from the current epoch.
  *
- * The key's older version went when this one came, so the replica can't vote for the key now: the
- * partition hides, in an episode as old as the ones that are open, until repair has copied what the
- * others have and closes it. In the log the version lives on until its segment is rewritten: a
- * start before that finds it again, and opens an episode again (damage_cover()). */
+ * The discarded version had replaced the key's older version, so this replica can no longer vote on
+ * the key. The partition responds "unknown" under a marker with the same epoch as the newest open
+ * one, until repair has copied the other replicas' data and cleared it. The version stays in the
+ * log until its segment is compacted. A restart before that finds it again and opens a new marker
+ * (damage_ensure_markers()). */
 #include "node/store/log/log_inflight.h"
 #include "node/store/store_internal.h"
 
 #include <errno.h>
 
-/* The newest epoch in which an open episode of the partition began. False: none is open. */
-static bool newest_episode(const struct manifest *manifest, uint32_t partition, uint64_t *ret_epoch)
+/* Finds the newest epoch of the partition's open markers. Returns false if it has none. */
+static bool newest_marker(const struct manifest *manifest, uint32_t partition, uint64_t *ret_epoch)
 {
     bool found = false;
     *ret_epoch = 0;
-    for (uint32_t i = 0; i < manifest->episodes.count; i++) {
-        const struct episode *e = manifest_episode(manifest, i);
-        if (!manifest_episode_has(e, partition))
+    for (uint32_t i = 0; i < manifest->markers.count; i++) {
+        const struct damage_marker *e = manifest_marker(manifest, i);
+        if (!manifest_marker_has(e, partition))
             continue;
         found = true;
         *ret_epoch = kho_max(*ret_epoch, e->epoch);
@@ -29,22 +31,22 @@ static bool newest_episode(const struct manifest *manifest, uint32_t partition, 
     return found;
 }
 
-static int partition_hide(struct depot *depot, uint32_t partition, uint64_t epoch,
-                          struct kho_now now)
+static int partition_mark_unknown(struct store_state *shared, uint32_t partition, uint64_t epoch,
+                                  struct kho_now now)
 {
-    struct manifest *manifest = &depot->manifest;
-    if (manifest_hides(manifest, partition) != 0)
+    struct manifest *manifest = &shared->manifest;
+    if (manifest_unknown_marker(manifest, partition) != 0)
         return 0;
-    struct episode *episode =
-        manifest_open_episode(manifest, WIRE_EPISODE_ROT, epoch, now.wall_ms, false);
-    if (episode == NULL)
+    struct damage_marker *marker =
+        manifest_open_marker(manifest, WIRE_MARKER_CORRUPTION, epoch, now.wall_ms, false);
+    if (marker == NULL)
         return KHO_EFULL;
-    manifest_episode_set(manifest, episode, partition);
-    depot->manifest_dirty = true;
+    manifest_marker_set(manifest, marker, partition);
+    shared->manifest_dirty = true;
     return 0;
 }
 
-/* Compaction takes the segments with damage first: the version is in one of them. */
+/* Flags all damaged segments for compaction, because the version is in one of them. */
 static void damaged_rewrite(struct manifest *manifest)
 {
     struct segment *s;
@@ -55,40 +57,39 @@ static void damaged_rewrite(struct manifest *manifest)
     }
 }
 
-int store_forget(struct store *store, uint32_t collection, uint32_t partition, struct key_hash hash,
-                 struct version version, struct kho_now now)
+int store_discard(struct store *store, uint32_t collection, uint32_t partition,
+                  struct key_hash hash, struct version version, struct kho_now now)
 {
-    struct depot *depot = &store->depot;
+    struct store_state *shared = &store->shared;
     struct record record = {.collection = collection, .version = version};
-    struct key_tag tag = key_tag(hash);
+    struct key_fingerprint fingerprint = key_fingerprint(hash);
     struct index_entry entry;
-    struct log_look look;
+    struct log_lookup lookup;
     uint64_t epoch;
     if (store->phase != STORE_READY)
         return KHO_ESTOPPING;
-    if (depot->index == NULL || partition >= depot->manifest.partitions ||
-        !index_get(depot->index, collection, partition, tag, &entry) ||
-        entry.place != PLACE_UNKNOWN || version_compare(entry.version, version) != 0)
+    if (shared->index == NULL || partition >= shared->manifest.partitions ||
+        !index_get(shared->index, collection, partition, fingerprint, &entry) ||
+        entry.location != LOCATION_UNKNOWN || version_compare(entry.version, version) != 0)
         return -ENOENT;
-    log_look(&store->log, collection, partition, tag, &record, &look);
-    if (look.found || look.same)
+    log_lookup(&store->log, collection, partition, fingerprint, &record, &lookup);
+    if (lookup.found || lookup.same)
         return KHO_EBUSY;
-    if (!newest_episode(&depot->manifest, partition, &epoch) || epoch >= depot->epoch)
-        return KHO_EEPISODE;
-    if (depot->folder_failed)
+    if (!newest_marker(&shared->manifest, partition, &epoch) || epoch >= shared->epoch)
+        return KHO_EDAMAGEMARKER;
+    if (shared->metadata_failed)
         return KHO_EREADONLY;
-    int error = partition_hide(depot, partition, epoch, now);
+    int error = partition_mark_unknown(shared, partition, epoch, now);
     if (error != 0)
         return error;
-    bool removed = index_remove(depot->index, collection, partition, tag);
+    bool removed = index_remove(shared->index, collection, partition, fingerprint);
     KHO_ASSERT(removed);
-    depot->values_unknown -= depot->values_unknown > 0;
-    damaged_rewrite(&depot->manifest);
-    world_event(
-        depot->world, EVENT_WARNING,
-        "partition %u: version %llu.%u of a record of collection %u (hash %016llx) is given "
-        "up: no replica has its value",
-        partition, (unsigned long long)version.counter, version.writer, collection,
-        (unsigned long long)hash.high);
+    shared->damaged_values -= shared->damaged_values > 0;
+    damaged_rewrite(&shared->manifest);
+    env_log(shared->env, EVENT_WARNING,
+            "partition %u: discarded version %llu.%u of a record in collection %u (key hash "
+            "%016llx), because no replica has its value",
+            partition, (unsigned long long)version.counter, version.writer, collection,
+            (unsigned long long)hash.high);
     return 0;
 }

@@ -1,7 +1,6 @@
-/* store_inside.h: the parts of a store, for the files that make up its door (store.c,
- * store_write.c, store_ask.c, store_map.c). */
-#ifndef KHO_NODE_STORE_INSIDE_H
-#define KHO_NODE_STORE_INSIDE_H
+/* store_internal.h: the definition of struct store, for the files that implement store.h. */
+#ifndef KHO_NODE_STORE_STORE_INTERNAL_H
+#define KHO_NODE_STORE_STORE_INTERNAL_H
 
 #include "node/store/log/log.h"
 #include "node/store/log/prealloc.h"
@@ -13,7 +12,7 @@
 #include "node/store/state/map_install.h"
 #include "node/store/store.h"
 
-/* Somebody who waits for the manifest, then an answer on its way. */
+/* An operation that waits for the manifest or the map to be durable, and afterwards its result. */
 struct waiter {
     struct queue link;
     struct store_done done;
@@ -21,17 +20,17 @@ struct waiter {
 };
 
 struct store {
-    struct depot depot;
+    struct store_state shared;
     struct log log;
     struct reader reader;
-    struct maker maker;
-    struct recover recover;
-    struct compact compact;
+    struct prealloc prealloc;
+    struct recovery recovery;
+    struct compaction compaction;
     struct scrub scrub;
-    struct pull pull;
-    struct mapset mapset;
-    struct replace manifest_file;
-    uint64_t manifest_writing; /* generation under way */
+    struct stream stream;
+    struct map_install map_install;
+    struct atomic_file manifest_file;
+    uint64_t manifest_writing; /* generation of the manifest write in flight */
     uint64_t manifest_retry_ns;
     uint64_t manifest_checkpoint_offset; /* in the file that is being written */
     uint64_t checkpoint_due_ns;          /* UINT64_MAX if no write of the checkpoint is scheduled */
@@ -39,33 +38,35 @@ struct store {
     bool checkpoint_failing;             /* the last update in place failed, and that was logged */
     enum store_phase phase;
     bool recovered, closing;
-    struct queue waiters; /* struct waiter */
-    struct queue ended;   /* struct waiter, answers to be fetched */
-    struct queue reads;   /* struct store_read, done */
+    struct queue waiters; /* struct waiter, still waiting */
+    struct queue ended;   /* struct waiter, ready for store_next_done() */
+    struct queue reads;   /* struct store_read, ready for store_next_done() */
     struct op space_op;
     bool space_busy;
-    uint64_t space_ns; /* when to look next */
+    uint64_t space_ns; /* time of the next disk space check */
     uint64_t started_ns, recovery_ms;
-    uint64_t memory_max; /* the world's, which is higher during recovery */
+    /* The normal memory limit; the environment's limit is higher during recovery. */
+    uint64_t memory_max;
     struct op *close_ops;
     uint32_t close_count;
 };
 
-/* An answer for store_next_done(). */
+/* Queues a result for store_next_done(). */
 static inline void store_finish(struct store *store, struct waiter *waiter, int status)
 {
     waiter->done.status = status;
     queue_push(&store->ended, &waiter->link);
 }
-/* Why a copy of a key that isn't here would be refused now, or 0. */
+/* Returns the error with which a copy of a new key would be refused now, or 0. */
 int store_copies_refused(const struct store *store);
 /* Clears the memory_full statistic a minute after the last refusal, if new keys fit again. */
-void store_memory_look(struct store *store, struct kho_now now);
-/* The index is there: the rooms that use it learn of it. */
+void store_memory_check(struct store *store, struct kho_now now);
+/* Passes the index to the log and the reader, once it exists. */
 void store_index_ready(struct store *store);
-/* At a start, once all of the log is in the index: the tombstones that were dropped go again. */
-void store_drop_again(struct store *store);
-/* The change of the map has ended: the new one is in force, or the old one goes on. */
+/* Purges again the purged tombstones that recovery has loaded from the log. The index must be
+ * complete. */
+void store_purge_after_recovery(struct store *store);
+/* Ends a map installation. If `status` is 0, the new map becomes current. */
 void store_map_ended(struct store *store, int status);
 
 #endif

@@ -1,39 +1,39 @@
-/* store_map.c: the map in force and the end of episodes (store.h): changes that count once they are
- * durable, and are answered then.
+/* store_map.c: installs maps and clears damage markers (store.h). Both operations complete when
+ * they are durable.
  *
- * A failure leaves things as they were, but for an episode whose end couldn't be written: it is
- * closed in this run and open again after a restart, which is the safe side. */
+ * A failure changes nothing, with one exception. If clearing a marker cannot be persisted, the
+ * marker stays cleared in memory and is open again after a restart, which is safe. */
 #include "node/store/log/log_inflight.h"
 #include "node/store/state/usage.h"
 #include "node/store/store_internal.h"
 
 #include <errno.h>
 
-/* --- Episodes --------------------------------------------------------------------------------- */
+/* --- Damage markers --------------------------------------------------------------------------- */
 
-int store_episode_close(struct store *store, uint64_t id, uint32_t partition, void *owner,
-                        uint64_t context)
+int store_marker_clear(struct store *store, uint64_t id, uint32_t partition, void *owner,
+                       uint64_t context)
 {
-    struct depot *depot = &store->depot;
-    const struct episode *episode = manifest_episode_find(&depot->manifest, id);
+    struct store_state *shared = &store->shared;
+    const struct damage_marker *marker = manifest_marker_find(&shared->manifest, id);
     if (store->phase != STORE_READY)
         return KHO_ESTOPPING;
-    if (episode == NULL || partition >= depot->manifest.partitions ||
-        !manifest_episode_has(episode, partition))
+    if (marker == NULL || partition >= shared->manifest.partitions ||
+        !manifest_marker_has(marker, partition))
         return -ENOENT;
-    if (depot->epoch <= episode->epoch)
-        return KHO_EEPISODE;
-    if (depot->folder_failed)
+    if (shared->epoch <= marker->epoch)
+        return KHO_EDAMAGEMARKER;
+    if (shared->metadata_failed)
         return KHO_EREADONLY;
-    struct waiter *waiter = world_allocate(depot->world, sizeof *waiter, 0);
+    struct waiter *waiter = env_allocate(shared->env, sizeof *waiter, 0);
     if (waiter == NULL)
         return -ENOMEM;
     *waiter =
-        (struct waiter){.done = {.kind = STORE_DONE_EPISODE, .owner = owner, .context = context},
-                        .generation = depot->manifest.generation + 1};
+        (struct waiter){.done = {.kind = STORE_DONE_MARKER, .owner = owner, .context = context},
+                        .generation = shared->manifest.generation + 1};
     queue_push(&store->waiters, &waiter->link);
-    manifest_episode_clear(&depot->manifest, id, partition);
-    depot->manifest_dirty = true;
+    manifest_marker_clear(&shared->manifest, id, partition);
+    shared->manifest_dirty = true;
     return 0;
 }
 
@@ -41,12 +41,12 @@ int store_episode_close(struct store *store, uint64_t id, uint32_t partition, vo
 
 const struct map *store_map(const struct store *store)
 {
-    return store->depot.map.bytes != NULL ? &store->depot.map : NULL;
+    return store->shared.map.bytes != NULL ? &store->shared.map : NULL;
 }
 
 int store_map_self(const struct store *store)
 {
-    return store->depot.map.bytes != NULL ? store->depot.self : -1;
+    return store->shared.map.bytes != NULL ? store->shared.self : -1;
 }
 
 int store_map_set(struct store *store, const uint8_t *bytes, size_t length, void *owner,
@@ -55,74 +55,75 @@ int store_map_set(struct store *store, const uint8_t *bytes, size_t length, void
     *ret_done = false;
     if (store->phase != STORE_READY)
         return KHO_ESTOPPING;
-    struct waiter *waiter = world_allocate(store->depot.world, sizeof *waiter, 0);
+    struct waiter *waiter = env_allocate(store->shared.env, sizeof *waiter, 0);
     if (waiter == NULL)
         return -ENOMEM;
-    int error = mapset_start(&store->mapset, bytes, length, now, ret_done);
+    int error = map_install_start(&store->map_install, bytes, length, now, ret_done);
     if (error != 0 || *ret_done) {
-        world_release(store->depot.world, waiter, sizeof *waiter);
+        env_release(store->shared.env, waiter, sizeof *waiter);
         return error;
     }
-    /* It waits behind all generations: store_map_ended() finds it by its kind. */
+    /* No manifest generation completes this waiter. store_map_ended() finds it by its kind. */
     *waiter = (struct waiter){.done = {.kind = STORE_DONE_MAP, .owner = owner, .context = context},
                               .generation = UINT64_MAX};
     queue_push(&store->waiters, &waiter->link);
     return 0;
 }
 
-/* R5: partitions whose data is from before this node became a replica of them are emptied, and
- * those of which it is none any more. True: some were. */
+/* Empties the partitions of which this node is no longer a replica, and those whose data is from
+ * before it became one (R5). Returns true if there were any. */
 static bool partitions_discard(struct store *store, const struct map *map)
 {
-    struct depot *depot = &store->depot;
+    struct store_state *shared = &store->shared;
     bool some = false;
-    for (uint32_t p = 0; depot->map.bytes != NULL && p < map->partitions; p++) {
-        uint64_t since = depot_since(depot, map, p);
-        if (since <= depot->epoch ||
-            (since == DEPOT_NEVER && depot_since(depot, &depot->map, p) == DEPOT_NEVER))
+    for (uint32_t p = 0; shared->map.bytes != NULL && p < map->partitions; p++) {
+        uint64_t since = state_replica_since(shared, map, p);
+        if (since <= shared->epoch ||
+            (since == STATE_NOT_REPLICA &&
+             state_replica_since(shared, &shared->map, p) == STATE_NOT_REPLICA))
             continue;
         log_discard_partition(&store->log, p);
-        live_drop(depot, KHO_ALL, p);
-        index_drop_partition(depot->index, p);
+        usage_drop(shared, KHO_ALL, p);
+        index_drop_partition(shared->index, p);
         some = true;
     }
     return some;
 }
 
-/* Collections that the new map doesn't have any more were dropped: their records go, and compaction
- * gives back what they take of the disk. */
+/* Removes the records of the collections that the new map no longer has. Compaction later frees
+ * their disk space. */
 static void collections_discard(struct store *store, const struct map *map)
 {
-    const struct map *before = &store->depot.map;
+    const struct map *before = &store->shared.map;
     for (uint32_t i = 0; before->bytes != NULL && i < before->collection_count; i++) {
         struct map_collection collection;
         map_collection(before, i, &collection);
         if (map_collection_by_id(map, collection.id) >= 0)
             continue;
         log_discard_collection(&store->log, collection.id);
-        live_drop(&store->depot, collection.id, KHO_ALL);
-        index_drop_collection(store->depot.index, collection.id);
+        usage_drop(&store->shared, collection.id, KHO_ALL);
+        index_drop_collection(store->shared.index, collection.id);
     }
 }
 
 void store_map_ended(struct store *store, int status)
 {
-    struct depot *depot = &store->depot;
-    struct mapset *mapset = &store->mapset;
+    struct store_state *shared = &store->shared;
+    struct map_install *map_install = &store->map_install;
     if (status == 0) {
-        /* What was gathered counts under the epoch in which it was taken. */
+        /* Records that are already accepted must be committed under the old epoch. */
         log_cut(&store->log);
-        if (partitions_discard(store, &mapset->map))
-            compact_restart(&store->compact);
-        collections_discard(store, &mapset->map);
-        depot_map_adopt(depot, &mapset->map);
-        mapset->map = (struct map){0};
+        if (partitions_discard(store, &map_install->map))
+            compaction_restart(&store->compaction);
+        collections_discard(store, &map_install->map);
+        state_map_adopt(shared, &map_install->map);
+        map_install->map = (struct map){0};
         store_index_ready(store);
-        world_event(depot->world, EVENT_INFO, "the map of epoch %llu is in force",
-                    (unsigned long long)depot->epoch);
-    } else if (status != KHO_ENOSPACE && status != -ENOMEM && !depot->folder_failed) {
-        depot_fail(depot, "replacing the file 'map'", 0, 0, status);
-        depot->folder_failed = true;
+        env_log(shared->env, EVENT_INFO, "cluster map updated to epoch %llu",
+                (unsigned long long)shared->epoch);
+    } else if (status != KHO_ENOSPACE && status != -ENOMEM && !shared->metadata_failed) {
+        state_fail(shared, "replacing the file 'map'", 0, 0, status);
+        shared->metadata_failed = true;
     }
     QUEUE_FOREACH_SAFE (link, &store->waiters) {
         struct waiter *waiter = KHO_CONTAINER_OF(link, struct waiter, link);

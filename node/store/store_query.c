@@ -1,7 +1,8 @@
-/* store_ask.c: what a store tells: probes, reads, listings, digests, episodes, numbers (store.h).
+/* store_query.c: the queries of the store: probes, reads, listings, digests, streams, damage
+ * markers and statistics (store.h).
  *
- * A partition with an episode that hides what it may have lost answers unknown (R2); one whose
- * versions are known, or of a suspect shard, answers from the index. */
+ * A partition that may have lost versions has a damage marker and responds "unknown" (R2). If only
+ * values were lost, or the shard has a suspect tail, it responds from the index. */
 #include "node/store/read/block_fetch.h"
 #include "node/store/store_internal.h"
 
@@ -11,72 +12,74 @@
 
 static uint8_t entry_state(const struct index_entry *entry)
 {
-    if (entry->place == PLACE_UNKNOWN)
+    if (entry->location == LOCATION_UNKNOWN)
         return WIRE_VALUE_UNKNOWN;
     return entry->tombstone ? WIRE_TOMBSTONE : WIRE_PRESENT;
 }
 
-void store_floor(const struct store *store, uint32_t partition, uint64_t *ret_floor,
-                 uint64_t *ret_drops)
+void store_watermark(const struct store *store, uint32_t partition, uint64_t *ret_watermark,
+                     uint64_t *ret_purge_generation)
 {
-    const struct manifest *manifest = &store->depot.manifest;
-    bool there = partition < manifest->partitions;
-    *ret_floor = there ? manifest->floors[partition].floor : 0;
-    *ret_drops = there ? manifest->floors[partition].drops : 0;
+    const struct manifest *manifest = &store->shared.manifest;
+    bool exists = partition < manifest->partitions;
+    *ret_watermark = exists ? manifest->watermarks[partition].counter : 0;
+    *ret_purge_generation = exists ? manifest->watermarks[partition].purge_generation : 0;
 }
 
-/* Every answer carries its partition's floor. */
-static void floor_prefetch(const struct store *store, uint32_t partition)
+/* Prefetches the partition's purge watermark, which every response contains. */
+static void watermark_prefetch(const struct store *store, uint32_t partition)
 {
-    if (partition < store->depot.manifest.partitions)
-        kho_prefetch(&store->depot.manifest.floors[partition]);
+    if (partition < store->shared.manifest.partitions)
+        kho_prefetch(&store->shared.manifest.watermarks[partition]);
 }
 
-static_assert((int)STORE_GROUP == (int)INDEX_GROUP, "the index's own");
+static_assert((int)STORE_GROUP == (int)INDEX_GROUP, "a store group is one index group");
 
-/* `entry`: the key's, or NULL. */
-static void probe_answer(const struct depot *depot, uint32_t partition,
-                         const struct index_entry *entry, struct wire_probe_answer *ret_answer)
+/* `entry` is the key's index entry, or NULL. */
+static void probe_respond(const struct store_state *shared, uint32_t partition,
+                          const struct index_entry *entry, struct wire_probe_response *ret_response)
 {
-    *ret_answer = (struct wire_probe_answer){.state = WIRE_UNKNOWN};
-    if (depot->index == NULL || partition >= depot->manifest.partitions)
+    *ret_response = (struct wire_probe_response){.state = WIRE_UNKNOWN};
+    if (shared->index == NULL || partition >= shared->manifest.partitions)
         return;
-    ret_answer->floor = depot->manifest.floors[partition].floor;
-    ret_answer->drops = depot->manifest.floors[partition].drops;
-    if (manifest_hides(&depot->manifest, partition) != 0 && !KHO_PLANTED(hidden_partition_votes))
+    ret_response->watermark = shared->manifest.watermarks[partition].counter;
+    ret_response->purge_generation = shared->manifest.watermarks[partition].purge_generation;
+    if (manifest_unknown_marker(&shared->manifest, partition) != 0 &&
+        !KHO_MUTATION(damaged_partition_votes))
         return;
-    ret_answer->state = WIRE_ABSENT;
-    if (entry == NULL || (KHO_PLANTED(damage_as_absent) && entry->place == PLACE_UNKNOWN) ||
-        (KHO_PLANTED(delete_absent) && entry->tombstone))
+    ret_response->state = WIRE_ABSENT;
+    if (entry == NULL || (KHO_MUTATION(damage_as_absent) && entry->location == LOCATION_UNKNOWN) ||
+        (KHO_MUTATION(delete_absent) && entry->tombstone))
         return;
-    ret_answer->version = entry->version;
-    ret_answer->state = entry_state(entry);
+    ret_response->version = entry->version;
+    ret_response->state = entry_state(entry);
 }
 
-void store_probe(const struct store *store, const struct wire_probe_ask *asks, uint32_t count,
-                 struct wire_probe_answer *ret_answers)
+void store_probe(const struct store *store, const struct wire_probe_request *requests,
+                 uint32_t count, struct wire_probe_response *ret_responses)
 {
-    const struct depot *depot = &store->depot;
+    const struct store_state *shared = &store->shared;
     struct index_key keys[STORE_GROUP];
     struct index_entry entries[STORE_GROUP];
     uint32_t found = 0;
     KHO_ASSERT(count >= 1 && count <= STORE_GROUP);
     for (uint32_t i = 0; i < count; i++) {
-        keys[i] = (struct index_key){asks[i].collection, asks[i].partition, key_tag(asks[i].hash)};
-        floor_prefetch(store, asks[i].partition);
+        keys[i] = (struct index_key){requests[i].collection, requests[i].partition,
+                                     key_fingerprint(requests[i].hash)};
+        watermark_prefetch(store, requests[i].partition);
     }
-    if (depot->index != NULL)
-        found = index_get_group(depot->index, keys, count, entries);
+    if (shared->index != NULL)
+        found = index_get_group(shared->index, keys, count, entries);
     for (uint32_t i = 0; i < count; i++)
-        probe_answer(depot, asks[i].partition, (found >> i & 1) != 0 ? &entries[i] : NULL,
-                     &ret_answers[i]);
+        probe_respond(shared, requests[i].partition, (found >> i & 1) != 0 ? &entries[i] : NULL,
+                      &ret_responses[i]);
 }
 
-void store_look(struct store *store, struct store_read *reads, uint32_t count)
+void store_lookup(struct store *store, struct store_read *reads, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
-        floor_prefetch(store, reads[i].partition);
-    reader_look(&store->reader, reads, count);
+        watermark_prefetch(store, reads[i].partition);
+    reader_lookup(&store->reader, reads, count);
 }
 
 bool store_read(struct store *store, struct store_read *read, struct kho_now now)
@@ -88,7 +91,7 @@ bool store_read(struct store *store, struct store_read *read, struct kho_now now
 uint32_t store_read_cached(struct store *store, struct store_read *reads, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++)
-        floor_prefetch(store, reads[i].partition);
+        watermark_prefetch(store, reads[i].partition);
     return reader_read_cached(&store->reader, reads, count);
 }
 
@@ -99,7 +102,7 @@ void store_read_end(struct store *store, struct store_read *read)
 
 void *store_read_keep(struct store *store, const struct store_read *read)
 {
-    return reader_keep(&store->reader, read);
+    return reader_retain_page(&store->reader, read);
 }
 
 void store_kept_end(struct store *store, void *kept)
@@ -113,15 +116,15 @@ uint32_t store_reads_pending(const struct store *store)
 }
 
 bool store_next(const struct store *store, uint32_t collection, uint32_t partition,
-                struct key_tag from, struct wire_list_entry *ret_entry)
+                struct key_fingerprint from, struct wire_list_entry *ret_entry)
 {
     struct index_entry entry;
-    if (store->depot.index == NULL ||
-        !index_next(store->depot.index, collection, partition, from, &entry))
+    if (store->shared.index == NULL ||
+        !index_next(store->shared.index, collection, partition, from, &entry))
         return false;
     *ret_entry = (struct wire_list_entry){.partition = partition,
                                           .version = entry.version,
-                                          .tag = entry.tag,
+                                          .fingerprint = entry.fingerprint,
                                           .state = entry_state(&entry),
                                           .record_len = index_record_len(&entry)};
     return true;
@@ -130,101 +133,100 @@ bool store_next(const struct store *store, uint32_t collection, uint32_t partiti
 bool store_digest(const struct store *store, uint32_t collection, uint32_t partition,
                   struct wire_digest_entry *ret_digest)
 {
-    const struct depot *depot = &store->depot;
+    const struct store_state *shared = &store->shared;
     struct index_digest digest = {0};
     struct wire_digest_entry entry = {.collection = collection, .partition = partition};
-    bool there = depot->index != NULL &&
-                 index_digest(depot->index, collection, partition, &digest) && digest.count > 0;
-    if (there) {
+    bool exists = shared->index != NULL &&
+                  index_digest(shared->index, collection, partition, &digest) && digest.count > 0;
+    if (exists) {
         entry.count = digest.count;
         entry.bytes = digest.bytes;
         entry.sum_low = digest.sum_low;
         entry.sum_high = digest.sum_high;
     }
-    if (partition < depot->manifest.partitions) {
-        entry.floor = depot->manifest.floors[partition].floor;
-        entry.drops = depot->manifest.floors[partition].drops;
-        entry.episode = manifest_episode_of(&depot->manifest, partition);
+    if (partition < shared->manifest.partitions) {
+        entry.watermark = shared->manifest.watermarks[partition].counter;
+        entry.purge_generation = shared->manifest.watermarks[partition].purge_generation;
+        entry.marker = manifest_marker_of(&shared->manifest, partition);
     }
     *ret_digest = entry;
-    return there;
+    return exists;
 }
 
 uint32_t store_collections(const struct store *store, uint32_t partition, uint32_t *ret_ids,
                            uint32_t max)
 {
-    const struct index *index = store->depot.index;
+    const struct index *index = store->shared.index;
     return index != NULL ? index_collections(index, partition, ret_ids, max) : 0;
 }
 
-/* --- Pulling ---------------------------------------------------------------------------------- */
+/* --- Streaming -------------------------------------------------------------------------------- */
 
-int store_pull(struct store *store, void *owner, const struct wire_pull_ask *ask,
-               const uint8_t *wanted)
+int store_stream_begin(struct store *store, void *owner, const struct wire_stream_request *request,
+                       const uint8_t *wanted)
 {
-    struct wire_pull_ask page = *ask;
+    struct wire_stream_request page = *request;
     if (page.from.segment == 0)
         page.from.until = store->log.durable;
-    return pull_begin(&store->pull, owner, wanted, &page);
+    return stream_begin(&store->stream, owner, wanted, &page);
 }
 
-enum store_pulled store_pull_next(struct store *store, uint32_t *units,
-                                  struct store_pulled_block *ret_block)
+enum store_stream_result store_stream_next(struct store *store, uint32_t *units,
+                                           struct store_stream_block *ret_block)
 {
-    return pull_next(&store->pull, units, ret_block);
+    return stream_next(&store->stream, units, ret_block);
 }
 
-void store_pull_place(const struct store *store, struct wire_pull_head *ret_head)
+void store_stream_position(const struct store *store, struct wire_stream_header *ret_header)
 {
-    pull_place(&store->pull, ret_head);
+    stream_get_position(&store->stream, ret_header);
 }
 
-void store_pull_end(struct store *store, const void *owner, struct kho_now now)
+void store_stream_end(struct store *store, const void *owner, struct kho_now now)
 {
-    pull_end(&store->pull, owner, now);
+    stream_end(&store->stream, owner, now);
 }
 
-/* --- Episodes --------------------------------------------------------------------------------- */
+/* --- Damage markers --------------------------------------------------------------------------- */
 
-uint64_t store_episode_of(const struct store *store, uint32_t partition)
+uint64_t store_unknown_marker(const struct store *store, uint32_t partition)
 {
-    return manifest_hides(&store->depot.manifest, partition);
+    return manifest_unknown_marker(&store->shared.manifest, partition);
 }
 
 bool store_suspect(const struct store *store)
 {
-    return manifest_suspect(&store->depot.manifest);
+    return manifest_suspect(&store->shared.manifest);
 }
 
-uint32_t store_episodes(const struct store *store, struct wire_episode *ret, uint32_t max)
+uint32_t store_markers(const struct store *store, struct wire_marker *ret, uint32_t max)
 {
-    const struct manifest *manifest = &store->depot.manifest;
-    for (uint32_t i = 0; i < manifest->episodes.count && i < max; i++) {
-        const struct episode *e = manifest_episode(manifest, i);
+    const struct manifest *manifest = &store->shared.manifest;
+    for (uint32_t i = 0; i < manifest->markers.count && i < max; i++) {
+        const struct damage_marker *e = manifest_marker(manifest, i);
         uint32_t first = 0;
-        while (!manifest_episode_has(e, first))
+        while (!manifest_marker_has(e, first))
             first++;
-        ret[i] = (struct wire_episode){.id = e->id,
-                                       .kind = e->kind,
-                                       .partitions = e->open,
-                                       .epoch = e->epoch,
-                                       .opened_ms = e->opened_ms,
-                                       .first_partition = first};
+        ret[i] = (struct wire_marker){.id = e->id,
+                                      .kind = e->kind,
+                                      .partitions = e->open,
+                                      .epoch = e->epoch,
+                                      .opened_ms = e->opened_ms,
+                                      .first_partition = first};
     }
-    return manifest->episodes.count;
+    return manifest->markers.count;
 }
 
-/* --- Numbers -----------------------------------------------------------------------------------
- */
+/* --- Statistics ------------------------------------------------------------------------------- */
 
 void store_stats(const struct store *store, uint64_t *stats)
 {
-    const struct depot *depot = &store->depot;
-    const struct manifest *manifest = &depot->manifest;
+    const struct store_state *shared = &store->shared;
+    const struct manifest *manifest = &shared->manifest;
     struct index_digest totals = {0};
-    if (depot->index != NULL) {
-        index_totals(depot->index, &totals);
-        stats[STAT_index_bytes] += index_memory(depot->index);
+    if (shared->index != NULL) {
+        index_totals(shared->index, &totals);
+        stats[STAT_index_bytes] += index_memory(shared->index);
     }
     stats[STAT_records] += totals.count;
     stats[STAT_tombstones] += totals.tombstones;
@@ -235,33 +237,33 @@ void store_stats(const struct store *store, uint64_t *stats)
         s = manifest_segment(manifest, i);
         stats[STAT_segment_bytes] += i == store->log.current ? store->log.position : s->end;
     }
-    stats[STAT_commits] += store->log.commits_landed;
-    stats[STAT_commit_bytes] += store->log.bytes_landed;
-    stats[STAT_written] += store->log.records_landed;
+    stats[STAT_commits] += store->log.commits_applied;
+    stats[STAT_commit_bytes] += store->log.bytes_applied;
+    stats[STAT_records_written] += store->log.records_applied;
     stats[STAT_reads] += store->reader.reads;
     stats[STAT_disk_reads] += store->reader.disk_reads;
     stats[STAT_cache_hits] += store->reader.cache_hits;
-    stats[STAT_memory_bytes] += depot->world->memory_bytes;
-    stats[STAT_memory_max] += depot->world->memory_max;
-    stats[STAT_disk_free] += depot->disk_free == UINT64_MAX ? 0 : depot->disk_free;
+    stats[STAT_memory_bytes] += shared->env->memory_bytes;
+    stats[STAT_memory_max] += shared->env->memory_max;
+    stats[STAT_disk_free] += shared->disk_free == UINT64_MAX ? 0 : shared->disk_free;
     stats[STAT_damaged_blocks] += manifest_damage_count(manifest);
-    stats[STAT_values_unknown] += depot->values_unknown;
-    for (uint32_t i = 0; i < manifest->episodes.count; i++)
-        stats[STAT_episode_partitions] += manifest_episode(manifest, i)->open;
-    stats[STAT_durable] += store->log.durable;
-    stats[STAT_epoch] += depot->epoch;
+    stats[STAT_damaged_values] += shared->damaged_values;
+    for (uint32_t i = 0; i < manifest->markers.count; i++)
+        stats[STAT_damaged_partitions] += manifest_marker(manifest, i)->open;
+    stats[STAT_durable_sequence] += store->log.durable;
+    stats[STAT_epoch] += shared->epoch;
     stats[STAT_recovery_ms] += store->recovery_ms;
     uint64_t dead, sealed;
-    compact_dead(&store->compact, &dead, &sealed);
+    compaction_dead_bytes(&store->compaction, &dead, &sealed);
     stats[STAT_sealed_bytes] += sealed;
     stats[STAT_dead_bytes] += dead;
-    stats[STAT_compacted_segments] += store->compact.segments;
-    stats[STAT_compacted_in] += store->compact.bytes_in;
-    stats[STAT_compacted_out] += store->compact.bytes_out;
-    stats[STAT_as_written] += compact_as_written(&store->compact);
-    stats[STAT_zeroed_bytes] += store->maker.zeroed_bytes;
-    stats[STAT_recycled_segments] += store->maker.recycled_segments;
-    stats[STAT_footer_bytes] += store->log.footer_bytes_landed;
+    stats[STAT_compacted_segments] += store->compaction.segments;
+    stats[STAT_compaction_read_bytes] += store->compaction.bytes_in;
+    stats[STAT_compaction_copied_bytes] += store->compaction.bytes_out;
+    stats[STAT_unclustered_bytes] += compaction_unclustered_bytes(&store->compaction);
+    stats[STAT_zeroed_bytes] += store->prealloc.zeroed_bytes;
+    stats[STAT_recycled_segments] += store->prealloc.recycled_segments;
+    stats[STAT_footer_bytes] += store->log.footer_bytes_written;
     stats[STAT_scrubbed_bytes] += store->scrub.bytes;
     stats[STAT_scrub_age] = kho_max(stats[STAT_scrub_age], scrub_age(&store->scrub));
     store_health_stats(store, stats);
@@ -269,12 +271,12 @@ void store_stats(const struct store *store, uint64_t *stats)
 
 void store_health_stats(const struct store *store, uint64_t *stats)
 {
-    const struct depot *depot = &store->depot;
+    const struct store_state *shared = &store->shared;
     int refused = store_copies_refused(store);
-    stats[STAT_episodes] += depot->manifest.episodes.count;
-    stats[STAT_suspect] += manifest_suspect(&depot->manifest);
-    stats[STAT_readonly] += depot->read_only;
+    stats[STAT_damage_markers] += shared->manifest.markers.count;
+    stats[STAT_suspect] += manifest_suspect(&shared->manifest);
+    stats[STAT_readonly] += shared->read_only;
     stats[STAT_disk_full] += refused == KHO_ENOSPACE;
-    stats[STAT_memory_full] += refused == KHO_EFULL || depot->memory_full_ns != 0;
-    stats[STAT_disk_low] += depot->disk_free < depot->options.reserve_bytes;
+    stats[STAT_memory_full] += refused == KHO_EFULL || shared->memory_full_ns != 0;
+    stats[STAT_disk_low] += shared->disk_free < shared->options.reserve_bytes;
 }

@@ -1,14 +1,16 @@
-/* store_write.c: which write is taken (store.h).
+/* store_write.c: decides which writes are accepted (store.h).
  *
- * A record is compared with what is durable and what is in flight: it is stored, or what is there
- * already answers for it (R1), or it is refused: another value under its version (R6), a counter
- * too far ahead (R6), too late to be told from what was deleted (R7), no room in memory or on the
- * disk (R4). Each refusal comes before anything is taken.
+ * A record is compared with the durable version of its key and with the versions in flight. It is
+ * then appended, or acknowledged without storing because an equal or newer version exists (R1), or
+ * refused. The reasons for refusal are a different value under the same version (R6), a counter too
+ * far in the future (R6), a version that could undo a purged delete (R7), and a lack of memory or
+ * disk space (R4). A refusal changes nothing.
  *
- * Most records are newer than all of their table. Such a one is judged as if its key were absent,
- * which needs no look-up: every rule asks more of an absent key than of one with a lower version,
- * so what is taken that way would be taken anyhow. Only where it isn't, the index is asked. (An
- * update that is taken so has room reserved as a new key has, until it lands.) */
+ * Most records have a higher counter than everything in their table. Such a record is first checked
+ * as if its key were absent, which needs no index lookup. Every rule is stricter for an absent key
+ * than for one with a lower version, so a record that passes would also pass the exact check. The
+ * index is consulted only if it fails. An update accepted this way reserves index memory like a new
+ * key until it is applied. */
 #include "node/store/log/log_inflight.h"
 #include "node/store/log/log_space.h"
 #include "node/store/state/damage.h"
@@ -16,229 +18,250 @@
 
 #include <assert.h>
 
-/* So long it is told that the memory was full, and that long it has to be otherwise. */
+/* How long memory_full is still reported after the last refusal. */
 static const uint64_t MEMORY_FULL_NS = 60000000000ull;
 
-static bool space_refuses(const struct depot *depot, enum store_class class)
+static bool space_refuses(const struct store_state *shared, enum store_class class)
 {
-    uint64_t reserve = depot->options.reserve_bytes;
-    if (depot->disk_free == UINT64_MAX)
+    uint64_t reserve = shared->options.reserve_bytes;
+    if (shared->disk_free == UINT64_MAX)
         return false;
-    return depot->disk_free < (class == STORE_USER ? reserve : reserve / 2);
+    return shared->disk_free < (class == STORE_USER ? reserve : reserve / 2);
 }
 
 /* --- Writing ---------------------------------------------------------------------------------- */
 
-bool store_room(const struct store *store, uint64_t bytes, uint32_t records)
+bool store_has_capacity(const struct store *store, uint64_t bytes, uint32_t records)
 {
-    if (store->phase != STORE_READY || store->depot.read_only || store->depot.index == NULL)
-        return true; /* the write itself says why not */
-    return log_room(&store->log, bytes, records) != -EAGAIN;
+    if (store->phase != STORE_READY || store->shared.read_only || store->shared.index == NULL)
+        return true; /* the write itself will return the error */
+    return log_check_capacity(&store->log, bytes, records) != -EAGAIN;
 }
 
-void store_room_awaited(struct store *store, struct kho_now now)
+void store_capacity_awaited(struct store *store, struct kho_now now)
 {
     struct log *log = &store->log;
     if (log->current == LOG_NO_SEGMENT && log->awaited_ns == 0)
         log->awaited_ns = now.mono_ns;
 }
 
-/* R6, where the hash is at hand: a durable record of that very version. */
-static int same_check(struct store *store, struct key_tag tag, const struct record *record,
-                      const struct index_entry *entry)
+/* Checks a record against the durable record with the same version (R6). Content hashes are
+ * compared only if that record is cached. */
+static int same_check(struct store *store, struct key_fingerprint fingerprint,
+                      const struct record *record, const struct index_entry *entry)
 {
     struct kho_id hash;
     uint32_t length = record->raw_len < KHO_VALUE_MAX ? record->raw_len : KHO_VALUE_MAX - 1;
     if (entry->tombstone != record_is_tombstone(record) || entry->value_bytes != length)
         return KHO_ECONFLICT;
-    if (entry->place != PLACE_UNKNOWN &&
-        reader_cached_hash(&store->reader, entry->place, tag, record, &hash) &&
+    if (entry->location != LOCATION_UNKNOWN &&
+        reader_cached_hash(&store->reader, entry->location, fingerprint, record, &hash) &&
         !kho_id_equal(&hash, &record->hash))
         return KHO_ECONFLICT;
     return 0;
 }
 
-/* R6: returns true if the counter is above the limit of all writes, or if a first-hand counter is
- * more than a day above the clock, the key's counter and the purge watermark. */
-static bool too_far(uint64_t counter, bool copy, uint64_t known, uint64_t floor, struct kho_now now)
+/* R6: returns true if the counter is above the limit for all writes, or if the counter of an
+ * original write (not a copy) is more than a day above the clock, the key's counter and the purge
+ * watermark. */
+static bool too_far(uint64_t counter, bool copy, uint64_t known, uint64_t watermark,
+                    struct kho_now now)
 {
     uint64_t clock = version_counter_at(now.wall_ms);
     uint64_t day = version_counter_at(KHO_COUNTER_AHEAD_MS);
     if (counter <= kho_min(clock + day, KHO_COUNTER_CEILING))
         return false;
     if (copy)
-        return counter > version_counter_limit(now.wall_ms, known) && !KHO_PLANTED(copy_unbounded);
-    return counter > kho_max(clock, kho_max(known, floor)) + day ||
+        return counter > version_counter_limit(now.wall_ms, known) && !KHO_MUTATION(copy_unbounded);
+    return counter > kho_max(clock, kho_max(known, watermark)) + day ||
            counter > version_counter_limit(now.wall_ms, known);
 }
 
-/* R7. First-hand, what is at or below the map's floor may be of before a delete that nobody knows
- * any more, where the key isn't known either; and a delete would go with the next start, while
- * others have it still. As a copy, it may have been read before the tombstone was dropped here: its
- * epoch refuses that, too, and this is the second guard (tests/model/floors.c). */
-static int floor_check(const struct depot *depot, uint32_t partition, const struct record *record,
-                       bool absent, bool copy, uint64_t drops)
+/* Rejects writes that could undo a purged delete (R7).
+ *
+ * An original write at or below the map's watermark is stale if its key is absent, because it may
+ * predate a purged tombstone. A tombstone at or below the watermark is stale too, because the next
+ * start would purge it here while other replicas keep it.
+ *
+ * A copy may have been read from its source before the tombstone was purged here. The epoch check
+ * already rejects such a copy; the purge generation is a second guard
+ * (tests/model/watermarks.c). */
+static int watermark_check(const struct store_state *shared, uint32_t partition,
+                           const struct record *record, bool absent, bool copy,
+                           uint64_t purge_generation)
 {
-    const struct floor *floor = &depot->manifest.floors[partition];
+    const struct watermark *watermark = &shared->manifest.watermarks[partition];
     uint64_t counter = record->version.counter;
     if (!copy) {
-        bool late = counter <= depot->map.floor || (depot->floor_fell && counter <= floor->floor);
+        bool late = counter <= shared->map.watermark ||
+                    (shared->watermark_regressed && counter <= watermark->counter);
         return late && (absent || record_is_tombstone(record)) ? KHO_ESTALE : 0;
     }
-    return absent && counter <= floor->floor && drops != floor->drops ? KHO_EDROPPED : 0;
+    return absent && counter <= watermark->counter &&
+                   purge_generation != watermark->purge_generation
+               ? KHO_EPURGED
+               : 0;
 }
 
-/* A copy of a tombstone that was dropped here: its absence says the same. */
-static bool dropped(const struct depot *depot, uint32_t partition, const struct record *record)
+/* Returns true for a tombstone that this replica has already purged. The key's absence means the
+ * same, so a copy of it is not stored. */
+static bool already_purged(const struct store_state *shared, uint32_t partition,
+                           const struct record *record)
 {
     return record_is_tombstone(record) &&
-           record->version.counter <= depot->manifest.floors[partition].floor;
+           record->version.counter <= shared->manifest.watermarks[partition].counter;
 }
 
-/* New keys leave a part of the memory to all that has to go on at the bound: maps, episodes, reads,
- * connections. What the cache has is theirs first. */
-static uint64_t memory_for_keys(const struct shard_world *world)
+/* Returns the memory limit for accepting new keys. The rest is kept for what must go on working
+ * when the index is full: maps, damage markers, reads and connections. The cache is shrunk before a
+ * key is refused. */
+static uint64_t memory_for_keys(const struct shard_env *env)
 {
-    return world->memory_max - world->memory_max / 16;
+    return env->memory_max - env->memory_max / 16;
 }
 
 static bool memory_left(const struct store *store)
 {
-    const struct shard_world *world = store->depot.world;
-    uint64_t most = memory_for_keys(world);
-    while (world->memory_bytes >= most && cache_shrink(store->reader.cache))
+    const struct shard_env *env = store->shared.env;
+    uint64_t most = memory_for_keys(env);
+    while (env->memory_bytes >= most && cache_shrink(store->reader.cache))
         ;
-    return world->memory_bytes < most;
+    return env->memory_bytes < most;
 }
 
-/* What becomes of a record: a refusal (below 0), or one of these. */
+/* The results of check_write() other than a negative error. */
 enum verdict {
-    VERDICT_THERE, /* what is there, or on its way, answers for it: *ret_sequence (R1) */
-    VERDICT_TAKE
+    /* An equal or newer version is durable or in flight; wait for *ret_sequence (R1). */
+    VERDICT_COVERED,
+    VERDICT_APPEND
 };
 
-/* `durable`: the key's entry in the index, or NULL. */
-static int judge(struct store *store, uint32_t partition, struct key_tag tag,
-                 const struct index_entry *durable, const struct record *record, bool copy,
-                 uint64_t drops, struct kho_now now, bool *ret_new_key, uint64_t *ret_sequence)
+/* Decides what to do with a record. `durable` is the key's index entry, or NULL. Returns a verdict
+ * or a negative error. */
+static int check_write(struct store *store, uint32_t partition, struct key_fingerprint fingerprint,
+                       const struct index_entry *durable, const struct record *record, bool copy,
+                       uint64_t purge_generation, struct kho_now now, bool *ret_new_key,
+                       uint64_t *ret_sequence)
 {
-    struct depot *depot = &store->depot;
-    struct log_look look;
-    bool there = durable != NULL;
-    KHO_ASSERT(partition < depot->map.partitions);
-    log_look(&store->log, record->collection, partition, tag, record, &look);
+    struct store_state *shared = &store->shared;
+    struct log_lookup lookup;
+    bool exists = durable != NULL;
+    KHO_ASSERT(partition < shared->map.partitions);
+    log_lookup(&store->log, record->collection, partition, fingerprint, record, &lookup);
     uint64_t known =
-        kho_max(there ? durable->version.counter : 0, look.found ? look.version.counter : 0);
-    if (too_far(record->version.counter, copy, known, depot->map.floor, now))
+        kho_max(exists ? durable->version.counter : 0, lookup.found ? lookup.version.counter : 0);
+    if (too_far(record->version.counter, copy, known, shared->map.watermark, now))
         return KHO_ETOOFAR;
-    if (look.same) {
-        *ret_sequence = KHO_PLANTED(retry_acked_early) ? store->log.durable : look.same_sequence;
-        return look.same_conflict ? KHO_ECONFLICT : VERDICT_THERE;
+    if (lookup.same) {
+        *ret_sequence = KHO_MUTATION(retry_acked_early) ? store->log.durable : lookup.same_sequence;
+        return lookup.same_conflict ? KHO_ECONFLICT : VERDICT_COVERED;
     }
-    int order = there ? version_compare(record->version, durable->version) : 1;
-    if (order == 0 && same_check(store, tag, record, durable) != 0)
+    int order = exists ? version_compare(record->version, durable->version) : 1;
+    if (order == 0 && same_check(store, fingerprint, record, durable) != 0)
         return KHO_ECONFLICT;
-    /* Below a version whose value is unknown it is stored: that value may be nowhere else (R2). */
-    if (order <= 0 && durable->place != PLACE_UNKNOWN && !KHO_PLANTED(lower_replaces)) {
+    /* If the durable value is damaged, even an older version is stored, because the damaged value
+     * may exist nowhere else (R2). */
+    if (order <= 0 && durable->location != LOCATION_UNKNOWN && !KHO_MUTATION(lower_replaces)) {
         *ret_sequence = store->log.durable;
-        return VERDICT_THERE;
+        return VERDICT_COVERED;
     }
-    if (look.found && version_compare(record->version, look.version) < 0) {
-        *ret_sequence = look.sequence;
-        return VERDICT_THERE;
+    if (lookup.found && version_compare(record->version, lookup.version) < 0) {
+        *ret_sequence = lookup.sequence;
+        return VERDICT_COVERED;
     }
-    *ret_new_key = !there && !look.found;
-    if (copy && *ret_new_key && dropped(depot, partition, record)) {
+    *ret_new_key = !exists && !lookup.found;
+    if (copy && *ret_new_key && already_purged(shared, partition, record)) {
         *ret_sequence = store->log.durable;
-        return VERDICT_THERE;
+        return VERDICT_COVERED;
     }
-    int error = floor_check(depot, partition, record, *ret_new_key, copy, drops);
+    int error = watermark_check(shared, partition, record, *ret_new_key, copy, purge_generation);
     if (error != 0)
         return error;
-    bool first_rank = copy || record_is_tombstone(record);
-    if (space_refuses(depot, first_rank ? STORE_DELETE_OR_REPAIR : STORE_USER))
+    bool privileged = copy || record_is_tombstone(record);
+    if (space_refuses(shared, privileged ? STORE_DELETE_OR_REPAIR : STORE_USER))
         return KHO_ENOSPACE;
-    return VERDICT_TAKE;
+    return VERDICT_APPEND;
 }
 
-/* Why nothing is taken at all, or 0. */
+/* Returns the reason why the store accepts no writes at all, or 0. */
 static int closed(const struct store *store)
 {
-    const struct depot *depot = &store->depot;
+    const struct store_state *shared = &store->shared;
     if (store->phase != STORE_READY)
         return KHO_ESTOPPING;
-    if (depot->index == NULL || depot->map.bytes == NULL)
+    if (shared->index == NULL || shared->map.bytes == NULL)
         return KHO_ENOMAP;
-    return depot->read_only ? KHO_EREADONLY : 0;
+    return shared->read_only ? KHO_EREADONLY : 0;
 }
 
-/* True if the record is newer than all of its table. */
+/* Returns true if the record's counter is higher than all counters in its table. */
 static bool above_table(const struct store *store, uint32_t partition, const struct record *record)
 {
     return record->version.counter >
-           index_ceiling(store->depot.index, record->collection, partition);
+           index_ceiling(store->shared.index, record->collection, partition);
 }
 
-/* False: the index has no room for so many new keys. */
+/* Reserves index memory for `count` new keys. Returns false if there is not enough. */
 static bool keys_reserve(const struct store *store, uint32_t count)
 {
-    return count == 0 || (memory_left(store) && index_reserve(store->depot.index, count) == 0);
+    return count == 0 || (memory_left(store) && index_reserve(store->shared.index, count) == 0);
 }
 
 /* Returns the status for a record that does not fit in memory: KHO_EBUSY if large values in flight
  * are the cause, so that the client tries again, else KHO_EFULL. */
 static int memory_refusal(struct store *store, struct kho_now now)
 {
-    const struct shard_world *world = store->depot.world;
-    if (world->transient_bytes > 0 &&
-        world->memory_bytes - world->transient_bytes < memory_for_keys(world))
+    const struct shard_env *env = store->shared.env;
+    if (env->transient_bytes > 0 && env->memory_bytes - env->transient_bytes < memory_for_keys(env))
         return KHO_EBUSY;
-    store->depot.memory_full_ns = now.mono_ns;
+    store->shared.memory_full_ns = now.mono_ns;
     return KHO_EFULL;
 }
 
 int store_write(struct store *store, uint32_t partition, struct key_hash hash,
-                const struct record *record, bool copy, uint64_t drops, struct kho_now now,
-                uint64_t *ret_sequence)
+                const struct record *record, bool copy, uint64_t purge_generation,
+                struct kho_now now, uint64_t *ret_sequence)
 {
-    struct depot *depot = &store->depot;
-    struct key_tag tag = key_tag(hash);
+    struct store_state *shared = &store->shared;
+    struct key_fingerprint fingerprint = key_fingerprint(hash);
     struct index_entry entry;
     bool new_key = false;
     int error = closed(store);
     if (error != 0)
         return error;
-    /* What was found broken in this turn has no value to answer for any more. */
-    damage_note_list(depot, &store->reader.damaged);
+    /* Record the damage found in this step first, so that a damaged value does not cover the
+     * write. */
+    damage_record_list(shared, &store->reader.damaged);
     bool taken = above_table(store, partition, record) &&
-                 judge(store, partition, tag, NULL, record, copy, drops, now, &new_key,
-                       ret_sequence) == VERDICT_TAKE &&
+                 check_write(store, partition, fingerprint, NULL, record, copy, purge_generation,
+                             now, &new_key, ret_sequence) == VERDICT_APPEND &&
                  keys_reserve(store, new_key);
     if (!taken) {
-        bool there = index_get(depot->index, record->collection, partition, tag, &entry);
-        int verdict = judge(store, partition, tag, there ? &entry : NULL, record, copy, drops, now,
-                            &new_key, ret_sequence);
-        if (verdict != VERDICT_TAKE)
+        bool exists = index_get(shared->index, record->collection, partition, fingerprint, &entry);
+        int verdict = check_write(store, partition, fingerprint, exists ? &entry : NULL, record,
+                                  copy, purge_generation, now, &new_key, ret_sequence);
+        if (verdict != VERDICT_APPEND)
             return verdict;
         if (!keys_reserve(store, new_key))
             return memory_refusal(store, now);
     }
-    error = log_take(&store->log, partition, tag, record, new_key, now, ret_sequence);
+    error = log_append(&store->log, partition, fingerprint, record, new_key, now, ret_sequence);
     if (error != 0 && new_key)
-        index_unreserve(depot->index, 1);
+        index_unreserve(shared->index, 1);
     return error == KHO_EFULL ? memory_refusal(store, now) : error;
 }
 
 void store_prefetch_partition(const struct store *store, uint32_t collection, uint32_t partition)
 {
-    if (store->depot.index == NULL)
+    if (store->shared.index == NULL)
         return;
-    map_prefetch(&store->depot.map, partition);
-    index_prefetch_table(store->depot.index, collection, partition);
+    map_prefetch(&store->shared.map, partition);
+    index_prefetch_table(store->shared.index, collection, partition);
 }
 
-/* The keys of those entries that have to be looked up, or of `all`: bit i of the answer for
- * entries[i]. What is in flight of each is fetched towards the cache meanwhile. */
+/* Selects the entries that need an index lookup, or all valid entries if `all` is true, and writes
+ * their keys to `ret_keys`. Bit i of the result is set if entries[i] is selected. It also
+ * prefetches each entry's bucket in the table of records in flight. */
 static uint32_t keys_to_look_up(const struct store *store, const struct store_entry *entries,
                                 uint32_t count, bool all, struct index_key *ret_keys)
 {
@@ -248,13 +271,13 @@ static uint32_t keys_to_look_up(const struct store *store, const struct store_en
         const struct store_entry *e = &entries[i];
         if (e->status != 0)
             continue;
-        log_prefetch(&store->log, e->record.collection, e->partition, key_tag(e->hash));
+        log_prefetch(&store->log, e->record.collection, e->partition, key_fingerprint(e->hash));
         which |= (uint32_t)(all || !above_table(store, e->partition, &e->record)) << i;
     }
     for (uint32_t rest = which; rest != 0; rest &= rest - 1) {
         const struct store_entry *e = &entries[__builtin_ctz(rest)];
         ret_keys[wanted++] =
-            (struct index_key){e->record.collection, e->partition, key_tag(e->hash)};
+            (struct index_key){e->record.collection, e->partition, key_fingerprint(e->hash)};
     }
     return which;
 }
@@ -263,59 +286,60 @@ void store_prefetch_writes(const struct store *store, const struct store_entry *
                            uint32_t count)
 {
     struct index_key keys[STORE_GROUP];
-    if (store->depot.index == NULL)
+    if (store->shared.index == NULL)
         return;
     uint32_t which = keys_to_look_up(store, entries, count, false, keys);
-    index_prefetch(store->depot.index, keys, (uint32_t)__builtin_popcount(which));
+    index_prefetch(store->shared.index, keys, (uint32_t)__builtin_popcount(which));
 }
 
 int store_copies_refused(const struct store *store)
 {
-    const struct depot *depot = &store->depot;
+    const struct store_state *shared = &store->shared;
     int error = closed(store);
-    if (error == 0 && (depot->no_space || space_refuses(depot, STORE_DELETE_OR_REPAIR)))
+    if (error == 0 && (shared->no_space || space_refuses(shared, STORE_DELETE_OR_REPAIR)))
         error = KHO_ENOSPACE;
     if (error == 0 && !keys_reserve(store, 1))
         return KHO_EFULL;
     if (error == 0)
-        index_unreserve(depot->index, 1);
+        index_unreserve(shared->index, 1);
     return error;
 }
 
-/* A few keys fit whenever a client leaves or a compaction ends: an admin who looks just then is
- * still to hear of it. */
-void store_memory_look(struct store *store, struct kho_now now)
+/* A few keys fit whenever a client disconnects or a compaction ends. The statistic stays set for a
+ * while, so that an admin who checks at such a moment still sees the problem. */
+void store_memory_check(struct store *store, struct kho_now now)
 {
-    struct depot *depot = &store->depot;
-    if (depot->memory_full_ns == 0 || now.mono_ns - depot->memory_full_ns < MEMORY_FULL_NS ||
+    struct store_state *shared = &store->shared;
+    if (shared->memory_full_ns == 0 || now.mono_ns - shared->memory_full_ns < MEMORY_FULL_NS ||
         store_copies_refused(store) != 0)
         return;
-    depot->memory_full_ns = 0;
+    shared->memory_full_ns = 0;
 }
 
 /* --- Blocks ----------------------------------------------------------------------------------- */
 
-/* Whether a key is in the block twice: its records would have to be compared with one another. */
+/* Returns true if a key occurs twice in the block. Its records would then have to be compared with
+ * each other. */
 static bool key_twice(const struct store_entry *entries, uint32_t count)
 {
-    enum { SEATS = 1024 };
-    static_assert((int)STORE_BLOCK_RECORDS * 2 < (int)SEATS, "a seat is soon found");
-    uint16_t seats[SEATS] = {0};
+    enum { SLOTS = 1024 };
+    static_assert((int)STORE_BLOCK_RECORDS * 2 < (int)SLOTS, "the table stays under half full");
+    uint16_t slots[SLOTS] = {0};
     for (uint32_t i = 0; i < count; i++) {
         struct key_hash hash = entries[i].hash;
-        uint32_t seat = (uint32_t)hash.low % SEATS;
-        for (; seats[seat] != 0; seat = (seat + 1) % SEATS) {
-            struct key_hash other = entries[seats[seat] - 1].hash;
+        uint32_t slot = (uint32_t)hash.low % SLOTS;
+        for (; slots[slot] != 0; slot = (slot + 1) % SLOTS) {
+            struct key_hash other = entries[slots[slot] - 1].hash;
             if (other.low == hash.low && other.high == hash.high)
                 return true;
         }
-        seats[seat] = (uint16_t)(i + 1);
+        slots[slot] = (uint16_t)(i + 1);
     }
     return false;
 }
 
-/* True if all records of a group are to be taken. */
-static bool group_judge(struct store *store, struct store_entry *entries, uint32_t count,
+/* Returns true if all records of a group should be appended. */
+static bool check_group(struct store *store, struct store_entry *entries, uint32_t count,
                         bool copies, bool look_up_all, struct kho_now now)
 {
     struct index_key keys[STORE_GROUP];
@@ -323,7 +347,7 @@ static bool group_judge(struct store *store, struct store_entry *entries, uint32
     uint64_t sequence;
     uint32_t which = keys_to_look_up(store, entries, count, look_up_all, keys);
     uint32_t found =
-        index_get_group(store->depot.index, keys, (uint32_t)__builtin_popcount(which), durable);
+        index_get_group(store->shared.index, keys, (uint32_t)__builtin_popcount(which), durable);
     for (uint32_t i = 0, k = 0; i < count; i++) {
         struct store_entry *e = &entries[i];
         const struct index_entry *entry = NULL;
@@ -332,20 +356,21 @@ static bool group_judge(struct store *store, struct store_entry *entries, uint32
             entry = (found >> k & 1) != 0 ? &durable[k] : NULL;
             k++;
         }
-        if (judge(store, e->partition, key_tag(e->hash), entry, &e->record, copies, e->drops, now,
-                  &e->new_key, &sequence) != VERDICT_TAKE)
+        if (check_write(store, e->partition, key_fingerprint(e->hash), entry, &e->record, copies,
+                        e->purge_generation, now, &e->new_key, &sequence) != VERDICT_APPEND)
             return false;
     }
     return true;
 }
 
-/* True if all records are to be taken; the index has reserved room for *ret_new_keys then. */
+/* Returns true if all records should be appended. Index memory is then reserved for *ret_new_keys
+ * keys. */
 static bool block_admit(struct store *store, struct store_entry *entries, uint32_t count,
                         bool copies, bool look_up_all, struct kho_now now, uint32_t *ret_new_keys)
 {
     uint32_t new_keys = 0;
     for (uint32_t i = 0; i < count; i += STORE_GROUP)
-        if (!group_judge(store, entries + i, (uint32_t)kho_min(STORE_GROUP, count - i), copies,
+        if (!check_group(store, entries + i, (uint32_t)kho_min(STORE_GROUP, count - i), copies,
                          look_up_all, now))
             return false;
     for (uint32_t i = 0; i < count; i++)
@@ -358,24 +383,24 @@ bool store_write_block(struct store *store, struct store_entry *entries, uint32_
                        const uint8_t *stored, uint32_t stored_len, uint32_t raw_len, bool copies,
                        struct kho_now now, uint64_t *ret_sequence)
 {
-    struct depot *depot = &store->depot;
+    struct store_state *shared = &store->shared;
     uint32_t new_keys = 0;
     KHO_ASSERT(count >= 1 && count <= STORE_BLOCK_RECORDS);
     if (closed(store) != 0 || key_twice(entries, count))
         return false;
-    damage_note_list(depot, &store->reader.damaged); /* as in store_write() */
+    damage_record_list(shared, &store->reader.damaged); /* as in store_write() */
     if (!block_admit(store, entries, count, copies, false, now, &new_keys) &&
         !block_admit(store, entries, count, copies, true, now, &new_keys))
         return false;
-    if (log_take_block(&store->log, entries, count, stored, stored_len, raw_len, now,
-                       ret_sequence) == 0)
+    if (log_append_block(&store->log, entries, count, stored, stored_len, raw_len, now,
+                         ret_sequence) == 0)
         return true;
     if (new_keys > 0)
-        index_unreserve(depot->index, new_keys);
+        index_unreserve(shared->index, new_keys);
     return false;
 }
 
-uint64_t store_sequence_taken(const struct store *store)
+uint64_t store_sequence_accepted(const struct store *store)
 {
     return store->log.sequence;
 }
@@ -387,5 +412,5 @@ uint64_t store_durable(const struct store *store)
 
 int store_failed(const struct store *store)
 {
-    return store->depot.read_only ? KHO_EREADONLY : 0;
+    return store->shared.read_only ? KHO_EREADONLY : 0;
 }

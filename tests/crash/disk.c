@@ -1,7 +1,7 @@
-/* disk.c: ops in two steps (disk.h).
+/* disk.c: executes ops in two phases (see disk.h).
  *
- * op.driver is the number of the op in its upper half and the moment of its beginning in its lower:
- * what a sync makes stable had ended before that. */
+ * The upper half of op.driver is the op's number, and the lower half is the time at which it
+ * started. A sync makes stable only what had completed before that time. */
 #include "tests/crash/disk.h"
 
 #include <errno.h>
@@ -27,7 +27,7 @@ void disk_fini(struct disk *disk)
     memset(disk, 0, sizeof *disk);
 }
 
-void disk_killed(struct disk *to, const struct disk *from, struct kho_random *dice)
+void disk_killed(struct disk *to, const struct disk *from, struct kho_random *rng)
 {
     uint64_t op = 0;
     bool stays = true;
@@ -36,11 +36,11 @@ void disk_killed(struct disk *to, const struct disk *from, struct kho_random *di
     to->ops = from->ops;
     to->pending = malloc((from->count + 1) * sizeof *to->pending);
     KHO_ASSERT(to->pending != NULL);
-    to->room = from->count + 1;
+    to->capacity = from->count + 1;
     for (uint32_t i = 0; i < from->count; i++) {
         struct unit u = from->pending[i];
         if (u.op != op)
-            stays = u.ended || kho_random_next(dice) % 2 == 0;
+            stays = u.ended || kho_random_next(rng) % 2 == 0;
         op = u.op;
         if (!stays)
             continue;
@@ -96,9 +96,9 @@ static void unit_add(struct disk *disk, const struct op *op, struct unit unit)
     disk_apply(&unit, &disk->seen);
     if (disk->plain)
         return;
-    if (disk->count == disk->room) {
-        disk->room = disk->room * 2 + 64;
-        disk->pending = realloc(disk->pending, disk->room * sizeof *disk->pending);
+    if (disk->count == disk->capacity) {
+        disk->capacity = disk->capacity * 2 + 64;
+        disk->pending = realloc(disk->pending, disk->capacity * sizeof *disk->pending);
         KHO_ASSERT(disk->pending != NULL);
     }
     if (unit.kind == UNIT_SECTOR) {
@@ -111,8 +111,9 @@ static void unit_add(struct disk *disk, const struct op *op, struct unit unit)
     disk->pending[disk->count++] = unit;
 }
 
-/* Units that a sync covers become stable. `op` 0: any op's that ended by `when`. */
-static void settle(struct disk *disk, bool names, uint16_t file, uint64_t op, uint64_t when)
+/* Makes the units that a sync covers stable. If `op` is 0, it covers the units of all ops that had
+ * completed by `when`. */
+static void make_stable(struct disk *disk, bool names, uint16_t file, uint64_t op, uint64_t when)
 {
     uint32_t kept = 0;
     for (uint32_t i = 0; i < disk->count; i++) {
@@ -147,7 +148,7 @@ static bool file_used(const struct disk *disk, uint16_t file)
     return false;
 }
 
-/* Bytes of a file that nothing can name any more are no state. */
+/* Drops a file that no name can refer to any more. Its bytes cannot be part of a crash state. */
 static void file_forget(struct disk *disk, uint16_t file)
 {
     uint32_t kept = 0;
@@ -208,7 +209,7 @@ static void write_begin(struct disk *disk, const struct op *op)
     resize(disk, op, file, op->offset + op->len);
     for (uint32_t at = 0; at < op->len; at += IMAGE_SECTOR) {
         uint32_t sector = (uint32_t)((op->offset + at) / IMAGE_SECTOR);
-        /* The same bytes once more change nothing, unless they become stable by that. */
+        /* Rewriting the same bytes changes nothing, unless the write makes them stable. */
         bool there = image_sector_equal(&disk->seen, file, sector, op->data + at);
         if (there && (!durable || disk->plain ||
                       image_sector_equal(&disk->stable, file, sector, op->data + at)))
@@ -290,7 +291,7 @@ bool disk_submit(struct disk *disk, struct op *op)
         unit_add(disk, op, (struct unit){.kind = UNIT_UNLINK, .name = op->name});
         return true;
     case OP_SYNC:
-    case OP_SYNC_FOLDER:
+    case OP_SYNC_DIR:
         return true;
     case OP_CLOSE_FILE:
         file_of(disk, op);
@@ -314,12 +315,12 @@ void disk_complete(struct disk *disk, struct op *op)
             disk->pending[i].ended = true;
             disk->pending[i].when = disk->clock;
         }
-    if (disk->lies && ++disk->told % 4 == 0)
+    if (disk->lies && ++disk->completions % 4 == 0)
         return;
     if (op->kind == OP_WRITE && (op->flags & OP_WRITE_DURABLE) != 0)
-        settle(disk, false, file_of(disk, op), number, 0);
+        make_stable(disk, false, file_of(disk, op), number, 0);
     else if (op->kind == OP_SYNC)
-        settle(disk, false, file_of(disk, op), 0, began);
-    else if (op->kind == OP_SYNC_FOLDER)
-        settle(disk, true, 0, 0, began);
+        make_stable(disk, false, file_of(disk, op), 0, began);
+    else if (op->kind == OP_SYNC_DIR)
+        make_stable(disk, true, 0, 0, began);
 }

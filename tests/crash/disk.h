@@ -1,10 +1,11 @@
-/* disk.h: a disk that carries out a store's ops in two steps, and knows what a power cut between
- * any two of them could leave.
+/* disk.h: a simulated disk that executes a store's ops in two phases, and tracks what a power cut
+ * between any two phases could leave behind.
  *
- * disk_submit() begins an op: what it changes is seen at once and pending: each sector, size and
- * name is a unit that a cut keeps or loses by itself. disk_complete() ends it: a durable write's
- * units are stable then; a sync's, all that had ended in its file before it began; a folder sync's,
- * the names. An allocation with zeros is as many pending sectors as held something. */
+ * disk_submit() starts an op. Its changes are visible at once, but they are pending: each sector,
+ * file size and name is a unit that a power cut keeps or loses independently. disk_complete()
+ * completes the op. A durable write then makes its own units stable. A sync makes stable the units
+ * of its file that had completed before the sync started, and a directory sync does the same for
+ * names. An allocation with zeros adds one pending unit per sector that was not zero. */
 #ifndef KHO_TESTS_CRASH_DISK_H
 #define KHO_TESTS_CRASH_DISK_H
 
@@ -16,41 +17,41 @@ enum unit_kind { UNIT_SECTOR = 1, UNIT_SIZE, UNIT_LINK, UNIT_RENAME, UNIT_UNLINK
 
 struct unit {
     uint8_t kind;
-    bool ended;      /* its op has */
-    bool log;        /* a sector of a write to a segment that has its name… */
-    bool first;      /* …the first one of that write */
-    bool zero;       /* nothing but zeros */
-    uint16_t file;   /* of names: that which a LINK names */
-    uint32_t sector; /* SECTOR */
-    uint64_t op;     /* which op's */
-    uint64_t when;   /* it ended, in events of this disk */
-    uint64_t size;   /* SIZE */
+    bool ended;      /* its op has completed */
+    bool log;        /* a sector written to a segment that has its final name */
+    bool first;      /* the first sector of its write */
+    bool zero;       /* contains only zeros */
+    uint16_t file;   /* for UNIT_LINK, the file that gets the name */
+    uint32_t sector; /* for UNIT_SECTOR */
+    uint64_t op;     /* the number of its op */
+    uint64_t when;   /* the disk's clock when the op completed */
+    uint64_t size;   /* for UNIT_SIZE */
     struct file_name name, target;
-    uint8_t *bytes; /* SECTOR: IMAGE_SECTOR of them */
+    uint8_t *bytes; /* for UNIT_SECTOR: IMAGE_SECTOR bytes */
 };
 
 struct disk {
     struct image seen, stable;
-    struct unit *pending; /* in order of their ops */
-    uint32_t count, room;
-    bool plain; /* nothing is pending, nor stable: what is seen is all there is */
-    bool lies;  /* of what ends, each fourth thing isn't stable */
-    uint64_t clock, ops, told;
-    int handles[DISK_HANDLES]; /* file + 1, 0: closed */
+    struct unit *pending; /* in the order of their ops */
+    uint32_t count, capacity;
+    bool plain; /* only `seen` is maintained, not `pending` or `stable` */
+    bool lies;  /* every fourth completion fails to make its data stable */
+    uint64_t clock, ops, completions;
+    int handles[DISK_HANDLES]; /* file number + 1, or 0 if closed */
 };
 
 void disk_init(struct disk *disk, const struct image *image, bool plain);
 void disk_fini(struct disk *disk);
-/* What a killed process leaves: all that had ended, and of the ops under way some whole, by `dice`.
- * None of it is stable that wasn't. */
-void disk_killed(struct disk *to, const struct disk *from, struct kho_random *dice);
+/* Initialises `to` with what a killed process leaves: all completed ops, and a random subset of the
+ * ops in flight, each of them whole. Nothing becomes stable that was not stable before. */
+void disk_killed(struct disk *to, const struct disk *from, struct kho_random *rng);
 size_t disk_list(const struct disk *disk, struct file_found *ret);
-/* True: the op changes what a cut may leave; its owner ends it with disk_complete(). False: it has
- * ended. */
+/* Starts an op. Returns true if the op changes what a power cut may leave; the caller must then
+ * call disk_complete(). Returns false if the op has already completed. */
 bool disk_submit(struct disk *disk, struct op *op);
-/* Ends an op that was submitted, its result set. */
+/* Completes an op for which disk_submit() returned true and has set the result. */
 void disk_complete(struct disk *disk, struct op *op);
-/* Puts a pending unit on an image. */
+/* Applies a pending unit to an image. */
 void disk_apply(const struct unit *unit, struct image *image);
 
 #endif

@@ -1,4 +1,4 @@
-/* hunt.c: moments, choices, verdicts (hunt.h). */
+/* hunt.c: selects moments and surviving items, and checks each recovery (see hunt.h). */
 #include "tests/crash/hunt.h"
 
 #include "node/store/state/state.h"
@@ -6,28 +6,29 @@
 #include <stdio.h>
 
 enum {
-    FULL = 11,             /* so many items: all subsets */
-    SOME = 256,            /* of omissions, survivors: at most; of prefixes by 512 bytes */
-    NAMES_FULL = 6,        /* so many names: all their subsets, with all the bytes and with none */
-    RANDOM = 512,          /* subsets */
-    SETTINGS = 20,         /* rounds after which each setting had its turn */
-    BARREN_MAX = 100,      /* rounds in a row without a new state end it */
-    ROUNDS_MAX = 10000,    /* of a story */
+    EXHAUSTIVE_MAX = 11, /* up to this many items, all subsets are tried */
+    SAMPLE_MAX = 256,    /* limit on omissions, survivors and 512-byte prefixes */
+    /* Up to this many names, all subsets are tried, with all data and with none. */
+    NAMES_EXHAUSTIVE_MAX = 6,
+    RANDOM = 512,          /* number of random subsets */
+    SETTINGS = 20,         /* rounds needed to use every combination of settings */
+    IDLE_ROUNDS_MAX = 100, /* stop after this many consecutive rounds without a new state */
+    ROUNDS_MAX = 10000,    /* per story */
     SHOWN_MAX = 20,        /* violations that are printed */
-    TWICE_EVERY = 16,      /* of the states, one's recovery is cut, too */
-    SECOND_EVERY = 16,     /* in one the shard lives on and starts once more */
-    KILL_EVERY = 4,        /* of the moments, one kills the process */
-    SPARE = SHELF_KEYS - 1 /* the key that only this second life writes */
+    TWICE_EVERY = 16,      /* in one state of this many, the power also fails during recovery */
+    SECOND_EVERY = 16,     /* in one state of this many, the shard keeps running and restarts */
+    KILL_EVERY = 4,        /* at one moment of this many, the process is killed */
+    EXTRA_KEY = ORACLE_KEYS - 1 /* the key that is written only after a recovery */
 };
 
 struct item {
-    uint32_t first, count; /* units */
+    uint32_t first, count; /* range of pending units */
     bool name, ended;
 };
 
 struct items {
     struct item *at;
-    uint32_t count, room, names;
+    uint32_t count, capacity, names;
     bool *chosen;
 };
 
@@ -36,10 +37,10 @@ struct items {
 static void items_make(struct items *items, const struct disk *disk, uint32_t grain)
 {
     items->count = items->names = 0;
-    if (items->room < disk->count) {
-        items->room = disk->count * 2;
-        items->at = realloc(items->at, items->room * sizeof *items->at);
-        items->chosen = realloc(items->chosen, items->room * sizeof *items->chosen);
+    if (items->capacity < disk->count) {
+        items->capacity = disk->count * 2;
+        items->at = realloc(items->at, items->capacity * sizeof *items->at);
+        items->chosen = realloc(items->chosen, items->capacity * sizeof *items->chosen);
         KHO_ASSERT(items->at != NULL && items->chosen != NULL);
     }
     for (uint32_t i = 0; i < disk->count; i++) {
@@ -58,14 +59,14 @@ static void items_make(struct items *items, const struct disk *disk, uint32_t gr
     }
 }
 
-static uint64_t some(uint32_t count)
+static uint64_t sample_size(uint32_t count)
 {
-    return kho_min(count, SOME);
+    return kho_min(count, SAMPLE_MAX);
 }
 
-/* The first choices are tried at each moment that is cut: all that had ended, and each prefix, from
- * nothing to all. */
-static uint64_t musts(uint32_t count)
+/* Returns the number of mandatory choices, which come first and are tried at every tested moment:
+ * all completed items, and every prefix from none to all. */
+static uint64_t mandatory(uint32_t count)
 {
     return 2 + (uint64_t)count;
 }
@@ -73,10 +74,10 @@ static uint64_t musts(uint32_t count)
 static uint64_t choices(const struct items *items)
 {
     uint32_t n = items->count;
-    if (n <= FULL)
-        return musts(n) + (1ull << n);
-    uint64_t names = items->names <= NAMES_FULL ? 2ull << items->names : 0;
-    return musts(n) + 2 * some(n) + names + RANDOM;
+    if (n <= EXHAUSTIVE_MAX)
+        return mandatory(n) + (1ull << n);
+    uint64_t names = items->names <= NAMES_EXHAUSTIVE_MAX ? 2ull << items->names : 0;
+    return mandatory(n) + 2 * sample_size(n) + names + RANDOM;
 }
 
 static void choose_names(struct items *items, uint64_t mask)
@@ -89,32 +90,33 @@ static void choose_names(struct items *items, uint64_t mask)
 
 static void choose_random(struct items *items, uint64_t seed)
 {
-    struct kho_random dice;
-    kho_random_init(&dice, seed);
+    struct kho_random rng;
+    kho_random_init(&rng, seed);
     static const uint64_t shares[] = {8, 2, 14};
-    uint64_t share = shares[kho_random_next(&dice) % KHO_COUNT_OF(shares)];
+    uint64_t share = shares[kho_random_next(&rng) % KHO_COUNT_OF(shares)];
     for (uint32_t i = 0; i < items->count; i++)
-        items->chosen[i] = kho_random_next(&dice) % 16 < share;
+        items->chosen[i] = kho_random_next(&rng) % 16 < share;
 }
 
-/* The choice of that number. */
+/* Marks the items that survive in choice number `choice`. */
 static void choose(struct items *items, uint64_t choice, uint64_t seed)
 {
     uint32_t n = items->count;
-    uint64_t part = some(n), names = items->names <= NAMES_FULL ? 2ull << items->names : 0;
-    if (choice < musts(n)) {
+    uint64_t part = sample_size(n),
+             names = items->names <= NAMES_EXHAUSTIVE_MAX ? 2ull << items->names : 0;
+    if (choice < mandatory(n)) {
         for (uint32_t i = 0; i < n; i++)
             items->chosen[i] = choice == 0 ? items->at[i].ended : i + 1 < choice;
         return;
     }
-    choice -= musts(n);
-    if (n <= FULL) {
+    choice -= mandatory(n);
+    if (n <= EXHAUSTIVE_MAX) {
         for (uint32_t i = 0; i < n; i++)
             items->chosen[i] = (choice >> i & 1) != 0;
         return;
     }
     if (choice < 2 * part) {
-        /* Of many items, those that lie evenly spread. */
+        /* If there are many items, take an evenly spaced sample. */
         uint64_t at = (choice % part * n + seed % n) / part % n;
         for (uint32_t i = 0; i < n; i++)
             items->chosen[i] = choice < part ? i != at : i == at;
@@ -127,22 +129,22 @@ static void choose(struct items *items, uint64_t choice, uint64_t seed)
         choose_random(items, seed + choice);
 }
 
-/* R3: bytes of a commit or footer without its head are neither torn nor whole, so a cut that leaves
- * them may make the shard suspect. */
-static bool headless(const struct items *items, const struct disk *disk)
+/* Returns true if bytes of a commit or footer survive without its header. Such a write is neither
+ * torn nor complete, so recovery may report a suspect tail (R3). */
+static bool header_lost(const struct items *items, const struct disk *disk)
 {
     uint64_t op = 0;
-    bool head = false, found = false;
+    bool header = false, found = false;
     for (uint32_t i = 0; i < items->count && !found; i++) {
         for (uint32_t u = items->at[i].first; u < items->at[i].first + items->at[i].count; u++) {
             const struct unit *unit = &disk->pending[u];
             if (unit->kind != UNIT_SECTOR || !unit->log || !items->chosen[i])
                 continue;
             if (unit->op != op)
-                head = false;
+                header = false;
             op = unit->op;
-            head = head || unit->first;
-            found = found || (!head && !unit->zero);
+            header = header || unit->first;
+            found = found || (!header && !unit->zero);
         }
     }
     return found;
@@ -150,26 +152,26 @@ static bool headless(const struct items *items, const struct disk *disk)
 
 /* --- Known states ----------------------------------------------------------------------------- */
 
-/* True: the state is to be looked at; it is counted if nothing like it was seen. One that was seen
- * when less had been acknowledged is looked at again. */
+/* Records a state, and returns true if it must be checked. A state counts as distinct only once,
+ * but it is checked again if more writes have been acknowledged since it was last seen. */
 static bool state_new(struct hunt *hunt, uint64_t hash)
 {
     if (hash == 0)
         hash = 1;
-    uint64_t level = hunt->at.round << 32 | hunt->shelf.acknowledged;
-    uint64_t at = hash & (hunt->known_room - 1);
+    uint64_t level = hunt->at.round << 32 | hunt->oracle.acknowledged;
+    uint64_t at = hash & (hunt->known_capacity - 1);
     while (hunt->known[at] != 0 && hunt->known[at] != hash)
-        at = (at + 1) & (hunt->known_room - 1);
+        at = (at + 1) & (hunt->known_capacity - 1);
     bool fresh = hunt->known[at] == 0;
     bool look = fresh || hunt->levels[at] != level;
     hunt->known[at] = hash;
     hunt->levels[at] = level;
     hunt->distinct += fresh;
-    KHO_ASSERT(hunt->distinct < hunt->known_room / 2);
+    KHO_ASSERT(hunt->distinct < hunt->known_capacity / 2);
     return look;
 }
 
-/* --- Verdicts --------------------------------------------------------------------------------- */
+/* --- Checks ----------------------------------------------------------------------------------- */
 
 static void violation(struct hunt *hunt, const char *what, int64_t detail)
 {
@@ -183,160 +185,160 @@ static void violation(struct hunt *hunt, const char *what, int64_t detail)
     fflush(stdout);
 }
 
-/* A start has ended: what does the store say? True: it serves. */
-static bool store_judge(struct hunt *hunt, struct life *life, bool may_suspect)
+/* Checks a store whose recovery has finished. Returns true if the store is serving. */
+static bool store_check(struct hunt *hunt, struct runner *runner, bool may_suspect)
 {
-    struct wire_episode episodes[4];
+    struct wire_marker markers[4];
     hunt->recoveries++;
-    if (store_phase(life->store) != STORE_READY) {
-        violation(hunt, "the shard doesn't start", store_phase(life->store));
+    if (store_phase(runner->store) != STORE_READY) {
+        violation(hunt, "the shard did not start", store_phase(runner->store));
         return false;
     }
-    uint32_t open = store_episodes(life->store, episodes, KHO_COUNT_OF(episodes));
-    for (uint32_t i = 0; i < kho_min(open, KHO_COUNT_OF(episodes)); i++)
-        if (episodes[i].kind != WIRE_EPISODE_SUSPECT)
-            violation(hunt, "a power cut opened an episode of damage", episodes[i].kind);
+    uint32_t open = store_markers(runner->store, markers, KHO_COUNT_OF(markers));
+    for (uint32_t i = 0; i < kho_min(open, KHO_COUNT_OF(markers)); i++)
+        if (markers[i].kind != WIRE_MARKER_SUSPECT)
+            violation(hunt, "a power cut created a damage marker", markers[i].kind);
     if (open > 0 && !may_suspect)
-        violation(hunt, "the shard is suspect without a reason", open);
-    hunt->suspects += store_suspect(life->store);
-    for (uint32_t i = 0; i < SHELF_KEYS; i++) {
-        const struct shelf_key *k = &hunt->shelf.keys[i];
+        violation(hunt, "the shard reports a suspect tail without cause", open);
+    hunt->suspects += store_suspect(runner->store);
+    for (uint32_t i = 0; i < ORACLE_KEYS; i++) {
+        const struct oracle_key *k = &hunt->oracle.keys[i];
         struct store_read read = {.collection = k->key.collection,
                                   .partition = k->key.partition,
                                   .hash = k->key.hash,
                                   .key = k->key.key,
                                   .key_len = k->key.key_len};
-        if (k->count == 0 || store_map(life->store) == NULL) {
+        if (k->count == 0 || store_map(runner->store) == NULL) {
             if (k->acknowledged > 0)
-                violation(hunt, "the map is gone", i);
+                violation(hunt, "the cluster map was lost", i);
             continue;
         }
-        if (!life_read(life, &read)) {
-            violation(hunt, "a read doesn't end", i);
+        if (!runner_read(runner, &read)) {
+            violation(hunt, "a read did not complete", i);
             return false;
         }
-        const char *wrong = shelf_judge(&hunt->shelf, i, &read);
-        if (hunt->tells)
-            shelf_told(&hunt->shelf, i, &read);
-        store_read_end(life->store, &read);
+        const char *wrong = oracle_check(&hunt->oracle, i, &read);
+        if (hunt->reads_acknowledge)
+            oracle_observed(&hunt->oracle, i, &read);
+        store_read_end(runner->store, &read);
         if (wrong != NULL)
             violation(hunt, wrong, i);
     }
     return true;
 }
 
-static void image_judge(struct hunt *hunt, const struct image *image, bool may_suspect)
+static void image_check(struct hunt *hunt, const struct image *image, bool may_suspect)
 {
-    struct life life;
-    life_start(&life, &hunt->options, image, true, 1);
-    life.tell = hunt->replay;
-    life_recover(&life);
-    store_judge(hunt, &life, may_suspect);
-    life_fini(&life);
+    struct runner runner;
+    runner_start(&runner, &hunt->options, image, true, 1);
+    runner.verbose = hunt->replay;
+    runner_recover(&runner);
+    store_check(hunt, &runner, may_suspect);
+    runner_fini(&runner);
 }
 
-/* --- A recovery that is cut ------------------------------------------------------------------- */
+/* --- A power cut during recovery -------------------------------------------------------------- */
 
 struct twice {
     struct hunt *hunt;
-    struct kho_random dice;
+    struct kho_random rng;
     bool may_suspect;
 };
 
-static bool twice_moment(struct life *life, void *argument)
+static bool twice_moment(struct runner *runner, void *argument)
 {
     struct twice *twice = argument;
     struct hunt *hunt = twice->hunt;
-    if (kho_random_next(&twice->dice) % 4 != 0)
+    if (kho_random_next(&twice->rng) % 4 != 0)
         return true;
     struct image image = {0};
-    image_copy(&image, &life->disk.stable);
-    uint64_t share = kho_random_next(&twice->dice) % 5;
-    for (uint32_t i = 0; i < life->disk.count; i++)
-        if (kho_random_next(&twice->dice) % 4 < share)
-            disk_apply(&life->disk.pending[i], &image);
+    image_copy(&image, &runner->disk.stable);
+    uint64_t share = kho_random_next(&twice->rng) % 5;
+    for (uint32_t i = 0; i < runner->disk.count; i++)
+        if (kho_random_next(&twice->rng) % 4 < share)
+            disk_apply(&runner->disk.pending[i], &image);
     hunt->tries++;
     hunt->twice++;
     if (state_new(hunt, image_hash(&image)))
-        image_judge(hunt, &image, twice->may_suspect);
+        image_check(hunt, &image, twice->may_suspect);
     image_clear(&image);
     return true;
 }
 
 static void cut_twice(struct hunt *hunt, const struct image *image, bool may_suspect, uint64_t seed)
 {
-    struct life life;
+    struct runner runner;
     struct twice twice = {.hunt = hunt, .may_suspect = may_suspect};
-    kho_random_init(&twice.dice, seed);
-    life_start(&life, &hunt->options, image, false, seed);
-    life.moment = twice_moment;
-    life.argument = &twice;
-    life_recover(&life);
-    life_fini(&life);
+    kho_random_init(&twice.rng, seed);
+    runner_start(&runner, &hunt->options, image, false, seed);
+    runner.moment = twice_moment;
+    runner.argument = &twice;
+    runner_recover(&runner);
+    runner_fini(&runner);
 }
 
-/* --- The shard lives on ----------------------------------------------------------------------- */
+/* --- Writes after recovery -------------------------------------------------------------------- */
 
-/* After the recovery another record is written and acknowledged; at the next start it is there,
- * too, and nothing behind it revives. */
-static void live_on(struct hunt *hunt, const struct image *image, bool may_suspect)
+/* Recovers the image and writes one more record. After the next start, that record must be present
+ * too, and no stale data after it in the log may reappear. */
+static void write_after_recovery(struct hunt *hunt, const struct image *image, bool may_suspect)
 {
-    struct life life;
+    struct runner runner;
     struct image later = {0};
-    struct shelf_key spare = hunt->shelf.keys[SPARE];
-    uint64_t acknowledged = hunt->shelf.acknowledged, counter = hunt->shelf.counter;
+    struct oracle_key extra = hunt->oracle.keys[EXTRA_KEY];
+    uint64_t acknowledged = hunt->oracle.acknowledged, counter = hunt->oracle.counter;
     struct shard_options options = hunt->options;
     options.compact_rate = 1ull << 30;
-    life_start(&life, &options, image, true, 1);
-    life_recover(&life);
-    if (store_phase(life.store) == STORE_READY && store_map(life.store) != NULL) {
-        life_run(&life);
-        hunt->second_lives++;
-        if (!shelf_put(&hunt->shelf, life.store, life.now, SPARE, 700))
-            violation(hunt, "a shard that was recovered takes no write", 0);
-        life_run(&life);
-        if (!shelf_acknowledge_key(&hunt->shelf, life.store, SPARE))
-            violation(hunt, "a shard that was recovered acknowledges nothing", 0);
+    runner_start(&runner, &options, image, true, 1);
+    runner_recover(&runner);
+    if (store_phase(runner.store) == STORE_READY && store_map(runner.store) != NULL) {
+        runner_run(&runner);
+        hunt->writes_after_recovery++;
+        if (!oracle_put(&hunt->oracle, runner.store, runner.now, EXTRA_KEY, 700))
+            violation(hunt, "the recovered shard rejected a write", 0);
+        runner_run(&runner);
+        if (!oracle_acknowledge_key(&hunt->oracle, runner.store, EXTRA_KEY))
+            violation(hunt, "the recovered shard did not acknowledge a write", 0);
         for (uint32_t i = 0; i < 4; i++)
-            life_pass(&life, 20);
-        image_copy(&later, &life.disk.seen);
+            runner_advance(&runner, 20);
+        image_copy(&later, &runner.disk.seen);
     }
-    life_fini(&life);
+    runner_fini(&runner);
     if (later.entry_count > 0)
-        image_judge(hunt, &later, may_suspect);
+        image_check(hunt, &later, may_suspect);
     image_clear(&later);
-    hunt->shelf.keys[SPARE] = spare;
-    hunt->shelf.acknowledged = acknowledged;
-    hunt->shelf.counter = counter;
+    hunt->oracle.keys[EXTRA_KEY] = extra;
+    hunt->oracle.acknowledged = acknowledged;
+    hunt->oracle.counter = counter;
 }
 
 /* --- The process is killed, then the power fails ---------------------------------------------- */
 
 static void kill_and_cut(struct hunt *hunt, const struct disk *disk)
 {
-    struct kho_random dice;
+    struct kho_random rng;
     struct disk killed;
-    struct life life;
+    struct runner runner;
     struct image image = {0};
-    uint32_t before[SHELF_KEYS];
-    for (uint32_t i = 0; i < SHELF_KEYS; i++)
-        before[i] = hunt->shelf.keys[i].acknowledged;
-    kho_random_init(&dice, hunt->seed * 65537 + hunt->at.round * 257 + hunt->at.moment);
-    disk_killed(&killed, disk, &dice);
-    life_start_on(&life, &hunt->options, &killed, 1);
-    life.tell = hunt->replay;
-    life_recover(&life);
-    hunt->tells = true;
-    bool serves = store_judge(hunt, &life, false);
-    hunt->tells = false;
-    image_copy(&image, &life.disk.stable);
-    life_fini(&life);
+    uint32_t before[ORACLE_KEYS];
+    for (uint32_t i = 0; i < ORACLE_KEYS; i++)
+        before[i] = hunt->oracle.keys[i].acknowledged;
+    kho_random_init(&rng, hunt->seed * 65537 + hunt->at.round * 257 + hunt->at.moment);
+    disk_killed(&killed, disk, &rng);
+    runner_start_on(&runner, &hunt->options, &killed, 1);
+    runner.verbose = hunt->replay;
+    runner_recover(&runner);
+    hunt->reads_acknowledge = true;
+    bool serves = store_check(hunt, &runner, false);
+    hunt->reads_acknowledge = false;
+    image_copy(&image, &runner.disk.stable);
+    runner_fini(&runner);
     hunt->kills++;
     if (serves)
-        image_judge(hunt, &image, false);
+        image_check(hunt, &image, false);
     image_clear(&image);
-    for (uint32_t i = 0; i < SHELF_KEYS; i++)
-        hunt->shelf.keys[i].acknowledged = before[i];
+    for (uint32_t i = 0; i < ORACLE_KEYS; i++)
+        hunt->oracle.keys[i].acknowledged = before[i];
 }
 
 /* --- Moments ---------------------------------------------------------------------------------- */
@@ -347,7 +349,7 @@ static void state_try(struct hunt *hunt, struct items *items, const struct disk 
     uint64_t seed =
         hunt->seed * 1000003 + hunt->at.round * 7919 + hunt->at.moment * 31 + hunt->at.grain;
     choose(items, hunt->at.choice, seed);
-    bool may_suspect = headless(items, disk);
+    bool may_suspect = header_lost(items, disk);
     image_copy(&image, &disk->stable);
     for (uint32_t i = 0; i < items->count; i++)
         for (uint32_t u = 0; items->chosen[i] && u < items->at[i].count; u++)
@@ -355,18 +357,18 @@ static void state_try(struct hunt *hunt, struct items *items, const struct disk 
     uint64_t hash = image_hash(&image);
     hunt->tries++;
     if (state_new(hunt, hash)) {
-        image_judge(hunt, &image, may_suspect);
+        image_check(hunt, &image, may_suspect);
         if (hash % TWICE_EVERY == 0)
             cut_twice(hunt, &image, may_suspect, hash);
         if (hash / TWICE_EVERY % SECOND_EVERY == 0)
-            live_on(hunt, &image, may_suspect);
+            write_after_recovery(hunt, &image, may_suspect);
     }
     image_clear(&image);
 }
 
-static void musts_try(struct hunt *hunt, struct items *items, const struct disk *disk)
+static void mandatory_try(struct hunt *hunt, struct items *items, const struct disk *disk)
 {
-    for (uint64_t i = 0; i < musts(items->count); i++) {
+    for (uint64_t i = 0; i < mandatory(items->count); i++) {
         hunt->at.choice = i;
         state_try(hunt, items, disk);
     }
@@ -376,7 +378,7 @@ static void moment_try(struct hunt *hunt, const struct disk *disk)
 {
     struct items items = {0};
     uint32_t fine = 0;
-    bool settled = false; /* what must be tried was */
+    bool settled = false; /* the mandatory choices have been tried */
     if (hunt->replay || hunt->moments % KILL_EVERY == 1)
         kill_and_cut(hunt, disk);
     for (uint32_t grain = 0; grain < 2; grain++) {
@@ -384,7 +386,7 @@ static void moment_try(struct hunt *hunt, const struct disk *disk)
         if (grain == 1 && items.count == fine && settled)
             break;
         fine = items.count;
-        uint64_t all = choices(&items), must = musts(items.count), others = all - must;
+        uint64_t all = choices(&items), must = mandatory(items.count), others = all - must;
         uint64_t tried =
             grain == 0 ? hunt->budget - hunt->budget / 2 : kho_max(hunt->budget / 2, 1);
         tried = kho_min(others, tried);
@@ -396,9 +398,9 @@ static void moment_try(struct hunt *hunt, const struct disk *disk)
                 state_try(hunt, &items, disk);
             continue;
         }
-        /* Prefixes of the larger items are among those of the smaller ones. */
-        if (!settled && (grain == 1 || items.count <= SOME)) {
-            musts_try(hunt, &items, disk);
+        /* The prefixes with the 4 KiB grain are a subset of those with the 512-byte grain. */
+        if (!settled && (grain == 1 || items.count <= SAMPLE_MAX)) {
+            mandatory_try(hunt, &items, disk);
             settled = true;
         }
         uint64_t skew = hunt->at.moment * 0x9E3779B97F4A7C15u % others;
@@ -411,87 +413,88 @@ static void moment_try(struct hunt *hunt, const struct disk *disk)
     free(items.chosen);
 }
 
-static bool hunt_moment(struct life *life, void *argument)
+static bool hunt_moment(struct runner *runner, void *argument)
 {
     struct hunt *hunt = argument;
     if (!hunt->open)
         return true;
     hunt->at.moment++;
-    uint32_t units = life->disk.count;
-    hunt->musts += hunt->dry ? musts(units <= SOME ? units : units / 8) : 0;
+    uint32_t units = runner->disk.count;
+    hunt->mandatory += hunt->dry ? mandatory(units <= SAMPLE_MAX ? units : units / 8) : 0;
     if (hunt->dry || (hunt->replay && hunt->at.moment != hunt->only.moment) ||
         (!hunt->replay && (hunt->at.moment + hunt->at.round) % hunt->every != 0))
         return true;
     hunt->moments++;
-    moment_try(hunt, &life->disk);
+    moment_try(hunt, &runner->disk);
     return hunt->distinct < hunt->wanted && !hunt->replay;
 }
 
-static void round_tell(struct hunt *hunt, hunt_tell *tell)
+static void round_run(struct hunt *hunt, hunt_story_fn *body)
 {
-    struct life life;
+    struct runner runner;
     struct image nothing = {0};
-    struct kho_random dice;
+    struct kho_random rng;
     uint64_t seed = hunt->seed * 65537 + hunt->at.round;
-    /* In some rounds what comes later overtakes one kind of op. */
-    static const uint8_t slow[] = {0, PURPOSE_FOOTER, PURPOSE_REPLACE, PURPOSE_MAKE,
+    /* In some rounds one kind of op is slow, so that later ops overtake it. */
+    static const uint8_t slow[] = {0, PURPOSE_FOOTER, PURPOSE_ATOMIC_FILE, PURPOSE_PREALLOC,
                                    PURPOSE_COMMIT};
     hunt->at.moment = 0;
     hunt->open = false;
-    shelf_fini(&hunt->shelf);
-    shelf_init(&hunt->shelf);
-    life_options(&hunt->options, hunt->at.round % 2 == 0 ? 512 : 4096,
-                 hunt->at.round / 2 % 2 == 0 ? 3 : 1);
-    kho_random_init(&dice, seed);
-    life_start(&life, &hunt->options, &nothing, false, seed);
-    life.disk.lies = hunt->lies;
-    life.slow = slow[hunt->at.round / 4 % KHO_COUNT_OF(slow)];
-    life.shelf = &hunt->shelf;
-    life.moment = hunt_moment;
-    life.argument = hunt;
-    tell(hunt, &life, &dice);
-    life_fini(&life);
+    oracle_fini(&hunt->oracle);
+    oracle_init(&hunt->oracle);
+    runner_options(&hunt->options, hunt->at.round % 2 == 0 ? 512 : 4096,
+                   hunt->at.round / 2 % 2 == 0 ? 3 : 1);
+    kho_random_init(&rng, seed);
+    runner_start(&runner, &hunt->options, &nothing, false, seed);
+    runner.disk.lies = hunt->lies;
+    runner.slow = slow[hunt->at.round / 4 % KHO_COUNT_OF(slow)];
+    runner.oracle = &hunt->oracle;
+    runner.moment = hunt_moment;
+    runner.argument = hunt;
+    body(hunt, &runner, &rng);
+    runner_fini(&runner);
 }
 
-void hunt_run(struct hunt *hunt, hunt_tell *tell)
+void hunt_run(struct hunt *hunt, hunt_story_fn *body)
 {
-    shelf_init(&hunt->shelf);
-    hunt->known_room = 1 << 16;
-    while (hunt->known_room < hunt->wanted * 4)
-        hunt->known_room *= 2;
-    hunt->known = calloc(hunt->known_room, sizeof *hunt->known);
-    hunt->levels = calloc(hunt->known_room, sizeof *hunt->levels);
+    oracle_init(&hunt->oracle);
+    hunt->known_capacity = 1 << 16;
+    while (hunt->known_capacity < hunt->wanted * 4)
+        hunt->known_capacity *= 2;
+    hunt->known = calloc(hunt->known_capacity, sizeof *hunt->known);
+    hunt->levels = calloc(hunt->known_capacity, sizeof *hunt->levels);
     KHO_ASSERT(hunt->known != NULL && hunt->levels != NULL);
     if (hunt->replay) {
         hunt->at.round = hunt->only.round;
-        round_tell(hunt, tell);
+        round_run(hunt, body);
         return;
     }
-    uint32_t barren = 0;
+    uint32_t idle_rounds = 0;
     for (uint64_t round = 0; round < ROUNDS_MAX && hunt->distinct < hunt->wanted; round++) {
         uint64_t before = hunt->distinct;
         hunt->at = (struct hunt_id){.round = round};
         hunt->dry = true;
-        hunt->musts = 0;
-        round_tell(hunt, tell);
-        /* Each setting gets a share, each moment of it another. */
+        hunt->mandatory = 0;
+        round_run(hunt, body);
+        /* Divide the remaining states among the settings, and then among the moments of this
+         * round. */
         uint64_t rounds = round < SETTINGS ? SETTINGS - round : 1;
         uint64_t moments = kho_max(hunt->at.moment, 1);
         uint64_t tries = kho_max((hunt->wanted - hunt->distinct) * 2 / rounds, 1);
-        uint64_t least = hunt->musts / moments + 4;
+        uint64_t least = hunt->mandatory / moments + 4;
         hunt->budget = kho_max(tries / moments, least) - least + 4;
         hunt->every = kho_min(kho_max(least * moments / tries, 1), moments);
         hunt->dry = false;
-        round_tell(hunt, tell);
-        barren = hunt->distinct == before ? barren + 1 : 0;
-        if (barren == BARREN_MAX)
+        round_run(hunt, body);
+        idle_rounds = hunt->distinct == before ? idle_rounds + 1 : 0;
+        if (idle_rounds == IDLE_ROUNDS_MAX)
             break;
     }
 }
 
 void hunt_fini(struct hunt *hunt)
 {
-    shelf_fini(&hunt->shelf);
+    oracle_fini(&hunt->oracle);
     free(hunt->known);
     free(hunt->levels);
 }

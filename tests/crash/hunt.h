@@ -1,21 +1,22 @@
-/* hunt.h: what the cuts of a story leave, each state recovered by the code that ships and looked
- * at.
+/* hunt.h: enumerates the disk states that power cuts can leave during a story, recovers each with
+ * the production code, and checks the result.
  *
- * At each moment of a story the pending units (disk.h) are grouped to items, sectors by 512 bytes
- * or by 4 KiB, and each choice of items is a state. Always tried are all that had ended, and all
- * prefixes (by 4 KiB where more than 256 units are pending), nothing and everything among them. Of
- * the others as many as there is time for: all subsets where they are few, else single omissions,
- * single survivors, subsets of the names alone, and random ones. A process that is killed is among
- * them: everything that had ended, and a subset of what was under way.
+ * A moment is a point of the story at which the power may fail. At each moment, the pending units
+ * (see disk.h) are grouped into items, with a grain of 512 bytes or 4 KiB for sectors. Each choice
+ * of surviving items is a state. Some choices are mandatory: all completed items, and every prefix
+ * from none to all (with the 4 KiB grain if more than 256 units are pending). Other choices are
+ * tried as the budget allows: all subsets if there are few items, otherwise single omissions,
+ * single survivors, subsets of the names, and random subsets. The states include those of a killed
+ * process: everything that had completed, and a subset of what was in flight.
  *
- * Now and then the process is killed only, and what the next one has answered must be there after a
- * cut that takes all that isn't stable (R1).
+ * At some moments only the process is killed. Whatever the next process returns to a reader must
+ * then survive a power cut that loses everything that is not stable (R1).
  *
- * A state's id, ROUND:MOMENT:GRAIN:CHOICE, makes it again. */
+ * A state can be reproduced from its id, ROUND:MOMENT:GRAIN:CHOICE. */
 #ifndef KHO_TESTS_CRASH_HUNT_H
 #define KHO_TESTS_CRASH_HUNT_H
 
-#include "tests/crash/life.h"
+#include "tests/crash/runner.h"
 
 struct hunt_id {
     uint64_t round, moment, choice;
@@ -25,33 +26,34 @@ struct hunt_id {
 struct hunt {
     const char *story;
     uint64_t seed;
-    uint64_t wanted; /* distinct states */
-    bool lies;       /* the disk says now and then that something is stable which isn't */
+    uint64_t wanted; /* number of distinct states to try */
+    bool lies;       /* the disk sometimes reports data as stable that is not */
     bool replay;
-    struct hunt_id only; /* replay: that one */
+    struct hunt_id only; /* the state to replay */
 
-    /* Of the round. */
-    bool open;  /* moments count */
-    bool tells; /* what a store answers counts as acknowledged from then on */
-    bool dry;   /* they are only counted */
-    struct shelf shelf;
+    /* The state of the current round. */
+    bool open;              /* power cuts are enabled */
+    bool reads_acknowledge; /* whatever a read returns counts as acknowledged from then on */
+    bool dry;               /* moments are counted but not tested */
+    struct oracle oracle;
     struct shard_options options;
     struct hunt_id at;
-    uint64_t musts;  /* choices that its moments have to try, if all are cut */
-    uint64_t budget; /* others tried at a moment… */
-    uint64_t every;  /* …of which each so manieth is cut */
+    uint64_t mandatory; /* mandatory choices of all moments of the round */
+    uint64_t budget;    /* optional choices to try per moment */
+    uint64_t every;     /* one moment in this many is tested */
 
-    uint64_t *known; /* hashes of states, open addressing; 0: free */
+    uint64_t *known; /* hash table of state hashes, with open addressing; 0 is a free slot */
     uint64_t *levels;
-    uint64_t known_room;
+    uint64_t known_capacity;
 
-    uint64_t moments, tries, distinct, suspects, recoveries, twice, second_lives, kills, violations;
-    uint64_t most; /* choices at one moment */
+    uint64_t moments, tries, distinct, suspects, recoveries, twice, writes_after_recovery, kills,
+        violations;
+    uint64_t most; /* the largest number of choices at one moment */
 };
 
-typedef void hunt_tell(struct hunt *hunt, struct life *life, struct kho_random *dice);
-/* Tells the story in rounds until enough states were tried, or rounds bring nothing new. */
-void hunt_run(struct hunt *hunt, hunt_tell *tell);
+typedef void hunt_story_fn(struct hunt *hunt, struct runner *runner, struct kho_random *rng);
+/* Runs the story in rounds until enough states have been tried or the rounds find no new state. */
+void hunt_run(struct hunt *hunt, hunt_story_fn *body);
 void hunt_fini(struct hunt *hunt);
 
 #endif

@@ -1,4 +1,4 @@
-/* image.c: folders that share pages (image.h). */
+/* image.c: copy-on-write snapshots of a directory (see image.h). */
 #include "tests/crash/image.h"
 
 #include <xxhash.h>
@@ -22,7 +22,7 @@ static void file_release(struct image_file *file)
     free(file);
 }
 
-/* The file, this image's own. */
+/* Returns the file for writing, after copying it if another image shares it. */
 static struct image_file *file_own(struct image *image, uint16_t at)
 {
     struct image_file *file = image->files[at];

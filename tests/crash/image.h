@@ -1,8 +1,8 @@
-/* image.h: a folder with its files as a value: copied in microseconds, since copies share what
- * neither has changed.
+/* image.h: an in-memory snapshot of a directory and its files. Images are copy-on-write, so a copy
+ * takes microseconds.
  *
- * Files have numbers of their own, so that bytes and names can be told apart: a file may have
- * either without the other. Pages that were never written with anything but zeros aren't there. */
+ * Files have numbers, like inodes, so that a file's data and its name can survive independently.
+ * Pages that have only ever held zeros are not allocated. */
 #ifndef KHO_TESTS_CRASH_IMAGE_H
 #define KHO_TESTS_CRASH_IMAGE_H
 
@@ -11,7 +11,7 @@
 enum {
     IMAGE_SECTOR = 512,
     IMAGE_PAGE = 4096,
-    IMAGE_PAGES = 272, /* a file: one segment of the least size, or a manifest */
+    IMAGE_PAGES = 272, /* per file: enough for a segment of the minimum size, or a manifest */
     IMAGE_FILES = 48,
     IMAGE_ENTRIES = 48
 };
@@ -24,7 +24,7 @@ struct image_page {
 struct image_file {
     uint32_t refs;
     uint64_t size;
-    uint64_t sum; /* over the hashes of its sectors */
+    uint64_t sum; /* sum of the hashes of its sectors */
     struct image_page *pages[IMAGE_PAGES];
 };
 
@@ -39,27 +39,27 @@ struct image {
     uint32_t entry_count;
 };
 
-/* *to is zeroed or an image, which is dropped. */
+/* Copies an image. `to` must be zeroed or hold an image, which is released. */
 void image_copy(struct image *to, const struct image *from);
 void image_clear(struct image *image);
-/* Names and bytes of all that has a name. */
+/* Returns a hash of the names and contents of all files that have a name. */
 uint64_t image_hash(const struct image *image);
 
-/* An empty file without a name; there was none of that number. */
+/* Creates an empty file without a name. The file number must be unused. */
 void image_file_make(struct image *image, uint16_t file);
 void image_file_drop(struct image *image, uint16_t file);
 void image_sector_write(struct image *image, uint16_t file, uint32_t sector, const uint8_t *bytes);
 bool image_sector_equal(const struct image *image, uint16_t file, uint32_t sector,
                         const uint8_t *bytes);
 void image_resize(struct image *image, uint16_t file, uint64_t size);
-/* Bytes read: fewer at the end of the file. */
+/* Returns the number of bytes read, which is less than `len` at the end of the file. */
 uint32_t image_read(const struct image *image, uint16_t file, uint64_t offset, uint8_t *to,
                     uint32_t len);
 
 struct image_entry *image_find(struct image *image, const struct file_name *name);
 void image_link(struct image *image, const struct file_name *name, uint16_t file);
 void image_unlink(struct image *image, const struct file_name *name);
-/* Nothing happens where `from` isn't there. */
+/* Renames a file. Does nothing if `from` does not exist. */
 void image_rename(struct image *image, const struct file_name *from, const struct file_name *to);
 
 #endif

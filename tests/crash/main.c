@@ -1,15 +1,16 @@
-/* main.c: cuts the power at every moment of the stories, and looks at what each cut could leave.
+/* main.c: kho-crash-states cuts the power at every moment of each story, and checks the states that
+ * the cut could leave.
  *
- *   kho-crash-states                  all stories, 1,020,000 distinct states
- *   kho-crash-states --story NAME     one of them
- *   kho-crash-states --states N       so many distinct states a story
- *   kho-crash-states --seed S         other lives
- *   kho-crash-states --lies           the disk lies now and then: each story must find violations
- *   kho-crash-states --replay ID      one state, with what the store says of it
- *   kho-crash-states --json FILE      the table as rows
+ *   kho-crash-states                  run all stories: 1,020,000 distinct states
+ *   kho-crash-states --story NAME     run one story
+ *   kho-crash-states --states N       try N distinct states per story
+ *   kho-crash-states --seed S         use another random seed
+ *   kho-crash-states --lies           the disk ignores some syncs; every story must detect that
+ *   kho-crash-states --replay ID      check one state and print the store's events
+ *   kho-crash-states --json FILE      also write the table as JSON lines
  *
- * Exit 0: no violation, and each story reached its number of states; with --lies: violations
- * in each story, which shows that they can be found. */
+ * The exit code is 0 if there was no violation and every story reached its number of states. With
+ * --lies, it is 0 if every story found violations, which shows that the checks work. */
 #include "tests/crash/stories.h"
 
 #include <getopt.h>
@@ -106,13 +107,13 @@ static bool run(const struct story *story, FILE *json, struct hunt *sum)
     hunt->replay = options.replay;
     hunt->only = options.only;
     double from = seconds();
-    hunt_run(hunt, story->tell);
+    hunt_run(hunt, story->body);
     bool few =
         options.replay ? hunt->tries == 0 : hunt->distinct < options.states || hunt->kills == 0;
-    printf("%-10s %8llu %9llu %9llu %9llu %8llu %8llu %8llu %8llu %5llu %7.1f%s\n", story->name,
+    printf("%-10s %8llu %9llu %9llu %9llu %9llu %8llu %8llu %8llu %5llu %7.1f%s\n", story->name,
            (unsigned long long)hunt->moments, (unsigned long long)hunt->tries,
            (unsigned long long)hunt->distinct, (unsigned long long)hunt->recoveries,
-           (unsigned long long)hunt->twice, (unsigned long long)hunt->second_lives,
+           (unsigned long long)hunt->twice, (unsigned long long)hunt->writes_after_recovery,
            (unsigned long long)hunt->kills, (unsigned long long)hunt->suspects,
            (unsigned long long)hunt->violations, seconds() - from, few ? "  too few states" : "");
     fflush(stdout);
@@ -139,11 +140,11 @@ int main(int argc, char **argv)
         perror(options.json);
         return 2;
     }
-    /* A start's buffers are used again by the next one, not given back to the system each time. */
+    /* Keep freed buffers in the process, so that the next start of a store reuses them. */
     mallopt(M_MMAP_THRESHOLD, 1 << 30);
     mallopt(M_TRIM_THRESHOLD, 1 << 30);
-    printf("%-10s %8s %9s %9s %9s %8s %8s %8s %8s %5s %7s\n", "story", "moments", "tries",
-           "distinct", "recovered", "cut anew", "lived on", "killed", "suspect", "wrong", "CPU s");
+    printf("%-10s %8s %9s %9s %9s %9s %8s %8s %8s %5s %7s\n", "story", "moments", "tries",
+           "distinct", "recovered", "cut twice", "wrote", "killed", "suspect", "wrong", "CPU s");
     for (uint32_t i = 0; i < STORIES; i++) {
         if (options.story != NULL && strcmp(options.story, stories[i].name) != 0)
             continue;

@@ -1,214 +1,215 @@
-/* stories.c: create, append, seal, checkpoint, compact, recycle.
+/* stories.c: the stories create, append, seal, checkpoint, compact and recycle.
  *
- * Each tells the way to what it is about with the hunt closed, opens it, and makes sure that what
- * it is about did happen. */
+ * Each story prepares the store with power cuts disabled, enables them, and finally asserts that
+ * the operation under test did happen. */
 #include "tests/crash/stories.h"
 
 #include "node/store/store_internal.h"
 
 #include <assert.h>
 
-enum { KEYS = SHELF_KEYS - 1, BIG = 60000 };
+enum { KEYS = ORACLE_KEYS - 1, BIG = 60000 };
 
-static uint32_t below(struct kho_random *dice, uint32_t bound)
+static uint32_t below(struct kho_random *rng, uint32_t bound)
 {
-    return (uint32_t)(kho_random_next(dice) % bound);
+    return (uint32_t)(kho_random_next(rng) % bound);
 }
 
-static void put(struct hunt *hunt, struct life *life, uint32_t key, uint32_t len)
+static void put(struct hunt *hunt, struct runner *runner, uint32_t key, uint32_t len)
 {
-    for (uint32_t i = 0; i < 1000 && !life->over; i++) {
-        if (shelf_put(&hunt->shelf, life->store, life->now, key, len))
+    for (uint32_t i = 0; i < 1000 && !runner->over; i++) {
+        if (oracle_put(&hunt->oracle, runner->store, runner->now, key, len))
             return;
-        life_run(life);
-        life_pass(life, 1);
+        runner_run(runner);
+        runner_advance(runner, 1);
     }
-    KHO_ASSERT(life->over);
+    KHO_ASSERT(runner->over);
 }
 
-static uint32_t small(struct kho_random *dice)
+static uint32_t small(struct kho_random *rng)
 {
-    uint32_t kind = below(dice, 8);
+    uint32_t kind = below(rng, 8);
     if (kind == 0)
         return RIG_TOMBSTONE;
-    return kind == 1 ? 1500 + below(dice, 3000) : 10 + below(dice, 600);
+    return kind == 1 ? 1500 + below(rng, 3000) : 10 + below(rng, 600);
 }
 
-/* A few small records, of which some may still be on their way at the end. */
-static void burst(struct hunt *hunt, struct life *life, struct kho_random *dice)
+/* Writes a few small records. Some may still be in flight on return. */
+static void burst(struct hunt *hunt, struct runner *runner, struct kho_random *rng)
 {
-    uint32_t count = 1 + below(dice, 3);
-    for (uint32_t i = 0; i < count && !life->over; i++)
-        put(hunt, life, below(dice, KEYS), small(dice));
-    for (uint32_t i = below(dice, 4); i > 0 && !life->over; i--)
-        life_step(life);
+    uint32_t count = 1 + below(rng, 3);
+    for (uint32_t i = 0; i < count && !runner->over; i++)
+        put(hunt, runner, below(rng, KEYS), small(rng));
+    for (uint32_t i = below(rng, 4); i > 0 && !runner->over; i--)
+        runner_step(runner);
 }
 
-static void begin(struct life *life)
+static void begin(struct runner *runner)
 {
-    life_run(life);
-    life_map(life, 1);
-    life_run(life);
+    runner_run(runner);
+    runner_map(runner, 1);
+    runner_run(runner);
 }
 
-static uint64_t stat_of(const struct life *life, enum wire_stat stat)
+static uint64_t stat_of(const struct runner *runner, enum wire_stat stat)
 {
     uint64_t stats[STAT_COUNT] = {0};
-    store_stats(life->store, stats);
+    store_stats(runner->store, stats);
     return stats[stat];
 }
 
-/* --- An empty folder -------------------------------------------------------------------------- */
+/* --- An empty directory ----------------------------------------------------------------------- */
 
-static void create(struct hunt *hunt, struct life *life, struct kho_random *dice)
+static void create(struct hunt *hunt, struct runner *runner, struct kho_random *rng)
 {
     hunt->open = true;
-    begin(life);
+    begin(runner);
     for (uint32_t i = 0; i < 3; i++)
-        burst(hunt, life, dice);
-    life_run(life);
-    life_pass(life, 60);
-    life_restart(life);
-    KHO_ASSERT(life->over || hunt->shelf.acknowledged > 0);
+        burst(hunt, runner, rng);
+    runner_run(runner);
+    runner_advance(runner, 60);
+    runner_restart(runner);
+    KHO_ASSERT(runner->over || hunt->oracle.acknowledged > 0);
 }
 
 /* --- Commits ---------------------------------------------------------------------------------- */
 
-static void append(struct hunt *hunt, struct life *life, struct kho_random *dice)
+static void append(struct hunt *hunt, struct runner *runner, struct kho_random *rng)
 {
-    begin(life);
+    begin(runner);
     for (uint32_t i = 0; i < KEYS; i += 2)
-        put(hunt, life, i, 50);
-    life_run(life);
+        put(hunt, runner, i, 50);
+    runner_run(runner);
     hunt->open = true;
-    uint64_t before = hunt->shelf.acknowledged;
-    for (uint32_t i = 0; i < 24 && !life->over; i++) {
-        burst(hunt, life, dice);
-        if (below(dice, 6) == 0)
-            life_pass(life, 60);
+    uint64_t before = hunt->oracle.acknowledged;
+    for (uint32_t i = 0; i < 24 && !runner->over; i++) {
+        burst(hunt, runner, rng);
+        if (below(rng, 6) == 0)
+            runner_advance(runner, 60);
     }
-    life_run(life);
-    KHO_ASSERT(life->over || hunt->shelf.acknowledged >= before + 24);
+    runner_run(runner);
+    KHO_ASSERT(runner->over || hunt->oracle.acknowledged >= before + 24);
 }
 
 /* --- From one segment to the next ------------------------------------------------------------- */
 
-static void fill(struct hunt *hunt, struct life *life, uint64_t position)
+static void fill(struct hunt *hunt, struct runner *runner, uint64_t position)
 {
-    for (uint32_t i = 0; life->store->log.position < position && !life->over; i++) {
-        put(hunt, life, i % 5, BIG);
-        life_run(life);
+    for (uint32_t i = 0; runner->store->log.position < position && !runner->over; i++) {
+        put(hunt, runner, i % 5, BIG);
+        runner_run(runner);
     }
 }
 
-static void seal(struct hunt *hunt, struct life *life, struct kho_random *dice)
+static void seal(struct hunt *hunt, struct runner *runner, struct kho_random *rng)
 {
-    begin(life);
-    put(hunt, life, 6, 300);
-    life_run(life);
-    fill(hunt, life, (1u << 20) - 160000);
-    uint32_t first = life->store->log.current;
+    begin(runner);
+    put(hunt, runner, 6, 300);
+    runner_run(runner);
+    fill(hunt, runner, (1u << 20) - 160000);
+    uint32_t first = runner->store->log.current;
     hunt->open = true;
-    for (uint32_t i = 0; i < 60 && !life->over && life->store->log.current == first; i++) {
-        burst(hunt, life, dice);
-        put(hunt, life, below(dice, KEYS), 4000 + below(dice, 8000));
+    for (uint32_t i = 0; i < 60 && !runner->over && runner->store->log.current == first; i++) {
+        burst(hunt, runner, rng);
+        put(hunt, runner, below(rng, KEYS), 4000 + below(rng, 8000));
     }
-    for (uint32_t i = 0; i < 6 && !life->over; i++)
-        burst(hunt, life, dice);
-    life_run(life);
-    KHO_ASSERT(life->over || life->store->log.current != first);
+    for (uint32_t i = 0; i < 6 && !runner->over; i++)
+        burst(hunt, runner, rng);
+    runner_run(runner);
+    KHO_ASSERT(runner->over || runner->store->log.current != first);
 }
 
 /* --- The manifest, the map, footers ----------------------------------------------------------- */
 
-static void checkpoint(struct hunt *hunt, struct life *life, struct kho_random *dice)
+static void checkpoint(struct hunt *hunt, struct runner *runner, struct kho_random *rng)
 {
     uint32_t footers = 0;
-    begin(life);
+    begin(runner);
     hunt->open = true;
-    for (uint64_t epoch = 2; epoch < 6 && !life->over; epoch++) {
-        for (uint32_t i = 0; i < 4 && !life->over; i++)
-            burst(hunt, life, dice);
-        if (!life->over)
-            life_map(life, epoch);
-        for (uint32_t i = 0; i < 2 && !life->over; i++)
-            burst(hunt, life, dice);
-        life_run(life);
-        footers += life->store->log.footer_bytes_landed > 0;
-        /* A start writes the manifest, and so does a stop. */
+    for (uint64_t epoch = 2; epoch < 6 && !runner->over; epoch++) {
+        for (uint32_t i = 0; i < 4 && !runner->over; i++)
+            burst(hunt, runner, rng);
+        if (!runner->over)
+            runner_map(runner, epoch);
+        for (uint32_t i = 0; i < 2 && !runner->over; i++)
+            burst(hunt, runner, rng);
+        runner_run(runner);
+        footers += runner->store->log.footer_bytes_written > 0;
+        /* Both starting and stopping write the manifest. */
         if (epoch % 2 == 1)
-            life_restart(life);
+            runner_restart(runner);
     }
-    KHO_ASSERT(life->over || footers > 0);
+    KHO_ASSERT(runner->over || footers > 0);
 }
 
-/* --- Dead bytes ------------------------------------------------------------------------------- */
+/* --- Compaction ------------------------------------------------------------------------------- */
 
-/* Segments most of which is dead; among it what still counts, deletes too. */
-static void overwrite(struct hunt *hunt, struct life *life, struct kho_random *dice)
+/* Writes segments that are mostly dead, with some live records and tombstones in between. */
+static void overwrite(struct hunt *hunt, struct runner *runner, struct kho_random *rng)
 {
-    begin(life);
-    for (uint32_t i = 0; i < 48 && !life->over; i++) {
+    begin(runner);
+    for (uint32_t i = 0; i < 48 && !runner->over; i++) {
         if (i < 20)
-            put(hunt, life, i, i % 5 == 4 ? RIG_TOMBSTONE : 200 + below(dice, 900));
-        put(hunt, life, i % 3, BIG);
-        life_run(life);
+            put(hunt, runner, i, i % 5 == 4 ? RIG_TOMBSTONE : 200 + below(rng, 900));
+        put(hunt, runner, i % 3, BIG);
+        runner_run(runner);
     }
 }
 
-static void compaction_on(struct life *life)
+static void compaction_on(struct runner *runner)
 {
-    life->options.compact_rate = 1ull << 30;
-    life->store->depot.options.compact_rate = life->options.compact_rate;
+    runner->options.compact_rate = 1ull << 30;
+    runner->store->shared.options.compact_rate = runner->options.compact_rate;
 }
 
-static void compact(struct hunt *hunt, struct life *life, struct kho_random *dice)
+static void compact(struct hunt *hunt, struct runner *runner, struct kho_random *rng)
 {
-    overwrite(hunt, life, dice);
-    compaction_on(life);
+    overwrite(hunt, runner, rng);
+    compaction_on(runner);
     hunt->open = true;
-    for (uint32_t i = 0; i < 100 && !life->over && stat_of(life, STAT_compacted_segments) < 2;
+    for (uint32_t i = 0; i < 100 && !runner->over && stat_of(runner, STAT_compacted_segments) < 2;
          i++) {
         if (i % 2 == 0)
-            burst(hunt, life, dice);
-        life_pass(life, 20);
+            burst(hunt, runner, rng);
+        runner_advance(runner, 20);
     }
-    for (uint32_t i = 0; i < 10 && !life->over; i++)
-        life_pass(life, 20);
-    KHO_ASSERT(life->over || stat_of(life, STAT_compacted_segments) >= 2);
+    for (uint32_t i = 0; i < 10 && !runner->over; i++)
+        runner_advance(runner, 20);
+    KHO_ASSERT(runner->over || stat_of(runner, STAT_compacted_segments) >= 2);
 }
 
-/* --- A retired file becomes a new segment ----------------------------------------------------- */
+/* --- A reclaimed file becomes a new segment --------------------------------------------------- */
 
-static void recycle(struct hunt *hunt, struct life *life, struct kho_random *dice)
+static void recycle(struct hunt *hunt, struct runner *runner, struct kho_random *rng)
 {
-    overwrite(hunt, life, dice);
-    compaction_on(life);
-    for (uint32_t i = 0; i < 200 && life->store->depot.kept == 0; i++)
-        life_pass(life, 20);
-    KHO_ASSERT(life->over || life->store->depot.kept != 0);
+    overwrite(hunt, runner, rng);
+    compaction_on(runner);
+    for (uint32_t i = 0; i < 200 && runner->store->shared.kept == 0; i++)
+        runner_advance(runner, 20);
+    KHO_ASSERT(runner->over || runner->store->shared.kept != 0);
     hunt->open = true;
-    uint64_t recycled = stat_of(life, STAT_recycled_segments);
-    for (uint32_t i = 0; !life->over && stat_of(life, STAT_recycled_segments) == recycled; i++) {
+    uint64_t recycled = stat_of(runner, STAT_recycled_segments);
+    for (uint32_t i = 0; !runner->over && stat_of(runner, STAT_recycled_segments) == recycled;
+         i++) {
         KHO_ASSERT(i < 100);
-        put(hunt, life, i % 3, BIG);
-        life_run(life);
+        put(hunt, runner, i % 3, BIG);
+        runner_run(runner);
     }
-    /* The log goes on in it. */
-    uint32_t before = life->over ? 0 : life->store->log.current;
+    /* Write until the log continues in the recycled file. */
+    uint32_t before = runner->over ? 0 : runner->store->log.current;
     hunt->open = false;
-    for (uint32_t i = 0; i < 40 && !life->over && life->store->log.current == before; i++) {
-        put(hunt, life, i % 3, BIG);
-        life_run(life);
+    for (uint32_t i = 0; i < 40 && !runner->over && runner->store->log.current == before; i++) {
+        put(hunt, runner, i % 3, BIG);
+        runner_run(runner);
     }
     hunt->open = true;
-    for (uint32_t i = 0; i < 10 && !life->over; i++)
-        burst(hunt, life, dice);
-    life_run(life);
+    for (uint32_t i = 0; i < 10 && !runner->over; i++)
+        burst(hunt, runner, rng);
+    runner_run(runner);
 }
 
 const struct story stories[] = {
     {"create", create},         {"append", append},   {"seal", seal},
     {"checkpoint", checkpoint}, {"compact", compact}, {"recycle", recycle},
 };
-static_assert(KHO_COUNT_OF(stories) == STORIES, "all of them");
+static_assert(KHO_COUNT_OF(stories) == STORIES, "STORIES must match the table");

@@ -1,4 +1,4 @@
-/* stories.h: lives of a shard whose every moment is cut. */
+/* stories.h: the workloads of a shard during which the power is cut. */
 #ifndef KHO_TESTS_CRASH_STORIES_H
 #define KHO_TESTS_CRASH_STORIES_H
 
@@ -6,7 +6,7 @@
 
 struct story {
     const char *name;
-    hunt_tell *tell;
+    hunt_story_fn *body;
 };
 
 extern const struct story stories[];

@@ -1,18 +1,18 @@
-/* main.c: tells each story with each failure, a process a run, and prints what came of it. Where a
- * story is in one process's memory, its runs split off from one that tells it, each where its
- * failure comes: none tells anew what was before.
+/* main.c: kho-failures runs every story with every failure, one process per run, and prints the
+ * results. If a story lives entirely in the memory of one process, it is executed once, and each
+ * run is forked at the point of its failure. This avoids repeating the part before the failure.
  *
- *   kho-failures                    all stories, all classes, each N, once and for ever
- *   kho-failures --story S --class C    some of them
- *   kho-failures --stride K         each K-th N only, from the first or from --first F on
- *   kho-failures --places           of allocations, one N of each place (a stack) that has any
- *   kho-failures --jobs N           so many runs at once
+ *   kho-failures                        all stories, all classes, every N, once and forever
+ *   kho-failures --story S --class C    only this story or class
+ *   kho-failures --stride K             only every K-th N, starting at 1 or at --first F
+ *   kho-failures --places               for allocations, one N per distinct call stack
+ *   kho-failures --jobs N               N runs in parallel
  *   kho-failures --story S --class C --at N [--for-ever]
- *                                   one run, with all it has to say
- *   kho-failures --list             stories and classes
- *   kho-failures --json FILE        the table as rows
+ *                                       one run, with its full output
+ *   kho-failures --list                 list the stories and classes
+ *   kho-failures --json FILE            also write the table as JSON
  *
- * Exit 0: no run broke a promise, each class fired. */
+ * The exit code is 0 if no run had a violation and every class was injected at least once. */
 #include "tests/failure/inject/classes.h"
 #include "tests/failure/report.h"
 #include "tests/failure/sites.h"
@@ -27,7 +27,7 @@
 enum { JOBS_MAX = 16, RUN_SECONDS = 240 };
 
 struct slot {
-    pid_t pid; /* 0: free */
+    pid_t pid; /* 0 if the slot is free */
     uint64_t n;
     struct failure_report *report;
 };
@@ -36,11 +36,11 @@ static struct {
     const char *story, *class, *json;
     uint64_t at, stride, first;
     uint32_t jobs;
-    bool for_ever, list, places;
+    bool forever, list, places;
 } options = {.stride = 1, .first = 1, .jobs = 1};
 
-static struct failure_sites *sites; /* of all runs */
-static struct failure_sites *calm;  /* of the story without a failure */
+static struct failure_sites *sites;          /* merged from all runs */
+static struct failure_sites *baseline_sites; /* from the current story's run without failures */
 static struct slot slots[JOBS_MAX];
 
 static void *shared(size_t size)
@@ -52,22 +52,22 @@ static void *shared(size_t size)
 
 /* --- A run ------------------------------------------------------------------------------------ */
 
-_Noreturn static void run(const struct told *told, const struct failure_class *class, uint64_t n,
-                          bool for_ever, struct failure_report *report)
+_Noreturn static void run(const struct story *story, const struct failure_class *class, uint64_t n,
+                          bool forever, struct failure_report *report)
 {
     bool alone = options.at != 0 || class == NULL;
     if (!alone && freopen("/dev/null", "w", stderr) == NULL)
         _exit(2);
     alarm(RUN_SECONDS);
-    failure_setup(class, n, for_ever, alone, report, class == NULL ? calm : sites);
-    told->tell();
+    failure_setup(class, n, forever, alone, report, class == NULL ? baseline_sites : sites);
+    story->body();
     failure_ended();
     fflush(NULL);
     _exit(0);
 }
 
-static void slot_start(struct slot *slot, const struct told *told,
-                       const struct failure_class *class, uint64_t n, bool for_ever)
+static void slot_start(struct slot *slot, const struct story *story,
+                       const struct failure_class *class, uint64_t n, bool forever)
 {
     memset(slot->report, 0, sizeof *slot->report);
     slot->n = n;
@@ -75,10 +75,10 @@ static void slot_start(struct slot *slot, const struct told *told,
     slot->pid = fork();
     KHO_ASSERT(slot->pid >= 0);
     if (slot->pid == 0)
-        run(told, class, n, for_ever, slot->report);
+        run(story, class, n, forever, slot->report);
 }
 
-/* What broke, in the report; true if nothing did. */
+/* Returns true if the run passed. Otherwise the report contains the violation. */
 static bool judge(struct failure_report *report, int state)
 {
     if (report->violation[0] == '\0' && !(WIFEXITED(state) && WEXITSTATUS(state) == 0))
@@ -86,15 +86,15 @@ static bool judge(struct failure_report *report, int state)
                  WIFSIGNALED(state) ? "killed by signal" : "exited with",
                  WIFSIGNALED(state) ? WTERMSIG(state) : WEXITSTATUS(state));
     else if (report->violation[0] == '\0' && !report->ended)
-        snprintf(report->violation, sizeof report->violation, "the story didn't end");
+        snprintf(report->violation, sizeof report->violation, "the story did not run to its end");
     return report->violation[0] == '\0';
 }
 
-/* The number was to fail something, and nothing failed. */
+/* Reports a violation if the run never reached the chance that was to fail. */
 static void no_chance(struct failure_report *report, uint64_t n)
 {
     if (report->fired == 0 && report->violation[0] == '\0')
-        snprintf(report->violation, sizeof report->violation, "chance %llu never came",
+        snprintf(report->violation, sizeof report->violation, "chance %llu was never reached",
                  (unsigned long long)n);
 }
 
@@ -104,9 +104,8 @@ static struct slot *slot_wait(int *ret_state)
     for (int i = 0; i < JOBS_MAX; i++)
         if (slots[i].pid == pid && pid > 0) {
             slots[i].pid = 0;
-            if (slots[i].report->folder[0] != '\0' &&
-                !failure_folder_remove(slots[i].report->folder))
-                fprintf(stderr, "kho-failures: %s stays behind\n", slots[i].report->folder);
+            if (slots[i].report->dir[0] != '\0' && !failure_remove_dir(slots[i].report->dir))
+                fprintf(stderr, "kho-failures: cannot remove %s\n", slots[i].report->dir);
             return &slots[i];
         }
     return NULL;
@@ -128,16 +127,17 @@ static int number_order(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
-/* An N of each place: its first one to fail once, its last one for ever. */
-static uint32_t places_of(const struct failure_class *class, bool for_ever,
-                          uint64_t numbers[FAILURE_SITES])
+/* Picks one N per allocation site: its first chance to fail once, or its last to fail forever.
+ * Returns how many distinct numbers there are. */
+static uint32_t site_chances(const struct failure_class *class, bool forever,
+                             uint64_t numbers[FAILURE_SITES])
 {
     uint32_t count = 0, kept = 0;
     for (uint32_t i = 0; i < FAILURE_SITES; i++) {
-        const struct failure_site *site = &calm->sites[i];
+        const struct failure_site *site = &baseline_sites->sites[i];
         if (site->depth == 0 || site->point != class->point)
             continue;
-        numbers[count++] = for_ever ? site->last : site->first;
+        numbers[count++] = forever ? site->last : site->first;
     }
     qsort(numbers, count, sizeof numbers[0], number_order);
     for (uint32_t i = 0; i < count; i++)
@@ -146,77 +146,79 @@ static uint32_t places_of(const struct failure_class *class, bool for_ever,
     return kept;
 }
 
-/* Which chances of a class are to fail, rising: N from the first on, as far as the story without a
- * failure had any; or those of the places. */
+/* Iterates in ascending order over the chances of a class that are to fail: either by stride, up to
+ * the number of chances in the baseline run, or one per allocation site. */
 struct numbers {
-    uint64_t of_places[FAILURE_SITES];
-    uint32_t count, at; /* of those; count 0: by stride */
+    uint64_t site_numbers[FAILURE_SITES];
+    uint32_t count, at; /* length of the array (0 selects the stride) and position in it */
     uint64_t next, last;
 };
 
-static void numbers_begin(struct numbers *numbers, const struct told *told,
-                          const struct failure_class *class, bool for_ever)
+static void numbers_begin(struct numbers *numbers, const struct story *story,
+                          const struct failure_class *class, bool forever)
 {
     bool heap = class->point == FAILURE_NODE_HEAP || class->point == FAILURE_CLIENT_HEAP;
-    uint64_t chances = calm->chances[class->point][class->kind];
+    uint64_t chances = baseline_sites->chances[class->point][class->kind];
     numbers->at = 0;
-    numbers->count = options.places && heap ? places_of(class, for_ever, numbers->of_places) : 0;
-    numbers->last = told->threads && chances > 0 ? UINT64_MAX : chances;
+    numbers->count =
+        options.places && heap ? site_chances(class, forever, numbers->site_numbers) : 0;
+    numbers->last = story->threads && chances > 0 ? UINT64_MAX : chances;
     if (options.places && heap && numbers->count == 0)
         numbers->last = 0;
-    /* Where there are fewer chances than that, one of them all the same. */
+    /* If there are fewer chances than --first, still pick one of them. */
     numbers->next = numbers->last > 0 ? 1 + (options.first - 1) % numbers->last : 1;
 }
 
-/* 0: there is none any more. */
+/* Returns the next N, or 0 if there is none. */
 static uint64_t numbers_next(struct numbers *numbers)
 {
     if (numbers->count > 0)
-        return numbers->at < numbers->count ? numbers->of_places[numbers->at++] : 0;
+        return numbers->at < numbers->count ? numbers->site_numbers[numbers->at++] : 0;
     uint64_t next = numbers->next <= numbers->last ? numbers->next : 0;
     numbers->next += options.stride;
     return next;
 }
 
-static struct numbers numbers; /* of the loop under way */
+static struct numbers numbers; /* the iterator of the current loop */
 
-/* Each run from the story's begin. Where threads make the chances, until the failure didn't fire in
- * one. */
-static void loop_anew(const struct told *told, const struct failure_class *class, bool for_ever)
+/* Starts each run from the beginning of the story. If threads make the number of chances vary, it
+ * continues until a run no longer reaches its failure. */
+static void loop_from_start(const struct story *story, const struct failure_class *class,
+                            bool forever)
 {
-    uint32_t under_way = 0;
+    uint32_t running = 0;
     uint64_t next = numbers_next(&numbers);
-    while (next != 0 || under_way > 0) {
+    while (next != 0 || running > 0) {
         struct slot *slot;
         while (next != 0 && (slot = slot_free()) != NULL) {
-            slot_start(slot, told, class, next, for_ever);
+            slot_start(slot, story, class, next, forever);
             next = numbers_next(&numbers);
-            under_way++;
+            running++;
         }
         int state = 0;
         slot = slot_wait(&state);
         if (slot == NULL)
             continue;
-        under_way--;
-        if (!told->threads)
+        running--;
+        if (!story->threads)
             no_chance(slot->report, slot->n);
         if (judge(slot->report, state) && slot->report->fired == 0 && numbers.count == 0)
             next = 0;
-        report_run(told->name, class->name, slot->n, for_ever, slot->report);
+        report_run(story->name, class->name, slot->n, forever, slot->report);
     }
 }
 
-/* What the process that tells the story says of each run. */
+/* The result of one run, sent through a pipe by the process that executes the story. */
 struct end {
     uint64_t n;
     struct failure_report report;
 };
 static int ends_fd;
 
-static void end_tell(uint64_t n, const struct failure_report *report)
+static void result_send(uint64_t n, const struct failure_report *report)
 {
     struct end end = {.n = n, .report = *report};
-    KHO_ASSERT(write(ends_fd, &end, sizeof end) == sizeof end); /* less than a pipe takes at once */
+    KHO_ASSERT(write(ends_fd, &end, sizeof end) == sizeof end); /* small enough to be atomic */
 }
 
 static bool run_await(void)
@@ -227,11 +229,12 @@ static bool run_await(void)
         return false;
     no_chance(slot->report, slot->n);
     (void)judge(slot->report, state);
-    end_tell(slot->n, slot->report);
+    result_send(slot->n, slot->report);
     return true;
 }
 
-/* At a chance that is to fail: it does in a new process, and the story goes on to the next one. */
+/* Called at a chance that is to fail. Forks a run in which it fails, while this process continues
+ * the story. Returns the next chance at which to fork. */
 static uint64_t run_split_off(uint64_t n)
 {
     struct slot *slot;
@@ -255,8 +258,8 @@ static uint64_t run_split_off(uint64_t n)
     return next;
 }
 
-/* The story is told once, and each run is split off where its failure comes. */
-static void loop_split(const struct told *told, const struct failure_class *class, bool for_ever)
+/* Executes the story once, and forks each run at the point of its failure. */
+static void loop_split(const struct story *story, const struct failure_class *class, bool forever)
 {
     int ends[2], state = 0;
     struct end end;
@@ -271,13 +274,13 @@ static void loop_split(const struct told *told, const struct failure_class *clas
         static struct failure_report report;
         ends_fd = ends[1];
         failure_split(first, run_split_off);
-        run(told, class, 0, for_ever, &report);
+        run(story, class, 0, forever, &report);
     }
     while (numbers_next(&numbers) != 0)
         missing++;
     close(ends[1]);
     for (; read(ends[0], &end, sizeof end) == sizeof end; missing--)
-        report_run(told->name, class->name, end.n, for_ever, &end.report);
+        report_run(story->name, class->name, end.n, forever, &end.report);
     close(ends[0]);
     waitpid(pid, &state, 0);
     if (missing == 0 && WIFEXITED(state) && WEXITSTATUS(state) == 0)
@@ -285,54 +288,54 @@ static void loop_split(const struct told *told, const struct failure_class *clas
     end = (struct end){.n = first};
     snprintf(end.report.violation, sizeof end.report.violation,
              "%llu runs are missing: the story ended before them", (unsigned long long)missing);
-    report_run(told->name, class->name, end.n, for_ever, &end.report);
+    report_run(story->name, class->name, end.n, forever, &end.report);
 }
 
-static void loop(const struct told *told, const struct failure_class *class, bool for_ever)
+static void loop(const struct story *story, const struct failure_class *class, bool forever)
 {
-    numbers_begin(&numbers, told, class, for_ever);
-    (told->whole ? loop_split : loop_anew)(told, class, for_ever);
+    numbers_begin(&numbers, story, class, forever);
+    (story->forkable ? loop_split : loop_from_start)(story, class, forever);
 }
 
-/* Without any failure the story must come through; and it tells which allocations it makes. */
-static bool baseline(const struct told *told)
+/* Runs the story without failures, which must pass, and records its allocation sites. */
+static bool baseline(const struct story *story)
 {
     int state = 0;
-    memset(calm, 0, sizeof *calm);
-    slot_start(&slots[0], told, NULL, 0, false);
+    memset(baseline_sites, 0, sizeof *baseline_sites);
+    slot_start(&slots[0], story, NULL, 0, false);
     slot_wait(&state);
-    failure_sites_add(sites, calm);
+    failure_sites_add(sites, baseline_sites);
     if (judge(slots[0].report, state))
         return true;
-    printf("%s fails by itself: %s\n", told->name, slots[0].report->violation);
+    printf("%s fails without any injected failure: %s\n", story->name, slots[0].report->violation);
     sites_print_stack(slots[0].report->crash, slots[0].report->crash_depth);
     return false;
 }
 
-static int replay(const struct told *told, const struct failure_class *class)
+static int replay(const struct story *story, const struct failure_class *class)
 {
     int state = 0;
     setenv("KHO_FAILURE_STACKS", "1", 1);
-    slot_start(&slots[0], told, class, options.at, options.for_ever);
+    slot_start(&slots[0], story, class, options.at, options.forever);
     slot_wait(&state);
     struct failure_report *report = slots[0].report;
-    bool well = judge(report, state);
-    printf("%s, %s, %s at %llu: %llu chances, fired %llu times; %s\n", told->name, class->name,
-           options.for_ever ? "for ever" : "once", (unsigned long long)options.at,
+    bool ok = judge(report, state);
+    printf("%s, %s, %s at %llu: %llu chances, %llu failures injected; %s\n", story->name,
+           class->name, options.forever ? "forever" : "once", (unsigned long long)options.at,
            (unsigned long long)report->chances, (unsigned long long)report->fired,
-           well ? "well" : report->violation);
+           ok ? "passed" : report->violation);
     if (report->crash_depth > 0) {
-        printf("    it ended in\n");
+        printf("    the run aborted in\n");
         sites_print_stack(report->crash, report->crash_depth);
     }
-    for (uint32_t i = 0, told_sites = 0; i < FAILURE_SITES && told_sites < 3; i++) {
+    for (uint32_t i = 0, printed = 0; i < FAILURE_SITES && printed < 3; i++) {
         if (!sites->sites[i].failed)
             continue;
         printf("    an allocation failed in\n");
         sites_print_stack(sites->sites[i].stack, sites->sites[i].depth);
-        told_sites++;
+        printed++;
     }
-    return well ? 0 : 1;
+    return ok ? 0 : 1;
 }
 
 /* --- The command line ------------------------------------------------------------------------- */
@@ -366,7 +369,7 @@ static void parse(int argc, char **argv)
         else if (c == 'o')
             options.json = optarg;
         else if (c == 'e')
-            options.for_ever = true;
+            options.forever = true;
         else if (c == 'l')
             options.list = true;
         else if (c == 'p')
@@ -376,7 +379,8 @@ static void parse(int argc, char **argv)
     }
     if (options.stride == 0 || options.first == 0 || options.jobs == 0 || options.jobs > JOBS_MAX ||
         optind < argc) {
-        fprintf(stderr, "kho-failures: see the head of tests/failure/main.c\n");
+        fprintf(stderr, "kho-failures: invalid arguments; for the usage, see the top of "
+                        "tests/failure/main.c\n");
         exit(2);
     }
 }
@@ -389,38 +393,38 @@ static bool wanted(const char *name, const char *only)
 int main(int argc, char **argv)
 {
     struct failure_class classes[CLASSES_MAX];
-    const struct told *told;
-    uint32_t class_count = classes_all(classes), story_count = stories_all(&told);
-    bool well = true;
+    const struct story *story;
+    uint32_t class_count = classes_all(classes), story_count = stories_all(&story);
+    bool ok = true;
     parse(argc, argv);
     setvbuf(stdout, NULL, _IOLBF, 0);
     sites = shared(sizeof *sites);
-    calm = shared(sizeof *calm);
+    baseline_sites = shared(sizeof *baseline_sites);
     for (int i = 0; i < JOBS_MAX; i++)
         slots[i].report = shared(sizeof *slots[i].report);
     for (uint32_t s = 0; s < story_count; s++) {
-        if (!wanted(told[s].name, options.story))
+        if (!wanted(story[s].name, options.story))
             continue;
         if (options.list)
-            printf("story %s\n", told[s].name);
+            printf("story %s\n", story[s].name);
         else if (options.at == 0)
-            well &= baseline(&told[s]);
-        for (uint32_t c = 0; c < class_count && well; c++) {
+            ok &= baseline(&story[s]);
+        for (uint32_t c = 0; c < class_count && ok; c++) {
             if (!wanted(classes[c].name, options.class) ||
-                (told[s].points >> classes[c].point & 1) == 0)
+                (story[s].points >> classes[c].point & 1) == 0)
                 continue;
             if (options.list) {
                 printf("  class %s\n", classes[c].name);
                 continue;
             }
             if (options.at != 0)
-                return replay(&told[s], &classes[c]);
-            loop(&told[s], &classes[c], false);
-            loop(&told[s], &classes[c], true);
-            report_row(told[s].name, classes[c].name);
+                return replay(&story[s], &classes[c]);
+            loop(&story[s], &classes[c], false);
+            loop(&story[s], &classes[c], true);
+            report_row(story[s].name, classes[c].name);
         }
     }
     if (options.list)
         return 0;
-    return well && report_end(sites, options.json) ? 0 : 1;
+    return ok && report_end(sites, options.json) ? 0 : 1;
 }

@@ -1,4 +1,5 @@
-/* report.c: a row a story and class, each violation with its first run, and the sums. */
+/* report.c: prints one row per story and class, each kind of violation with its first run, and the
+ * totals. */
 #include "tests/failure/report.h"
 #include "tests/failure/sites.h"
 
@@ -6,12 +7,12 @@ enum { ROWS_MAX = 1024, SORTS_MAX = 12, TEXT = 200 };
 
 struct row {
     const char *story, *class;
-    uint64_t runs[2], fired[2]; /* once, for ever; runs in which it fired, and how often */
+    uint64_t runs[2], fired[2]; /* runs with a failure, and failures; indexed by `forever` */
     uint64_t violations;
     struct {
         char text[TEXT];
         uint64_t n, count;
-        bool for_ever;
+        bool forever;
         uint32_t crash_depth;
         void *crash[FAILURE_DEPTH * 2];
     } sorts[SORTS_MAX];
@@ -31,7 +32,8 @@ static struct row *row_of(const char *story, const char *class)
     return &rows[row_count++];
 }
 
-/* Violations are of a sort if they say the same, numbers aside, and aborted at the same place. */
+/* Two violations are of the same kind if their messages match apart from numbers and they aborted
+ * with the same call stack. */
 static bool alike(const struct row *row, uint32_t sort, const struct failure_report *report)
 {
     const char *a = row->sorts[sort].text, *b = report->violation;
@@ -52,12 +54,12 @@ static bool alike(const struct row *row, uint32_t sort, const struct failure_rep
     return true;
 }
 
-void report_run(const char *story, const char *class, uint64_t n, bool for_ever,
+void report_run(const char *story, const char *class, uint64_t n, bool forever,
                 const struct failure_report *report)
 {
     struct row *row = row_of(story, class);
-    row->runs[for_ever] += report->fired > 0;
-    row->fired[for_ever] += report->fired;
+    row->runs[forever] += report->fired > 0;
+    row->fired[forever] += report->fired;
     if (report->violation[0] == '\0')
         return;
     row->violations++;
@@ -71,7 +73,7 @@ void report_run(const char *story, const char *class, uint64_t n, bool for_ever,
     uint32_t at = row->sort_count++;
     snprintf(row->sorts[at].text, TEXT, "%.199s", report->violation);
     row->sorts[at].n = n;
-    row->sorts[at].for_ever = for_ever;
+    row->sorts[at].forever = forever;
     row->sorts[at].count = 1;
     row->sorts[at].crash_depth = report->crash_depth;
     memcpy(row->sorts[at].crash, report->crash, sizeof report->crash);
@@ -79,18 +81,18 @@ void report_run(const char *story, const char *class, uint64_t n, bool for_ever,
 
 void report_row(const char *story, const char *class)
 {
-    static bool head;
+    static bool header;
     const struct row *row = row_of(story, class);
-    if (!head)
-        printf("%-10s %-24s %9s %9s %10s\n", "story", "class", "once", "for ever", "violations");
-    head = true;
+    if (!header)
+        printf("%-10s %-24s %9s %9s %10s\n", "story", "class", "once", "forever", "violations");
+    header = true;
     printf("%-10s %-24s %9llu %9llu %10llu\n", story, class, (unsigned long long)row->runs[0],
            (unsigned long long)row->runs[1], (unsigned long long)row->violations);
     for (uint32_t i = 0; i < row->sort_count; i++) {
         printf("    %llu times: %s\n", (unsigned long long)row->sorts[i].count, row->sorts[i].text);
         sites_print_stack(row->sorts[i].crash, row->sorts[i].crash_depth);
-        printf("    again: kho-failures --story %s --class %s --at %llu%s\n", story, class,
-               (unsigned long long)row->sorts[i].n, row->sorts[i].for_ever ? " --for-ever" : "");
+        printf("    replay: kho-failures --story %s --class %s --at %llu%s\n", story, class,
+               (unsigned long long)row->sorts[i].n, row->sorts[i].forever ? " --for-ever" : "");
     }
 }
 
@@ -115,27 +117,27 @@ bool report_end(const struct failure_sites *sites, const char *json)
         ever += rows[i].runs[1];
         violations += rows[i].violations;
         bool fired = false;
-        bool first = true; /* of the rows of that class */
+        bool first = true; /* this is the first row of its class */
         for (uint32_t k = 0; k < row_count; k++) {
             bool same = strcmp(rows[k].class, rows[i].class) == 0;
             fired |= same && rows[k].runs[0] > 0;
             first &= !same || k >= i;
         }
         if (!fired && first)
-            printf("%s never fired\n", rows[i].class);
+            printf("%s was never injected\n", rows[i].class);
         silent += !fired;
     }
     struct sites_summary sum = sites_print(sites);
-    printf("%u calls allocate: %u were reached, %u failed, in %u different ways\n", sum.calls,
-           sum.reached, sum.failed, sum.places);
-    printf("%llu failures once, %llu for ever; %llu violations\n", (unsigned long long)once,
-           (unsigned long long)ever, (unsigned long long)violations);
+    printf("%u allocating calls: %u reached, %u made to fail, through %u distinct call stacks\n",
+           sum.calls, sum.reached, sum.failed, sum.places);
+    printf("%llu runs failed once, %llu failed forever; %llu violations\n",
+           (unsigned long long)once, (unsigned long long)ever, (unsigned long long)violations);
     FILE *to = json != NULL ? fopen(json, "w") : NULL;
     if (to != NULL) {
         json_write(to, &sum);
         fclose(to);
     } else if (json != NULL) {
-        printf("can't write %s\n", json);
+        printf("cannot write %s\n", json);
         return false;
     }
     return violations == 0 && silent == 0;

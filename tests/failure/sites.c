@@ -1,4 +1,4 @@
-/* sites.c: asks addr2line about the addresses of stacks, and grep about the source. */
+/* sites.c: resolves stack addresses with addr2line, and finds allocating calls with grep. */
 #include "tests/failure/sites.h"
 
 #include <link.h>
@@ -20,17 +20,17 @@ static uint32_t call_count;
 /* --- The source ------------------------------------------------------------------------------- */
 
 static const char *const pattern =
-    "\\b(malloc|calloc|realloc|posix_memalign|strdup|world_allocate|share_allocate"
-    "|share_allocate_admitted|share_buffer|client_allocate|client_allocate_zeroed) *\\(";
+    "\\b(malloc|calloc|realloc|posix_memalign|strdup|env_allocate|buffers_allocate"
+    "|buffers_allocate_admitted|buffers_get|client_allocate|client_allocate_zeroed) *\\(";
 
-/* A declaration, a definition, or a word of a comment. */
+/* Returns true if the line is a declaration, a definition or a comment. */
 static bool no_call(const char *text)
 {
     while (*text == ' ')
         text++;
     return *text == '*' || strncmp(text, "/*", 2) == 0 || strncmp(text, "static inline", 13) == 0 ||
            strncmp(text, "void *", 6) == 0 ||
-           strncmp(text, "struct reply_buffer *share_buffer", 33) == 0 ||
+           strncmp(text, "struct response_buffer *buffers_get", 35) == 0 ||
            strncmp(text, "static void *", 13) == 0 || strstr(text, "->allocate(") != NULL;
 }
 
@@ -66,12 +66,12 @@ static void calls_find(void)
 static int program_base(struct dl_phdr_info *info, size_t size, void *arg)
 {
     (void)size;
-    *(uintptr_t *)arg = info->dlpi_addr; /* the first is the program itself */
+    *(uintptr_t *)arg = info->dlpi_addr; /* the first object is the program itself */
     return 1;
 }
 
-/* Opens addr2line's answers for the addresses in `file`. */
-static FILE *answers_open(const char *file)
+/* Runs addr2line on the addresses in `file`, and returns a stream of its output. */
+static FILE *addr2line_open(const char *file)
 {
     char command[512], program[PATH];
     ssize_t n = readlink("/proc/self/exe", program, sizeof program - 1);
@@ -88,28 +88,28 @@ static void addresses_write(FILE *to, void *const *stack, uint32_t depth, uintpt
 }
 
 /* Returns the path relative to the root of the source tree. */
-static char *short_path(char *place)
+static char *short_path(char *location)
 {
     static const char root[] = KHO_SOURCE "/";
     /* The compiler may have been given a path relative to the build directory. */
-    for (char *up; (up = strstr(place, "../")) != NULL;)
-        place = up + 3;
-    if (strncmp(place, root, sizeof root - 1) == 0)
-        place += sizeof root - 1;
-    place[strcspn(place, " \n")] = '\0';
-    return place;
+    for (char *up; (up = strstr(location, "../")) != NULL;)
+        location = up + 3;
+    if (strncmp(location, root, sizeof root - 1) == 0)
+        location += sizeof root - 1;
+    location[strcspn(location, " \n")] = '\0';
+    return location;
 }
 
-static void place_match(char *place, bool failed)
+static void location_match(char *location, bool failed)
 {
-    char *colon = strrchr(place, ':');
+    char *colon = strrchr(location, ':');
     if (colon == NULL)
         return;
     uint32_t line = (uint32_t)strtoul(colon + 1, NULL, 10);
     *colon = '\0';
     for (uint32_t i = 0; i < call_count; i++) {
-        /* A call that is split over lines stands at the first of them or at its arguments. */
-        if (strcmp(calls[i].file, place) != 0 || line + 1 < calls[i].line ||
+        /* A call that spans several lines may be attributed to a neighbouring line. */
+        if (strcmp(calls[i].file, location) != 0 || line + 1 < calls[i].line ||
             line > calls[i].line + 1)
             continue;
         calls[i].reached = true;
@@ -119,7 +119,7 @@ static void place_match(char *place, bool failed)
 
 static void stacks_match(const struct failure_sites *sites, bool failed)
 {
-    char name[] = "/tmp/kho-failures.XXXXXX", function[512], place[512];
+    char name[] = "/tmp/kho-failures.XXXXXX", function[512], location[512];
     uintptr_t base = 0;
     int fd = mkstemp(name);
     FILE *to = fd >= 0 ? fdopen(fd, "w") : NULL;
@@ -130,13 +130,13 @@ static void stacks_match(const struct failure_sites *sites, bool failed)
             addresses_write(to, sites->sites[i].stack, (uint32_t)kho_min(sites->sites[i].depth, 6),
                             base);
     fclose(to);
-    FILE *from = answers_open(name);
+    FILE *from = addr2line_open(name);
     while (from != NULL && fgets(function, sizeof function, from) != NULL) {
         if (strncmp(function, "0x", 2) == 0)
             continue;
-        if (fgets(place, sizeof place, from) == NULL)
+        if (fgets(location, sizeof location, from) == NULL)
             break;
-        place_match(short_path(place), failed);
+        location_match(short_path(location), failed);
     }
     if (from != NULL)
         pclose(from);
@@ -163,7 +163,7 @@ struct sites_summary sites_print(const struct failure_sites *sites)
 
 void sites_print_stack(void *const *stack, uint32_t depth)
 {
-    char name[] = "/tmp/kho-failures.XXXXXX", function[512], place[512];
+    char name[] = "/tmp/kho-failures.XXXXXX", function[512], location[512];
     uintptr_t base = 0;
     int fd = mkstemp(name);
     FILE *to = fd >= 0 ? fdopen(fd, "w") : NULL;
@@ -171,15 +171,15 @@ void sites_print_stack(void *const *stack, uint32_t depth)
     dl_iterate_phdr(program_base, &base);
     addresses_write(to, stack, depth, base);
     fclose(to);
-    FILE *from = answers_open(name);
+    FILE *from = addr2line_open(name);
     while (from != NULL && fgets(function, sizeof function, from) != NULL) {
         if (strncmp(function, "0x", 2) == 0)
             continue;
-        if (fgets(place, sizeof place, from) == NULL)
+        if (fgets(location, sizeof location, from) == NULL)
             break;
         function[strcspn(function, "\n")] = '\0';
         if (strcmp(function, "??") != 0)
-            printf("        %s  %s\n", function, short_path(place));
+            printf("        %s  %s\n", function, short_path(location));
     }
     if (from != NULL)
         pclose(from);

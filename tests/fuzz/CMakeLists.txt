@@ -1,12 +1,12 @@
-# A target fuzz_NAME.c a question; `targets` says how each is run. In every test run it replays its
-# seeds, the inputs in NAME/ and a bounded number of mutations of both (replay.c); with KHO_FUZZ
-# (clang) it is a libFuzzer program, which tests/fuzz/run builds and runs.
+# Each fuzz_NAME.c is a fuzz target, and the file `targets` has its settings. In an ordinary test run,
+# a target replays its seeds, the inputs in NAME/, and a bounded number of mutations of both
+# (lib/replay.c). With KHO_FUZZ (clang), it is a libFuzzer program that tests/fuzz/run builds and runs.
 #
-# The inputs in NAME/: real-… are of a real cluster, made anew by tests/fuzz/record; found-… once led
-# to a defect; the others are what tests/fuzz/run --merge kept of what the fuzzers came upon.
+# In NAME/, the inputs real-* were recorded from a real cluster by tests/fuzz/record, and the inputs
+# found-* once revealed a defect. The others were found by fuzzing and kept by tests/fuzz/run --merge.
 file(STRINGS targets KHO_FUZZ_TARGETS REGEX "^[a-z]")
-# Those that tell a story: what they compare is the story's own, and tracing it takes a third of their
-# time.
+# The harness code of these targets is not instrumented. Its comparisons do not guide the fuzzer, and
+# tracing them would take a third of the run time.
 set(KHO_FUZZ_UNTRACED serve client recover)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS targets)
 foreach(line ${KHO_FUZZ_TARGETS})
@@ -34,6 +34,6 @@ foreach(line ${KHO_FUZZ_TARGETS})
   list(APPEND KHO_FUZZ_PROGRAMS fuzz_${name})
 endforeach()
 target_sources(fuzz_words PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/util/args.c)
-# Large pieces of memory are kept from one start of a store to the next.
-target_link_options(fuzz_recover PRIVATE LINKER:--wrap=world_allocate LINKER:--wrap=world_release)
+# fuzz_recover reuses large allocations between starts of a store.
+target_link_options(fuzz_recover PRIVATE LINKER:--wrap=env_allocate LINKER:--wrap=env_release)
 add_custom_target(fuzzers DEPENDS ${KHO_FUZZ_PROGRAMS})

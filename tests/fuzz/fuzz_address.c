@@ -1,6 +1,8 @@
-/* Are addresses, names and zones as a person writes them (kho cluster init, --cluster, --listen)
- * read alike at all places, to what a map allows, or refused with a sentence? Input: addresses,
- * names and zones, a line each. */
+/* fuzz_address.c: checks that addresses, node names and zones typed by a user (kho cluster init,
+ * --cluster, --listen) are parsed the same way everywhere. They must yield values that a map
+ * allows, or an error message.
+ *
+ * Input: three lines, with the addresses, the names and the zones. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <errno.h>
@@ -12,7 +14,7 @@
 
 enum { LINES = 3 };
 
-static void address_look(const char *text)
+static void check_address(const char *text)
 {
     struct address address, other;
     struct address_text formatted;
@@ -22,7 +24,7 @@ static void address_look(const char *text)
         return;
     KHO_ASSERT(address.port > 0 && address.host[0] != '\0');
     KHO_ASSERT(memchr(address.host, 0, sizeof address.host) != NULL);
-    /* What a client takes, a node can listen on. */
+    /* A node can listen on every address that a client accepts. */
     KHO_ASSERT(address_parse_listen(text, &other) == NULL);
     KHO_ASSERT(strcmp(address.host, other.host) == 0 && other.port == address.port);
     address_format(address.host, address.port, &formatted);
@@ -30,11 +32,11 @@ static void address_look(const char *text)
     KHO_ASSERT(strcmp(address.host, other.host) == 0 && other.port == address.port);
 }
 
-static void plan_look(const char *const lines[LINES], const struct kho_cluster_plan *from)
+static void check_plan(const char *const lines[LINES], const struct kho_cluster_plan *from)
 {
     char message[256] = "";
     struct plan plan = {0};
-    int status = plan_read(from, &plan, message, sizeof message);
+    int status = bootstrap_spec_read(from, &plan, message, sizeof message);
     KHO_ASSERT(memchr(message, 0, sizeof message) != NULL);
     if (status != 0) {
         KHO_ASSERT(message[0] != '\0' || status == -ENOMEM);
@@ -48,10 +50,10 @@ static void plan_look(const char *const lines[LINES], const struct kho_cluster_p
         for (uint32_t k = 0; k < i; k++)
             KHO_ASSERT(strcmp(plan.nodes[i].name, plan.nodes[k].name) != 0);
     }
-    plan_fini(&plan);
+    bootstrap_spec_fini(&plan);
 }
 
-static void client_look(const char *addresses)
+static void check_client(const char *addresses)
 {
     struct kho_now now = {.mono_ns = 1000000000, .wall_ms = 1700000000000};
     struct kho_options options = {.struct_size = sizeof options, .cluster = addresses};
@@ -80,9 +82,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
                                     .zones = lines[2],
                                     .partitions = len % 7 == 0 ? 16 : 0,
                                     .replicas = (unsigned)(len % 4)};
-    address_look(lines[0]);
-    plan_look(lines, &plan);
-    client_look(lines[0]);
+    check_address(lines[0]);
+    check_plan(lines, &plan);
+    check_client(lines[0]);
     free(text);
     return 0;
 }

@@ -1,7 +1,7 @@
-/* Does the body of a block, however it was changed, unpack to records or to an error, and does each
- * value that its writer compressed unpack alike as a whole and piece by piece?
+/* fuzz_block.c: checks that any block body unpacks to records or to an error, and that a compressed
+ * value gives the same result whole and chunk by chunk.
  *
- * Input: raw length 4, codec 1, then the body as stored. */
+ * Input: the raw length (4 bytes), the codec (1 byte), then the stored body. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <proto/value_codec.h>
@@ -11,77 +11,77 @@
 enum { FIXED = 5 };
 
 static const struct identity g_identity = {.cluster = {{1}}, .incarnation = {{2}}, .shard = 0};
-static uint8_t g_piece[KHO_PIECE_MAX];
+static uint8_t g_chunk[KHO_CHUNK_MAX];
 
-/* What a reader does with a value in one go, and what a receiver does as it comes in. */
-static void value_look(const struct record *record)
+/* Compares unpacking a value at once, as a reader does, with checking it as it arrives. */
+static void check_value(const struct record *record)
 {
     static uint8_t raw[1 << 17];
     struct value_check check;
     if (record_is_tombstone(record) || record->raw_len > sizeof raw)
         return;
-    struct record mended = *record;
+    struct record fixed = *record;
     bool unpacks = value_unpack(record, raw) == 0;
     if (unpacks)
-        mended.hash = content_hash(raw, record->raw_len);
-    KHO_ASSERT(value_matches(&mended, g_piece) == unpacks);
+        fixed.hash = content_hash(raw, record->raw_len);
+    KHO_ASSERT(value_matches(&fixed, g_chunk) == unpacks);
     value_check_begin(&check);
     for (uint32_t have = 0; have < record->stored_len;) {
         have = (uint32_t)kho_min((uint64_t)have + 1 + have % 97, record->stored_len);
-        value_check_go(&check, &mended, have, g_piece);
+        value_check_update(&check, &fixed, have, g_chunk);
     }
-    KHO_ASSERT(value_check_end(&check, &mended) == unpacks);
+    KHO_ASSERT(value_check_end(&check, &fixed) == unpacks);
     if (!unpacks || record->raw_len == 0)
         return;
     static uint8_t packed[sizeof raw], back[sizeof raw];
-    mended.stored_len = value_pack(raw, record->raw_len, packed);
-    if (mended.stored_len == 0)
+    fixed.stored_len = value_pack(raw, record->raw_len, packed);
+    if (fixed.stored_len == 0)
         return;
-    mended.codec = KHO_CODEC_LZ4;
-    mended.value = packed;
-    KHO_ASSERT(value_unpack(&mended, back) == 0);
+    fixed.codec = KHO_CODEC_LZ4;
+    fixed.value = packed;
+    KHO_ASSERT(value_unpack(&fixed, back) == 0);
     KHO_ASSERT(memcmp(back, raw, record->raw_len) == 0);
 }
 
-static void records(const struct block_head *head, const uint8_t *raw)
+static void records(const struct block_header *header, const uint8_t *raw)
 {
     struct record record;
     uint32_t at = 0, before = 0, count = 0;
-    while (block_next(raw, head->raw_len, &at, &record) > 0) {
-        KHO_ASSERT(at > before && at <= head->raw_len);
+    while (block_next(raw, header->raw_len, &at, &record) > 0) {
+        KHO_ASSERT(at > before && at <= header->raw_len);
         before = at;
         count++;
-        value_look(&record);
+        check_value(&record);
     }
-    KHO_ASSERT(count <= head->raw_len / (KHO_RECORD_HEAD + 1));
+    KHO_ASSERT(count <= header->raw_len / (KHO_RECORD_HEADER + 1));
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
-    uint8_t encoded[BLOCK_HEAD];
+    uint8_t encoded[BLOCK_HEADER];
     if (len <= FIXED)
         return 0;
-    struct block_head head = {.sequence = 1,
-                              .segment = 1,
-                              .offset = 4096 + 192,
-                              .raw_len = kho_load32(bytes),
-                              .codec = bytes[4],
-                              .stored_len = (uint32_t)(len - FIXED),
-                              .records = 1};
-    if (head.codec == 0)
-        head.raw_len = head.stored_len;
-    if (head.stored_len > head.raw_len)
+    struct block_header header = {.sequence = 1,
+                                  .segment = 1,
+                                  .offset = 4096 + 192,
+                                  .raw_len = kho_load32(bytes),
+                                  .codec = bytes[4],
+                                  .stored_len = (uint32_t)(len - FIXED),
+                                  .records = 1};
+    if (header.codec == 0)
+        header.raw_len = header.stored_len;
+    if (header.stored_len > header.raw_len)
         return 0;
-    head.body_hash = hash128(bytes + FIXED, head.stored_len);
-    /* Only what passes the head's own rules is unpacked. */
-    block_head_encode(&head, &g_identity, encoded);
-    if (block_head_decode(encoded, &g_identity, &head) != 0)
+    header.body_hash = hash128(bytes + FIXED, header.stored_len);
+    /* Unpack the block only if its header is valid. */
+    block_header_encode(&header, &g_identity, encoded);
+    if (block_header_decode(encoded, &g_identity, &header) != 0)
         return 0;
-    uint8_t *body = fuzz_copy(bytes + FIXED, head.stored_len), *raw = malloc(head.raw_len);
+    uint8_t *body = fuzz_copy(bytes + FIXED, header.stored_len), *raw = malloc(header.raw_len);
     KHO_ASSERT(raw != NULL);
-    KHO_ASSERT(block_body_matches(&head, body));
-    if (block_unpack(&head, body, raw) == 0)
-        records(&head, raw);
+    KHO_ASSERT(block_body_matches(&header, body));
+    if (block_unpack(&header, body, raw) == 0)
+        records(&header, raw);
     free(raw);
     free(body);
     return 0;

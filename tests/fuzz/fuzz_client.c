@@ -1,9 +1,10 @@
-/* What does a client's core make of hostile nodes? Calls of every kind are made, and three nodes
- * answer as the input says: well, with any field or byte changed and the checksum mended, with a
- * body of the input's own, with plain bytes, late, twice, or not at all. Whatever they say: each
- * call ends once and by its deadline, the client can be closed, and gives back all its memory.
+/* fuzz_client.c: tests the client core against hostile nodes. The client makes calls of every kind,
+ * and three nodes respond as the input dictates: correctly, with changed bytes and a fixed
+ * checksum, with a body from the input, with raw bytes, late, twice, or not at all. Every call must
+ * complete exactly once and by its deadline, and the client must close and free all its memory.
  *
- * Input: calls 2, then for each thing that a node says: how 1, then what that wants. */
+ * Input: 2 bytes that select the calls, then for each response one byte (enum response_mode) and
+ * its arguments. The numbers in the comments below are sizes in bytes. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <errno.h>
@@ -13,23 +14,23 @@
 #include <proto/wire_codec.h>
 
 enum { NODES = 3, PARTITIONS = 4, CONNS = 256, CALLS = 3, STEPS_MAX = 20000, BODY_MAX = 4096 };
-enum { DEADLINE_MS = 400, SAID_MAX = 200 };
+enum { DEADLINE_MS = 400, RESPONSES_MAX = 200 };
 
-enum how {
-    SAY_WELL,
-    SAY_CHANGED, /* place 2, number 4, bytes of it 1: in the frame, whose checksum is mended */
-    SAY_TWICE_CHANGED,
-    SAY_OWN,   /* type 1, flags 1, count 2, status 1, length 2, body */
-    SAY_PLAIN, /* length 1, bytes */
-    SAY_NOTHING,
-    SAY_AGAIN, /* twice the same */
-    SAY_LATE,
-    SAY_BREAK,
-    SAY_KINDS
+enum response_mode {
+    RESPOND_CORRECT,
+    RESPOND_CHANGED, /* offset 2, value 4, width 1: changes the frame and fixes its checksum */
+    RESPOND_TWICE_CHANGED,
+    RESPOND_FROM_INPUT, /* type 1, flags 1, count 2, status 1, length 2, body */
+    RESPOND_PLAIN,      /* length 1, bytes */
+    RESPOND_NOTHING,
+    RESPOND_AGAIN, /* sends the same response twice */
+    RESPOND_LATE,
+    RESPOND_BREAK,
+    RESPOND_KINDS
 };
 
 struct conn {
-    bool open, greeted;
+    bool open, handshake_done;
     int node;
     uint8_t *in;
     size_t in_len;
@@ -38,25 +39,25 @@ struct conn {
 struct ended {
     uint32_t calls[CALLS];
     bool closed;
-    bool scanned; /* to its end */
+    bool scanned; /* the scan has reached its end */
 };
 
 static struct client *g_client;
 static struct kho_now g_now;
 static struct conn g_conns[CONNS];
-static int g_conn_end; /* behind the last that was used in this run */
+static int g_conn_end; /* one past the highest connection used in this run */
 static struct fuzz_input *g_in;
 static uint8_t *g_map;
 static size_t g_map_len;
 static uint64_t g_live;
-static uint32_t g_said;
+static uint32_t g_responses;
 static uint8_t g_frame[KHO_FRAME_MAX];
 static struct ended g_ended;
 static bool g_scans;
 
-/* --- World ------------------------------------------------------------------------------------ */
+/* --- Environment ------------------------------------------------------------------------------ */
 
-/* Large pieces are kept from one run to the next: the kernel's pages cost more than all else. */
+/* Large allocations are reused between runs, because page faults would dominate the run time. */
 enum { POOL_FROM = 64 << 10, POOL_MAX = 64 };
 static struct {
     void *memory;
@@ -141,15 +142,15 @@ static void conn_reset(int at)
     g_conns[at] = (struct conn){0};
 }
 
-/* Some bytes at a time, an exact copy of each piece. */
+/* Delivers bytes in small parts. Each part is an exact-size copy, so that ASan sees overreads. */
 static void give(int at, const uint8_t *bytes, size_t len)
 {
-    size_t piece = len < 200 ? 61 : 4099;
-    for (size_t from = 0; from < len && g_conns[at].open; from += piece) {
-        size_t n = kho_min(piece, len - from);
-        uint8_t *lent = fuzz_copy(bytes + from, n);
-        client_received(g_client, at, lent, n, g_now);
-        free(lent);
+    size_t part_len = len < 200 ? 61 : 4099;
+    for (size_t from = 0; from < len && g_conns[at].open; from += part_len) {
+        size_t n = kho_min(part_len, len - from);
+        uint8_t *part = fuzz_copy(bytes + from, n);
+        client_received(g_client, at, part, n, g_now);
+        free(part);
     }
 }
 
@@ -163,57 +164,61 @@ static void break_conn(int at)
 
 static const uint8_t g_value[] = "a value that a node has";
 
-/* A record that each node has of the key that is asked, by name or by tag. */
-static size_t record_put(uint8_t *to, const struct wire_read_ask *ask, bool head)
+/* Encodes the record that every node has for the key, whether requested by key or by
+ * fingerprint. */
+static size_t record_put(uint8_t *to, const struct wire_read_request *request, bool header)
 {
-    struct record record = {.collection = ask->collection,
-                            .key_len = ask->key_len > 0 ? ask->key_len : 3,
+    struct record record = {.collection = request->collection,
+                            .key_len = request->key_len > 0 ? request->key_len : 3,
                             .version = {1000 << 20, 5},
                             .raw_len = sizeof g_value,
                             .stored_len = sizeof g_value,
                             .hash = content_hash(g_value, sizeof g_value),
-                            .key = ask->key_len > 0 ? ask->key : (const uint8_t *)"key",
+                            .key = request->key_len > 0 ? request->key : (const uint8_t *)"key",
                             .value = g_value};
-    return head ? record_encode_head(&record, to) : record_encode(&record, to);
+    return header ? record_encode_header(&record, to) : record_encode(&record, to);
 }
 
-static size_t read_answer(const struct wire_head *head, const uint8_t *body, size_t len,
-                          uint8_t *to, uint16_t *ret_count)
+static size_t read_response(const struct wire_header *header, const uint8_t *body, size_t len,
+                            uint8_t *to, uint16_t *ret_count)
 {
     size_t at = 0, used = 0;
-    for (uint32_t i = 0; i < head->count && used < BODY_MAX; i++) {
-        struct wire_read_ask ask;
-        int n = wire_read_ask_decode(body + at, len - at, &ask);
+    for (uint32_t i = 0; i < header->count && used < BODY_MAX; i++) {
+        struct wire_read_request request;
+        int n = wire_read_request_decode(body + at, len - at, &request);
         KHO_ASSERT(n > 0);
         at += (size_t)n;
-        struct wire_read_answer answer = {.index = i, .state = WIRE_PRESENT};
-        size_t bytes = record_put(to + used + WIRE_READ_ANSWER, &ask, ask.ask == KHO_READ_HEAD);
-        answer.record_len = (uint32_t)bytes;
-        wire_read_answer_encode(&answer, to + used);
-        used += WIRE_READ_ANSWER + bytes;
+        struct wire_read_response response = {.index = i, .state = WIRE_PRESENT};
+        size_t bytes =
+            record_put(to + used + WIRE_READ_RESPONSE, &request, request.mode == KHO_READ_HEADER);
+        response.record_len = (uint32_t)bytes;
+        wire_read_response_encode(&response, to + used);
+        used += WIRE_READ_RESPONSE + bytes;
         ++*ret_count;
     }
     return used;
 }
 
-static size_t list_answer(const uint8_t *body, uint8_t *to, uint16_t *ret_count)
+static size_t list_response(const uint8_t *body, uint8_t *to, uint16_t *ret_count)
 {
-    struct wire_list_ask ask;
-    wire_list_ask_decode(body, &ask);
+    struct wire_list_request request;
+    wire_list_request_decode(body, &request);
     struct key_hash hash = key_hash(1, "key", 3, 77);
     uint32_t partition = key_partition(1, "key", 3, 77, KHO_NO_SEPARATOR, PARTITIONS, hash);
-    struct wire_list_head head = {.next_partition = ask.partition_to, .done = true};
+    struct wire_list_header header = {.next_partition = request.partition_to, .done = true};
     struct wire_list_entry entry = {.partition = partition,
                                     .version = {1000 << 20, 5},
-                                    .tag = key_tag(hash),
+                                    .fingerprint = key_fingerprint(hash),
                                     .state = WIRE_PRESENT};
-    size_t used = WIRE_LIST_HEAD;
-    wire_list_head_encode(&head, to);
-    if (ask.collection != 1 || partition < ask.partition_from || partition >= ask.partition_to ||
-        (partition == ask.partition_from && key_tag_compare(entry.tag, ask.tag) < 0))
+    size_t used = WIRE_LIST_HEADER;
+    wire_list_header_encode(&header, to);
+    if (request.collection != 1 || partition < request.partition_from ||
+        partition >= request.partition_to ||
+        (partition == request.partition_from &&
+         key_fingerprint_compare(entry.fingerprint, request.fingerprint) < 0))
         return used;
-    if (ask.ask == KHO_LIST_RECORDS) {
-        struct wire_read_ask whole = {.collection = 1};
+    if (request.mode == KHO_LIST_RECORDS) {
+        struct wire_read_request whole = {.collection = 1};
         entry.record_len = (uint32_t)record_put(to + used + WIRE_LIST_ENTRY, &whole, false);
     }
     wire_list_entry_encode(&entry, to + used);
@@ -221,85 +226,87 @@ static size_t list_answer(const uint8_t *body, uint8_t *to, uint16_t *ret_count)
     return used + WIRE_LIST_ENTRY + entry.record_len;
 }
 
-/* A block that has the record twice. */
-static size_t pull_answer(uint8_t *to)
+/* Encodes a stream response with one block that contains the record twice. */
+static size_t stream_response(uint8_t *to)
 {
     uint8_t raw[256];
-    struct wire_block_head block = {.records = 2};
+    struct wire_block_header block = {.records = 2};
     for (uint32_t i = 0; i < block.records; i++)
         block.raw_len += (uint32_t)record_put(raw + block.raw_len,
-                                              &(struct wire_read_ask){.collection = 1}, false);
+                                              &(struct wire_read_request){.collection = 1}, false);
     block.stored_len = (uint32_t)LZ4_compress_default(
-        (char *)raw, (char *)to + WIRE_PULL_HEAD + WIRE_BLOCK_HEAD, (int)block.raw_len, sizeof raw);
-    wire_pull_head_encode(&(struct wire_pull_head){.done = true}, to);
-    wire_block_head_encode(&block, to + WIRE_PULL_HEAD);
-    return WIRE_PULL_HEAD + WIRE_BLOCK_HEAD + block.stored_len;
+        (char *)raw, (char *)to + WIRE_STREAM_HEADER + WIRE_BLOCK_HEADER, (int)block.raw_len,
+        sizeof raw);
+    wire_stream_header_encode(&(struct wire_stream_header){.done = true}, to);
+    wire_block_header_encode(&block, to + WIRE_STREAM_HEADER);
+    return WIRE_STREAM_HEADER + WIRE_BLOCK_HEADER + block.stored_len;
 }
 
-/* The body of what a good node would say; its length. */
-static size_t answer_well(struct wire_head *head, const uint8_t *body, size_t len, uint8_t *to)
+/* Encodes the body of a correct response, and returns its length. */
+static size_t correct_response(struct wire_header *header, const uint8_t *body, size_t len,
+                               uint8_t *to)
 {
-    uint16_t asked = head->count, count = 0;
+    uint16_t requested = header->count, count = 0;
     size_t used = 0;
-    head->count = 0;
-    switch (head->type) {
+    header->count = 0;
+    switch (header->type) {
     case WIRE_MAP:
-        head->count = 1;
+        header->count = 1;
         memcpy(to, g_map, g_map_len);
         return g_map_len;
     case WIRE_PROBE:
-        head->count = asked;
-        memset(to, 0, (size_t)asked * WIRE_PROBE_ANSWER);
-        return (size_t)asked * WIRE_PROBE_ANSWER;
+        header->count = requested;
+        memset(to, 0, (size_t)requested * WIRE_PROBE_RESPONSE);
+        return (size_t)requested * WIRE_PROBE_RESPONSE;
     case WIRE_READ:
-        head->count = asked;
-        used = read_answer(head, body, len, to, &count);
-        head->count = count;
+        header->count = requested;
+        used = read_response(header, body, len, to, &count);
+        header->count = count;
         return used;
     case WIRE_LIST:
-        used = list_answer(body, to, &count);
-        head->count = count;
+        used = list_response(body, to, &count);
+        header->count = count;
         return used;
-    case WIRE_PULL:
-        head->count = 2;
-        return pull_answer(to);
+    case WIRE_STREAM:
+        header->count = 2;
+        return stream_response(to);
     case WIRE_WRITE:
     case WIRE_WRITE_BLOCKS:
-    case WIRE_EPISODE_CLOSE:
-    case WIRE_FORGET:
-    case WIRE_DROP:
-        head->count = asked;
-        memset(to, 0, (size_t)asked * WIRE_STATUS_ANSWER);
-        return (size_t)asked * WIRE_STATUS_ANSWER;
+    case WIRE_MARKER_CLEAR:
+    case WIRE_DISCARD:
+    case WIRE_PURGE:
+        header->count = requested;
+        memset(to, 0, (size_t)requested * WIRE_STATUS_RESPONSE);
+        return (size_t)requested * WIRE_STATUS_RESPONSE;
     case WIRE_TOMBSTONES:
-        for (uint32_t i = 0; i < asked; i++) {
-            struct wire_tombstones_answer answer = {.count = 1, .clean = 5};
-            wire_tombstones_answer_encode(&answer, to + (size_t)i * WIRE_TOMBSTONES_ANSWER);
+        for (uint32_t i = 0; i < requested; i++) {
+            struct wire_tombstones_response response = {.count = 1, .purgeable = 5};
+            wire_tombstones_response_encode(&response, to + (size_t)i * WIRE_TOMBSTONES_RESPONSE);
         }
-        head->count = asked;
-        return (size_t)asked * WIRE_TOMBSTONES_ANSWER;
+        header->count = requested;
+        return (size_t)requested * WIRE_TOMBSTONES_RESPONSE;
     case WIRE_DATA:
-        head->type = WIRE_WRITE_LARGE;
-        head->count = 1;
-        memset(to, 0, WIRE_STATUS_ANSWER);
-        return WIRE_STATUS_ANSWER;
+        header->type = WIRE_WRITE_LARGE;
+        header->count = 1;
+        memset(to, 0, WIRE_STATUS_RESPONSE);
+        return WIRE_STATUS_RESPONSE;
     case WIRE_DIGEST: {
         struct wire_digest_entry entry = {.collection = 1, .partition = 1, .count = 1, .bytes = 70};
         if (g_scans)
             entry.partition = (uint32_t)key_hash(1, "key", 3, 77).low % PARTITIONS;
         wire_digest_entry_encode(&entry, to);
-        head->count = 1;
+        header->count = 1;
         return WIRE_DIGEST_ENTRY;
     }
-    case WIRE_EPISODES: {
-        struct wire_episode episode = {
-            .id = 3, .kind = WIRE_EPISODE_ROT, .partitions = 1, .first_partition = 1};
-        wire_episode_encode(&episode, to);
-        head->count = 1;
-        return WIRE_EPISODE_ENTRY;
+    case WIRE_DAMAGE_MARKERS: {
+        struct wire_marker marker = {
+            .id = 3, .kind = WIRE_MARKER_CORRUPTION, .partitions = 1, .first_partition = 1};
+        wire_marker_encode(&marker, to);
+        header->count = 1;
+        return WIRE_MARKER_ENTRY;
     }
     case WIRE_STATUS:
-        head->count = STAT_COUNT;
+        header->count = STAT_COUNT;
         memset(to, 0, (size_t)STAT_COUNT * WIRE_STAT_VALUE);
         return (size_t)STAT_COUNT * WIRE_STAT_VALUE;
     default:
@@ -309,54 +316,55 @@ static size_t answer_well(struct wire_head *head, const uint8_t *body, size_t le
 
 static void change(uint8_t *bytes, size_t len)
 {
-    size_t place = (size_t)fuzz_take(g_in, 2) % len;
+    size_t position = (size_t)fuzz_take(g_in, 2) % len;
     uint64_t number = fuzz_take(g_in, 4);
     size_t width = (size_t)fuzz_take(g_in, 1) % 4 + 1;
-    for (size_t i = 0; i < width && place + i < len; i++)
-        bytes[place + i] = (uint8_t)(number >> (8 * i));
+    for (size_t i = 0; i < width && position + i < len; i++)
+        bytes[position + i] = (uint8_t)(number >> (8 * i));
 }
 
-static void own(struct wire_head *head)
+static void frame_from_input(struct wire_header *header)
 {
     size_t len;
     uint8_t type = (uint8_t)fuzz_take(g_in, 1);
-    head->type = type == 0 ? head->type : type;
-    head->flags = (uint8_t)fuzz_take(g_in, 1);
-    head->count = (uint16_t)fuzz_take(g_in, 2);
-    head->status = -(int32_t)(fuzz_take(g_in, 1) & 63);
-    head->status = head->status == 0 ? 0 : -999 + head->status;
+    header->type = type == 0 ? header->type : type;
+    header->flags = (uint8_t)fuzz_take(g_in, 1);
+    header->count = (uint16_t)fuzz_take(g_in, 2);
+    header->status = -(int32_t)(fuzz_take(g_in, 1) & 63);
+    header->status = header->status == 0 ? 0 : -999 + header->status;
     const uint8_t *body = fuzz_take_bytes(g_in, (size_t)fuzz_take(g_in, 2) % BODY_MAX, &len);
     if (len > 0)
-        memcpy(g_frame + KHO_FRAME_HEAD, body, len);
-    head->length = (uint32_t)(KHO_FRAME_HEAD + len);
+        memcpy(g_frame + KHO_FRAME_HEADER, body, len);
+    header->length = (uint32_t)(KHO_FRAME_HEADER + len);
 }
 
-/* Says what is ready: `seal` mends the checksum of `bytes`. */
-static void say(int at, uint8_t *bytes, size_t len, uint8_t how, void (*seal)(uint8_t *, size_t))
+/* Sends a prepared message in the given mode. `seal` fixes its checksum after a change. */
+static void respond(int at, uint8_t *bytes, size_t len, uint8_t response_mode,
+                    void (*seal)(uint8_t *, size_t))
 {
     size_t plain;
     const uint8_t *text;
-    switch (how) {
-    case SAY_TWICE_CHANGED:
+    switch (response_mode) {
+    case RESPOND_TWICE_CHANGED:
         change(bytes, len);
         change(bytes, len);
         seal(bytes, len);
         break;
-    case SAY_CHANGED:
+    case RESPOND_CHANGED:
         change(bytes, len);
         seal(bytes, len);
         break;
-    case SAY_PLAIN:
+    case RESPOND_PLAIN:
         text = fuzz_take_bytes(g_in, (size_t)fuzz_take(g_in, 1), &plain);
         if (plain > 0)
             give(at, text, plain);
         return;
-    case SAY_NOTHING:
+    case RESPOND_NOTHING:
         return;
-    case SAY_BREAK:
+    case RESPOND_BREAK:
         break_conn(at);
         return;
-    case SAY_LATE:
+    case RESPOND_LATE:
         g_now.mono_ns += 70000000;
         g_now.wall_ms += 70;
         break;
@@ -364,14 +372,15 @@ static void say(int at, uint8_t *bytes, size_t len, uint8_t how, void (*seal)(ui
         break;
     }
     give(at, bytes, len);
-    if (how == SAY_AGAIN)
+    if (response_mode == RESPOND_AGAIN)
         give(at, bytes, len);
 }
 
-static uint8_t how_next(void)
+static uint8_t next_response_mode(void)
 {
-    return g_in->len > 0 && ++g_said < SAID_MAX ? (uint8_t)(fuzz_take(g_in, 1) % SAY_KINDS)
-                                                : SAY_WELL;
+    return g_in->len > 0 && ++g_responses < RESPONSES_MAX
+               ? (uint8_t)(fuzz_take(g_in, 1) % RESPOND_KINDS)
+               : RESPOND_CORRECT;
 }
 
 static void hello_seal(uint8_t *bytes, size_t len)
@@ -397,46 +406,47 @@ static void hello(int at, int node)
                                     .features = KHO_FEATURE_SCAN,
                                     .wall_ms = g_now.wall_ms};
     wire_hello_node_encode(&hello, bytes);
-    g_conns[at].greeted = true;
-    say(at, bytes, sizeof bytes, how_next(), hello_seal);
+    g_conns[at].handshake_done = true;
+    respond(at, bytes, sizeof bytes, next_response_mode(), hello_seal);
 }
 
 static void frame(int at, const uint8_t *bytes)
 {
-    struct wire_head head;
-    KHO_ASSERT(wire_frame_decode(bytes, &head) == 0);
-    const uint8_t *body = bytes + KHO_FRAME_HEAD;
-    size_t len = head.length - KHO_FRAME_HEAD;
-    bool more = (head.flags & KHO_FRAME_MORE) != 0;
-    if (head.type == WIRE_WRITE_LARGE || (head.type == WIRE_DATA && more))
+    struct wire_header header;
+    KHO_ASSERT(wire_frame_decode(bytes, &header) == 0);
+    const uint8_t *body = bytes + KHO_FRAME_HEADER;
+    size_t len = header.length - KHO_FRAME_HEADER;
+    bool more = (header.flags & KHO_FRAME_MORE) != 0;
+    if (header.type == WIRE_WRITE_LARGE || (header.type == WIRE_DATA && more))
         return;
-    uint8_t how = how_next();
-    head.epoch = kho_load64(g_map + 24);
-    head.map_hash = kho_load64(g_map + 32);
-    head.wall_ms = g_now.wall_ms;
-    head.durable = 11;
-    head.flags = 0;
-    head.status = 0;
-    if (how == SAY_OWN) {
-        own(&head);
+    uint8_t response_mode = next_response_mode();
+    header.epoch = kho_load64(g_map + 24);
+    header.map_hash = kho_load64(g_map + 32);
+    header.wall_ms = g_now.wall_ms;
+    header.durable = 11;
+    header.flags = 0;
+    header.status = 0;
+    if (response_mode == RESPOND_FROM_INPUT) {
+        frame_from_input(&header);
     } else {
-        size_t used = answer_well(&head, body, len, g_frame + KHO_FRAME_HEAD);
-        head.length = (uint32_t)(KHO_FRAME_HEAD + used);
+        size_t used = correct_response(&header, body, len, g_frame + KHO_FRAME_HEADER);
+        header.length = (uint32_t)(KHO_FRAME_HEADER + used);
     }
-    wire_frame_seal(g_frame, &head, true);
-    say(at, g_frame, head.length, how, frame_seal);
+    wire_frame_seal(g_frame, &header, true);
+    respond(at, g_frame, header.length, response_mode, frame_seal);
 }
 
 static void work(int at)
 {
     struct conn *c = &g_conns[at];
     while (c->open && c->in_len > 0) {
-        /* Taken out first: what is said may break the connection. */
+        /* Remove the message from the buffer first, because the response may break the
+         * connection. */
         uint8_t *bytes = c->in;
         size_t len = c->in_len, used = KHO_HELLO_CLIENT_SIZE;
-        struct wire_hello_client ask;
-        bool greeted = c->greeted;
-        if (greeted) {
+        struct wire_hello_client request;
+        bool handshake_done = c->handshake_done;
+        if (handshake_done) {
             int length = wire_frame_length(bytes, len);
             KHO_ASSERT(length >= 0);
             if (length == 0 || (size_t)length > len)
@@ -448,12 +458,12 @@ static void work(int at)
         uint8_t *message = fuzz_copy(bytes, used);
         memmove(bytes, bytes + used, len - used);
         c->in_len -= used;
-        if (greeted)
+        if (handshake_done)
             frame(at, message);
-        else if (wire_hello_client_decode(message, &ask) == 0)
+        else if (wire_hello_client_decode(message, &request) == 0)
             hello(at, c->node);
         else
-            KHO_ASSERT(!"the client's HELLO decodes");
+            KHO_ASSERT(!"the client sent an invalid HELLO");
         free(message);
     }
 }
@@ -485,7 +495,7 @@ static void op_run(struct client_op *op)
     client_completed(g_client, op, g_now);
 }
 
-static void dones(void)
+static void collect_results(void)
 {
     struct client_done done;
     while (client_next_done(g_client, &done)) {
@@ -508,7 +518,7 @@ static void dones(void)
     }
 }
 
-/* One step; true: something moved. */
+/* Runs one step of the event loop. Returns true if an op was executed. */
 static bool move(void)
 {
     bool moved = false;
@@ -523,7 +533,7 @@ static bool move(void)
         op_run(op);
         moved = true;
     }
-    dones();
+    collect_results();
     return moved;
 }
 
@@ -535,7 +545,8 @@ static bool calls_ended(uint32_t count)
     return true;
 }
 
-/* Until the calls have ended, or the client, with `closing`; by `end_ns`. */
+/* Runs until `count` calls have completed or, if `closing` is set, the client has closed. That must
+ * happen by `end_ns`. */
 static void run(uint32_t count, bool closing, uint64_t end_ns)
 {
     uint32_t still = 0;
@@ -547,7 +558,7 @@ static void run(uint32_t count, bool closing, uint64_t end_ns)
             continue;
         uint64_t at = client_deadline(g_client);
         KHO_ASSERT(at <= end_ns);
-        /* A timer that changes nothing would spin for ever. */
+        /* A timer that makes no progress would spin forever. */
         KHO_ASSERT(++still < 50 || at > g_now.mono_ns);
         if (at > g_now.mono_ns) {
             still = 0;
@@ -555,7 +566,7 @@ static void run(uint32_t count, bool closing, uint64_t end_ns)
             g_now.mono_ns = at;
         }
     }
-    KHO_ASSERT(!"it comes to an end");
+    KHO_ASSERT(!"the client did not finish within STEPS_MAX steps");
 }
 
 static int records_call(enum client_verb verb, uint8_t salt, uint32_t *ended)
@@ -584,7 +595,7 @@ static int records_call(enum client_verb verb, uint8_t salt, uint32_t *ended)
                           DEADLINE_MS, ended, g_now, &call);
 }
 
-/* As a caller could hand it in. */
+/* Returns a cursor with arbitrary contents, such as a caller could pass. */
 static const struct kho_cursor *cursor_take(void)
 {
     static struct kho_cursor cursor;
@@ -617,9 +628,9 @@ static int call_make(uint8_t what, uint32_t *ended)
     case 8:
         return client_status(g_client, DEADLINE_MS, ended, g_now, &call);
     case 9:
-        return client_compare(g_client, CLIENT_DIGESTS, NULL, DEADLINE_MS, ended, g_now, &call);
+        return client_verify(g_client, CLIENT_DIGESTS, NULL, DEADLINE_MS, ended, g_now, &call);
     case 10:
-        return client_compare(g_client, CLIENT_VERIFY, NULL, DEADLINE_MS, ended, g_now, &call);
+        return client_verify(g_client, CLIENT_VERIFY, NULL, DEADLINE_MS, ended, g_now, &call);
     case 11:
         return client_collection_create(g_client, "young", -1, 0, DEADLINE_MS, ended, g_now, &call);
     case 12:
@@ -633,7 +644,7 @@ static int call_make(uint8_t what, uint32_t *ended)
     }
 }
 
-/* A repair has no deadline: it is cancelled. */
+/* Runs a repair for a while and then cancels it, because a repair has no deadline. */
 static void repair(void)
 {
     kho_call_id call = 0;
@@ -652,7 +663,7 @@ static void repair(void)
     KHO_ASSERT(ended == 1);
 }
 
-/* Its first pages, whatever they end with. It goes with the client. */
+/* Reads the first pages of a scan, whatever their status. The scan is freed with the client. */
 static void scan(void)
 {
     struct kho_scan *scan;
@@ -674,7 +685,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
                                   .heap = {.allocate = allocate, .release = release}};
     uint32_t count = 0;
     g_in = &in;
-    g_said = 0;
+    g_responses = 0;
     g_ended = (struct ended){0};
     g_now = (struct kho_now){.mono_ns = 1000000000, .wall_ms = 1700000000000};
     if (g_map == NULL)
@@ -686,9 +697,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         count++;
     if (second % 16 < 15 && call_make(second, &g_ended.calls[count]) == 0)
         count++;
-    /* A deadline, and a moment for what is looked at late. */
+    /* The calls must finish by their deadline, plus an allowance for late responses. */
     run(count, false, g_now.mono_ns + 60 * 1000000000ull);
-    KHO_ASSERT(g_now.mono_ns <= 1000000000ull + (DEADLINE_MS + SAID_MAX * 70 + 1000) * 1000000ull);
+    KHO_ASSERT(g_now.mono_ns <=
+               1000000000ull + (DEADLINE_MS + RESPONSES_MAX * 70 + 1000) * 1000000ull);
     if (second % 16 == 15)
         repair();
     if (g_scans)
@@ -710,12 +722,14 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         return 0;
     to[0] = (uint8_t)(n * 17);
     to[1] = (uint8_t)(n % 3 == 0 ? 15 : n * 5);
-    memset(to + 2, SAY_WELL, SEED - 2);
+    memset(to + 2, RESPOND_CORRECT, SEED - 2);
     if (n / 16 == 0)
         return 2;
     for (unsigned i = 0; i < 3; i++) {
         uint8_t *at = to + 10 + (size_t)i * 12;
-        at[0] = n / 16 == 1 ? SAY_CHANGED : n / 16 == 2 ? SAY_OWN : (uint8_t)(SAY_NOTHING + i);
+        at[0] = n / 16 == 1   ? RESPOND_CHANGED
+                : n / 16 == 2 ? RESPOND_FROM_INPUT
+                              : (uint8_t)(RESPOND_NOTHING + i);
         at[1] = (uint8_t)(64 + n);
         at[5] = 1;
     }

@@ -1,13 +1,14 @@
-/* The formats and decoders of import: any bytes, in any pieces, give the same records and errors;
- * gzip and UTF-16 do not change the records; a record that was read can be written and read again;
- * and the JSON check agrees with jansson. The first two bytes choose format, options and pieces. */
+/* fuzz_format.c: tests the formats and decoders of import. The records and errors must not depend
+ * on how the input is split, nor on gzip or UTF-16 encoding. A record that was read can be written
+ * and read again, and the JSON check agrees with jansson. The first two bytes of the input select
+ * the format, the options and the read size. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <errno.h>
 
 #include <jansson.h>
 
-#include "client/cli/transfer/format_detect.h"
+#include "client/cli/transfer/format_file_type.h"
 #include "client/cli/transfer/format_json_text.h"
 #include "client/cli/transfer/format_reader.h"
 
@@ -15,7 +16,7 @@ static const struct format *const formats[2][4] = {
     {&format_deb822, &format_jsonl, &format_csv, &format_lines},
     {&format_deb822, &format_json, &format_tsv, &format_lines}};
 
-/* A number that stands for all that a splitter said. */
+/* A hash of all records and errors that a splitter returned. */
 struct digest {
     uint64_t sum;
     bool utf8; /* the file was read as uncompressed UTF-8 */
@@ -46,30 +47,30 @@ static void check_fit(const struct splitter *s, const struct format_record *reco
     splitter_fini(&judge);
 }
 
-/* A file that arrives in pieces, with a pause before each. */
+/* A file that arrives in parts, with -EAGAIN before each part. */
 struct source {
     struct fuzz_input rest;
-    size_t piece;
+    size_t part_len;
     bool paused;
 };
 
-static ssize_t read_cb(void *arg, uint8_t *to, size_t room)
+static ssize_t read_cb(void *arg, uint8_t *to, size_t capacity)
 {
     struct source *source = arg;
     size_t len;
     source->paused = !source->paused;
     if (source->paused)
         return -EAGAIN;
-    const uint8_t *from = fuzz_take_bytes(&source->rest, kho_min(room, source->piece), &len);
+    const uint8_t *from = fuzz_take_bytes(&source->rest, kho_min(capacity, source->part_len), &len);
     memcpy(to, from, len);
     return (ssize_t)len;
 }
 
 static struct digest read_all(const struct splitter_options *options, const char *encoding,
-                              struct fuzz_input file, size_t piece, bool check)
+                              struct fuzz_input file, size_t part_len, bool check)
 {
     static struct format_reader reader;
-    struct source source = {.rest = file, .piece = piece};
+    struct source source = {.rest = file, .part_len = part_len};
     struct digest digest = {.sum = 1};
     struct format_record record;
     int rc;
@@ -164,14 +165,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     };
     const char *encoding = encodings[bytes[1] >> 6];
     struct fuzz_input file = {bytes + 2, len - 2};
-    size_t piece = 1 + bytes[1] % 37;
+    size_t part_len = 1 + bytes[1] % 37;
     struct digest whole = read_all(&options, encoding, file, len, true);
-    KHO_ASSERT(whole.sum == read_all(&options, encoding, file, piece, false).sum);
+    KHO_ASSERT(whole.sum == read_all(&options, encoding, file, part_len, false).sum);
     if (whole.utf8 && detect_utf8_prefix(file.bytes, file.len) == file.len) {
-        KHO_ASSERT(whole.sum == read_all(&options, NULL, to_gzip(file), piece, false).sum);
+        KHO_ASSERT(whole.sum == read_all(&options, NULL, to_gzip(file), part_len, false).sum);
         struct fuzz_input wide = to_utf16(file, variant);
         /* By chance, the converted text may contain the signature of another kind of file. */
-        KHO_ASSERT(whole.sum == read_all(&options, NULL, wide, piece, false).sum ||
+        KHO_ASSERT(whole.sum == read_all(&options, NULL, wide, part_len, false).sum ||
                    detect_signature(wide.bytes, wide.len) != NULL);
     }
     compare_with_jansson(file);

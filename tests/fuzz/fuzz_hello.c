@@ -1,5 +1,6 @@
-/* Does a HELLO, from a client or from a node, decode to what it says or to an error? Its hash is
- * mended, so that what lies behind it is reached. */
+/* fuzz_hello.c: checks that a HELLO from a client or a node either fails to decode or survives a
+ * round trip. The input is also tried with its hash fixed, so that the code after that check is
+ * reached. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <proto/wire_codec.h>

@@ -1,6 +1,7 @@
-/* Is a manifest, as a damaged disk could give it, refused, or does it work as one of our own: is it
- * encoded to the same, are its segments retired, its damage cut, its episodes closed? Its checksum
- * is mended, so that what lies behind it is reached. */
+/* fuzz_manifest.c: checks that a corrupt manifest is either rejected or fully usable: it survives a
+ * round trip, and its segments can be reclaimed, its damaged ranges trimmed and its damage markers
+ * cleared. The input is also tried with its checksum fixed, so that the code after that check is
+ * reached. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include "node/base/env.h"
@@ -8,21 +9,21 @@
 
 enum { MEMORY = 64 << 20, WORK_MAX = 64 };
 
-static struct shard_world g_world;
+static struct shard_env g_env;
 static volatile uint64_t g_sink;
 
-static void mend(uint8_t *bytes, size_t len)
+static void fix_checksums(uint8_t *bytes, size_t len)
 {
     XXH128_canonical_t canonical;
     uint64_t length = kho_load64(bytes + 8);
-    if (length < MANIFEST_HEAD || length > len)
+    if (length < MANIFEST_HEADER || length > len)
         kho_store64(bytes + 8, length = len);
     XXH128_canonicalFromHash(
         &canonical, XXH3_128bits_withSeed(bytes + 32, length - 32, XXH3_64bits(bytes, 16)));
     memcpy(bytes + 16, canonical.digest, 16);
 }
 
-/* Encoded and decoded again, it is the same. */
+/* Checks that encoding, decoding and encoding again gives the same bytes. */
 static void again(const struct manifest *manifest)
 {
     struct manifest copy;
@@ -30,7 +31,7 @@ static void again(const struct manifest *manifest)
     uint8_t *first = malloc(length), *second = malloc(length);
     KHO_ASSERT(first != NULL && second != NULL);
     manifest_encode(manifest, first);
-    manifest_init(&copy, &g_world);
+    manifest_init(&copy, &g_env);
     int error = manifest_decode(&copy, first, length);
     KHO_ASSERT(error == 0);
     KHO_ASSERT(manifest_length(&copy) == length);
@@ -41,15 +42,15 @@ static void again(const struct manifest *manifest)
     free(second);
 }
 
-static void episodes_close(struct manifest *manifest)
+static void clear_markers(struct manifest *manifest)
 {
     uint32_t partitions = (uint32_t)kho_min(manifest->partitions, WORK_MAX);
     for (uint32_t p = 0; p < partitions; p++) {
         uint64_t id, before = UINT64_MAX;
-        g_sink += manifest_hides(manifest, p);
-        while ((id = manifest_episode_of(manifest, p)) != 0 && id != before) {
-            KHO_ASSERT(manifest_episode_find(manifest, id) != NULL);
-            if (!manifest_episode_clear(manifest, id, p))
+        g_sink += manifest_unknown_marker(manifest, p);
+        while ((id = manifest_marker_of(manifest, p)) != 0 && id != before) {
+            KHO_ASSERT(manifest_marker_find(manifest, id) != NULL);
+            if (!manifest_marker_clear(manifest, id, p))
                 break;
             before = id;
         }
@@ -57,8 +58,8 @@ static void episodes_close(struct manifest *manifest)
     g_sink += manifest_suspect(manifest);
 }
 
-/* As a start seals what a crash left open, and compaction takes segments away. */
-static void segments_retire(struct manifest *manifest)
+/* Seals the open segments, as recovery does, and then reclaims segments, as compaction does. */
+static void reclaim_segments(struct manifest *manifest)
 {
     uint64_t last = manifest->base;
     uint32_t work = 0;
@@ -82,35 +83,35 @@ static void segments_retire(struct manifest *manifest)
         KHO_ASSERT(!manifest_damage_known(manifest, id, 8192, 4096));
         if (i % 3 == 2)
             continue;
-        KHO_ASSERT(manifest_retire(manifest, i) == 0);
-        manifest_retired_gone(manifest, id);
+        KHO_ASSERT(manifest_reclaim(manifest, i) == 0);
+        manifest_reclaimed_file_gone(manifest, id);
         manifest_free_slot(manifest, i);
     }
 }
 
-static void look(const uint8_t *bytes, size_t len)
+static void check_input(const uint8_t *bytes, size_t len)
 {
     struct manifest manifest;
-    manifest_init(&manifest, &g_world);
+    manifest_init(&manifest, &g_env);
     if (manifest_decode(&manifest, bytes, len) == 0) {
         again(&manifest);
-        episodes_close(&manifest);
-        segments_retire(&manifest);
+        clear_markers(&manifest);
+        reclaim_segments(&manifest);
         again(&manifest);
     }
     manifest_fini(&manifest);
-    KHO_ASSERT(g_world.memory_bytes == 0);
+    KHO_ASSERT(g_env.memory_bytes == 0);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
-    if (g_world.memory_max == 0)
-        world_init(&g_world, MEMORY, 1);
+    if (g_env.memory_max == 0)
+        env_init(&g_env, MEMORY, 1);
     uint8_t *copy = fuzz_copy(bytes, len);
-    look(copy, len);
-    if (len >= MANIFEST_HEAD) {
-        mend(copy, len);
-        look(copy, len);
+    check_input(copy, len);
+    if (len >= MANIFEST_HEADER) {
+        fix_checksums(copy, len);
+        check_input(copy, len);
     }
     free(copy);
     return 0;
@@ -121,9 +122,9 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     struct manifest manifest;
     if (n > 2)
         return 0;
-    if (g_world.memory_max == 0)
-        world_init(&g_world, MEMORY, 1);
-    manifest_init(&manifest, &g_world);
+    if (g_env.memory_max == 0)
+        env_init(&g_env, MEMORY, 1);
+    manifest_init(&manifest, &g_env);
     manifest.shard_count = 1;
     manifest.identity.incarnation.bytes[0] = 2;
     if (n > 0) {
@@ -141,17 +142,18 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         }
     }
     if (n > 1) {
-        static const uint8_t kinds[] = {WIRE_EPISODE_SUSPECT, WIRE_EPISODE_ROT, WIRE_EPISODE_WIPED};
+        static const uint8_t kinds[] = {WIRE_MARKER_SUSPECT, WIRE_MARKER_CORRUPTION,
+                                        WIRE_MARKER_WIPED};
         for (uint32_t i = 0; i < KHO_COUNT_OF(kinds); i++) {
-            struct episode *e = manifest_open_episode(&manifest, kinds[i], 2, 1700, false);
+            struct damage_marker *e = manifest_open_marker(&manifest, kinds[i], 2, 1700, false);
             KHO_ASSERT(e != NULL);
             for (uint32_t p = i; p < 16; p += 1 + i)
-                manifest_episode_set(&manifest, e, p);
+                manifest_marker_set(&manifest, e, p);
         }
         manifest_add_damage(&manifest, &(struct damage){1, 4096, 8192, 2, 1700});
         manifest_add_damage(&manifest, &(struct damage){2, 4096, DAMAGE_TO_END, 0, 1700});
-        manifest.floors[3] = (struct floor){.floor = 77, .drops = 1};
-        KHO_ASSERT(manifest_retire(&manifest, 0) == 0);
+        manifest.watermarks[3] = (struct watermark){.counter = 77, .purge_generation = 1};
+        KHO_ASSERT(manifest_reclaim(&manifest, 0) == 0);
     }
     size_t length = manifest_length(&manifest);
     KHO_ASSERT(length <= max);

@@ -1,6 +1,6 @@
-/* Is a cluster map, as a node or a client could receive or read it, refused, or can all that use it
- * use it: look-ups, quorums, what a shard holds, a new placement of its nodes, encoding it again?
- * With its own hash, and with the hash mended. */
+/* fuzz_map.c: checks that a cluster map is either rejected or usable by all its consumers: lookups,
+ * quorums, a shard's partitions, a new placement, and encoding. Each input is tried unchanged and
+ * with its hash fixed. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <proto/map.h>
@@ -38,22 +38,22 @@ static void read_all(const struct map *map)
     }
     for (uint32_t p = 0; p < map->partitions; p++)
         for (uint32_t k = 0; k < map->width; k++) {
-            uint32_t cell = p * map->width + k;
-            g_table[cell] = map_replica(map, p, k);
-            g_since[cell] = map_replica_since(map, p, k);
-            KHO_ASSERT(g_table[cell] < map->node_count && g_since[cell] <= map->epoch);
-            KHO_ASSERT(map_is_replica(map, p, map->width, g_table[cell]));
-            KHO_ASSERT(!map_is_replica(map, p, k, g_table[cell]));
+            uint32_t index = p * map->width + k;
+            g_table[index] = map_replica(map, p, k);
+            g_since[index] = map_replica_since(map, p, k);
+            KHO_ASSERT(g_table[index] < map->node_count && g_since[index] <= map->epoch);
+            KHO_ASSERT(map_is_replica(map, p, map->width, g_table[index]));
+            KHO_ASSERT(!map_is_replica(map, p, k, g_table[index]));
         }
 }
 
-/* The same parts make a map that says the same. */
+/* Checks that a map encoded from the decoded parts has the same contents. */
 static void encode_again(const struct map *map)
 {
     struct map_parts parts = {.cluster = map->cluster,
                               .etcd_id = map->etcd_id,
                               .etcd_since = map->etcd_since,
-                              .floor = map->floor,
+                              .watermark = map->watermark,
                               .change_id = map->change_id,
                               .epoch = map->epoch,
                               .seed = map->seed,
@@ -63,7 +63,7 @@ static void encode_again(const struct map *map)
                               .write_quorum = map->write_quorum,
                               .read_quorum = map->read_quorum,
                               .width = map->width,
-                              .home = map->home,
+                              .authority = map->authority,
                               .node_count = map->node_count,
                               .collection_count = map->collection_count,
                               .nodes = g_nodes,
@@ -74,26 +74,26 @@ static void encode_again(const struct map *map)
     KHO_ASSERT(map_size(&parts) == map->length);
     map_encode(&parts, g_again);
     KHO_ASSERT(map_decode(g_again, map->length, &again) == 0);
-    size_t cells = (size_t)map->partitions * map->width;
-    KHO_ASSERT(memcmp(again.table, map->table, cells * 6) == 0);
+    size_t entries = (size_t)map->partitions * map->width;
+    KHO_ASSERT(memcmp(again.table, map->table, entries * 6) == 0);
 }
 
-/* What a shard of the first node makes of it. */
+/* Computes which partitions a shard of the first node holds. */
 static void hold(const struct map *map)
 {
-    struct depot depot = {.options = {.shard_count = 2, .shard = 1}};
+    struct store_state shared = {.options = {.shard_count = 2, .shard = 1}};
     uint32_t held = 0;
-    depot.options.incarnation = g_nodes[0].incarnation;
+    shared.options.incarnation = g_nodes[0].incarnation;
     for (uint32_t p = 0; p < map->partitions; p++) {
-        bool holds = depot_holds(&depot, map, p);
+        bool holds = state_holds(&shared, map, p);
         held += holds;
-        g_sink += depot_since(&depot, map, p);
+        g_sink += state_replica_since(&shared, map, p);
         KHO_ASSERT(!holds || map_is_replica(map, p, map->width, 0));
     }
     KHO_ASSERT(held <= map->partitions);
 }
 
-static void place(const struct map *map)
+static void check_placement(const struct map *map)
 {
     uint32_t partitions = (uint32_t)kho_min(map->partitions, 16);
     if ((uint64_t)partitions * map->width * map->node_count > PLACED_MAX ||
@@ -103,7 +103,7 @@ static void place(const struct map *map)
         KHO_ASSERT(g_table[i] < map->node_count && g_nodes[g_table[i]].weight > 0);
 }
 
-static void look_around(const uint8_t *bytes, size_t len)
+static void check_input(const uint8_t *bytes, size_t len)
 {
     struct map map;
     if (map_decode(bytes, len, &map) != 0)
@@ -111,20 +111,20 @@ static void look_around(const uint8_t *bytes, size_t len)
     read_all(&map);
     encode_again(&map);
     hold(&map);
-    place(&map);
+    check_placement(&map);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
-    look_around(bytes, len);
-    if (len < KHO_MAP_HEAD)
+    check_input(bytes, len);
+    if (len < KHO_MAP_HEADER)
         return 0;
-    uint8_t *mended = fuzz_copy(bytes, len);
-    kho_store32(mended + 76, (uint32_t)len);
-    struct kho_id hash = map_hash(mended, len);
-    memcpy(mended + 32, hash.bytes, 16);
-    look_around(mended, len);
-    free(mended);
+    uint8_t *fixed = fuzz_copy(bytes, len);
+    kho_store32(fixed + 76, (uint32_t)len);
+    struct kho_id hash = map_hash(fixed, len);
+    memcpy(fixed + 32, hash.bytes, 16);
+    check_input(fixed, len);
+    free(fixed);
     return 0;
 }
 size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)

@@ -1,6 +1,7 @@
-/* Are kho-node's flags and its configuration file, whatever is written in them, read to options in
- * their ranges or refused with a sentence? Input: the words of the command line, a line each, then
- * after a line "%" the file. */
+/* fuzz_options.c: checks that any command line and configuration file of kho-node yield either
+ * options within their ranges or an error message.
+ *
+ * Input: one argument per line, then a line "%", then the configuration file. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <fcntl.h>
@@ -15,7 +16,7 @@ enum { WORDS_MAX = 24 };
 
 static volatile uint64_t g_sink;
 
-/* A file in memory that keeps its name; made once. */
+/* Writes the bytes to an in-memory file, which is created once, and returns its --config option. */
 static const char *config_path(const uint8_t *bytes, size_t len)
 {
     static char path[64];
@@ -30,7 +31,7 @@ static const char *config_path(const uint8_t *bytes, size_t len)
     return path;
 }
 
-static void options_look(const struct options *options)
+static void check_options(const struct options *options)
 {
     char text[UNITS_TEXT_SIZE], error[OPTIONS_ERROR_MAX] = "";
     uint64_t bytes;
@@ -84,7 +85,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         KHO_ASSERT(memchr(error, 0, sizeof error) != NULL);
         KHO_ASSERT((status == 0) == (error[0] == '\0'));
         if (status == 0 && !init)
-            options_look(&options);
+            check_options(&options);
     }
     free(text);
     return 0;
@@ -95,9 +96,9 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     static const char *const seeds[] = {
         "d\n--memory\n1G\n--shards=2\n--listen\n[::1]:7700\n--insecure\n--log-level=warning\n",
         "--data=x\n%\n[node]\nmemory = 512M\nlisten = 127.0.0.1:0\ninsecure = yes\nshards = 2\n",
-        "d\n%\n# a comment\nconnections = 12 ; another\nscrub-days = 0\nwatch-us=0\ncommits: 3\n",
+        "d\n%\n# a comment\nconnections = 12 ; why\nscrub-days = 0\nbusy-poll-us=0\ncommits: 3\n",
         "d\n--segment-size=64M\n--json\n",
-        "--reserve=1T\n--compact-rate\n64KiB\n--idle-mark-ms=7\n--commits=2\nd\n",
+        "--reserve=1T\n--compact-rate\n64KiB\n--empty-commit-ms=7\n--commits=2\nd\n",
         "-h\n",
         "d\n%\n[other]\nx=y\n",
     };

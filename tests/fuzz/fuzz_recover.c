@@ -1,15 +1,15 @@
-/* What does a start make of a damaged folder? An image of a whole store (recover_image.h) is
- * changed by the input's list of edits; the shipping store recovers it and is read. Whatever was
- * changed:
+/* fuzz_recover.c: tests recovery from a corrupt data directory. The input is a list of edits to the
+ * image of a whole store (see recover_image.h). The production store then recovers the image and is
+ * read. Whatever the edits were:
  *
- *   - it ends ready, or failed with an error that says why;
- *   - where the checksums of bodies were left alone, what it gives for a key and version is what
- * was written;
- *   - where no checksum was mended, a key of which the undamaged bytes say that it was durable is
- *     not answered as absent or older, unless an episode is open there (R2, R3);
- *   - it goes on: takes a write, stops, starts again, and still has it.
+ * - The store becomes ready, or fails with an error that gives the reason.
+ * - Unless the checksums of bodies were fixed, the value of a key and version is what was written.
+ * - If no checksum was fixed, a key that the undamaged bytes prove durable is not reported as
+ *   absent or older, unless its partition has a damage marker (R2, R3).
+ * - The store keeps working: it accepts a write, restarts, and still has the write.
  *
- * Input: mode 1, then edits: what 1, place 4, value. */
+ * Input: the mode (1 byte), then edits, each with a kind (1 byte), a position (4 bytes) and a
+ * value. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include "tests/fuzz/recover_image.h"
@@ -21,27 +21,26 @@
 
 enum {
     MODE_CRASHED = 1,
-    MODE_MEND_HEADS = 2,
-    MODE_MEND_BODIES = 4,
+    MODE_FIX_HEADERS = 2,
+    MODE_FIX_BODIES = 4,
     MODE_MAP = 8,
-    MODE_GO_ON = 16,
+    MODE_WRITE_AFTER = 16,
     MODE_REVERSED = 32,
     EDITS_MAX = 24,
-    TURNS_MAX = 20000,
+    STEPS_MAX = 20000,
     OPS_MAX = 256
 };
 
 static const uint64_t T0 = 1700000000000ull << KHO_COUNTER_TIME_BITS;
 static struct image *g_images[2];
-static struct shard_world g_world;
+static struct shard_env g_env;
 static struct kho_now g_now;
-static bool g_error_told;
-static bool g_tell; /* KHO_FUZZ_EVENTS is set: events to stderr, for whoever looks into a finding */
+static bool g_error_logged;
+static bool g_verbose; /* KHO_FUZZ_EVENTS is set: print events to stderr, to debug a finding */
 
-/* --- Memory -----------------------------------------------------------------------------------
- * A start takes some 30 MiB in a few large pieces. They are kept from one run to the next, which is
- * ten times as fast as to take them from the heap. What is asked for at another size has its own
- * place in the pool; everything smaller comes from the heap, with the sanitizer's eye on it. */
+/* --- Memory. A start allocates about 30 MiB in a few large blocks. A pool reuses them between
+ * runs, which is ten times faster than the heap. Each size has its own entries in the pool. Smaller
+ * blocks come from the heap, where the sanitizer checks them.  */
 
 enum { POOL_FROM = 32 << 10, POOL_MAX = 256 };
 
@@ -53,16 +52,16 @@ struct pooled {
 static struct pooled g_pool[POOL_MAX];
 static uint32_t g_pool_count;
 
-void *__real_world_allocate(struct shard_world *world, size_t size, size_t alignment);
-void *__wrap_world_allocate(struct shard_world *world, size_t size, size_t alignment);
-void __real_world_release(struct shard_world *world, void *memory, size_t size);
-void __wrap_world_release(struct shard_world *world, void *memory, size_t size);
+void *__real_env_allocate(struct shard_env *env, size_t size, size_t alignment);
+void *__wrap_env_allocate(struct shard_env *env, size_t size, size_t alignment);
+void __real_env_release(struct shard_env *env, void *memory, size_t size);
+void __wrap_env_release(struct shard_env *env, void *memory, size_t size);
 
-void *__wrap_world_allocate(struct shard_world *world, size_t size, size_t alignment)
+void *__wrap_env_allocate(struct shard_env *env, size_t size, size_t alignment)
 {
-    if (size < POOL_FROM || world != &g_world)
-        return __real_world_allocate(world, size, alignment);
-    if (world->memory_bytes > world->memory_max || size > world->memory_max - world->memory_bytes)
+    if (size < POOL_FROM || env != &g_env)
+        return __real_env_allocate(env, size, alignment);
+    if (env->memory_bytes > env->memory_max || size > env->memory_max - env->memory_bytes)
         return NULL;
     struct pooled *found = NULL;
     for (uint32_t i = 0; i < g_pool_count && found == NULL; i++)
@@ -76,37 +75,37 @@ void *__wrap_world_allocate(struct shard_world *world, size_t size, size_t align
         memset(found->memory, 0x5A, size);
     }
     if (found == NULL)
-        return __real_world_allocate(world, size, alignment);
+        return __real_env_allocate(env, size, alignment);
     found->used = true;
-    world->memory_bytes += size;
+    env->memory_bytes += size;
     return found->memory;
 }
 
-void __wrap_world_release(struct shard_world *world, void *memory, size_t size)
+void __wrap_env_release(struct shard_env *env, void *memory, size_t size)
 {
     for (uint32_t i = 0; memory != NULL && size >= POOL_FROM && i < g_pool_count; i++) {
         if (g_pool[i].memory != memory)
             continue;
-        KHO_ASSERT(g_pool[i].used && g_pool[i].size == size && world->memory_bytes >= size);
+        KHO_ASSERT(g_pool[i].used && g_pool[i].size == size && env->memory_bytes >= size);
         g_pool[i].used = false;
-        world->memory_bytes -= size;
+        env->memory_bytes -= size;
         return;
     }
-    __real_world_release(world, memory, size);
+    __real_env_release(env, memory, size);
 }
 
 /* --- Edits ------------------------------------------------------------------------------------ */
 
 enum edit {
-    EDIT_HEAD_BYTE, /* a byte near a head */
-    EDIT_HEAD_LONG, /* eight bytes there */
-    EDIT_BYTE,      /* anywhere */
+    EDIT_HEADER_BYTE, /* one byte in or near a header */
+    EDIT_HEADER_LONG, /* eight bytes in or near a header */
+    EDIT_BYTE,        /* one byte anywhere */
     EDIT_FLIP,
     EDIT_FILL,
     EDIT_TRUNCATE,
     EDIT_REMOVE,
     EDIT_SWAP,
-    EDIT_COPY, /* a stretch to another place: stale, misdirected */
+    EDIT_COPY, /* copies a range elsewhere, like a stale or misdirected write */
     EDIT_RENAME,
     EDIT_UNREADABLE,
     EDIT_KINDS
@@ -117,17 +116,17 @@ static uint32_t file_pick(const struct image *image, uint64_t number)
     return (uint32_t)(number % image->file_count);
 }
 
-static uint64_t place_pick(const struct image *image, uint32_t file, uint64_t number)
+static uint64_t offset_pick(const struct image *image, uint32_t file, uint64_t number)
 {
     uint64_t used = kho_max(image->files[file].was_used, 1);
     return number % kho_min(used + 8192, IMAGE_FILE_MAX - 8);
 }
 
-static void edit_head(struct image *image, uint64_t place, uint64_t value, bool wide)
+static void edit_header(struct image *image, uint64_t position, uint64_t value, bool wide)
 {
-    const struct image_head *head = &image->heads[place % image->head_count];
-    uint64_t offset = head->offset + place / 65536 % 256;
-    uint8_t *at = image_change(image, head->file, offset, 8);
+    const struct image_header *header = &image->headers[position % image->header_count];
+    uint64_t offset = header->offset + position / 65536 % 256;
+    uint8_t *at = image_change(image, header->file, offset, 8);
     if (wide)
         kho_store64(at, value);
     else
@@ -139,7 +138,7 @@ static void edit_files(struct image *image, enum edit edit, uint32_t file, uint3
 {
     struct image_file *f = &image->files[file], *o = &image->files[other];
     uint64_t len = 1 + value / 256 % 16384;
-    uint64_t to = place_pick(image, other, value);
+    uint64_t to = offset_pick(image, other, value);
     switch (edit) {
     case EDIT_FILL:
         len = kho_min(len, IMAGE_FILE_MAX - offset);
@@ -180,13 +179,13 @@ static void edit_files(struct image *image, enum edit edit, uint32_t file, uint3
 static void edit(struct image *image, struct fuzz_input *in)
 {
     uint8_t what = (uint8_t)(fuzz_take(in, 1) % EDIT_KINDS);
-    uint64_t place = fuzz_take(in, 4), value = fuzz_take(in, what == EDIT_HEAD_LONG ? 8 : 3);
-    uint32_t file = file_pick(image, place >> 24), other = file_pick(image, place >> 28);
-    uint64_t offset = place_pick(image, file, place & 0xFFFFFF);
+    uint64_t position = fuzz_take(in, 4), value = fuzz_take(in, what == EDIT_HEADER_LONG ? 8 : 3);
+    uint32_t file = file_pick(image, position >> 24), other = file_pick(image, position >> 28);
+    uint64_t offset = offset_pick(image, file, position & 0xFFFFFF);
     switch (what) {
-    case EDIT_HEAD_BYTE:
-    case EDIT_HEAD_LONG:
-        edit_head(image, place, value, what == EDIT_HEAD_LONG);
+    case EDIT_HEADER_BYTE:
+    case EDIT_HEADER_LONG:
+        edit_header(image, position, value, what == EDIT_HEADER_LONG);
         break;
     case EDIT_BYTE:
         *image_change(image, file, offset, 1) = (uint8_t)value;
@@ -200,7 +199,7 @@ static void edit(struct image *image, struct fuzz_input *in)
     }
 }
 
-/* Two files of one name can't be. */
+/* Removes files until no two have the same name. */
 static void names_settle(struct image *image)
 {
     for (uint32_t i = 0; i < image->file_count; i++)
@@ -208,13 +207,13 @@ static void names_settle(struct image *image)
             image->files[i].there = false;
 }
 
-/* --- Mending ---------------------------------------------------------------------------------- */
+/* --- Fixing checksums ------------------------------------------------------------------------- */
 
-static bool dirty(const struct image *image, const struct image_head *head, uint64_t len)
+static bool dirty(const struct image *image, const struct image_header *header, uint64_t len)
 {
-    const struct image_file *f = &image->files[head->file];
-    uint64_t end = kho_min(head->offset + len, IMAGE_FILE_MAX);
-    for (uint64_t p = head->offset / IMAGE_PAGE; p * IMAGE_PAGE < end; p++)
+    const struct image_file *f = &image->files[header->file];
+    uint64_t end = kho_min(header->offset + len, IMAGE_FILE_MAX);
+    for (uint64_t p = header->offset / IMAGE_PAGE; p * IMAGE_PAGE < end; p++)
         if (f->dirty[p])
             return true;
     return false;
@@ -225,9 +224,9 @@ static void hash_put(uint8_t *to, struct kho_id hash)
     memcpy(to, hash.bytes, sizeof hash.bytes);
 }
 
-static void small_file_mend(struct image *image, const struct image_head *head)
+static void small_file_fix(struct image *image, const struct image_header *header)
 {
-    struct image_file *f = &image->files[head->file];
+    struct image_file *f = &image->files[header->file];
     uint8_t *bytes = f->data;
     if (f->was_name.kind == FILE_MANIFEST) {
         uint64_t length = kho_load64(bytes + 8);
@@ -236,93 +235,94 @@ static void small_file_mend(struct image *image, const struct image_head *head)
         XXH128_canonical_t canonical;
         XXH128_canonicalFromHash(
             &canonical, XXH3_128bits_withSeed(bytes + 32, length - 32, XXH3_64bits(bytes, 16)));
-        memcpy(image_change(image, head->file, 16, 16), canonical.digest, 16);
+        memcpy(image_change(image, header->file, 16, 16), canonical.digest, 16);
     } else {
         uint32_t length = kho_load32(bytes + 76);
-        if (length >= KHO_MAP_HEAD && length <= f->size)
-            hash_put(image_change(image, head->file, 32, 16), map_hash(bytes, length));
+        if (length >= KHO_MAP_HEADER && length <= f->size)
+            hash_put(image_change(image, header->file, 32, 16), map_hash(bytes, length));
     }
 }
 
-/* The commit's hash of its blocks' heads, which follow it in the list. */
-static void heads_hash_mend(struct image *image, uint32_t commit)
+/* Fixes a commit's hash of its block headers, which follow the commit in the list of headers. */
+static void headers_hash_fix(struct image *image, uint32_t commit)
 {
-    const struct image_head *head = &image->heads[commit];
+    const struct image_header *header = &image->headers[commit];
     struct kho_id hash = {{0}};
-    for (uint32_t i = commit + 1; i < image->head_count && image->heads[i].kind == HEAD_BLOCK; i++)
-        commit_hash_head(&hash, image->files[head->file].data + image->heads[i].offset);
-    hash_put(image_change(image, head->file, head->offset + 112, 16), hash);
+    for (uint32_t i = commit + 1; i < image->header_count && image->headers[i].kind == HEADER_BLOCK;
+         i++)
+        commit_hash_block_header(&hash, image->files[header->file].data + image->headers[i].offset);
+    hash_put(image_change(image, header->file, header->offset + 112, 16), hash);
 }
 
-static void unit_mend(struct image *image, uint32_t i, bool bodies)
+static void unit_fix(struct image *image, uint32_t i, bool bodies)
 {
-    const struct image_head *head = &image->heads[i];
-    uint8_t *at = image_change(image, head->file, head->offset, 192);
-    uint64_t room = IMAGE_FILE_MAX - head->offset - 192;
-    if (head->kind == HEAD_BLOCK && bodies)
-        hash_put(at + 96, hash128(at + 192, kho_min(kho_load32(at + 80), room)));
-    if (head->kind == HEAD_FOOTER && bodies)
-        hash_put(at + 160, hash128(at + 192, kho_min(kho_load32(at + 108), room)));
-    if (head->kind == HEAD_COMMIT)
-        heads_hash_mend(image, i);
+    const struct image_header *header = &image->headers[i];
+    uint8_t *at = image_change(image, header->file, header->offset, 192);
+    uint64_t capacity = IMAGE_FILE_MAX - header->offset - 192;
+    if (header->kind == HEADER_BLOCK && bodies)
+        hash_put(at + 96, hash128(at + 192, kho_min(kho_load32(at + 80), capacity)));
+    if (header->kind == HEADER_FOOTER && bodies)
+        hash_put(at + 160, hash128(at + 192, kho_min(kho_load32(at + 108), capacity)));
+    if (header->kind == HEADER_COMMIT)
+        headers_hash_fix(image, i);
     hash_put(at + 176, hash128(at, 176));
 }
 
-/* What was changed gets the checksums that it would have, and so do the commits that name it as
- * their predecessor. */
-static void mend(struct image *image, bool bodies)
+/* Fixes the checksums of everything that was edited, and of the commits that refer to an edited
+ * commit as their predecessor. */
+static void fix_checksums(struct image *image, bool bodies)
 {
     struct kho_id was = {{0}}, is = {{0}};
-    for (uint32_t i = image->head_count; i-- > 0;) {
-        const struct image_head *head = &image->heads[i];
-        uint8_t *at = image->files[head->file].data + head->offset;
-        if (head->kind == HEAD_SMALL_FILE && image->files[head->file].dirty[0])
-            small_file_mend(image, head);
-        else if (head->kind == HEAD_SEGMENT && image->files[head->file].dirty[0])
-            hash_put(image_change(image, head->file, 4080, 16), hash128(at, 4080));
-        else if ((head->kind == HEAD_BLOCK || head->kind == HEAD_FOOTER) &&
-                 dirty(image, head, bodies ? 192 + 16384 : 192))
-            unit_mend(image, i, bodies);
+    for (uint32_t i = image->header_count; i-- > 0;) {
+        const struct image_header *header = &image->headers[i];
+        uint8_t *at = image->files[header->file].data + header->offset;
+        if (header->kind == HEADER_SMALL_FILE && image->files[header->file].dirty[0])
+            small_file_fix(image, header);
+        else if (header->kind == HEADER_SEGMENT && image->files[header->file].dirty[0])
+            hash_put(image_change(image, header->file, 4080, 16), hash128(at, 4080));
+        else if ((header->kind == HEADER_BLOCK || header->kind == HEADER_FOOTER) &&
+                 dirty(image, header, bodies ? 192 + 16384 : 192))
+            unit_fix(image, i, bodies);
     }
-    for (uint32_t i = 0; i < image->head_count; i++) {
-        const struct image_head *head = &image->heads[i];
-        if (head->kind != HEAD_COMMIT)
+    for (uint32_t i = 0; i < image->header_count; i++) {
+        const struct image_header *header = &image->headers[i];
+        if (header->kind != HEADER_COMMIT)
             continue;
-        uint8_t *at = image->files[head->file].data + head->offset;
+        uint8_t *at = image->files[header->file].data + header->offset;
         bool follows = memcmp(at + 96, was.bytes, 16) == 0 && !kho_id_is_zero(&was);
         if (follows)
-            hash_put(image_change(image, head->file, head->offset + 96, 16), is);
-        if (!follows && !dirty(image, head, 192))
+            hash_put(image_change(image, header->file, header->offset + 96, 16), is);
+        if (!follows && !dirty(image, header, 192))
             continue;
-        memcpy(was.bytes, image->files[head->file].was + head->offset + 176, 16);
-        unit_mend(image, i, bodies);
+        memcpy(was.bytes, image->files[header->file].was + header->offset + 176, 16);
+        unit_fix(image, i, bodies);
         memcpy(is.bytes, at + 176, 16);
     }
 }
 
-/* --- A store on it ---------------------------------------------------------------------------- */
+/* --- Running a store on the image ------------------------------------------------------------- */
 
 static void events_take(void)
 {
-    while (g_world.event_count > 0) {
-        const struct event *event = &g_world.events[g_world.event_head];
+    while (g_env.event_count > 0) {
+        const struct event *event = &g_env.events[g_env.event_head];
         KHO_ASSERT(event->text[0] != '\0' && memchr(event->text, 0, sizeof event->text) != NULL);
-        g_error_told |= event->level == EVENT_ERROR;
-        if (g_tell)
+        g_error_logged |= event->level == EVENT_ERROR;
+        if (g_verbose)
             fprintf(stderr, "  [%d] %s\n", event->level, event->text);
-        g_world.event_head = (g_world.event_head + 1) % KHO_COUNT_OF(g_world.events);
-        g_world.event_count--;
+        g_env.event_head = (g_env.event_head + 1) % KHO_COUNT_OF(g_env.events);
+        g_env.event_count--;
     }
 }
 
 static void run(struct image *image, struct store *store, bool reversed)
 {
     struct op *ops[OPS_MAX];
-    for (uint32_t turn = 0; turn < TURNS_MAX; turn++) {
+    for (uint32_t step = 0; step < STEPS_MAX; step++) {
         struct queue *link;
         uint32_t count = 0;
-        store_turn_end(store, g_now);
-        while ((link = queue_pop(&g_world.outbox)) != NULL) {
+        store_step_end(store, g_now);
+        while ((link = queue_pop(&g_env.outbox)) != NULL) {
             KHO_ASSERT(count < OPS_MAX);
             ops[count++] = KHO_CONTAINER_OF(link, struct op, link);
         }
@@ -332,10 +332,10 @@ static void run(struct image *image, struct store *store, bool reversed)
             store_completed(store, op, g_now);
         }
         events_take();
-        if (count == 0 && queue_empty(&g_world.outbox))
+        if (count == 0 && queue_empty(&g_env.outbox))
             return;
     }
-    KHO_ASSERT(!"it comes to an end");
+    KHO_ASSERT(!"the store did not become idle within STEPS_MAX steps");
 }
 
 static struct store *start(struct image *image, bool reversed)
@@ -344,42 +344,42 @@ static struct store *start(struct image *image, bool reversed)
     struct store *store = NULL;
     size_t count = image_list(image, files, IMAGE_FILES);
     memset(image->handles, 0, sizeof image->handles);
-    uint64_t held = g_world.memory_bytes;
+    uint64_t held = g_env.memory_bytes;
     KHO_ASSERT(held == 0);
-    g_world.memory_max = image->options.memory_max;
-    g_world.event_count = 0;
-    queue_init(&g_world.outbox);
-    kho_random_init(&g_world.random, 1);
-    g_error_told = false;
-    int error = store_create(&image->options, &g_world, &store);
+    g_env.memory_max = image->options.memory_max;
+    g_env.event_count = 0;
+    queue_init(&g_env.outbox);
+    kho_random_init(&g_env.random, 1);
+    g_error_logged = false;
+    int error = store_create(&image->options, &g_env, &store);
     KHO_ASSERT(error == 0);
     store_start(store, files, count, g_now);
     events_take();
     run(image, store, reversed);
     enum store_phase phase = store_phase(store);
     KHO_ASSERT(phase == STORE_READY || phase == STORE_FAILED);
-    KHO_ASSERT(phase == STORE_READY || g_error_told);
+    KHO_ASSERT(phase == STORE_READY || g_error_logged);
     return store;
 }
 
-/* --- What it answers -------------------------------------------------------------------------- */
+/* --- Checking reads --------------------------------------------------------------------------- */
 
-/* A sequence that the bytes as they are still say was durable. */
-static uint64_t durable_said(const struct image *image)
+/* Returns the highest sequence number that the undamaged bytes still prove durable. */
+static uint64_t proven_durable(const struct image *image)
 {
     uint64_t durable = 0;
-    for (uint32_t i = 0; i < image->head_count; i++) {
-        const struct image_head *head = &image->heads[i];
-        const struct image_file *f = &image->files[head->file];
+    for (uint32_t i = 0; i < image->header_count; i++) {
+        const struct image_header *header = &image->headers[i];
+        const struct image_file *f = &image->files[header->file];
         bool kept = f->there && f->size == f->was_size && f->name.id == f->was_name.id &&
                     f->name.kind == f->was_name.kind && !f->name.temporary &&
-                    image->bad_file != head->file;
+                    image->bad_file != header->file;
         if (!kept)
             continue;
-        if (head->kind == HEAD_COMMIT &&
-            memcmp(f->data + head->offset, f->was + head->offset, COMMIT_HEAD) == 0)
-            durable = kho_max(durable, head->durable);
-        if (head->kind == HEAD_SMALL_FILE && f->name.kind == FILE_MANIFEST &&
+        if (header->kind == HEADER_COMMIT &&
+            memcmp(f->data + header->offset, f->was + header->offset, COMMIT_HEADER) == 0)
+            durable = kho_max(durable, header->durable);
+        if (header->kind == HEADER_SMALL_FILE && f->name.kind == FILE_MANIFEST &&
             memcmp(f->data, f->was, f->was_used) == 0)
             durable = kho_max(durable, image->durable);
     }
@@ -403,7 +403,7 @@ static int read_key(struct image *image, struct store *store, const struct rig_k
     return read->status;
 }
 
-/* The record of that key and version, or NULL. */
+/* Returns the written record with this key and version, or NULL. */
 static const struct image_record *written(const struct image *image, uint32_t number,
                                           struct version version)
 {
@@ -413,8 +413,8 @@ static const struct image_record *written(const struct image *image, uint32_t nu
     return NULL;
 }
 
-static void value_look(const struct image *image, const struct rig_key *key, uint32_t number,
-                       const struct store_read *read)
+static void check_value(const struct image *image, const struct rig_key *key, uint32_t number,
+                        const struct store_read *read)
 {
     const struct record *r = &read->record;
     const struct image_record *w = written(image, number, r->version);
@@ -426,41 +426,41 @@ static void value_look(const struct image *image, const struct rig_key *key, uin
         KHO_ASSERT(r->stored_len == w->len && memcmp(r->value, w->value, w->len) == 0);
 }
 
-static void keys_look(struct image *image, struct store *store, uint8_t mode)
+static void check_keys(struct image *image, struct store *store, uint8_t mode)
 {
-    bool mended = (mode & (MODE_MEND_HEADS | MODE_MEND_BODIES)) != 0;
-    uint64_t durable = mended ? 0 : durable_said(image);
+    bool fixed = (mode & (MODE_FIX_HEADERS | MODE_FIX_BODIES)) != 0;
+    uint64_t durable = fixed ? 0 : proven_durable(image);
     for (uint32_t number = 0; number < IMAGE_KEYS; number++) {
         struct image_record any = {.collection = 1 + number % 2, .number = number};
         struct rig_key key = image_key(&any);
         struct store_read read;
-        struct wire_probe_answer probe;
+        struct wire_probe_response probe;
         uint64_t least = 0;
         for (uint32_t i = 0; i < image->record_count; i++)
             if (image->records[i].number == number && image->records[i].sequence <= durable)
                 least = image->records[i].counter;
-        store_probe(store, &(struct wire_probe_ask){key.collection, key.partition, key.hash}, 1,
+        store_probe(store, &(struct wire_probe_request){key.collection, key.partition, key.hash}, 1,
                     &probe);
         int status = read_key(image, store, &key, &read);
         /* The read may have found damage just now. */
-        bool known = store_episode_of(store, key.partition) == 0 && !store_suspect(store);
+        bool known = store_unknown_marker(store, key.partition) == 0 && !store_suspect(store);
         if (status == 0 && read.state != WIRE_ABSENT) {
             KHO_ASSERT(read.state == WIRE_PRESENT || read.state == WIRE_TOMBSTONE);
-            if ((mode & MODE_MEND_BODIES) == 0)
-                value_look(image, &key, number, &read);
+            if ((mode & MODE_FIX_BODIES) == 0)
+                check_value(image, &key, number, &read);
         }
-        if (status == 0 && known && !mended)
+        if (status == 0 && known && !fixed)
             KHO_ASSERT(read.state == WIRE_ABSENT ? least == 0
                                                  : read.record.version.counter >= least);
-        if (known && !mended && (probe.state == WIRE_PRESENT || probe.state == WIRE_TOMBSTONE))
+        if (known && !fixed && (probe.state == WIRE_PRESENT || probe.state == WIRE_TOMBSTONE))
             KHO_ASSERT(written(image, number, probe.version) != NULL &&
                        probe.version.counter >= least);
         store_read_end(store, &read);
     }
 }
 
-/* Listings and digests tell of the same entries. */
-static void tables_look(const struct store *store)
+/* Checks that listings and digests count the same entries. */
+static void check_tables(const struct store *store)
 {
     uint32_t ids[16];
     uint32_t count = store_collections(store, KHO_ALL, ids, KHO_COUNT_OF(ids));
@@ -468,13 +468,14 @@ static void tables_look(const struct store *store)
         for (uint32_t p = 0; p < RIG_PARTITIONS; p++) {
             struct wire_digest_entry digest;
             struct wire_list_entry entry;
-            struct key_tag from = {0};
+            struct key_fingerprint from = {0};
             uint64_t entries = 0;
             store_digest(store, ids[c], p, &digest);
             while (entries <= digest.count && store_next(store, ids[c], p, from, &entry)) {
-                KHO_ASSERT(key_tag_compare(entry.tag, from) >= 0 && entry.partition == p);
+                KHO_ASSERT(key_fingerprint_compare(entry.fingerprint, from) >= 0 &&
+                           entry.partition == p);
                 entries++;
-                from = entry.tag;
+                from = entry.fingerprint;
                 from.low++;
                 from.high += from.low == 0;
             }
@@ -482,9 +483,9 @@ static void tables_look(const struct store *store)
         }
 }
 
-/* --- It goes on ------------------------------------------------------------------------------- */
+/* --- Writing after recovery ------------------------------------------------------------------- */
 
-static void map_bring(struct image *image, struct store *store)
+static void install_map(struct image *image, struct store *store)
 {
     static struct rig rig;
     bool done;
@@ -496,7 +497,7 @@ static void map_bring(struct image *image, struct store *store)
         KHO_ASSERT(end.kind == STORE_DONE_MAP);
 }
 
-/* The key as the map in force, which may be a forged one, has it. */
+/* Returns the test key, hashed according to the current map, which the edits may have changed. */
 static struct rig_key key_by_map(const struct map *map)
 {
     struct rig_key key = rig_key(1, 1000);
@@ -515,8 +516,8 @@ static struct rig_key key_by_map(const struct map *map)
     return key;
 }
 
-/* A record is taken, and is still there after the next start; or it was refused. */
-static struct store *go_on(struct image *image, struct store *store)
+/* Writes a record and restarts the store. If the write was accepted, it must still be present. */
+static struct store *write_and_restart(struct image *image, struct store *store)
 {
     static const uint8_t value[] = "written after the damage";
     struct rig_key key = key_by_map(store_map(store));
@@ -545,7 +546,7 @@ static struct store *go_on(struct image *image, struct store *store)
     if (store_phase(store) == STORE_FAILED)
         return store;
     status = store_map(store) != NULL ? read_key(image, store, &key, &read) : KHO_EUNKNOWN;
-    if (taken && status == 0 && store_episode_of(store, key.partition) == 0)
+    if (taken && status == 0 && store_unknown_marker(store, key.partition) == 0)
         KHO_ASSERT(read.state == WIRE_PRESENT && read.record.stored_len == sizeof value &&
                    memcmp(read.record.value, value, sizeof value) == 0);
     if (store_map(store) != NULL)
@@ -558,7 +559,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     struct fuzz_input in = {bytes, len};
     uint8_t mode = (uint8_t)fuzz_take(&in, 1);
     struct image **slot = &g_images[(mode & MODE_CRASHED) != 0];
-    g_tell = getenv("KHO_FUZZ_EVENTS") != NULL;
+    g_verbose = getenv("KHO_FUZZ_EVENTS") != NULL;
     if (*slot == NULL)
         *slot = image_make((mode & MODE_CRASHED) == 0);
     struct image *image = *slot;
@@ -566,35 +567,35 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     for (int i = 0; i < EDITS_MAX && in.len > 0; i++)
         edit(image, &in);
     names_settle(image);
-    if ((mode & (MODE_MEND_HEADS | MODE_MEND_BODIES)) != 0)
-        mend(image, (mode & MODE_MEND_BODIES) != 0);
+    if ((mode & (MODE_FIX_HEADERS | MODE_FIX_BODIES)) != 0)
+        fix_checksums(image, (mode & MODE_FIX_BODIES) != 0);
     struct store *store = start(image, (mode & MODE_REVERSED) != 0);
     if (store_phase(store) == STORE_READY) {
         if ((mode & MODE_MAP) != 0)
-            map_bring(image, store);
+            install_map(image, store);
         if (store_map(store) != NULL) {
-            keys_look(image, store, mode);
-            tables_look(store);
+            check_keys(image, store, mode);
+            check_tables(store);
         }
-        if ((mode & MODE_GO_ON) != 0)
-            store = go_on(image, store);
+        if ((mode & MODE_WRITE_AFTER) != 0)
+            store = write_and_restart(image, store);
     }
     store_destroy(store);
-    KHO_ASSERT(g_world.memory_bytes == 0);
+    KHO_ASSERT(g_env.memory_bytes == 0);
     image_reset(image);
     return 0;
 }
 
-/* Numbers in heads as large as they can be. */
+/* Generates seeds that set header fields to very large numbers. */
 static size_t seed_numbers(unsigned n, uint8_t *to)
 {
     static const uint8_t fields[] = {8, 56, 64, 72, 80, 88, 96, 136, 224};
-    static const uint8_t heads[] = {0, 1, 2, 5, 30, 58, 59, 60};
-    if (n >= KHO_COUNT_OF(fields) * KHO_COUNT_OF(heads))
+    static const uint8_t headers[] = {0, 1, 2, 5, 30, 58, 59, 60};
+    if (n >= KHO_COUNT_OF(fields) * KHO_COUNT_OF(headers))
         return 0;
-    to[0] = (uint8_t)(n & 1) | MODE_MEND_HEADS | MODE_GO_ON;
-    to[1] = EDIT_HEAD_LONG;
-    kho_store32(to + 2, (uint32_t)fields[n / 8] << 16 | heads[n % 8]);
+    to[0] = (uint8_t)(n & 1) | MODE_FIX_HEADERS | MODE_WRITE_AFTER;
+    to[1] = EDIT_HEADER_LONG;
+    kho_store32(to + 2, (uint32_t)fields[n / 8] << 16 | headers[n % 8]);
     kho_store64(to + 6, UINT64_MAX >> (n % 3));
     return 14;
 }
@@ -607,11 +608,11 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     if (n >= kinds)
         return seed_numbers(n - kinds, to);
     memset(to, 0, 64);
-    to[0] = (uint8_t)(n & 1) | (uint8_t)(n % 3 == 0 ? MODE_GO_ON : MODE_MEND_HEADS);
+    to[0] = (uint8_t)(n & 1) | (uint8_t)(n % 3 == 0 ? MODE_WRITE_AFTER : MODE_FIX_HEADERS);
     if (n < 4)
         return 1;
     to[1] = (uint8_t)(n / 2 - 2);
     kho_store32(to + 2, 0x01000000u * (n % 5) + 777 * n);
     kho_store32(to + 6, 0x00012300u + n);
-    return 1 + 5 + (to[1] == EDIT_HEAD_LONG ? 8 : 3);
+    return 1 + 5 + (to[1] == EDIT_HEADER_LONG ? 8 : 3);
 }

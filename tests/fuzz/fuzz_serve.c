@@ -1,10 +1,11 @@
-/* What does a shard make of hostile bytes on accepted connections, as the network gives them? A
- * shard over the fake store of the unit tests takes frames with mended checksums and plain bytes,
- * cut anywhere, while commits, reads and sends are held back and let go. Whatever came: what it
- * sends are whole frames that answer what was asked, every connection can be closed, and then it
- * holds no more memory than before.
+/* fuzz_serve.c: tests a shard against hostile bytes on accepted connections. The shard runs on the
+ * fake store of the unit tests. It receives raw bytes and frames with valid checksums, split
+ * anywhere, while commits, reads and sends are delayed and released. It must send only complete
+ * frames that respond to requests. Every connection must close, and the shard must then hold no
+ * more memory than before.
  *
- * Input: steps: what 1, then what the step wants. */
+ * Input: a list of steps, each one byte (enum step) and its arguments. The numbers in the comments
+ * below are sizes in bytes. */
 #include <setjmp.h>
 
 #include "tests/fuzz/lib/fuzz.h"
@@ -14,24 +15,24 @@
 #include "tests/lib/node/server_rig.h"
 
 enum step {
-    STEP_FRAME,  /* flags 1, length 2, frame from its type on: head and checksum are mended */
-    STEP_PIECES, /* the same, in pieces */
-    STEP_BYTES,  /* length 1, bytes as they are */
-    STEP_TURN,
-    STEP_SLEEP, /* time 2 */
-    STEP_CONN,  /* which goes on */
-    STEP_BREAK, /* the peer is gone */
-    STEP_HOLD,  /* bits: what is held back */
-    STEP_READS, /* so many of the reads end */
+    STEP_FRAME, /* flags 1, length 2, the frame from its type on; header and checksum are fixed */
+    STEP_PARTS, /* the same, delivered in parts */
+    STEP_BYTES, /* length 1, raw bytes */
+    STEP_RUN_LOOP,
+    STEP_SLEEP, /* duration 2 */
+    STEP_CONN,  /* selects the connection for the next steps */
+    STEP_BREAK, /* the peer disconnects */
+    STEP_HOLD,  /* a bit set of what to delay */
+    STEP_READS, /* completes the given number of reads */
     STEP_KINDS
 };
-enum { CONNS = 3, STEPS_MAX = 64, FRAME_BODY_MAX = 8192, ANSWERED_MAX = 4096 };
-/* More than these show nothing new, and take most of the time. */
-enum { PIECES_MAX = 40, WAIT_MS_MAX = 100 };
+enum { CONNS = 3, STEPS_MAX = 64, FRAME_BODY_MAX = 8192, RESPONSES_MAX = 4096 };
+/* Higher limits find nothing new and would take most of the run time. */
+enum { PARTS_MAX = 40, WAIT_MS_MAX = 100 };
 
 static struct serving *g_serving;
 static uint64_t g_memory;
-static bool g_plain; /* bytes came that weren't a frame of ours: ids are unknown */
+static bool g_plain; /* raw bytes were delivered, so the request ids are unknown */
 
 static void serving_again(void)
 {
@@ -39,45 +40,45 @@ static void serving_again(void)
         serving_destroy(g_serving);
     g_serving = serving_ready();
     shard_disconnected(g_serving->shard, 0, g_serving->now);
-    serving_turn(g_serving);
+    serving_step(g_serving);
     g_memory = shard_stat(g_serving->shard, STAT_memory_bytes);
 }
 
-/* As after serving_ready(), but for the time. */
+/* Resets the fake store to its initial state. The clock is not reset. */
 static void store_clear(void)
 {
     for (uint32_t i = 0; i < fake->count; i++)
         free(fake->records[i].bytes);
     fake->count = 0;
-    fake->hold_commits = fake->hold_reads = fake->no_room = fake->refuse_blocks = false;
+    fake->hold_commits = fake->hold_reads = fake->no_capacity = fake->refuse_blocks = false;
     fake->hold_map = fake->suspect = fake->last_read_first = false;
     fake->write_status = 0;
-    fake->episode = 0;
+    fake->marker = 0;
 }
 
-/* What was sent since the last look: whole frames, but for the end of a closed connection. */
-static void answers_look(struct serving *s, int32_t conn)
+/* Checks that everything sent since the last check consists of complete frames. */
+static void check_responses(struct serving *s, int32_t conn)
 {
     struct serving_conn *c = &s->conns[conn];
     while (c->taken < c->sent_len) {
-        struct wire_head head;
+        struct wire_header header;
         size_t rest = c->sent_len - c->taken;
         int length = wire_frame_length(c->sent + c->taken, rest);
         KHO_ASSERT(length > 0 && (size_t)length <= rest);
-        KHO_ASSERT(wire_frame_decode(c->sent + c->taken, &head) == 0);
-        KHO_ASSERT(head.status == 0 || head.count == 0);
-        KHO_ASSERT(g_plain || (head.request >= 1 && head.request <= 255));
+        KHO_ASSERT(wire_frame_decode(c->sent + c->taken, &header) == 0);
+        KHO_ASSERT(header.status == 0 || header.count == 0);
+        KHO_ASSERT(g_plain || (header.request >= 1 && header.request <= 255));
         c->taken += (size_t)length;
     }
     c->taken = c->sent_len = 0;
 }
 
-static void turn(struct serving *s)
+static void run_loop(struct serving *s)
 {
-    serving_turn(s);
+    serving_step(s);
     for (int32_t i = 0; i < CONNS; i++)
         if (s->conns[i].open)
-            answers_look(s, i);
+            check_responses(s, i);
 }
 
 static void open_conn(struct serving *s, int32_t conn)
@@ -87,55 +88,57 @@ static void open_conn(struct serving *s, int32_t conn)
     serving_connect(s, conn);
 }
 
-static void deliver(struct serving *s, int32_t conn, const uint8_t *bytes, size_t len, size_t piece)
+static void deliver(struct serving *s, int32_t conn, const uint8_t *bytes, size_t len,
+                    size_t part_len)
 {
-    for (size_t at = 0; at < len && s->conns[conn].open; at += piece) {
-        serving_deliver(s, conn, bytes + at, kho_min(piece, len - at));
-        turn(s);
+    for (size_t at = 0; at < len && s->conns[conn].open; at += part_len) {
+        serving_deliver(s, conn, bytes + at, kho_min(part_len, len - at));
+        run_loop(s);
     }
 }
 
-static void frame_step(struct serving *s, int32_t conn, struct fuzz_input *in, bool pieces)
+static void frame_step(struct serving *s, int32_t conn, struct fuzz_input *in, bool in_parts)
 {
     static struct serving_frame f;
     uint8_t bits = (uint8_t)fuzz_take(in, 1);
     size_t want = (size_t)fuzz_take(in, 2) % FRAME_BODY_MAX, len;
-    struct wire_head head = {.type = (uint8_t)fuzz_take(in, 1),
-                             .flags = (uint8_t)fuzz_take(in, 1),
-                             .count = (uint16_t)fuzz_take(in, 2),
-                             .request = fuzz_take(in, 1),
-                             .epoch = s->map.epoch,
-                             .map_hash = s->map.hash,
-                             .cluster = s->map.cluster};
-    head.request += head.request == 0;
+    struct wire_header header = {.type = (uint8_t)fuzz_take(in, 1),
+                                 .flags = (uint8_t)fuzz_take(in, 1),
+                                 .count = (uint16_t)fuzz_take(in, 2),
+                                 .request = fuzz_take(in, 1),
+                                 .epoch = s->map.epoch,
+                                 .map_hash = s->map.hash,
+                                 .cluster = s->map.cluster};
+    header.request += header.request == 0;
     if ((bits & 1) != 0)
-        head.epoch += fuzz_take(in, 1) - 3;
+        header.epoch += fuzz_take(in, 1) - 3;
     if ((bits & 2) != 0)
-        head.cluster.bytes[0] ^= 1;
+        header.cluster.bytes[0] ^= 1;
     const uint8_t *body = fuzz_take_bytes(in, want, &len);
-    head.length = (uint32_t)(KHO_FRAME_HEAD + len);
+    header.length = (uint32_t)(KHO_FRAME_HEADER + len);
     if (len > 0)
-        memcpy(f.bytes + KHO_FRAME_HEAD, body, len);
-    /* A map and the content hashes of records are mended, too: a fuzzer can't guess them. */
-    if (head.type == WIRE_MAP_PUSH && len > WIRE_MAP_PUSH_HEAD + KHO_MAP_HEAD && (bits & 4) == 0) {
-        uint8_t *map = f.bytes + KHO_FRAME_HEAD + WIRE_MAP_PUSH_HEAD;
-        size_t length = len - WIRE_MAP_PUSH_HEAD;
+        memcpy(f.bytes + KHO_FRAME_HEADER, body, len);
+    /* Fix the length and hash of a map too, because a fuzzer cannot guess them. */
+    if (header.type == WIRE_MAP_PUSH && len > WIRE_MAP_PUSH_HEADER + KHO_MAP_HEADER &&
+        (bits & 4) == 0) {
+        uint8_t *map = f.bytes + KHO_FRAME_HEADER + WIRE_MAP_PUSH_HEADER;
+        size_t length = len - WIRE_MAP_PUSH_HEADER;
         kho_store32(map + 76, (uint32_t)length);
         memcpy(map + 32, map_hash(map, length).bytes, 16);
     }
-    wire_frame_seal(f.bytes, &head, false);
-    size_t piece = kho_max(1 + (bits >> 3) * 7u, head.length / PIECES_MAX);
-    deliver(s, conn, f.bytes, head.length, pieces ? piece : head.length);
+    wire_frame_seal(f.bytes, &header, false);
+    size_t part_len = kho_max(1 + (bits >> 3) * 7u, header.length / PARTS_MAX);
+    deliver(s, conn, f.bytes, header.length, in_parts ? part_len : header.length);
 }
 
 static void hold_step(uint8_t bits, struct serving *s, int32_t conn)
 {
     fake->hold_commits = (bits & 1) != 0;
     fake->hold_reads = (bits & 2) != 0;
-    fake->no_room = (bits & 4) != 0;
+    fake->no_capacity = (bits & 4) != 0;
     fake->refuse_blocks = (bits & 8) != 0;
     fake->suspect = (bits & 16) != 0;
-    fake->episode = (bits & 32) != 0 ? 7 : 0;
+    fake->marker = (bits & 32) != 0 ? 7 : 0;
     fake->last_read_first = (bits & 64) != 0;
     if ((bits & 128) != 0)
         s->conns[conn].hold_sends = true;
@@ -150,8 +153,8 @@ static void step(struct serving *s, int32_t *conn, struct fuzz_input *in)
     open_conn(s, *conn);
     switch (what) {
     case STEP_FRAME:
-    case STEP_PIECES:
-        frame_step(s, *conn, in, what == STEP_PIECES);
+    case STEP_PARTS:
+        frame_step(s, *conn, in, what == STEP_PARTS);
         break;
     case STEP_BYTES: {
         const uint8_t *bytes = fuzz_take_bytes(in, (size_t)fuzz_take(in, 1), &len);
@@ -161,8 +164,8 @@ static void step(struct serving *s, int32_t *conn, struct fuzz_input *in)
         break;
     }
     case STEP_SLEEP:
-        /* Without room the shard looks for it every few milliseconds. */
-        serving_sleep(s, fuzz_take(in, 2) % (fake->no_room ? WAIT_MS_MAX : 30000));
+        /* While the store has no capacity, the shard polls every few milliseconds. */
+        serving_sleep(s, fuzz_take(in, 2) % (fake->no_capacity ? WAIT_MS_MAX : 30000));
         break;
     case STEP_CONN:
         *conn = (int32_t)(fuzz_take(in, 1) % CONNS);
@@ -179,25 +182,25 @@ static void step(struct serving *s, int32_t *conn, struct fuzz_input *in)
     default:
         break;
     }
-    turn(s);
+    run_loop(s);
 }
 
-/* All is let go, every connection ends, and nothing is left. */
+/* Releases everything that was delayed, closes all connections, and checks that nothing is left. */
 static void settle(struct serving *s)
 {
-    fake->hold_commits = fake->no_room = fake->hold_reads = false;
+    fake->hold_commits = fake->no_capacity = fake->hold_reads = false;
     if (fake->map_next != NULL)
         fake_map_end(0);
     for (int32_t i = 0; i < CONNS; i++) {
         fake_reads_end(UINT32_MAX);
         serving_release_send(s, i);
-        turn(s);
+        run_loop(s);
     }
     for (int32_t i = 0; i < CONNS; i++) {
         if (s->conns[i].open)
             shard_disconnected(s->shard, i, s->now);
         fake_reads_end(UINT32_MAX);
-        turn(s);
+        run_loop(s);
     }
     KHO_ASSERT(fake->pinned == 0 && fake->read_count == 0);
     for (int32_t i = 0; i < CONNS; i++)
@@ -217,7 +220,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         step(s, &conn, &in);
     settle(s);
     bool map_changed = fake->map.epoch != s->map.epoch || fake->map.hash != s->map.hash;
-    KHO_ASSERT(shard_stat(s->shard, STAT_memory_bytes) <= g_memory + ANSWERED_MAX * 64);
+    KHO_ASSERT(shard_stat(s->shard, STAT_memory_bytes) <= g_memory + RESPONSES_MAX * 64);
     if (map_changed)
         serving_again();
     else
@@ -229,7 +232,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 
 static size_t seed_frame(uint8_t *to, const struct serving_frame *f, uint8_t type, uint8_t flags)
 {
-    size_t len = f->len - KHO_FRAME_HEAD;
+    size_t len = f->len - KHO_FRAME_HEADER;
     to[0] = STEP_FRAME;
     to[1] = 0;
     kho_store16(to + 2, (uint16_t)len);
@@ -237,7 +240,7 @@ static size_t seed_frame(uint8_t *to, const struct serving_frame *f, uint8_t typ
     to[5] = flags;
     kho_store16(to + 6, (uint16_t)f->count);
     to[8] = 9;
-    memcpy(to + 9, f->bytes + KHO_FRAME_HEAD, len);
+    memcpy(to + 9, f->bytes + KHO_FRAME_HEADER, len);
     return 9 + len;
 }
 
@@ -247,7 +250,7 @@ static size_t seed_write(uint8_t *to, uint8_t type, uint8_t flags)
     frame_begin(&f);
     for (int i = 0; i < 3; i++) {
         if ((flags & KHO_FRAME_COPY) != 0) {
-            kho_store64(frame_add(&f, WIRE_DROPS), 3);
+            kho_store64(frame_add(&f, WIRE_PURGE_GENERATION), 3);
             f.count--;
         }
         frame_add_record(&f, 1 + (uint32_t)i % 2, i == 0 ? "key-1" : "a/b", 100, "value", 5);
@@ -262,14 +265,14 @@ static size_t seed_blocks(uint8_t *to)
     frame_begin(&f);
     for (int i = 0; i < 3; i++)
         frame_add_record(&f, 1, "key-1", 100 + (uint64_t)i, "vvvvvvvvvvvvvvvvvvvv", 20);
-    uint32_t raw = f.len - KHO_FRAME_HEAD;
-    int stored = LZ4_compress_default((const char *)f.bytes + KHO_FRAME_HEAD, (char *)packed,
+    uint32_t raw = f.len - KHO_FRAME_HEADER;
+    int stored = LZ4_compress_default((const char *)f.bytes + KHO_FRAME_HEADER, (char *)packed,
                                       (int)raw, sizeof packed);
-    struct wire_block_head head = {
+    struct wire_block_header header = {
         .raw_len = raw, .stored_len = (uint32_t)stored, .records = f.count};
     uint32_t count = f.count;
     frame_begin(&f);
-    wire_block_head_encode(&head, frame_add(&f, WIRE_BLOCK_HEAD));
+    wire_block_header_encode(&header, frame_add(&f, WIRE_BLOCK_HEADER));
     memcpy(frame_add(&f, (uint32_t)stored), packed, (size_t)stored);
     f.count = count;
     return seed_frame(to, &f, WIRE_WRITE_BLOCKS, 0);
@@ -288,7 +291,7 @@ static size_t seed_large(uint8_t *to)
                             .key = (const uint8_t *)"key-1",
                             .value = value};
     frame_begin(&f);
-    record_encode_head(&record, frame_add(&f, KHO_RECORD_HEAD + 5));
+    record_encode_header(&record, frame_add(&f, KHO_RECORD_HEADER + 5));
     size_t len = seed_frame(to, &f, WIRE_WRITE_LARGE, 0);
     for (int i = 0; i < 2; i++) {
         frame_begin(&f);
@@ -299,13 +302,13 @@ static size_t seed_large(uint8_t *to)
     return len;
 }
 
-static size_t seed_reads(uint8_t *to, uint8_t ask, bool by_tag)
+static size_t seed_reads(uint8_t *to, uint8_t mode, bool by_fingerprint)
 {
     static struct serving_frame f;
     size_t len = seed_write(to, WIRE_WRITE, 0);
     frame_begin(&f);
     for (int i = 0; i < 4; i++)
-        frame_add_read(&f, g_serving, 1, i == 0 ? "key-1" : "key-9", ask, by_tag);
+        frame_add_read(&f, g_serving, 1, i == 0 ? "key-1" : "key-9", mode, by_fingerprint);
     return len + seed_frame(to + len, &f, WIRE_READ, 0);
 }
 
@@ -319,28 +322,28 @@ static size_t seed_zeros(uint8_t *to, uint8_t type, uint32_t bytes, uint32_t cou
     return len + seed_frame(to + len, &f, type, 0);
 }
 
-static size_t seed_list(uint8_t *to, uint8_t ask)
+static size_t seed_list(uint8_t *to, uint8_t mode)
 {
     static struct serving_frame f;
-    struct wire_list_ask list = {.collection = 1, .partition_to = 8, .ask = ask, .limit = 10};
+    struct wire_list_request list = {.collection = 1, .partition_to = 8, .mode = mode, .limit = 10};
     size_t len = seed_write(to, WIRE_WRITE, 0);
     frame_begin(&f);
-    wire_list_ask_encode(&list, frame_add(&f, WIRE_LIST_ASK));
+    wire_list_request_encode(&list, frame_add(&f, WIRE_LIST_REQUEST));
     return len + seed_frame(to + len, &f, WIRE_LIST, 0);
 }
 
-static size_t seed_map(uint8_t *to, bool decide)
+static size_t seed_map(uint8_t *to, bool commit)
 {
     static struct serving_frame f;
     size_t length;
     uint8_t *map = serving_map(2, 0, 0, 0, &length);
     frame_begin(&f);
-    uint8_t *at = frame_add(&f, WIRE_MAP_PUSH_HEAD + (uint32_t)length);
-    memset(at, 0, WIRE_MAP_PUSH_HEAD);
+    uint8_t *at = frame_add(&f, WIRE_MAP_PUSH_HEADER + (uint32_t)length);
+    memset(at, 0, WIRE_MAP_PUSH_HEADER);
     kho_store64(at, g_serving->map.epoch);
     kho_store64(at + 8, g_serving->map.hash);
-    at[16] = decide;
-    memcpy(at + WIRE_MAP_PUSH_HEAD, map, length);
+    at[16] = commit;
+    memcpy(at + WIRE_MAP_PUSH_HEADER, map, length);
     free(map);
     return seed_frame(to, &f, WIRE_MAP_PUSH, 0);
 }
@@ -376,7 +379,7 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         return seed_large(to);
     case 4:
     case 5:
-        return seed_reads(to, n == 4 ? KHO_READ_RECORD : KHO_READ_HEAD, n == 5);
+        return seed_reads(to, n == 4 ? KHO_READ_RECORD : KHO_READ_HEADER, n == 5);
     case 6:
     case 7:
         return seed_list(to, (uint8_t)(n - 6));
@@ -384,20 +387,20 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     case 9:
         return seed_map(to, n == 9);
     case 10:
-        return seed_zeros(to, WIRE_PROBE, 4 * WIRE_PROBE_ASK, 4);
+        return seed_zeros(to, WIRE_PROBE, 4 * WIRE_PROBE_REQUEST, 4);
     case 11:
-        return seed_zeros(to, WIRE_DIGEST, WIRE_DIGEST_ASK, 1);
+        return seed_zeros(to, WIRE_DIGEST, WIRE_DIGEST_REQUEST, 1);
     case 12:
-        return seed_zeros(to, WIRE_EPISODE_CLOSE, 2 * WIRE_EPISODE_CLOSE_ASK, 2);
+        return seed_zeros(to, WIRE_MARKER_CLEAR, 2 * WIRE_MARKER_CLEAR_REQUEST, 2);
     case 13:
-        return seed_zeros(to, WIRE_FORGET, 2 * WIRE_FORGET_ASK, 2);
+        return seed_zeros(to, WIRE_DISCARD, 2 * WIRE_DISCARD_REQUEST, 2);
     case 14:
         return seed_held(to);
     case 15:
     case 16:
     case 17:
     case 18: {
-        static const uint8_t types[] = {WIRE_EPISODES, WIRE_STATUS, WIRE_MAP, WIRE_FLUSH};
+        static const uint8_t types[] = {WIRE_DAMAGE_MARKERS, WIRE_STATUS, WIRE_MAP, WIRE_FLUSH};
         return seed_zeros(to, types[n - 15], 0, 0);
     }
     default:

@@ -1,7 +1,8 @@
-/* Are the token and the cursor that a caller hands in again, whatever became of their bytes, taken
- * for what they say, or refused? A token that is taken is the one of that very write.
+/* fuzz_token.c: checks that a token or cursor with arbitrary bytes is either valid or rejected. A
+ * token that is accepted must belong to exactly this write.
  *
- * Input: cursor 16, token 64, mended 1, key length 1, key, value. */
+ * Input, with sizes in bytes: cursor 16, token 64, flags 1 (fix the token, delete), key length 1,
+ * key, value. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <errno.h>
@@ -23,7 +24,7 @@ static uint32_t drained(void)
     return count;
 }
 
-static void cursor_look(const uint8_t *bytes)
+static void check_cursor(const uint8_t *bytes)
 {
     static const uint8_t zero[sizeof(struct kho_cursor)];
     struct kho_cursor cursor;
@@ -39,26 +40,26 @@ static void cursor_look(const uint8_t *bytes)
     KHO_ASSERT(drained() == (status == 0));
 }
 
-/* The same write by the core's own hand. */
-static void token_look(const struct kho_item *given, bool tombstone)
+/* Checks the token directly, and checks that a put or delete with it reaches the same verdict. */
+static void check_token(const struct kho_item *given, bool tombstone)
 {
-    struct records call = {.name = "people"};
-    struct item item = {.call = &call,
-                        .key = given->key,
-                        .key_len = (uint16_t)given->key_len,
-                        .value_len = tombstone ? 0 : (uint32_t)given->value_len,
-                        .tombstone = tombstone};
+    struct kv_call call = {.name = "people"};
+    struct key_op key_op = {.call = &call,
+                            .key = given->key,
+                            .key_len = (uint16_t)given->key_len,
+                            .value_len = tombstone ? 0 : (uint32_t)given->value_len,
+                            .tombstone = tombstone};
     struct kho_token again;
     kho_call_id id;
     if (!tombstone)
-        item.content = content_hash(given->value, given->value_len);
-    bool good = token_check(given->token, &item) == 0;
+        key_op.content = content_hash(given->value, given->value_len);
+    bool good = token_check(given->token, &key_op) == 0;
     if (good) {
-        token_make(&item, &again);
+        token_make(&key_op, &again);
         KHO_ASSERT(memcmp(&again, given->token, sizeof again) == 0);
-        KHO_ASSERT(item.version.counter >= 1 && item.version.counter <= KHO_COUNTER_MAX);
+        KHO_ASSERT(key_op.version.counter >= 1 && key_op.version.counter <= KHO_COUNTER_MAX);
     } else {
-        KHO_ASSERT(item.version.counter == 0 && item.version.writer == 0);
+        KHO_ASSERT(key_op.version.counter == 0 && key_op.version.writer == 0);
     }
     int status = client_records(g_client, tombstone ? CLIENT_DEL : CLIENT_PUT, "people", given, 1,
                                 100, NULL, g_now, &id);
@@ -68,18 +69,18 @@ static void token_look(const struct kho_item *given, bool tombstone)
     KHO_ASSERT(drained() == good);
 }
 
-static void token_mend(struct kho_token *token, const struct kho_item *item, bool tombstone)
+static void token_fix(struct kho_token *token, const struct kho_item *key_op, bool tombstone)
 {
     uint8_t *to = token->bytes;
     XXH128_canonical_t canonical;
     XXH128_canonicalFromHash(
-        &canonical, XXH3_128bits_withSeed(item->key, item->key_len, XXH3_64bits("people", 6)));
+        &canonical, XXH3_128bits_withSeed(key_op->key, key_op->key_len, XXH3_64bits("people", 6)));
     kho_store32(to, 0x546F686Bu);
-    kho_store32(to + 20, tombstone ? 0 : (uint32_t)item->value_len);
+    kho_store32(to + 20, tombstone ? 0 : (uint32_t)key_op->value_len);
     memcpy(to + 24, canonical.digest, 16);
     memset(to + 40, 0, 16);
     if (!tombstone)
-        memcpy(to + 40, content_hash(item->value, item->value_len).bytes, 16);
+        memcpy(to + 40, content_hash(key_op->value, key_op->value_len).bytes, 16);
     kho_store64(to + 56, XXH3_64bits(to, 56));
 }
 
@@ -96,18 +97,18 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     memcpy(cursor, from, got);
     from = fuzz_take_bytes(&in, sizeof token, &got);
     memcpy(token.bytes, from, got);
-    uint8_t mended = (uint8_t)fuzz_take(&in, 1);
+    uint8_t fixed = (uint8_t)fuzz_take(&in, 1);
     const uint8_t *key = fuzz_take_bytes(&in, (size_t)fuzz_take(&in, 1), &key_len);
     const uint8_t *value = fuzz_take_bytes(&in, SIZE_MAX, &value_len);
-    cursor_look(cursor);
+    check_cursor(cursor);
     if (key_len == 0)
         return 0;
-    struct kho_item item = {
+    struct kho_item key_op = {
         .key = key, .key_len = key_len, .value = value, .value_len = value_len, .token = &token};
-    bool tombstone = (mended & 2) != 0;
-    if ((mended & 1) != 0)
-        token_mend(&token, &item, tombstone);
-    token_look(&item, tombstone);
+    bool tombstone = (fixed & 2) != 0;
+    if ((fixed & 1) != 0)
+        token_fix(&token, &key_op, tombstone);
+    check_token(&key_op, tombstone);
     return 0;
 }
 

@@ -1,6 +1,7 @@
-/* Are the words of a command line of kho and kho-bench, whatever they are, taken apart into values
- * in their ranges or refused? Input: a byte that chooses the program, then the words, a line each.
- */
+/* fuzz_words.c: checks that any command line of kho or kho-bench yields either values within their
+ * ranges or an error.
+ *
+ * Input: one byte that selects the program, then one argument per line. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <stdarg.h>
@@ -15,7 +16,7 @@ enum { WORDS_MAX = 40 };
 static volatile uint64_t g_sink;
 static bool g_said;
 
-/* In place of the one that prints. */
+/* Replaces the function that prints error messages. */
 void say(const char *sentence, ...)
 {
     char text[1024];
@@ -27,7 +28,7 @@ void say(const char *sentence, ...)
     g_said = true;
 }
 
-static void numbers_look(const struct args *args)
+static void check_numbers(const struct args *args)
 {
     uint64_t number = 7, size = 0;
     uint32_t ms = 10000;
@@ -41,28 +42,28 @@ static void numbers_look(const struct args *args)
     KHO_ASSERT(good != g_said && ms >= 1 && ms <= 3600000);
 }
 
-static void kho_look(int argc, char **argv)
+static void check_cli(int argc, char **argv)
 {
-    static const struct option_spec specs[] = {{"limit", "N", "at most so many"},
-                                               {"memory", "SIZE", "of each"},
+    static const struct option_spec specs[] = {{"limit", "N", "maximum number of records"},
+                                               {"memory", "SIZE", "memory per node"},
                                                {"values", NULL, "print values"},
                                                {NULL, NULL, NULL}};
     static const struct command command = {.words = "ls", .options = specs};
     struct args args = {.command = &command};
     g_said = false;
-    bool good = args_take(&args, argc, argv, 1);
+    bool good = args_parse_argv(&args, argc, argv, 1);
     KHO_ASSERT(good != g_said);
     if (good) {
         KHO_ASSERT(args.word_count + args.given_count <= (size_t)argc);
         for (size_t i = 0; i < args.word_count; i++)
             g_sink += strlen(args.words[i]);
         g_sink += args_flag(&args, "values") + args_flag(&args, "help");
-        numbers_look(&args);
+        check_numbers(&args);
     }
     args_fini(&args);
 }
 
-static void load_look(enum load_command command, int argc, char **argv)
+static void check_load(enum load_command command, int argc, char **argv)
 {
     char why[320] = "";
     struct load_options options;
@@ -95,7 +96,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     }
     argv[argc] = NULL;
     if (bytes[0] % 7 < LOAD_COMMANDS) {
-        load_look((enum load_command)(bytes[0] % 7), argc, argv);
+        check_load((enum load_command)(bytes[0] % 7), argc, argv);
     } else if (bytes[0] % 7 == LOAD_COMMANDS) {
         struct engine_options options;
         int status = engine_options_read(argc, argv, &options, error);
@@ -103,7 +104,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         if (status == 0)
             g_sink += engine_options_want(&options, "append.small");
     } else {
-        kho_look(argc, argv);
+        check_cli(argc, argv);
     }
     free(text);
     return 0;
@@ -112,10 +113,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
 {
     static const char *const seeds[] = {
-        "\x07--seconds\n2\n--local=3\n--values=100-2000\n--json\nx\n--batch=64",
+        "\x07--seconds\n2\n--local=3\n--value=100..2000\n--json\nx\n--batch=64",
         "\x01--clients\n2\n--inflight=4\n--rate=1000\n--fixed\n--seed=5",
-        "\x02--records=1000\n--pick=zipf\n--cluster=a:1,b:2\n--warmup=0.5",
-        "\x03--mix=b\n--records\n10K\n--value\n1K\n--incompressible",
+        "\x02--records=1000\n--distribution=zipfian\n--cluster=a:1,b:2\n--warmup=0.5",
+        "\x03--workload=b\n--records\n10K\n--value\n1K\n--incompressible",
         "\x04--rounds=3\n--rows=append,read\n--records=1000\n--seconds=0.5\n--json=x\ndir",
         "\x05--memory=1.5 GiB\n--deadline\n1 min 30 s",
         "\x06--limit=5\npeople\n--memory\n64K\n--values\n--deadline=500ms\n--\n-x",

@@ -1,5 +1,5 @@
-/* recover_image.c: makes an image with a rig, and carries out a store's file ops on it
- * (recover_image.h). */
+/* recover_image.c: builds an image with the store rig, and executes a store's file ops on it (see
+ * recover_image.h). */
 #include "tests/fuzz/recover_image.h"
 
 #include "node/store/format/footer.h"
@@ -8,7 +8,7 @@
 
 #include <errno.h>
 
-/* --- Making ----------------------------------------------------------------------------------- */
+/* --- Building the image ----------------------------------------------------------------------- */
 
 static const uint64_t T0 = 1700000000000ull << KHO_COUNTER_TIME_BITS;
 
@@ -33,12 +33,12 @@ static void record_put(struct image *image, struct rig *rig, uint32_t number, ui
     image->record_count++;
 }
 
-/* Some turns of writes of a few records each, deletions among them. */
-static void story(struct image *image, struct rig *rig, uint32_t turns, uint32_t salt)
+/* Writes a few records per step, including deletes. */
+static void story(struct image *image, struct rig *rig, uint32_t steps, uint32_t salt)
 {
-    for (uint32_t turn = 0; turn < turns; turn++) {
-        for (uint32_t i = 0; i < 1 + turn % 3; i++) {
-            uint32_t n = salt + turn * 7 + i;
+    for (uint32_t step = 0; step < steps; step++) {
+        for (uint32_t i = 0; i < 1 + step % 3; i++) {
+            uint32_t n = salt + step * 7 + i;
             record_put(image, rig, n % IMAGE_KEYS, n % 5 == 4 ? RIG_TOMBSTONE : 60 + n % 700);
         }
         rig_run(rig);
@@ -63,32 +63,32 @@ static void file_take(struct image *image, const struct memory_file *from)
     memcpy(to->was, from->data, from->used);
 }
 
-static void head_add(struct image *image, uint32_t file, enum image_head_kind kind, uint64_t offset,
-                     uint64_t durable)
+static void header_add(struct image *image, uint32_t file, enum image_header_kind kind,
+                       uint64_t offset, uint64_t durable)
 {
-    KHO_ASSERT(image->head_count < IMAGE_HEADS);
-    image->heads[image->head_count++] = (struct image_head){
+    KHO_ASSERT(image->header_count < IMAGE_HEADERS);
+    image->headers[image->header_count++] = (struct image_header){
         .file = (uint8_t)file, .kind = kind, .offset = (uint32_t)offset, .durable = durable};
 }
 
-static void segment_heads(struct image *image, uint32_t file)
+static void segment_headers(struct image *image, uint32_t file)
 {
     const uint8_t *bytes = image->files[file].was;
     uint64_t at = segment_start(image->options.alignment);
-    head_add(image, file, HEAD_SEGMENT, 0, 0);
+    header_add(image, file, HEADER_SEGMENT, 0, 0);
     while (at < image->files[file].was_used) {
-        struct commit_head commit;
-        struct footer_head footer;
-        struct block_head block;
+        struct commit_header commit;
+        struct footer_header footer;
+        struct block_header block;
         struct kho_id checksum;
-        if (commit_head_decode(bytes + at, &image->identity, &commit, &checksum) == 0) {
-            uint32_t next = COMMIT_HEAD;
-            head_add(image, file, HEAD_COMMIT, at, commit.durable);
+        if (commit_header_decode(bytes + at, &image->identity, &commit, &checksum) == 0) {
+            uint32_t next = COMMIT_HEADER;
+            header_add(image, file, HEADER_COMMIT, at, commit.durable);
             while (commit_next_block(bytes + at, &commit, &image->identity, &next, &block) == 1)
-                head_add(image, file, HEAD_BLOCK, block.offset, 0);
+                header_add(image, file, HEADER_BLOCK, block.offset, 0);
             at += commit.length;
-        } else if (footer_head_decode(bytes + at, &image->identity, &footer) == 0) {
-            head_add(image, file, HEAD_FOOTER, at, 0);
+        } else if (footer_header_decode(bytes + at, &image->identity, &footer) == 0) {
+            header_add(image, file, HEADER_FOOTER, at, 0);
             at += footer.length;
         } else {
             at += image->options.alignment;
@@ -96,12 +96,12 @@ static void segment_heads(struct image *image, uint32_t file)
     }
 }
 
-static void manifest_look(struct image *image, uint32_t file)
+static void manifest_read_durable(struct image *image, uint32_t file)
 {
-    struct shard_world world;
+    struct shard_env env;
     struct manifest manifest;
-    world_init(&world, 64u << 20, 1);
-    manifest_init(&manifest, &world);
+    env_init(&env, 64u << 20, 1);
+    manifest_init(&manifest, &env);
     int error = manifest_decode(&manifest, image->files[file].was, image->files[file].was_size);
     KHO_ASSERT(error == 0);
     image->identity = manifest.identity;
@@ -121,8 +121,8 @@ static void options_make(struct shard_options *options)
     options->reserve_bytes = 0;
 }
 
-/* The first segment is full, with a block of it rotten and found so; the log goes on in the second.
- */
+/* Fills the first segment and continues the log in the second. Unless `orderly` is set, it then
+ * corrupts the first segment, lets the store detect that, and crashes the store. */
 static void rig_story(struct image *image, struct rig *rig, bool orderly)
 {
     rig_ready(rig);
@@ -165,17 +165,17 @@ struct image *image_make(bool orderly)
     free(rig);
     for (uint32_t i = 0; i < image->file_count; i++)
         if (image->files[i].name.kind == FILE_MANIFEST)
-            manifest_look(image, i);
+            manifest_read_durable(image, i);
     for (uint32_t i = 0; i < image->file_count; i++)
         if (image->files[i].name.kind == FILE_SEGMENT)
-            segment_heads(image, i);
+            segment_headers(image, i);
         else
-            head_add(image, i, HEAD_SMALL_FILE, 0, 0);
+            header_add(image, i, HEADER_SMALL_FILE, 0, 0);
     image_reset(image);
     return image;
 }
 
-/* --- As a disk -------------------------------------------------------------------------------- */
+/* --- File ops --------------------------------------------------------------------------------- */
 
 void image_reset(struct image *image)
 {
@@ -268,7 +268,7 @@ static int file_write(struct image *image, const struct op *op, int file)
     struct image_file *f = &image->files[file];
     if (op->offset + op->len > IMAGE_FILE_MAX)
         return -ENOSPC;
-    /* Zeros on zeros change nothing. */
+    /* A large write of zeros skips the pages that are known to be zero. */
     if (op->len < 65536 || op->data[0] != 0 || memcmp(op->data, op->data + 1, op->len - 1) != 0)
         memcpy(image_change(image, (uint32_t)file, op->offset, op->len), op->data, op->len);
     else
@@ -311,7 +311,7 @@ static int carry_out(struct image *image, struct op *op)
         KHO_ASSERT(at >= 0);
         return file_write(image, op, at);
     case OP_SYNC:
-    case OP_SYNC_FOLDER:
+    case OP_SYNC_DIR:
         return 0;
     case OP_RENAME:
         return file_rename(image, op);

@@ -1,4 +1,4 @@
-# What several kinds of test share: a disk in memory under a store.
+# The fakes and rigs that several kinds of test share.
 kho_sources(KHO_TEST_LIB node client)
 add_library(kho_test_lib STATIC ${KHO_TEST_LIB})
 target_link_libraries(kho_test_lib PRIVATE kho_flags PUBLIC kho_node_core)

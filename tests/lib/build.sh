@@ -1,13 +1,14 @@
 # Shell functions shared by tests/run, tests/fuzz/run and bench/quickstart. Sourced, not run.
 
-# Configures and builds: build_kho FOLDER TARGETS(or "") CMAKE-OPTIONS…; output only when it fails.
+# Configures and builds kho, and prints the output only on failure. TARGETS may be "" for all.
+#   build_kho DIRECTORY TARGETS CMAKE-OPTIONS…
 build_kho() {
-    local folder=$1 targets=$2
+    local directory=$1 targets=$2
     shift 2
     local log
     log=$(mktemp)
-    if ! { cmake -S "$KHO_ROOT" -B "$folder" -G Ninja "$@" &&
-           cmake --build "$folder" ${targets:+--target $targets}; } >"$log" 2>&1; then
+    if ! { cmake -S "$KHO_ROOT" -B "$directory" -G Ninja "$@" &&
+           cmake --build "$directory" ${targets:+--target $targets}; } >"$log" 2>&1; then
         tail -n 60 "$log" >&2
         rm -f "$log"
         return 1

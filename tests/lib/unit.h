@@ -1,4 +1,4 @@
-/* unit.h: includes cmocka and the headers that must precede it. */
+/* unit.h: includes cmocka and the headers that it requires. */
 #ifndef KHO_TESTS_LIB_UNIT_H
 #define KHO_TESTS_LIB_UNIT_H
 
@@ -6,7 +6,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
-/* cmocka.h depends on the headers above. */
+/* cmocka.h must come after the headers above. */
 #include <cmocka.h>
 
 #endif

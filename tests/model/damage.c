@@ -31,7 +31,7 @@
  * - node/store/store_map.c: a marker is cleared only in a later epoch than it was set in;
  * - client/repair/repair_partition.c: proves which replicas are dominated;
  * - client/repair/repair.c: raises the epoch;
- * - client/kv/item.c and client/kv/read.c: a suspect's response is not a vote.
+ * - client/kv/key_op.c and client/kv/read.c: a suspect's response is not a vote.
  *
  * As in the implementation, repair may list a suspect replica. With three replicas, it always needs
  * both others. */

@@ -1,4 +1,4 @@
-/* hunt.c: one child a hunt; it leaves in shared memory how far it came. */
+/* hunt.c: runs each hunt in one child process, which records its progress in shared memory. */
 #include "tests/mutation/hunt.h"
 
 #include "tests/sim/workload/workload.h"
@@ -10,7 +10,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum kho_planted kho_planted = PLANTED_none;
+enum kho_mutation kho_mutation = MUTATION_none;
 
 void hunt_init(struct hunt *hunt, int bug, uint64_t known, uint64_t from, uint64_t to)
 {
@@ -26,7 +26,7 @@ void hunt_fini(struct hunt *hunt)
     hunt->state = NULL;
 }
 
-/* The processor's time for one seed begins. A child that uses it up ends by SIGPROF. */
+/* Starts the CPU timer for one seed. SIGPROF ends a child that exceeds the limit. */
 static void clock_start(void)
 {
     struct itimerval limit = {.it_value = {.tv_sec = HUNT_SEED_SECONDS}};
@@ -44,7 +44,7 @@ static bool seed_run(struct hunt_state *state, uint64_t seed)
     sim_init(&sim, seed, false);
     workload_run(workload, &sim);
     if (sim.failed) {
-        snprintf(state->said, sizeof state->said, "%s", sim.failure);
+        snprintf(state->message, sizeof state->message, "%s", sim.failure);
         state->found = true;
         return true;
     }
@@ -59,7 +59,7 @@ static bool seed_run(struct hunt_state *state, uint64_t seed)
 
 static _Noreturn void child(const struct hunt *hunt)
 {
-    kho_planted = (enum kho_planted)hunt->bug;
+    kho_mutation = (enum kho_mutation)hunt->bug;
     if (hunt->known != 0 && seed_run(hunt->state, hunt->known))
         _exit(0);
     for (uint64_t seed = hunt->from; seed <= hunt->to; seed++)
@@ -86,13 +86,13 @@ void hunt_ended(struct hunt *hunt, int status)
         return;
     state->found = true;
     if (WIFSIGNALED(status) && WTERMSIG(status) == SIGPROF)
-        snprintf(state->said, sizeof state->said, "a run that doesn't end within %d s",
+        snprintf(state->message, sizeof state->message, "the run did not finish within %d s",
                  HUNT_SEED_SECONDS);
     else if (WIFSIGNALED(status) && WTERMSIG(status) == SIGABRT)
-        snprintf(state->said, sizeof state->said, "a failed assertion");
+        snprintf(state->message, sizeof state->message, "a failed assertion");
     else if (WIFSIGNALED(status))
-        snprintf(state->said, sizeof state->said, "a crash: %s", strsignal(WTERMSIG(status)));
+        snprintf(state->message, sizeof state->message, "a crash: %s", strsignal(WTERMSIG(status)));
     else
-        snprintf(state->said, sizeof state->said, "a process that ends with status %d",
+        snprintf(state->message, sizeof state->message, "the process exited with status %d",
                  WEXITSTATUS(status));
 }

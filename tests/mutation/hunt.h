@@ -1,30 +1,31 @@
-/* hunt.h: looks for the first seed with which the simulator finds a planted bug.
+/* hunt.h: searches for the first seed with which the simulator detects a mutation (a deliberate
+ * bug).
  *
- * Seeds run in a child process, since a planted bug may crash or never end: a failed assertion, any
- * other signal, and too much time for one seed count as found. */
-#ifndef KHO_PLANTED_HUNT_H
-#define KHO_PLANTED_HUNT_H
+ * Seeds run in a child process, because a mutation may crash or hang. A failed assertion, any other
+ * signal, or exceeding the time limit for a seed counts as detection. */
+#ifndef KHO_TESTS_MUTATION_HUNT_H
+#define KHO_TESTS_MUTATION_HUNT_H
 
 #include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 
-enum { HUNT_SEED_SECONDS = 20 }; /* of the processor, for one seed */
+enum { HUNT_SEED_SECONDS = 20 }; /* CPU time limit per seed */
 
-/* Shared with the child. */
+/* State shared with the child process. */
 struct hunt_state {
-    uint64_t seed;  /* under way, or found with */
-    uint64_t tried; /* seeds, the one under way among them */
+    uint64_t seed;  /* the running seed, or the one that detected the mutation */
+    uint64_t tried; /* seeds tried, including the running one */
     uint64_t cpu_ns;
     bool found;
-    char said[512];
+    char message[512];
 };
 
 struct hunt {
-    int bug;           /* enum kho_planted */
-    uint64_t known;    /* tried first; 0: none */
-    uint64_t from, to; /* then these, in order */
-    pid_t child;       /* 0: not under way */
+    int bug;           /* enum kho_mutation */
+    uint64_t known;    /* the seed to try first, or 0 */
+    uint64_t from, to; /* the range of seeds to try next */
+    pid_t child;       /* 0 if no child is running */
     bool ended;
     struct hunt_state *state;
 };
@@ -32,7 +33,7 @@ struct hunt {
 void hunt_init(struct hunt *hunt, int bug, uint64_t known, uint64_t from, uint64_t to);
 void hunt_fini(struct hunt *hunt);
 void hunt_start(struct hunt *hunt);
-/* The child has ended like this (waitpid). */
+/* Records that the child has ended with this waitpid() status. */
 void hunt_ended(struct hunt *hunt, int status);
 
 #endif

@@ -1,12 +1,13 @@
-/* main.c: kho-planted: does the simulator find the bugs that were planted?
+/* main.c: kho-mutations, which checks that the simulator detects every mutation.
  *
- *   kho-planted [--bug NAME] [--seeds N] [--from SEED] [--jobs N]   seeds 1 to N for each bug
- *   kho-planted --known        first the seed that is known to find it (seeds.h), then 1 to N
- *   kho-planted --markdown     prints the table of tests/README.md
- *   kho-planted --table        prints seeds.h
- *   kho-planted --json FILE    writes what was found
+ *   kho-mutations [--bug NAME] [--seeds N] [--from SEED] [--jobs N]
+ *                                tries seeds 1 to N for each mutation
+ *   kho-mutations --known        first tries the seed that is known to detect it (seeds.h)
+ *   kho-mutations --markdown     prints the results as a Markdown table
+ *   kho-mutations --table        prints a new seeds.h
+ *   kho-mutations --json FILE    writes the results as JSON
  *
- * The control comes with every run: without a bug the same seeds must find nothing. */
+ * Every run includes a control: without a mutation, the same seeds must find nothing. */
 #include "tests/mutation/hunt.h"
 #include "tests/mutation/seeds.h"
 
@@ -28,14 +29,14 @@ struct options {
 };
 
 static const char *const names[] = {"no bug",
-#define BUG_NAME(name, sentence) #name,
-                                    KHO_PLANTED_BUGS(BUG_NAME)
+#define BUG_NAME(name, description) #name,
+                                    KHO_MUTATIONS(BUG_NAME)
 #undef BUG_NAME
 };
-static const char *const sentences[] = {"nothing is wrong",
-#define BUG_SENTENCE(name, sentence) sentence,
-                                        KHO_PLANTED_BUGS(BUG_SENTENCE)
-#undef BUG_SENTENCE
+static const char *const descriptions[] = {"nothing is wrong",
+#define BUG_DESCRIPTION(name, description) description,
+                                           KHO_MUTATIONS(BUG_DESCRIPTION)
+#undef BUG_DESCRIPTION
 };
 
 static uint64_t known_seed(int bug)
@@ -46,19 +47,19 @@ static uint64_t known_seed(int bug)
     return 0;
 }
 
-static void tell(const struct hunt *hunt)
+static void print_result(const struct hunt *hunt)
 {
     const struct hunt_state *s = hunt->state;
     if (s->found)
         printf("%-27s seed %-5llu tried %-5llu %.100s\n", names[hunt->bug],
-               (unsigned long long)s->seed, (unsigned long long)s->tried, s->said);
+               (unsigned long long)s->seed, (unsigned long long)s->tried, s->message);
     else
         printf("%-27s NOT FOUND tried %llu in %.0f s\n", names[hunt->bug],
                (unsigned long long)s->tried, (double)s->cpu_ns / 1e9);
     fflush(stdout);
 }
 
-/* Runs all hunts, so many at a time. */
+/* Runs all hunts, `jobs` at a time. */
 static void hunt_all(struct hunt *hunts, size_t count, size_t jobs)
 {
     size_t next = 0, running = 0;
@@ -74,7 +75,7 @@ static void hunt_all(struct hunt *hunts, size_t count, size_t jobs)
                 continue;
             hunt_ended(&hunts[i], status);
             running--;
-            tell(&hunts[i]);
+            print_result(&hunts[i]);
         }
         if (pid < 0 && errno != EINTR)
             break;
@@ -103,10 +104,10 @@ static bool json_write(const char *path, const struct hunt *hunts, size_t count)
         fprintf(file, "%s\n  {\"bug\": \"%s\", \"found\": %s, \"seed\": %llu, \"tried\": %llu, ",
                 i > 0 ? "," : "", names[hunts[i].bug], s->found ? "true" : "false",
                 (unsigned long long)(s->found ? s->seed : 0), (unsigned long long)s->tried);
-        fprintf(file, "\"sentence\": ");
-        json_text(file, sentences[hunts[i].bug]);
-        fprintf(file, ", \"said\": ");
-        json_text(file, s->said);
+        fprintf(file, "\"description\": ");
+        json_text(file, descriptions[hunts[i].bug]);
+        fprintf(file, ", \"message\": ");
+        json_text(file, s->message);
         fprintf(file, "}");
     }
     fprintf(file, "\n]\n");
@@ -115,15 +116,15 @@ static bool json_write(const char *path, const struct hunt *hunts, size_t count)
 
 static void markdown(const struct hunt *hunts, size_t count)
 {
-    printf("| planted bug | what is wrong | seeds | what the simulator said |\n"
+    printf("| mutation | description | seeds tried | simulator's message |\n"
            "| --- | --- | --- | --- |\n");
     for (size_t i = 0; i < count; i++) {
         const struct hunt_state *s = hunts[i].state;
-        if (hunts[i].bug == PLANTED_none)
+        if (hunts[i].bug == MUTATION_none)
             continue;
-        printf("| `%s` | %s | ", names[hunts[i].bug], sentences[hunts[i].bug]);
+        printf("| `%s` | %s | ", names[hunts[i].bug], descriptions[hunts[i].bug]);
         if (s->found)
-            printf("%llu | %.100s |\n", (unsigned long long)s->tried, s->said);
+            printf("%llu | %.100s |\n", (unsigned long long)s->tried, s->message);
         else
             printf("not in %llu | |\n", (unsigned long long)s->tried);
     }
@@ -131,22 +132,23 @@ static void markdown(const struct hunt *hunts, size_t count)
 
 static void table(const struct hunt *hunts, size_t count)
 {
-    printf("/* seeds.h: a seed that finds each planted bug, to be tried first. Made by\n"
-           " * `kho-planted --table`; what it names wrongly only costs time. */\n"
-           "#ifndef KHO_PLANTED_SEEDS_H\n#define KHO_PLANTED_SEEDS_H\n\n"
-           "#include <kho/planted.h>\n\n#include <stdint.h>\n\n"
-           "static const struct known_seed {\n    int bug;\n    uint64_t seed;\n"
-           "} known_seeds[] = {\n");
+    printf(
+        "/* seeds.h: for each mutation, a seed that detects it and is tried first. Generated by\n"
+        " * `kho-mutations --table`. An outdated entry only costs time. */\n"
+        "#ifndef KHO_TESTS_MUTATION_SEEDS_H\n#define KHO_TESTS_MUTATION_SEEDS_H\n\n"
+        "#include <base/mutation.h>\n\n#include <stdint.h>\n\n"
+        "static const struct known_seed {\n    int bug;\n    uint64_t seed;\n"
+        "} known_seeds[] = {\n");
     for (size_t i = 0; i < count; i++)
-        if (hunts[i].bug != PLANTED_none && hunts[i].state->found)
-            printf("    {PLANTED_%s, %llu},\n", names[hunts[i].bug],
+        if (hunts[i].bug != MUTATION_none && hunts[i].state->found)
+            printf("    {MUTATION_%s, %llu},\n", names[hunts[i].bug],
                    (unsigned long long)hunts[i].state->seed);
     printf("};\n\n#endif\n");
 }
 
 static int usage(void)
 {
-    fprintf(stderr, "usage: kho-planted [--bug NAME] [--from SEED] [--seeds N] [--control N] "
+    fprintf(stderr, "usage: kho-mutations [--bug NAME] [--from SEED] [--seeds N] [--control N] "
                     "[--known] [--jobs N] [--json FILE] [--markdown] [--table]\n");
     return 2;
 }
@@ -187,26 +189,27 @@ static bool options_take(int argc, char **argv, struct options *o)
 int main(int argc, char **argv)
 {
     struct options o;
-    struct hunt hunts[PLANTED_COUNT];
-    size_t count = 0, found = 0, wrong = 0;
+    struct hunt hunts[MUTATION_COUNT];
+    size_t count = 0, found = 0, error = 0;
     if (!options_take(argc, argv, &o))
         return usage();
-    /* The control first: it takes longest. */
-    for (int bug = PLANTED_none; bug < PLANTED_COUNT; bug++) {
-        uint64_t seeds = bug == PLANTED_none ? o.control : o.seeds;
-        if (bug == PLANTED_none ? seeds == 0 : o.bug != NULL && strcmp(o.bug, names[bug]) != 0)
+    /* The control starts first, because it takes longest. */
+    for (int bug = MUTATION_none; bug < MUTATION_COUNT; bug++) {
+        uint64_t seeds = bug == MUTATION_none ? o.control : o.seeds;
+        if (bug == MUTATION_none ? seeds == 0 : o.bug != NULL && strcmp(o.bug, names[bug]) != 0)
             continue;
         hunt_init(&hunts[count++], bug, o.known ? known_seed(bug) : 0, o.from, o.from + seeds - 1);
     }
-    if (o.bug != NULL && (count == 0 || hunts[count - 1].bug == PLANTED_none)) {
-        fprintf(stderr, "kho-planted: no bug is named '%s'\n", o.bug);
+    if (o.bug != NULL && (count == 0 || hunts[count - 1].bug == MUTATION_none)) {
+        fprintf(stderr, "kho-mutations: unknown mutation '%s'; see include/base/mutation.h\n",
+                o.bug);
         return 2;
     }
     hunt_all(hunts, count, o.jobs);
     uint64_t tried = 0;
     for (size_t i = 0; i < count; i++) {
-        found += hunts[i].bug != PLANTED_none && hunts[i].state->found;
-        wrong += hunts[i].state->found == (hunts[i].bug == PLANTED_none);
+        found += hunts[i].bug != MUTATION_none && hunts[i].state->found;
+        error += hunts[i].state->found == (hunts[i].bug == MUTATION_none);
         tried += hunts[i].state->tried;
     }
     if (o.markdown)
@@ -214,12 +217,12 @@ int main(int argc, char **argv)
     if (o.table)
         table(hunts, count);
     if (o.json != NULL && !json_write(o.json, hunts, count)) {
-        fprintf(stderr, "kho-planted: %s: %s\n", o.json, strerror(errno));
-        wrong++;
+        fprintf(stderr, "kho-mutations: %s: %s\n", o.json, strerror(errno));
+        error++;
     }
-    printf("%zu bugs planted, %zu found, in %llu runs\n",
-           count - (count > 0 && hunts[0].bug == PLANTED_none), found, (unsigned long long)tried);
+    printf("%zu mutations, %zu found, in %llu runs\n",
+           count - (count > 0 && hunts[0].bug == MUTATION_none), found, (unsigned long long)tried);
     for (size_t i = 0; i < count; i++)
         hunt_fini(&hunts[i]);
-    return wrong > 0;
+    return error > 0;
 }

@@ -1,4 +1,4 @@
-# Each *_test.c is a cmocka program: a few stories on the simulator, told step by step.
+# Each *_test.c is a cmocka program: a few scripted scenarios that run on the simulator.
 add_library(kho_story STATIC lib/story.c)
 target_link_libraries(kho_story PRIVATE kho_flags kho_sim_lib PkgConfig::CMOCKA)
 target_compile_options(kho_story PRIVATE ${KHO_TEST_CODE})

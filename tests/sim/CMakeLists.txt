@@ -1,13 +1,13 @@
-# The simulator: both cores on virtual time. kho_sim_lib is what the scenarios stand on, too.
+# The simulator: both cores in virtual time. The scenarios also link kho_sim_lib.
 kho_sources(KHO_SIM check workload cluster net disk)
 add_library(kho_sim_lib STATIC ${CMAKE_CURRENT_SOURCE_DIR}/sim.c ${KHO_SIM})
 target_link_libraries(kho_sim_lib PRIVATE kho_flags PUBLIC kho_node_core kho_client_core)
 
 add_subdirectory(hunt)
 
-# The same seed twice has the same trace.
+# Two runs of the same seed must have the same hash.
 add_test(NAME sim.replay COMMAND kho-sim --replay 7)
-# As many as a minute takes with sanitizers on, on two cores.
+# This many seeds take about a minute on two CPUs with sanitizers.
 add_test(NAME sim.seeds COMMAND kho-sim --seeds 1..30 --jobs 2)
 set_tests_properties(sim.replay sim.seeds PROPERTIES LABELS sim TIMEOUT 900 COST 50)
 set_tests_properties(sim.seeds PROPERTIES PROCESSORS 2)

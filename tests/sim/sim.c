@@ -1,4 +1,5 @@
-/* sim.c: a binary heap of calls by (moment, order), the seeded generator, the trace. */
+/* sim.c: a binary heap of events ordered by time and sequence, the trace, and the seeded
+ * generators. */
 #include "tests/sim/sim.h"
 
 #include <stdarg.h>
@@ -9,7 +10,7 @@ void sim_init(struct sim *sim, uint64_t seed, bool story)
     sim->seed = seed;
     sim->story = story;
     sim->now_ns = SIM_S;
-    sim_dice(sim, "sim", 0, &sim->dice);
+    sim_rng(sim, "sim", 0, &sim->rng);
 }
 
 void sim_fini(struct sim *sim)
@@ -34,9 +35,9 @@ static void swap(struct sim_item *a, struct sim_item *b)
 
 void sim_at(struct sim *sim, uint64_t at_ns, sim_call call, void *owner, uint64_t arg)
 {
-    if (sim->heap_count == sim->heap_room) {
-        sim->heap_room = sim->heap_room * 2 + 64;
-        sim->heap = realloc(sim->heap, sim->heap_room * sizeof *sim->heap);
+    if (sim->heap_count == sim->heap_capacity) {
+        sim->heap_capacity = sim->heap_capacity * 2 + 64;
+        sim->heap = realloc(sim->heap, sim->heap_capacity * sizeof *sim->heap);
         KHO_ASSERT(sim->heap != NULL);
     }
     size_t i = sim->heap_count++;
@@ -112,11 +113,11 @@ void sim_mix(struct sim *sim, uint64_t value)
     sim->hash = kho_splitmix(&state);
 }
 
-void sim_give_back(void *bytes, size_t len)
+void sim_free_poisoned(void *bytes, size_t len)
 {
     if (bytes != NULL)
         memset(bytes, 0xA5, len);
-    /* Else the compiler leaves out what nobody may read any more. */
+    /* The barrier keeps the compiler from removing the memset() as a dead store. */
     __asm__ volatile("" : : "r"(bytes) : "memory");
     free(bytes);
 }
@@ -149,34 +150,34 @@ void sim_fault(struct sim *sim, enum sim_fault fault)
     sim->faults[fault]++;
 }
 
-/* --- Dice ------------------------------------------------------------------------------------- */
+/* --- Random numbers --------------------------------------------------------------------------- */
 
-void sim_dice(const struct sim *sim, const char *name, uint64_t number, struct kho_random *ret_dice)
+void sim_rng(const struct sim *sim, const char *name, uint64_t number, struct kho_random *ret_rng)
 {
     uint64_t named = XXH3_64bits_withSeed(name, strlen(name), sim->seed);
-    kho_random_init(ret_dice, XXH3_64bits_withSeed(&number, sizeof number, named));
+    kho_random_init(ret_rng, XXH3_64bits_withSeed(&number, sizeof number, named));
 }
 
-uint64_t dice_below(struct kho_random *dice, uint64_t bound)
+uint64_t rng_below(struct kho_random *rng, uint64_t bound)
 {
-    return kho_random_below(dice, bound);
+    return kho_random_below(rng, bound);
 }
 
-uint64_t dice_between(struct kho_random *dice, uint64_t low, uint64_t high)
+uint64_t rng_between(struct kho_random *rng, uint64_t low, uint64_t high)
 {
-    return low + dice_below(dice, high - low + 1);
+    return low + rng_below(rng, high - low + 1);
 }
 
-bool dice_chance(struct kho_random *dice, uint64_t ppm)
+bool rng_chance(struct kho_random *rng, uint64_t ppm)
 {
-    /* No draw where the answer is certain. */
-    return ppm > 0 && dice_below(dice, 1000000) < ppm;
+    /* A probability of 0 consumes no random number. */
+    return ppm > 0 && rng_below(rng, 1000000) < ppm;
 }
 
-uint64_t dice_delay(struct kho_random *dice, uint64_t typical_ns)
+uint64_t rng_delay(struct kho_random *rng, uint64_t typical_ns)
 {
-    uint64_t tail = dice_below(dice, 1000);
-    uint64_t delay = typical_ns / 2 + dice_below(dice, typical_ns);
+    uint64_t tail = rng_below(rng, 1000);
+    uint64_t delay = typical_ns / 2 + rng_below(rng, typical_ns);
     if (tail >= 998)
         delay *= 100;
     else if (tail >= 960)

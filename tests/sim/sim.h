@@ -1,11 +1,12 @@
-/* sim.h: virtual time, the queue of what will happen, the trace and its hash.
+/* sim.h: virtual time, the event queue, the trace and the hash of a run.
  *
- * One process, one thread: everything that happens is a call at a moment of virtual time. Calls of
- * the same moment run in the order in which they were asked for, so a seed decides a run to the
- * byte. The run's hash covers the network bytes, the disk bytes and the outcomes of calls, with
- * their times. It covers no text, so a change that only renames or rewords leaves it unchanged. */
-#ifndef KHO_SIM_SIM_H
-#define KHO_SIM_SIM_H
+ * The simulator is one thread, and every event is a function call at a point in virtual time.
+ * Events with the same time run in the order in which they were scheduled, so the seed determines
+ * every byte of a run. The run's hash covers the network bytes, the disk bytes and the outcomes of
+ * calls, with their times. It covers no text, so a change that only renames or rewords leaves it
+ * unchanged. */
+#ifndef KHO_TESTS_SIM_SIM_H
+#define KHO_TESTS_SIM_SIM_H
 
 #include <base/base.h>
 #include <base/hash.h>
@@ -25,7 +26,8 @@ struct sim_item {
     uint64_t arg;
 };
 
-/* What was injected, counted by class: X(name). */
+/* The classes of faults that are injected and counted: X(name). Each name also seeds a random
+ * stream, so renaming a class changes the runs. */
 #define SIM_FAULTS(X)                                                                              \
     /* processes */                                                                                \
     X(kill)                                                                                        \
@@ -89,7 +91,7 @@ struct sim_item {
     X(member)                                                                                      \
     X(join)                                                                                        \
     X(leave)                                                                                       \
-    /* etcd, where it decides */                                                                   \
+    /* etcd as map authority */                                                                    \
     X(etcd_move)                                                                                   \
     X(etcd_home)                                                                                   \
     X(etcd_away)                                                                                   \
@@ -110,14 +112,14 @@ enum sim_fault {
 struct sim {
     uint64_t seed;
     uint64_t now_ns;
-    struct kho_random dice; /* of whoever has none of their own: scenarios */
+    struct kho_random rng; /* for code without its own generator, such as scenarios */
     struct sim_item *heap;
-    size_t heap_count, heap_room;
+    size_t heap_count, heap_capacity;
     uint64_t orders;
     uint64_t steps;
     uint64_t hash; /* of everything that sim_mix() was given */
-    bool story;    /* print the trace */
-    /* Is told each line of it; NULL: nobody is. Neither changes the hash. */
+    bool story;    /* print the trace to stdout */
+    /* Receives each trace line; NULL is allowed. Neither this nor `story` affects the hash. */
     void (*listen)(void *listener, uint64_t now_ns, const char *line);
     void *listener;
     bool failed;
@@ -127,37 +129,37 @@ struct sim {
 
 void sim_init(struct sim *sim, uint64_t seed, bool story);
 void sim_fini(struct sim *sim);
-/* Calls `call` after `delay_ns`. What `owner` and `arg` name must still be there then, or be known
- * by `arg` to be gone. */
+/* Schedules `call` after `delay_ns`. `owner` and `arg` must still be valid then, or `arg` must let
+ * the callback detect that the event is stale. */
 void sim_after(struct sim *sim, uint64_t delay_ns, sim_call call, void *owner, uint64_t arg);
 void sim_at(struct sim *sim, uint64_t at_ns, sim_call call, void *owner, uint64_t arg);
-/* The next call; false: nothing is left or the run has failed. */
+/* Runs the next event. Returns false if there is none or the run has failed. */
 bool sim_step(struct sim *sim);
-/* Runs until `*done`, or until the moment; true if *done (NULL: never). */
+/* Runs until `*done` is set or until the time `until_ns`, and returns `*done`. If `done` is NULL,
+ * it runs until that time and returns false. */
 bool sim_run(struct sim *sim, uint64_t until_ns, const bool *done);
 
 void sim_trace(struct sim *sim, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Adds a number and the current time to the run's hash. */
 void sim_mix(struct sim *sim, uint64_t value);
-/* Frees bytes that a core was lent for a call, as noise: whoever still reads them shows, with or
- * without a sanitizer. */
-void sim_give_back(void *bytes, size_t len);
-/* The run broke a promise. The first message stays. */
+/* Overwrites and frees a buffer that a core borrowed for one call. A later read then gets wrong
+ * data, even without a sanitizer. */
+void sim_free_poisoned(void *bytes, size_t len);
+/* Marks the run as failed. Only the first message is kept. */
 void sim_fail(struct sim *sim, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void sim_fault(struct sim *sim, enum sim_fault fault);
 const char *sim_fault_name(enum sim_fault fault);
 
-/* A stream of random numbers for one component: the same for the same seed, name and number,
- * whatever others draw. So a new fault doesn't shift what the old ones do. */
-void sim_dice(const struct sim *sim, const char *name, uint64_t number,
-              struct kho_random *ret_dice);
-/* Uniform in [0, bound). */
-uint64_t dice_below(struct kho_random *dice, uint64_t bound);
-/* Uniform in [low, high]. */
-uint64_t dice_between(struct kho_random *dice, uint64_t low, uint64_t high);
-/* True once in a million times `ppm`. */
-bool dice_chance(struct kho_random *dice, uint64_t ppm);
-/* A delay around `typical_ns` with a long tail: most are near it, few a hundred times as long. */
-uint64_t dice_delay(struct kho_random *dice, uint64_t typical_ns);
+/* Initialises the random stream of one component. The stream depends only on the seed, `name` and
+ * `number`, so adding a fault does not change what the other faults do. */
+void sim_rng(const struct sim *sim, const char *name, uint64_t number, struct kho_random *ret_rng);
+/* Returns a uniform number in [0, bound). */
+uint64_t rng_below(struct kho_random *rng, uint64_t bound);
+/* Returns a uniform number in [low, high]. */
+uint64_t rng_between(struct kho_random *rng, uint64_t low, uint64_t high);
+/* Returns true with a probability of `ppm` parts per million. */
+bool rng_chance(struct kho_random *rng, uint64_t ppm);
+/* Returns a delay with a long tail: most are near `typical_ns`, and a few are 100 times as long. */
+uint64_t rng_delay(struct kho_random *rng, uint64_t typical_ns);
 
 #endif

@@ -1,18 +1,18 @@
-# Each *_test.py tells one story with real processes of build/bin on loopback, in a folder of its own
-# on a real disk (KHO_TEST_DIR, else /var/tmp), and in a network of its own where that is allowed.
-# They wait for the disk and for each other's deadlines more than they compute: two run at a time.
+# Each *_test.py runs one story with the real programs of build/bin on loopback. It has its own
+# directory on a real disk (under KHO_TEST_DIR, or /var/tmp) and, if permitted, its own network
+# namespace. The tests mostly wait for the disk and for timeouts, so two run at a time.
 find_package(Python3 COMPONENTS Interpreter)
 if(NOT Python3_FOUND)
-  message(WARNING "no python3: the system tests are left out")
+  message(WARNING "no python3: the system tests are skipped")
   return()
 endif()
-# The mixed load of some of them.
+# A mixed workload that several tests use.
 add_executable(system_load lib/load.c)
 target_link_libraries(system_load PRIVATE kho_flags kho Threads::Threads)
-# Many clients at once.
+# Runs many clients at once.
 add_executable(system_crowd lib/crowd.c)
 target_link_libraries(system_crowd PRIVATE kho_flags kho PkgConfig::UV)
-# Histories of real clients, and the simulator's checker over them.
+# These programs record the histories of real clients and check them with the simulator's checker.
 add_library(system_history STATIC history/history_file.c)
 target_link_libraries(system_history PRIVATE kho_flags PkgConfig::XXHASH)
 add_executable(history_load history/history_load.c history/history_call.c)
@@ -23,23 +23,24 @@ foreach(program history_load history_back)
 endforeach()
 add_executable(kho-history-check history/history_check.c)
 target_link_libraries(kho-history-check PRIVATE kho_flags system_history kho_sim_lib)
-# Moves the wall clock of what runs with it in LD_PRELOAD: no sanitizer, which would want to come first.
+# Shifts a process's wall clock through LD_PRELOAD. It is built without sanitizers, because their
+# runtime must be loaded first.
 add_library(clock_shift SHARED lib/clock_shift.c)
 target_compile_options(clock_shift PRIVATE -Wall -Wextra -Werror)
 target_compile_definitions(clock_shift PRIVATE _GNU_SOURCE)
-set(KHO_SYSTEM_SECONDS 300) # harness has a test fail shortly before that
+set(KHO_SYSTEM_SECONDS 300) # the harness fails a test shortly before this timeout
 file(GLOB_RECURSE KHO_SYSTEM_TESTS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS *_test.py)
 foreach(script ${KHO_SYSTEM_TESTS})
   get_filename_component(name ${script} NAME_WE)
   add_test(NAME system.${name} COMMAND ${Python3_EXECUTABLE} -B
     ${CMAKE_CURRENT_SOURCE_DIR}/${script} ${CMAKE_RUNTIME_OUTPUT_DIRECTORY})
-  # 77: what it needs isn't installed, or the machine doesn't allow it.
+  # Exit code 77 means that a required program or permission is missing.
   set_tests_properties(system.${name} PROPERTIES LABELS system SKIP_RETURN_CODE 77
     TIMEOUT ${KHO_SYSTEM_SECONDS}
     ENVIRONMENT "KHO_TEST_SECONDS=${KHO_SYSTEM_SECONDS};PYTHONPATH=${CMAKE_CURRENT_SOURCE_DIR}/lib")
 endforeach()
-# What tests/run does with the release build alone: stories that take longest, of code that the others
-# and the simulator go through under sanitizers; and a bound on memory, which sanitizers would break.
+# tests/run runs these only with the release build. They take longest, and the other tests and the
+# simulator cover the same code under sanitizers. memory_test checks a limit that sanitizers exceed.
 foreach(name network_partition engine large membership pause replace repair_daemon)
   set_tests_properties(system.${name}_test PROPERTIES LABELS "system;long")
 endforeach()
@@ -49,8 +50,8 @@ foreach(name address cli crash damage import lifecycle load local options relay 
     zeroed)
   set_tests_properties(system.${name}_test PROPERTIES LABELS "system;basic")
 endforeach()
-# What tests/run repeats under TSan.
+# tests/run repeats these under TSan.
 set_tests_properties(system.threads_test system.shards_test PROPERTIES LABELS "system;threads")
-# The longest begin first, so that none runs alone at the end: a fresh build knows no times.
+# Start the longest tests first, so that none runs alone at the end. A fresh build has no timings.
 set_tests_properties(system.replace_test system.bench_test system.etcd_test PROPERTIES COST 90)
 set_tests_properties(system.membership_test system.repair_daemon_test system.zones_test PROPERTIES COST 50)

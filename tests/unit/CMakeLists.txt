@@ -4,8 +4,11 @@ foreach(source ${KHO_UNIT_TESTS})
   get_filename_component(name ${source} NAME_WE)
   add_executable(unit_${name} ${source})
   target_link_libraries(unit_${name} PRIVATE kho_flags kho_test_lib kho_node_core kho_client_core
-    $<TARGET_NAME_IF_EXISTS:kho_cli_formats> $<TARGET_NAME_IF_EXISTS:kho_bench_lib>
-    PkgConfig::CMOCKA)
+    $<TARGET_NAME_IF_EXISTS:kho_cli_formats> PkgConfig::CMOCKA m)
+  # The benchmarks and the simulator define some of the same names, so no test may link both.
+  if(source MATCHES "^bench/")
+    target_link_libraries(unit_${name} PRIVATE $<TARGET_NAME_IF_EXISTS:kho_bench_lib>)
+  endif()
   target_compile_options(unit_${name} PRIVATE ${KHO_TEST_CODE})
   add_test(NAME unit.${name} COMMAND unit_${name})
   set_tests_properties(unit.${name} PROPERTIES LABELS unit TIMEOUT 120)
@@ -16,49 +19,49 @@ target_sources(unit_net_test PRIVATE ${PROJECT_SOURCE_DIR}/client/io/net.c
   ${PROJECT_SOURCE_DIR}/client/io/os.c ${PROJECT_SOURCE_DIR}/client/api/options.c)
 target_link_libraries(unit_net_test PRIVATE PkgConfig::UV Threads::Threads)
 
-# The node's ring does what it is asked on a real kernel.
+# The node's io_uring wrapper is tested on the real kernel.
 target_sources(unit_uring_test PRIVATE ${PROJECT_SOURCE_DIR}/node/io/uring.c)
 target_link_libraries(unit_uring_test PRIVATE PkgConfig::URING)
 
-# What carries out the core's file ops, on a ring that the test plays.
+# The code that executes the core's file ops runs on a fake io_uring.
 target_sources(unit_disk_test PRIVATE ${PROJECT_SOURCE_DIR}/node/io/disk.c)
 
 # The node's checks of memory and disk limits.
 target_sources(unit_capacity_test PRIVATE ${PROJECT_SOURCE_DIR}/node/daemon/capacity.c
   ${PROJECT_SOURCE_DIR}/node/io/logger.c)
 
-# What runs many seeds, on runs that the test makes up.
+# The simulator's seed runner is tested with fake runs.
 target_link_libraries(unit_hunt_test PRIVATE kho_sim_hunt)
 
 # The public API is tested as the archive that services link.
 target_link_libraries(unit_api_test PRIVATE kho_static PkgConfig::UV Threads::Threads)
 set_tests_properties(unit.api_test PROPERTIES LABELS "unit;threads")
 
-# The accessors of the map need nothing else of the library.
+# The accessors of the map need no other part of the library.
 target_sources(unit_map_view_test PRIVATE ${PROJECT_SOURCE_DIR}/client/api/map_view.c)
 
-# What a person is shown of nodes: two files of the command line.
+# The node table that the CLI prints.
 target_sources(unit_status_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
 
-# What the daemon of repairs makes of what it sees.
+# The scheduling decisions of the repair daemon.
 target_sources(unit_schedule_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/schedule.c
   ${PROJECT_SOURCE_DIR}/client/cli/repaird/health.c ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
 
-# The N-th allocation of a store fails.
-target_link_options(unit_startup_memory_test PRIVATE LINKER:--wrap=world_allocate)
+# These tests make the N-th allocation fail.
+target_link_options(unit_startup_memory_test PRIVATE LINKER:--wrap=env_allocate)
 target_link_options(unit_placement_memory_test PRIVATE LINKER:--wrap=malloc LINKER:--wrap=calloc)
 
 target_compile_definitions(unit_wire_vectors_test PRIVATE
   KHO_WIRE_VECTORS="${CMAKE_CURRENT_SOURCE_DIR}/include/proto/wire_vectors.txt")
 
-# Sweeps of the index are counted.
+# This test counts the scans of the index.
 target_link_options(unit_reader_test PRIVATE LINKER:--wrap=index_scan)
 
-# The N-th reply buffer of a connection isn't to be had.
-target_link_options(unit_response_memory_test PRIVATE LINKER:--wrap=share_buffer)
+# This test makes the allocation of the N-th response buffer fail.
+target_link_options(unit_response_memory_test PRIVATE LINKER:--wrap=buffers_get)
 
-# What is said to etcd.
+# The JSON messages exchanged with etcd.
 target_sources(unit_etcd_json_test PRIVATE ${PROJECT_SOURCE_DIR}/client/io/etcd_json.c)
 target_link_libraries(unit_etcd_json_test PRIVATE PkgConfig::JANSSON)

@@ -23,7 +23,7 @@
 struct locate {
     struct call call;
     size_t count;
-    struct remote *visits[];
+    struct endpoint *connections[];
 };
 
 /* --- Causes ----------------------------------------------------------------------------------- */
@@ -35,11 +35,12 @@ int locate_cause(const struct session *session)
     return session->connect_op.attempt_ns == UINT64_MAX ? KHO_ERESOLVER : -ETIMEDOUT;
 }
 
-/* Returns why a session of the remote has failed or is overdue, or 0 if none has or is. */
-static int remote_cause(const struct remote *remote, struct kho_now now)
+/* Returns the reason why a session of the endpoint has failed or is overdue, or 0 if all its
+ * sessions are healthy. */
+static int endpoint_cause(const struct endpoint *endpoint, struct kho_now now)
 {
-    for (uint32_t shard = 0; shard < remote->shards; shard++) {
-        const struct session *session = remote->sessions[shard];
+    for (uint32_t shard = 0; shard < endpoint->shards; shard++) {
+        const struct session *session = endpoint->sessions[shard];
         if (session == NULL || (session->state == SESSION_UP && !session->foreign))
             continue;
         bool pending = session->state == SESSION_CONNECTING || session->state == SESSION_HELLO;
@@ -61,11 +62,11 @@ size_t client_peer_errors(const struct client *client, struct kho_peer_error *re
 {
     bool seeds = !client_has_map(client);
     size_t count = 0;
-    for (uint32_t i = 0; i < (seeds ? client->seed_count : client->remote_count); i++) {
-        const struct remote *remote = seeds ? client->seeds[i] : client->remotes[i];
+    for (uint32_t i = 0; i < (seeds ? client->seed_count : client->endpoint_count); i++) {
+        const struct endpoint *endpoint = seeds ? client->seeds[i] : client->endpoints[i];
         struct kho_peer_error error = {.kind = seeds ? KHO_PEER_SEED : KHO_PEER_NODE,
-                                       .cause = remote_cause(remote, now)};
-        copy_address(error.address, remote->address, remote->port);
+                                       .cause = endpoint_cause(endpoint, now)};
+        copy_address(error.address, endpoint->address, endpoint->port);
         if (!seeds) {
             struct map_node node;
             map_node(&client->map, i, &node);
@@ -90,25 +91,26 @@ static struct locate *locate_of(struct call *call)
     return KHO_CONTAINER_OF(call, struct locate, call);
 }
 
-static const struct remote *locate_visit_at(const struct locate *locate, const char *host,
-                                            uint16_t port)
+static const struct endpoint *locate_endpoint_at(const struct locate *locate, const char *host,
+                                                 uint16_t port)
 {
     for (size_t i = 0; i < locate->count; i++)
-        if (address_equal(locate->visits[i]->address, locate->visits[i]->port, host, port))
-            return locate->visits[i];
+        if (address_equal(locate->connections[i]->address, locate->connections[i]->port, host,
+                          port))
+            return locate->connections[i];
     return NULL;
 }
 
-static bool visit_ended(const struct remote *visit)
+static bool attempt_ended(const struct endpoint *adhoc)
 {
-    return visit->sessions[0]->hello_known || visit->sessions[0]->error != 0;
+    return adhoc->sessions[0]->hello_known || adhoc->sessions[0]->error != 0;
 }
 
-/* Returns 0 if `node` responded at the visited address, and otherwise why it did not. */
-static int visit_result(const struct client *client, const struct remote *visit,
-                        const struct map_node *node)
+/* Returns 0 if `node` responded on this connection, and otherwise the reason why it did not. */
+static int attempt_result(const struct client *client, const struct endpoint *adhoc,
+                          const struct map_node *node)
 {
-    const struct session *session = visit->sessions[0];
+    const struct session *session = adhoc->sessions[0];
     const struct wire_hello_node *hello = &session->hello;
     if (!session->hello_known)
         return locate_cause(session);
@@ -124,12 +126,12 @@ static bool locate_complete(const struct client *client, const struct locate *lo
 {
     bool all_ended = true, all_present = true;
     for (size_t i = 0; i < locate->count; i++)
-        all_ended &= visit_ended(locate->visits[i]);
+        all_ended &= attempt_ended(locate->connections[i]);
     for (uint32_t i = 0; !all_ended && all_present && i < client->map.node_count; i++) {
         struct map_node node;
         map_node(&client->map, i, &node);
-        const struct remote *visit = locate_visit_at(locate, node.address, node.port);
-        all_present = visit == NULL || visit_result(client, visit, &node) == 0;
+        const struct endpoint *adhoc = locate_endpoint_at(locate, node.address, node.port);
+        all_present = adhoc == NULL || attempt_result(client, adhoc, &node) == 0;
     }
     return all_ended || all_present;
 }
@@ -138,14 +140,14 @@ static bool locate_complete(const struct client *client, const struct locate *lo
 static int locate_record(struct client *client, const struct locate *locate,
                          const struct map_node *node)
 {
-    const struct remote *listed = locate_visit_at(locate, node->address, node->port);
+    const struct endpoint *listed = locate_endpoint_at(locate, node->address, node->port);
     if (listed == NULL)
         return 0; /* The address comes from a map that arrived during the call. */
-    int cause = visit_result(client, listed, node);
+    int cause = attempt_result(client, listed, node);
     relocation_forget(client, &node->incarnation);
     for (size_t i = 0; cause != 0 && i < locate->count; i++) {
-        const struct remote *visit = locate->visits[i];
-        if (visit_result(client, visit, node) != 0)
+        const struct endpoint *adhoc = locate->connections[i];
+        if (attempt_result(client, adhoc, node) != 0)
             continue;
         struct relocation *r = client_allocate(client, sizeof *r);
         if (r == NULL)
@@ -153,10 +155,10 @@ static int locate_record(struct client *client, const struct locate *locate,
         *r = (struct relocation){.next = client->relocations,
                                  .incarnation = node->incarnation,
                                  .listed.port = node->port,
-                                 .found.port = visit->port,
+                                 .found.port = adhoc->port,
                                  .cause = cause};
         memcpy(r->listed.host, node->address, sizeof r->listed.host);
-        memcpy(r->found.host, visit->address, sizeof r->found.host);
+        memcpy(r->found.host, adhoc->address, sizeof r->found.host);
         client->relocations = r;
         break;
     }
@@ -166,7 +168,7 @@ static int locate_record(struct client *client, const struct locate *locate,
 static void locate_end(struct client *client, struct locate *locate, int status, struct kho_now now)
 {
     while (locate->count > 0)
-        route_leave(client, locate->visits[--locate->count], now);
+        routing_adhoc_close(client, locate->connections[--locate->count], now);
     call_end(client, &locate->call, status);
 }
 
@@ -184,11 +186,11 @@ static void locate_timer(struct client *client, struct call *call, struct kho_no
         map_node(&client->map, i, &node);
         status = locate_record(client, locate, &node);
         relocation_read_node(client, &client->map, i, &node);
-        changed |= !address_equal(node.address, node.port, client->remotes[i]->address,
-                                  client->remotes[i]->port);
+        changed |= !address_equal(node.address, node.port, client->endpoints[i]->address,
+                                  client->endpoints[i]->port);
     }
     if (status == 0 && changed)
-        status = route_map_adopt(client, client->map.bytes, client->map.length, now);
+        status = routing_map_adopt(client, client->map.bytes, client->map.length, now);
     locate_end(client, locate, status < 0 ? status : 0, now);
 }
 
@@ -200,19 +202,21 @@ static void locate_cancel(struct client *client, struct call *call, struct kho_n
 static const struct call_kind locate_kind = {
     .timer = locate_timer,
     .cancel = locate_cancel,
-    .release = call_free, /* if the call has not ended, its visits are freed with the client */
+    /* If the call has not ended, its ad hoc connections are freed with the client. */
+    .release = call_free,
 };
 
-/* Connects to an address unless the call does so already. Returns false if memory is out. */
-static bool locate_visit(struct client *client, struct locate *locate, const char *host,
-                         uint16_t port, struct kho_now now)
+/* Connects to an address, unless the call already has a connection to it. Returns false if memory
+ * runs out. */
+static bool locate_connect(struct client *client, struct locate *locate, const char *host,
+                           uint16_t port, struct kho_now now)
 {
-    if (locate_visit_at(locate, host, port) != NULL)
+    if (locate_endpoint_at(locate, host, port) != NULL)
         return true;
-    struct remote *visit = route_visit(client, host, port, now);
-    if (visit != NULL)
-        locate->visits[locate->count++] = visit;
-    return visit != NULL;
+    struct endpoint *adhoc = routing_adhoc_open(client, host, port, now);
+    if (adhoc != NULL)
+        locate->connections[locate->count++] = adhoc;
+    return adhoc != NULL;
 }
 
 int client_locate(struct client *client, const char *addresses, uint32_t deadline_ms, void *context,
@@ -225,7 +229,7 @@ int client_locate(struct client *client, const char *addresses, uint32_t deadlin
         return KHO_ENOMAP;
     size_t capacity = address_list_count(addresses) + client->map.node_count;
     struct locate *locate =
-        client_allocate_zeroed(client, sizeof *locate + capacity * sizeof(struct remote *));
+        client_allocate_zeroed(client, sizeof *locate + capacity * sizeof(struct endpoint *));
     if (locate == NULL)
         return -ENOMEM;
     int status = call_submit(client, &locate->call, &locate_kind, CLIENT_LOCATE, deadline_ms,
@@ -236,12 +240,12 @@ int client_locate(struct client *client, const char *addresses, uint32_t deadlin
     for (struct address_list list = {.rest = addresses}; ok && address_list_next(&list);) {
         struct address address;
         ok = address_parse(list.item, list.len, &address) == NULL &&
-             locate_visit(client, locate, address.host, address.port, now);
+             locate_connect(client, locate, address.host, address.port, now);
     }
     for (uint32_t i = 0; ok && i < client->map.node_count; i++) {
         struct map_node node;
         map_node(&client->map, i, &node);
-        ok = locate_visit(client, locate, node.address, node.port, now);
+        ok = locate_connect(client, locate, node.address, node.port, now);
     }
     if (ok)
         call_timer_set(client, &locate->call, now.mono_ns);

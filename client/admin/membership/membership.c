@@ -1,11 +1,15 @@
-/* member.c: owns CLIENT_MEMBER: changes of the nodes, and of what they hold.
+/* membership.c: implements CLIENT_MEMBER, which changes the nodes of the cluster and the partitions
+ * assigned to them.
  *
- *   VISIT   add, replace, move: the node at the address says HELLO, and so its incarnation and its
- *           shards;
- *   SURVEY  plan: the digests of all nodes, for the bytes that would move;
- *   CHANGE  all: the map is decided at the home and brought to all.
+ * The call has up to three steps:
+ * - For add, replace and set-address, it connects to the given address. The node's HELLO reports
+ *   its incarnation and shard count.
+ * - For a dry run (`plan`), it collects the digests of all nodes to estimate how many bytes would
+ *   move.
+ * - It has the map authority commit the new map, and pushes the map to all nodes. A dry run only
+ *   computes the map.
  *
- * What becomes of the map stands in member_edit.c. */
+ * membership_edit.c computes the new map. */
 #include "client/admin/membership/membership.h"
 
 #include "client/admin/membership/membership_internal.h"
@@ -22,25 +26,25 @@ static struct member *member_of(struct admin_call *base)
     return KHO_CONTAINER_OF(base, struct member, base);
 }
 
-static void member_leave(struct client *client, struct member *member, struct kho_now now)
+static void member_disconnect(struct client *client, struct member *member, struct kho_now now)
 {
-    if (member->asked)
+    if (member->requested)
         request_drop(client, &member->request);
-    member->asked = false;
-    if (member->visit != NULL)
-        route_leave(client, member->visit, now);
-    member->visit = NULL;
+    member->requested = false;
+    if (member->adhoc != NULL)
+        routing_adhoc_close(client, member->adhoc, now);
+    member->adhoc = NULL;
 }
 
-/* If the call has not ended, its visit is freed with the client. */
+/* If the call has not ended, its ad hoc connection is freed with the client. */
 static void member_stop(struct client *client, struct admin_call *base)
 {
     struct member *member = member_of(base);
-    if (member->asked)
+    if (member->requested)
         request_drop(client, &member->request);
-    member->asked = false;
-    survey_stop(client, &member->survey);
-    change_stop(client, &member->change);
+    member->requested = false;
+    digest_set_stop(client, &member->digest_set);
+    map_update_stop(client, &member->change);
 }
 
 static void member_finish(struct client *client, struct admin_call *base, int status,
@@ -48,8 +52,8 @@ static void member_finish(struct client *client, struct admin_call *base, int st
 {
     struct member *member = member_of(base);
     (void)status;
-    member_stop(client, base); /* the change may have a request on the visit */
-    member_leave(client, member, now);
+    member_stop(client, base); /* the map update may have a request on the ad hoc connection */
+    member_disconnect(client, member, now);
     member->result.epoch = client_has_map(client) ? client->map.epoch : 0;
     member->result.unchanged =
         member->change.found_epoch != 0 && member->change.proposed_epoch == 0;
@@ -62,90 +66,92 @@ static void member_end(struct client *client, struct member *member, int status,
         admin_call_end(client, &member->base, status, now);
 }
 
-/* --- Change ----------------------------------------------------------------------------------- */
+/* --- Updating the map ------------------------------------------------------------------------- */
 
-static void member_changed(struct client *client, struct change *change, int status,
+static void member_changed(struct client *client, struct map_update *change, int status,
                            struct kho_now now)
 {
     member_end(client, change->owner, status, now);
 }
 
-static void member_look_again(struct client *client, struct member *member, struct kho_now now)
+static void member_retry(struct client *client, struct member *member, struct kho_now now)
 {
-    survey_stop(client, &member->survey);
-    member->surveyed = false;
+    digest_set_stop(client, &member->digest_set);
+    member->has_digests = false;
     admin_call_retry(client, &member->base, now.mono_ns + MEMBER_PAUSE_NS);
 }
 
 static void member_change(struct client *client, struct member *member, struct kho_now now)
 {
     admin_call_prepare_change(&member->base, &member->change, member_edit, member_changed);
-    member->change.visit = member->visit;
+    member->change.adhoc = member->adhoc;
     member->change.lost = member->lost[0] != '\0' ? member->lost : NULL;
-    int rc = member->plan ? change_preview(client, &member->change, now)
-                          : change_start(client, &member->change, now);
-    /* The home leaves, and nobody else was heard yet who could be it: that may take a moment. */
+    int rc = member->plan ? map_update_preview(client, &member->change, now)
+                          : map_update_start(client, &member->change, now);
+    /* KHO_EUNAVAILABLE may be temporary. For example, the map authority is leaving, and no possible
+     * successor has connected yet. */
     member->base.cause = rc == KHO_EUNAVAILABLE ? rc : 0;
     if (rc == KHO_EUNAVAILABLE)
-        member_look_again(client, member, now);
+        member_retry(client, member, now);
     else if (member->plan || rc != 0)
         member_end(client, member, member->plan && rc == -EALREADY ? 0 : rc, now);
     else
         admin_call_set_timer(client, &member->base);
 }
 
-/* --- The survey of a plan --------------------------------------------------------------------- */
+/* --- Digests for a dry run -------------------------------------------------------------------- */
 
-static void member_surveyed(struct client *client, struct survey *survey, int status,
-                            struct kho_now now)
+static void member_digests_ready(struct client *client, struct digest_set *digest_set, int status,
+                                 struct kho_now now)
 {
-    struct member *member = survey->owner;
+    struct member *member = digest_set->owner;
     if (status == KHO_EEPOCHOLD) {
-        member_look_again(client, member, now);
+        member_retry(client, member, now);
         return;
     }
-    member->surveyed = status == 0;
+    member->has_digests = status == 0;
     if (status != 0)
         member_end(client, member, status, now);
     else
         member_change(client, member, now);
 }
 
-/* Who comes is known, where somebody comes. */
-static void member_go_on(struct client *client, struct member *member, struct kho_now now)
+/* Continues the call once the node at the new address, if there is one, has been identified. */
+static void member_continue(struct client *client, struct member *member, struct kho_now now)
 {
     if (!member->plan) {
         member_change(client, member, now);
         return;
     }
     uint64_t left = member->base.call.deadline_ns - now.mono_ns;
-    member->survey.collection = KHO_ALL;
-    member->survey.deadline_ns = now.mono_ns + left / 2;
-    member->survey.end = member_surveyed;
-    member->survey.owner = member;
-    if (survey_start(client, &member->survey, now) != 0)
+    member->digest_set.collection = KHO_ALL;
+    member->digest_set.deadline_ns = now.mono_ns + left / 2;
+    member->digest_set.end = member_digests_ready;
+    member->digest_set.owner = member;
+    if (digest_set_start(client, &member->digest_set, now) != 0)
         member_end(client, member, -ENOMEM, now);
-    else if (member->survey.waiting == 0)
-        member_surveyed(client, &member->survey, 0, now);
+    else if (member->digest_set.waiting == 0)
+        member_digests_ready(client, &member->digest_set, 0, now);
 }
 
-/* --- The visit -------------------------------------------------------------------------------- */
+/* --- Contacting the node at the new address --------------------------------------------------- */
 
-/* Does the map's home answer at the address to which it moves? Only there can it decide that. */
-static bool member_moves_home(const struct client *client, const struct member *member)
+/* Returns true if the node whose address changes is the map authority. It must then commit the
+ * change at its new address. */
+static bool member_readdresses_authority(const struct client *client, const struct member *member)
 {
-    struct map_node home;
-    map_node(&client->map, client->map.home, &home);
-    return member->verb == KHO_NODE_MOVE &&
-           kho_id_equal(&member->hello.incarnation, &home.incarnation);
+    struct map_node authority;
+    map_node(&client->map, client->map.authority, &authority);
+    return member->verb == KHO_NODE_SET_ADDRESS &&
+           kho_id_equal(&member->hello.incarnation, &authority.incarnation);
 }
 
-static void member_asked(struct client *client, struct request *request, int status,
-                         struct kho_now now)
+static void member_contacted(struct client *client, struct request *request, int status,
+                             struct kho_now now)
 {
     struct member *member = request->owner;
-    const struct session *session = member->visit->sessions[0];
-    member->asked = false;
+    const struct session *session = member->adhoc->sessions[0];
+    member->requested = false;
     if (!session->hello_known) {
         bool nobody = status == 0 || status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE;
         member_end(client, member, nobody ? locate_cause(session) : status, now);
@@ -163,28 +169,28 @@ static void member_asked(struct client *client, struct request *request, int sta
     } else {
         member->met = true;
         member->loopback = session->connect_op.loopback;
-        if (!member_moves_home(client, member))
-            member_leave(client, member, now);
-        member_go_on(client, member, now);
+        if (!member_readdresses_authority(client, member))
+            member_disconnect(client, member, now);
+        member_continue(client, member, now);
     }
 }
 
-static void member_visit(struct client *client, struct member *member, struct kho_now now)
+static void member_contact(struct client *client, struct member *member, struct kho_now now)
 {
     uint64_t left = member->base.call.deadline_ns - now.mono_ns;
-    member->visit = route_visit(client, member->address, member->port, now);
-    if (member->visit == NULL) {
+    member->adhoc = routing_adhoc_open(client, member->address, member->port, now);
+    if (member->adhoc == NULL) {
         member_end(client, member, -ENOMEM, now);
         return;
     }
     member->request = (struct request){
         .type = WIRE_MAP,
         .deadline_ns = now.mono_ns + left / 2,
-        .end = member_asked,
+        .end = member_contacted,
         .owner = member,
     };
-    request_send_on(client, &member->request, member->visit->sessions[0], now);
-    member->asked = true;
+    request_send_on(client, &member->request, member->adhoc->sessions[0], now);
+    member->requested = true;
 }
 
 /* --- The call --------------------------------------------------------------------------------- */
@@ -197,9 +203,9 @@ static void member_start(struct client *client, struct admin_call *base, struct 
         return;
     }
     if (member->address[0] != '\0' && !member->met)
-        member_visit(client, member, now);
+        member_contact(client, member, now);
     else
-        member_go_on(client, member, now);
+        member_continue(client, member, now);
 }
 
 static const struct admin_kind member_kind = {
@@ -208,7 +214,7 @@ static const struct admin_kind member_kind = {
     .finish = member_finish,
 };
 
-/* Copies a name. False: it is none. */
+/* Copies a node name. Returns false if the name is invalid. */
 static bool member_name(char to[33], const char *from)
 {
     size_t len = from != NULL ? strlen(from) : 0;
@@ -237,14 +243,15 @@ static bool member_zone(struct member *member, const char *zone)
     return true;
 }
 
-/* 0; -EINVAL; KHO_EADDRESS; -ENOENT: the map can't have a node of such a name. */
+/* Validates and copies the arguments. Returns 0, -EINVAL, KHO_EADDRESS, or -ENOENT if the name
+ * cannot belong to any node. */
 static int member_read(struct member *member, const struct kho_node_change *change)
 {
     bool comes = change->verb == KHO_NODE_ADD || change->verb == KHO_NODE_REPLACE ||
-                 change->verb == KHO_NODE_MOVE;
-    if (change->verb < KHO_NODE_ADD || change->verb > KHO_NODE_MOVE)
+                 change->verb == KHO_NODE_SET_ADDRESS;
+    if (change->verb < KHO_NODE_ADD || change->verb > KHO_NODE_SET_ADDRESS)
         return -EINVAL;
-    if (change->verb != KHO_NODE_BALANCE && !member_name(member->name, change->name))
+    if (change->verb != KHO_NODE_REBALANCE && !member_name(member->name, change->name))
         return change->verb == KHO_NODE_ADD || change->name == NULL ? -EINVAL : -ENOENT;
     if (change->verb == KHO_NODE_REPLACE && !member_name(member->by, change->by))
         return -EINVAL;
@@ -264,7 +271,7 @@ static int member_read(struct member *member, const struct kho_node_change *chan
     member->plan = change->plan != 0;
     member->rows_max = change->partitions_max;
     if (change->lost != NULL) {
-        if (change->verb != KHO_NODE_HOME || !member->force ||
+        if (change->verb != KHO_NODE_SET_AUTHORITY || !member->force ||
             strlen(change->lost) >= sizeof member->lost)
             return -EINVAL;
         for (struct address_list names = {.rest = change->lost}; address_list_next(&names);) {
@@ -276,8 +283,9 @@ static int member_read(struct member *member, const struct kho_node_change *chan
     return member_zone(member, change->zone) ? 0 : -EINVAL;
 }
 
-int client_member(struct client *client, const struct kho_node_change *change, uint32_t deadline_ms,
-                  void *context, struct kho_now now, kho_call_id *ret_call)
+int client_change_membership(struct client *client, const struct kho_node_change *change,
+                             uint32_t deadline_ms, void *context, struct kho_now now,
+                             kho_call_id *ret_call)
 {
     struct member *member = client_allocate_zeroed(client, sizeof *member);
     if (member == NULL)

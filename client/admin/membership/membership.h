@@ -4,7 +4,8 @@
 
 #include "client/base/result.h"
 
-int client_member(struct client *client, const struct kho_node_change *change, uint32_t deadline_ms,
-                  void *context, struct kho_now now, kho_call_id *ret_call);
+int client_change_membership(struct client *client, const struct kho_node_change *change,
+                             uint32_t deadline_ms, void *context, struct kho_now now,
+                             kho_call_id *ret_call);
 
 #endif

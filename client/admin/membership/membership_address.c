@@ -1,14 +1,15 @@
-/* member_address.c: decides whether an add, replace or move may record an address in the map.
+/* membership_address.c: decides whether an add, replace or set-address may record an address in the
+ * map.
  *
- * Only the new address is judged, so a map that was stored before these rules existed can still be
- * changed. The rules are:
- *   - No other node has the address, except the node that is being replaced. A node that moves with
- *     its data may take another node's address: its HELLO proves that the other entry is outdated,
- *     and two nodes that have swapped addresses are recorded one after the other.
- *   - Loopback addresses are not mixed with others. A node may always move away from loopback, so
- *     that a cluster can leave loopback one node at a time. A host name that resolves to loopback
- * on this machine fits either kind of map, because other machines may resolve it differently.
- *   - A host name of more than 64 characters needs map format 5 on every node that responds. */
+ * Only the new address is checked, so a stored map that breaks these rules can still be changed.
+ * The rules are:
+ * - No other node has the address, except the node that is being replaced. A node that moves with
+ *   its data may take another node's address: its HELLO proves that the other entry is outdated,
+ *   and two nodes that have swapped addresses are recorded one after the other.
+ * - Loopback addresses are not mixed with others. A node may always move away from loopback, so
+ *   that a cluster can leave loopback one node at a time. A host name that resolves to loopback on
+ *   this machine fits either kind of map, because other machines may resolve it differently.
+ * - A host name of more than 64 characters needs map format 5 on every node that responds. */
 #include "client/admin/membership/membership_address.h"
 
 #include <base/address.h>
@@ -20,7 +21,7 @@
 static int settled_session(struct client *client, uint32_t index, struct kho_now now,
                            const struct session **ret_session)
 {
-    const struct session *session = route_session(client, index, 0, now);
+    const struct session *session = routing_session(client, index, 0, now);
     if (session == NULL)
         return -ENOMEM;
     *ret_session = session;
@@ -36,7 +37,7 @@ static int check_loopback(struct client *client, const struct member *member, ui
     relocation_read_node(client, &client->map, index, &other);
     enum address_scope ours = address_scope(member->address), theirs = address_scope(other.address);
     if (ours != ADDRESS_LOOPBACK) {
-        bool leaves = member->verb == KHO_NODE_MOVE;
+        bool leaves = member->verb == KHO_NODE_SET_ADDRESS;
         return theirs == ADDRESS_LOOPBACK && !member->loopback && !leaves ? KHO_EADDRESS : 0;
     }
     if (theirs != ADDRESS_NAME)
@@ -68,7 +69,7 @@ int member_address_check(struct client *client, const struct member *member, str
             return 0;
         was_loopback = address_scope(node.address) == ADDRESS_LOOPBACK;
     }
-    bool moves_with_data = member->verb == KHO_NODE_MOVE && self >= 0;
+    bool moves_with_data = member->verb == KHO_NODE_SET_ADDRESS && self >= 0;
     bool long_host = strlen(member->address) > KHO_MAP_HOST_INLINE && map->host_tails == NULL;
     if (long_host && (member->hello.features & KHO_FEATURE_LONG_HOSTS) == 0)
         return -EOPNOTSUPP;
@@ -85,7 +86,7 @@ int member_address_check(struct client *client, const struct member *member, str
         if (status != 0 && status != KHO_EUNAVAILABLE)
             return status;
         if (status != 0)
-            result = status; /* The loop goes on, so that all connections open at once. */
+            result = status; /* The loop continues, so that all connections open in parallel. */
     }
     return result;
 }

@@ -1,23 +1,24 @@
-/* member_edit.c: the map that a change of the nodes leads to (member.h).
+/* membership_edit.c: computes the cluster map that results from a change of membership.
  *
- * The map holds what shall be (nodes, weights, zones, states) and what is (the table). A change of
- * the first is decided together with a round of the second: rows of the table that differ from what
- * the nodes' weights call for get their new replicas, with the old ones behind the table as the
- * previous layout. So nothing has to be remembered between rounds: whoever comes later computes
- * what is left from the map alone (placement.h).
+ * The map holds the desired state (nodes, weights, zones and node states) and the actual assignment
+ * (the table, with one row of replicas per partition). A change of the desired state is committed
+ * together with one round of rebalancing. In a round, rows that differ from what the weights
+ * require get their new replicas, and the old replicas are stored after the table as the previous
+ * placement. No other state is kept between rounds: any client can compute the remaining work from
+ * the map alone (placement.h).
  *
- * While a layout changes no other change begins (KHO_EMOVING): repair ends it. Three go all the
- * same, or who dies meanwhile would hold it up for good:
- *   - another node becomes the home, or one answers at another address;
- *   - the change is taken back, by letting the node stay that drains or removing the one that
- *     joins: whatever was acknowledged meanwhile has its majority among the old replicas, too, so
- *     they can stand alone again at once (tests/model/mapchange.c);
- *   - a node that doesn't answer is replaced: as the old replicas have everything all the time, the
- *     new ones may become others (likewise).
+ * During a rebalance, other changes fail with KHO_EREBALANCING until a repair has finished it.
+ * There are three exceptions, without which a node failure would block the rebalance permanently:
+ * - The map authority or the address of a node changes.
+ * - The rebalance is rolled back, by cancelling a drain or by removing the joining node. Every
+ *   write acknowledged during the rebalance also has a majority among the old replicas, so these
+ *   can serve alone again at once (tests/model/mapchange.c).
+ * - An unreachable node is replaced. The old replicas always have all data, so the set of new
+ *   replicas may change (same model).
  *
- * A node that drains or is replaced stays until it holds nothing, and is removed by a change of its
- * own: until then it is one of those that are copied from. The home goes to another node with the
- * change that drains or replaces it. */
+ * A node that is drained or replaced stays in the map until it holds nothing, because it is a
+ * source of the copying. A separate change then removes it. If it is the map authority, the change
+ * that drains or replaces it also selects a new authority. */
 #include "client/admin/membership/membership_edit.h"
 
 #include <stdio.h>
@@ -26,9 +27,9 @@
 #include "client/base/quorum.h"
 #include "client/placement/placement.h"
 
-/* --- What shall be ---------------------------------------------------------------------------- */
+/* --- The desired state: nodes ----------------------------------------------------------------- */
 
-static int parts_node(const struct change_parts *parts, const char *name)
+static int parts_node(const struct map_update_parts *parts, const char *name)
 {
     for (uint32_t i = 0; i < parts->parts.node_count; i++)
         if (strcmp(parts->nodes[i].name, name) == 0)
@@ -45,10 +46,10 @@ static int member_set(const struct member *member, struct map_node *node)
     return 0;
 }
 
-/* Puts the visited node into the map. 0, also where it is there; who was drained takes its share
- * again. -EEXIST; KHO_ETOOLARGE. */
-static int member_come(const struct member *member, struct change_parts *parts, const char *name,
-                       uint32_t weight, const char *zone)
+/* Adds the contacted node to the map. If it is already there, this succeeds, and a draining node
+ * joins again. Returns 0, -EEXIST or KHO_ETOOLARGE. */
+static int member_add(const struct member *member, struct map_update_parts *parts, const char *name,
+                      uint32_t weight, const char *zone)
 {
     uint32_t count = parts->parts.node_count;
     int there = parts_node(parts, name);
@@ -83,8 +84,10 @@ static int member_come(const struct member *member, struct change_parts *parts, 
     return 0;
 }
 
-/* The visited node is the one of that name: with its folder, or with one that was made anew. */
-static int member_moved(const struct member *member, struct change_parts *parts, uint32_t index)
+/* Records the new address of the node at `index`. The node there must have either the same data
+ * directory or a reinitialised one. */
+static int member_set_address(const struct member *member, struct map_update_parts *parts,
+                              uint32_t index)
 {
     const struct wire_hello_node *hello = &member->hello;
     struct map_node *node = &parts->nodes[index];
@@ -93,7 +96,7 @@ static int member_moved(const struct member *member, struct change_parts *parts,
             return -EEXIST;
     if (!kho_id_equal(&node->incarnation, &hello->incarnation)) {
         if (!kho_id_is_zero(&hello->cluster))
-            return KHO_EINCARNATION; /* it has held something else */
+            return KHO_EINCARNATION; /* the directory has held other data */
         node->incarnation = hello->incarnation;
         node->readmitted = parts->parts.epoch;
     }
@@ -103,46 +106,51 @@ static int member_moved(const struct member *member, struct change_parts *parts,
     return 0;
 }
 
-/* Takes a node that no row names out of the map: the indices behind it move up. */
-static int member_go(struct change_parts *parts, uint32_t index)
+/* Removes a node from the map, and decrements the indices of the nodes after it. Returns -EBUSY if
+ * a row still names the node. */
+static int member_remove(struct map_update_parts *parts, uint32_t index)
 {
-    size_t cells = (size_t)parts->parts.partitions * parts->parts.width;
-    for (size_t i = 0; i < cells; i++)
+    size_t table_len = (size_t)parts->parts.partitions * parts->parts.width;
+    for (size_t i = 0; i < table_len; i++)
         if (parts->table[i] == index)
             return -EBUSY;
-    for (size_t i = 0; i < cells; i++)
+    for (size_t i = 0; i < table_len; i++)
         parts->table[i] -= parts->table[i] > index;
-    parts->parts.home -= parts->parts.home > index;
+    parts->parts.authority -= parts->parts.authority > index;
     parts->parts.node_count--;
     memmove(&parts->nodes[index], &parts->nodes[index + 1],
             (parts->parts.node_count - index) * sizeof parts->nodes[0]);
     return 0;
 }
 
-/* Somebody else who is up and answers, to be the home; -1: nobody, as far as is known. */
-static int member_new_home(struct client *client, const struct change_parts *parts,
-                           struct kho_now now)
+/* Returns the index of another node that is up and connected, and so can become the map authority.
+ * Returns -1 if none is known. */
+static int member_new_authority(struct client *client, const struct map_update_parts *parts,
+                                struct kho_now now)
 {
     for (uint32_t i = 0; i < parts->parts.node_count; i++) {
-        int index = map_node_by_name(&client->map, parts->nodes[i].name); /* some may have left */
+        /* Indices differ if a node was removed. */
+        int index = map_node_by_name(&client->map, parts->nodes[i].name);
         struct session *session =
-            index >= 0 ? route_session(client, (uint32_t)index, 0, now) : NULL;
-        if (i != parts->parts.home && parts->nodes[i].state == MAP_NODE_UP && session != NULL &&
-            session->state == SESSION_UP && session_out_since(session) == CLIENT_NEVER)
+            index >= 0 ? routing_session(client, (uint32_t)index, 0, now) : NULL;
+        if (i != parts->parts.authority && parts->nodes[i].state == MAP_NODE_UP &&
+            session != NULL && session->state == SESSION_UP &&
+            session_out_since(session) == CLIENT_NEVER)
             return (int)i;
     }
     return -1;
 }
 
-/* What the verb says of the nodes. 0, also where the map says it already. */
-static int member_edit_nodes(struct member *member, struct change_parts *parts)
+/* Applies the requested operation to the list of nodes. Returns 0 also if the map already contains
+ * the change. */
+static int member_edit_nodes(struct member *member, struct map_update_parts *parts)
 {
     int index = member->name[0] != '\0' ? parts_node(parts, member->name) : -1;
     struct map_node *node = index >= 0 ? &parts->nodes[index] : NULL;
     if (member->verb == KHO_NODE_ADD)
-        return member_come(member, parts, member->name, member->weight != 0 ? member->weight : 100,
-                           member->zone);
-    if (member->verb == KHO_NODE_BALANCE)
+        return member_add(member, parts, member->name, member->weight != 0 ? member->weight : 100,
+                          member->zone);
+    if (member->verb == KHO_NODE_REBALANCE)
         return 0;
     if (node == NULL)
         return -ENOENT;
@@ -157,24 +165,24 @@ static int member_edit_nodes(struct member *member, struct change_parts *parts)
         if (strcmp(member->name, member->by) == 0)
             return -EEXIST;
         node->state = MAP_NODE_DRAINING;
-        return member_come(member, parts, member->by,
-                           member->weight != 0 ? member->weight : node->weight,
-                           member->has_zone ? member->zone : node->zone);
+        return member_add(member, parts, member->by,
+                          member->weight != 0 ? member->weight : node->weight,
+                          member->has_zone ? member->zone : node->zone);
     case KHO_NODE_REMOVE:
-        return member_go(parts, (uint32_t)index);
-    case KHO_NODE_MOVE:
-        return member_moved(member, parts, (uint32_t)index);
-    case KHO_NODE_HOME:
+        return member_remove(parts, (uint32_t)index);
+    case KHO_NODE_SET_ADDRESS:
+        return member_set_address(member, parts, (uint32_t)index);
+    case KHO_NODE_SET_AUTHORITY:
         if (node->state != MAP_NODE_UP)
             return -EINVAL;
-        parts->parts.home = (uint16_t)index;
+        parts->parts.authority = (uint16_t)index;
         return 0;
     default:
         return member_set(member, node);
     }
 }
 
-/* --- What is ---------------------------------------------------------------------------------- */
+/* --- The actual assignment: the table --------------------------------------------------------- */
 
 /* Returns true if the change starts to replace a node that was already drained, fully or in part.
  * The new node then joins like any other, because the old one has too little to hand over. */
@@ -191,9 +199,10 @@ static bool member_replaces_drained(const struct map *map, const struct member *
            by.state == MAP_NODE_DRAINING;
 }
 
-/* The table that the nodes call for. Replacing leaves all others where they are. */
+/* Computes the target table for the edited nodes. A replacement changes only the entries of the
+ * replaced node. */
 static int member_target(const struct client *client, const struct member *member,
-                         const struct change_parts *parts, uint16_t *ret_table)
+                         const struct map_update_parts *parts, uint16_t *ret_table)
 {
     const struct map_parts *p = &parts->parts;
     if (member->verb != KHO_NODE_REPLACE || member_replaces_drained(&client->map, member))
@@ -201,31 +210,33 @@ static int member_target(const struct client *client, const struct member *membe
                                  ret_table);
     int from = parts_node(parts, member->name), to = parts_node(parts, member->by);
     KHO_ASSERT(from >= 0 && to >= 0);
-    size_t cells = (size_t)p->partitions * p->width;
-    for (size_t i = 0; i < cells; i++)
+    size_t table_len = (size_t)p->partitions * p->width;
+    for (size_t i = 0; i < table_len; i++)
         ret_table[i] = parts->table[i] == (uint16_t)from ? (uint16_t)to : parts->table[i];
     return 0;
 }
 
-/* Who has the partition's records: while its replicas change, the old ones. */
+/* Returns the k-th node that holds the partition's records. During a rebalance, this is an old
+ * replica. */
 static uint32_t holder(const struct map *map, uint32_t partition, uint32_t k)
 {
     const uint8_t *previous = map_previous(map, partition);
     return previous != NULL ? map_row_replica(previous, k) : map_replica(map, partition, k);
 }
 
-/* What the new replicas of a partition have to be sent, as the digests say. */
-static void member_weigh(const struct client *client, struct member *member, uint32_t partition,
-                         uint32_t replicas_new)
+/* Adds to the result the records and bytes that the partition's new replicas must receive,
+ * according to the digests. */
+static void member_count_transfer(const struct client *client, struct member *member,
+                                  uint32_t partition, uint32_t replicas_new)
 {
     const struct map *map = &client->map;
-    for (uint32_t c = 0; member->surveyed && c < map->collection_count; c++) {
+    for (uint32_t c = 0; member->has_digests && c < map->collection_count; c++) {
         struct map_collection collection;
         uint64_t records = 0, bytes = 0;
         map_collection(map, c, &collection);
         for (uint32_t k = 0; k < collection.replicas; k++) {
-            const struct wire_digest_entry *entry =
-                survey_find(&member->survey, holder(map, partition, k), collection.id, partition);
+            const struct wire_digest_entry *entry = digest_set_find(
+                &member->digest_set, holder(map, partition, k), collection.id, partition);
             records = kho_max(records, entry != NULL ? entry->count : 0);
             bytes = kho_max(bytes, entry != NULL ? entry->bytes : 0);
         }
@@ -233,12 +244,12 @@ static void member_weigh(const struct client *client, struct member *member, uin
         member->result.bytes += bytes * replicas_new;
     }
     bool risk = false;
-    for (uint32_t k = 0; member->surveyed && k < map->width; k++)
-        risk |= member->survey.nodes[holder(map, partition, k)].status != 0;
+    for (uint32_t k = 0; member->has_digests && k < map->width; k++)
+        risk |= member->digest_set.nodes[holder(map, partition, k)].status != 0;
     member->result.replicas_at_risk += risk;
 }
 
-/* How many of the row's nodes are not in the other row. */
+/* Returns how many nodes of `row` are not in `other`. */
 static uint32_t row_new(const uint16_t *row, const uint16_t *other, uint32_t width)
 {
     uint32_t count = 0;
@@ -251,12 +262,14 @@ static uint32_t row_new(const uint16_t *row, const uint16_t *other, uint32_t wid
     return count;
 }
 
-/* The row of the table becomes `row`; the old one stands among the previous, or the one that does
- * so already: `kept`, else NULL. Who was a replica before stays one since then. */
-static void parts_row(struct change_parts *parts, uint32_t partition, const uint16_t *row,
+/* Sets the partition's row to `row`, and appends the old row to the previous placement. If the
+ * partition is already being rebalanced, `kept` is its existing previous row, which is appended
+ * instead. Otherwise `kept` is NULL. A node that was already a replica keeps its `since` epoch. */
+static void parts_row(struct map_update_parts *parts, uint32_t partition, const uint16_t *row,
                       const uint8_t *kept)
 {
     uint32_t width = parts->parts.width;
+    KHO_ASSERT(partition < parts->parts.partitions && width <= KHO_MAP_REPLICAS_MAX);
     uint16_t *table = parts->table + (size_t)partition * width;
     uint32_t *since = parts->since + (size_t)partition * width;
     uint32_t since_now[KHO_MAP_REPLICAS_MAX];
@@ -281,19 +294,20 @@ static void parts_row(struct change_parts *parts, uint32_t partition, const uint
     memcpy(since, since_now, width * sizeof *since);
 }
 
-/* What a round leaves free of the largest map: some nodes and collections may come, or take the
- * place of others, before it has ended. */
-#define MEMBER_SPARE_BYTES 2048u
+/* A round leaves this many bytes free below the maximum map size, so that some nodes and
+ * collections can be added or replaced before the round ends. */
+#define MEMBER_RESERVE_BYTES 2048u
 
-/* One round: as many rows as are wanted and fit, but at least one, become those of the target. */
-static int member_round(struct client *client, struct member *member, struct change_parts *parts,
-                        const uint16_t *target)
+/* Starts one round of rebalancing: sets rows to their target, up to the requested limit and as far
+ * as the map size allows. Returns KHO_ETOOLARGE if rows must change but none fits. */
+static int member_round(struct client *client, struct member *member,
+                        struct map_update_parts *parts, const uint16_t *target)
 {
     struct map_parts *p = &parts->parts;
     size_t size = map_size(p), row = map_row_size(p->width);
-    uint64_t room = size < KHO_MAP_SIZE_MAX ? (KHO_MAP_SIZE_MAX - size) / row : 0;
-    uint64_t spare = MEMBER_SPARE_BYTES / row;
-    room = room > spare ? room - spare : kho_min(room, 1u);
+    uint64_t capacity = size < KHO_MAP_SIZE_MAX ? (KHO_MAP_SIZE_MAX - size) / row : 0;
+    uint64_t reserve = MEMBER_RESERVE_BYTES / row;
+    capacity = capacity > reserve ? capacity - reserve : kho_min(capacity, 1u);
     uint64_t rows = member->rows_max != 0 ? member->rows_max : UINT64_MAX;
     p->previous = parts->previous;
     p->previous_count = 0;
@@ -308,22 +322,22 @@ static int member_round(struct client *client, struct member *member, struct cha
         }
         uint32_t fresh = row_new(to, from, p->width);
         member->result.replicas += fresh;
-        member_weigh(client, member, partition, fresh);
-        /* A row that changes already has its place in the map. */
-        if (member->result.partitions == rows || (kept == NULL && room == 0)) {
+        member_count_transfer(client, member, partition, fresh);
+        /* A row that is already being rebalanced needs no more space in the map. */
+        if (member->result.partitions == rows || (kept == NULL && capacity == 0)) {
             member->result.partitions_left++;
             if (kept != NULL)
                 memcpy(parts->previous + p->previous_count++ * row, kept, row);
             continue;
         }
-        room -= kept == NULL;
+        capacity -= kept == NULL;
         parts_row(parts, partition, to, kept);
         member->result.partitions++;
     }
     return member->result.partitions == 0 && member->result.partitions_left > 0 ? KHO_ETOOLARGE : 0;
 }
 
-static void member_fullest(struct member *member, const struct change_parts *parts,
+static void member_fullest(struct member *member, const struct map_update_parts *parts,
                            const uint16_t *target)
 {
     const struct map_parts *p = &parts->parts;
@@ -333,12 +347,12 @@ static void member_fullest(struct member *member, const struct change_parts *par
         placement_fullest(parts->nodes, p->node_count, p->partitions, p->width, target);
 }
 
-static int member_edit_layout(struct client *client, struct member *member,
-                              struct change_parts *parts)
+static int member_edit_placement(struct client *client, struct member *member,
+                                 struct map_update_parts *parts)
 {
     struct map_parts *p = &parts->parts;
-    size_t cells = (size_t)p->partitions * p->width;
-    uint16_t *target = client_allocate(client, cells * sizeof *target);
+    size_t table_len = (size_t)p->partitions * p->width;
+    uint16_t *target = client_allocate(client, table_len * sizeof *target);
     if (target == NULL)
         return -ENOMEM;
     int rc = member_target(client, member, parts, target);
@@ -347,7 +361,7 @@ static int member_edit_layout(struct client *client, struct member *member,
         rc = member_round(client, member, parts, target);
     }
     client_release(client, target);
-    /* With nothing to be copied nobody waits to have it. */
+    /* If there is nothing to copy, joining nodes are up at once. */
     for (uint32_t i = 0; rc == 0 && p->previous_count == 0 && i < p->node_count; i++)
         if (parts->nodes[i].state == MAP_NODE_JOINING)
             parts->nodes[i].state = MAP_NODE_UP;
@@ -362,9 +376,9 @@ static bool row_names(const uint16_t *row, uint32_t width, int index)
     return names;
 }
 
-/* Is the change of the layout about this node: does it drain, and give partitions away by it, or
- * join and get some? */
-static bool member_is_moved(const struct member *member, const struct change_parts *parts)
+/* Returns true if the operation rolls back the current rebalance. That is so if it undrains a node
+ * that is giving up partitions, or removes a joining node that is receiving some. */
+static bool member_is_moved(const struct member *member, const struct map_update_parts *parts)
 {
     const struct map_parts *p = &parts->parts;
     int index = member->name[0] != '\0' ? parts_node(parts, member->name) : -1;
@@ -383,8 +397,8 @@ static bool member_is_moved(const struct member *member, const struct change_par
     return false;
 }
 
-/* Takes the change of the layout back: the rows become what they were. */
-static void parts_back(struct change_parts *parts)
+/* Rolls back the rebalance by restoring the rows of the previous placement. */
+static void parts_roll_back(struct map_update_parts *parts)
 {
     struct map_parts *p = &parts->parts;
     for (uint32_t i = 0; i < p->previous_count; i++) {
@@ -399,36 +413,36 @@ static void parts_back(struct change_parts *parts)
     p->previous_count = 0;
 }
 
-/* The rows that were taken back may have served an earlier change, too, which waited for the same
- * node: what the nodes still call for is told as left. No round begins, since who takes a change
- * back wants the old replicas to stand alone. */
+/* Reports the work that remains after a rollback. The restored rows may also have served an earlier
+ * change that was waiting for the same node, so the table can still differ from its target. No new
+ * round starts, because the purpose of a rollback is to let the old replicas serve alone. */
 static int member_count_left(struct client *client, struct member *member,
-                             const struct change_parts *parts)
+                             const struct map_update_parts *parts)
 {
     const struct map_parts *p = &parts->parts;
-    size_t cells = (size_t)p->partitions * p->width;
-    uint16_t *target = client_allocate(client, cells * sizeof *target);
+    size_t table_len = (size_t)p->partitions * p->width;
+    uint16_t *target = client_allocate(client, table_len * sizeof *target);
     if (target == NULL)
         return -ENOMEM;
     int rc = member_target(client, member, parts, target);
     if (rc == 0)
         member_fullest(member, parts, target);
-    for (size_t at = 0; rc == 0 && at < cells; at += p->width) {
+    for (size_t at = 0; rc == 0 && at < table_len; at += p->width) {
         uint32_t fresh = row_new(target + at, parts->table + at, p->width);
         member->result.partitions_left += fresh > 0;
         member->result.replicas += fresh;
         if (fresh > 0)
-            member_weigh(client, member, (uint32_t)(at / p->width), fresh);
+            member_count_transfer(client, member, (uint32_t)(at / p->width), fresh);
     }
     client_release(client, target);
-    return rc == -EINVAL ? 0 : rc; /* too few nodes for any other table */
+    return rc == -EINVAL ? 0 : rc; /* -EINVAL: there are too few nodes for any other table */
 }
 
-/* 0: the node of the map in force doesn't answer; `alive`: it does; KHO_EUNAVAILABLE: that isn't
- * known yet. */
+/* Checks whether a node of the current map is unreachable. Returns 0 if it is, `alive` if it is
+ * connected, KHO_EUNAVAILABLE if that is not known yet, or -ENOMEM. */
 static int member_dead(struct client *client, uint32_t index, int alive, struct kho_now now)
 {
-    const struct session *session = route_session(client, index, 0, now);
+    const struct session *session = routing_session(client, index, 0, now);
     if (session == NULL)
         return -ENOMEM;
     if (session_unavailable(client, session, now))
@@ -436,21 +450,22 @@ static int member_dead(struct client *client, uint32_t index, int alive, struct 
     return session->state == SESSION_UP ? alive : KHO_EUNAVAILABLE;
 }
 
-/* While a layout changes: may a node be replaced, or drained? 0: it doesn't answer, and partitions
- * are to be its or to stay so, for which the change would wait; KHO_EMOVING; KHO_EUNAVAILABLE:
- * whether it answers isn't known yet. */
+/* Decides whether a node may be replaced or drained during a rebalance. Returns 0 if the node is
+ * unreachable and the new placement uses it, so that the rebalance would wait for it. Returns
+ * KHO_EUNAVAILABLE if its reachability is not known yet, and otherwise KHO_EREBALANCING. */
 static int member_replaces_dead(struct client *client, const struct member *member,
-                                const struct change_parts *parts, struct kho_now now)
+                                const struct map_update_parts *parts, struct kho_now now)
 {
     const struct map_parts *p = &parts->parts;
     bool leaves = member->verb == KHO_NODE_REPLACE || member->verb == KHO_NODE_DRAIN;
     int index = leaves ? parts_node(parts, member->name) : -1;
     if (index < 0 || !row_names(parts->table, p->partitions * p->width, index))
-        return KHO_EMOVING;
-    return member_dead(client, (uint32_t)index, KHO_EMOVING, now);
+        return KHO_EREBALANCING;
+    return member_dead(client, (uint32_t)index, KHO_EREBALANCING, now);
 }
 
-/* An empty folder takes the name of a node that is lost, not of one that has its records. */
+/* An empty data directory may take the name of a node only if that node is unreachable. Returns
+ * -EBUSY if the original still responds. */
 static int member_moves_dead(struct client *client, const struct member *member, struct kho_now now)
 {
     struct map_node node;
@@ -462,45 +477,47 @@ static int member_moves_dead(struct client *client, const struct member *member,
     return member_dead(client, (uint32_t)index, -EBUSY, now);
 }
 
-/* A home that drains hands its office on. */
-static int member_edit_home(struct client *client, struct member *member,
-                            struct change_parts *parts, struct kho_now now)
+/* Checks a requested change of the map authority, and selects a new authority if the current one is
+ * draining. */
+static int member_edit_authority(struct client *client, struct member *member,
+                                 struct map_update_parts *parts, struct kho_now now)
 {
-    member->change.lost_home = -1;
-    bool goes = member->verb == KHO_NODE_HOME && parts->parts.home != client->map.home;
-    if (goes && change_may_take_office(client, parts->parts.home, now) != 0)
+    member->change.lost_authority = -1;
+    bool goes =
+        member->verb == KHO_NODE_SET_AUTHORITY && parts->parts.authority != client->map.authority;
+    if (goes && map_update_check_authority(client, parts->parts.authority, now) != 0)
         return KHO_EUNAVAILABLE;
     if (goes && member->force) {
-        /* The admin's word is about the home that he saw: another one may be named meanwhile, who
-         * is alive. */
-        struct map_node home;
-        const struct session *session = route_session(client, client->map.home, 0, now);
-        map_node(&client->map, client->map.home, &home);
+        /* The force option applies to the authority that the admin saw. Another node, which is
+         * alive, may have become the authority since then. */
+        struct map_node authority;
+        const struct session *session = routing_session(client, client->map.authority, 0, now);
+        map_node(&client->map, client->map.authority, &authority);
         if (kho_id_is_zero(&member->passed))
-            member->passed = home.incarnation;
-        if (kho_id_equal(&member->passed, &home.incarnation) ||
+            member->passed = authority.incarnation;
+        if (kho_id_equal(&member->passed, &authority.incarnation) ||
             (session != NULL && session_unavailable(client, session, now)))
-            member->change.lost_home = client->map.home;
+            member->change.lost_authority = client->map.authority;
     }
-    if (parts->nodes[parts->parts.home].state == MAP_NODE_UP)
+    if (parts->nodes[parts->parts.authority].state == MAP_NODE_UP)
         return 0;
-    int home = member_new_home(client, parts, now);
+    int authority = member_new_authority(client, parts, now);
     bool others = false;
     for (uint32_t i = 0; i < parts->parts.node_count; i++)
         others |= parts->nodes[i].state == MAP_NODE_UP;
-    if (home < 0 && !others)
-        return 0; /* it stays in office until who takes its place has joined */
-    if (home < 0)
+    if (authority < 0 && !others)
+        return 0; /* the node remains the authority until its replacement has joined */
+    if (authority < 0)
         return KHO_EUNAVAILABLE;
-    parts->parts.home = (uint16_t)home;
+    parts->parts.authority = (uint16_t)authority;
     return 0;
 }
 
-/* Are nodes, home and table as in the map in force? */
-static bool member_same(const struct client *client, const struct change_parts *parts)
+/* Returns true if the nodes, the map authority and the table equal those of the current map. */
+static bool member_same(const struct client *client, const struct map_update_parts *parts)
 {
     const struct map *map = &client->map;
-    if (parts->parts.node_count != map->node_count || parts->parts.home != map->home ||
+    if (parts->parts.node_count != map->node_count || parts->parts.authority != map->authority ||
         parts->parts.previous_count != map->previous_count)
         return false;
     for (uint32_t i = 0; i < map->node_count; i++) {
@@ -519,40 +536,42 @@ static bool member_same(const struct client *client, const struct change_parts *
     return true;
 }
 
-/* The node is gone by our own change, whose answer was lost. */
-static bool member_removed(const struct member *member, const struct change_parts *parts)
+/* Returns true if our own update has removed the node, but its response was lost. */
+static bool member_removed(const struct member *member, const struct map_update_parts *parts)
 {
     return member->verb == KHO_NODE_REMOVE && member->change.in_doubt &&
            parts_node(parts, member->name) < 0;
 }
 
-int member_edit(struct client *client, struct change *change, struct change_parts *parts)
+int member_edit(struct client *client, struct map_update *change, struct map_update_parts *parts)
 {
     struct member *member = change->owner;
     if (member_removed(member, parts))
         return -EALREADY;
-    member->result = (struct kho_node_change_result){0}; /* of a try on another map */
+    /* Clear the result of an attempt on an earlier map. */
+    member->result = (struct kho_node_change_result){0};
     bool moving = client->map.previous_count > 0;
     bool back = moving && member_is_moved(member, parts);
-    bool told = member->verb == KHO_NODE_HOME || member->verb == KHO_NODE_MOVE;
-    int dead = moving && !back && !told
+    bool no_data_moves =
+        member->verb == KHO_NODE_SET_AUTHORITY || member->verb == KHO_NODE_SET_ADDRESS;
+    int dead = moving && !back && !no_data_moves
                    ? member_replaces_dead(client, member, parts, member->change.now)
                    : 0;
     if (dead != 0)
         return dead;
     if (back)
-        parts_back(parts);
+        parts_roll_back(parts);
     bool last = member->verb == KHO_NODE_REMOVE && parts->parts.node_count == 1;
     int rc = last ? -EINVAL : member_edit_nodes(member, parts);
-    if (rc == 0 && member->verb == KHO_NODE_MOVE)
+    if (rc == 0 && member->verb == KHO_NODE_SET_ADDRESS)
         rc = member_moves_dead(client, member, member->change.now);
     if (rc == 0 && member->met)
         rc = member_address_check(client, member, member->change.now);
-    if (rc == 0 && !back && !told && member->verb != KHO_NODE_REMOVE)
-        rc = member_edit_layout(client, member, parts);
+    if (rc == 0 && !back && !no_data_moves && member->verb != KHO_NODE_REMOVE)
+        rc = member_edit_placement(client, member, parts);
     if (rc == 0 && back)
         rc = member_count_left(client, member, parts);
     if (rc == 0)
-        rc = member_edit_home(client, member, parts, member->change.now);
+        rc = member_edit_authority(client, member, parts, member->change.now);
     return rc == 0 && member_same(client, parts) ? -EALREADY : rc;
 }

@@ -4,9 +4,9 @@
 
 #include "client/admin/membership/membership_internal.h"
 
-/* The edit of a change whose owner is a member (change.h); it fills the member's result. -EALREADY:
- * the map says it already; KHO_EUNAVAILABLE: it isn't known yet who answers; else 0, or why the
- * change is refused. */
-int member_edit(struct client *client, struct change *change, struct change_parts *parts);
+/* The edit callback (map_update.h) of a map update that a `struct member` owns. It also fills in
+ * the call's result. Returns 0, -EALREADY if the map already contains the change, KHO_EUNAVAILABLE
+ * if it is not yet known which nodes respond, or the reason why the change is refused. */
+int member_edit(struct client *client, struct map_update *change, struct map_update_parts *parts);
 
 #endif

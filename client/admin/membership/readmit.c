@@ -1,19 +1,20 @@
-/* admin.c: owns CLIENT_MAP_PUSH and CLIENT_READMIT.
+/* readmit.c: implements CLIENT_MAP_PUSH and CLIENT_READMIT.
  *
- * Happy paths, each once there is a map:
- *   push     PUSH: the map in force is brought to all nodes; where one of them holds another of the
- *            same epoch, CHANGE: an epoch above both, and PUSH again.
- *   readmit  ASK: the node at the address says HELLO and so its present incarnation; CHANGE: a map
- *            that names it, `readmitted` in that epoch, is decided and brought to all; PUSH: once
- *            more to all, since a readmit has ended only when the node itself has the map, by which
- *            it opens an episode over all its partitions (R2).
+ * A push sends the current map to all nodes. If a node holds a different map with the same epoch,
+ * the call commits a higher epoch and pushes again. A push also starts again if another admin's map
+ * arrives, or after a pause if a node was busy storing a map.
  *
- * A push begins anew where another admin's map came in between, and after a pause where a node was
- * just storing one.
+ * A readmit first contacts the node, whose HELLO reports its present incarnation. It then commits a
+ * map that names this incarnation and sets `readmitted` to the new epoch. Finally it pushes the map
+ * once more, because the readmit is complete only when the node itself has the map. The map makes
+ * the node set a damage marker on all its partitions (R2).
  *
- * They fail as change.c and push.c do; readmit with -ENOENT (no such node), -EALREADY (its
- * incarnation is the map's, and it has a map), KHO_ECLUSTER (another cluster's node), -EEXIST
- * (another node of the map answers there), KHO_EINCARNATION (an old folder). */
+ * Both calls can fail as described in map_update.c and map_push.c. A readmit can also fail with:
+ * - -ENOENT: there is no such node.
+ * - -EALREADY: the map already names this incarnation, and the node has a map.
+ * - KHO_ECLUSTER: the node belongs to another cluster.
+ * - -EEXIST: another node of the map responds at the address.
+ * - KHO_EINCARNATION: the node runs on an outdated data directory. */
 #include "client/admin/membership/readmit.h"
 
 #include "client/admin/admin_call.h"
@@ -24,17 +25,17 @@
 
 struct admin {
     struct admin_call base;
-    char name[KHO_NAME_MAX + 1]; /* of the node */
-    struct change change;
-    struct push push;
-    bool raised;  /* the epoch was, since the maps of some nodes differed */
-    bool decided; /* the change is: what is left is to push */
-    /* Readmit. */
+    char name[KHO_NAME_MAX + 1]; /* the node to readmit */
+    struct map_update change;
+    struct map_push push;
+    bool raised;    /* the epoch was raised to resolve conflicting maps */
+    bool committed; /* the map update is committed, and only the push remains */
+    /* Used only by a readmit. */
     struct request request;
-    bool asked;
+    bool requested;
     uint32_t node;
     struct wire_hello_node hello;
-    int new_home; /* where the node was the map's home and has no map any more */
+    int new_authority; /* the successor, if the node was the map authority and has lost its map */
 };
 
 static struct admin *admin_of(struct admin_call *base)
@@ -45,23 +46,23 @@ static struct admin *admin_of(struct admin_call *base)
 static void admin_stop(struct client *client, struct admin_call *base)
 {
     struct admin *admin = admin_of(base);
-    if (admin->asked)
+    if (admin->requested)
         request_drop(client, &admin->request);
-    admin->asked = false;
-    change_stop(client, &admin->change);
-    push_stop(client, &admin->push);
+    admin->requested = false;
+    map_update_stop(client, &admin->change);
+    map_push_stop(client, &admin->push);
 }
 
-static void admin_look_again(struct client *client, struct admin *admin, struct kho_now now)
+static void readmit_retry(struct client *client, struct admin *admin, struct kho_now now)
 {
     admin_call_retry(client, &admin->base, now.mono_ns + ADMIN_PAUSE_NS);
 }
 
-/* --- Push ------------------------------------------------------------------------------------- */
+/* --- Pushing the map -------------------------------------------------------------------------- */
 
 static void admin_change(struct client *client, struct admin *admin, struct kho_now now);
 
-static void admin_pushed(struct client *client, struct push *push, struct kho_now now)
+static void admin_pushed(struct client *client, struct map_push *push, struct kho_now now)
 {
     struct admin *admin = push->owner;
     if (push->waiting > 0)
@@ -70,22 +71,23 @@ static void admin_pushed(struct client *client, struct push *push, struct kho_no
     KHO_ASSERT(!readmit || admin->node < push->node_count);
     int status = readmit ? push->nodes[admin->node].status : push->error;
     if (readmit && status == KHO_EEPOCHOLD) {
-        admin_call_end(client, &admin->base, 0, now); /* it took a newer one, which names it, too */
+        /* The node has a newer map, which also names it. */
+        admin_call_end(client, &admin->base, 0, now);
         return;
     }
-    if (push->error == KHO_EEPOCHOLD) { /* a newer map is in force: that one then */
-        push_stop(client, push);
+    if (push->error == KHO_EEPOCHOLD) { /* a newer map is current, so push that one */
+        map_push_stop(client, push);
         admin_call_retry(client, &admin->base, now.mono_ns);
         return;
     }
-    if (push_forked(push) && !admin->raised) {
-        push_stop(client, push);
+    if (map_push_conflict(push) && !admin->raised) {
+        map_push_stop(client, push);
         admin->raised = true;
         admin_change(client, admin, now);
         return;
     }
     if (status == KHO_EBUSY)
-        admin_look_again(client, admin, now);
+        readmit_retry(client, admin, now);
     else
         admin_call_end(client, &admin->base, status, now);
 }
@@ -93,7 +95,7 @@ static void admin_pushed(struct client *client, struct push *push, struct kho_no
 static void admin_push(struct client *client, struct admin *admin, struct kho_now now)
 {
     uint64_t left = admin->base.call.deadline_ns - now.mono_ns;
-    /* The map may have become another one since: nodes leave, and those behind them move up. */
+    /* The map may have changed. If a node was removed, the indices after it have shifted. */
     if (admin->base.call.done.verb == CLIENT_READMIT) {
         int index = map_node_by_name(&client->map, admin->name);
         if (index < 0) {
@@ -102,33 +104,33 @@ static void admin_push(struct client *client, struct admin *admin, struct kho_no
         }
         admin->node = (uint32_t)index;
     }
-    /* A little before the call's own end, so that it is told which way it went. */
+    /* The push times out shortly before the call, so that the call can report its outcome. */
     admin->push.deadline_ns = now.mono_ns + (left - left / 8);
-    admin->push.told = admin_pushed;
+    admin->push.callback = admin_pushed;
     admin->push.owner = admin;
-    if (push_start(client, &admin->push, &client->map, -1, -1, now) != 0)
+    if (map_push_start(client, &admin->push, &client->map, -1, -1, now) != 0)
         admin_call_end(client, &admin->base, -ENOMEM, now);
 }
 
-/* --- Change ----------------------------------------------------------------------------------- */
+/* --- Updating the map ------------------------------------------------------------------------- */
 
-/* Another home, where the readmitted node was it: the first other that is up and answers; -1: none
- * does, yet. */
-static int admin_new_home(struct client *client, uint32_t home, struct kho_now now)
+/* Selects a successor for a readmitted map authority: the first other node that is up and
+ * connected. Returns -1 if there is none yet. */
+static int readmit_new_authority(struct client *client, uint32_t authority, struct kho_now now)
 {
     for (uint32_t i = 0; i < client->map.node_count; i++) {
         struct map_node node;
-        struct session *session = route_session(client, i, 0, now);
+        struct session *session = routing_session(client, i, 0, now);
         map_node(&client->map, i, &node);
-        if (i != home && node.state == MAP_NODE_UP && session != NULL &&
+        if (i != authority && node.state == MAP_NODE_UP && session != NULL &&
             session->state == SESSION_UP && session_out_since(session) == CLIENT_NEVER)
             return (int)i;
     }
-    return client->map.node_count == 1 ? (int)home : -1;
+    return client->map.node_count == 1 ? (int)authority : -1;
 }
 
-static int admin_edit_readmit(struct client *client, struct change *change,
-                              struct change_parts *parts)
+static int admin_edit_readmit(struct client *client, struct map_update *change,
+                              struct map_update_parts *parts)
 {
     struct admin *admin = change->owner;
     int index = map_node_by_name(&client->map, admin->name);
@@ -139,29 +141,30 @@ static int admin_edit_readmit(struct client *client, struct change *change,
     if (other == index)
         return -EALREADY;
     if (other >= 0)
-        return -EEXIST; /* another node answers there, or a copy of its folder */
-    /* An old folder of its own, whose records may have been deleted and forgotten since. */
+        return -EEXIST; /* another node, or a copy of its data directory, responds there */
+    /* This is an outdated data directory. Its records may have been deleted since, and their
+     * tombstones purged. */
     if (!kho_id_is_zero(&admin->hello.cluster) && admin->hello.durable > 0)
         return KHO_EINCARNATION;
     struct map_node *node = &parts->nodes[index];
     node->incarnation = admin->hello.incarnation;
     node->shards = (uint16_t)admin->hello.shard_count;
     node->readmitted = parts->parts.epoch;
-    change->lost_home = -1;
-    if (parts->parts.home == index && kho_id_is_zero(&admin->hello.cluster)) {
-        if (admin->new_home < 0)
+    change->lost_authority = -1;
+    if (parts->parts.authority == index && kho_id_is_zero(&admin->hello.cluster)) {
+        if (admin->new_authority < 0)
             return KHO_EUNAVAILABLE;
-        change->lost_home = index;
-        parts->parts.home = (uint16_t)admin->new_home;
+        change->lost_authority = index;
+        parts->parts.authority = (uint16_t)admin->new_authority;
     }
     return 0;
 }
 
-static void admin_changed(struct client *client, struct change *change, int status,
+static void admin_changed(struct client *client, struct map_update *change, int status,
                           struct kho_now now)
 {
     struct admin *admin = change->owner;
-    admin->decided = status == 0;
+    admin->committed = status == 0;
     if (status == 0)
         admin_push(client, admin, now);
     else
@@ -172,32 +175,35 @@ static void admin_changed(struct client *client, struct change *change, int stat
 static void admin_change(struct client *client, struct admin *admin, struct kho_now now)
 {
     admin_call_prepare_change(&admin->base, &admin->change,
-                              admin->raised ? change_raise : admin_edit_readmit, admin_changed);
-    int rc = change_start(client, &admin->change, now);
+                              admin->raised ? map_update_raise_epoch : admin_edit_readmit,
+                              admin_changed);
+    int rc = map_update_start(client, &admin->change, now);
     if (rc != 0)
         admin_call_end(client, &admin->base, rc, now);
     admin_call_set_timer(client, &admin->base);
 }
 
-/* Who is at the address is known. A lost home needs another first, which may take a moment to
- * connect. */
+/* Commits the readmission of the identified node. If that node is the map authority, the call first
+ * waits until a successor has connected. */
 static void admin_readmit(struct client *client, struct admin *admin, struct kho_now now)
 {
-    admin->new_home = admin_new_home(client, admin->node, now);
-    if (admin->node == client->map.home && admin->new_home < 0)
-        admin_look_again(client, admin, now);
+    admin->new_authority = readmit_new_authority(client, admin->node, now);
+    if (admin->node == client->map.authority && admin->new_authority < 0)
+        readmit_retry(client, admin, now);
     else
         admin_change(client, admin, now);
 }
 
-/* --- Readmit: who is at the address? ---------------------------------------------------------- */
+/* --- Identifying the node at the address ------------------------------------------------------ */
 
-/* Has every other node told its epoch, as far as it answers, and none a newer one? A folder that
- * turns up again has the map of its time, in which it is in order. */
+/* Returns true if every other reachable node has reported its epoch, and none is newer than the
+ * client's. This check is needed because an outdated data directory comes with an outdated map, in
+ * which it still looks valid. */
 static bool admin_is_newest(struct client *client, const struct admin *admin, struct kho_now now)
 {
     for (uint32_t i = 0; i < client->map.node_count; i++) {
-        const struct session *session = i != admin->node ? route_session(client, i, 0, now) : NULL;
+        const struct session *session =
+            i != admin->node ? routing_session(client, i, 0, now) : NULL;
         if (session == NULL || session_unavailable(client, session, now))
             continue;
         if (session->state != SESSION_UP || epoch_ahead(client, session))
@@ -206,50 +212,52 @@ static bool admin_is_newest(struct client *client, const struct admin *admin, st
     return true;
 }
 
-/* What the node's last HELLO says, when the request that made it say one has ended. */
-static void admin_judge(struct client *client, struct admin *admin, struct session *session,
-                        int status, struct kho_now now)
+/* Decides how to continue from the node's latest HELLO, after the request that caused the
+ * connection has ended. */
+static void readmit_check_hello(struct client *client, struct admin *admin, struct session *session,
+                                int status, struct kho_now now)
 {
-    const struct kho_id *named = &session->remote->incarnation;
+    const struct kho_id *named = &session->endpoint->incarnation;
     const struct wire_hello_node *hello = &session->hello;
     if (kho_id_equal(&hello->incarnation, named)) {
         bool newest = admin_is_newest(client, admin, now);
-        /* The map names it and hasn't reached it: an earlier readmit stopped half-way. */
-        admin->decided = newest && status == 0 && session->epoch == 0;
-        if (newest && !admin->decided)
+        /* If the map names the node but has not reached it, an earlier readmit was interrupted. */
+        admin->committed = newest && status == 0 && session->epoch == 0;
+        if (newest && !admin->committed)
             admin_call_end(client, &admin->base,
                            status == 0 || status == KHO_EROLLEDBACK ? -EALREADY : status, now);
         else
-            admin_look_again(client, admin, now);
+            readmit_retry(client, admin, now);
     } else if (!kho_id_is_zero(&hello->cluster) &&
                !kho_id_equal(&hello->cluster, &client->map.cluster)) {
         admin_call_end(client, &admin->base, KHO_ECLUSTER, now);
     } else if (status == 0) {
-        admin_look_again(client, admin, now); /* it brought a newer map */
+        readmit_retry(client, admin, now); /* the node sent a newer map */
     } else {
         admin->hello = *hello;
         admin_readmit(client, admin, now);
     }
 }
 
-static void admin_asked(struct client *client, struct request *request, int status,
-                        struct kho_now now)
+static void readmit_contacted(struct client *client, struct request *request, int status,
+                              struct kho_now now)
 {
     struct admin *admin = request->owner;
     int index = map_node_by_name(&client->map, admin->name);
-    admin->asked = false;
-    struct session *session = index >= 0 ? route_session(client, (uint32_t)index, 0, now) : NULL;
+    admin->requested = false;
+    struct session *session = index >= 0 ? routing_session(client, (uint32_t)index, 0, now) : NULL;
     if (session == NULL)
         admin_call_end(client, &admin->base, index < 0 ? -ENOENT : -ENOMEM, now);
     else if (status == KHO_EUNAVAILABLE && !session_unavailable(client, session, now))
-        admin_look_again(client, admin, now); /* the connection broke: who answers now? */
+        /* The connection broke, and another incarnation may respond next. */
+        readmit_retry(client, admin, now);
     else if (!session->hello_known)
         admin_call_end(client, &admin->base, status != 0 ? status : KHO_EUNAVAILABLE, now);
     else
-        admin_judge(client, admin, session, status, now);
+        readmit_check_hello(client, admin, session, status, now);
 }
 
-static void admin_ask(struct client *client, struct admin *admin, struct kho_now now)
+static void readmit_contact(struct client *client, struct admin *admin, struct kho_now now)
 {
     int index = map_node_by_name(&client->map, admin->name);
     uint64_t left = admin->base.call.deadline_ns - now.mono_ns;
@@ -258,15 +266,15 @@ static void admin_ask(struct client *client, struct admin *admin, struct kho_now
         return;
     }
     admin->node = (uint32_t)index;
-    admin->new_home = -1;
+    admin->new_authority = -1;
     admin->request = (struct request){
         .type = WIRE_MAP,
         .deadline_ns = now.mono_ns + left / 2,
-        .end = admin_asked,
+        .end = readmit_contacted,
         .owner = admin,
     };
     int rc = request_send(client, &admin->request, admin->node, 0, now);
-    admin->asked = rc == 0;
+    admin->requested = rc == 0;
     if (rc != 0)
         admin_call_end(client, &admin->base, rc, now);
 }
@@ -276,10 +284,10 @@ static void admin_ask(struct client *client, struct admin *admin, struct kho_now
 static void admin_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
     struct admin *admin = admin_of(base);
-    if (admin->base.call.done.verb == CLIENT_MAP_PUSH || admin->decided)
+    if (admin->base.call.done.verb == CLIENT_MAP_PUSH || admin->committed)
         admin_push(client, admin, now);
     else
-        admin_ask(client, admin, now);
+        readmit_contact(client, admin, now);
 }
 
 static const struct admin_kind admin_kind = {

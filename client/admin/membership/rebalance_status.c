@@ -1,99 +1,104 @@
-/* moving.c: owns CLIENT_MOVING: how far a change of the layout has come, and what holds it up.
+/* rebalance_status.c: implements the call that reports how far a rebalance has progressed, and what
+ * blocks it.
  *
- * The map in force says which partitions change and from whom to whom; the digests of all nodes say
- * how much each of them holds there (survey.h). A new replica is taken to lack what it counts fewer
- * than the old ones. Nobody has to keep book of a change for that, and nothing is asked of who
- * carries it out. While services write, counts differ by what is in flight.
+ * The current map shows which partitions are moving, and between which nodes. The digests show how
+ * many records each node holds in them (digests.h). The remaining work is estimated as the
+ * difference between the counts of the old and the new replicas. This needs no bookkeeping, and no
+ * contact with the client that does the copying. While applications write, the counts also differ
+ * by the writes in flight.
  *
- * Held up is a partition of which too few old replicas can be listed, or a new one that takes
- * another's place isn't in reach, so that the change can't end (R5; repair_unit.c,
- * unit_prove_moved); or in which a record
- * stands whose value nobody in reach can give. Only damage does that, and damage opens an episode,
- * so that only partitions with one are listed for it, one after the other, up to the first such
- * record. */
+ * A partition is blocked if too few old replicas can be listed, or if a joining replica is
+ * unreachable, because the rebalance then cannot finish (R5; see unit_prove_moved() in
+ * repair_partition.c). It is also blocked if it contains a record whose value no reachable replica
+ * has. Only damage causes that, and damage sets a marker. The call therefore lists only partitions
+ * with a damage marker, one at a time, and stops at the first such record. */
 #include "client/admin/membership/rebalance_status.h"
 
 #include "client/admin/admin_call.h"
 #include "client/reconcile/digests.h"
 #include "client/reconcile/list_merge.h"
 
-#define MOVING_PAGE 2048u
+#define REBALANCE_PAGE 2048u
 
-struct moving {
+struct rebalance {
     struct admin_call base;
-    struct survey survey;
+    struct digest_set digest_set;
     struct merge merge;
-    uint32_t partition, collection; /* that are listed, by their index in the map */
-    struct kho_moving result;
+    /* The partition being listed, and the map index of the collection. */
+    uint32_t partition, collection;
+    struct kho_rebalance_status result;
     char name[33], of[KHO_NAME_MAX + 1];
 };
 
-static struct moving *moving_of(struct admin_call *base)
+static struct rebalance *rebalance_of(struct admin_call *base)
 {
-    return KHO_CONTAINER_OF(base, struct moving, base);
+    return KHO_CONTAINER_OF(base, struct rebalance, base);
 }
 
-static void moving_stop(struct client *client, struct admin_call *base)
+static void rebalance_stop(struct client *client, struct admin_call *base)
 {
-    struct moving *moving = moving_of(base);
-    merge_stop(client, &moving->merge);
-    survey_stop(client, &moving->survey);
+    struct rebalance *rebalance = rebalance_of(base);
+    merge_stop(client, &rebalance->merge);
+    digest_set_stop(client, &rebalance->digest_set);
 }
 
-static void moving_finish(struct client *client, struct admin_call *base, int status,
-                          struct kho_now now)
+static void rebalance_finish(struct client *client, struct admin_call *base, int status,
+                             struct kho_now now)
 {
-    struct moving *moving = moving_of(base);
+    struct rebalance *rebalance = rebalance_of(base);
     (void)client, (void)status, (void)now;
-    base->call.done.moving = moving->result;
+    base->call.done.rebalance = rebalance->result;
 }
 
-/* --- What is left ----------------------------------------------------------------------------- */
+/* --- Remaining work --------------------------------------------------------------------------- */
 
-static bool answers(const struct survey *survey, uint32_t node)
+static bool node_responded(const struct digest_set *digest_set, uint32_t node)
 {
-    return survey->nodes[node].asked && survey->nodes[node].status == 0;
+    return digest_set->nodes[node].requested && digest_set->nodes[node].status == 0;
 }
 
-/* The first new replica that lacks something: whoever looks for a reason begins there. */
-static void lacks(const struct client *client, struct moving *moving, uint32_t partition,
-                  uint32_t node)
+/* Records the first new replica that is incomplete, as a starting point for diagnosis. */
+static void note_incomplete(const struct client *client, struct rebalance *rebalance,
+                            uint32_t partition, uint32_t node)
 {
-    struct kho_moving *result = &moving->result;
-    struct map_node told;
+    struct kho_rebalance_status *result = &rebalance->result;
+    struct map_node info;
     if (result->node != NULL)
         return;
-    map_node(&client->map, node, &told);
-    memcpy(moving->name, told.name, sizeof moving->name);
+    map_node(&client->map, node, &info);
+    memcpy(rebalance->name, info.name, sizeof rebalance->name);
     result->partition = partition;
-    result->node = moving->name;
+    result->node = rebalance->name;
 }
 
-/* One collection's records in the partition. True: the new replicas have as many as the old ones.
- */
-static bool collection_count(const struct client *client, struct moving *moving,
+/* Adds one collection's records in the partition to the result. Returns true if the new replicas
+ * have as many records as the old ones. */
+static bool collection_count(const struct client *client, struct rebalance *rebalance,
                              uint32_t collection, uint32_t partition)
 {
-    const struct survey *survey = &moving->survey;
-    struct kho_moving *result = &moving->result;
+    const struct digest_set *digest_set = &rebalance->digest_set;
+    struct kho_rebalance_status *result = &rebalance->result;
     struct map_collection c;
-    struct layouts layouts;
-    uint16_t nodes[COLUMNS_MAX];
+    struct placements placements;
+    uint16_t nodes[REPLICA_INDEXES_MAX];
     uint64_t records = 0, bytes = 0;
     bool whole = true;
     map_collection(&client->map, collection, &c);
-    uint32_t columns = layouts_nodes(&client->map, partition, c.replicas, nodes, &layouts);
-    for (uint32_t k = 0; k < columns; k++) {
-        const struct wire_digest_entry *entry = survey_find(survey, nodes[k], c.id, partition);
-        if ((layouts.before & column_bit(k)) == 0 || entry == NULL || entry->count < records)
+    uint32_t replica_count =
+        placements_nodes(&client->map, partition, c.replicas, nodes, &placements);
+    for (uint32_t k = 0; k < replica_count; k++) {
+        const struct wire_digest_entry *entry =
+            digest_set_find(digest_set, nodes[k], c.id, partition);
+        if ((placements.previous & replica_bit(k)) == 0 || entry == NULL || entry->count < records)
             continue;
         records = entry->count;
         bytes = entry->bytes;
     }
-    for (uint32_t k = 0; k < columns; k++) {
-        if ((layouts.before & column_bit(k)) != 0 || records == 0)
+    for (uint32_t k = 0; k < replica_count; k++) {
+        if ((placements.previous & replica_bit(k)) != 0 || records == 0)
             continue;
-        const struct wire_digest_entry *entry = survey_find(survey, nodes[k], c.id, partition);
+        const struct wire_digest_entry *entry =
+            digest_set_find(digest_set, nodes[k], c.id, partition);
         uint64_t have = entry != NULL ? kho_min(entry->count, records) : 0;
         result->records += records;
         result->bytes += bytes;
@@ -102,83 +107,88 @@ static bool collection_count(const struct client *client, struct moving *moving,
             (uint64_t)((double)bytes * (double)(records - have) / (double)records);
         whole &= have == records;
         if (have < records)
-            lacks(client, moving, partition, nodes[k]);
+            note_incomplete(client, rebalance, partition, nodes[k]);
     }
     return whole;
 }
 
-/* --- What holds it up ------------------------------------------------------------------------- */
+/* --- Blocked partitions ----------------------------------------------------------------------- */
 
-static void held_up(const struct client *client, struct moving *moving, uint32_t partition,
-                    enum kho_moving_cause cause, uint32_t node)
+static void note_blocked(const struct client *client, struct rebalance *rebalance,
+                         uint32_t partition, enum kho_rebalance_cause cause, uint32_t node)
 {
-    struct kho_moving *result = &moving->result;
-    struct map_node told;
-    result->partitions_held++;
-    if (result->cause != KHO_MOVING_GOES)
+    struct kho_rebalance_status *result = &rebalance->result;
+    struct map_node info;
+    result->partitions_blocked++;
+    if (result->cause != KHO_REBALANCE_NOT_BLOCKED)
         return;
-    map_node(&client->map, node, &told);
-    memcpy(moving->name, told.name, sizeof moving->name);
+    map_node(&client->map, node, &info);
+    memcpy(rebalance->name, info.name, sizeof rebalance->name);
     result->cause = cause;
     result->partition = partition;
-    result->node = moving->name;
+    result->node = rebalance->name;
 }
 
-/* Whether something holds up the records of collections with so many replicas: then it is noted. */
-static bool replicas_judge(const struct client *client, struct moving *moving, uint32_t partition,
-                           uint32_t replicas)
+/* Checks the partition for collections with this replica count. If it is blocked, records the cause
+ * and returns true. */
+static bool replicas_judge(const struct client *client, struct rebalance *rebalance,
+                           uint32_t partition, uint32_t replicas)
 {
-    const struct survey *survey = &moving->survey;
+    const struct digest_set *digest_set = &rebalance->digest_set;
     const struct map *map = &client->map;
-    struct layouts layouts;
-    uint16_t nodes[COLUMNS_MAX];
+    struct placements placements;
+    uint16_t nodes[REPLICA_INDEXES_MAX];
     uint32_t sources = 0, targets = 0;
     int away = -1, damaged = -1, missing = -1, joining = -1;
-    uint32_t columns = layouts_nodes(map, partition, replicas, nodes, &layouts);
-    for (uint32_t k = 0; k < columns; k++) {
-        bool here = answers(survey, nodes[k]);
-        if ((layouts.now & column_bit(k)) != 0) {
+    uint32_t replica_count = placements_nodes(map, partition, replicas, nodes, &placements);
+    for (uint32_t k = 0; k < replica_count; k++) {
+        bool here = node_responded(digest_set, nodes[k]);
+        if ((placements.current & replica_bit(k)) != 0) {
             targets += here;
             missing = here ? missing : nodes[k];
         }
-        if ((layouts_joining(layouts) & column_bit(k)) != 0 && !here)
+        if ((placements_joining(placements) & replica_bit(k)) != 0 && !here)
             joining = nodes[k];
-        if ((layouts.before & column_bit(k)) == 0)
+        if ((placements.previous & replica_bit(k)) == 0)
             continue;
-        bool open = here && survey_open(survey, nodes[k], partition);
+        bool open = here && digest_set_damaged(digest_set, nodes[k], partition);
         sources += here && !open;
         away = here ? away : nodes[k];
         damaged = open ? nodes[k] : damaged;
     }
     if (sources < quorum_read(map, replicas) && damaged >= 0)
-        held_up(client, moving, partition, KHO_MOVING_SOURCE_DAMAGED, (uint32_t)damaged);
+        note_blocked(client, rebalance, partition, KHO_REBALANCE_SOURCE_DAMAGED, (uint32_t)damaged);
     else if (sources < quorum_read(map, replicas) && away >= 0)
-        held_up(client, moving, partition, KHO_MOVING_SOURCE_AWAY, (uint32_t)away);
+        note_blocked(client, rebalance, partition, KHO_REBALANCE_SOURCE_UNREACHABLE,
+                     (uint32_t)away);
     else if (joining >= 0)
-        held_up(client, moving, partition, KHO_MOVING_TARGET_AWAY, (uint32_t)joining);
+        note_blocked(client, rebalance, partition, KHO_REBALANCE_TARGET_UNREACHABLE,
+                     (uint32_t)joining);
     else if (targets < quorum_write(map, replicas) && missing >= 0)
-        held_up(client, moving, partition, KHO_MOVING_TARGET_AWAY, (uint32_t)missing);
+        note_blocked(client, rebalance, partition, KHO_REBALANCE_TARGET_UNREACHABLE,
+                     (uint32_t)missing);
     else
         return false;
     return true;
 }
 
-static void partition_judge(const struct client *client, struct moving *moving, uint32_t partition)
+static void partition_judge(const struct client *client, struct rebalance *rebalance,
+                            uint32_t partition)
 {
     const struct map *map = &client->map;
-    uint32_t judged = 0; /* bit n: collections with n replicas */
-    bool held =
-        map->collection_count == 0 && replicas_judge(client, moving, partition, map->replicas);
-    for (uint32_t c = 0; c < map->collection_count && !held; c++) {
+    uint32_t judged = 0; /* bit n is set once collections with n replicas have been checked */
+    bool blocked =
+        map->collection_count == 0 && replicas_judge(client, rebalance, partition, map->replicas);
+    for (uint32_t c = 0; c < map->collection_count && !blocked; c++) {
         struct map_collection collection;
         map_collection(map, c, &collection);
         if ((judged >> collection.replicas & 1) == 0)
-            held = replicas_judge(client, moving, partition, collection.replicas);
+            blocked = replicas_judge(client, rebalance, partition, collection.replicas);
         judged |= 1u << collection.replicas;
     }
 }
 
-static void moving_count(const struct client *client, struct moving *moving)
+static void rebalance_count(const struct client *client, struct rebalance *rebalance)
 {
     const struct map *map = &client->map;
     for (uint32_t p = 0; p < map->partitions; p++) {
@@ -186,168 +196,173 @@ static void moving_count(const struct client *client, struct moving *moving)
         if (map_previous(map, p) == NULL)
             continue;
         for (uint32_t c = 0; c < map->collection_count; c++)
-            whole &= collection_count(client, moving, c, p);
-        moving->result.partitions++;
-        moving->result.partitions_whole += whole;
-        partition_judge(client, moving, p);
+            whole &= collection_count(client, rebalance, c, p);
+        rebalance->result.partitions++;
+        rebalance->result.partitions_complete += whole;
+        partition_judge(client, rebalance, p);
     }
 }
 
-/* --- A record that nobody can give ------------------------------------------------------------ */
+/* --- Records whose value is lost -------------------------------------------------------------- */
 
-static void moving_list(struct client *client, struct moving *moving, struct kho_now now);
+static void rebalance_list(struct client *client, struct rebalance *rebalance, struct kho_now now);
 
-static void moving_listed(struct client *client, struct merge *merge, int status,
-                          struct kho_now now)
+static void rebalance_listed(struct client *client, struct merge *merge, int status,
+                             struct kho_now now)
 {
-    struct moving *moving = merge->owner;
-    struct kho_moving *result = &moving->result;
+    struct rebalance *rebalance = merge->owner;
+    struct kho_rebalance_status *result = &rebalance->result;
     struct map_collection collection;
-    /* Some refused it under a newer map, so that the others' word isn't all, nor about this map. */
+    /* If a replica refused the request because it has a newer map, the other responses are
+     * incomplete and outdated. */
     for (uint32_t k = 0; k < merge->replicas; k++)
-        if (merge->columns[k].ended && merge->columns[k].status == KHO_EEPOCHOLD) {
-            admin_call_end(client, &moving->base, 0, now);
+        if (merge->per_replica[k].ended && merge->per_replica[k].status == KHO_EEPOCHOLD) {
+            admin_call_end(client, &rebalance->base, 0, now);
             return;
         }
     for (uint32_t i = 0; status == 0 && i < merge->count; i++) {
         const struct merge_entry *entry = &merge->entries[i];
         if (entry->state != WIRE_VALUE_UNKNOWN)
             continue;
-        map_collection(&client->map, moving->collection, &collection);
-        memcpy(moving->of, collection.name, sizeof collection.name);
-        result->cause = KHO_MOVING_RECORD_LOST;
-        result->partitions_held = kho_max(result->partitions_held, 1u);
-        result->collection = moving->of;
+        map_collection(&client->map, rebalance->collection, &collection);
+        memcpy(rebalance->of, collection.name, sizeof collection.name);
+        result->cause = KHO_REBALANCE_RECORD_LOST;
+        result->partitions_blocked = kho_max(result->partitions_blocked, 1u);
+        result->collection = rebalance->of;
         result->version = (struct kho_version){.counter = entry->version.counter,
                                                .writer = entry->version.writer};
-        uint32_t column = (uint32_t)__builtin_ctz(entry->have);
+        uint32_t replica = (uint32_t)__builtin_ctz(entry->have);
         result->node = NULL;
-        lacks(client, moving, moving->partition, merge->nodes[column]);
-        admin_call_end(client, &moving->base, 0, now);
+        note_incomplete(client, rebalance, rebalance->partition, merge->nodes[replica]);
+        admin_call_end(client, &rebalance->base, 0, now);
         return;
     }
     merge->from = merge->next;
-    if (status != 0 || merge->answered == 0 || merge->from.partition >= merge->partition_to) {
-        moving->collection++;
-        merge->from = (struct place){0, {0}};
+    if (status != 0 || merge->responded == 0 || merge->from.partition >= merge->partition_to) {
+        rebalance->collection++;
+        merge->from = (struct position){0, {0}};
         merge->partition_to = 0;
     }
-    moving_list(client, moving, now);
+    rebalance_list(client, rebalance, now);
 }
 
-/* Does the partition change, with an episode open at an old replica? */
-static bool moving_damaged(const struct client *client, const struct moving *moving,
-                           uint32_t partition)
+/* Returns true if the partition is being rebalanced and one of its old replicas has a damage
+ * marker. */
+static bool rebalance_damaged(const struct client *client, const struct rebalance *rebalance,
+                              uint32_t partition)
 {
     const uint8_t *row = map_previous(&client->map, partition);
     bool open = false;
     for (uint32_t k = 0; row != NULL && k < client->map.width; k++)
-        open |= survey_open(&moving->survey, map_row_replica(row, k), partition);
+        open |= digest_set_damaged(&rebalance->digest_set, map_row_replica(row, k), partition);
     return open;
 }
 
-/* The next page, of the next collection or partition where one ends; then the call. */
-static void moving_list(struct client *client, struct moving *moving, struct kho_now now)
+/* Lists the next page, moving on to the next collection or damaged partition as needed. Ends the
+ * call after the last page. */
+static void rebalance_list(struct client *client, struct rebalance *rebalance, struct kho_now now)
 {
-    struct merge *merge = &moving->merge;
+    struct merge *merge = &rebalance->merge;
     const struct map *map = &client->map;
-    if (moving->collection >= map->collection_count) {
-        moving->collection = 0;
-        moving->partition++;
+    if (rebalance->collection >= map->collection_count) {
+        rebalance->collection = 0;
+        rebalance->partition++;
     }
-    while (moving->partition < map->partitions &&
-           !moving_damaged(client, moving, moving->partition))
-        moving->partition++;
-    if (moving->partition >= map->partitions || map->collection_count == 0) {
-        admin_call_end(client, &moving->base, 0, now);
+    while (rebalance->partition < map->partitions &&
+           !rebalance_damaged(client, rebalance, rebalance->partition))
+        rebalance->partition++;
+    if (rebalance->partition >= map->partitions || map->collection_count == 0) {
+        admin_call_end(client, &rebalance->base, 0, now);
         return;
     }
     if (merge->partition_to == 0) {
         struct map_collection collection;
-        map_collection(map, moving->collection, &collection);
+        map_collection(map, rebalance->collection, &collection);
         merge->collection = collection.id;
-        merge->replicas = (uint8_t)layouts_nodes(map, moving->partition, collection.replicas,
-                                                 merge->nodes, &merge->layouts);
-        merge->from = (struct place){moving->partition, {0}};
-        merge->partition_to = moving->partition + 1;
-        merge->limit = MOVING_PAGE;
-        merge->end = moving_listed;
-        merge->owner = moving;
+        merge->replicas = (uint8_t)placements_nodes(map, rebalance->partition, collection.replicas,
+                                                    merge->nodes, &merge->placements);
+        merge->from = (struct position){rebalance->partition, {0}};
+        merge->partition_to = rebalance->partition + 1;
+        merge->limit = REBALANCE_PAGE;
+        merge->end = rebalance_listed;
+        merge->owner = rebalance;
     }
-    uint64_t left = moving->base.call.deadline_ns - now.mono_ns;
+    uint64_t left = rebalance->base.call.deadline_ns - now.mono_ns;
     merge->deadline_ns = now.mono_ns + left - left / 8;
     if (merge_start(client, merge, now) != 0)
-        admin_call_end(client, &moving->base, -ENOMEM, now);
+        admin_call_end(client, &rebalance->base, -ENOMEM, now);
 }
 
 /* --- The call --------------------------------------------------------------------------------- */
 
-static void moving_surveyed(struct client *client, struct survey *survey, int status,
-                            struct kho_now now)
+static void rebalance_digests_ready(struct client *client, struct digest_set *digest_set,
+                                    int status, struct kho_now now)
 {
-    struct moving *moving = survey->owner;
-    if (status == KHO_EEPOCHOLD) { /* a newer map: from the start */
-        survey_stop(client, survey);
-        admin_call_retry(client, &moving->base, now.mono_ns);
+    struct rebalance *rebalance = digest_set->owner;
+    if (status == KHO_EEPOCHOLD) { /* start over with the newer map */
+        digest_set_stop(client, digest_set);
+        admin_call_retry(client, &rebalance->base, now.mono_ns);
         return;
     }
     if (status != 0) {
-        admin_call_end(client, &moving->base, status, now);
+        admin_call_end(client, &rebalance->base, status, now);
         return;
     }
-    moving_count(client, moving);
-    moving_list(client, moving, now);
+    rebalance_count(client, rebalance);
+    rebalance_list(client, rebalance, now);
 }
 
-static void moving_start(struct client *client, struct admin_call *base, struct kho_now now)
+static void rebalance_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
-    struct moving *moving = moving_of(base);
-    uint64_t left = moving->base.call.deadline_ns - now.mono_ns;
-    moving->result.epoch = client->map.epoch;
+    struct rebalance *rebalance = rebalance_of(base);
+    uint64_t left = rebalance->base.call.deadline_ns - now.mono_ns;
+    rebalance->result.epoch = client->map.epoch;
     if (client->map.previous_count == 0) {
-        admin_call_end(client, &moving->base, 0, now);
+        admin_call_end(client, &rebalance->base, 0, now);
         return;
     }
-    moving->survey.collection = KHO_ALL;
-    /* Who is silent ends a little earlier than the call, so that the others are told. */
-    moving->survey.deadline_ns = now.mono_ns + left - left / 8;
-    moving->survey.end = moving_surveyed;
-    moving->survey.owner = moving;
-    if (survey_start(client, &moving->survey, now) != 0)
-        admin_call_end(client, &moving->base, -ENOMEM, now);
-    else if (moving->survey.waiting == 0)
-        moving_surveyed(client, &moving->survey, 0, now);
+    rebalance->digest_set.collection = KHO_ALL;
+    /* The requests time out shortly before the call, so that a silent node does not prevent a
+     * report about the others. */
+    rebalance->digest_set.deadline_ns = now.mono_ns + left - left / 8;
+    rebalance->digest_set.end = rebalance_digests_ready;
+    rebalance->digest_set.owner = rebalance;
+    if (digest_set_start(client, &rebalance->digest_set, now) != 0)
+        admin_call_end(client, &rebalance->base, -ENOMEM, now);
+    else if (rebalance->digest_set.waiting == 0)
+        rebalance_digests_ready(client, &rebalance->digest_set, 0, now);
 }
 
 /* The counts are a valid result even if the listing has not finished. */
-static int moving_timeout_status(struct admin_call *base, int status)
+static int rebalance_timeout_status(struct admin_call *base, int status)
 {
-    struct moving *moving = moving_of(base);
-    return moving->result.partitions > 0 ? 0 : status;
+    struct rebalance *rebalance = rebalance_of(base);
+    return rebalance->result.partitions > 0 ? 0 : status;
 }
 
 /* The replicas may have changed, so the call reports what it has counted. */
-static void moving_map_changed(struct client *client, struct admin_call *base, struct kho_now now)
+static void rebalance_map_changed(struct client *client, struct admin_call *base,
+                                  struct kho_now now)
 {
-    struct moving *moving = moving_of(base);
-    if (moving->result.partitions > 0)
+    struct rebalance *rebalance = rebalance_of(base);
+    if (rebalance->result.partitions > 0)
         admin_call_end(client, base, 0, now);
 }
 
-static const struct admin_kind moving_kind = {
-    .start = moving_start,
-    .stop = moving_stop,
-    .finish = moving_finish,
-    .timeout_status = moving_timeout_status,
-    .map_changed = moving_map_changed,
+static const struct admin_kind rebalance_kind = {
+    .start = rebalance_start,
+    .stop = rebalance_stop,
+    .finish = rebalance_finish,
+    .timeout_status = rebalance_timeout_status,
+    .map_changed = rebalance_map_changed,
 };
 
-int client_moving(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
-                  kho_call_id *ret_call)
+int client_rebalance_status(struct client *client, uint32_t deadline_ms, void *context,
+                            struct kho_now now, kho_call_id *ret_call)
 {
-    struct moving *moving = client_allocate_zeroed(client, sizeof *moving);
-    if (moving == NULL)
+    struct rebalance *rebalance = client_allocate_zeroed(client, sizeof *rebalance);
+    if (rebalance == NULL)
         return -ENOMEM;
-    return admin_call_submit(client, &moving->base, &moving_kind, CLIENT_MOVING, deadline_ms,
-                             context, now, ret_call);
+    return admin_call_submit(client, &rebalance->base, &rebalance_kind, CLIENT_REBALANCE_STATUS,
+                             deadline_ms, context, now, ret_call);
 }

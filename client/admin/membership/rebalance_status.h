@@ -4,7 +4,7 @@
 
 #include "client/base/result.h"
 
-int client_moving(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
-                  kho_call_id *ret_call);
+int client_rebalance_status(struct client *client, uint32_t deadline_ms, void *context,
+                            struct kho_now now, kho_call_id *ret_call);
 
 #endif

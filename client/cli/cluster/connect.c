@@ -1,8 +1,9 @@
-/* connect.c: finds the cluster (--cluster, KHO_CLUSTER, the local folder), opens a client on a loop
- * of its own and runs that loop until a call has ended.
+/* connect.c: finds the cluster (--cluster, KHO_CLUSTER or the local cluster), opens a client on its
+ * own event loop, and runs that loop until a call has completed.
  *
- * A client that can't finish closing within its grace (a replica is away, its writes are held back;
- * a name is still being looked up) is left to the end of the process, with its loop. */
+ * A client may fail to close within the grace period, because it retains writes for an unreachable
+ * replica or is still resolving a host name. It then stays open, with its loop, until a later open
+ * can free it or the process ends. */
 #include "client/cli/cluster/connect.h"
 
 #include <errno.h>
@@ -19,9 +20,9 @@
 #include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 
-enum { CLOSE_GRACE_MS = 300, TELL_WAITING_MS = 2000 };
+enum { CLOSE_GRACE_MS = 300, REPORT_WAITING_MS = 2000 };
 
-static struct connection *left_open; /* those that couldn't be closed in time */
+static struct connection *left_open; /* connections that did not close in time */
 
 char *cluster_addresses(const struct args *args, const char **ret_dir)
 {
@@ -43,7 +44,7 @@ char *cluster_addresses(const struct args *args, const char **ret_dir)
     const char *dir = args_text(args, "dir");
     char *local = local_addresses(dir != NULL ? dir : LOCAL_DIR);
     if (local == NULL)
-        say("no cluster is named and there is none in %s: give --cluster HOST:PORT,…, set "
+        say("no cluster was given and %s holds no local cluster; use --cluster HOST:PORT,..., set "
             "KHO_CLUSTER, or start one with 'kho local up'",
             dir != NULL ? dir : LOCAL_DIR);
     *ret_dir = dir != NULL ? dir : LOCAL_DIR;
@@ -62,7 +63,9 @@ void connection_wait(struct connection *connection, const bool *done)
 {
     while (!*done) {
         if (uv_run(&connection->loop, UV_RUN_ONCE) == 0 && !*done) {
-            say("%s: the loop has nothing left to wait for", kho_strerror(KHO_EINTERNAL));
+            say_error(KHO_EINTERNAL, "%s: the event loop has nothing left to wait for",
+                      kho_strerror(KHO_EINTERNAL));
+            print_finish(EXIT_OTHER);
             exit(EXIT_OTHER);
         }
     }
@@ -103,27 +106,28 @@ void connection_off_interrupt(struct connection *connection)
         uv_signal_stop(&connection->interrupt);
 }
 
-void connection_rest(struct connection *connection, uint32_t ms)
+void connection_sleep(struct connection *connection, uint32_t ms)
 {
     timer_begin(connection, ms);
     connection_wait(connection, &connection->timed_out);
 }
 
-static void tell_waiting_cb(uv_timer_t *timer)
+static void report_waiting_cb(uv_timer_t *timer)
 {
     const struct connection *connection = timer->data;
     struct small_text time;
-    say("no answer of %s yet; it is waited for up to %s", connection->cluster,
+    say("no response from %s yet; waiting for up to %s", connection->cluster,
         human_seconds(connection->deadline_ms / 1000.0, &time));
 }
 
-/* Whoever sits there is told why nothing happens: once, since a daemon tries again and again. */
-static void tell_waiting(struct connection *connection)
+/* Schedules a message that tells a user at a terminal why nothing happens. It is printed only for
+ * the first connection, because the daemon reconnects repeatedly. */
+static void report_waiting(struct connection *connection)
 {
-    static bool told;
-    if (!told && isatty(STDERR_FILENO) && connection->deadline_ms > TELL_WAITING_MS)
-        uv_timer_start(&connection->timer, tell_waiting_cb, TELL_WAITING_MS, 0);
-    told = true;
+    static bool reported;
+    if (!reported && isatty(STDERR_FILENO) && connection->deadline_ms > REPORT_WAITING_MS)
+        uv_timer_start(&connection->timer, report_waiting_cb, REPORT_WAITING_MS, 0);
+    reported = true;
 }
 
 static void connection_free(struct connection *connection)
@@ -137,8 +141,8 @@ static void connection_free(struct connection *connection)
     free(connection);
 }
 
-/* What held them open, a slow look-up of a name, may have ended since: a daemon would run out of
- * files. */
+/* Frees the connections that have finished closing in the meantime, for example after a slow name
+ * lookup. Otherwise the daemon would run out of file descriptors. */
 static void left_open_free(void)
 {
     for (struct connection **at = &left_open, *connection; (connection = *at) != NULL;) {
@@ -181,7 +185,7 @@ struct connection *connection_open_at(const struct args *args, const char *addre
         options.cluster_id = cluster_id;
     rc = kho_open(&connection->loop, &options, waited_status_cb, &opened, &connection->client);
     if (rc == 0) {
-        tell_waiting(connection);
+        report_waiting(connection);
         connection_wait(connection, &opened.done);
         uv_timer_stop(&connection->timer);
         rc = opened.status;
@@ -193,14 +197,14 @@ struct connection *connection_open_at(const struct args *args, const char *addre
     return NULL;
 }
 
-static void tell_unopened(const char *addresses, bool local, uint32_t deadline_ms, int status)
+static void report_unopened(const char *addresses, bool local, uint32_t deadline_ms, int status)
 {
     struct small_text time;
-    say("no node of %s gave the cluster's map within %s%s", addresses,
-        human_seconds(deadline_ms / 1000.0, &time),
-        local                     ? "; are they running ('kho local status', 'kho local up')?"
-        : status == -ECONNREFUSED ? "; are they running?"
-                                  : "");
+    say_error(status, "no node at %s returned the cluster map within %s%s", addresses,
+              human_seconds(deadline_ms / 1000.0, &time),
+              local                     ? "; are they running ('kho local status', 'kho local up')?"
+              : status == -ECONNREFUSED ? "; are they running?"
+                                        : "");
     if (!peers_say_saved())
         say("%s", peers_cause(status == KHO_EDEADLINE ? -ETIMEDOUT : status));
 }
@@ -218,7 +222,7 @@ struct connection *connection_open(const struct args *args, int *ret_exit)
         return NULL;
     struct connection *connection = connection_open_at(args, addresses, dir, deadline_ms, &status);
     if (connection == NULL && status != -EPERM) {
-        tell_unopened(addresses, dir != NULL, deadline_ms, status);
+        report_unopened(addresses, dir != NULL, deadline_ms, status);
         *ret_exit = exit_of(status);
     }
     if (connection != NULL)
@@ -245,11 +249,11 @@ struct connection *connection_open_admin(const struct args *args, int *ret_exit)
     return connection;
 }
 
-int connection_verdict(const struct connection *connection, int status)
+int connection_final_status(const struct connection *connection, int status)
 {
     bool of_map = status == -ENOENT || status == -EEXIST || status == -EBUSY || status == -EINVAL ||
                   status == -EALREADY || status == KHO_ENOCOLLECTION ||
-                  status == KHO_ECOLLECTIONEXISTS || status == KHO_ENOTHOME;
+                  status == KHO_ECOLLECTIONEXISTS || status == KHO_ENOTAUTHORITY;
     return of_map && connection->unconfirmed != 0 ? connection->unconfirmed : status;
 }
 
@@ -264,7 +268,7 @@ bool connection_has_collection(const struct connection *connection, const char *
     return false;
 }
 
-void connection_seek(struct connection *connection, const char *collection)
+void connection_find_collection(struct connection *connection, const char *collection)
 {
     if (!connection_has_collection(connection, collection))
         connection_refresh(connection);
@@ -278,7 +282,7 @@ void say_unchanged(void)
 uint32_t connection_collection_id(struct connection *connection, const char *name)
 {
     struct kho_cluster_info info;
-    connection_seek(connection, name);
+    connection_find_collection(connection, name);
     if (kho_cluster(connection->client, &info) != 0)
         return 0;
     for (size_t i = 0; i < info.collection_count; i++)

@@ -1,4 +1,4 @@
-/* cluster.c: see cluster.h. */
+/* create.c: see create.h. */
 #include "client/cli/cluster/create.h"
 
 #include <errno.h>
@@ -7,11 +7,11 @@
 #include <uv.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/cluster/topology.h"
+
 #include "client/cli/util/atomic_file.h"
 #include "client/cli/util/print.h"
 
-struct making {
+struct creation {
     const char *map_file;
     bool kept;
     int status;
@@ -20,90 +20,80 @@ struct making {
 
 static void init_cb(int status, const char *message, const void *map, size_t map_len, void *arg)
 {
-    struct making *making = arg;
+    struct creation *creation = arg;
     const char *cause = message != NULL && *message != '\0' ? message : kho_strerror(status);
-    making->status = map != NULL ? 0 : status;
-    making->done = true;
+    creation->status = map != NULL ? 0 : status;
+    creation->done = true;
     if (map == NULL) {
-        say("the cluster isn't made: %s", cause);
+        say_error(status, "cannot create the cluster: %s", cause);
         return;
     }
-    if (status != 0) /* the home has decided */
-        say("the cluster is made, but a node lacks its map: %s", cause);
-    int rc = whole_write(making->map_file, map, map_len);
-    making->kept = rc == 0;
+    if (status != 0) /* The map authority has committed the map, so the cluster exists. */
+        say("the cluster was created, but a node did not receive the map: %s", cause);
+    int rc = atomic_file_write(creation->map_file, map, map_len);
+    creation->kept = rc == 0;
     if (rc != 0)
-        say("the cluster is made, but no copy of its map could be written to %s: %s; 'kho cluster "
-            "map --export FILE' writes one",
-            making->map_file, kho_strerror(rc));
+        say("the cluster was created, but its map could not be saved to %s: %s; save it with 'kho "
+            "cluster map --export FILE'",
+            creation->map_file, kho_strerror(rc));
 }
 
 int cluster_init_at(const struct kho_cluster_plan *plan, uint32_t deadline_ms, const char *map_file,
                     bool *ret_kept)
 {
     uv_loop_t loop;
-    struct making making = {.map_file = map_file};
+    struct creation creation = {.map_file = map_file};
     int rc = uv_loop_init(&loop);
     if (rc == 0) {
-        rc = kho_cluster_init(&loop, plan, deadline_ms, init_cb, &making);
+        rc = kho_cluster_init(&loop, plan, deadline_ms, init_cb, &creation);
         if (rc == 0) {
             uv_run(&loop, UV_RUN_DEFAULT);
             uv_loop_close(&loop);
-            *ret_kept = making.kept;
-            return making.done ? making.status : KHO_EINTERNAL;
+            *ret_kept = creation.kept;
+            return creation.done ? creation.status : KHO_EINTERNAL;
         }
         uv_run(&loop, UV_RUN_DEFAULT);
         uv_loop_close(&loop);
     }
-    say("the cluster isn't made: %s", kho_strerror(rc));
+    say_error(rc, "cannot create the cluster: %s", kho_strerror(rc));
     return rc;
 }
 
-/* The library refuses every move if no etcd is named. If a node is the map authority already, a
- * move to `home` needs no etcd, so this returns its result instead of that refusal. */
-static int move_without_etcd(const struct connection *connection, const char *home)
-{
-    struct kho_cluster_info info;
-    if (kho_cluster(connection->client, &info) != 0 || info.in_etcd)
-        return KHO_EETCD;
-    if (connection->unconfirmed != 0)
-        return connection->unconfirmed;
-    if (!members_have(connection->client, home))
-        return -ENOENT;
-    return strcmp(info.home, home) == 0 ? 0 : KHO_ENOTHOME;
-}
-
-int etcd_move(struct connection *connection, const struct kho_cluster_move *move)
+int etcd_set_authority(struct connection *connection, const struct kho_set_authority *move)
 {
     struct waited_status waited = {.done = false};
-    int rc = kho_cluster_move(connection->client, move, connection->deadline_ms, waited_status_cb,
-                              &waited);
+    struct kho_cluster_info info;
+    const char *node = move->node;
+    int rc = kho_set_authority(connection->client, move, connection->deadline_ms, waited_status_cb,
+                               &waited);
     if (rc == 0) {
         connection_wait(connection, &waited.done);
-        rc = connection_verdict(connection, waited.status);
+        rc = connection_final_status(connection, waited.status);
     }
-    if (rc == KHO_EETCD && move->home != NULL)
-        rc = move_without_etcd(connection, move->home);
-    if (rc == -ENOENT)
-        say("the map has no node %s; 'kho status' shows the names", move->home);
-    else if (rc == KHO_ENOTHOME)
-        say("etcd doesn't decide in this cluster; 'kho node home %s' hands its home on",
-            move->home);
-    else if (rc == KHO_EUNAVAILABLE && move->home != NULL) {
-        struct kho_cluster_info info = {0};
+    if (rc == -ENOENT && node != NULL) {
+        say_no_node(node);
+        return CLI_ENONODE;
+    }
+    if (rc == KHO_EUNAVAILABLE && node != NULL) {
         if (kho_cluster(connection->client, &info) == 0 && !info.in_etcd)
-            say("node %s is now the map authority, but a majority is unreachable; clients relay "
-                "the map to "
-                "them when they are back",
-                info.home);
+            say_error(rc,
+                      "node %s is now the map authority, but a majority is unreachable; clients "
+                      "relay the map to them when they are back",
+                      info.authority);
         else
-            say("node %s doesn't answer: the decisions don't move", move->home);
-    } else if (rc == -EINVAL && move->home != NULL)
-        say("node %s can't decide changes while it joins or drains", move->home);
-    else if (rc == KHO_EETCDMAP)
-        say("%s; if that is for good, 'kho cluster move --force' goes on with the nodes' map",
-            kho_strerror(rc));
-    else if (rc != 0)
-        say("the decisions don't move: %s", kho_strerror(rc));
+            say_error(rc, "node %s does not respond, so the map authority is unchanged", node);
+    } else if (rc == -EINVAL && node != NULL) {
+        say_error(rc, "node %s cannot become the map authority while it is joining or draining",
+                  node);
+    } else if (rc == KHO_EETCD) {
+        say_error(rc, "this change needs the address of etcd; give it with --etcd or KHO_ETCD");
+    } else if (rc == KHO_EETCDMAP) {
+        say_error(rc,
+                  "%s; if etcd's data is permanently lost, add --force to 'kho cluster "
+                  "set-authority' to continue with the nodes' map",
+                  kho_strerror(rc));
+    } else if (rc != 0) {
+        say_error(rc, "cannot change the map authority: %s", kho_strerror(rc));
+    }
     return rc;
 }

@@ -1,6 +1,6 @@
 /* create.h: creates a cluster, and moves its map authority to or from etcd. */
-#ifndef KHO_CLI_CLUSTER_H
-#define KHO_CLI_CLUSTER_H
+#ifndef KHO_CLIENT_CLI_CLUSTER_CREATE_H
+#define KHO_CLIENT_CLI_CLUSTER_CREATE_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -9,12 +9,14 @@
 
 struct connection;
 
-/* Runs kho_cluster_init and writes the map to `map_file`. 0 or the error, said to stderr. A map
- * that can't be written (*ret_kept) is said, too, and is no error: every node has it. */
+/* Runs kho_cluster_init() and writes a copy of the map to `map_file`. Returns 0, or an error code
+ * after printing it. If only the copy cannot be written, it prints a warning, sets *ret_kept to
+ * false and returns 0, because every node has the map. */
 int cluster_init_at(const struct kho_cluster_plan *plan, uint32_t deadline_ms, const char *map_file,
                     bool *ret_kept);
 
-/* Runs kho_cluster_move to its end: 0 or its error, said to stderr. */
-int etcd_move(struct connection *connection, const struct kho_cluster_move *move);
+/* Moves the map authority to or from etcd and waits for the result. Returns 0, or an error code
+ * after printing it. */
+int etcd_set_authority(struct connection *connection, const struct kho_set_authority *move);
 
 #endif

@@ -1,5 +1,5 @@
-/* etcd.c: see etcd.h. The password stands in a file, of which the first line counts: on a command
- * line everybody on the machine could read it. */
+/* etcd.c: see etcd.h. The password is read from the first line of a file, because every user of the
+ * machine can read a command line. */
 #include "client/cli/cluster/etcd.h"
 
 #include <errno.h>
@@ -13,7 +13,7 @@
 #include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 
-/* The first line of a file, or NULL, said to stderr. */
+/* Returns the first line of a file, or NULL after printing an error. */
 static const char *first_line(const char *file)
 {
     static char line[1024];
@@ -63,6 +63,6 @@ bool etcd_options(const struct args *args, const char *dir, struct kho_options *
     if (file != NULL)
         options->etcd_password = first_line(file);
     if (file != NULL && options->etcd_user == NULL)
-        say("--etcd-password-file wants --etcd-user as well");
+        say("--etcd-password-file requires --etcd-user");
     return file == NULL || (options->etcd_password != NULL && options->etcd_user != NULL);
 }

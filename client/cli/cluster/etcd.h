@@ -1,7 +1,6 @@
-/* etcd.h: which etcd decides, as the command line names it: --etcd and what goes with it, KHO_ETCD,
- * or the local cluster's own. */
-#ifndef KHO_CLI_ETCD_H
-#define KHO_CLI_ETCD_H
+/* etcd.h: finds the etcd options in the command line, the local cluster or KHO_ETCD. */
+#ifndef KHO_CLIENT_CLI_CLUSTER_ETCD_H
+#define KHO_CLIENT_CLI_CLUSTER_ETCD_H
 
 #include <stdbool.h>
 
@@ -9,8 +8,9 @@
 
 struct args;
 
-/* Fills the options' etcd members, which point into memory that lives as long as the process.
- * `args` NULL: only what `dir` (NULL: no local cluster) has. False: said to stderr. */
+/* Fills in the etcd members of `options`. They point to memory that lives as long as the process.
+ * `dir` is the local cluster's directory, or NULL. If `args` is NULL, the command line is ignored.
+ * Returns false after printing an error. */
 bool etcd_options(const struct args *args, const char *dir, struct kho_options *options);
 
 #endif

@@ -1,7 +1,7 @@
-/* local.c: the folder of a local cluster: its description, its lock, its ports.
+/* local_dir.c: the directory of a local cluster: its description file, its lock and its ports.
  *
- * The description is written beside its place and renamed. A folder that holds something else is
- * left alone: `local_create` takes an absent or empty one only. */
+ * The description is written to a temporary file and then renamed. local_create() accepts only a
+ * missing or empty directory, so it never touches other files. */
 #include "client/cli/cluster/local_dir.h"
 
 #include <arpa/inet.h>
@@ -26,7 +26,7 @@ const char *local_path(const struct local *local, const struct local_node *node,
     int len = snprintf(path, PATH_MAX, "%s/%s%s%s", local->dir, node != NULL ? node->name : "",
                        node != NULL ? "/" : "", file);
     if (len < 0 || len >= PATH_MAX)
-        path[0] = '\0'; /* opens as nothing */
+        path[0] = '\0'; /* Opening an empty path fails. */
     return path;
 }
 
@@ -40,20 +40,20 @@ const struct local_node *local_find(const struct local *local, const char *name)
     return NULL;
 }
 
-/* The text behind "word " in a line, or NULL: it is another line. */
-static const char *text_behind(const char *line, const char *word)
+/* Returns the rest of the line if it starts with `word` and a space, else NULL. */
+static const char *text_after(const char *line, const char *word)
 {
     size_t len = strlen(word);
     return strncmp(line, word, len) == 0 && line[len] == ' ' ? line + len + 1 : NULL;
 }
 
-static bool take_text(char *to, size_t room, const char *text)
+static bool copy_text(char *to, size_t size, const char *text)
 {
-    return text != NULL && *text != '\0' && (size_t)snprintf(to, room, "%s", text) < room;
+    return text != NULL && *text != '\0' && (size_t)snprintf(to, size, "%s", text) < size;
 }
 
-/* "a 7701" */
-static bool take_node(struct local *local, const char *text)
+/* Parses a node's name and port, such as "a 7701". */
+static bool parse_node(struct local *local, const char *text)
 {
     struct local_node *node = &local->nodes[local->count];
     size_t len = strcspn(text, " ");
@@ -71,7 +71,7 @@ static bool take_node(struct local *local, const char *text)
     return true;
 }
 
-static bool take_shards(struct local *local, const char *text)
+static bool parse_shards(struct local *local, const char *text)
 {
     char *rest;
     unsigned long shards = strtoul(text, &rest, 10);
@@ -81,8 +81,8 @@ static bool take_shards(struct local *local, const char *text)
     return true;
 }
 
-/* "7704 7705" */
-static bool take_etcd(struct local *local, const char *text)
+/* Parses etcd's client and peer ports, such as "7704 7705". */
+static bool parse_etcd(struct local *local, const char *text)
 {
     char *rest;
     unsigned long port = strtoul(text, &rest, 10);
@@ -94,23 +94,23 @@ static bool take_etcd(struct local *local, const char *text)
     return true;
 }
 
-/* One line of DIR/cluster. False: it isn't one. */
-static bool take_line(struct local *local, const char *line)
+/* Parses one line of DIR/cluster. Returns false if it is invalid. */
+static bool parse_line(struct local *local, const char *line)
 {
     if (line[0] == '#' || line[0] == '\0')
         return true;
-    const char *node = text_behind(line, "node");
+    const char *node = text_after(line, "node");
     if (node != NULL)
-        return take_node(local, node);
-    const char *shards = text_behind(line, "shards");
+        return parse_node(local, node);
+    const char *shards = text_after(line, "shards");
     if (shards != NULL)
-        return take_shards(local, shards);
-    const char *etcd = text_behind(line, "etcd");
+        return parse_shards(local, shards);
+    const char *etcd = text_after(line, "etcd");
     if (etcd != NULL)
-        return take_etcd(local, etcd);
-    return take_text(local->memory, sizeof local->memory, text_behind(line, "memory")) ||
-           take_text(local->segment_size, sizeof local->segment_size,
-                     text_behind(line, "segment-size"));
+        return parse_etcd(local, etcd);
+    return copy_text(local->memory, sizeof local->memory, text_after(line, "memory")) ||
+           copy_text(local->segment_size, sizeof local->segment_size,
+                     text_after(line, "segment-size"));
 }
 
 static int read_description(const char *file, struct local *local)
@@ -123,14 +123,15 @@ static int read_description(const char *file, struct local *local)
     local->shards = 1;
     for (unsigned number = 1; rc == 0 && fgets(line, sizeof line, in) != NULL; number++) {
         line[strcspn(line, "\n")] = '\0';
-        if (!take_line(local, line)) {
-            say("%s:%u: '%s' isn't a line of a local cluster", file, number, line);
+        if (!parse_line(local, line)) {
+            say("%s:%u: invalid line '%s' in the description of the local cluster", file, number,
+                line);
             rc = -EINVAL;
         }
     }
     fclose(in);
     if (rc == 0 && local->count == 0) {
-        say("%s names no node", file);
+        say("%s lists no nodes", file);
         rc = -EINVAL;
     }
     return rc;
@@ -143,10 +144,10 @@ char *local_addresses(const char *dir)
     if ((size_t)snprintf(file, sizeof file, "%s/cluster", dir) >= sizeof file ||
         read_description(file, &local) != 0)
         return NULL;
-    size_t room = 24 * local.count;
-    char *list = must(calloc(1, room));
+    size_t size = 24 * local.count;
+    char *list = must(calloc(1, size));
     for (size_t i = 0, at = 0; i < local.count; i++)
-        at += (size_t)snprintf(list + at, room - at, "%s127.0.0.1:%u", i > 0 ? "," : "",
+        at += (size_t)snprintf(list + at, size - at, "%s127.0.0.1:%u", i > 0 ? "," : "",
                                local.nodes[i].port);
     return list;
 }
@@ -177,8 +178,8 @@ bool local_cluster_id(const char *dir, uint8_t *ret_id)
     return kho_map_cluster_id(prefix, len, ret_id) == 0;
 }
 
-/* Takes the folder, so that two commands don't start or stop its nodes at once. */
-static int take_folder(const char *dir, struct local *local)
+/* Locks the directory, so that two commands cannot start or stop its nodes at the same time. */
+static int lock_directory(const char *dir, struct local *local)
 {
     char path[PATH_MAX];
     if (realpath(dir, path) == NULL)
@@ -196,13 +197,13 @@ int local_load(const char *dir, struct local *ret_local)
 {
     char file[PATH_MAX];
     *ret_local = (struct local){.lock = -1};
-    int rc = take_folder(dir, ret_local);
+    int rc = lock_directory(dir, ret_local);
     if (rc == 0)
         rc = read_description(local_path(ret_local, NULL, "cluster", file), ret_local);
     if (rc != 0)
         local_fini(ret_local);
     if (rc != 0 && rc != -ENOENT && rc != -EINVAL)
-        say("can't read the local cluster in %s: %s", dir, kho_strerror(rc));
+        say_error(rc, "cannot read the local cluster in %s: %s", dir, kho_strerror(rc));
     return rc;
 }
 
@@ -220,22 +221,22 @@ static bool port_is_free(uint16_t port)
     return free_port;
 }
 
-static bool folder_is_empty(const char *dir)
+static bool directory_is_empty(const char *dir)
 {
-    DIR *folder = opendir(dir);
-    bool empty = folder != NULL;
+    DIR *listing = opendir(dir);
+    bool empty = listing != NULL;
     struct dirent *entry;
-    while (empty && (entry = readdir(folder)) != NULL)
+    while (empty && (entry = readdir(listing)) != NULL)
         empty = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 ||
-                strcmp(entry->d_name, "cluster.part") == 0; /* it was cut off at once */
-    if (folder != NULL)
-        closedir(folder);
+                strcmp(entry->d_name, "cluster.part") == 0; /* left by an interrupted first run */
+    if (listing != NULL)
+        closedir(listing);
     return empty;
 }
 
-/* Where to look for free ports. A node that is down has left its port to whoever asks: so a folder
- * of another name than the usual one looks in a place of its own, below the ports that the kernel
- * gives to clients. */
+/* Returns the port at which the search for free ports starts. The port of a stopped node looks
+ * free, so a directory with a non-default name gets its own range, derived from its path. All
+ * ranges are below the kernel's ephemeral ports. */
 static unsigned first_port(const char *dir)
 {
     const char *slash = strrchr(dir, '/');
@@ -252,11 +253,11 @@ int local_create(const char *dir, size_t count, struct local *ret_local)
     *ret_local = (struct local){.lock = -1};
     int rc = mkdir(dir, 0755) == 0 || errno == EEXIST ? 0 : -errno;
     if (rc == 0)
-        rc = take_folder(dir, ret_local);
-    if (rc == 0 && !folder_is_empty(ret_local->dir))
+        rc = lock_directory(dir, ret_local);
+    if (rc == 0 && !directory_is_empty(ret_local->dir))
         rc = -ENOTEMPTY;
     if (rc != 0) {
-        say("can't make a local cluster in %s: %s", dir, kho_strerror(rc));
+        say_error(rc, "cannot create a local cluster in %s: %s", dir, kho_strerror(rc));
         local_fini(ret_local);
         return rc;
     }
@@ -305,7 +306,7 @@ int local_save(const struct local *local)
 fail:;
     int rc = -errno;
     unlink(part);
-    say("can't write %s/cluster: %s", local->dir, kho_strerror(rc));
+    say_error(rc, "cannot write %s/cluster: %s", local->dir, kho_strerror(rc));
     return rc;
 }
 

@@ -1,14 +1,14 @@
-/* local.h: a cluster of node processes on this machine, kept in one folder:
+/* local_dir.h: the directory of a local cluster, which is a set of node processes on this machine.
  *
- *     DIR/cluster      text, one line a fact: "node a 7701", "shards 1", "memory 512M",
- *                      "segment-size 32M"; "etcd 7704 7705": its ports, where there is one
- *     DIR/map          a copy of the cluster's first map; there once the cluster is made
- *     DIR/a/data       the node's data folder
- *     DIR/a/log        what it said, appended
- *     DIR/a/pid        of its process; checked against /proc before it is believed
- *     DIR/etcd/…       the same of etcd, which is started and stopped as a node is */
-#ifndef KHO_CLI_LOCAL_H
-#define KHO_CLI_LOCAL_H
+ *      DIR/cluster      text, one setting per line: "node a 7701", "shards 1", "memory 512M",
+ *                       "segment-size 32M", and "etcd 7704 7705" (its ports) if there is an etcd
+ *      DIR/map          a copy of the first cluster map; it exists once the cluster is created
+ *      DIR/a/data       the data directory of node a
+ *      DIR/a/log        its output, appended at each start
+ *      DIR/a/pid        its process id, which is checked against /proc before use
+ *      DIR/etcd/        the same files for etcd, which is started and stopped like a node */
+#ifndef KHO_CLIENT_CLI_CLUSTER_LOCAL_DIR_H
+#define KHO_CLIENT_CLI_CLUSTER_LOCAL_DIR_H
 
 #include <limits.h>
 #include <stdbool.h>
@@ -26,40 +26,44 @@ struct local_node {
 };
 
 struct local {
-    char dir[PATH_MAX / 2]; /* absolute */
+    char dir[PATH_MAX / 2]; /* absolute path */
     struct local_node nodes[LOCAL_NODES_MAX];
     size_t count;
-    struct local_node etcd; /* port 0: there is none */
-    uint16_t etcd_peer;     /* its port for other members, of which it has none */
-    unsigned shards;        /* of each node */
+    struct local_node etcd; /* its port is 0 if the cluster has no etcd */
+    uint16_t etcd_peer;     /* etcd's peer port; required although it is the only member */
+    unsigned shards;        /* shards per node */
     char memory[24];
     char segment_size[24];
-    int lock; /* of the folder, or -1 */
+    int lock; /* file descriptor that locks the directory, or -1 */
 };
 
 enum { LOCAL_CLUSTER_ID = 16 };
 
-/* "127.0.0.1:7701,…" of the cluster in a folder, for the caller to free; NULL: there is none. */
+/* Returns the node addresses of the cluster in `dir` ("127.0.0.1:7701,..."), for the caller to
+ * free. Returns NULL if there is no cluster. */
 char *local_addresses(const char *dir);
-/* "http://127.0.0.1:7704", of the folder's etcd, in static memory; NULL: it has none. */
+/* Returns the URL of the cluster's etcd ("http://127.0.0.1:7704") in static memory, or NULL if it
+ * has none. */
 const char *local_etcd(const char *dir);
-/* The id of the cluster in a folder, by its first map: with it the nodes of another cluster that
- * have come to these ports are refused. False: it isn't made yet. */
+/* Reads the cluster id from DIR/map. A client uses it to reject nodes of another cluster that have
+ * taken the same ports. Returns false if the cluster has not been created yet. */
 bool local_cluster_id(const char *dir, uint8_t *ret_id);
 
-/* Reads a folder's cluster and locks the folder against other commands on it. 0; -ENOENT: there is
- * none; another error, said to stderr. */
+/* Reads the cluster in `dir` and locks the directory against other commands. Returns 0, -ENOENT if
+ * there is no cluster, or another error code after printing it. */
 int local_load(const char *dir, struct local *ret_local);
-/* Makes the folder (which may be there, empty) and locks it, for a cluster of `count` nodes on free
- * ports. The caller fills in how the nodes are run and saves it. 0 or an error, said to stderr. */
+/* Creates and locks the directory, which may already exist if it is empty, and picks free ports for
+ * `count` nodes. The caller fills in the node settings and calls local_save(). Returns 0, or an
+ * error code after printing it. */
 int local_create(const char *dir, size_t count, struct local *ret_local);
-/* Gives a cluster an etcd on free ports; the caller saves it. */
+/* Picks free ports for an etcd. The caller then calls local_save(). */
 void local_add_etcd(struct local *local);
 /* Writes DIR/cluster. */
 int local_save(const struct local *local);
 void local_fini(struct local *local);
 
-/* Writes DIR/NODE/FILE (node NULL: DIR/FILE) to `path` of PATH_MAX bytes and returns it. */
+/* Writes "DIR/NODE/FILE", or "DIR/FILE" if `node` is NULL, to `path` (PATH_MAX bytes) and returns
+ * `path`. */
 const char *local_path(const struct local *local, const struct local_node *node, const char *file,
                        char *path);
 const struct local_node *local_find(const struct local *local, const char *name);

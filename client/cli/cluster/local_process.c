@@ -1,10 +1,10 @@
-/* process.c: the processes of a local cluster: finding kho-node, starting nodes as daemons, waiting
- * until they serve, signalling them.
+/* local_process.c: finds kho-node, starts the nodes of a local cluster as daemons, waits until they
+ * serve requests, and signals them.
  *
- * A node is a session of its own (setsid), its input /dev/null, its output the log. It serves once
- * its log says "serving on": that is looked for behind what the log held before. A process counts
- * as a node's only if /proc shows kho-node running on that node's data folder, and it is signalled
- * through a pidfd taken before that look: never another process that inherited the number. */
+ * Each node runs in its own session (setsid), with input from /dev/null and output to its log. It
+ * is ready when the new part of its log contains "serving on". A process is taken for a node only
+ * if /proc shows kho-node running on that node's data directory. It is signalled through a pidfd
+ * that was opened before this check, so a process that reuses the id is never signalled. */
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
@@ -23,9 +23,9 @@
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 
-enum { READY_MS = 30000, STOP_MS = 30000, LOOK_MS = 5, LOG_TAIL = 2048 };
+enum { READY_MS = 30000, STOP_MS = 30000, POLL_MS = 5, LOG_TAIL = 2048 };
 
-/* kho-node beside this program, else it or etcd on PATH. */
+/* Looks for kho-node next to this program and then on PATH, and for etcd only on PATH. */
 static bool find_program(const char *program, char *path)
 {
     ssize_t len = readlink("/proc/self/exe", path, PATH_MAX - 16);
@@ -46,9 +46,9 @@ static bool find_program(const char *program, char *path)
             return true;
         at += part + (at[part] == ':');
     }
-    say("can't find %s beside this program or on PATH; %s", program,
-        strcmp(program, "etcd") == 0 ? "install it (Debian: etcd-server)"
-                                     : "build it (cmake --build build)");
+    say_error(-ENOENT, "cannot find %s next to this program or on PATH; %s", program,
+              strcmp(program, "etcd") == 0 ? "install it (Debian: etcd-server)"
+                                           : "build it (cmake --build build)");
     return false;
 }
 
@@ -57,7 +57,8 @@ static bool is_etcd(const struct local_node *node)
     return strcmp(node->name, "etcd") == 0;
 }
 
-/* Whether /proc/PID is this program on this data folder. A zombie has no command line. */
+/* Returns true if the process runs `program` on the data directory `data`. A zombie has no command
+ * line, so it does not match. */
 static bool is_node(pid_t pid, const char *program, const char *data)
 {
     char path[64], line[PATH_MAX * 2];
@@ -122,7 +123,7 @@ int local_signal(const struct local *local, const struct local_node *node, int s
     if (rc == 0)
         unlink(local_path(local, node, "pid", path));
     else
-        say("node %s (process %d) didn't end: %s; its log is %s", node->name, (int)pid,
+        say("node %s (process %d) did not exit: %s; see its log, %s", node->name, (int)pid,
             kho_strerror(rc), local_path(local, node, "log", path));
     return rc;
 }
@@ -147,7 +148,7 @@ static void exit_cb(uv_process_t *process, int64_t exit_status, int signal_numbe
     start->signal_number = signal_number;
 }
 
-/* Reads the log behind `from`, at most its last `size` - 1 bytes, as text. */
+/* Reads the log from the offset `from` as a string. Only the last `size` - 1 bytes are kept. */
 static void read_log(const struct start *start, off_t from, char *text, size_t size)
 {
     char path[PATH_MAX];
@@ -163,7 +164,7 @@ static void read_log(const struct start *start, off_t from, char *text, size_t s
     close(fd);
 }
 
-static bool says_serving(const struct start *start)
+static bool log_shows_serving(const struct start *start)
 {
     char text[64 << 10];
     read_log(start, start->log_from, text, sizeof text);
@@ -192,7 +193,7 @@ static int spawn(uv_loop_t *loop, struct start *start, char **argv, int log, uns
     return uv_spawn(loop, &start->process, &options);
 }
 
-/* `kho-node init`: runs to its end. */
+/* Runs a program, such as `kho-node init`, and waits until it exits. */
 static int run_and_wait(uv_loop_t *loop, struct start *start, char **argv, int log)
 {
     int rc = spawn(loop, start, argv, log, 0);
@@ -206,9 +207,9 @@ static int run_and_wait(uv_loop_t *loop, struct start *start, char **argv, int l
     return rc;
 }
 
-static void look_again_soon(void)
+static void sleep_until_next_poll(void)
 {
-    nanosleep(&(struct timespec){.tv_nsec = LOOK_MS * 1000000L}, NULL);
+    nanosleep(&(struct timespec){.tv_nsec = POLL_MS * 1000000L}, NULL);
 }
 
 static int open_log(struct start *start)
@@ -230,32 +231,33 @@ static int write_pid(const struct start *start)
 {
     char path[PATH_MAX], text[16];
     int len = snprintf(text, sizeof text, "%d\n", (int)start->process.pid);
-    return whole_write(local_path(start->local, start->node, "pid", path), text, (size_t)len);
+    return atomic_file_write(local_path(start->local, start->node, "pid", path), text, (size_t)len);
 }
 
-/* One member, alone, on loopback. */
+/* Starts a single-member etcd on loopback. */
 static int spawn_etcd(uv_loop_t *loop, struct start *start, const char *program, const char *data,
                       int log)
 {
-    char name[PATH_MAX], folder[PATH_MAX], client[40], peer[40], alone[48];
+    char name[PATH_MAX], data_dir[PATH_MAX], client[40], peer[40], members[48];
     char flag_name[] = "--name", flag_data[] = "--data-dir", word_kho[] = "kho";
-    char flag_client[] = "--listen-client-urls", flag_tell[] = "--advertise-client-urls";
-    char flag_peer[] = "--listen-peer-urls", flag_tell_peer[] = "--initial-advertise-peer-urls";
-    char flag_alone[] = "--initial-cluster";
-    char *run[] = {name,   flag_name,  word_kho, flag_data, folder, flag_client,
-                   client, flag_tell,  client,   flag_peer, peer,   flag_tell_peer,
-                   peer,   flag_alone, alone,    NULL};
+    char flag_client[] = "--listen-client-urls", flag_advertise[] = "--advertise-client-urls";
+    char flag_peer[] = "--listen-peer-urls",
+         flag_advertise_peer[] = "--initial-advertise-peer-urls";
+    char flag_members[] = "--initial-cluster";
+    char *run[] = {name,   flag_name,      word_kho, flag_data, data_dir, flag_client,
+                   client, flag_advertise, client,   flag_peer, peer,     flag_advertise_peer,
+                   peer,   flag_members,   members,  NULL};
     snprintf(name, sizeof name, "%s", program);
-    snprintf(folder, sizeof folder, "%s", data);
+    snprintf(data_dir, sizeof data_dir, "%s", data);
     snprintf(client, sizeof client, "http://127.0.0.1:%u", start->node->port);
     snprintf(peer, sizeof peer, "http://127.0.0.1:%u", start->local->etcd_peer);
-    snprintf(alone, sizeof alone, "kho=%s", peer);
+    snprintf(members, sizeof members, "kho=%s", peer);
     return spawn(loop, start, run, log, UV_PROCESS_DETACHED);
 }
 
 static int start_one(uv_loop_t *loop, struct start *start, const char *program)
 {
-    /* uv_spawn wants writable strings. */
+    /* uv_spawn() needs writable strings. */
     char name[PATH_MAX], data[PATH_MAX], made[PATH_MAX], address[32];
     char memory[sizeof start->local->memory];
     char size[sizeof start->local->segment_size], shards[16];
@@ -269,7 +271,7 @@ static int start_one(uv_loop_t *loop, struct start *start, const char *program)
     snprintf(shards, sizeof shards, "%u", start->local->shards);
     snprintf(address, sizeof address, "127.0.0.1:%u", start->node->port);
     local_path(start->local, start->node, "data", data);
-    local_path(start->local, start->node, "data/node", made); /* the last thing that init makes */
+    local_path(start->local, start->node, "data/node", made); /* init creates this file last */
     int log = open_log(start);
     int rc = log < 0 ? log : 0;
     if (rc == 0 && !is_etcd(start->node) && access(made, F_OK) != 0)
@@ -286,16 +288,16 @@ static int start_one(uv_loop_t *loop, struct start *start, const char *program)
     return rc;
 }
 
-static void tell_log(const struct start *start)
+static void report_log(const struct start *start)
 {
     char text[LOG_TAIL], path[PATH_MAX];
     read_log(start, start->log_from, text, sizeof text);
-    say("node %s didn't start; its log %s ends with:", start->node->name,
+    say("node %s did not start; its log %s ends with:", start->node->name,
         local_path(start->local, start->node, "log", path));
     fprintf(stderr, "%s", text);
 }
 
-/* Until all serve, or one has ended, or the time is over. */
+/* Waits until all processes serve requests, one of them exits, or the timeout expires. */
 static int wait_serving(uv_loop_t *loop, struct start *starts, size_t count)
 {
     double end = seconds_now() + READY_MS / 1000.0;
@@ -303,16 +305,16 @@ static int wait_serving(uv_loop_t *loop, struct start *starts, size_t count)
         size_t serving = 0;
         uv_run(loop, UV_RUN_NOWAIT);
         for (size_t i = 0; i < count; i++) {
-            starts[i].serving = starts[i].serving || says_serving(&starts[i]);
+            starts[i].serving = starts[i].serving || log_shows_serving(&starts[i]);
             if (starts[i].ended || (!starts[i].serving && seconds_now() > end)) {
-                tell_log(&starts[i]);
+                report_log(&starts[i]);
                 return starts[i].ended ? -EIO : -ETIMEDOUT;
             }
             serving += starts[i].serving;
         }
         if (serving == count)
             return 0;
-        look_again_soon();
+        sleep_until_next_poll();
     }
 }
 
@@ -327,7 +329,7 @@ int local_start(const struct local *local, const struct local_node *const *which
         wants_etcd |= is_etcd(which[i]);
     if (!find_program("kho-node", program) || (wants_etcd && !find_program("etcd", etcd)))
         return -ENOENT;
-    /* A service manager above us isn't the nodes'. */
+    /* The nodes must not report to the service manager that may have started this process. */
     unsetenv("NOTIFY_SOCKET");
     unsetenv("JOURNAL_STREAM");
     int rc = uv_loop_init(&loop);
@@ -341,7 +343,7 @@ int local_start(const struct local *local, const struct local_node *const *which
         start->node = which[i];
         rc = start_one(&loop, start, is_etcd(which[i]) ? etcd : program);
         if (rc != 0)
-            tell_log(start);
+            report_log(start);
     }
     if (rc == 0)
         rc = wait_serving(&loop, starts, started);

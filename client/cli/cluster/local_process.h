@@ -1,20 +1,21 @@
 /* local_process.h: starts, finds and signals the processes of a local cluster. */
-#ifndef KHO_CLI_CLUSTER_LOCAL_PROCESS_H
-#define KHO_CLI_CLUSTER_LOCAL_PROCESS_H
+#ifndef KHO_CLIENT_CLI_CLUSTER_LOCAL_PROCESS_H
+#define KHO_CLIENT_CLI_CLUSTER_LOCAL_PROCESS_H
 
 #include <sys/types.h>
 
 #include "client/cli/cluster/local_dir.h"
 
-/* The running process of a node, or 0. With ret_fd not NULL a pidfd of it, for the caller to close:
- * what is signalled through it is the process that was looked at. */
+/* Returns the process id of a node, or 0 if it is not running. If `ret_fd` is not NULL, it receives
+ * a pidfd, which the caller closes. A signal sent through it reaches the process that was checked,
+ * even if the id is reused. */
 pid_t local_pid(const struct local *local, const struct local_node *node, int *ret_fd);
 
-/* Starts the nodes named in `which` (of `count`) that don't run, and waits until each serves. 0 or
- * an error, said to stderr with the end of the node's log. */
+/* Starts those of the `count` nodes in `which` that are not running, and waits until each one
+ * serves requests. Returns 0, or an error code after printing the end of the node's log. */
 int local_start(const struct local *local, const struct local_node *const *which, size_t count);
-/* Signals a node and waits until its process is gone. 0; -ESRCH: it doesn't run; -ETIMEDOUT; said
- * to stderr. */
+/* Signals a node and waits until its process has exited. Returns 0, -ESRCH if it is not running, or
+ * another error code, such as -ETIMEDOUT, after printing it. */
 int local_signal(const struct local *local, const struct local_node *node, int signal_number);
 
 #endif

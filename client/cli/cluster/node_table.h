@@ -1,40 +1,41 @@
-/* nodes.h: what a person is told of nodes, from the numbers that they give: two tables, the first
- * of what each is and holds, the second of what it does with its disk and memory. */
-#ifndef KHO_CLI_NODES_H
-#define KHO_CLI_NODES_H
+/* node_table.h: presents the statistics of nodes as health conditions and as two tables. The first
+ * table shows each node's identity and state, the second its use of disk and memory. */
+#ifndef KHO_CLIENT_CLI_CLUSTER_NODE_TABLE_H
+#define KHO_CLIENT_CLI_CLUSTER_NODE_TABLE_H
 
 #include "client/cli/util/print.h"
 
 /* A way in which a reachable node can be unhealthy; see node/doc/health.md. */
 struct node_condition {
-    const char *code;  /* a stable name for programs */
-    const char *stat;  /* the statistic that is not 0 in this condition; NULL: `forked` is set */
-    int exit;          /* of `kho status` */
-    const char *state; /* for people */
+    const char *code;   /* a stable name for programs */
+    const char *stat;   /* the statistic that is not 0 in this condition; NULL for a map conflict */
+    int exit;           /* the exit code of `kho status` */
+    const char *state;  /* a short label for the STATE column */
+    const char *advice; /* the consequence or the remedy */
 };
 /* At most 32 conditions, followed by an entry whose code is NULL. */
 extern const struct node_condition node_conditions[];
 
 bool node_has(const struct kho_node_status *node, const struct node_condition *condition);
 enum { NODE_CONDITION_TEXT_MAX = 160 };
-/* Writes the condition's state and, if it has one, its measured value. */
+/* Writes the condition's state, its advice and, if it has one, its measured value. */
 void node_condition_text(const struct kho_node_status *node, const struct node_condition *condition,
                          char *ret_text);
 
-/* The number of that name, or 0. */
-uint64_t node_number(const struct kho_node_status *node, const char *name);
-/* Some of what it stored may be gone, or its word for it is no vote. */
+/* Returns the statistic with this name, or 0 if the node does not report it. */
+uint64_t node_stat(const struct kho_node_status *node, const char *name);
+/* Returns true if the node may have lost data: it has damage markers or a suspect tail. */
 bool node_damaged(const struct kho_node_status *node);
-/* What `kho status` ends with for it. */
+/* Returns the exit code of `kho status` for this node. */
 int node_exit(const struct kho_node_status *node);
-/* What should be known first, and whether it is good. */
+/* Returns a short label for the node's most serious condition, and sets its colour. */
 const char *node_state(const struct kho_node_status *node, enum table_mark *ret_mark);
 
-/* The caller ends the table. A node that can't be asked has a row with the cause. `states` is
- * NULL, or has one entry per node, which replaces the node's state unless it is NULL. */
-void nodes_table(const struct kho_node_status *nodes, char *const *states, size_t count,
-                 struct table *ret_table);
-/* Only of nodes that answered; without any it has no rows. */
-void nodes_work_table(const struct kho_node_status *nodes, size_t count, struct table *ret_table);
+/* Builds the first table, with one row per node. The caller calls table_fini(). `moved_to` has one
+ * entry per node: its new address, or NULL if it has not moved. */
+void node_table_states(const struct kho_node_status *nodes, char *const *moved_to, size_t count,
+                       struct table *ret_table);
+/* Builds the second table, with one row per node that responded. */
+void node_table_usage(const struct kho_node_status *nodes, size_t count, struct table *ret_table);
 
 #endif

@@ -1,5 +1,5 @@
-/* peers.c: see peers.h. Every command closes its connection before it returns, so the errors are
- * saved there and printed by main(). No command needs to know about them. */
+/* peer_errors.c: see peer_errors.h. Every command closes its connection before it returns, so the
+ * errors are saved at that point and printed by main(). No command needs to know about them. */
 #include "client/cli/cluster/peer_errors.h"
 
 #include <errno.h>
@@ -59,11 +59,11 @@ void peers_say_moved(const struct peers *peers)
     for (size_t i = 0; i < peers->count; i++) {
         const struct kho_peer_error *peer = &peers->errors[i];
         if (peer->found_at[0] != '\0' && moved++ < LINES_MAX)
-            say("node %s has moved from %s to %s; record that with 'kho node move %s %s'",
+            say("node %s has moved from %s to %s; record that with 'kho node set-address %s %s'",
                 peer->name, peer->address, peer->found_at, peer->name, peer->found_at);
     }
     if (moved > 1)
-        say("'kho node move --all' records the new addresses of these %zu nodes", moved);
+        say("'kho node set-address --all' records the new addresses of these %zu nodes", moved);
 }
 
 void peers_locate(struct connection *connection, const char *address)
@@ -73,7 +73,8 @@ void peers_locate(struct connection *connection, const char *address)
     char *list = must(malloc(size));
     /* The address that the user named comes first, because the first match wins. */
     snprintf(list, size, "%s %s", address != NULL ? address : "", connection->cluster);
-    /* If this fails, the command goes on with the addresses in the map and reports their errors. */
+    /* If this fails, the command continues with the addresses in the map and reports their
+     * errors. */
     if (kho_locate(connection->client, list, kho_min(connection->deadline_ms, LOCATE_MS),
                    waited_status_cb, &waited) == 0)
         connection_wait(connection, &waited.done);
@@ -81,7 +82,7 @@ void peers_locate(struct connection *connection, const char *address)
     free(list);
 }
 
-static void saved_forget(void)
+static void saved_clear(void)
 {
     free(saved.errors);
     saved = (struct peers){.count = 0};
@@ -94,7 +95,7 @@ static bool may_have_moved(const struct connection *connection, const struct pee
 {
     if (failed->count == 0 || failed->errors[0].kind != KHO_PEER_NODE || connection->located)
         return false;
-    char *listed = members_addresses(connection->client);
+    char *listed = topology_addresses(connection->client);
     struct address seed;
     bool suspected = false;
     for (struct address_list list = {.rest = connection->cluster}; address_list_next(&list);)
@@ -108,12 +109,13 @@ static bool may_have_moved(const struct connection *connection, const struct pee
 
 void peers_save(const struct connection *connection)
 {
-    saved_forget();
+    saved_clear();
     saved = peers_get(connection->client);
     saved_may_have_moved = may_have_moved(connection, &saved);
 }
 
-/* Prints the saved errors, but for a node that `located` has found, its new address instead. */
+/* Prints the saved errors. For a node that `located` has found, it prints the new address
+ * instead. */
 static void say_errors(const struct peers *located)
 {
     size_t lines = 0;
@@ -138,7 +140,7 @@ bool peers_say_saved(void)
 {
     bool any = saved.count > 0;
     say_errors(&saved);
-    saved_forget();
+    saved_clear();
     return any;
 }
 
@@ -158,7 +160,7 @@ static struct peers locate_again(const struct args *args)
     }
     connection_close(connection);
     free(seeds);
-    saved_forget();
+    saved_clear();
     saved = failures;
     return located;
 }
@@ -186,5 +188,5 @@ void peers_explain(const struct args *args, int code)
     }
     free(searched.errors);
     searched = (struct peers){.count = 0};
-    saved_forget();
+    saved_clear();
 }

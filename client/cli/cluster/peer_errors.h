@@ -1,7 +1,7 @@
-/* peers.h: tells the user which nodes, seeds and etcd members a failed command could not reach,
- * why, and whether a node has moved to another address. */
-#ifndef KHO_CLI_PEERS_H
-#define KHO_CLI_PEERS_H
+/* peer_errors.h: tells the user which nodes, seeds and etcd members a failed command could not
+ * reach, why, and whether a node has moved to another address. */
+#ifndef KHO_CLIENT_CLI_CLUSTER_PEER_ERRORS_H
+#define KHO_CLIENT_CLI_CLUSTER_PEER_ERRORS_H
 
 #include "client/cli/cluster/connect.h"
 

@@ -1,103 +1,105 @@
-/* moving.c: see moving.h. A change is decided together with its first round; then repair and
- * further rounds take turns until nothing is left to move (kho.h). */
+/* rebalance.c: see rebalance.h. A change is committed together with its first round. Repairs and
+ * further rounds then alternate until nothing is left to move (see kho/admin.h). */
 #include "client/cli/cluster/rebalance.h"
 
 static void changed_cb(struct kho *client, int status, const struct kho_node_change_result *result,
                        void *arg)
 {
-    struct moving *moving = arg;
+    struct rebalance *rebalance = arg;
     (void)client;
-    moving->status = status;
-    moving->change = *result;
-    moving->done = true;
+    rebalance->status = status;
+    rebalance->change = *result;
+    rebalance->done = true;
 }
 
-int moving_change(struct moving *moving, const struct kho_node_change *wanted)
+int rebalance_commit(struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
-    moving->done = false;
-    if (moving->stop)
+    rebalance->done = false;
+    if (rebalance->stop)
         return KHO_ECANCELED;
-    int rc = kho_node_change(moving->connection->client, wanted, moving->connection->deadline_ms,
-                             changed_cb, moving);
+    int rc = kho_node_change(rebalance->connection->client, wanted,
+                             rebalance->connection->deadline_ms, changed_cb, rebalance);
     if (rc == 0) {
-        connection_wait(moving->connection, &moving->done);
-        rc = moving->status;
+        connection_wait(rebalance->connection, &rebalance->done);
+        rc = rebalance->status;
     }
     return rc;
 }
 
-static void moved_cb(struct kho *client, int status, const struct kho_repair_result *result,
-                     int done, void *arg)
+static void repair_cb(struct kho *client, int status, const struct kho_repair_result *result,
+                      int done, void *arg)
 {
-    struct moving *moving = arg;
+    struct rebalance *rebalance = arg;
     (void)client;
-    moving->repair = *result;
-    moving->progress.total = result->partitions;
-    progress_draw(&moving->progress, result->records_copied, result->bytes_copied,
+    rebalance->repair = *result;
+    rebalance->progress.total = result->partitions;
+    progress_draw(&rebalance->progress, result->records_copied, result->bytes_copied,
                   result->partitions_done);
-    moving->done = done != 0;
-    moving->status = status;
+    rebalance->done = done != 0;
+    rebalance->status = status;
 }
 
-/* Brings the round under way to its end. What repair has to say of others (a node that is away and
- * isn't needed, an episode elsewhere) doesn't stop the change. */
-static int move(struct moving *moving)
+/* Finishes the current round with a repair. Unrelated problems that the repair finds, such as an
+ * unreachable node that is not needed or a damage marker elsewhere, do not stop the change. */
+static int copy_round(struct rebalance *rebalance)
 {
-    if (moving->stop)
+    if (rebalance->stop)
         return KHO_ECANCELED;
-    moving->done = false;
-    progress_init(&moving->progress, "move", 0);
-    moving->progress.active &= !moving->quiet;
+    rebalance->done = false;
+    progress_init(&rebalance->progress, "rebalance", 0);
+    rebalance->progress.active &= !rebalance->quiet;
     const struct kho_repair_options options = {.struct_size = sizeof options,
-                                               .bytes_per_second = moving->pace};
-    int rc = kho_repair(moving->connection->client, &options, moved_cb, moving, &moving->call);
+                                               .bytes_per_second = rebalance->max_rate};
+    int rc =
+        kho_repair(rebalance->connection->client, &options, repair_cb, rebalance, &rebalance->call);
     if (rc != 0)
         return rc;
-    connection_wait(moving->connection, &moving->done);
-    moving->call = 0;
-    progress_clear(&moving->progress);
-    moving->copied += moving->repair.records_copied;
-    moving->copied_bytes += moving->repair.bytes_copied;
-    if (moving->repair.partitions_moving == 0)
+    connection_wait(rebalance->connection, &rebalance->done);
+    rebalance->call = 0;
+    progress_clear(&rebalance->progress);
+    rebalance->copied += rebalance->repair.records_copied;
+    rebalance->copied_bytes += rebalance->repair.bytes_copied;
+    if (rebalance->repair.partitions_rebalancing == 0)
         return 0;
-    return moving->status != 0 ? moving->status : KHO_EMOVING;
+    return rebalance->status != 0 ? rebalance->status : KHO_EREBALANCING;
 }
 
-static const struct kho_node_change next = {.struct_size = sizeof next, .verb = KHO_NODE_BALANCE};
+static const struct kho_node_change next = {.struct_size = sizeof next, .verb = KHO_NODE_REBALANCE};
 
-/* Rounds until nothing is left. */
-static int balance(struct moving *moving)
+/* Runs rounds until no partition is left to move. */
+static int run_rounds(struct rebalance *rebalance)
 {
     int rc = 0;
-    while (rc == 0 && moving->change.partitions > 0) {
-        moving->rounds++;
-        rc = move(moving);
+    while (rc == 0 && rebalance->change.partitions > 0) {
+        rebalance->rounds++;
+        rc = copy_round(rebalance);
         if (rc == 0)
-            rc = moving_change(moving, &next);
-        while (rc == KHO_EMOVING && (rc = move(moving)) == 0)
-            rc = moving_change(moving, &next);
+            rc = rebalance_commit(rebalance, &next);
+        while (rc == KHO_EREBALANCING && (rc = copy_round(rebalance)) == 0)
+            rc = rebalance_commit(rebalance, &next);
     }
     return rc;
 }
 
-int moving_run(struct moving *moving, const struct kho_node_change *wanted)
+int rebalance_run(struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
-    int rc = moving_change(moving, wanted);
-    bool found = rc == 0 && moving->change.unchanged != 0;
-    uint64_t epoch = moving->change.epoch;
-    while (rc == KHO_EMOVING && !wanted->plan && (rc = move(moving)) == 0)
-        rc = moving_change(moving, wanted);
-    /* What the node gave away in earlier rounds of a drain it gets back in one of its own. */
+    int rc = rebalance_commit(rebalance, wanted);
+    bool found = rc == 0 && rebalance->change.unchanged != 0;
+    uint64_t epoch = rebalance->change.epoch;
+    while (rc == KHO_EREBALANCING && !wanted->plan && (rc = copy_round(rebalance)) == 0)
+        rc = rebalance_commit(rebalance, wanted);
+    /* An undrain cancels only the current round. The partitions that the node gave away in earlier
+     * rounds come back in a new round. */
     if (rc == 0 && !wanted->plan && wanted->verb == KHO_NODE_UNDRAIN &&
-        moving->change.partitions == 0)
-        rc = moving_change(moving, &next);
+        rebalance->change.partitions == 0)
+        rc = rebalance_commit(rebalance, &next);
     if (rc == 0 && !wanted->plan)
-        rc = balance(moving);
+        rc = run_rounds(rebalance);
     if (rc == 0 && wanted->verb == KHO_NODE_REPLACE && !wanted->plan) {
         const struct kho_node_change gone = {
             .struct_size = sizeof gone, .verb = KHO_NODE_REMOVE, .name = wanted->name};
-        rc = moving_change(moving, &gone);
+        rc = rebalance_commit(rebalance, &gone);
     }
-    moving->unchanged = found && moving->change.epoch == epoch;
+    rebalance->unchanged = found && rebalance->change.epoch == epoch;
     return rc;
 }

@@ -1,33 +1,34 @@
-/* moving.h: a change of the nodes with all that follows from it: the map that is decided, then
- * rounds of repair until nothing is left to be moved. */
-#ifndef KHO_CLI_MOVING_H
-#define KHO_CLI_MOVING_H
+/* rebalance.h: runs a membership change to completion. It commits the new map, and then runs
+ * repairs until no partition is left to move. */
+#ifndef KHO_CLIENT_CLI_CLUSTER_REBALANCE_H
+#define KHO_CLIENT_CLI_CLUSTER_REBALANCE_H
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/util/progress.h"
 
-struct moving {
+struct rebalance {
     struct connection *connection;
-    uint64_t pace; /* bytes a second, as kho_repair takes it */
-    bool quiet;    /* no line of progress */
-    bool stop;     /* set by a signal: no further step begins (KHO_ECANCELED) */
+    uint64_t max_rate; /* bytes per second, as in struct kho_repair_options */
+    bool quiet;        /* do not show a progress line */
+    bool stop;         /* set on a signal: the next step fails with KHO_ECANCELED */
 
-    /* What came of it. */
+    /* The results. */
     struct kho_node_change_result change;
     uint64_t copied, copied_bytes, rounds;
-    bool unchanged; /* of moving_run: the map already contained the whole result */
+    bool unchanged; /* set by rebalance_run() if the map already contained the whole change */
 
     struct progress progress;
-    kho_call_id call; /* the repair under way, for kho_cancel */
+    kho_call_id call; /* the repair in flight, for kho_cancel() */
     bool done;
     int status;
     struct kho_repair_result repair;
 };
 
-/* The change alone: 0, or what kho_node_change ends with. */
-int moving_change(struct moving *moving, const struct kho_node_change *wanted);
-/* Carries the change out, and brings one that is under way to its end first. Where it was
- * interrupted, the same again goes on. 0, or what kho_node_change and kho_repair end with. */
-int moving_run(struct moving *moving, const struct kho_node_change *wanted);
+/* Commits the change without copying any data. Returns the status of kho_node_change(). */
+int rebalance_commit(struct rebalance *rebalance, const struct kho_node_change *wanted);
+/* Finishes any rebalancing in progress, commits the change and copies the data. After an
+ * interruption, the same call resumes. Returns 0, or an error of kho_node_change() or
+ * kho_repair(). */
+int rebalance_run(struct rebalance *rebalance, const struct kho_node_change *wanted);
 
 #endif

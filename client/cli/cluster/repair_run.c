@@ -1,4 +1,4 @@
-/* repairing.c: see repairing.h. */
+/* repair_run.c: see repair_run.h. */
 #include "client/cli/cluster/repair_run.h"
 
 #include <stdlib.h>
@@ -9,55 +9,53 @@
 static void on_repair(struct kho *client, int status, const struct kho_repair_result *result,
                       int done, void *arg)
 {
-    struct repairing *repairing = arg;
+    struct repair_run *run = arg;
     (void)client;
     if (!done) {
-        repairing->progress.total = result->partitions;
-        progress_draw(&repairing->progress, result->records_copied, result->bytes_copied,
+        run->progress.total = result->partitions;
+        progress_draw(&run->progress, result->records_copied, result->bytes_copied,
                       result->partitions_done);
         return;
     }
-    progress_clear(&repairing->progress);
-    repairing->done = true;
-    repairing->status = status;
-    repairing->result = *result;
+    progress_clear(&run->progress);
+    run->done = true;
+    run->status = status;
+    run->result = *result;
     struct kho_loss *losses = must(calloc(result->loss_count + 1, sizeof *losses));
     if (result->loss_count > 0)
         memcpy(losses, result->losses, result->loss_count * sizeof *losses);
-    repairing->result.losses = losses;
+    run->result.losses = losses;
 }
 
-void repairing_run(struct connection *connection, const struct kho_repair_options *options,
-                   struct repairing *ret_repairing)
+void repair_run_wait(struct connection *connection, const struct kho_repair_options *options,
+                     struct repair_run *ret_run)
 {
-    *ret_repairing = (struct repairing){.done = false};
-    progress_init(&ret_repairing->progress, "repair", 0);
-    int rc = kho_repair(connection->client, options, on_repair, ret_repairing, NULL);
+    *ret_run = (struct repair_run){.done = false};
+    progress_init(&ret_run->progress, "repair", 0);
+    int rc = kho_repair(connection->client, options, on_repair, ret_run, NULL);
     if (rc == 0)
-        connection_wait(connection, &ret_repairing->done);
+        connection_wait(connection, &ret_run->done);
     else
-        ret_repairing->status = rc;
+        ret_run->status = rc;
 }
 
-void repairing_fini(struct repairing *repairing)
+void repair_run_fini(struct repair_run *run)
 {
-    free((void *)repairing->result.losses);
-    repairing->result.losses = NULL;
+    free((void *)run->result.losses);
+    run->result.losses = NULL;
 }
 
-const char *repairing_status(int status)
+const char *repair_run_describe(int status)
 {
-    if (status == KHO_EUNAVAILABLE) /* of one replica, not of a majority */
-        return "a replica was out of reach, the rest is done";
+    if (status == KHO_EUNAVAILABLE) /* Here it means one replica, not a majority. */
+        return "a replica was unreachable, but the rest was repaired";
     return status == 0 ? "ok" : kho_strerror(status);
 }
 
-json_t *repairing_json(const struct repairing *repairing)
+json_t *repair_run_json(const struct repair_run *run)
 {
-    const struct kho_repair_result *r = &repairing->result;
-    int status = repairing->status;
+    const struct kho_repair_result *r = &run->result;
     json_t *json = must(json_object());
-    json_object_set_new(json, "status", json_string(repairing_status(status)));
     const struct {
         const char *name;
         uint64_t value;
@@ -68,12 +66,12 @@ json_t *repairing_json(const struct repairing *repairing)
         {"records_compared", r->records_compared},
         {"records_copied", r->records_copied},
         {"bytes_copied", r->bytes_copied},
-        {"records_filled", r->records_filled},
+        {"records_backfilled", r->records_backfilled},
         {"records_lost", r->records_lost},
-        {"records_dropped", r->records_dropped},
-        {"deletes_dropped", r->deletes_dropped},
-        {"episodes_found", r->episodes_found},
-        {"episodes_closed", r->episodes_closed},
+        {"records_discarded", r->records_discarded},
+        {"tombstones_purged", r->tombstones_purged},
+        {"damage_markers_found", r->markers_found},
+        {"damage_markers_cleared", r->markers_cleared},
         {"nodes_unreached", r->nodes_unreached},
         {"epoch", r->epoch},
     };
@@ -82,11 +80,11 @@ json_t *repairing_json(const struct repairing *repairing)
     return json;
 }
 
-void repairing_print(const struct repairing *repairing)
+void repair_run_print(const struct repair_run *run)
 {
-    const struct kho_repair_result *r = &repairing->result;
+    const struct kho_repair_result *r = &run->result;
     static const char *const titles[] = {">PARTITIONS", ">DIFFERING", ">COMPARED", ">COPIED",
-                                         ">BYTES",      ">LOST",      ">EPISODES", ">CLOSED",
+                                         ">BYTES",      ">LOST",      ">DAMAGED",  ">CLEARED",
                                          ">UNREACHED",  ">EPOCH"};
     struct table table;
     struct small_text text;
@@ -98,9 +96,9 @@ void repairing_print(const struct repairing *repairing)
     table_add(&table, human_bytes(r->bytes_copied, &text));
     table_add_marked(&table, human_count(r->records_lost, &text),
                      r->records_lost > 0 ? MARK_BAD : MARK_NONE);
-    table_add(&table, human_count(r->episodes_found, &text));
-    table_add_marked(&table, human_count(r->episodes_closed, &text),
-                     r->episodes_closed < r->episodes_found ? MARK_BAD : MARK_NONE);
+    table_add(&table, human_count(r->markers_found, &text));
+    table_add_marked(&table, human_count(r->markers_cleared, &text),
+                     r->markers_cleared < r->markers_found ? MARK_BAD : MARK_NONE);
     table_add_marked(&table, human_count(r->nodes_unreached, &text),
                      r->nodes_unreached > 0 ? MARK_BAD : MARK_NONE);
     table_add(&table, human_count(r->epoch, &text));
@@ -108,49 +106,50 @@ void repairing_print(const struct repairing *repairing)
     table_fini(&table);
 }
 
-void repairing_tell(const struct repairing *repairing)
+void repair_run_report(const struct repair_run *run)
 {
-    const struct kho_repair_result *r = &repairing->result;
-    int status = repairing->status;
+    const struct kho_repair_result *r = &run->result;
+    int status = run->status;
     struct small_text text;
-    if (r->records_dropped > 0)
-        say("%s versions of records were given up: their puts were never acknowledged, and no "
-            "replica has their value",
-            human_count(r->records_dropped, &text));
-    if (r->deletes_dropped > 0)
-        say("%s old deletes are forgotten by all replicas", human_count(r->deletes_dropped, &text));
+    if (r->records_discarded > 0)
+        say("%s record versions were discarded: their writes were never acknowledged, and no "
+            "replica has their values",
+            human_count(r->records_discarded, &text));
+    if (r->tombstones_purged > 0)
+        say("%s old tombstones were purged from all replicas",
+            human_count(r->tombstones_purged, &text));
     if (status == KHO_EUNAVAILABLE)
-        say("%s; run 'kho repair' again when 'kho status' shows it", repairing_status(status));
+        say_error(status, "%s; run 'kho repair' again when 'kho status' shows that the node is up",
+                  repair_run_describe(status));
     else if (status == KHO_EDAMAGED)
-        say("%s records are lost: no replica could give their newest value",
-            human_count(r->records_lost, &text));
+        say_error(status, "%s records are lost: no replica has their newest value",
+                  human_count(r->records_lost, &text));
     else if (status != 0)
-        say("%s", kho_strerror(status));
+        say_error(status, "%s", kho_strerror(status));
     if (r->loss_count > 0)
-        say("'kho repair --accept-loss' lists what is lost or may be, and goes on with what is "
-            "left "
-            "when told to");
+        say("'kho repair --accept-loss' lists what is or may be lost, and offers to continue with "
+            "the remaining data");
 }
 
-void repairing_show(const struct args *args, const struct repairing *repairing)
+void repair_run_show(const struct args *args, const struct repair_run *run)
 {
-    if (repairing->status == KHO_ENOCOLLECTION) {
-        say("%s: the cluster has no such collection", args->words[0]);
+    if (run->status == KHO_ENOCOLLECTION) {
+        say_no_collection(args->words[0]);
         return;
     }
     if (args_flag(args, "json"))
-        print_json(repairing_json(repairing), true);
-    else if (repairing->done)
-        repairing_print(repairing);
-    repairing_tell(repairing);
+        print_json_result(repair_run_json(run), true);
+    else if (run->done)
+        repair_run_print(run);
+    repair_run_report(run);
 }
 
-bool take_pace(const struct args *args, uint64_t *ret_bytes_per_second)
+bool parse_max_rate(const struct args *args, uint64_t *ret_bytes_per_second)
 {
-    const char *text = args_text(args, "pace");
-    if (text != NULL && strcmp(text, "none") == 0) {
-        *ret_bytes_per_second = KHO_PACE_NONE;
+    const char *text = args_text(args, "max-rate");
+    if (text != NULL && strcmp(text, "unlimited") == 0) {
+        *ret_bytes_per_second = KHO_RATE_UNLIMITED;
         return true;
     }
-    return args_size(args, "pace", ret_bytes_per_second);
+    return args_size(args, "max-rate", ret_bytes_per_second);
 }

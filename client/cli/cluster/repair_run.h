@@ -1,6 +1,6 @@
-/* repairing.h: one repair to its end, with a line of progress, and what is printed of it. */
-#ifndef KHO_CLI_REPAIRING_H
-#define KHO_CLI_REPAIRING_H
+/* repair_run.h: runs one repair to completion with a progress line, and prints its result. */
+#ifndef KHO_CLIENT_CLI_CLUSTER_REPAIR_RUN_H
+#define KHO_CLIENT_CLI_CLUSTER_REPAIR_RUN_H
 
 #include <jansson.h>
 
@@ -8,36 +8,36 @@
 #include "client/cli/util/args.h"
 #include "client/cli/util/progress.h"
 
-struct repairing {
+struct repair_run {
     int status;
-    struct kho_repair_result result; /* its losses copied, until repairing_fini() */
+    struct kho_repair_result result; /* `losses` is a copy, freed by repair_run_fini() */
     struct progress progress;
     bool done;
 };
 
-/* Runs it; the status is that of the call, too, where it didn't begin. */
-void repairing_run(struct connection *connection, const struct kho_repair_options *options,
-                   struct repairing *ret_repairing);
-void repairing_fini(struct repairing *repairing);
+/* Runs a repair. If it cannot start, `status` is the error of kho_repair(). */
+void repair_run_wait(struct connection *connection, const struct kho_repair_options *options,
+                     struct repair_run *ret_run);
+void repair_run_fini(struct repair_run *run);
 
-/* How it ended, in a few words. */
-const char *repairing_status(int status);
-/* Its numbers as an object, or as a table on stdout. */
-json_t *repairing_json(const struct repairing *repairing);
-void repairing_print(const struct repairing *repairing);
-/* What a person should know of how it ended, on stderr. */
-void repairing_tell(const struct repairing *repairing);
-/* All of that, as the arguments want it. */
-void repairing_show(const struct args *args, const struct repairing *repairing);
+/* Returns a short description of a repair's status. */
+const char *repair_run_describe(int status);
+/* Return the repair's counters as a JSON object, or print them as a table. */
+json_t *repair_run_json(const struct repair_run *run);
+void repair_run_print(const struct repair_run *run);
+/* Prints the repair's warnings and error on stderr. */
+void repair_run_report(const struct repair_run *run);
+/* Prints the counters in the format that the arguments select, and then the warnings and error. */
+void repair_run_show(const struct args *args, const struct repair_run *run);
 
-/* "--pace 20M" or "--pace none", of a repair: bytes a second as kho_repair_options has them. False:
- * neither, said to stderr. */
-bool take_pace(const struct args *args, uint64_t *ret_bytes_per_second);
-#define PACE_OPTION                                                                                \
+/* Parses --max-rate ("20M" or "unlimited") into the form of kho_repair_options.bytes_per_second.
+ * Returns false after printing an error. */
+bool parse_max_rate(const struct args *args, uint64_t *ret_bytes_per_second);
+#define MAX_RATE_OPTION                                                                            \
     {                                                                                              \
-        "pace", "SIZE",                                                                            \
-            "what may be copied a second, like 20M; none: as fast as it goes "                     \
-            "(default 64M, and less while nodes answer late)"                                      \
+        "max-rate", "SIZE",                                                                        \
+            "Bytes copied per second, or 'unlimited' (default: 64M). Unless it is unlimited, the " \
+            "rate is lowered while the nodes respond slowly."                                      \
     }
 
 #endif

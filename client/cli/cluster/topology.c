@@ -1,5 +1,5 @@
-/* members.c: see members.h. The map is decoded anew each time: what the client lends is gone with
- * the next call. Without a map there are no nodes. */
+/* topology.c: see topology.h. Each function decodes the map again, because the borrowed bytes are
+ * valid only until the next call. A client without a map counts as having no nodes. */
 #include "client/cli/cluster/topology.h"
 
 #include <netdb.h>
@@ -11,33 +11,33 @@
 
 #include "client/cli/util/print.h"
 
-static bool take_map(struct kho *client, struct kho_map *ret_map)
+static bool decode_map(struct kho *client, struct kho_map *ret_map)
 {
     const void *bytes;
     size_t len;
     return kho_map_export(client, &bytes, &len) == 0 && kho_map_decode(bytes, len, ret_map) == 0;
 }
 
-char *members_addresses(struct kho *client)
+char *topology_addresses(struct kho *client)
 {
     struct kho_map map;
     struct kho_map_node node;
-    uint32_t count = take_map(client, &map) ? map.node_count : 0;
-    size_t room = 1 + count * (sizeof node.address + sizeof "[]:65535,"), at = 0;
-    char *list = must(calloc(1, room));
+    uint32_t count = decode_map(client, &map) ? map.node_count : 0;
+    size_t size = 1 + count * (sizeof node.address + sizeof "[]:65535,"), at = 0;
+    char *list = must(calloc(1, size));
     for (uint32_t i = 0; i < count; i++) {
         kho_map_node(&map, i, &node);
         struct address_text text;
-        at += (size_t)snprintf(list + at, room - at, "%s%s", i > 0 ? "," : "",
+        at += (size_t)snprintf(list + at, size - at, "%s%s", i > 0 ? "," : "",
                                address_format(node.address, node.port, &text));
     }
     return list;
 }
 
-bool members_find(struct kho *client, const char *name, struct kho_map_node *ret_node)
+bool topology_find(struct kho *client, const char *name, struct kho_map_node *ret_node)
 {
     struct kho_map map;
-    uint32_t count = take_map(client, &map) ? map.node_count : 0;
+    uint32_t count = decode_map(client, &map) ? map.node_count : 0;
     for (uint32_t i = 0; i < count; i++) {
         kho_map_node(&map, i, ret_node);
         if (strcmp(ret_node->name, name) == 0)
@@ -46,19 +46,19 @@ bool members_find(struct kho *client, const char *name, struct kho_map_node *ret
     return false;
 }
 
-bool members_have(struct kho *client, const char *name)
+bool topology_has_node(struct kho *client, const char *name)
 {
     struct kho_map_node node;
-    return members_find(client, name, &node);
+    return topology_find(client, name, &node);
 }
 
-unsigned members_count(struct kho *client)
+unsigned topology_count(struct kho *client)
 {
     struct kho_map map;
-    return take_map(client, &map) ? map.node_count : 0;
+    return decode_map(client, &map) ? map.node_count : 0;
 }
 
-bool members_lost(const char *wanted, const char *before, const char *after)
+bool topology_lost_address(const char *wanted, const char *before, const char *after)
 {
     struct address address;
     for (struct address_list list = {.rest = wanted}; address_list_next(&list);)
@@ -68,12 +68,12 @@ bool members_lost(const char *wanted, const char *before, const char *after)
     return false;
 }
 
-void members_warn_addresses(struct kho *client)
+void topology_warn_addresses(struct kho *client)
 {
     struct kho_map map;
     struct kho_map_node node, other;
     struct address_text text;
-    uint32_t count = take_map(client, &map) ? map.node_count : 0;
+    uint32_t count = decode_map(client, &map) ? map.node_count : 0;
     bool routable = false;
     for (uint32_t i = 0; i < count; i++) {
         kho_map_node(&map, i, &node);
@@ -86,13 +86,13 @@ void members_warn_addresses(struct kho *client)
             problem = "is a loopback address, which other machines cannot reach";
         address_format(node.address, node.port, &text);
         if (problem != NULL)
-            say("warning: node %s: %s %s; change it with 'kho node move %s HOST:PORT'", node.name,
-                text.text, problem, node.name);
+            say("warning: node %s: %s %s; change it with 'kho node set-address %s HOST:PORT'",
+                node.name, text.text, problem, node.name);
         for (uint32_t k = 0; k < i; k++) {
             kho_map_node(&map, k, &other);
             if (address_equal(node.address, node.port, other.address, other.port))
                 say("warning: the map lists both node %s and node %s at %s; correct one of them "
-                    "with 'kho node move'",
+                    "with 'kho node set-address'",
                     other.name, node.name, text.text);
         }
     }
@@ -123,7 +123,7 @@ static bool all_on_loopback(const char *addresses)
     return true;
 }
 
-void members_warn_loopback_names(const char *entered, const char *all)
+void topology_warn_loopback_names(const char *entered, const char *all)
 {
     struct address address;
     for (struct address_list list = {.rest = entered}; address_list_next(&list);) {
@@ -134,16 +134,16 @@ void members_warn_loopback_names(const char *entered, const char *all)
             return;
         say("warning: %s resolves only to loopback on this machine, but other nodes are not on "
             "loopback; check that other machines reach the node under this name, or change it "
-            "with 'kho node move'",
+            "with 'kho node set-address'",
             address.host);
     }
 }
 
-unsigned members_zones(struct kho *client)
+unsigned topology_zones(struct kho *client)
 {
     struct kho_map map;
     struct kho_map_node node, other;
-    uint32_t count = take_map(client, &map) ? map.node_count : 0;
+    uint32_t count = decode_map(client, &map) ? map.node_count : 0;
     unsigned zones = 0;
     for (uint32_t i = 0; i < count; i++) {
         kho_map_node(&map, i, &node);
@@ -172,10 +172,10 @@ static bool shares_zone(const struct kho_map *map, uint32_t partition)
     return false;
 }
 
-unsigned members_sharing_zone(struct kho *client)
+unsigned topology_sharing_zone(struct kho *client)
 {
     struct kho_map map;
-    uint32_t partitions = take_map(client, &map) ? map.partitions : 0;
+    uint32_t partitions = decode_map(client, &map) ? map.partitions : 0;
     unsigned sharing = 0;
     for (uint32_t partition = 0; partition < partitions; partition++)
         sharing += shares_zone(&map, partition);

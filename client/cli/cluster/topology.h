@@ -1,29 +1,31 @@
-/* members.h: what the client's map says of the nodes together: where they are, and whether their
- * zones are enough. */
-#ifndef KHO_CLI_MEMBERS_H
-#define KHO_CLI_MEMBERS_H
+/* topology.h: queries on the nodes in the client's map: their addresses, and how their replicas are
+ * spread over zones. */
+#ifndef KHO_CLIENT_CLI_CLUSTER_TOPOLOGY_H
+#define KHO_CLIENT_CLI_CLUSTER_TOPOLOGY_H
 
 #include <stdbool.h>
 
 #include <kho/admin.h>
 
-/* "HOST:PORT,…" of all nodes of the map, for the caller to free. */
-char *members_addresses(struct kho *client);
-bool members_have(struct kho *client, const char *name);
+/* Returns the addresses of all nodes as "HOST:PORT,...", for the caller to free. */
+char *topology_addresses(struct kho *client);
+bool topology_has_node(struct kho *client, const char *name);
 /* Copies the map's entry of the node with this name. Returns false if there is none. */
-bool members_find(struct kho *client, const char *name, struct kho_map_node *ret_node);
+bool topology_find(struct kho *client, const char *name, struct kho_map_node *ret_node);
 /* Returns the number of nodes in the map. */
-unsigned members_count(struct kho *client);
-/* Is one of `wanted` among `before` and not among `after`? All are lists as above. */
-bool members_lost(const char *wanted, const char *before, const char *after);
+unsigned topology_count(struct kho *client);
+/* Returns true if an address in `wanted` is in `before` but not in `after`. All three are address
+ * lists. */
+bool topology_lost_address(const char *wanted, const char *before, const char *after);
 /* Prints a warning for each address in the map that cannot work from other machines. */
-void members_warn_addresses(struct kho *client);
+void topology_warn_addresses(struct kho *client);
 /* Prints a warning for each host name in the list `entered` that resolves only to loopback, unless
  * the whole list `all` is on loopback. It blocks while it resolves names. */
-void members_warn_loopback_names(const char *entered, const char *all);
-/* In how many zones the nodes stand that take records. */
-unsigned members_zones(struct kho *client);
-/* How many partitions have two replicas in one zone once the round under way has ended. */
-unsigned members_sharing_zone(struct kho *client);
+void topology_warn_loopback_names(const char *entered, const char *all);
+/* Returns the number of zones that have a node which is up or joining. */
+unsigned topology_zones(struct kho *client);
+/* Returns the number of partitions that will have two replicas in one zone after the current round
+ * of rebalancing. */
+unsigned topology_sharing_zone(struct kho *client);
 
 #endif

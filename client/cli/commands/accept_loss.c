@@ -1,12 +1,11 @@
-/* accept.c: see accept.h.
+/* accept_loss.c: see accept_loss.h.
  *
- * A repair comes first and mends what can be mended. What it tells as lost, or as not to be proven,
- * is shown: episodes node by node, partitions collection by collection (with --json one by one).
- * Then a person on a terminal is asked, elsewhere --yes has to stand on the line, and a second
- * repair goes on with what the replicas have left. What was accepted is printed, and kept by the
- * nodes' logs.
+ * A normal repair runs first. The command then shows what is or may be lost: the damage markers per
+ * node, and the affected partitions per collection (with --json, each partition). The admin
+ * confirms at the terminal or with --yes. A second repair then continues with the data that the
+ * replicas still have. The accepted loss is printed, and the nodes log it.
  *
- * Nothing is accepted while a node is out of reach: it may be the one that has what is missing. */
+ * No loss is accepted while a node is unreachable, because that node may have the missing data. */
 #include "client/cli/commands/accept_loss.h"
 
 #include <string.h>
@@ -17,9 +16,9 @@
 #include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 
-/* --- What is at stake ------------------------------------------------------------------------- */
+/* --- Showing the loss ------------------------------------------------------------------------- */
 
-struct episodes {
+struct damaged {
     struct table table;
     json_t *json;
     bool done;
@@ -28,39 +27,40 @@ struct episodes {
 static void on_status(struct kho *client, int status, const struct kho_node_status *nodes,
                       size_t count, void *arg)
 {
-    struct episodes *episodes = arg;
+    struct damaged *damaged = arg;
     struct small_text text;
     (void)client;
-    episodes->done = true;
+    damaged->done = true;
     for (size_t i = 0; status == 0 && i < count; i++) {
-        uint64_t open = node_number(&nodes[i], "episodes");
-        uint64_t partitions = node_number(&nodes[i], "episode_partitions");
+        uint64_t open = node_stat(&nodes[i], "damage_markers");
+        uint64_t partitions = node_stat(&nodes[i], "damaged_partitions");
         if (open == 0)
             continue;
-        table_add(&episodes->table, nodes[i].name);
-        table_add(&episodes->table, human_count(open, &text));
-        table_add(&episodes->table, human_count(partitions, &text));
-        json_array_append_new(episodes->json,
-                              json_pack("{s:s, s:I, s:I}", "node", nodes[i].name, "episodes",
+        table_add(&damaged->table, nodes[i].name);
+        table_add(&damaged->table, human_count(open, &text));
+        table_add(&damaged->table, human_count(partitions, &text));
+        json_array_append_new(damaged->json,
+                              json_pack("{s:s, s:I, s:I}", "node", nodes[i].name, "damage_markers",
                                         (json_int_t)open, "partitions", (json_int_t)partitions));
     }
 }
 
-/* Which nodes are damaged; a table where it isn't for programs. Their array. */
-static json_t *show_episodes(struct connection *connection, bool in_json)
+/* Returns a JSON array of the damaged nodes. Unless `in_json` is set, it also prints them as a
+ * table. */
+static json_t *show_damaged_nodes(struct connection *connection, bool in_json)
 {
-    static const char *const titles[] = {"DAMAGED NODE", ">EPISODES", ">PARTITIONS"};
-    struct episodes episodes = {.json = must(json_array())};
-    table_init(&episodes.table, titles, sizeof titles / sizeof titles[0]);
-    if (kho_status(connection->client, connection->deadline_ms, on_status, &episodes) == 0)
-        connection_wait(connection, &episodes.done);
+    static const char *const titles[] = {"DAMAGED NODE", ">DAMAGE MARKERS", ">PARTITIONS"};
+    struct damaged damaged = {.json = must(json_array())};
+    table_init(&damaged.table, titles, sizeof titles / sizeof titles[0]);
+    if (kho_status(connection->client, connection->deadline_ms, on_status, &damaged) == 0)
+        connection_wait(connection, &damaged.done);
     if (!in_json)
-        table_print(&episodes.table);
-    table_fini(&episodes.table);
-    return episodes.json;
+        table_print(&damaged.table);
+    table_fini(&damaged.table);
+    return damaged.json;
 }
 
-/* The sums of one collection's losses. */
+/* Adds a row with the totals of one collection's losses. */
 static void losses_row(struct table *table, const struct kho_repair_result *r,
                        const char *collection)
 {
@@ -92,7 +92,7 @@ static void losses_row(struct table *table, const struct kho_repair_result *r,
 static void show_losses(struct connection *connection, const struct kho_repair_result *r)
 {
     static const char *const titles[] = {"COLLECTION", ">PARTITIONS", ">RECORDS LEFT",
-                                         ">KNOWN AS LOST", "WRITTEN"};
+                                         ">RECORDS LOST", "WRITTEN"};
     struct kho_cluster_info info;
     struct table table;
     table_init(&table, titles, sizeof titles / sizeof titles[0]);
@@ -102,11 +102,12 @@ static void show_losses(struct connection *connection, const struct kho_repair_r
     putchar('\n');
     table_print(&table);
     table_fini(&table);
-    puts("\nIn these partitions so many replicas are damaged that records which were acknowledged "
-         "may be\n"
-         "gone, and nobody can say which. What is left stays and is copied to all replicas; where "
-         "the\n"
-         "newest value of a record is known as lost, the one before it is there again, or none.");
+    putchar('\n');
+    print_wrapped(stdout, 0, 0,
+                  "So many replicas of these partitions are damaged that acknowledged records may "
+                  "be lost, and kho cannot determine which. The remaining records are kept and "
+                  "copied to all replicas. A record whose newest value is known to be lost reverts "
+                  "to its previous value, or disappears if there is none.");
 }
 
 static json_t *losses_json(const struct kho_repair_result *r)
@@ -131,94 +132,98 @@ static json_t *losses_json(const struct kho_repair_result *r)
     return list;
 }
 
-/* --- The word --------------------------------------------------------------------------------- */
+/* --- Accepting the loss ----------------------------------------------------------------------- */
 
-/* With --json the list comes at the end, so nobody could have read it: it takes --yes. */
+/* Returns true if the admin confirms. With --json the losses are printed only at the end, so the
+ * admin cannot have read them, and --yes is required. */
 static bool accepts(const struct args *args)
 {
     char line[16] = "";
     if (args_flag(args, "yes"))
         return true;
     if (!isatty(STDIN_FILENO) || args_flag(args, "json")) {
-        say("nothing was accepted: --yes goes on with what is left");
+        say("nothing was accepted; add --yes to accept the loss and continue with the remaining "
+            "data");
         return false;
     }
     fflush(stdout);
-    fputs("Go on with what is left? It can't be undone. (yes, no) ", stderr);
+    fputs("Accept the loss? This cannot be undone. (yes/no) ", stderr);
     if (fgets(line, sizeof line, stdin) != NULL && strcmp(line, "yes\n") == 0)
         return true;
     say("nothing was accepted");
     return false;
 }
 
-static void tell_accepted(const struct repairing *repairing)
+static void report_accepted(const struct repair_run *run)
 {
-    const struct kho_repair_result *r = &repairing->result;
+    const struct kho_repair_result *r = &run->result;
     struct small_text closed, records;
-    say("accepted: %s damaged partitions, replica by replica, count as whole, and %s versions of "
-        "records were given up",
-        human_count(r->episodes_accepted, &closed), human_count(r->records_accepted, &records));
+    say("loss accepted: %s damage markers were cleared, and %s record versions were discarded",
+        human_count(r->markers_accepted, &closed), human_count(r->records_accepted, &records));
 }
 
-/* What the first repair left open. */
+/* Shows the losses that the first repair found, and accepts them if the admin confirms. Returns an
+ * exit code. */
 static int accept_losses(const struct args *args, struct connection *connection,
-                         const struct kho_repair_options *options, struct repairing *first)
+                         const struct kho_repair_options *options, struct repair_run *first)
 {
     struct kho_repair_options accepting = *options;
-    struct repairing second;
+    struct repair_run second;
     bool in_json = args_flag(args, "json");
-    json_t *losses = losses_json(&first->result), *nodes = show_episodes(connection, in_json);
+    json_t *losses = losses_json(&first->result), *nodes = show_damaged_nodes(connection, in_json);
     if (!in_json)
         show_losses(connection, &first->result);
     bool accepted = accepts(args);
     accepting.accept_loss = 1;
     if (accepted)
-        repairing_run(connection, &accepting, &second);
-    const struct repairing *last = accepted ? &second : first;
+        repair_run_wait(connection, &accepting, &second);
+    const struct repair_run *last = accepted ? &second : first;
     int status = last->status;
     if (in_json) {
-        json_t *json = repairing_json(last);
+        json_t *json = repair_run_json(last);
         json_object_set_new(json, "accepted", json_boolean(accepted));
         json_object_set(json, "losses", losses);
         json_object_set(json, "damaged_nodes", nodes);
-        print_json(json, true);
+        print_json_result(json, true);
     } else if (accepted) {
         putchar('\n');
-        repairing_print(last);
+        repair_run_print(last);
     }
     if (accepted) {
-        tell_accepted(last);
-        repairing_tell(last);
-        repairing_fini(&second);
+        report_accepted(last);
+        repair_run_report(last);
+        repair_run_fini(&second);
     }
     json_decref(losses);
     json_decref(nodes);
+    if (!accepted)
+        print_set_error(status, "the loss was not accepted");
     return exit_of(status);
 }
 
-int accept_run(const struct args *args, const struct kho_repair_options *options)
+int accept_loss_run(const struct args *args, const struct kho_repair_options *options)
 {
-    struct repairing repairing;
+    struct repair_run run;
     int code;
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
         return code;
     if (options->collection != NULL)
-        connection_seek(connection, options->collection);
-    repairing_run(connection, options, &repairing);
-    code = exit_of(repairing.status);
-    if (repairing.result.loss_count > 0 && repairing.result.nodes_unreached > 0) {
-        say("a node is out of reach, and may have what is missing: nothing can be accepted until "
-            "all "
-            "answer ('kho status'); one whose folder is lost is let in again with 'kho node "
-            "readmit'");
+        connection_find_collection(connection, options->collection);
+    repair_run_wait(connection, options, &run);
+    code = exit_of(run.status);
+    if (run.result.loss_count > 0 && run.result.nodes_unreached > 0) {
+        say_error(KHO_EUNAVAILABLE,
+                  "a node is unreachable and may have the missing data, so no loss can be accepted "
+                  "until all nodes respond (see 'kho status'); if its data directory is lost, "
+                  "reinitialise it and run 'kho node readmit'");
         code = EXIT_UNAVAILABLE;
-    } else if (repairing.result.loss_count > 0) {
-        code = accept_losses(args, connection, options, &repairing);
+    } else if (run.result.loss_count > 0) {
+        code = accept_losses(args, connection, options, &run);
     } else {
-        repairing_show(args, &repairing);
+        repair_run_show(args, &run);
     }
-    repairing_fini(&repairing);
+    repair_run_fini(&run);
     connection_close(connection);
     return code;
 }

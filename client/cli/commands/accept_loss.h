@@ -1,12 +1,13 @@
-/* accept.h: `kho repair --accept-loss`: an admin's word for what no repair can bring back. */
-#ifndef KHO_CLI_ACCEPT_H
-#define KHO_CLI_ACCEPT_H
+/* accept_loss.h: `kho repair --accept-loss`, with which an admin accepts the loss of data that no
+ * repair can restore. */
+#ifndef KHO_CLIENT_CLI_COMMANDS_ACCEPT_LOSS_H
+#define KHO_CLIENT_CLI_COMMANDS_ACCEPT_LOSS_H
 
 #include <kho/admin.h>
 
 #include "client/cli/util/args.h"
 
-/* Returns an exit code. */
-int accept_run(const struct args *args, const struct kho_repair_options *options);
+/* Runs the command and returns its exit code. */
+int accept_loss_run(const struct args *args, const struct kho_repair_options *options);
 
 #endif

@@ -1,8 +1,10 @@
-/* cmd_cluster.c: cluster init: makes a cluster of running nodes that have no map yet, and keeps a
- * copy of its first map in a file; cluster move: where its changes are decided.
+/* cluster.c: `cluster init` creates a cluster from running nodes that have no map yet, and saves a
+ * copy of its first map. `cluster set-authority` chooses the node, or etcd, that commits map
+ * changes.
  *
- * With --etcd a new cluster is made as any other and moved there right after: if that is
- * interrupted, it is a whole cluster, and `cluster move` goes on. */
+ * With --etcd, `cluster init` creates the cluster as usual and then moves the authority to etcd. If
+ * it is interrupted in between, the cluster works, and `cluster set-authority etcd` finishes the
+ * job. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,6 +16,7 @@
 #include "client/cli/cluster/etcd.h"
 #include "client/cli/cluster/topology.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/commands/node.h"
 #include "client/cli/util/print.h"
 
 /* Joins the arguments, each of which may be a list, into one list with commas. A valid address gets
@@ -41,15 +44,18 @@ static char *join(const struct args *args)
     return must(fclose(out) == 0 ? joined : NULL);
 }
 
-static int move_at(const struct args *args, const char *addresses, uint32_t deadline_ms)
+static int move_authority_to_etcd(const struct args *args, const char *addresses,
+                                  uint32_t deadline_ms)
 {
-    const struct kho_cluster_move to_etcd = {.struct_size = sizeof to_etcd};
+    const struct kho_set_authority to_etcd = {.struct_size = sizeof to_etcd};
     int status = 0;
     struct connection *connection = connection_open_at(args, addresses, NULL, deadline_ms, &status);
     if (connection != NULL)
-        status = etcd_move(connection, &to_etcd);
+        status = etcd_set_authority(connection, &to_etcd);
     else
-        say("the cluster is made, but can't be moved to etcd: %s", kho_strerror(status));
+        say_error(status,
+                  "the cluster was created, but etcd could not be made its map authority: %s",
+                  kho_strerror(status));
     connection_close(connection);
     return status;
 }
@@ -79,98 +85,141 @@ static int init_run(const struct args *args)
     bool kept = false;
     int rc = cluster_init_at(&plan, deadline_ms, map, &kept);
     if (rc == 0)
-        members_warn_loopback_names(addresses, addresses);
+        topology_warn_loopback_names(addresses, addresses);
     if (rc == 0 && args_text(args, "etcd") != NULL)
-        rc = move_at(args, addresses, deadline_ms);
+        rc = move_authority_to_etcd(args, addresses, deadline_ms);
     if (rc == 0 && args_flag(args, "json"))
-        print_json(json_pack("{s:s, s:s, s:s?}", "status", "ok", "addresses", addresses, "map",
-                             kept ? map : NULL),
-                   false);
+        print_json_result(
+            json_pack("{s:s, s:s?}", "addresses", addresses, "map", kept ? map : NULL), false);
     else if (rc == 0)
-        printf("the cluster is made%s%s\nexport KHO_CLUSTER=%s\n",
-               kept ? "; its first map is in " : "", kept ? map : "", addresses);
+        printf("cluster created%s%s\nexport KHO_CLUSTER=%s\n", kept ? "; its first map is in " : "",
+               kept ? map : "", addresses);
     free(addresses);
     return exit_of(rc);
 }
 
 static const struct option_spec init_options[] = {
-    {"names", "A,B,C", "the nodes' names (default a,b,c,…)"},
-    {"zones", "X,Y,Z", "the nodes' zones (default: each its own)"},
-    {"replicas", "R", "how many nodes hold each record (default 3, or all if fewer)"},
-    {"write-quorum", "W", "acknowledgements of a write (default: a majority)"},
-    {"read-quorum", "Q", "answers of a read (default: the fewest that overlap)"},
-    {"partitions", "P", "a power of two, fixed for ever (default 4096)"},
-    {"map", "FILE", "where a copy of the first map goes (default kho.map)"},
+    {"names", "A,B,C", "Node names, one per address (default: a,b,c,...)."},
+    {"zones", "X,Y,Z", "Zones, one per address (default: each node is in its own zone)."},
+    {"replicas", "R", "Nodes that hold each record (default: 3, or all nodes if there are fewer)."},
+    {"write-quorum", "W", "Replicas that must acknowledge a write (default: a majority)."},
+    {"read-quorum", "Q",
+     "Replicas that must respond to a read (default: the fewest that overlap with every write "
+     "quorum)."},
+    {"partitions", "P",
+     "Number of partitions: a power of two that cannot be changed later (default: 4096)."},
+    {"map", "FILE", "File for a copy of the first map (default: kho.map)."},
     {NULL, NULL, NULL},
 };
 
 const struct command command_cluster_init = {
     .words = "cluster init",
-    .arguments = "HOST:PORT…",
-    .summary = "make a cluster of running nodes that have no map yet",
-    .details =
-        "  The first node becomes the home of the map: later changes are decided there. A node\n"
-        "  that belongs to a cluster already is refused. With --etcd they are decided in etcd "
-        "from\n"
-        "  then on (see kho help cluster move).\n\n"
-        "  The default port is 7700. Clients must be able to use the addresses as they are given:\n"
-        "  use loopback addresses for all nodes or for none.",
+    .arguments = "HOST:PORT...",
+    .summary = "Create a cluster from running, empty nodes.",
+    .details = "The first node becomes the map authority, which commits later changes of the "
+               "cluster map. With --etcd, etcd becomes the authority instead; see 'kho help "
+               "cluster set-authority'. A node that already belongs to a cluster is refused.\n\n"
+               "The default port is 7700. Clients must be able to use the addresses as they are "
+               "given, so use loopback addresses for all nodes or for none.",
+    .examples = "kho cluster init 10.0.0.1 10.0.0.2 10.0.0.3\n"
+                "kho cluster init db1 db2 db3 --names a,b,c --zones rack1,rack2,rack3",
     .options = init_options,
     .words_min = 1,
     .words_max = -1,
     .run = init_run,
 };
 
-static int move_run(const struct args *args)
+/* Moves the map authority from etcd to `node`, or to etcd if `node` is NULL. Returns an exit code.
+ */
+static int set_authority_with_etcd(const struct args *args, struct connection *connection,
+                                   const char *node)
 {
-    const struct kho_cluster_move move = {.struct_size = sizeof move,
-                                          .home = args_text(args, "home"),
-                                          .force = args_flag(args, "force")};
-    int code;
+    const struct kho_set_authority move = {
+        .struct_size = sizeof move, .node = node, .force = args_flag(args, "force")};
     if (move.force)
-        say("--force: what etcd held until now must be lost for good; if it still decides for "
-            "anybody, the two can decide different maps, and their nodes refuse each other");
+        say("--force: the data of the previous etcd must be permanently lost; if any client still "
+            "uses it, the two authorities can commit different maps, and their nodes will reject "
+            "each other");
+    struct kho_cluster_info info = {0};
+    uint64_t epoch_before = kho_cluster(connection->client, &info) == 0 ? info.epoch : 0;
+    int rc = etcd_set_authority(connection, &move);
+    if (rc == 0)
+        rc = kho_cluster(connection->client, &info);
+    if (rc != 0)
+        return exit_of(rc);
+    if (info.epoch == epoch_before)
+        say_unchanged();
+    if (args_flag(args, "json"))
+        print_json_result(json_pack("{s:b, s:I, s:s, s:b}", "changed", info.epoch != epoch_before,
+                                    "epoch", (json_int_t)info.epoch, "authority",
+                                    info.in_etcd ? "etcd" : info.authority, "in_etcd",
+                                    info.in_etcd),
+                          false);
+    else
+        printf("%s%s is the map authority, epoch %llu\n", info.in_etcd ? "" : "node ",
+               info.in_etcd ? "etcd" : info.authority, (unsigned long long)info.epoch);
+    return EXIT_OK;
+}
+
+/* Returns true if making `node` the map authority involves etcd: either etcd is the authority, or
+ * the command may be the repetition of an interrupted move from etcd to that node. */
+static bool involves_etcd(const struct args *args, struct kho *client, const char *node)
+{
+    struct kho_cluster_info info;
+    const char *etcd = args_flag(args, "etcd") ? args_text(args, "etcd") : getenv("KHO_ETCD");
+    if (kho_cluster(client, &info) != 0)
+        return false;
+    return info.in_etcd || (etcd != NULL && *etcd != '\0' && !args_flag(args, "force") &&
+                            strcmp(info.authority, node) == 0);
+}
+
+static int set_authority_run(const struct args *args)
+{
+    bool to_etcd = strcmp(args->words[0], "etcd") == 0 && !args_flag(args, "node");
+    const char *node = to_etcd ? NULL : args->words[0];
+    int code;
+    if (args_flag(args, "lost") && !args_flag(args, "force"))
+        return say_error(CLI_EUSAGE, "--lost requires --force");
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
-    struct kho_cluster_info info = {0};
-    uint64_t epoch_before = kho_cluster(connection->client, &info) == 0 ? info.epoch : 0;
-    int rc = etcd_move(connection, &move);
-    if (rc == 0)
-        rc = kho_cluster(connection->client, &info);
-    if (rc == 0 && info.epoch == epoch_before)
-        say_unchanged();
-    if (rc == 0 && args_flag(args, "json"))
-        print_json(json_pack("{s:s, s:s, s:I}", "status", "ok", "decided_in",
-                             info.in_etcd ? "etcd" : "home", "epoch", (json_int_t)info.epoch),
-                   false);
-    else if (rc == 0)
-        printf("changes are decided %s%s (epoch %llu)\n", info.in_etcd ? "in etcd" : "at node ",
-               info.in_etcd ? "" : info.home, (unsigned long long)info.epoch);
+    if (!to_etcd && !involves_etcd(args, connection->client, node))
+        return node_hand_over_authority(args, connection);
+    if (args_flag(args, "lost"))
+        code = say_error(
+            CLI_EUSAGE,
+            "--lost applies only to a handover from one node to another, not to or from etcd");
+    else
+        code = set_authority_with_etcd(args, connection, node);
     connection_close(connection);
-    return rc == -ENOENT ? EXIT_NOT_FOUND : exit_of(rc);
+    return code;
 }
 
-static const struct option_spec move_options[] = {
-    {"home", "NODE", "back from etcd: this node decides from now on"},
-    {"force", NULL, "what etcd held is lost for good: the one named by --etcd takes its place"},
+static const struct option_spec set_authority_options[] = {
+    {"force", NULL, "Proceed without the current authority, which is permanently lost."},
+    {"lost", "NAME,...",
+     "With --force: all nodes that are permanently lost. This is needed if too few nodes are left "
+     "to commit the change."},
+    {"node", NULL, "Treat the argument as a node's name, even if it is 'etcd'."},
     {NULL, NULL, NULL},
 };
 
-const struct command command_cluster_move = {
-    .words = "cluster move",
-    .arguments = "",
-    .summary = "let etcd (--etcd URL,…) decide the changes of the map, or a node again",
-    .details =
-        "  Reads and writes never wait for etcd; while it is away only changes do. From then on "
-        "each\n"
-        "  command that changes the cluster wants --etcd or KHO_ETCD. Where a move was "
-        "interrupted,\n"
-        "  the same command goes on.\n\n"
-        "  --force must be true: where the other etcd still decides for somebody, the two could\n"
-        "  decide different maps, and their nodes would refuse each other.",
-    .options = move_options,
-    .words_min = 0,
-    .words_max = 0,
-    .run = move_run,
+const struct command command_cluster_set_authority = {
+    .words = "cluster set-authority",
+    .arguments = "NODE|etcd",
+    .summary = "Choose the node, or etcd, that commits map changes.",
+    .details = "The map authority commits every change of the cluster map. Reads and writes never "
+               "wait for it. While etcd is the authority, every command that changes the cluster "
+               "needs --etcd or KHO_ETCD. If this command is interrupted, run it again.\n\n"
+               "Use --force only if the current authority, or the data in etcd, is permanently "
+               "lost. An authority that still runs somewhere could commit a different map of the "
+               "same epoch, and the two sides would reject each other. If the authority is a node "
+               "that responds and is healthy, --force without --lost is ignored.",
+    .examples = "kho cluster set-authority b\n"
+                "kho cluster set-authority etcd --etcd http://10.0.0.9:2379\n"
+                "kho cluster set-authority b --force",
+    .options = set_authority_options,
+    .words_min = 1,
+    .words_max = 1,
+    .run = set_authority_run,
 };

@@ -1,8 +1,8 @@
-/* cmd_collection.c: collection create, set, drop and ls.
+/* collection.c: the commands `collection create`, `rename`, `drop` and `ls`.
  *
- * What says where records lie (their copies, the separator) can't be changed: records would be
- * looked for where they aren't. Another collection with the same records can take the name, and
- * that is what `set` is for. */
+ * The replica count and the separator of a collection determine where its records are stored, so
+ * they cannot be changed. Instead, the admin copies the records to a new collection, which then
+ * takes over the name with `rename --take-over`. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -23,7 +23,7 @@ static bool majority_responded(struct kho *client)
     for (size_t i = 0; i < peers.count; i++)
         failed += peers.errors[i].kind == KHO_PEER_NODE;
     free(peers.errors);
-    return 2 * failed < members_count(client);
+    return 2 * failed < topology_count(client);
 }
 
 static int create_run(const struct args *args)
@@ -53,23 +53,23 @@ static int create_run(const struct args *args)
         (connection->unconfirmed == 0 || majority_responded(connection->client)))
         rc = 0;
     else if (rc == KHO_ECOLLECTIONEXISTS)
-        rc = connection_verdict(connection, rc);
+        rc = connection_final_status(connection, rc);
     connection_close(connection);
     if (rc == -EINVAL && replicas > 0)
-        say("%s: --replicas %llu: the cluster's map names fewer nodes for each record; 'kho "
-            "status' "
-            "says how many",
+        say_error(
+            rc, "%s: --replicas %llu exceeds the cluster's replica count, which 'kho status' shows",
             name, (unsigned long long)replicas);
     else if (rc != 0)
-        say("%s: %s", name, kho_strerror(rc));
+        say_error(rc, "%s: %s", name, kho_strerror(rc));
     else if (args_flag(args, "json"))
-        print_json(json_pack("{s:s, s:s}", "collection", name, "status", "ok"), false);
+        print_json_result(json_pack("{s:s}", "collection", name), false);
     return exit_of(rc);
 }
 
-/* --- Set -------------------------------------------------------------------------------------- */
+/* --- Rename ----------------------------------------------------------------------------------- */
 
-static int set_name(struct connection *connection, const char *name, const char *to, bool take_over)
+static int rename_collection(struct connection *connection, const char *name, const char *to,
+                             bool take_over)
 {
     struct waited_status waited = {.done = false};
     int rc = kho_collection_rename(connection->client, name, to, take_over, connection->deadline_ms,
@@ -98,27 +98,15 @@ static bool was_taken_over(struct connection *connection, const char *name)
     return false;
 }
 
-static int set_run(const struct args *args)
+static int rename_run(const struct args *args)
 {
-    const char *name = args->words[0], *to = args_text(args, "name");
+    const char *name = args->words[0], *to = args->words[1];
     int code;
-    if (args_text(args, "replicas") != NULL || args_text(args, "separator") != NULL) {
-        say("%s: copies and separator say where its records lie, and stay as they are; make "
-            "another collection with them, stop who writes, bring it the records ('kho export %s "
-            "--format records' and 'kho import'), and 'kho collection set OTHER --name %s "
-            "--take-over'",
-            name, name, name);
-        return EXIT_USAGE;
-    }
-    if (to == NULL) {
-        say("%s: --name NEW says what shall change", name);
-        return EXIT_USAGE;
-    }
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
-    int rc = set_name(connection, name, to, args_flag(args, "take-over"));
-    rc = connection_verdict(connection, rc);
+    int rc = rename_collection(connection, name, to, args_flag(args, "take-over"));
+    rc = connection_final_status(connection, rc);
     bool renamed = rc == KHO_ENOCOLLECTION && connection_has_collection(connection, to) &&
                    (!args_flag(args, "take-over") || was_taken_over(connection, to));
     if (renamed)
@@ -130,58 +118,63 @@ static int set_run(const struct args *args)
     }
     connection_close(connection);
     if (rc == KHO_ENOCOLLECTION)
-        say("%s: the cluster has no such collection", name);
+        say_no_collection(name);
     else if (rc == KHO_ECOLLECTIONEXISTS)
-        say("%s: the cluster has a collection of that name; with --take-over that one is renamed",
-            to);
+        say_error(rc,
+                  "a collection named %s already exists; add --take-over to rename that one out of "
+                  "the way",
+                  to);
     else if (rc != 0)
-        say("%s: %s", rc == KHO_ECOLLECTIONNAME ? to : name, kho_strerror(rc));
+        say_error(rc, "%s: %s", rc == KHO_ECOLLECTIONNAME ? to : name, kho_strerror(rc));
     else if (args_flag(args, "json"))
-        print_json(json_pack("{s:s, s:s}", "collection", to, "status", "ok"), false);
+        print_json_result(json_pack("{s:s}", "collection", to), false);
     return exit_of(rc);
 }
 
 /* --- Drop ------------------------------------------------------------------------------------- */
 
-/* What goes with a collection, as the replicas in reach tell it. */
-struct weighed {
+/* The size of a collection that is about to be dropped, according to the reachable replicas. */
+struct collection_size {
     bool done;
     int status;
     uint64_t records, bytes;
 };
 
-static void weighed_cb(struct kho *client, int status, const struct kho_verify_result *results,
-                       size_t count, void *arg)
+static void size_cb(struct kho *client, int status, const struct kho_verify_result *results,
+                    size_t count, void *arg)
 {
-    struct weighed *weighed = arg;
+    struct collection_size *collection_size = arg;
     (void)client;
-    weighed->done = true;
-    weighed->status = status;
+    collection_size->done = true;
+    collection_size->status = status;
     for (size_t i = 0; i < count; i++) {
-        weighed->records += results[i].records;
-        weighed->bytes += results[i].bytes;
+        collection_size->records += results[i].records;
+        collection_size->bytes += results[i].bytes;
     }
 }
 
-/* Asks whoever sits there. Elsewhere --yes has to say it. */
-static bool confirmed(const struct args *args, const char *name, const struct weighed *weighed)
+/* Returns true if the user confirms at the terminal, or has given --yes. */
+static bool confirmed(const struct args *args, const char *name,
+                      const struct collection_size *collection_size)
 {
     struct small_text records, bytes;
-    char answer[8];
+    char reply[8];
     if (args_flag(args, "yes"))
         return true;
-    human_count(weighed->records, &records);
-    human_bytes(weighed->bytes, &bytes);
+    human_count(collection_size->records, &records);
+    human_bytes(collection_size->bytes, &bytes);
     if (!isatty(STDIN_FILENO)) {
-        say("%s has %s records, deleted ones included (%s), which would go for good; --yes drops "
-            "it",
+        say("%s has %s records including tombstones (%s), which would be permanently deleted; add "
+            "--yes to drop it",
             name, records.text, bytes.text);
         return false;
     }
-    fprintf(stderr,
-            "%s has %s records, deleted ones included (%s), which go for good. Drop it? [y/N] ",
+    fprintf(stderr, "%s has %s records including tombstones (%s).\nDrop it permanently? [y/N] ",
             name, records.text, bytes.text);
-    return fgets(answer, sizeof answer, stdin) != NULL && (*answer == 'y' || *answer == 'Y');
+    if (fgets(reply, sizeof reply, stdin) != NULL && (*reply == 'y' || *reply == 'Y'))
+        return true;
+    say("nothing was dropped");
+    return false;
 }
 
 static int drop(struct connection *connection, const char *name)
@@ -195,59 +188,64 @@ static int drop(struct connection *connection, const char *name)
     return waited.status;
 }
 
-static void print_dropped(const struct args *args, const char *name, const struct weighed *weighed)
+static void print_dropped(const struct args *args, const char *name,
+                          const struct collection_size *collection_size)
 {
     bool plan = args_flag(args, "plan");
     struct small_text records, bytes;
     if (args_flag(args, "json"))
-        print_json(json_pack("{s:s, s:s, s:I, s:I}", "collection", name, "status",
-                             plan ? "planned" : "ok", "records", (json_int_t)weighed->records,
-                             "bytes", (json_int_t)weighed->bytes),
-                   false);
+        print_json_result(json_pack("{s:s, s:b, s:I, s:I}", "collection", name, "planned", plan,
+                                    "records", (json_int_t)collection_size->records, "bytes",
+                                    (json_int_t)collection_size->bytes),
+                          false);
     else
-        printf("%s: %s records, deleted ones included (%s)\n", plan ? "would drop" : "dropped",
-               human_count(weighed->records, &records), human_bytes(weighed->bytes, &bytes));
+        printf("%s: %s records including tombstones (%s)\n", plan ? "would drop" : "dropped",
+               human_count(collection_size->records, &records),
+               human_bytes(collection_size->bytes, &bytes));
 }
 
 static int drop_run(const struct args *args)
 {
     const char *name = args->words[0];
-    struct weighed weighed = {.done = false};
+    struct collection_size collection_size = {.done = false};
     int code;
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
-    int rc = kho_verify(connection->client, name, connection->deadline_ms, weighed_cb, &weighed);
+    int rc =
+        kho_verify(connection->client, name, connection->deadline_ms, size_cb, &collection_size);
     if (rc == 0) {
-        connection_wait(connection, &weighed.done);
-        rc = weighed.status;
+        connection_wait(connection, &collection_size.done);
+        rc = collection_size.status;
     }
     bool plan = args_flag(args, "plan");
-    bool wanted = rc == 0 && (plan || confirmed(args, name, &weighed));
+    bool wanted = rc == 0 && (plan || confirmed(args, name, &collection_size));
     if (wanted && !plan)
         rc = drop(connection, name);
-    rc = connection_verdict(connection, rc);
+    rc = connection_final_status(connection, rc);
     connection_close(connection);
     if (rc == KHO_ENOCOLLECTION) {
-        if (!args_flag(args, "if-there")) {
+        if (!args_flag(args, "if-exists")) {
             say("collection '%s' is not in the cluster map", name);
             say_unchanged();
         }
         if (args_flag(args, "json"))
-            print_dropped(args, name, &weighed);
-        return EXIT_DONE;
+            print_dropped(args, name, &collection_size);
+        return EXIT_OK;
     }
     if (rc == KHO_EMAP)
-        say("%s: nodes hold different maps; 'kho repair' brings them together, then drop it", name);
+        say_error(rc,
+                  "%s: the nodes hold conflicting maps; run 'kho repair', and then drop it again",
+                  name);
     else if (rc != 0)
-        say("%s: %s", name, kho_strerror(rc));
+        say_error(rc, "%s: %s", name, kho_strerror(rc));
     if (rc != 0 || !wanted)
         return rc != 0 ? exit_of(rc) : EXIT_USAGE;
-    print_dropped(args, name, &weighed);
-    return EXIT_DONE;
+    print_dropped(args, name, &collection_size);
+    return EXIT_OK;
 }
 
-/* --- Ls --------------------------------------------------------------------------------------- */
+/* --- List ------------------------------------------------------------------------------------- */
 
 static json_t *collection_json(const struct kho_collection_info *info)
 {
@@ -281,7 +279,7 @@ static void print_collections(const struct kho_cluster_info *info, bool json)
         table_add(&table, one->separator < 0 ? "-" : key_escape(&byte, 1, &separator));
     }
     if (json)
-        print_json(list, true);
+        print_json_result(json_pack("{s:o}", "collections", list), true);
     else if (table.count > 0)
         table_print(&table);
     table_fini(&table);
@@ -298,66 +296,73 @@ static int collection_ls_run(const struct args *args)
     if (rc == 0)
         print_collections(&info, args_flag(args, "json"));
     else
-        say("%s", kho_strerror(rc));
+        say_error(rc, "%s", kho_strerror(rc));
     connection_close(connection);
     return exit_of(rc);
 }
 
 static const struct option_spec create_options[] = {
-    {"replicas", "R", "how many nodes hold each record (default: the cluster's)"},
-    {"separator", "BYTE", "records whose keys agree up to this byte live together"},
-    {"if-missing", NULL, "a collection of that name is no error"},
+    {"replicas", "R", "Nodes that hold each record (default: the cluster's replica count)."},
+    {"separator", "BYTE",
+     "Keys with the same prefix before this character, such as '/', share a partition."},
+    {"if-missing", NULL, "Succeed if the collection already exists."},
     {NULL, NULL, NULL},
 };
 
 const struct command command_collection_create = {
     .words = "collection create",
     .arguments = "NAME",
-    .summary = "make a collection",
-    .details = "  A name has 1 to 64 of the characters a-z 0-9 . _ -",
+    .summary = "Create a collection.",
+    .details = "A name has 1 to 64 of the characters a-z, 0-9, '.', '_' and '-'.",
+    .examples = "kho collection create notes\n"
+                "kho collection create orders --separator / --if-missing",
     .options = create_options,
     .words_min = 1,
     .words_max = 1,
     .run = create_run,
 };
-static const struct option_spec set_options[] = {
-    {"name", "NEW", "its name from now on"},
-    {"take-over", NULL, "if another has that name, it is called NEW.ID instead"},
-    {"replicas", "R", "can't be changed: says what to do"},
-    {"separator", "BYTE", "can't be changed: says what to do"},
+
+static const struct option_spec rename_options[] = {
+    {"take-over", NULL,
+     "If a collection named NEW exists, rename that one to NEW.ID, where ID is its id."},
     {NULL, NULL, NULL},
 };
 
-const struct command command_collection_set = {
-    .words = "collection set",
-    .arguments = "NAME --name NEW",
-    .summary = "give a collection another name",
+const struct command command_collection_rename = {
+    .words = "collection rename",
+    .arguments = "OLD NEW",
+    .summary = "Rename a collection.",
     .details =
-        "  The name changes hands in one step: services that read it find the old records "
-        "until\n"
-        "  then, and the new ones from then on; what they were just writing is refused or in\n"
-        "  doubt, and may be written again.",
-    .options = set_options,
-    .words_min = 1,
-    .words_max = 1,
-    .run = set_run,
+        "The rename is atomic: a service that reads NEW sees the old records before it and the new "
+        "ones after it. Writes in flight are rejected or end in doubt, and can be retried.\n\n"
+        "The replica count and the separator of a collection cannot be changed. Instead, create "
+        "another collection, stop the writers, copy the records with 'kho export --format records' "
+        "and 'kho import', and rename the copy with --take-over.",
+    .examples = "kho collection rename drafts notes\n"
+                "kho collection rename notes-v2 notes --take-over",
+    .options = rename_options,
+    .words_min = 2,
+    .words_max = 2,
+    .run = rename_run,
 };
 
 static const struct option_spec drop_options[] = {
-    {"plan", NULL, "only say what would go"},
-    {"yes", NULL, "don't ask; wanted where nobody sits at a terminal"},
-    {"if-there", NULL, "print no message if there is no such collection"},
+    {"plan", NULL, "Show what would be deleted, and change nothing."},
+    {"yes", NULL, "Do not ask for confirmation. Required if standard input is not a terminal."},
+    {"if-exists", NULL, "Print no message if the collection does not exist."},
     {NULL, NULL, NULL},
 };
 
 const struct command command_collection_drop = {
     .words = "collection drop",
     .arguments = "NAME",
-    .summary = "drop a collection with all its records, for good",
+    .summary = "Permanently delete a collection and its records.",
     .details =
-        "  Services that still use it are told that the cluster has no such collection. The\n"
-        "  nodes give the space back in the background; one that is away does so when it is\n"
-        "  back. Where it was interrupted, the same command goes on.",
+        "Services that still use the collection get the error ENOCOLLECTION. The nodes free its "
+        "space in the background; an unreachable node does so when it is back. If the command is "
+        "interrupted, run it again. It also succeeds if the collection does not exist.",
+    .examples = "kho collection drop drafts --plan\n"
+                "kho collection drop drafts --yes",
     .options = drop_options,
     .words_min = 1,
     .words_max = 1,
@@ -366,7 +371,8 @@ const struct command command_collection_drop = {
 const struct command command_collection_ls = {
     .words = "collection ls",
     .arguments = "",
-    .summary = "list the collections",
+    .summary = "List the collections.",
+    .examples = "kho collection ls",
     .words_min = 0,
     .words_max = 0,
     .run = collection_ls_run,

@@ -1,6 +1,6 @@
 /* commands.h: the descriptors of all commands, which main.c lists and dispatches to. */
-#ifndef KHO_CLI_COMMANDS_COMMANDS_H
-#define KHO_CLI_COMMANDS_COMMANDS_H
+#ifndef KHO_CLIENT_CLI_COMMANDS_COMMANDS_H
+#define KHO_CLIENT_CLI_COMMANDS_COMMANDS_H
 
 #include "client/cli/util/command.h"
 
@@ -15,24 +15,23 @@ extern const struct command command_export;
 extern const struct command command_collection_create;
 extern const struct command command_collection_drop;
 extern const struct command command_collection_ls;
-extern const struct command command_collection_set;
+extern const struct command command_collection_rename;
 extern const struct command command_status;
 extern const struct command command_verify;
 extern const struct command command_repair;
 extern const struct command command_cluster_init;
 extern const struct command command_cluster_map;
-extern const struct command command_cluster_move;
+extern const struct command command_cluster_rebalance;
+extern const struct command command_cluster_set_authority;
 extern const struct command command_node_readmit;
 extern const struct command command_node_add;
-extern const struct command command_node_balance;
 extern const struct command command_node_drain;
-extern const struct command command_node_home;
-extern const struct command command_node_move;
+extern const struct command command_node_set_address;
 extern const struct command command_node_remove;
 extern const struct command command_node_undrain;
 extern const struct command command_node_replace;
 extern const struct command command_node_reweight;
-extern const struct command command_node_zone;
+extern const struct command command_node_set_zone;
 extern const struct command command_local_up;
 extern const struct command command_local_down;
 extern const struct command command_local_status;

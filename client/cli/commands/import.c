@@ -1,4 +1,4 @@
-/* cmd_import.c: import: takes the records of a file or of standard input into a collection. */
+/* import.c: `kho import` stores the records of a file, or of standard input, in a collection. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -25,7 +25,7 @@ static const struct format *guess_format(const char *file)
 }
 
 /* Fills in the options that say how to parse the file. Returns false after printing an error. */
-static bool take_format_options(const struct args *args, struct import_options *options)
+static bool parse_format_options(const struct args *args, struct import_options *options)
 {
     static const char *const csv_options[] = {"delimiter", "header", "no-header", "no-quotes",
                                               "allow-ragged"};
@@ -54,7 +54,7 @@ static bool take_format_options(const struct args *args, struct import_options *
     }
     if (splitter->format == NULL) {
         if (name != NULL)
-            say("there is no format '%s'; --format takes one of %s", name, format_names());
+            say("unknown format '%s'; --format takes one of %s", name, format_names());
         return name == NULL;
     }
     if (splitter->format->no_fields != NULL && splitter->key_field != NULL) {
@@ -78,13 +78,13 @@ static int open_source(struct import_options *options)
     options->fd = strcmp(file, "-") == 0 ? STDIN_FILENO : open(file, O_RDONLY | O_CLOEXEC);
     if (options->splitter.format == NULL) {
         if (options->fd < 0 || isatty(options->fd) || !import_describe(options))
-            say("can't tell the format of '%s'; give --format, one of %s", file, format_names());
+            say("cannot guess the format of '%s'; give --format, one of %s", file, format_names());
         return EXIT_USAGE;
     }
     struct stat stat;
     if (options->fd < 0 || fstat(options->fd, &stat) != 0 || S_ISDIR(stat.st_mode)) {
-        say("can't read %s: %s", file,
-            strerror(options->fd >= 0 && S_ISDIR(stat.st_mode) ? EISDIR : errno));
+        int error = options->fd >= 0 && S_ISDIR(stat.st_mode) ? EISDIR : errno;
+        say_error(-error, "cannot read %s: %s", file, strerror(error));
         return EXIT_OTHER;
     }
     off_t here = lseek(options->fd, 0, SEEK_CUR);
@@ -137,8 +137,8 @@ static void print_layout(const struct csv_layout *layout)
         puts("no header");
     else
         printf("header: %s%s\n",
-               key_escape(layout->header,
-                          layout->header_len < SHOWN_MAX ? layout->header_len : SHOWN_MAX, &text),
+               bytes_escape(layout->header,
+                            layout->header_len < SHOWN_MAX ? layout->header_len : SHOWN_MAX, &text),
                layout->header_len > SHOWN_MAX ? "..." : "");
 }
 
@@ -188,7 +188,7 @@ static void print_result_json(const struct import_result *result, bool dry_run)
         json_object_set_new(json, "dry_run", json_true());
         json_object_set_new(json, "keys", keys);
     }
-    print_json(json, false);
+    print_json_result(json, false);
 }
 
 static void print_result(const struct args *args, const struct import_result *result)
@@ -206,7 +206,7 @@ static void print_result(const struct args *args, const struct import_result *re
         print_counts(&result->counts);
 }
 
-/* Returns an exit code. */
+/* Connects to the cluster, imports the file and prints the result. Returns an exit code. */
 static int import_into_cluster(const struct args *args, struct import_options *options,
                                struct import_result *ret_result)
 {
@@ -217,7 +217,9 @@ static int import_into_cluster(const struct args *args, struct import_options *o
         return code;
     options->create = connection_collection_id(connection, name) == 0;
     if (options->create && !args_flag(args, "create")) {
-        say("the cluster has no collection %s: add --create, or run 'kho collection create %s'",
+        say_error(
+            KHO_ENOCOLLECTION,
+            "the cluster has no collection %s: add --create, or run 'kho collection create %s'",
             name, name);
         code = exit_of(KHO_ENOCOLLECTION);
     } else {
@@ -234,7 +236,7 @@ static int import_command(const struct args *args)
     struct import_result result = {0};
     if (!args_number(args, "rate", 1, 1000000000, &options.rate) ||
         !args_number(args, "batch", 1, 65536, &options.batch) ||
-        !take_format_options(args, &options))
+        !parse_format_options(args, &options))
         return EXIT_USAGE;
     options.store_all = args_flag(args, "all");
     options.allow_duplicates = args_flag(args, "allow-duplicates");
@@ -252,41 +254,44 @@ static int import_command(const struct args *args)
 }
 
 static const struct option_spec import_options_table[] = {
-    {"format", "FORMAT", "one of the formats above; guessed from the file's name"},
-    {"key", "FIELD", "the field that is the key; in JSON also a path such as doc.code"},
-    {"dry-run", NULL, "check the whole file and show the first keys; write nothing"},
-    {"allow-duplicates", NULL, "accept repeated keys; the last record of each key is kept"},
-    {"encoding", "NAME", "for example WINDOWS-1252, or binary (default: UTF-8 or UTF-16)"},
-    {"delimiter", "CHAR", "csv: one character, tab, or none (default: detected)"},
-    {"header", NULL, "csv: the first row is the header, even if it looks like a record"},
-    {"no-header", NULL, "csv: the first row is a record, --key a column's number"},
-    {"no-quotes", NULL, "csv: a quote is an ordinary character"},
-    {"allow-ragged", NULL, "csv: accept rows with more columns than the first"},
-    {"create", NULL, "make the collection if it is missing"},
-    {"rate", "N", "at most N records a second"},
-    {"batch", "N", "records in a call (default 1000)"},
-    {"all", NULL, "store all records without asking first what is there"},
+    {"format", "FORMAT", "One of the formats above (default: guessed from the name of FILE)."},
+    {"key", "FIELD", "The field that holds the key. In JSON it may be a path such as doc.code."},
+    {"dry-run", NULL, "Check the whole file and show the first keys, but write nothing."},
+    {"allow-duplicates", NULL, "Accept repeated keys, and keep the last record of each."},
+    {"encoding", "NAME", "For example WINDOWS-1252, or binary (default: UTF-8 or UTF-16)."},
+    {"delimiter", "CHAR", "CSV: one character, tab or none (default: detected)."},
+    {"header", NULL, "CSV: the first row is the header, even if it looks like a record."},
+    {"no-header", NULL, "CSV: the first row is a record, and --key is a column number."},
+    {"no-quotes", NULL, "CSV: treat a quote as an ordinary character."},
+    {"allow-ragged", NULL, "CSV: accept rows with more columns than the first."},
+    {"create", NULL, "Create the collection if it does not exist."},
+    {"rate", "N", "Import at most N records per second."},
+    {"batch", "N", "Records per call (default: 1000)."},
+    {"all", NULL, "Store every record without checking whether the cluster already has it."},
     {NULL, NULL, NULL},
 };
 
 const struct command command_import = {
     .words = "import",
     .arguments = "COLLECTION FILE|-",
-    .summary = "store the records of a file; those already there are skipped",
+    .summary = "Store the records of a file in a collection.",
     .details =
-        "  The value of a record is its raw bytes, without the end of its last line. Formats, "
-        "with\n"
-        "  where the key comes from:\n"
-        "    deb822       Debian's control format, stanzas separated by empty lines; Package, or "
-        "--key\n"
-        "    json, jsonl  JSON lines or a top-level array; the member id, or --key\n"
-        "    csv, tsv     delimited text with a header row; the first column, or --key\n"
-        "    lines        plain lines; the file's name and the line's number, \"notes.txt:17\"\n"
-        "    records      whole records as export writes them (.kho); the keys are in the file\n"
-        "  The file may be compressed with gzip. Invalid records are reported and skipped, and of\n"
-        "  several records with one key only the last is kept. In both cases the exit code is 6.\n"
-        "  A second run skips what the cluster has with the same content hash, so it continues\n"
-        "  where the first one stopped. The import uses up to 48 bytes of memory per key.",
+        "A record's value is its raw bytes, without the final line break. The formats and their "
+        "keys are:\n"
+        "deb822\tDebian control stanzas, separated by empty lines. The key is the Package field, "
+        "or --key.\n"
+        "json, jsonl\tJSON lines or a top-level array. The key is the member id, or --key.\n"
+        "csv, tsv\tDelimited text with a header row. The key is the first column, or --key.\n"
+        "lines\tPlain lines. The key is the file name and the line number, such as notes.txt:17.\n"
+        "records\tKeys and values as 'kho export' writes them (.kho).\n\n"
+        "The file may be compressed with gzip. Invalid records are reported and skipped. If "
+        "several records have the same key, only the last is kept. In both cases the exit code is "
+        "6.\n\n"
+        "Records that the cluster already has with the same content hash are skipped, so a second "
+        "run resumes an interrupted one. The import uses up to 48 bytes of memory per key.",
+    .examples = "kho import people people.csv --key id --dry-run\n"
+                "kho import people people.csv --key id --create\n"
+                "kho import notes backup.kho",
     .options = import_options_table,
     .words_min = 2,
     .words_max = 2,

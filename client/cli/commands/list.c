@@ -1,7 +1,7 @@
-/* cmd_list.c: ls: the records of a collection, page by page, printed as they come.
+/* list.c: `kho ls` prints the records of a collection, page by page as they arrive.
  *
- * A record whose head can't be read is printed with the cause and makes the exit code; the listing
- * goes on behind it. */
+ * If a record's header cannot be read, the error is printed and determines the exit code. The
+ * listing continues with the next record. */
 #include <inttypes.h>
 
 #include "client/cli/cluster/connect.h"
@@ -43,7 +43,7 @@ static void page_cb(struct kho *client, int status, const struct kho_result *res
         listing->left--;
         listing->exit = exit_worse(listing->exit, exit_of(results[i].status));
         if (args_flag(listing->args, "json")) {
-            print_json(result_json(&results[i], false), false);
+            print_json_line(result_json(&results[i], false));
         } else if (results[i].status != 0) {
             struct key_text key;
             say("%s/%s: %s", listing->args->words[0],
@@ -61,7 +61,7 @@ static void page_cb(struct kho *client, int status, const struct kho_result *res
 static int ls_run(const struct args *args)
 {
     if (args->word_count == 0 && (args_text(args, "limit") != NULL || args_flag(args, "keys"))) {
-        say("--limit and --keys are for records: kho ls COLLECTION");
+        say("--limit and --keys need a collection: kho ls COLLECTION");
         return EXIT_USAGE;
     }
     if (args->word_count == 0)
@@ -73,7 +73,7 @@ static int ls_run(const struct args *args)
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
         return code;
-    connection_seek(connection, args->words[0]);
+    connection_find_collection(connection, args->words[0]);
     while (!listing.end) {
         listing.page_done = false;
         size_t limit = listing.left < PAGE ? (size_t)listing.left : PAGE;
@@ -88,7 +88,7 @@ static int ls_run(const struct args *args)
             break;
     }
     if (listing.status != 0) {
-        say("%s: %s", args->words[0], kho_strerror(listing.status));
+        say_error(listing.status, "%s: %s", args->words[0], kho_strerror(listing.status));
         listing.exit = exit_worse(listing.exit, exit_of(listing.status));
     }
     connection_close(connection);
@@ -96,18 +96,20 @@ static int ls_run(const struct args *args)
 }
 
 static const struct option_spec ls_options[] = {
-    {"keys", NULL, "print keys alone"},
-    {"limit", "N", "at most N records"},
+    {"keys", NULL, "Print only the keys."},
+    {"limit", "N", "List at most N records."},
     {NULL, NULL, NULL},
 };
 
 const struct command command_ls = {
     .words = "ls",
     .arguments = "[COLLECTION]",
-    .summary = "list the records of a collection (none named: the collections)",
-    .details =
-        "  Length, time and key of each, in the order of key hashes. A record acknowledged before\n"
-        "  the listing began and not deleted appears exactly once. With --json one object a line.",
+    .summary = "List the records of a collection, or the collections.",
+    .details = "Prints each record's length, write time and key, in the order of the key hashes. A "
+               "record that was acknowledged before the listing began, and is not deleted, appears "
+               "exactly once. With --json, each record is one object on its own line.",
+    .examples = "kho ls\n"
+                "kho ls notes --keys --limit 10",
     .options = ls_options,
     .words_min = 0,
     .words_max = 1,

@@ -1,8 +1,8 @@
-/* cmd_local.c: local up, down, status, stop, kill, start: a cluster of node processes on this
- * machine, for whoever tries kho.
+/* local.c: the commands `local up`, `down`, `status`, `stop`, `kill` and `start`. They manage a
+ * cluster of node processes on this machine, for trying kho out.
  *
- * `up` goes through what is missing and no more: the folder, the data folders, the processes, the
- * map; so it may be run again at any time, after a failure too. */
+ * `up` creates only what is missing: the directory, the data directories, the processes and the
+ * map. It can therefore be run again at any time, even after a failure. */
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
@@ -22,30 +22,31 @@
 enum { NODES_DEFAULT = 3, DEADLINE_MS = 10000, MEMORY_SHARD_MB = 256 };
 #define SEGMENT_SIZE_DEFAULT "32M"
 
-static const char *folder(const struct args *args)
+static const char *local_dir_option(const struct args *args)
 {
     const char *dir = args_text(args, "dir");
     return dir != NULL ? dir : LOCAL_DIR;
 }
 
-/* Loads the cluster. 0 or an exit code. */
+/* Loads the cluster. Returns 0 or an exit code. */
 static int load(const struct args *args, struct local *local)
 {
-    int rc = local_load(folder(args), local);
+    int rc = local_load(local_dir_option(args), local);
     if (rc == -ENOENT)
-        say("there is no local cluster in %s; 'kho local up' makes one", folder(args));
-    return rc == 0 ? 0 : rc == -ENOENT ? EXIT_NOT_FOUND : EXIT_OTHER;
+        say_error(CLI_ENOLOCAL, "there is no local cluster in %s; 'kho local up' creates one",
+                  local_dir_option(args));
+    return rc == 0 ? 0 : rc == -ENOENT ? EXIT_NO_TARGET : EXIT_OTHER;
 }
 
-static void addresses_of(const struct local *local, char *list, size_t room)
+static void addresses_of(const struct local *local, char *list, size_t size)
 {
     size_t at = 0;
     for (size_t i = 0; i < local->count; i++)
-        at += (size_t)snprintf(list + at, room - at, "%s127.0.0.1:%u", i > 0 ? "," : "",
+        at += (size_t)snprintf(list + at, size - at, "%s127.0.0.1:%u", i > 0 ? "," : "",
                                local->nodes[i].port);
 }
 
-/* All processes: the nodes, and etcd where there is one. */
+/* Lists all processes: the nodes, and etcd if there is one. Returns their number. */
 static size_t all_of(const struct local *local, const struct local_node *ret_all[])
 {
     for (size_t i = 0; i < local->count; i++)
@@ -78,15 +79,14 @@ static void print_local_json(const struct local *local)
     }
     char addresses[32 * LOCAL_NODES_MAX];
     addresses_of(local, addresses, sizeof addresses);
-    print_json(json_pack("{s:s, s:s, s:s, s:o}", "dir", local->dir, "cluster", addresses, "map",
-                         local_path(local, NULL, "map", path), "nodes", list),
-               true);
+    print_json_result(json_pack("{s:s, s:s, s:s, s:o}", "dir", local->dir, "cluster", addresses,
+                                "map", local_path(local, NULL, "map", path), "nodes", list),
+                      true);
 }
 
-static void print_local(const struct local *local)
+static void print_local(const struct local *local, const char *dir)
 {
     static const char *const titles[] = {"NODE", "STATE", ">PID", "ADDRESS", "DATA"};
-    char path[PATH_MAX];
     struct table table;
     table_init(&table, titles, sizeof titles / sizeof titles[0]);
     const struct local_node *all[LOCAL_NODES_MAX + 1];
@@ -101,7 +101,7 @@ static void print_local(const struct local *local)
         else
             table_add(&table, "-");
         table_addf(&table, "127.0.0.1:%u", node->port);
-        table_add(&table, local_path(local, node, "data", path));
+        table_addf(&table, "%s/%s/data", dir, node->name);
     }
     table_print(&table);
     table_fini(&table);
@@ -112,7 +112,7 @@ static void print_either(const struct args *args, const struct local *local)
     if (args_flag(args, "json"))
         print_local_json(local);
     else
-        print_local(local);
+        print_local(local, local_dir_option(args));
 }
 
 static int status_run(const struct args *args)
@@ -127,14 +127,16 @@ static int status_run(const struct args *args)
     for (size_t i = 0; i < count; i++)
         if (local_pid(&local, all[i], NULL) == 0)
             code = EXIT_UNAVAILABLE;
+    if (code != 0)
+        print_set_error(KHO_EUNAVAILABLE, "a node is not running; 'kho local up' starts it");
     local_fini(&local);
     return code;
 }
 
 /* --- Up and start ----------------------------------------------------------------------------- */
 
-/* The options of a cluster that is made now. 0 or an exit code. */
-static int make_folder(const struct args *args, struct local *local)
+/* Creates the directory of a new cluster and saves its options. Returns 0 or an exit code. */
+static int create_directory(const struct args *args, struct local *local)
 {
     uint64_t nodes = NODES_DEFAULT, shards = 1, size = 0;
     const char *memory = args_text(args, "memory");
@@ -143,7 +145,7 @@ static int make_folder(const struct args *args, struct local *local)
         !args_number(args, "shards", 1, LOCAL_SHARDS_MAX, &shards) ||
         !args_size(args, "memory", &size) || !args_size(args, "segment-size", &size))
         return EXIT_USAGE;
-    int rc = local_create(folder(args), nodes, local);
+    int rc = local_create(local_dir_option(args), nodes, local);
     if (rc != 0)
         return EXIT_OTHER;
     local->shards = (unsigned)shards;
@@ -156,28 +158,29 @@ static int make_folder(const struct args *args, struct local *local)
     return local_save(local) == 0 ? 0 : EXIT_OTHER;
 }
 
-/* What is fixed when the folders are made can't be asked for later. 0 or an exit code. */
-static int check_folder(const struct args *args, const struct local *local)
+/* Rejects options that contradict the fixed settings of an existing cluster. Returns 0 or an exit
+ * code. */
+static int check_directory(const struct args *args, const struct local *local)
 {
     uint64_t shards = local->shards, nodes = local->count;
     if (!args_number(args, "shards", 1, LOCAL_SHARDS_MAX, &shards) ||
         !args_number(args, "nodes", 1, LOCAL_NODES_MAX, &nodes))
         return EXIT_USAGE;
     if (nodes != local->count) {
-        say("the cluster in %s was made with %zu node%s: leave --nodes out, or name a new folder "
-            "with --dir",
-            folder(args), local->count, local->count == 1 ? "" : "s");
+        say("the cluster in %s was created with %zu node%s; omit --nodes, or choose a new "
+            "directory with --dir",
+            local_dir_option(args), local->count, local->count == 1 ? "" : "s");
         return EXIT_USAGE;
     }
     if (shards == local->shards)
         return 0;
-    say("the nodes in %s were made with %u shard%s each, which is fixed: leave --shards out, or "
-        "name a new folder with --dir",
-        folder(args), local->shards, local->shards == 1 ? "" : "s");
+    say("the nodes in %s were created with %u shard%s each, which cannot be changed; omit "
+        "--shards, or choose a new directory with --dir",
+        local_dir_option(args), local->shards, local->shards == 1 ? "" : "s");
     return EXIT_USAGE;
 }
 
-/* Gives the nodes their map, once. 0 or an exit code. */
+/* Gives the nodes their first map, unless that was done before. Returns 0 or an exit code. */
 static int make_cluster(const struct local *local)
 {
     char map[PATH_MAX], addresses[32 * LOCAL_NODES_MAX];
@@ -189,8 +192,8 @@ static int make_cluster(const struct local *local)
     return exit_of(cluster_init_at(&plan, DEADLINE_MS, map, &kept));
 }
 
-/* Brings the map to nodes that slept through a change of it. That a node is away is no failure
- * here. */
+/* Sends the map to nodes that missed a change while they were stopped. An unreachable node is not
+ * an error here. */
 static void push_map(const struct local *local)
 {
     char addresses[32 * LOCAL_NODES_MAX];
@@ -200,21 +203,21 @@ static void push_map(const struct local *local)
     struct connection *connection =
         connection_open_at(NULL, addresses, local->dir, DEADLINE_MS, &status);
     if (connection == NULL) {
-        say("the nodes run, but their map can't be brought up to date: %s", kho_strerror(status));
+        say("the nodes are running, but their map cannot be updated: %s", kho_strerror(status));
         return;
     }
     if (kho_map_push(connection->client, connection->deadline_ms, waited_status_cb, &waited) == 0)
         connection_wait(connection, &waited.done);
     if (waited.status != 0 && waited.status != KHO_EUNAVAILABLE)
-        say("the nodes run, but their map can't be brought up to date: %s",
+        say("the nodes are running, but their map cannot be updated: %s",
             kho_strerror(waited.status));
     connection_close(connection);
 }
 
-/* Has the folder's etcd decide, unless it does. 0 or an exit code. */
+/* Makes the cluster's etcd, if it has one, the map authority. Returns 0 or an exit code. */
 static int move_to_etcd(const struct local *local)
 {
-    const struct kho_cluster_move to_etcd = {.struct_size = sizeof to_etcd};
+    const struct kho_set_authority to_etcd = {.struct_size = sizeof to_etcd};
     char addresses[32 * LOCAL_NODES_MAX];
     int status = 0;
     if (local->etcd.port == 0)
@@ -223,9 +226,10 @@ static int move_to_etcd(const struct local *local)
     struct connection *connection =
         connection_open_at(NULL, addresses, local->dir, DEADLINE_MS, &status);
     if (connection == NULL)
-        say("the nodes run, but can't be asked to move to etcd: %s", kho_strerror(status));
+        say_error(status, "the nodes are running, but etcd cannot be made their map authority: %s",
+                  kho_strerror(status));
     else
-        status = etcd_move(connection, &to_etcd);
+        status = etcd_set_authority(connection, &to_etcd);
     connection_close(connection);
     return exit_of(status);
 }
@@ -234,9 +238,9 @@ static int up_run(const struct args *args)
 {
     struct local local;
     char map[PATH_MAX];
-    int rc = local_load(folder(args), &local);
-    int code = rc == 0         ? check_folder(args, &local)
-               : rc == -ENOENT ? make_folder(args, &local)
+    int rc = local_load(local_dir_option(args), &local);
+    int code = rc == 0         ? check_directory(args, &local)
+               : rc == -ENOENT ? create_directory(args, &local)
                                : EXIT_OTHER;
     if (code != 0)
         return code;
@@ -262,7 +266,7 @@ static int up_run(const struct args *args)
     return code;
 }
 
-/* The node of the first word. 0 or an exit code. */
+/* Loads the cluster and finds the node that the first argument names. Returns 0 or an exit code. */
 static int load_node(const struct args *args, struct local *local, const struct local_node **node)
 {
     int code = load(args, local);
@@ -271,10 +275,11 @@ static int load_node(const struct args *args, struct local *local, const struct 
     *node = local_find(local, args->words[0]);
     if (*node != NULL)
         return 0;
-    say("the local cluster in %s has no node '%s'; 'kho local status' shows them", folder(args),
-        args->words[0]);
+    say_error(CLI_ENONODE,
+              "the local cluster in %s has no node '%s'; 'kho local status' lists the nodes",
+              local_dir_option(args), args->words[0]);
     local_fini(local);
-    return EXIT_NOT_FOUND;
+    return EXIT_NO_TARGET;
 }
 
 static int start_run(const struct args *args)
@@ -305,7 +310,7 @@ static int signal_run(const struct args *args, int signal_number)
         return code;
     int rc = local_signal(&local, node, signal_number);
     if (rc == -ESRCH)
-        say("node %s isn't running", node->name);
+        say("node %s is not running", node->name);
     else if (rc != 0)
         code = EXIT_OTHER;
     if (code == 0 && args_flag(args, "json"))
@@ -332,7 +337,7 @@ static int remove_one(const char *path, const struct stat *stat, int flag, struc
     return remove(path) == 0 || errno == ENOENT ? 0 : -1;
 }
 
-/* Removes what a local cluster put into its folder, and the folder if nothing else is in it. */
+/* Removes the files of a local cluster, and its directory if nothing else is in it. */
 static int destroy(const struct local *local)
 {
     static const char *const files[] = {"map", "map.part", "cluster", "cluster.part"};
@@ -342,22 +347,24 @@ static int destroy(const struct local *local)
     for (size_t i = 0; i < count; i++)
         if (nftw(local_path(local, all[i], "", path), remove_one, 16, FTW_DEPTH | FTW_PHYS) != 0 &&
             errno != ENOENT) {
-            say("can't remove %s: %s", path, strerror(errno));
+            say_error(-errno, "cannot remove %s: %s", path, strerror(errno));
             return EXIT_OTHER;
         }
     for (size_t i = 0; i < sizeof files / sizeof files[0]; i++)
         unlink(local_path(local, NULL, files[i], path));
     if (rmdir(local->dir) != 0)
-        say("%s stays: %s", local->dir, strerror(errno));
+        say("the directory %s was not removed: %s", local->dir, strerror(errno));
     return 0;
 }
 
 static int down_run(const struct args *args)
 {
     struct local local;
-    int rc = local_load(folder(args), &local), code = 0;
+    int rc = local_load(local_dir_option(args), &local), code = 0;
+    if (args_flag(args, "json"))
+        print_json_result(json_object(), false);
     if (rc == -ENOENT)
-        return 0; /* down it is */
+        return 0;
     if (rc != 0)
         return EXIT_OTHER;
     const struct local_node *all[LOCAL_NODES_MAX + 1];
@@ -374,50 +381,56 @@ static int down_run(const struct args *args)
 }
 
 static const struct option_spec up_options[] = {
-    {"nodes", "N", "how many nodes, 1 to 9 (default 3); of a new cluster"},
-    {"shards", "N",
-     "of each node, 1 to 16 (default 1): threads that share its records; of a new cluster"},
+    {"nodes", "N", "Number of nodes in a new cluster, 1 to 9 (default: 3)."},
+    {"shards", "N", "Shards (threads) per node in a new cluster, 1 to 16 (default: 1)."},
     {"memory", "SIZE",
-     "the bound on each node's memory (default 256M, and 256M a shard); of a new cluster"},
-    {"segment-size", "SIZE", "of each node's log, 32M to 256M (default 32M); of a new cluster"},
-    {"etcd", NULL, "start etcd as well (Debian: etcd-server), and decide the changes there"},
+     "Memory limit per node in a new cluster (default: 256M plus 256M per shard)."},
+    {"segment-size", "SIZE",
+     "Size of the log segments in a new cluster, 32M to 256M (default: 32M)."},
+    {"etcd", NULL, "Also start etcd (Debian package: etcd-server), and make it the map authority."},
     {NULL, NULL, NULL},
 };
 static const struct option_spec down_options[] = {
-    {"destroy", NULL, "remove the nodes' data, too"},
+    {"destroy", NULL, "Also delete the nodes' data."},
     {NULL, NULL, NULL},
 };
 
 const struct command command_local_up = {
     .words = "local up",
     .arguments = "",
-    .summary = "start a cluster of three nodes on this machine, or what of it is stopped",
-    .details =
-        "  Nodes a, b, c on free ports of 127.0.0.1 (from 7701 on; a folder of another name gets\n"
-        "  others), their data, logs and process numbers in ./kho-local (--dir). All other\n"
-        "  commands use it when no cluster is named.",
+    .summary = "Create or restart a cluster on this machine.",
+    .details = "Starts the nodes a, b and c on free ports of 127.0.0.1. The ports start at 7701, "
+               "or elsewhere if the directory has a non-default name. Data, logs and process ids "
+               "are kept in ./kho-local, or in --dir. All other commands use this cluster if no "
+               "other is given. Nodes that are already running are left alone.",
+    .examples = "kho local up\n"
+                "kho local up --nodes 5 --dir /tmp/five",
     .options = up_options,
     .run = up_run,
 };
 const struct command command_local_down = {
     .words = "local down",
     .arguments = "",
-    .summary = "stop the local cluster",
-    .details = "  The data stays for the next 'kho local up', unless --destroy is given.",
+    .summary = "Stop the local cluster.",
+    .details = "The data is kept for the next 'kho local up', unless --destroy is given.",
+    .examples = "kho local down\n"
+                "kho local down --destroy",
     .options = down_options,
     .run = down_run,
 };
 const struct command command_local_status = {
     .words = "local status",
     .arguments = "",
-    .summary = "the processes of the local cluster",
-    .details = "  Exit code 3 if a node isn't running.",
+    .summary = "Show the processes of the local cluster.",
+    .details = "The exit code is 3 if a node is not running.",
+    .examples = "kho local status",
     .run = status_run,
 };
 const struct command command_local_stop = {
     .words = "local stop",
     .arguments = "NODE",
-    .summary = "stop one node (SIGTERM) and wait for its end",
+    .summary = "Stop one node (SIGTERM) and wait until it exits.",
+    .examples = "kho local stop b",
     .words_min = 1,
     .words_max = 1,
     .run = stop_run,
@@ -425,7 +438,8 @@ const struct command command_local_stop = {
 const struct command command_local_kill = {
     .words = "local kill",
     .arguments = "NODE",
-    .summary = "kill one node (SIGKILL), as a crash would",
+    .summary = "Kill one node (SIGKILL) to simulate a crash.",
+    .examples = "kho local kill b",
     .words_min = 1,
     .words_max = 1,
     .run = kill_run,
@@ -433,7 +447,8 @@ const struct command command_local_kill = {
 const struct command command_local_start = {
     .words = "local start",
     .arguments = "NODE",
-    .summary = "start one node and bring it the map",
+    .summary = "Start one node and send it the current map.",
+    .examples = "kho local start b",
     .words_min = 1,
     .words_max = 1,
     .run = start_run,

@@ -1,8 +1,7 @@
-/* cmd_map.c: cluster map: the map in words, of the cluster or of a file that was kept; and a copy
- * of it as a file.
+/* map.c: `kho cluster map` shows the map of the cluster or of a saved file, or saves a copy.
  *
- * A file is looked at and never put in force: the nodes keep the map themselves, and an older one
- * would undo what was decided after it. */
+ * A saved map can be inspected but never installed. The nodes store the map themselves, and an
+ * older one would undo the changes that were committed after it. */
 #include <errno.h>
 #include <string.h>
 
@@ -29,8 +28,8 @@ static bool is_replica(const struct kho_map_partition *partition, uint32_t node)
     return false;
 }
 
-/* Partitions that a node is a replica of, once the layout stands alone. */
-static uint32_t holds(const struct kho_map *map, uint32_t node)
+/* Returns the number of partitions that a node holds once rebalancing has finished. */
+static uint32_t partitions_held(const struct kho_map *map, uint32_t node)
 {
     uint32_t count = 0;
     for (uint32_t p = 0; p < map->partitions; p++) {
@@ -41,10 +40,10 @@ static uint32_t holds(const struct kho_map *map, uint32_t node)
     return count;
 }
 
-static const char *decider(const struct kho_map *map, struct kho_map_node *ret_home)
+static const char *authority_name(const struct kho_map *map, struct kho_map_node *ret_node)
 {
-    kho_map_node(map, map->authority, ret_home);
-    return map->in_etcd ? "etcd" : ret_home->name;
+    kho_map_node(map, map->authority, ret_node);
+    return map->in_etcd ? "etcd" : ret_node->name;
 }
 
 static const char *separator_text(int separator, struct key_text *text)
@@ -53,7 +52,7 @@ static const char *separator_text(int separator, struct key_text *text)
     return separator < 0 ? "-" : key_escape(&byte, 1, text);
 }
 
-/* --- In words --------------------------------------------------------------------------------- */
+/* --- As text ---------------------------------------------------------------------------------- */
 
 static void print_nodes(const struct kho_map *map)
 {
@@ -72,7 +71,7 @@ static void print_nodes(const struct kho_map *map)
         table_addf(&table, "%u", node.shards);
         table_add(&table, states[node.state]);
         table_addf(&table, "%llu", (unsigned long long)node.since);
-        table_add(&table, human_count(holds(map, i), &text));
+        table_add(&table, human_count(partitions_held(map, i), &text));
     }
     table_print(&table);
     table_fini(&table);
@@ -104,19 +103,18 @@ static void print_map(const struct kho_map *map)
 {
     const struct kho_version changed = {.counter = map->changed_ms << 20};
     char cluster[33];
-    struct kho_map_node home;
+    struct kho_map_node authority;
     struct small_text time, partitions;
     hex_encode(map->cluster, sizeof map->cluster, cluster);
-    printf("cluster %s  changes are decided %s%s\n", cluster, map->in_etcd ? "in " : "at node ",
-           decider(map, &home));
-    printf("epoch %llu of %s  partitions %s  replicas %u (write %u, read %u)\n\n",
+    printf("cluster %s  map authority %s\n", cluster, authority_name(map, &authority));
+    printf("epoch %llu of %s\npartitions %s  replicas %u (write %u, read %u)\n\n",
            (unsigned long long)map->epoch, version_time(changed, &time),
            human_count(map->partitions, &partitions), map->replicas, map->write_quorum,
            map->read_quorum);
     print_nodes(map);
     print_collections(map);
     if (map->partitions_rebalancing > 0)
-        printf("\n%s partitions have their old replicas, too, until the new ones have everything\n",
+        printf("\n%s partitions are rebalancing, and still have their previous replicas too\n",
                human_count(map->partitions_rebalancing, &partitions));
 }
 
@@ -131,12 +129,13 @@ static json_t *nodes_json(const struct kho_map *map)
         kho_map_node(map, i, &node);
         hex_encode(node.incarnation, sizeof node.incarnation, incarnation);
         json_array_append_new(
-            list, must(json_pack(
-                      "{s:s, s:s, s:s, s:i, s:s, s:I, s:i, s:s, s:I, s:I, s:I}", "name", node.name,
-                      "incarnation", incarnation, "address", node.address, "port", node.port,
-                      "zone", node.zone, "weight", (json_int_t)node.weight, "shards", node.shards,
-                      "state", states[node.state], "since", (json_int_t)node.since, "readmitted",
-                      (json_int_t)node.readmitted, "partitions", (json_int_t)holds(map, i))));
+            list,
+            must(json_pack("{s:s, s:s, s:s, s:i, s:s, s:I, s:i, s:s, s:I, s:I, s:I}", "name",
+                           node.name, "incarnation", incarnation, "address", node.address, "port",
+                           node.port, "zone", node.zone, "weight", (json_int_t)node.weight,
+                           "shards", node.shards, "state", states[node.state], "since",
+                           (json_int_t)node.since, "readmitted", (json_int_t)node.readmitted,
+                           "partitions", (json_int_t)partitions_held(map, i))));
     }
     return list;
 }
@@ -158,8 +157,8 @@ static json_t *collections_json(const struct kho_map *map)
     return list;
 }
 
-/* For each partition the places of its replicas in the list of nodes, those of the previous layout
- * behind them while it changes. */
+/* Returns each partition's replicas as indexes into the list of nodes. During rebalancing, the
+ * replicas of the previous placement follow those of the new one. */
 static json_t *table_json(const struct kho_map *map)
 {
     json_t *list = must(json_array());
@@ -180,16 +179,15 @@ static json_t *table_json(const struct kho_map *map)
 static json_t *map_json(const struct kho_map *map)
 {
     char cluster[33];
-    struct kho_map_node home;
+    struct kho_map_node authority;
     hex_encode(map->cluster, sizeof map->cluster, cluster);
-    kho_map_node(map, map->authority, &home);
-    return must(json_pack("{s:s, s:I, s:I, s:s, s:s, s:i, s:i, s:i, s:I, s:o, s:o, s:o}", "cluster",
-                          cluster, "epoch", (json_int_t)map->epoch, "changed_ms",
-                          (json_int_t)map->changed_ms, "home", home.name, "decided_in",
-                          map->in_etcd ? "etcd" : "home", "replicas", map->replicas, "write_quorum",
-                          map->write_quorum, "read_quorum", map->read_quorum, "partitions_moving",
-                          (json_int_t)map->partitions_rebalancing, "nodes", nodes_json(map),
-                          "collections", collections_json(map), "partitions", table_json(map)));
+    return must(json_pack(
+        "{s:s, s:I, s:I, s:s, s:b, s:i, s:i, s:i, s:I, s:o, s:o, s:o}", "cluster", cluster, "epoch",
+        (json_int_t)map->epoch, "changed_ms", (json_int_t)map->changed_ms, "authority",
+        authority_name(map, &authority), "in_etcd", map->in_etcd, "replicas", map->replicas,
+        "write_quorum", map->write_quorum, "read_quorum", map->read_quorum,
+        "partitions_rebalancing", (json_int_t)map->partitions_rebalancing, "nodes", nodes_json(map),
+        "collections", collections_json(map), "partitions", table_json(map)));
 }
 
 /* --- The command ------------------------------------------------------------------------------ */
@@ -201,7 +199,7 @@ static int show(const struct args *args, const void *bytes, size_t len)
     if (rc != 0)
         return rc;
     if (args_flag(args, "json"))
-        print_json(map_json(&map), false);
+        print_json_result(map_json(&map), false);
     else
         print_map(&map);
     return 0;
@@ -216,19 +214,20 @@ static int show_file(const struct args *args, const char *name)
     if (file != NULL)
         fclose(file);
     if (rc != 0)
-        say("%s: %s", name, rc == KHO_EMALFORMED ? "this is no kho map" : kho_strerror(rc));
-    return rc == 0 ? EXIT_DONE : EXIT_OTHER;
+        say_error(rc, "%s: %s", name,
+                  rc == KHO_EMALFORMED ? "not a kho map file" : kho_strerror(rc));
+    return rc == 0 ? EXIT_OK : EXIT_OTHER;
 }
 
-static int keep(const struct args *args, const char *copy, const void *bytes, size_t len)
+static int save_map(const struct args *args, const char *copy, const void *bytes, size_t len)
 {
-    int rc = whole_write(copy, bytes, len);
+    int rc = atomic_file_write(copy, bytes, len);
     if (rc != 0)
-        say("%s: %s", copy, kho_strerror(rc));
+        say_error(rc, "%s: %s", copy, kho_strerror(rc));
     else if (args_flag(args, "json"))
-        print_json(json_pack("{s:s, s:s}", "status", "ok", "map", copy), false);
+        print_json_result(json_pack("{s:s}", "map", copy), false);
     else
-        printf("a copy of the map is in %s\n", copy);
+        printf("map saved to %s\n", copy);
     return exit_of(rc);
 }
 
@@ -239,7 +238,9 @@ static int map_run(const struct args *args)
     size_t len;
     int code;
     if (args->word_count > 0 && copy != NULL) {
-        say("--export is for the cluster's map; %s is a file already", args->words[0]);
+        say("--export saves the map of a running cluster, so it cannot be combined with the file "
+            "%s",
+            args->words[0]);
         return EXIT_USAGE;
     }
     if (args->word_count > 0)
@@ -251,28 +252,30 @@ static int map_run(const struct args *args)
     if (rc == 0 && copy == NULL)
         rc = show(args, bytes, len);
     if (rc != 0)
-        say("%s", kho_strerror(rc));
-    code = rc == 0 && copy != NULL ? keep(args, copy, bytes, len) : exit_of(rc);
+        say_error(rc, "%s", kho_strerror(rc));
+    code = rc == 0 && copy != NULL ? save_map(args, copy, bytes, len) : exit_of(rc);
     connection_close(connection);
     return code;
 }
 
 static const struct option_spec map_options[] = {
-    {"export", "FILE", "write a copy of the map there, as 'kho cluster init' does"},
+    {"export", "FILE", "Save a copy of the map to FILE."},
     {NULL, NULL, NULL},
 };
 
 const struct command command_cluster_map = {
     .words = "cluster map",
     .arguments = "[FILE]",
-    .summary = "show the map: nodes, collections, and who decides; or that of a file",
-    .details =
-        "  SINCE        the epoch in which a node or a collection came in\n"
-        "  PARTITIONS   how many the node is a replica of\n\n"
-        "  With --json also the replicas of each partition, as places in the list of nodes.\n\n"
-        "  A copy is for looking at: the nodes keep the map themselves, and each change is "
-        "decided\n"
-        "  from the one in force. So no command takes a map back from a file.",
+    .summary = "Show the cluster map, or a saved copy of it.",
+    .details = "The map lists the nodes, the collections and the map authority.\n"
+               "SINCE\tThe epoch in which the node or collection was added.\n"
+               "PARTITIONS\tThe number of partitions of which the node is a replica.\n\n"
+               "--json adds the replicas of each partition, as indexes into the list of nodes.\n\n"
+               "A saved copy is only for inspection. The nodes store the map themselves, and every "
+               "change builds on the current one, so no command restores a map from a file.",
+    .examples = "kho cluster map\n"
+                "kho cluster map --export saved.map\n"
+                "kho cluster map saved.map",
     .options = map_options,
     .words_min = 0,
     .words_max = 1,

@@ -1,14 +1,17 @@
-/* cmd_member.c: node add, drain, undrain, replace, remove, reweight, zone, home, move and balance:
- * what the nodes are, and the moving that follows from it.
+/* node.c: the commands that change the membership: `node add`, `drain`, `undrain`, `replace`,
+ * `remove`, `reweight`, `set-zone` and `set-address`, `cluster rebalance`, and the handover of the
+ * map authority between nodes.
  *
- * What follows a change is moving.c's. A change that was interrupted, or found another one
- * half done, goes on from there: running the same command again is always right. */
+ * cluster/rebalance.c moves the data after a change. A change resumes where it was interrupted, and
+ * first finishes any other change in progress, so it is always safe to run the same command
+ * again. */
 #include <errno.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include <base/address.h>
+#include <base/units.h>
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/node_table.h"
@@ -17,9 +20,10 @@
 #include "client/cli/cluster/repair_run.h"
 #include "client/cli/cluster/topology.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/commands/node.h"
 #include "client/cli/util/print.h"
 
-enum { HOME_STATUS_MS = 2000 };
+enum { AUTHORITY_STATUS_MS = 2000 };
 
 static bool is_zone(const char *zone)
 {
@@ -30,30 +34,30 @@ static bool is_zone(const char *zone)
     return len <= 32;
 }
 
-/* What -EINVAL stands for in each change. */
+/* Explains what -EINVAL means for this kind of change. Returns an exit code. */
 static int say_invalid(const struct kho_node_change *wanted)
 {
     const char *name = wanted->name;
     if (wanted->zone != NULL && !is_zone(wanted->zone)) {
-        say("a zone has at most 32 characters of ASCII, none of them a space: '%s' hasn't",
+        say("invalid zone name '%s': use up to 32 printable ASCII characters, without spaces",
             wanted->zone);
         return EXIT_USAGE;
     }
     switch (wanted->verb) {
     case KHO_NODE_DRAIN:
     case KHO_NODE_REMOVE:
-        say("node %s can't go: fewer nodes would be left than each record has copies; 'kho node "
-            "replace %s NEW HOST:PORT' puts another one in its place",
+        say("node %s cannot leave: fewer nodes would remain than each record has replicas; use "
+            "'kho node replace %s NEW HOST:PORT' instead",
             name, name);
         return EXIT_OTHER;
-    case KHO_NODE_HOME:
-        say("node %s can't decide changes while it joins or drains", name);
+    case KHO_NODE_SET_AUTHORITY:
+        say("node %s cannot become the map authority while it is joining or draining", name);
         return EXIT_OTHER;
     case KHO_NODE_UNDRAIN:
     case KHO_NODE_SET:
-    case KHO_NODE_BALANCE:
-        say("fewer nodes take records than each has copies: add one ('kho node add'), or let one "
-            "stay that drains ('kho node undrain')");
+    case KHO_NODE_REBALANCE:
+        say("fewer nodes accept records than each record has replicas; add a node ('kho node add') "
+            "or cancel a drain ('kho node undrain')");
         return EXIT_OTHER;
     default:
         say("invalid node name '%s': use 1 to 32 of a-z, 0-9, '-'",
@@ -67,107 +71,117 @@ static int say_change(const struct kho_node_change *wanted, int rc)
     const char *name = wanted->name != NULL ? wanted->name : "";
     switch (rc) {
     case 0:
-        return EXIT_DONE;
+        return EXIT_OK;
     case -ENOENT:
-        say("the map has no node %s; 'kho status' shows the names", name);
-        return EXIT_NOT_FOUND;
+        return say_no_node(name);
     case -EEXIST:
-        if (wanted->verb == KHO_NODE_MOVE)
-            say("another node of the map answers at %s; 'kho status' shows which", wanted->address);
+        if (wanted->verb == KHO_NODE_SET_ADDRESS)
+            say_error(rc, "another node of the map responds at %s; 'kho status' shows which",
+                      wanted->address);
         else
-            say("the map has a node %s already, or that very node under another name; 'kho status' "
-                "shows them",
-                wanted->by != NULL ? wanted->by : name);
+            say_error(rc,
+                      "the map already has a node %s, or has the same node under another name; "
+                      "'kho status' lists the nodes",
+                      wanted->by != NULL ? wanted->by : name);
         return EXIT_OTHER;
     case -EBUSY:
-        if (wanted->verb == KHO_NODE_MOVE) {
-            say("node %s answers where it was, and the node at %s is empty: 'kho node replace' "
-                "gives another one its records; if they are lost, stop it first",
+        if (wanted->verb == KHO_NODE_SET_ADDRESS) {
+            say_error(
+                rc,
+                "node %s still responds at its old address, and the node at %s is empty; use 'kho "
+                "node replace' to move its records there, or stop it first if they are lost",
                 name, wanted->address);
             return EXIT_OTHER;
         }
-        say("node %s holds partitions still; 'kho node drain %s' first", name, name);
+        say_error(rc, "node %s still holds partitions; run 'kho node drain %s' first", name, name);
         return EXIT_OTHER;
     case -EINVAL:
         return say_invalid(wanted);
-    case KHO_EMOVING:
+    case KHO_EREBALANCING:
         if (wanted->plan) {
-            say("another change of the nodes is under way: ask again when it has ended");
+            say_error(rc, "another rebalancing is in progress; try again when it has finished");
             return EXIT_UNAVAILABLE;
         }
-        say("some partitions couldn't be moved: a node that is needed is out of reach, or records "
-            "are damaged; 'kho status' shows which, and the same command goes on");
+        say_error(
+            rc, "some partitions could not be moved, because a required node is unreachable or "
+                "records are damaged; see 'kho status --why', and run the same command to resume");
         return EXIT_UNAVAILABLE;
     case KHO_ECLUSTER:
-        say("the node at %s belongs to another cluster: is the address right? Only if nobody needs "
-            "what it holds make its folder anew with 'kho-node init'",
-            wanted->address != NULL ? wanted->address : "that address");
+        say_error(rc,
+                  "the node at %s belongs to another cluster; check the address, and reinitialise "
+                  "it with 'kho-node init' only if nobody needs its data",
+                  wanted->address != NULL ? wanted->address : "that address");
         return EXIT_OTHER;
     case KHO_EADDRESS:
-        say("node %s at %s would mix loopback with other addresses, and other machines cannot "
-            "reach a loopback address; use loopback for all nodes or for none ('kho node move' "
-            "takes nodes off loopback)",
-            wanted->by != NULL ? wanted->by : name, wanted->address);
+        say_error(rc,
+                  "node %s at %s would mix loopback with other addresses, and other machines "
+                  "cannot reach a loopback address; use loopback for all nodes or for none ('kho "
+                  "node set-address' takes nodes off loopback)",
+                  wanted->by != NULL ? wanted->by : name, wanted->address);
         return EXIT_USAGE;
     case -EADDRINUSE:
-        say("another node of the map has the address %s; 'kho status' shows which, and 'kho node "
+        say_error(
+            rc,
+            "another node of the map has the address %s; 'kho status' shows which, and 'kho node "
             "replace' or 'kho node readmit' puts a new node in its place",
             wanted->address);
         return EXIT_OTHER;
     case -EOPNOTSUPP:
-        say("%s: a host name of more than 64 characters needs a newer kho-node on every node; "
+        say_error(
+            rc,
+            "%s: a host name of more than 64 characters needs a newer kho-node on every node; "
             "upgrade them, or use a shorter name",
             wanted->address);
         return EXIT_OTHER;
     case KHO_EUNAVAILABLE:
-        if (wanted->verb == KHO_NODE_HOME) {
-            say("node %s or a majority of the nodes is unreachable; if nodes are permanently lost, "
-                "see "
-                "'kho help node home'",
-                name);
+        if (wanted->verb == KHO_NODE_SET_AUTHORITY) {
+            say_error(rc,
+                      "node %s or a majority of the nodes is unreachable; if nodes are permanently "
+                      "lost, see 'kho help cluster set-authority'",
+                      name);
             return EXIT_UNAVAILABLE;
         }
-        say("a node that is needed is out of reach; 'kho status --why' shows which, and the same "
-            "command goes on when it is back");
+        say_error(rc, "a required node is unreachable; see 'kho status --why', and run the same "
+                      "command to resume when it is back");
         return EXIT_UNAVAILABLE;
     default:
         /* Errors of the kernel and of the resolver come from the connection to the new address. */
         if (wanted->address != NULL && (kho_error_name(rc) == NULL || rc == KHO_ERESOLVE ||
                                         rc == KHO_ERESOLVER || rc == KHO_ENOTKHO))
-            say("node %s (%s): %s", wanted->by != NULL ? wanted->by : name, wanted->address,
-                peers_cause(rc));
+            say_error(rc, "node %s (%s): %s", wanted->by != NULL ? wanted->by : name,
+                      wanted->address, peers_cause(rc));
         else
-            say("node %s: %s", name, kho_strerror(rc));
+            say_error(rc, "node %s: %s", name, kho_strerror(rc));
         return exit_of(rc);
     }
 }
 
-/* What the copying takes at its pace, while nodes answer soon; below 0: it has none. */
-static double plan_seconds(const struct moving *moving)
+/* Estimates how long the copying takes at the maximum rate. Returns -1 if the rate is unlimited. */
+static double plan_seconds(const struct rebalance *rebalance)
 {
-    uint64_t pace = moving->pace != 0 ? moving->pace : 64u << 20;
-    return pace == KHO_PACE_NONE ? -1 : (double)moving->change.bytes / (double)pace;
+    uint64_t max_rate = rebalance->max_rate != 0 ? rebalance->max_rate : 64u << 20;
+    return max_rate == KHO_RATE_UNLIMITED ? -1 : (double)rebalance->change.bytes / (double)max_rate;
 }
 
-static void print_plan(const struct args *args, const struct moving *moving)
+static void print_plan(const struct args *args, const struct rebalance *rebalance)
 {
-    static const char *const titles[] = {">PARTITIONS",  ">REPLICAS", ">RECORDS",
-                                         ">BYTES",       ">TIME",     ">AT RISK",
-                                         ">FULLEST NOW", ">THEN",     ">IN ROUND 1"};
-    const struct kho_node_change_result *r = &moving->change;
-    double seconds = plan_seconds(moving);
+    static const char *const titles[] = {">PARTITIONS",   ">REPLICAS",       ">RECORDS",
+                                         ">BYTES",        ">TIME",           ">AT RISK",
+                                         ">MAX FILL NOW", ">MAX FILL AFTER", ">FIRST ROUND"};
+    const struct kho_node_change_result *r = &rebalance->change;
+    double seconds = plan_seconds(rebalance);
     struct table table;
     struct small_text text;
     if (args_flag(args, "json")) {
-        print_json(json_pack("{s:I, s:I, s:I, s:I, s:o, s:I, s:f, s:f, s:I}", "partitions",
-                             (json_int_t)r->partitions + r->partitions_left, "replicas",
-                             (json_int_t)r->replicas, "records", (json_int_t)r->records, "bytes",
-                             (json_int_t)r->bytes, "seconds",
-                             seconds < 0 ? json_null() : json_real(seconds), "at_risk",
-                             (json_int_t)r->replicas_at_risk, "fullest", r->fullest / 1000.0,
-                             "fullest_after", r->fullest_after / 1000.0, "first_round",
-                             (json_int_t)r->partitions),
-                   true);
+        print_json_result(
+            json_pack(
+                "{s:I, s:I, s:I, s:I, s:o, s:I, s:f, s:f, s:I}", "partitions",
+                (json_int_t)r->partitions + r->partitions_left, "replicas", (json_int_t)r->replicas,
+                "records", (json_int_t)r->records, "bytes", (json_int_t)r->bytes, "seconds",
+                seconds < 0 ? json_null() : json_real(seconds), "at_risk",
+                (json_int_t)r->replicas_at_risk, "max_fill", r->fullest / 1000.0, "max_fill_after",
+                r->fullest_after / 1000.0, "first_round", (json_int_t)r->partitions),
+            true);
         return;
     }
     if (r->partitions + (uint64_t)r->partitions_left == 0) {
@@ -188,90 +202,100 @@ static void print_plan(const struct args *args, const struct moving *moving)
     table_print(&table);
     table_fini(&table);
     if (r->replicas_at_risk > 0)
-        printf("at risk: of %s of these partitions a copy is out of reach already; 'kho status' "
-               "shows the node\n",
-               human_count(r->replicas_at_risk, &text));
+        print_wrapped(stdout, 0, 2,
+                      "at risk: %s of these partitions already have an unreachable replica; 'kho "
+                      "status' shows the node",
+                      human_count(r->replicas_at_risk, &text));
 }
 
-static void print_done(const struct args *args, const struct moving *moving,
+static void print_done(const struct args *args, const struct rebalance *rebalance,
                        const struct kho_node_change *wanted, const char *what,
                        const char *addresses)
 {
     struct small_text records, bytes;
     if (args_flag(args, "json")) {
-        print_json(json_pack("{s:s, s:b, s:I, s:I, s:I, s:I, s:s}", "status", "ok", "changed",
-                             !moving->unchanged, "epoch", (json_int_t)moving->change.epoch,
-                             "rounds", (json_int_t)moving->rounds, "records_copied",
-                             (json_int_t)moving->copied, "bytes_copied",
-                             (json_int_t)moving->copied_bytes, "addresses", addresses),
-                   false);
+        json_t *json = must(
+            json_pack("{s:b, s:I, s:I, s:I, s:I, s:s}", "changed", !rebalance->unchanged, "epoch",
+                      (json_int_t)rebalance->change.epoch, "rounds", (json_int_t)rebalance->rounds,
+                      "records_copied", (json_int_t)rebalance->copied, "bytes_copied",
+                      (json_int_t)rebalance->copied_bytes, "addresses", addresses));
+        if (wanted->verb == KHO_NODE_SET_AUTHORITY)
+            json_object_update_new(
+                json, must(json_pack("{s:s, s:b}", "authority", wanted->name, "in_etcd", false)));
+        print_json_result(json, false);
         return;
     }
-    if (moving->unchanged)
+    if (rebalance->unchanged)
         return;
-    if (wanted->verb == KHO_NODE_HOME || wanted->verb == KHO_NODE_MOVE) { /* nothing is copied */
+    if (wanted->verb == KHO_NODE_SET_AUTHORITY ||
+        wanted->verb == KHO_NODE_SET_ADDRESS) { /* nothing is copied */
         printf("node %s %s, epoch %llu\n", wanted->name, what,
-               (unsigned long long)moving->change.epoch);
+               (unsigned long long)rebalance->change.epoch);
         return;
     }
     printf("%s: %s records (%s) were copied, epoch %llu\n", what,
-           human_count(moving->copied, &records), human_bytes(moving->copied_bytes, &bytes),
-           (unsigned long long)moving->change.epoch);
+           human_count(rebalance->copied, &records), human_bytes(rebalance->copied_bytes, &bytes),
+           (unsigned long long)rebalance->change.epoch);
 }
 
-/* Where fewer zones are left than a record has copies, some share one: nobody would notice before
- * that zone fails. */
-static void tell_zones(struct kho *client, const struct kho_node_change *wanted)
+/* Warns if there are fewer zones than replicas. Some replicas then share a zone, which nobody would
+ * notice until that zone fails. */
+static void report_zones(struct kho *client, const struct kho_node_change *wanted)
 {
     struct kho_cluster_info info;
-    unsigned zones = members_zones(client);
+    unsigned zones = topology_zones(client);
     if (wanted->zone != NULL && kho_cluster(client, &info) == 0 && zones < info.replicas)
-        say("the nodes stand in %u zone%s now, and each record has %u copies: some share a zone, "
-            "and are lost or out of reach with it",
+        say("the nodes are now in %u zone%s, but each record has %u replicas; replicas that share "
+            "a zone fail together",
             zones, zones == 1 ? "" : "s", info.replicas);
 }
 
-/* What came of a change; and the addresses from now on, where those in use are out of date. */
-static void tell_done(const struct args *args, const struct moving *moving,
-                      const struct kho_node_change *wanted, const char *what, const char *before)
+/* Prints the result of a change, and the new seed list if one of the user's seeds has left the
+ * map. */
+static void report_done(const struct args *args, const struct rebalance *rebalance,
+                        const struct kho_node_change *wanted, const char *what, const char *before)
 {
-    const struct connection *connection = moving->connection;
-    char *after = members_addresses(connection->client);
-    print_done(args, moving, wanted, what, after);
+    const struct connection *connection = rebalance->connection;
+    char *after = topology_addresses(connection->client);
+    print_done(args, rebalance, wanted, what, after);
     if (!args_flag(args, "json") && connection->named &&
-        members_lost(connection->cluster, before, after))
+        topology_lost_address(connection->cluster, before, after))
         printf("export KHO_CLUSTER=%s\n", after);
-    tell_zones(connection->client, wanted);
+    report_zones(connection->client, wanted);
     if (connection->located) {
         struct peers peers = peers_get(connection->client);
         peers_say_moved(&peers);
         free(peers.errors);
     }
-    if (wanted->verb == KHO_NODE_MOVE)
-        members_warn_addresses(connection->client);
-    if (moving->change.partitions_left > 0)
-        say("%u partitions aren't where weights and zones want them; 'kho node balance' moves them",
-            moving->change.partitions_left);
+    if (wanted->verb == KHO_NODE_SET_ADDRESS)
+        topology_warn_addresses(connection->client);
+    if (rebalance->change.partitions_left > 0)
+        say("%u partitions are not placed as the weights and zones require; 'kho cluster "
+            "rebalance' moves them",
+            rebalance->change.partitions_left);
     free(after);
 }
 
 struct interrupted {
-    struct moving *moving;
+    struct rebalance *rebalance;
     const struct kho_node_change *wanted;
 };
 
-/* What was copied so far is no harm, and the same command goes on. */
+/* Tells the user how to resume or cancel the change, and exits. The data copied so far is
+ * harmless. */
 static void interrupted_cb(void *arg)
 {
     const struct interrupted *interrupted = arg;
     const char *name = interrupted->wanted->name;
-    progress_clear(&interrupted->moving->progress);
+    progress_clear(&interrupted->rebalance->progress);
     if (interrupted->wanted->verb == KHO_NODE_ADD)
-        say("interrupted: run it again, or take it back with 'kho node remove %s'", name);
+        say("interrupted: run the command again, or cancel the change with 'kho node remove %s'",
+            name);
     else if (interrupted->wanted->verb == KHO_NODE_DRAIN)
-        say("interrupted: run it again, or take it back with 'kho node undrain %s'", name);
+        say("interrupted: run the command again, or cancel the change with 'kho node undrain %s'",
+            name);
     else
-        say("interrupted: run it again");
+        say("interrupted: run the command again to resume");
     raise(SIGINT);
 }
 
@@ -289,48 +313,48 @@ static bool check_address(const char *text)
 
 static void warn_loopback_name(struct kho *client, const char *address)
 {
-    char *all = members_addresses(client);
-    members_warn_loopback_names(address, all);
+    char *all = topology_addresses(client);
+    topology_warn_loopback_names(address, all);
     free(all);
 }
 
-/* Returns true, after saying so, if the home node was found running at another address. */
-static bool home_has_moved(struct kho *client)
+/* Returns true, after saying so, if the map authority was found running at another address. */
+static bool authority_has_moved(struct kho *client)
 {
     struct kho_cluster_info info;
     struct peers peers = peers_get(client);
-    const struct kho_peer_error *home =
-        kho_cluster(client, &info) == 0 ? peers_find(&peers, info.home) : NULL;
-    bool moved = home != NULL && home->found_at[0] != '\0';
+    const struct kho_peer_error *authority =
+        kho_cluster(client, &info) == 0 ? peers_find(&peers, info.authority) : NULL;
+    bool moved = authority != NULL && authority->found_at[0] != '\0';
     if (moved)
-        say("the home node %s is not lost: it is running at %s; record that with 'kho node move %s "
-            "%s'",
-            home->name, home->found_at, home->name, home->found_at);
+        say("the map authority, node %s, is not lost: it is running at %s; record that with 'kho "
+            "node set-address %s %s'",
+            authority->name, authority->found_at, authority->name, authority->found_at);
     free(peers.errors);
     return moved;
 }
 
-static void home_status_cb(struct kho *client, int status, const struct kho_node_status *nodes,
-                           size_t count, void *arg)
+static void authority_status_cb(struct kho *client, int status, const struct kho_node_status *nodes,
+                                size_t count, void *arg)
 {
     struct waited_status *waited = arg;
     struct kho_cluster_info info;
-    *waited = (struct waited_status){.done = true, .status = KHO_EHOMEAWAY};
+    *waited = (struct waited_status){.done = true, .status = KHO_EAUTHORITYUNREACHABLE};
     if (status != 0 || kho_cluster(client, &info) != 0)
         return;
     for (size_t i = 0; i < count; i++)
-        if (strcmp(nodes[i].name, info.home) == 0 && node_exit(&nodes[i]) == EXIT_DONE)
+        if (strcmp(nodes[i].name, info.authority) == 0 && node_exit(&nodes[i]) == EXIT_OK)
             waited->status = 0;
 }
 
-/* Returns true if the home node responds and is healthy. An unhealthy one, such as one whose disk
- * is read-only, may be unable to commit a handover. */
-static bool home_is_healthy(struct connection *connection)
+/* Returns true if the map authority responds and is healthy. An unhealthy one, such as one whose
+ * disk is read-only, may be unable to commit a handover. */
+static bool authority_is_healthy(struct connection *connection)
 {
     struct waited_status waited = {.done = false};
     if (connection->unconfirmed != 0 ||
-        kho_status(connection->client, kho_min(connection->deadline_ms, HOME_STATUS_MS),
-                   home_status_cb, &waited) != 0)
+        kho_status(connection->client, kho_min(connection->deadline_ms, AUTHORITY_STATUS_MS),
+                   authority_status_cb, &waited) != 0)
         return false;
     connection_wait(connection, &waited.done);
     return waited.status == 0;
@@ -339,17 +363,18 @@ static bool home_is_healthy(struct connection *connection)
 /* Turns a forced handover into an ordinary one if that can work, and says which it will be. */
 static void review_force(struct connection *connection, struct kho_node_change *wanted)
 {
-    wanted->force = wanted->lost != NULL || !home_is_healthy(connection);
+    wanted->force = wanted->lost != NULL || !authority_is_healthy(connection);
     if (wanted->force)
-        say("--force: the home until now must be lost for good; if it still runs anywhere, it can "
-            "decide another map, and services that ask it fail until 'kho repair' reaches both");
+        say("--force: the previous map authority must be permanently lost; if it still runs "
+            "anywhere, it can commit a different map, and services that use it fail until 'kho "
+            "repair' reaches both sides");
     else
-        say("--force is ignored because the home node responds; this is an ordinary handover");
+        say("--force is ignored because the map authority responds; this is an ordinary handover");
 }
 
 /* An add or replace whose new node is in the map already counts as a repetition, which leaves the
  * node's entry as it is. Returns an exit code, after naming the differences, if that entry is not
- * the one that the command asks for. Otherwise it returns EXIT_DONE. */
+ * the one that the command asks for. Otherwise it returns EXIT_OK. */
 static int check_repetition(const struct connection *connection,
                             const struct kho_node_change *wanted)
 {
@@ -357,111 +382,119 @@ static int check_repetition(const struct connection *connection,
     struct kho_map_node node;
     struct address address;
     if ((wanted->verb != KHO_NODE_ADD && wanted->verb != KHO_NODE_REPLACE) ||
-        wanted->address == NULL || !members_find(connection->client, name, &node) ||
+        wanted->address == NULL || !topology_find(connection->client, name, &node) ||
         address_parse(wanted->address, strlen(wanted->address), &address) != NULL)
-        return EXIT_DONE;
-    bool old_missing = !members_have(connection->client, wanted->name);
+        return EXIT_OK;
+    bool old_missing = !topology_has_node(connection->client, wanted->name);
     bool draining = node.state == KHO_STATE_DRAINING;
     if (draining && !old_missing)
-        return EXIT_DONE; /* It joins again, with the new settings. */
+        return EXIT_OK; /* It joins again, with the new settings. */
     bool other_address = !address_equal(node.address, node.port, address.host, address.port);
     bool other_zone = wanted->zone != NULL && strcmp(wanted->zone, node.zone) != 0;
     bool other_weight = wanted->weight != 0 && wanted->weight != node.weight;
     if (!draining && !other_address && !other_zone && !other_weight)
-        return EXIT_DONE;
+        return EXIT_OK;
     if (connection->unconfirmed != 0) {
-        say("node %s: %s", name, kho_strerror(connection->unconfirmed));
+        say_error(connection->unconfirmed, "node %s: %s", name,
+                  kho_strerror(connection->unconfirmed));
         return exit_of(connection->unconfirmed);
     }
     int code = old_missing ? say_change(wanted, -ENOENT) : EXIT_OTHER;
     if (draining)
-        say("node %s is already in the map, but it is draining; see 'kho node undrain'", name);
+        say_error(-EEXIST,
+                  "node %s is already in the map, but it is draining; see 'kho node undrain'",
+                  name);
     if (other_address)
-        say("node %s is already in the map, but at %s, not %s; choose another name, or use 'kho "
-            "node move' if it has moved",
-            name, address_format(node.address, node.port, &(struct address_text){0}),
-            wanted->address);
+        say_error(-EEXIST,
+                  "node %s is already in the map, but at %s, not %s; choose another name, or use "
+                  "'kho node set-address' if it has moved",
+                  name, address_format(node.address, node.port, &(struct address_text){0}),
+                  wanted->address);
     if (other_zone)
-        say("node %s is already in the map, but its zone is '%s', not '%s'; 'kho node zone' "
-            "changes it",
-            name, node.zone, wanted->zone);
+        say_error(-EEXIST,
+                  "node %s is already in the map, but its zone is '%s', not '%s'; 'kho node "
+                  "set-zone' changes it",
+                  name, node.zone, wanted->zone);
     if (other_weight)
-        say("node %s is already in the map, but its weight is %u, not %u; 'kho node reweight' "
+        say_error(
+            -EEXIST,
+            "node %s is already in the map, but its weight is %u, not %u; 'kho node reweight' "
             "changes it",
             name, node.weight, wanted->weight);
     return code;
 }
 
-/* Carries a change out, with all that follows. */
-static int run(const struct args *args, struct kho_node_change *wanted, const char *what)
+/* Commits a change, moves the data, prints the result and closes the connection. `what` describes
+ * the outcome to the user. Returns an exit code. */
+static int apply_change(const struct args *args, struct rebalance rebalance,
+                        struct kho_node_change *wanted, const char *what)
 {
-    struct moving moving = {.connection = NULL};
     int code;
     wanted->struct_size = sizeof *wanted;
     wanted->plan = args_flag(args, "plan");
-    if (!take_pace(args, &moving.pace) ||
-        (wanted->address != NULL && !check_address(wanted->address)))
-        return EXIT_USAGE;
-    moving.connection = connection_open_admin(args, &code);
-    if (moving.connection == NULL)
-        return code;
-    struct kho_cluster_info info = {0};
-    if (wanted->verb == KHO_NODE_HOME && kho_cluster(moving.connection->client, &info) == 0 &&
-        info.in_etcd) {
-        say("changes are decided in etcd: 'kho cluster move --home %s' lets that node decide",
-            wanted->name);
-        connection_close(moving.connection);
-        return EXIT_OTHER;
-    }
-    if (wanted->verb == KHO_NODE_MOVE || wanted->verb == KHO_NODE_HOME)
-        peers_locate(moving.connection, wanted->address);
-    code = wanted->force && home_has_moved(moving.connection->client)
+    if (wanted->verb == KHO_NODE_SET_ADDRESS || wanted->verb == KHO_NODE_SET_AUTHORITY)
+        peers_locate(rebalance.connection, wanted->address);
+    code = wanted->force && authority_has_moved(rebalance.connection->client)
                ? EXIT_OTHER
-               : check_repetition(moving.connection, wanted);
-    if (code != EXIT_DONE) {
-        connection_close(moving.connection);
+               : check_repetition(rebalance.connection, wanted);
+    if (code != EXIT_OK) {
+        connection_close(rebalance.connection);
         return code;
     }
     if (wanted->force)
-        review_force(moving.connection, wanted);
-    struct interrupted interrupted = {.moving = &moving, .wanted = wanted};
-    char *before = members_addresses(moving.connection->client);
-    bool had = wanted->by != NULL && members_have(moving.connection->client, wanted->by);
+        review_force(rebalance.connection, wanted);
+    struct interrupted interrupted = {.rebalance = &rebalance, .wanted = wanted};
+    char *before = topology_addresses(rebalance.connection->client);
+    bool had = wanted->by != NULL && topology_has_node(rebalance.connection->client, wanted->by);
     if (!wanted->plan)
-        connection_on_interrupt(moving.connection, interrupted_cb, &interrupted);
-    int rc = moving_run(&moving, wanted);
-    connection_off_interrupt(moving.connection);
+        connection_on_interrupt(rebalance.connection, interrupted_cb, &interrupted);
+    int rc = rebalance_run(&rebalance, wanted);
+    connection_off_interrupt(rebalance.connection);
     /* With --force the admin has declared the authority lost, so the nodes' map is all there is. */
     if (!wanted->force)
-        rc = connection_verdict(moving.connection, rc);
+        rc = connection_final_status(rebalance.connection, rc);
     if (rc == -ENOENT && (wanted->verb == KHO_NODE_REMOVE || had)) {
         say("node %s is not in the cluster map", wanted->name);
-        moving.unchanged = true;
+        rebalance.unchanged = true;
         rc = 0;
     }
-    if (rc == 0 && moving.unchanged)
+    if (rc == 0 && rebalance.unchanged)
         say_unchanged();
     if (rc == 0 && wanted->plan)
-        print_plan(args, &moving);
+        print_plan(args, &rebalance);
     else if (rc == 0)
-        tell_done(args, &moving, wanted, what, before);
+        report_done(args, &rebalance, wanted, what, before);
     if (rc == 0 && wanted->address != NULL)
-        warn_loopback_name(moving.connection->client, wanted->address);
+        warn_loopback_name(rebalance.connection->client, wanted->address);
     if (rc == 0 && wanted->plan && wanted->verb == KHO_NODE_REMOVE &&
-        moving.change.partitions_left > 0)
-        say("the removal moves nothing: this is what it leaves to 'kho node balance'");
-    connection_close(moving.connection);
+        rebalance.change.partitions_left > 0)
+        say("the removal itself moves nothing; this plan is what it leaves for 'kho cluster "
+            "rebalance'");
+    connection_close(rebalance.connection);
     free(before);
     if (rc == KHO_EMAP && had) {
-        say("node %s is in the map and has records of its own, so it can't take the place of %s: "
-            "name a new one, or give the share to all others with 'kho node drain %s'",
-            wanted->by, wanted->name, wanted->name);
+        say_error(rc,
+                  "node %s is already in the map and has its own records, so it cannot replace %s; "
+                  "name a new node, or move the data to all other nodes with 'kho node drain %s'",
+                  wanted->by, wanted->name, wanted->name);
         return EXIT_OTHER;
     }
     return say_change(wanted, rc);
 }
 
-static bool take_weight(const struct args *args, unsigned *ret_weight)
+/* Checks the options, connects and applies the change. Returns an exit code. */
+static int run(const struct args *args, struct kho_node_change *wanted, const char *what)
+{
+    struct rebalance rebalance = {.connection = NULL};
+    int code;
+    if (!parse_max_rate(args, &rebalance.max_rate) ||
+        (wanted->address != NULL && !check_address(wanted->address)))
+        return EXIT_USAGE;
+    rebalance.connection = connection_open_admin(args, &code);
+    return rebalance.connection != NULL ? apply_change(args, rebalance, wanted, what) : code;
+}
+
+static bool parse_weight(const struct args *args, unsigned *ret_weight)
 {
     uint64_t weight = 0;
     if (!args_number(args, "weight", 1, 1000000, &weight))
@@ -476,7 +509,7 @@ static int add_run(const struct args *args)
                                      .name = args->words[0],
                                      .address = args->words[1],
                                      .zone = args_text(args, "zone")};
-    return take_weight(args, &wanted.weight) ? run(args, &wanted, "added") : EXIT_USAGE;
+    return parse_weight(args, &wanted.weight) ? run(args, &wanted, "added") : EXIT_USAGE;
 }
 
 static int replace_run(const struct args *args)
@@ -486,7 +519,7 @@ static int replace_run(const struct args *args)
                                      .by = args->words[1],
                                      .address = args->words[2],
                                      .zone = args_text(args, "zone")};
-    return take_weight(args, &wanted.weight) ? run(args, &wanted, "replaced") : EXIT_USAGE;
+    return parse_weight(args, &wanted.weight) ? run(args, &wanted, "replaced") : EXIT_USAGE;
 }
 
 static int drain_run(const struct args *args)
@@ -498,7 +531,7 @@ static int drain_run(const struct args *args)
 static int undrain_run(const struct args *args)
 {
     struct kho_node_change wanted = {.verb = KHO_NODE_UNDRAIN, .name = args->words[0]};
-    return run(args, &wanted, "takes its share again");
+    return run(args, &wanted, "undrained");
 }
 
 static int remove_run(const struct args *args)
@@ -509,129 +542,127 @@ static int remove_run(const struct args *args)
 
 static int reweight_run(const struct args *args)
 {
-    char *end;
-    unsigned long weight = strtoul(args->words[1], &end, 10);
+    uint64_t weight = 0;
+    bool valid = units_parse_count(args->words[1], &weight) && weight >= 1 && weight <= 1000000;
     struct kho_node_change wanted = {
         .verb = KHO_NODE_SET, .name = args->words[0], .weight = (unsigned)weight};
-    if (*end != '\0' || weight < 1 || weight > 1000000) {
+    if (!valid) {
         say("a weight is a number from 1 to 1000000, not '%s'", args->words[1]);
         return EXIT_USAGE;
     }
     return run(args, &wanted, "reweighted");
 }
 
-static int zone_run(const struct args *args)
+static int set_zone_run(const struct args *args)
 {
     struct kho_node_change wanted = {
         .verb = KHO_NODE_SET, .name = args->words[0], .zone = args->words[1]};
-    return run(args, &wanted, "moved to its zone");
+    return run(args, &wanted, "zone set");
 }
 
-static int home_run(const struct args *args)
+int node_hand_over_authority(const struct args *args, struct connection *connection)
 {
-    struct kho_node_change wanted = {.verb = KHO_NODE_HOME, .name = args->words[0]};
-    wanted.force = args_flag(args, "force");
-    wanted.lost = args_text(args, "lost");
-    if (wanted.lost != NULL && !wanted.force) {
-        say("--lost goes with --force");
-        return EXIT_USAGE;
-    }
-    return run(args, &wanted, "decides the changes of the map");
+    struct kho_node_change wanted = {.verb = KHO_NODE_SET_AUTHORITY,
+                                     .name = args->words[0],
+                                     .force = args_flag(args, "force"),
+                                     .lost = args_text(args, "lost")};
+    return apply_change(args, (struct rebalance){.connection = connection}, &wanted,
+                        "is the map authority");
 }
 
 /* Records the address of every node that is found at a seed and not at its address in the map. */
-static int move_all(const struct args *args)
+static int set_all_addresses(const struct args *args)
 {
     int code;
-    struct moving moving = {.connection = connection_open(args, &code)};
-    if (moving.connection == NULL)
+    struct rebalance rebalance = {.connection = connection_open(args, &code)};
+    if (rebalance.connection == NULL)
         return code;
-    peers_locate(moving.connection, NULL);
-    struct peers peers = peers_get(moving.connection->client);
+    peers_locate(rebalance.connection, NULL);
+    struct peers peers = peers_get(rebalance.connection->client);
     json_t *moved = must(json_object());
-    code = EXIT_DONE;
-    for (size_t i = 0; i < peers.count && code == EXIT_DONE; i++) {
+    code = EXIT_OK;
+    for (size_t i = 0; i < peers.count && code == EXIT_OK; i++) {
         const struct kho_node_change wanted = {.struct_size = sizeof wanted,
-                                               .verb = KHO_NODE_MOVE,
+                                               .verb = KHO_NODE_SET_ADDRESS,
                                                .name = peers.errors[i].name,
                                                .address = peers.errors[i].found_at};
         if (wanted.address[0] == '\0')
             continue;
-        code = check_address(wanted.address) ? say_change(&wanted, moving_change(&moving, &wanted))
-                                             : EXIT_USAGE;
-        if (code == EXIT_DONE)
+        code = check_address(wanted.address)
+                   ? say_change(&wanted, rebalance_commit(&rebalance, &wanted))
+                   : EXIT_USAGE;
+        if (code == EXIT_OK)
             json_object_set_new(moved, wanted.name, json_string(wanted.address));
-        if (code == EXIT_DONE && !args_flag(args, "json"))
+        if (code == EXIT_OK && !args_flag(args, "json"))
             printf("node %s is now at %s, epoch %llu\n", wanted.name, wanted.address,
-                   (unsigned long long)moving.change.epoch);
+                   (unsigned long long)rebalance.change.epoch);
     }
-    if (code == EXIT_DONE && args_flag(args, "json"))
-        print_json(json_pack("{s:s, s:O}", "status", "ok", "moved", moved), false);
-    else if (code == EXIT_DONE && json_object_size(moved) == 0)
+    if (code == EXIT_OK && args_flag(args, "json"))
+        print_json_result(json_pack("{s:O}", "moved", moved), false);
+    else if (code == EXIT_OK && json_object_size(moved) == 0)
         printf("no node was found at a new address; --cluster must list the new addresses\n");
     for (size_t i = 0; i < peers.count; i++)
         if (json_object_get(moved, peers.errors[i].name) != NULL)
-            warn_loopback_name(moving.connection->client, peers.errors[i].found_at);
+            warn_loopback_name(rebalance.connection->client, peers.errors[i].found_at);
     json_decref(moved);
     free(peers.errors);
-    members_warn_addresses(moving.connection->client);
-    connection_close(moving.connection);
+    topology_warn_addresses(rebalance.connection->client);
+    connection_close(rebalance.connection);
     return code;
 }
 
-static int move_run(const struct args *args)
+static int set_address_run(const struct args *args)
 {
     if (args->word_count != (args_flag(args, "all") ? 0 : 2)) {
-        say("wrong number of arguments: kho node move NAME HOST:PORT, or kho node move --all");
+        say("wrong number of arguments: kho node set-address NAME HOST:PORT, or kho node "
+            "set-address --all");
         return EXIT_USAGE;
     }
     if (args_flag(args, "all"))
-        return move_all(args);
+        return set_all_addresses(args);
     struct kho_node_change wanted = {
-        .verb = KHO_NODE_MOVE, .name = args->words[0], .address = args->words[1]};
-    return run(args, &wanted, "answers there now");
+        .verb = KHO_NODE_SET_ADDRESS, .name = args->words[0], .address = args->words[1]};
+    return run(args, &wanted, "has its new address");
 }
 
-static int balance_run(const struct args *args)
+static int rebalance_command(const struct args *args)
 {
-    struct kho_node_change wanted = {.verb = KHO_NODE_BALANCE};
-    return run(args, &wanted, "balanced");
+    struct kho_node_change wanted = {.verb = KHO_NODE_REBALANCE};
+    return run(args, &wanted, "rebalanced");
 }
 
 #define PLAN                                                                                       \
     {                                                                                              \
-        "plan", NULL, "change nothing: tell what would be moved, and how long at the --pace"       \
+        "plan", NULL,                                                                              \
+            "Change nothing. Show what would be moved, and how long that takes at --max-rate."     \
     }
 
-static const struct option_spec come_options[] = {
-    {"zone", "ZONE", "where it stands (default: a zone of its own; replace: that of the old one)"},
-    {"weight", "N", "its share beside the others' (default 100; replace: that of the old one)"},
+static const struct option_spec join_options[] = {
+    {"zone", "ZONE", "The node's zone (default: its own zone, or that of the node it replaces)."},
+    {"weight", "N",
+     "The node's capacity relative to the others (default: 100, or that of the node it replaces)."},
     PLAN,
-    PACE_OPTION,
+    MAX_RATE_OPTION,
     {NULL, NULL, NULL},
 };
-static const struct option_spec plan_options[] = {PLAN, PACE_OPTION, {NULL, NULL, NULL}};
-static const struct option_spec move_options[] = {
-    {"all", NULL, "record the address of every moved node that is found among the seeds"},
-    {NULL, NULL, NULL},
-};
-static const struct option_spec home_options[] = {
-    {"force", NULL, "the present home is lost for good"},
-    {"lost", "NAME,…",
-     "all that are lost for good: with --force, where too few are left to decide"},
+static const struct option_spec plan_options[] = {PLAN, MAX_RATE_OPTION, {NULL, NULL, NULL}};
+static const struct option_spec set_address_options[] = {
+    {"all", NULL, "Record the address of every moved node that is found among the seeds."},
     {NULL, NULL, NULL},
 };
 
-#define AGAIN                                                                                      \
-    "  Services go on reading and writing meanwhile. Where it was interrupted, the same command\n" \
-    "  goes on; 'kho repair' also brings what is under way to its end."
+#define RESUMABLE                                                                                  \
+    "Services can keep reading and writing during the change. If the command is interrupted, run " \
+    "it again to resume. 'kho repair' also finishes the round of rebalancing that is in progress."
 
 const struct command command_node_add = {
     .words = "node add",
     .arguments = "NAME HOST:PORT",
-    .summary = "take a running node without a map into the cluster, and give it its share",
-    .details = AGAIN,
-    .options = come_options,
+    .summary = "Add a running, empty node and move data to it.",
+    .details = RESUMABLE,
+    .examples = "kho node add d 10.0.0.4:7700 --zone rack1 --plan\n"
+                "kho node add d 10.0.0.4:7700 --zone rack1",
+    .options = join_options,
     .words_min = 2,
     .words_max = 2,
     .run = add_run,
@@ -639,10 +670,11 @@ const struct command command_node_add = {
 const struct command command_node_replace = {
     .words = "node replace",
     .arguments = "OLD NEW HOST:PORT",
-    .summary = "give all that a node holds, or held, to a new one in its place",
-    .details = "  The old one may be lost for good: then the other replicas are copied from. It\n"
-               "  leaves the map at the end.\n\n" AGAIN,
-    .options = come_options,
+    .summary = "Move a node's data to a new node that replaces it.",
+    .details = "If the old node is permanently lost, the data is copied from the other replicas. "
+               "The old node is removed from the map at the end.\n\n" RESUMABLE,
+    .examples = "kho node replace b d 10.0.0.4:7700",
+    .options = join_options,
     .words_min = 3,
     .words_max = 3,
     .run = replace_run,
@@ -650,8 +682,10 @@ const struct command command_node_replace = {
 const struct command command_node_drain = {
     .words = "node drain",
     .arguments = "NAME",
-    .summary = "give all that a node holds to the others, so that it can be removed",
-    .details = AGAIN,
+    .summary = "Move a node's data to the other nodes.",
+    .details = "A drained node can be removed with 'kho node remove'.\n\n" RESUMABLE,
+    .examples = "kho node drain d --plan\n"
+                "kho node drain d --max-rate 200M",
     .options = plan_options,
     .words_min = 1,
     .words_max = 1,
@@ -660,8 +694,9 @@ const struct command command_node_drain = {
 const struct command command_node_undrain = {
     .words = "node undrain",
     .arguments = "NAME",
-    .summary = "let a node that drains, or is drained, take its share again",
-    .details = AGAIN,
+    .summary = "Cancel a drain and move data back to the node.",
+    .details = RESUMABLE,
+    .examples = "kho node undrain d",
     .options = plan_options,
     .words_min = 1,
     .words_max = 1,
@@ -670,7 +705,8 @@ const struct command command_node_undrain = {
 const struct command command_node_remove = {
     .words = "node remove",
     .arguments = "NAME",
-    .summary = "take a node that holds nothing any more out of the map, or one back that joins",
+    .summary = "Remove a drained node, or cancel a join in progress.",
+    .examples = "kho node remove d",
     .options = plan_options,
     .words_min = 1,
     .words_max = 1,
@@ -679,59 +715,53 @@ const struct command command_node_remove = {
 const struct command command_node_reweight = {
     .words = "node reweight",
     .arguments = "NAME WEIGHT",
-    .summary = "change a node's share beside the others'",
-    .details = AGAIN,
+    .summary = "Change how much data a node holds.",
+    .details =
+        "Each node holds data in proportion to its weight, which is 100 by default.\n\n" RESUMABLE,
+    .examples = "kho node reweight d 200",
     .options = plan_options,
     .words_min = 2,
     .words_max = 2,
     .run = reweight_run,
 };
-const struct command command_node_zone = {
-    .words = "node zone",
+const struct command command_node_set_zone = {
+    .words = "node set-zone",
     .arguments = "NAME ZONE",
-    .summary = "say where a node stands: replicas of a record share no zone while there are enough",
-    .details = AGAIN,
+    .summary = "Change a node's zone.",
+    .details = "The replicas of a record are placed in different zones, as long as there are "
+               "enough zones.\n\n" RESUMABLE,
+    .examples = "kho node set-zone d rack2",
     .options = plan_options,
     .words_min = 2,
     .words_max = 2,
-    .run = zone_run,
+    .run = set_zone_run,
 };
-const struct command command_node_home = {
-    .words = "node home",
-    .arguments = "NAME",
-    .summary = "let another node decide the changes of the map from now on",
-    .details =
-        "  --force is for a home that is lost for good: the other nodes are told without its "
-        "word.\n"
-        "  That must be true: a home that still runs somewhere, cut off from here, could decide\n"
-        "  another map of the same epoch, and the two sides would refuse each other.\n"
-        "  If the home responds and is healthy, --force without --lost is ignored.",
-    .options = home_options,
-    .words_min = 1,
-    .words_max = 1,
-    .run = home_run,
-};
-const struct command command_node_move = {
-    .words = "node move",
+
+const struct command command_node_set_address = {
+    .words = "node set-address",
     .arguments = "NAME HOST:PORT | --all",
-    .summary = "say at which address a node answers from now on",
+    .summary = "Record a node's new address.",
     .details =
-        "  It runs there already. With its data folder lost, too, and a new one from 'kho-node\n"
-        "  init', it is readmitted; then 'kho repair' brings it what it held.\n\n"
-        "  If several nodes have moved, list their new addresses in --cluster. The command\n"
-        "  recognises each node by its incarnation, so the nodes can be recorded in any order.",
-    .options = move_options,
+        "The node must already be running at the new address. If it also has a new data directory "
+        "from 'kho-node init', it is readmitted, and 'kho repair' then restores its data.\n\n"
+        "If several nodes have moved, list their new addresses in --cluster. The command "
+        "recognises each node by its incarnation, so the nodes can be recorded in any order.",
+    .examples = "kho node set-address b 10.0.1.2:7700\n"
+                "kho node set-address --all --cluster 10.0.1.1,10.0.1.2,10.0.1.3",
+    .options = set_address_options,
     .words_min = 0,
     .words_max = 2,
-    .run = move_run,
+    .run = set_address_run,
 };
-const struct command command_node_balance = {
-    .words = "node balance",
+const struct command command_cluster_rebalance = {
+    .words = "cluster rebalance",
     .arguments = "",
-    .summary = "move partitions until every node holds its share",
-    .details = AGAIN,
+    .summary = "Move partitions until they match weights and zones.",
+    .details = RESUMABLE,
+    .examples = "kho cluster rebalance --plan\n"
+                "kho cluster rebalance",
     .options = plan_options,
     .words_min = 0,
     .words_max = 0,
-    .run = balance_run,
+    .run = rebalance_command,
 };

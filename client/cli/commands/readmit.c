@@ -1,4 +1,4 @@
-/* cmd_node.c: node readmit: takes a node back whose data folder was made anew. */
+/* readmit.c: `kho node readmit` accepts a node whose data directory was reinitialised. */
 #include <errno.h>
 
 #include "client/cli/cluster/connect.h"
@@ -17,43 +17,48 @@ static int readmit_run(const struct args *args)
                               &waited);
     if (rc == 0) {
         connection_wait(connection, &waited.done);
-        rc = connection_verdict(connection, waited.status);
+        rc = connection_final_status(connection, waited.status);
     }
     connection_close(connection);
-    if (rc == -ENOENT) {
-        say("the map has no node %s; 'kho status' shows the names", name);
-        return EXIT_NOT_FOUND;
-    }
+    if (rc == -ENOENT)
+        return say_no_node(name);
     if (rc == -EALREADY) {
-        say("node %s is the one that the map names; there is nothing to readmit", name);
+        say("node %s already has the data directory that the map names; there is nothing to "
+            "readmit",
+            name);
         if (args_flag(args, "json"))
-            print_json(json_pack("{s:s, s:s}", "node", name, "status", "ok"), false);
-        return EXIT_DONE;
+            print_json_result(json_pack("{s:s}", "node", name), false);
+        return EXIT_OK;
     }
     if (rc == -EEXIST)
-        say("another node of the map answers where %s should: leave its folder as it is; 'kho node "
-            "move NAME HOST:PORT' says where each of the two answers",
-            name);
+        say_error(rc,
+                  "another node of the map responds at the address of %s; do not reinitialise it, "
+                  "but record the address of each node with 'kho node set-address NAME HOST:PORT'",
+                  name);
     else if (rc == KHO_EINCARNATION)
-        say("node %s runs on a folder that has held records, which may have been deleted since: "
-            "stop it, make a new one ('kho-node init'), start it there, and readmit that",
-            name);
+        say_error(rc,
+                  "node %s runs on a data directory that has held records, which may have been "
+                  "deleted since; stop it, create a new directory with 'kho-node init', start it "
+                  "there, and readmit it again",
+                  name);
     else if (rc != 0)
-        say("node %s: %s", name, kho_strerror(rc));
+        say_error(rc, "node %s: %s", name, kho_strerror(rc));
     else if (args_flag(args, "json"))
-        print_json(json_pack("{s:s, s:s}", "node", name, "status", "ok"), false);
+        print_json_result(json_pack("{s:s}", "node", name), false);
     else
-        printf("node %s is readmitted, empty; run 'kho repair' now\n", name);
+        printf("node %s is readmitted and empty; run 'kho repair' now\n", name);
     return exit_of(rc);
 }
 
 const struct command command_node_readmit = {
     .words = "node readmit",
     .arguments = "NAME",
-    .summary = "take a node back whose data folder was made anew",
+    .summary = "Accept a node whose data directory was reinitialised.",
     .details =
-        "  The map then names its new incarnation, with every partition of it as damaged until\n"
-        "  'kho repair' has brought back what it lost.",
+        "The map then names the node's new incarnation, which is the id of its data directory. All "
+        "its partitions count as damaged until 'kho repair' has restored them.",
+    .examples = "kho node readmit b\n"
+                "kho repair",
     .words_min = 1,
     .words_max = 1,
     .run = readmit_run,

@@ -1,7 +1,7 @@
-/* cmd_record.c: put, get, stat, del, append: single records.
+/* record.c: the commands `put`, `get`, `stat`, `del` and `append`.
  *
- * Each sends one batch, waits for it and prints what came back within the callback, where results
- * are lent. A write in doubt prints its token and the way to go on with it. */
+ * Each command makes one call and prints the results in its callback, because they are borrowed.
+ * For a write in doubt it prints the token and the command that retries the write. */
 #include <string.h>
 
 #include <stdlib.h>
@@ -15,129 +15,143 @@ typedef int (*records_call)(struct kho *client, const char *collection,
                             const struct kho_item *items, size_t count, uint32_t deadline_ms,
                             kho_records_cb cb, void *arg, kho_call_id *ret_call);
 
-struct asked {
+struct request {
     const struct args *args;
     const char *collection;
-    /* Prints one result that is no failure. */
-    void (*print)(struct asked *asked, const struct kho_result *result);
-    struct table *table; /* of stat */
+    /* Prints one successful result. */
+    void (*print)(struct request *request, const struct kho_result *result);
+    size_t printed; /* the number of results printed so far */
     bool writes;
-    bool several;    /* keys */
-    bool makes_key;  /* an append that wasn't given its own */
-    uint64_t failed; /* writes */
+    bool several;    /* the command has more than one key */
+    bool makes_key;  /* an append without --key */
+    uint64_t failed; /* the number of failed writes */
     bool done;
     int exit;
 };
 
-enum { TOLD_MAX = 10 }; /* failed writes */
+enum { REPORTED_MAX = 10 }; /* the number of failed writes that are reported individually */
 
-/* A token is for one write, so of several keys each has a command of its own. */
-static void tell_doubt(struct asked *asked, const struct kho_result *result)
+/* Prints how to retry a write in doubt. A token belongs to one write, so each of several keys needs
+ * its own command. */
+static void report_doubt(struct request *request, const struct kho_result *result)
 {
     struct key_text text, word;
     bool escaped;
     char token[2 * sizeof result->token.bytes + 1];
     hex_encode(result->token.bytes, sizeof result->token.bytes, token);
     const char *key = key_escape(result->key, result->key_len, &text);
-    if (asked->makes_key) {
-        say("%s: %s: run the same command with --key %s --token %s", asked->collection,
+    if (request->makes_key) {
+        say("%s: %s: run the same command with --key %s --token %s", request->collection,
             kho_strerror(KHO_EINDOUBT), key, token);
         return;
     }
-    if (!asked->several) {
-        say("%s/%s: %s: run the same command with --token %s", asked->collection, key,
+    if (!request->several) {
+        say("%s/%s: %s: run the same command with --token %s", request->collection, key,
             kho_strerror(KHO_EINDOUBT), token);
         return;
     }
     key_word(result->key, result->key_len, &word, &escaped);
-    say("%s/%s: %s: kho %s %s %s%s --token %s", asked->collection, key, kho_strerror(KHO_EINDOUBT),
-        asked->args->command->words, asked->collection, word.text, escaped ? " --escaped" : "",
-        token);
+    say("%s/%s: %s: kho %s %s %s%s --token %s", request->collection, key,
+        kho_strerror(KHO_EINDOUBT), request->args->command->words, request->collection, word.text,
+        escaped ? " --escaped" : "", token);
 }
 
-static void tell_failure(struct asked *asked, const struct kho_result *result)
+/* Returns a hint if a missing key has the form of a UUID, because the user may have meant text. */
+static const char *literal_hint(const struct kho_result *result, const char *printed)
+{
+    uint8_t bytes[UUID_SIZE];
+    return result->status == KHO_ENOTFOUND && uuid_parse(printed, bytes)
+               ? "; if the key is this text rather than a 16-byte UUID, add --literal"
+               : "";
+}
+
+static void report_failure(struct request *request, const struct kho_result *result)
 {
     struct key_text text;
-    if (asked->writes && ++asked->failed > TOLD_MAX)
+    const char *key = key_escape(result->key, result->key_len, &text);
+    if (request->writes && ++request->failed > REPORTED_MAX)
         return;
-    /* A token that is too old is refused for good: to run it again is no use. */
-    if (asked->writes && result->outcome == KHO_IN_DOUBT && result->status != KHO_ESTALE)
-        tell_doubt(asked, result);
+    /* A token that is too old is permanently rejected, so a retry would not help. */
+    if (request->writes && result->outcome == KHO_IN_DOUBT && result->status != KHO_ESTALE)
+        report_doubt(request, result);
     else
-        say("%s/%s: %s", asked->collection, key_escape(result->key, result->key_len, &text),
-            kho_strerror(result->status));
+        say("%s/%s: %s%s", request->collection, key, kho_strerror(result->status),
+            literal_hint(result, key));
 }
 
 static void records_cb(struct kho *client, const struct kho_result *results, size_t count,
                        void *arg)
 {
-    struct asked *asked = arg;
+    struct request *request = arg;
     struct small_text more;
     (void)client;
     for (size_t i = 0; i < count; i++) {
         const struct kho_result *result = &results[i];
         int code = exit_of(result->status);
-        asked->exit = exit_worse(asked->exit, code);
+        request->exit = exit_worse(request->exit, code);
         if (result->status != 0)
-            tell_failure(asked, result);
-        if (args_flag(asked->args, "json"))
-            print_json(result_json(result, asked->writes), false);
+            report_failure(request, result);
+        if (args_flag(request->args, "json"))
+            print_json_line(result_json(result, request->writes));
         else if (result->status == 0)
-            asked->print(asked, result);
+            request->print(request, result);
     }
-    if (asked->failed > TOLD_MAX)
-        say("%s more failed or are in doubt; --json tells of each, with its token",
-            human_count(asked->failed - TOLD_MAX, &more));
-    asked->done = true;
+    if (request->failed > REPORTED_MAX)
+        say("%s more writes failed or are in doubt; --json reports each one with its token",
+            human_count(request->failed - REPORTED_MAX, &more));
+    request->done = true;
 }
 
-static void print_nothing(struct asked *asked, const struct kho_result *result)
+static void print_nothing(struct request *request, const struct kho_result *result)
 {
-    (void)asked;
+    (void)request;
     (void)result;
 }
 
-static void print_key(struct asked *asked, const struct kho_result *result)
+static void print_key(struct request *request, const struct kho_result *result)
 {
     struct key_text key;
-    (void)asked;
-    puts(key_escape(result->key, result->key_len, &key));
+    (void)request;
+    puts(uuid_format(result->key, &key));
 }
 
-static void print_stat(struct asked *asked, const struct kho_result *result)
+static void print_stat(struct request *request, const struct kho_result *result)
 {
     struct small_text count, version, time;
     struct key_text key;
     char hash[33];
     hex_encode(result->hash, sizeof result->hash, hash);
-    table_add(asked->table, human_count(result->value_len, &count));
-    table_add(asked->table, version_time(result->version, &time));
-    table_add(asked->table, version_text(result->version, &version));
-    table_add(asked->table, hash);
-    table_add(asked->table, key_escape(result->key, result->key_len, &key));
+    if (request->printed++ > 0)
+        putchar('\n');
+    printf("key:      %s\n", key_escape(result->key, result->key_len, &key));
+    printf("length:   %s\n", human_count(result->value_len, &count));
+    printf("written:  %s\n", version_time(result->version, &time));
+    printf("version:  %s\n", version_text(result->version, &version));
+    printf("hash:     %s\n", hash);
 }
 
-static int ask(struct asked *asked, records_call call, const struct kho_item *items, size_t count)
+static int send_request(struct request *request, records_call call, const struct kho_item *items,
+                        size_t count)
 {
     int code;
-    struct connection *connection = connection_open(asked->args, &code);
+    struct connection *connection = connection_open(request->args, &code);
     if (connection == NULL)
         return code;
-    int rc = call(connection->client, asked->collection, items, count, connection->deadline_ms,
-                  records_cb, asked, NULL);
+    int rc = call(connection->client, request->collection, items, count, connection->deadline_ms,
+                  records_cb, request, NULL);
     if (rc == 0) {
-        connection_wait(connection, &asked->done);
+        connection_wait(connection, &request->done);
     } else {
-        say("%s: %s", asked->collection, kho_strerror(rc));
-        asked->exit = exit_of(rc);
+        say_error(rc, "%s: %s", request->collection, kho_strerror(rc));
+        request->exit = exit_of(rc);
     }
     connection_close(connection);
-    return asked->exit;
+    return request->exit;
 }
 
-/* The token of --token. 0, or EXIT_USAGE. */
-static int take_token(const struct args *args, struct kho_token *token,
-                      const struct kho_token **ret_token)
+/* Parses --token. Returns 0 or EXIT_USAGE. */
+static int parse_token(const struct args *args, struct kho_token *token,
+                       const struct kho_token **ret_token)
 {
     const char *text = args_text(args, "token");
     *ret_token = NULL;
@@ -152,18 +166,18 @@ static int take_token(const struct args *args, struct kho_token *token,
     return 0;
 }
 
-/* Words from the second on are keys. */
-static int ask_keys(const struct args *args, records_call call,
-                    void (*print)(struct asked *, const struct kho_result *), struct table *table)
+/* Makes a call whose keys are all the arguments after the collection. Returns an exit code. */
+static int request_keys(const struct args *args, records_call call,
+                        void (*print)(struct request *, const struct kho_result *), bool writes)
 {
     size_t count = args->word_count - 1, taken = 0;
     struct input *keys = must(calloc(count, sizeof *keys));
     struct kho_item *items = must(calloc(count, sizeof *items));
     struct kho_token token;
     const struct kho_token *use = NULL;
-    int code = take_token(args, &token, &use);
+    int code = parse_token(args, &token, &use);
     if (code == 0 && use != NULL && count > 1) {
-        say("--token belongs to one write; name one key");
+        say("--token belongs to a single write; give only one key");
         code = EXIT_USAGE;
     }
     for (; code == 0 && taken < count; taken++) {
@@ -171,14 +185,13 @@ static int ask_keys(const struct args *args, records_call call,
         items[taken] =
             (struct kho_item){.key = keys[taken].bytes, .key_len = keys[taken].len, .token = use};
     }
-    struct asked asked = {.args = args,
-                          .collection = args->words[0],
-                          .print = print,
-                          .table = table,
-                          .writes = table == NULL,
-                          .several = count > 1};
+    struct request request = {.args = args,
+                              .collection = args->words[0],
+                              .print = print,
+                              .writes = writes,
+                              .several = count > 1};
     if (code == 0)
-        code = ask(&asked, call, items, count);
+        code = send_request(&request, call, items, count);
     for (size_t i = 0; i < taken; i++)
         input_fini(&keys[i]);
     free(keys);
@@ -191,7 +204,7 @@ static int put_run(const struct args *args)
     struct input key, value;
     struct kho_token token;
     struct kho_item item = {0};
-    int code = take_token(args, &token, &item.token);
+    int code = parse_token(args, &token, &item.token);
     if (code != 0)
         return code;
     code = input_key(args, args->words[1], &key);
@@ -203,9 +216,9 @@ static int put_run(const struct args *args)
         item.key_len = key.len;
         item.value = value.bytes;
         item.value_len = value.len;
-        struct asked asked = {
+        struct request request = {
             .args = args, .collection = args->words[0], .print = print_nothing, .writes = true};
-        code = ask(&asked, kho_put, &item, 1);
+        code = send_request(&request, kho_put, &item, 1);
         input_fini(&value);
     }
     input_fini(&key);
@@ -218,20 +231,20 @@ static int append_run(const struct args *args)
     struct kho_token token;
     struct kho_item item = {0};
     const char *given = args_text(args, "key");
-    uint8_t own[16];
-    int code = take_token(args, &token, &item.token);
+    uint8_t own[UUID_SIZE];
+    int code = parse_token(args, &token, &item.token);
     if (code != 0)
         return code;
     if (given != NULL) {
         int len = key_unescape(given, own, sizeof own);
         if (len != (int)sizeof own) {
-            say("--key takes a key of 16 bytes as an earlier append printed it, not '%s'", given);
+            say("--key takes the UUID that an earlier append printed, not '%s'", given);
             return EXIT_USAGE;
         }
         key = (struct input){.bytes = own, .len = sizeof own};
     }
     if (item.token != NULL && given == NULL) {
-        say("--token goes with the --key that the in-doubt append printed");
+        say("--token requires the --key that the in-doubt append printed");
         return EXIT_USAGE;
     }
     code = input_value(args->words[1], &value);
@@ -241,35 +254,28 @@ static int append_run(const struct args *args)
     item.key_len = key.len;
     item.value = value.bytes;
     item.value_len = value.len;
-    struct asked asked = {.args = args,
-                          .collection = args->words[0],
-                          .print = print_key,
-                          .writes = true,
-                          .makes_key = given == NULL};
-    code = ask(&asked, kho_append, &item, 1);
+    struct request request = {.args = args,
+                              .collection = args->words[0],
+                              .print = print_key,
+                              .writes = true,
+                              .makes_key = given == NULL};
+    code = send_request(&request, kho_append, &item, 1);
     input_fini(&value);
     return code;
 }
 
 static int del_run(const struct args *args)
 {
-    return ask_keys(args, kho_del, print_nothing, NULL);
+    return request_keys(args, kho_del, print_nothing, true);
 }
 
 static int stat_run(const struct args *args)
 {
-    static const char *const titles[] = {">LENGTH", "WRITTEN", "VERSION", "HASH", "KEY"};
-    struct table table;
-    table_init(&table, titles, sizeof titles / sizeof titles[0]);
-    int code = ask_keys(args, kho_stat, print_stat, &table);
-    if (table.count > 0)
-        table_print(&table);
-    table_fini(&table);
-    return code;
+    return request_keys(args, kho_stat, print_stat, false);
 }
 
-/* NULL: no text. Control bytes make it none, though JSON has a way to write them: six characters
- * for each. */
+/* Returns the value as a JSON string, or NULL if it is not text. A value with control bytes does
+ * not count as text, because JSON needs six characters for each of them. */
 static json_t *value_text(const struct kho_result *result)
 {
     const uint8_t *bytes = result->value;
@@ -279,16 +285,16 @@ static json_t *value_text(const struct kho_result *result)
     return json_stringn(result->value, result->value_len);
 }
 
-/* get writes the value and nothing else, so it has a callback of its own. */
+/* `get` writes the value and nothing else, so it has its own callback. */
 static void get_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
 {
-    struct asked *asked = arg;
+    struct request *request = arg;
     (void)client;
     for (size_t i = 0; i < count; i++) {
-        asked->exit = exit_of(results[i].status);
-        bool json = args_flag(asked->args, "json");
+        request->exit = exit_of(results[i].status);
+        bool json = args_flag(request->args, "json");
         if (results[i].status != 0)
-            tell_failure(asked, &results[i]);
+            report_failure(request, &results[i]);
         if (!json && results[i].status == 0)
             print_bytes(results[i].value, results[i].value_len);
         if (!json)
@@ -303,9 +309,9 @@ static void get_cb(struct kho *client, const struct kho_result *results, size_t 
             json_object_set_new(object, "value_hex", json_string(hex));
             free(hex);
         }
-        print_json(object, false);
+        print_json_line(object);
     }
-    asked->done = true;
+    request->done = true;
 }
 
 static int get_run(const struct args *args)
@@ -314,17 +320,17 @@ static int get_run(const struct args *args)
     int code = input_key(args, args->words[1], &key);
     if (code != 0)
         return code;
-    struct asked asked = {.args = args, .collection = args->words[0]};
+    struct request request = {.args = args, .collection = args->words[0]};
     struct kho_item item = {.key = key.bytes, .key_len = key.len};
     struct connection *connection = connection_open(args, &code);
     if (connection != NULL) {
-        int rc = kho_get(connection->client, asked.collection, &item, 1, connection->deadline_ms,
-                         get_cb, &asked, NULL);
+        int rc = kho_get(connection->client, request.collection, &item, 1, connection->deadline_ms,
+                         get_cb, &request, NULL);
         if (rc == 0) {
-            connection_wait(connection, &asked.done);
-            code = asked.exit;
+            connection_wait(connection, &request.done);
+            code = request.exit;
         } else {
-            say("%s: %s", asked.collection, kho_strerror(rc));
+            say_error(rc, "%s: %s", request.collection, kho_strerror(rc));
             code = exit_of(rc);
         }
         connection_close(connection);
@@ -335,17 +341,25 @@ static int get_run(const struct args *args)
 
 #define ESCAPED                                                                                    \
     {                                                                                              \
-        "escaped", NULL, "keys are written with %XX, as kho prints them"                           \
+        "escaped", NULL, "Read keys exactly as kho prints them: %XX stands for one byte."          \
+    }
+#define LITERAL                                                                                    \
+    {                                                                                              \
+        "literal", NULL, "Read keys as text, even if they look like UUIDs."                        \
     }
 #define TOKEN                                                                                      \
     {                                                                                              \
-        "token", "HEX", "go on with a write that ended in doubt"                                   \
+        "token", "HEX", "Retry a write that ended in doubt."                                       \
     }
+#define KEY_RULE                                                                                   \
+    "A KEY is the bytes of the argument, except that a UUID (8-4-4-4-12 hex digits) stands for "   \
+    "its 16 bytes. That is the form in which 'kho append' prints keys. If your keys are UUIDs "    \
+    "stored as text, add --literal."
 
-static const struct option_spec key_options[] = {ESCAPED, {NULL, NULL, NULL}};
-static const struct option_spec write_options[] = {ESCAPED, TOKEN, {NULL, NULL, NULL}};
+static const struct option_spec key_options[] = {ESCAPED, LITERAL, {NULL, NULL, NULL}};
+static const struct option_spec write_options[] = {ESCAPED, LITERAL, TOKEN, {NULL, NULL, NULL}};
 static const struct option_spec append_options[] = {
-    {"key", "KEY", "of an append that ended in doubt, as it was printed"},
+    {"key", "KEY", "With --token: the key of the append that ended in doubt."},
     TOKEN,
     {NULL, NULL, NULL},
 };
@@ -353,13 +367,15 @@ static const struct option_spec append_options[] = {
 const struct command command_put = {
     .words = "put",
     .arguments = "COLLECTION KEY VALUE|-|@FILE",
-    .summary = "store a record on a majority of its replicas",
-    .details =
-        "  The value is the argument's bytes, standard input ('-') or a file ('@FILE'), up to 16 "
-        "MiB.\n"
-        "  Prints nothing when the record is stored. In doubt (exit code 4) means that it may be\n"
-        "  there or appear later: the same command with the printed --token makes certain, and\n"
-        "  the write happens once.",
+    .summary = "Store a record.",
+    .details = "The value is the argument, standard input ('-') or a file ('@FILE'), up to 16 MiB. "
+               "The command prints nothing once a quorum of replicas has stored the record.\n\n"
+               "Exit code 4 (in doubt) means that the record may be stored, or may appear later. "
+               "Run the same command with the printed --token to settle it; the write is applied "
+               "only once.\n\n" KEY_RULE,
+    .examples = "kho put notes greeting 'hello, world'\n"
+                "kho put photos cat.jpg @cat.jpg\n"
+                "date | kho put notes today -",
     .options = write_options,
     .words_min = 3,
     .words_max = 3,
@@ -368,8 +384,12 @@ const struct command command_put = {
 const struct command command_get = {
     .words = "get",
     .arguments = "COLLECTION KEY",
-    .summary = "write a record's exact bytes to standard output",
-    .details = "  With --json the value is a string where it is text (UTF-8), else \"value_hex\".",
+    .summary = "Write a record's value to standard output.",
+    .details = "The output is the exact bytes of the value. With --json, it is the member value if "
+               "it is UTF-8 text, and value_hex otherwise.\n\n" KEY_RULE,
+    .examples = "kho get notes greeting\n"
+                "kho get photos cat.jpg > cat.jpg\n"
+                "kho get events 3f2b8c1e-9a47-0d65-b1c0-5e7a92d4f803",
     .options = key_options,
     .words_min = 2,
     .words_max = 2,
@@ -377,9 +397,11 @@ const struct command command_get = {
 };
 const struct command command_stat = {
     .words = "stat",
-    .arguments = "COLLECTION KEY…",
-    .summary = "length, version and content hash of records",
-    .details = "  The hash is XXH3-128 of the value; the time is the nodes', of the write.",
+    .arguments = "COLLECTION KEY...",
+    .summary = "Show the length, version and hash of records.",
+    .details = "The hash is the XXH3-128 of the value. The write time comes from the nodes' "
+               "clocks.\n\n" KEY_RULE,
+    .examples = "kho stat notes greeting today",
     .options = key_options,
     .words_min = 2,
     .words_max = 65536,
@@ -387,9 +409,11 @@ const struct command command_stat = {
 };
 const struct command command_del = {
     .words = "del",
-    .arguments = "COLLECTION KEY…",
-    .summary = "delete records",
-    .details = "  Deleting what isn't there is done, too: it leaves a tombstone.",
+    .arguments = "COLLECTION KEY...",
+    .summary = "Delete records.",
+    .details =
+        "Deleting a key that does not exist also succeeds, and writes a tombstone.\n\n" KEY_RULE,
+    .examples = "kho del notes greeting today",
     .options = write_options,
     .words_min = 2,
     .words_max = 65536,
@@ -398,8 +422,11 @@ const struct command command_del = {
 const struct command command_append = {
     .words = "append",
     .arguments = "COLLECTION VALUE|-|@FILE",
-    .summary = "store a record under a new key, which is printed",
-    .details = "  The key has 16 bytes and is printed with %XX; get it with --escaped.",
+    .summary = "Store a record under a generated key.",
+    .details =
+        "The key has 16 bytes and is printed as a UUID. The other commands accept it in that form.",
+    .examples = "kho append events 'user 17 logged in'\n"
+                "kho append photos @cat.jpg",
     .options = append_options,
     .words_min = 2,
     .words_max = 2,

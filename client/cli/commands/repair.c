@@ -1,5 +1,5 @@
-/* cmd_repair.c: repair: makes the replicas equal and closes damage episodes: once, as a daemon
- * (watch.c), or with an admin's word for what is lost (accept.c). */
+/* repair.c: `kho repair` makes the replicas equal and clears damage markers. It runs once, as a
+ * daemon (repaird/daemon.c), or to accept a loss (accept_loss.c). */
 #include <string.h>
 
 #include "client/cli/cluster/repair_run.h"
@@ -8,29 +8,32 @@
 #include "client/cli/repaird/daemon.h"
 #include "client/cli/util/print.h"
 
-/* Options that need another one, or mustn't have it. */
+/* Returns true, after printing an error, if an option lacks another that it needs, or conflicts
+ * with one. */
 static bool misplaced(const struct args *args)
 {
     static const struct {
         const char *option, *of;
-    } wants[] = {
-        {"every", "watch"}, {"auto-replace", "watch"}, {"spare", "watch"}, {"yes", "accept-loss"}};
+    } wants[] = {{"interval", "watch"},
+                 {"auto-replace", "watch"},
+                 {"standby", "watch"},
+                 {"yes", "accept-loss"}};
     for (size_t i = 0; i < sizeof wants / sizeof wants[0]; i++) {
         if (args_text(args, wants[i].option) == NULL || args_flag(args, wants[i].of))
             continue;
-        say("--%s is for --%s", wants[i].option, wants[i].of);
+        say("--%s requires --%s", wants[i].option, wants[i].of);
         return true;
     }
     if (args_flag(args, "watch") && args_flag(args, "accept-loss")) {
-        say("a loss is accepted by a person: --accept-loss without --watch");
+        say("--accept-loss cannot be combined with --watch, because a person must review the loss");
         return true;
     }
     return false;
 }
 
-static int repair_run(const struct args *args)
+static int repair_command(const struct args *args)
 {
-    struct repairing repairing;
+    struct repair_run run;
     struct kho_repair_options options = {
         .struct_size = sizeof options,
         .collection = args->word_count > 0 ? args->words[0] : NULL,
@@ -39,54 +42,58 @@ static int repair_run(const struct args *args)
     if (misplaced(args))
         return EXIT_USAGE;
     if (args_flag(args, "watch"))
-        return watch_run(args);
-    if (!take_pace(args, &options.bytes_per_second))
+        return repaird_run(args);
+    if (!parse_max_rate(args, &options.bytes_per_second))
         return EXIT_USAGE;
     if (args_flag(args, "accept-loss"))
-        return accept_run(args, &options);
+        return accept_loss_run(args, &options);
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
         return code;
     if (options.collection != NULL)
-        connection_seek(connection, options.collection);
-    repairing_run(connection, &options, &repairing);
-    repairing_show(args, &repairing);
-    repairing_fini(&repairing);
+        connection_find_collection(connection, options.collection);
+    repair_run_wait(connection, &options, &run);
+    repair_run_show(args, &run);
+    repair_run_fini(&run);
     connection_close(connection);
-    return exit_of(repairing.status);
+    return exit_of(run.status);
 }
 
 static const struct option_spec repair_options[] = {
-    PACE_OPTION,
-    {"watch", NULL, "go on as a daemon, until SIGTERM: repair whatever comes to differ"},
-    {"every", "TIME", "between its looks (default 5s)"},
+    MAX_RATE_OPTION,
+    {"watch", NULL, "Run as a daemon until SIGTERM, and repair differences as they appear."},
+    {"interval", "TIME", "With --watch: time between checks (default: 5s)."},
     {"auto-replace", "TIME",
-     "give up a node that it saw unreachable for so long (default: never; at least 6 --every)"},
-    {"spare", "HOST:PORT,…", "running nodes without a map, to take the place of such a one"},
-    {"accept-loss", NULL, "list what is lost or may be, and go on with what is left"},
-    {"yes", NULL, "accept it without a question"},
+     "With --watch: replace a node that has been unreachable for this long, at least 6 times "
+     "--interval (default: never)."},
+    {"standby", "ADDRESSES",
+     "With --auto-replace: running, empty nodes to use as replacements, as HOST:PORT,..."},
+    {"accept-loss", NULL, "List what is or may be lost, and continue with the remaining data."},
+    {"yes", NULL, "With --accept-loss: do not ask for confirmation."},
     {NULL, NULL, NULL},
 };
 
 const struct command command_repair = {
     .words = "repair",
     .arguments = "[COLLECTION]",
-    .summary = "make all replicas equal, copying what differs, and close damage episodes",
+    .summary = "Make all replicas equal and clear damage markers.",
     .details =
-        "  Brings the map to nodes that hold an older one. Safe at any time, and to be run\n"
-        "  again: exit code 3 where a replica was out of reach, 5 where records are lost.\n"
-        "\n"
-        "  --watch looks at the digests of all replicas again and again. It writes a line when\n"
-        "  something begins and when it ended, with --json as objects. Of several one works.\n"
-        "\n"
-        "  --auto-replace gives the share of a lost node to a spare one or, without one, to the\n"
-        "  others. Its clock starts anew with the daemon, and when that can't reach most nodes.\n"
-        "\n"
-        "  --accept-loss is for the day on which too many replicas were lost at once: it lists "
-        "what\n"
-        "  is gone or may be, asks, and goes on with what is left.",
+        "A repair copies the records that differ between replicas, and sends the map to nodes that "
+        "hold an older one. It is safe to run at any time, and to repeat. The exit code is 3 if a "
+        "replica was unreachable, and 5 if records are lost.\n\n"
+        "--watch compares the digests of all replicas periodically. It logs a line when a repair "
+        "starts and when it ends; with --json each line is an object. If several daemons run, only "
+        "the lease holder repairs.\n\n"
+        "--auto-replace moves the partitions of a lost node to a standby node or, if there is "
+        "none, to the other nodes. Its timer restarts when the daemon starts, and whenever the "
+        "daemon cannot reach a majority of the nodes.\n\n"
+        "--accept-loss is for the case that too many replicas were lost at once. It lists what is "
+        "or may be lost, asks for confirmation, and continues with the remaining data.",
+    .examples = "kho repair\n"
+                "kho repair notes --max-rate 20M\n"
+                "kho repair --watch --auto-replace 2h --standby 10.0.0.4:7700",
     .options = repair_options,
     .words_min = 0,
     .words_max = 1,
-    .run = repair_run,
+    .run = repair_command,
 };

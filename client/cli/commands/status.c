@@ -1,5 +1,6 @@
-/* cmd_status.c: status: what the map says of the cluster, and what each node says of itself. A node
- * that can't be asked is a row with the cause, and makes the exit code EXIT_UNAVAILABLE. */
+/* status.c: `kho status` shows the cluster map, the state of each node and the progress of
+ * rebalancing. An unreachable node is shown with the cause, and the exit code is then
+ * EXIT_UNAVAILABLE. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -9,30 +10,30 @@
 #include "client/cli/cluster/topology.h"
 #include "client/cli/commands/commands.h"
 
-enum { LOOK_AGAIN_MS = 1000 };
+enum { SAMPLE_INTERVAL_MS = 1000 };
 
-/* A node whose map is behind may be in the middle of a map change, so it is asked again. The wait
+/* A node whose map is behind may be in the middle of a map change, so it is queried again. The wait
  * is a little longer than the one after which the node logs the condition. */
 enum { MAP_RETRY_MS = 250, MAP_WAIT_MS = 2500 };
 
-struct asked_status {
+struct status_query {
     const struct args *args;
     struct connection *connection;
     bool done;
-    bool told;               /* the nodes were */
-    bool retry;              /* a node's map is behind, and there is time left to ask again */
+    bool reported;           /* the status of the nodes was obtained */
+    bool retry;              /* a node's map is behind, and there is time left to query it again */
     uint64_t retry_until_ms; /* 0 until a node's map was found to be behind */
     int exit;
     int status;
-    struct kho_moving moving;
-    char node[33], collection[65]; /* moving.node, moving.collection */
+    struct kho_rebalance_status rebalance;
+    char node[33], collection[65]; /* copies of the borrowed strings in the rebalance status */
     char why[256];
-    const char *refusal; /* why the node that lacks something takes nothing, or NULL */
-    double left_s;       /* at the rate between two looks; below 0: nothing was copied */
-    uint64_t pace;       /* bytes a second that were copied between them */
-    char home[33];       /* that decides, and doesn't answer; else empty */
-    bool in_etcd;        /* etcd does */
-    json_t *json;        /* what is printed, where --json is given */
+    const char *refusal; /* why the node that lacks records rejects writes, or NULL */
+    double left_s;       /* estimated from two samples; negative if nothing was copied */
+    uint64_t rate;       /* bytes per second copied between the samples */
+    char authority[33];  /* the map authority's name if it is unreachable, else empty */
+    bool in_etcd;        /* etcd is the map authority */
+    json_t *json;        /* the result, if --json is given */
 };
 
 static json_t *conditions_json(const struct kho_node_status *node)
@@ -44,38 +45,59 @@ static json_t *conditions_json(const struct kho_node_status *node)
     return list;
 }
 
-/* The table shows a node's most serious condition. These lines show all, with their values. */
-static void conditions_print(const struct kho_node_status *nodes, size_t count)
+/* Prints the details that do not fit in the STATE column: each node's error or conditions. */
+static void conditions_print(const struct kho_node_status *nodes, char *const *moved, size_t count)
 {
-    const char *separator = "\n";
+    bool first = true;
     for (size_t i = 0; i < count; i++) {
+        const struct kho_node_status *node = &nodes[i];
+        bool has_error =
+            node->status != 0 && node->status != KHO_EUNAVAILABLE && node->status != KHO_EDEADLINE;
+        if (first &&
+            (moved[i] != NULL || has_error || (node->status == 0 && node_exit(node) != EXIT_OK))) {
+            putchar('\n');
+            first = false;
+        }
+        if (moved[i] != NULL)
+            print_wrapped(stdout, 0, 2, "node %s: moved to %s: run 'kho node set-address'",
+                          node->name, moved[i]);
+        else if (has_error)
+            print_wrapped(stdout, 0, 2, "node %s: %s", node->name, kho_strerror(node->status));
         for (const struct node_condition *c = node_conditions; c->code != NULL; c++) {
             char text[NODE_CONDITION_TEXT_MAX];
-            enum table_mark mark;
-            if (!node_has(&nodes[i], c))
+            if (!node_has(node, c))
                 continue;
-            node_condition_text(&nodes[i], c, text);
-            if (strcmp(text, node_state(&nodes[i], &mark)) == 0)
-                continue;
-            printf("%snode %s: %s\n", separator, nodes[i].name, text);
-            separator = "";
+            node_condition_text(node, c, text);
+            print_wrapped(stdout, 0, 2, "node %s: %s", node->name, text);
         }
     }
 }
 
-/* Returns the state of a node that failed at its address in the map and was found at another, for
- * the caller to free. Returns NULL for any other node. */
-static char *moved_state(const struct asked_status *asked, const struct kho_node_status *node)
+/* Records a node's problem, if it has one, as the error of the JSON result. */
+static void set_node_error(const struct kho_node_status *node)
+{
+    char message[NODE_CONDITION_TEXT_MAX];
+    enum table_mark mark;
+    int code = node_exit(node);
+    snprintf(message, sizeof message, "node %s: %s", node->name, node_state(node, &mark));
+    if (code != EXIT_OK)
+        print_set_error(code == EXIT_UNAVAILABLE ? KHO_EUNAVAILABLE
+                        : code == EXIT_DAMAGE    ? KHO_EDAMAGED
+                                                 : CLI_EUNHEALTHY,
+                        message);
+}
+
+/* Returns the new address of a node that failed at its address in the map and was found at another,
+ * for the caller to free. Returns NULL for any other node. */
+static char *moved_address(const struct status_query *query, const struct kho_node_status *node)
 {
     if (node->status == 0)
         return NULL;
     const struct kho_peer_error *peer =
-        peers_find(peers_search(asked->args, asked->connection), node->name);
+        peers_find(peers_search(query->args, query->connection), node->name);
     if (peer == NULL || peer->found_at[0] == '\0')
         return NULL;
-    char state[sizeof peer->found_at + 64];
-    snprintf(state, sizeof state, "moved to %s: run 'kho node move'", peer->found_at);
-    return must(strdup(state));
+    return must(strdup(peer->found_at));
 }
 
 static json_t *node_json(const struct kho_node_status *node, const char *moved)
@@ -89,11 +111,15 @@ static json_t *node_json(const struct kho_node_status *node, const char *moved)
     json_object_set_new(json, "port", json_integer(node->port));
     json_object_set_new(json, "zone", json_string(node->zone));
     json_object_set_new(json, "role", json_string(node->role));
-    json_object_set_new(json, "forked", json_boolean(node->forked));
+    json_object_set_new(json, "map_conflict", json_boolean(node->map_conflict));
     json_object_set_new(json, "reachable", json_boolean(node->status == 0));
-    const char *state = moved != NULL ? moved : node_state(node, &mark);
-    json_object_set_new(json, "status", json_string(node->status == 0 ? "ok" : state));
-    json_object_set_new(json, "state", json_string(state));
+    json_object_set_new(json, "code", json_string(code_of(node->status)));
+    if (node->status != 0)
+        json_object_set_new(json, "message", json_string(kho_strerror(node->status)));
+    json_object_set_new(json, "state",
+                        json_string(moved != NULL ? "moved" : node_state(node, &mark)));
+    if (moved != NULL)
+        json_object_set_new(json, "moved_to", json_string(moved));
     json_object_set_new(json, "conditions", conditions_json(node));
     if (node->status != 0)
         return json;
@@ -116,13 +142,17 @@ static void causes_json(struct kho *client, json_t *nodes)
             peers_find(&peers, json_string_value(json_object_get(node, "name")));
         if (peer == NULL || json_is_true(json_object_get(node, "reachable")))
             continue;
-        const char *code = kho_error_name(peer->cause);
+
         json_object_set_new(node, "cause",
-                            json_pack("{s:s?, s:s}", "code",
-                                      code != NULL ? code : strerrorname_np(-peer->cause),
-                                      "message", peers_cause(peer->cause)));
+                            json_pack("{s:s, s:s}", "code", code_of(peer->cause), "message",
+                                      peers_cause(peer->cause)));
     }
     free(peers.errors);
+}
+
+static const char *authority_name(const struct kho_cluster_info *info)
+{
+    return info->in_etcd ? "etcd" : info->authority != NULL ? info->authority : "-";
 }
 
 static json_t *status_json(const struct kho_cluster_info *info, unsigned zones, unsigned sharing,
@@ -140,8 +170,8 @@ static json_t *status_json(const struct kho_cluster_info *info, unsigned zones, 
     json_object_set_new(json, "collections", json_integer((json_int_t)info->collection_count));
     json_object_set_new(json, "write_quorum", json_integer(info->write_quorum));
     json_object_set_new(json, "read_quorum", json_integer(info->read_quorum));
-    json_object_set_new(json, "home", json_string(info->home != NULL ? info->home : ""));
-    json_object_set_new(json, "decided_in", json_string(info->in_etcd ? "etcd" : "home"));
+    json_object_set_new(json, "authority", json_string(authority_name(info)));
+    json_object_set_new(json, "in_etcd", json_boolean(info->in_etcd));
     for (size_t i = 0; i < count; i++)
         json_array_append_new(list, node_json(&nodes[i], moved[i]));
     json_object_set_new(json, "nodes", list);
@@ -155,41 +185,38 @@ static void print_status(const struct kho_cluster_info *info, unsigned zones, un
     struct table table;
     struct small_text partitions;
     hex_encode(info->cluster, sizeof info->cluster, cluster);
-    if (info->in_etcd)
-        printf("cluster %s  changes are decided in etcd\n", cluster);
-    else
-        printf("cluster %s  home %s\n", cluster, info->home != NULL ? info->home : "-");
+    printf("cluster %s  map authority %s\n", cluster, authority_name(info));
     printf("epoch %llu  partitions %s  replicas %u (write %u, read %u)  collections %zu\n\n",
            (unsigned long long)info->epoch, human_count(info->partitions, &partitions),
            info->replicas, info->write_quorum, info->read_quorum, info->collection_count);
-    nodes_table(nodes, moved, count, &table);
+    node_table_states(nodes, moved, count, &table);
     table_print(&table);
     table_fini(&table);
-    nodes_work_table(nodes, count, &table);
+    node_table_usage(nodes, count, &table);
     if (table.count > 0) {
         putchar('\n');
         table_print(&table);
     }
     table_fini(&table);
-    conditions_print(nodes, count);
+    conditions_print(nodes, moved, count);
     if (zones < info->replicas)
-        printf("\nzones: %u for %u copies of each record, so some share one ('kho node zone')\n",
+        printf("\nzones: %u for %u replicas, so some replicas share a zone ('kho node set-zone')\n",
                zones, info->replicas);
     else if (sharing > 0)
-        printf("\nzones: %s partitions have two copies in one, and needn't ('kho node balance')\n",
+        printf("\nzones: %s partitions have two replicas in one zone ('kho cluster rebalance')\n",
                human_count(sharing, &partitions));
 }
 
-static bool should_retry(struct asked_status *asked, const struct kho_node_status *nodes,
+static bool should_retry(struct status_query *query, const struct kho_node_status *nodes,
                          size_t count)
 {
-    uint64_t now_ms = uv_now(&asked->connection->loop);
+    uint64_t now_ms = uv_now(&query->connection->loop);
     for (size_t i = 0; i < count; i++) {
-        if (node_number(&nodes[i], "epochs_behind") == 0)
+        if (node_stat(&nodes[i], "epochs_behind") == 0)
             continue;
-        if (asked->retry_until_ms == 0)
-            asked->retry_until_ms = now_ms + MAP_WAIT_MS;
-        return now_ms < asked->retry_until_ms;
+        if (query->retry_until_ms == 0)
+            query->retry_until_ms = now_ms + MAP_WAIT_MS;
+        return now_ms < query->retry_until_ms;
     }
     return false;
 }
@@ -197,30 +224,32 @@ static bool should_retry(struct asked_status *asked, const struct kho_node_statu
 static void status_cb(struct kho *client, int status, const struct kho_node_status *nodes,
                       size_t count, void *arg)
 {
-    struct asked_status *asked = arg;
+    struct status_query *query = arg;
     struct kho_cluster_info info;
-    unsigned zones = members_zones(client), sharing = members_sharing_zone(client);
+    unsigned zones = topology_zones(client), sharing = topology_sharing_zone(client);
     int rc = status != 0 ? status : kho_cluster(client, &info);
-    asked->done = true;
-    asked->retry = rc == 0 && should_retry(asked, nodes, count);
-    if (asked->retry)
+    query->done = true;
+    query->retry = rc == 0 && should_retry(query, nodes, count);
+    if (query->retry)
         return;
-    asked->told = rc == 0;
-    asked->exit = exit_of(rc);
+    query->reported = rc == 0;
+    query->exit = exit_of(rc);
     if (rc != 0) {
-        say("%s", kho_strerror(rc));
+        say_error(rc, "%s", kho_strerror(rc));
         return;
     }
-    asked->in_etcd = info.in_etcd != 0;
+    query->in_etcd = info.in_etcd != 0;
     char **moved = must(calloc(count + 1, sizeof *moved));
     for (size_t i = 0; i < count; i++) {
-        moved[i] = moved_state(asked, &nodes[i]);
-        asked->exit = exit_worse(asked->exit, node_exit(&nodes[i]));
-        if (nodes[i].status != 0 && info.home != NULL && strcmp(nodes[i].name, info.home) == 0)
-            snprintf(asked->home, sizeof asked->home, "%s", info.home);
+        moved[i] = moved_address(query, &nodes[i]);
+        query->exit = exit_worse(query->exit, node_exit(&nodes[i]));
+        set_node_error(&nodes[i]);
+        if (nodes[i].status != 0 && info.authority != NULL &&
+            strcmp(nodes[i].name, info.authority) == 0)
+            snprintf(query->authority, sizeof query->authority, "%s", info.authority);
     }
-    if (args_flag(asked->args, "json"))
-        asked->json = status_json(&info, zones, sharing, nodes, moved, count);
+    if (args_flag(query->args, "json"))
+        query->json = status_json(&info, zones, sharing, nodes, moved, count);
     else
         print_status(&info, zones, sharing, nodes, moved, count);
     for (size_t i = 0; i < count; i++)
@@ -228,235 +257,235 @@ static void status_cb(struct kho *client, int status, const struct kho_node_stat
     free(moved);
 }
 
-/* --- A change under way ----------------------------------------------------------------------- */
+/* --- Rebalancing in progress ------------------------------------------------------------------ */
 
-static void moving_cb(struct kho *client, int status, const struct kho_moving *moving, void *arg)
+static void rebalance_cb(struct kho *client, int status,
+                         const struct kho_rebalance_status *rebalance, void *arg)
 {
-    struct asked_status *asked = arg;
+    struct status_query *query = arg;
     (void)client;
-    asked->done = true;
-    asked->status = status;
-    asked->moving = *moving;
-    snprintf(asked->node, sizeof asked->node, "%s", moving->node != NULL ? moving->node : "");
-    snprintf(asked->collection, sizeof asked->collection, "%s",
-             moving->collection != NULL ? moving->collection : "");
+    query->done = true;
+    query->status = status;
+    query->rebalance = *rebalance;
+    snprintf(query->node, sizeof query->node, "%s", rebalance->node != NULL ? rebalance->node : "");
+    snprintf(query->collection, sizeof query->collection, "%s",
+             rebalance->collection != NULL ? rebalance->collection : "");
 }
 
-/* What each node takes is known from before: of the one that lacks something it may be the reason.
- */
+/* Checks whether the node that lacks records is read-only or full, which would explain why nothing
+ * is copied. */
 static void refusal_cb(struct kho *client, int status, const struct kho_node_status *nodes,
                        size_t count, void *arg)
 {
-    struct asked_status *asked = arg;
+    struct status_query *query = arg;
     enum table_mark mark;
     (void)client;
     (void)status;
-    asked->done = true;
+    query->done = true;
     for (size_t i = 0; i < count; i++)
-        if (strcmp(nodes[i].name, asked->node) == 0 &&
-            (node_number(&nodes[i], "readonly") != 0 || node_number(&nodes[i], "disk_full") != 0 ||
-             node_number(&nodes[i], "memory_full") != 0))
-            asked->refusal = node_state(&nodes[i], &mark);
+        if (strcmp(nodes[i].name, query->node) == 0 &&
+            (node_stat(&nodes[i], "readonly") != 0 || node_stat(&nodes[i], "disk_full") != 0 ||
+             node_stat(&nodes[i], "memory_full") != 0))
+            query->refusal = node_state(&nodes[i], &mark);
 }
 
-static void refusal_ask(struct asked_status *asked)
+static void query_refusal(struct status_query *query)
 {
-    struct connection *connection = asked->connection;
-    asked->done = false;
-    if (kho_status(connection->client, connection->deadline_ms, refusal_cb, asked) == 0)
-        connection_wait(connection, &asked->done);
+    struct connection *connection = query->connection;
+    query->done = false;
+    if (kho_status(connection->client, connection->deadline_ms, refusal_cb, query) == 0)
+        connection_wait(connection, &query->done);
 }
 
-static int moving_look(struct asked_status *asked)
+static int rebalance_query(struct status_query *query)
 {
-    struct connection *connection = asked->connection;
-    asked->done = false;
-    int rc = kho_moving(connection->client, connection->deadline_ms, moving_cb, asked);
+    struct connection *connection = query->connection;
+    query->done = false;
+    int rc = kho_rebalance_status(connection->client, connection->deadline_ms, rebalance_cb, query);
     if (rc == 0)
-        connection_wait(connection, &asked->done);
-    return rc != 0 ? rc : asked->status;
+        connection_wait(connection, &query->done);
+    return rc != 0 ? rc : query->status;
 }
 
-/* Looks twice, for the pace. */
-static int moving_ask(struct asked_status *asked)
+/* Queries the rebalance status twice, to measure the rate. */
+static int rebalance_measure(struct status_query *query)
 {
-    int rc = moving_look(asked);
-    uint64_t before = asked->moving.records_left, bytes = asked->moving.bytes_left;
-    if (rc != 0 || asked->moving.partitions == 0 || before == 0)
+    int rc = rebalance_query(query);
+    uint64_t before = query->rebalance.records_left, bytes = query->rebalance.bytes_left;
+    if (rc != 0 || query->rebalance.partitions == 0 || before == 0)
         return rc;
-    connection_rest(asked->connection, LOOK_AGAIN_MS);
-    rc = moving_look(asked);
-    uint64_t left = asked->moving.records_left;
-    if (asked->moving.bytes_left < bytes)
-        asked->pace = (bytes - asked->moving.bytes_left) * 1000 / LOOK_AGAIN_MS;
-    asked->left_s =
-        left < before ? (double)left / (double)(before - left) * LOOK_AGAIN_MS / 1e3 : -1;
-    if (rc == 0 && asked->left_s < 0 && asked->moving.cause == KHO_MOVING_GOES)
-        refusal_ask(asked);
+    connection_sleep(query->connection, SAMPLE_INTERVAL_MS);
+    rc = rebalance_query(query);
+    uint64_t left = query->rebalance.records_left;
+    if (query->rebalance.bytes_left < bytes)
+        query->rate = (bytes - query->rebalance.bytes_left) * 1000 / SAMPLE_INTERVAL_MS;
+    query->left_s =
+        left < before ? (double)left / (double)(before - left) * SAMPLE_INTERVAL_MS / 1e3 : -1;
+    if (rc == 0 && query->left_s < 0 && query->rebalance.cause == KHO_REBALANCE_NOT_BLOCKED)
+        query_refusal(query);
     return rc;
 }
 
-/* What stands behind "node NAME ", or NULL: nothing holds the change up. */
-static const char *cause_of(struct asked_status *asked)
+/* Returns why the rebalancing is blocked, as the rest of a sentence that starts with "node NAME ".
+ * Returns NULL if it is not blocked. */
+static const char *cause_of(struct status_query *query)
 {
     struct small_text time, version;
-    switch (asked->moving.cause) {
-    case KHO_MOVING_SOURCE_AWAY:
-        return "doesn't answer, and too few others hold what is to be copied";
-    case KHO_MOVING_SOURCE_DAMAGED:
-        return "is damaged there, and too few others hold what is to be copied: 'kho repair'";
-    case KHO_MOVING_TARGET_AWAY:
-        return "doesn't answer, and without it records would have fewer copies than before: start "
-               "it, or take the change back ('kho node undrain' who drains, 'kho node remove' who "
-               "joins)";
-    case KHO_MOVING_RECORD_LOST:
-        snprintf(
-            asked->why, sizeof asked->why,
-            "has a record of %s, written %s (version %s), whose value nobody in reach can give",
-            asked->collection, version_time(asked->moving.version, &time),
-            version_text(asked->moving.version, &version));
-        return asked->why;
+    switch (query->rebalance.cause) {
+    case KHO_REBALANCE_SOURCE_UNREACHABLE:
+        return "is unreachable, and too few other nodes hold the data to be copied";
+    case KHO_REBALANCE_SOURCE_DAMAGED:
+        return "is damaged in that partition, and too few other nodes hold the data to be copied; "
+               "run 'kho repair'";
+    case KHO_REBALANCE_TARGET_UNREACHABLE:
+        return "is unreachable, and without it records would have fewer replicas than before; "
+               "start it, or cancel the change ('kho node undrain' for a draining node, 'kho node "
+               "remove' for a joining one)";
+    case KHO_REBALANCE_RECORD_LOST:
+        snprintf(query->why, sizeof query->why,
+                 "has a record of %s, written %s (version %s), whose value no reachable node has",
+                 query->collection, version_time(query->rebalance.version, &time),
+                 version_text(query->rebalance.version, &version));
+        return query->why;
     default:
-        if (asked->refusal == NULL)
+        if (query->refusal == NULL)
             return NULL;
-        snprintf(asked->why, sizeof asked->why, "takes no copies, since it is %s", asked->refusal);
-        return asked->why;
+        snprintf(query->why, sizeof query->why, "rejects writes (%s)", query->refusal);
+        return query->why;
     }
 }
 
-static void moving_print(struct asked_status *asked)
+static void rebalance_print(struct status_query *query)
 {
-    const struct kho_moving *m = &asked->moving;
-    const char *cause = cause_of(asked);
-    struct small_text partitions, whole, left, records, bytes;
-    printf("\nmoving: %s of %s partitions are whole, %s of %s records (%s) are left",
-           human_count(m->partitions_whole, &whole), human_count(m->partitions, &partitions),
+    const struct kho_rebalance_status *m = &query->rebalance;
+    const char *cause = cause_of(query);
+    struct small_text partitions, complete, left, records, bytes;
+    printf("\nrebalancing: %s of %s partitions are complete\nleft to copy: %s of %s records (%s)",
+           human_count(m->partitions_complete, &complete), human_count(m->partitions, &partitions),
            human_count(m->records_left, &left), human_count(m->records, &records),
            human_bytes(m->bytes_left, &bytes));
-    if (m->records_left > 0 && asked->left_s >= 0)
-        printf(", some %.0f s", asked->left_s + 1);
+    if (m->records_left > 0 && query->left_s >= 0)
+        printf(", about %s", human_seconds(query->left_s + 1, &left));
     putchar('\n');
-    if (!args_flag(asked->args, "why"))
+    if (!args_flag(query->args, "why"))
         return;
     if (cause != NULL)
-        printf("partitions are held up, the first is %u: node %s %s\n", m->partition, asked->node,
-               cause);
-    else if (m->records_left > 0 && asked->left_s < 0)
-        printf("nothing holds it up, and nothing is copied: run 'kho repair'\n");
+        print_wrapped(stdout, 0, 2, "blocked, first at partition %u: node %s %s", m->partition,
+                      query->node, cause);
+    else if (m->records_left > 0 && query->left_s < 0)
+        printf("not blocked, but nothing is being copied; run 'kho repair'\n");
     else if (m->records_left == 0)
-        printf("all is copied: 'kho repair'%s brings the change to its end\n",
-               asked->in_etcd ? " with --etcd" : "");
-    else if (asked->pace == 0)
-        printf("nothing holds it up\n");
+        printf("everything is copied; 'kho repair'%s finishes the change\n",
+               query->in_etcd ? " with --etcd" : "");
+    else if (query->rate == 0)
+        printf("not blocked\n");
     else
-        printf("nothing holds it up: %s a second are copied, less than the --pace while services "
-               "wait longer\n",
-               human_bytes(asked->pace, &bytes));
-    if (asked->home[0] != '\0')
-        printf("it can't end before node %s answers, which decides it; if that node is permanently "
-               "lost, see 'kho help node home'\n",
-               asked->home);
+        print_wrapped(stdout, 0, 2,
+                      "not blocked: copying %s per second; the rate stays below --max-rate while "
+                      "the nodes respond slowly",
+                      human_bytes(query->rate, &bytes));
+    if (query->authority[0] != '\0')
+        print_wrapped(stdout, 0, 2,
+                      "the change cannot finish until node %s, the map authority, responds; if it "
+                      "is permanently lost, see 'kho help cluster set-authority'",
+                      query->authority);
 }
 
-static void moving_json(struct asked_status *asked)
+static void rebalance_json(struct status_query *query)
 {
-    const struct kho_moving *m = &asked->moving;
-    const char *cause = cause_of(asked);
+    const struct kho_rebalance_status *m = &query->rebalance;
+    const char *cause = cause_of(query);
     json_t *json = must(json_object());
     const struct {
         const char *name;
         uint64_t value;
     } members[] = {{"partitions", m->partitions},
-                   {"partitions_whole", m->partitions_whole},
-                   {"partitions_held", m->partitions_held},
+                   {"partitions_complete", m->partitions_complete},
+                   {"partitions_blocked", m->partitions_blocked},
                    {"records", m->records},
                    {"records_left", m->records_left},
                    {"bytes", m->bytes},
                    {"bytes_left", m->bytes_left}};
     for (size_t i = 0; i < sizeof members / sizeof members[0]; i++)
         json_object_set_new(json, members[i].name, json_integer((json_int_t)members[i].value));
-    if (m->records_left > 0 && asked->left_s >= 0)
-        json_object_set_new(json, "seconds_left", json_real(asked->left_s));
-    if (asked->pace > 0)
-        json_object_set_new(json, "bytes_per_second", json_integer((json_int_t)asked->pace));
+    if (m->records_left > 0 && query->left_s >= 0)
+        json_object_set_new(json, "seconds_left", json_real(query->left_s));
+    if (query->rate > 0)
+        json_object_set_new(json, "bytes_per_second", json_integer((json_int_t)query->rate));
     if (cause != NULL) {
-        json_object_set_new(json, "held_partition", json_integer(m->partition));
-        json_object_set_new(json, "held_node", json_string(asked->node));
+        json_object_set_new(json, "blocked_partition", json_integer(m->partition));
+        json_object_set_new(json, "blocked_node", json_string(query->node));
         json_object_set_new(json, "why", json_string(cause));
     }
-    if (asked->home[0] != '\0')
-        json_object_set_new(json, "decider_away", json_string(asked->home));
-    json_object_set_new(asked->json, "moving", json);
+    if (query->authority[0] != '\0')
+        json_object_set_new(json, "authority_unreachable", json_string(query->authority));
+    json_object_set_new(query->json, "rebalancing", json);
 }
 
 static int status_run(const struct args *args)
 {
-    struct asked_status asked = {.args = args};
+    struct status_query query = {.args = args};
     int code;
-    asked.connection = connection_open(args, &code);
-    if (asked.connection == NULL)
+    query.connection = connection_open(args, &code);
+    if (query.connection == NULL)
         return code;
-    struct connection *connection = asked.connection;
+    struct connection *connection = query.connection;
     int rc;
     do {
-        if (asked.retry)
-            connection_rest(connection, MAP_RETRY_MS);
-        asked.done = asked.retry = false;
-        rc = kho_status(connection->client, connection->deadline_ms, status_cb, &asked);
+        if (query.retry)
+            connection_sleep(connection, MAP_RETRY_MS);
+        query.done = query.retry = false;
+        rc = kho_status(connection->client, connection->deadline_ms, status_cb, &query);
         if (rc == 0)
-            connection_wait(connection, &asked.done);
-    } while (asked.retry);
+            connection_wait(connection, &query.done);
+    } while (query.retry);
     if (rc != 0) {
-        say("%s", kho_strerror(rc));
-        asked.exit = exit_of(rc);
+        say_error(rc, "%s", kho_strerror(rc));
+        query.exit = exit_of(rc);
     }
-    if (asked.told && moving_ask(&asked) == 0 && asked.moving.partitions > 0) {
-        if (asked.json != NULL)
-            moving_json(&asked);
+    if (query.reported && rebalance_measure(&query) == 0 && query.rebalance.partitions > 0) {
+        if (query.json != NULL)
+            rebalance_json(&query);
         else
-            moving_print(&asked);
+            rebalance_print(&query);
     }
-    if (asked.json != NULL) {
-        causes_json(connection->client, json_object_get(asked.json, "nodes"));
-        print_json(asked.json, true);
+    if (query.json != NULL) {
+        causes_json(connection->client, json_object_get(query.json, "nodes"));
+        print_json_result(query.json, true);
     }
-    members_warn_addresses(connection->client);
+    topology_warn_addresses(connection->client);
     connection_close(connection);
-    return asked.exit;
+    return query.exit;
 }
 
 static const struct option_spec status_options[] = {
-    {"why", NULL, "what holds a change of the nodes up: which partition, node, record or error"},
+    {"why", NULL, "Explain what blocks a rebalancing: the partition, node, record or error."},
     {NULL, NULL, NULL},
 };
 
 const struct command command_status = {
     .words = "status",
     .arguments = "",
-    .summary = "the cluster and its nodes: records, disk, memory, damage",
+    .summary = "Show the health, records, disk and memory of each node.",
     .details =
-        "  RECORDS         deleted ones included, until all replicas forget them\n"
-        "  EPISODES        open episodes of damage, which a repair closes\n"
-        "  LOG             bytes of the disk that its segments use\n"
-        "  DEAD            share of the full segments that nobody needs any more: overwritten, or\n"
-        "                  padding\n"
-        "  COMPACTED       bytes of segments that compaction has read since the node's start, to\n"
-        "                  give back what is dead in them\n"
-        "  SCRUBBED        bytes that the scrub has read and checked since the node's start\n"
-        "  CHECKED WITHIN  how long ago the segment was checked that waits longest for it\n"
-        "  CACHE           share of the blocks read that were in memory, since the node's start\n"
-        "  INDEX/RECORD    bytes of memory that the index takes\n"
-        "\n"
-        "  While a change of the nodes is under way, how much of it is left, and for how long at "
-        "the\n"
-        "  pace of the last second.\n"
-        "\n"
-        "  With --why a record whose value is lost is told by its collection, time and\n"
-        "  version: its key was kept with the value.\n"
-        "\n"
-        "  Exit code 3 where a node can't be reached, 5 where one is damaged, read-only or holds\n"
-        "  another map, 6 if one is full or stalled, or has a wrong clock or an outdated map.\n"
-        "  --json adds each node's conditions and all its statistics.",
+        "RECORDS\tRecords, including tombstones that are not yet purged.\n"
+        "STATE\tThe node's most serious condition. Lines below the tables give all conditions and "
+        "their remedies.\n"
+        "LOG\tDisk space that the log's segments use.\n"
+        "DEAD\tThe part of the sealed segments that is overwritten data or padding.\n"
+        "COMPACTED\tBytes that compaction has read since the node started.\n"
+        "SCRUBBED\tBytes that the scrub has checked since the node started.\n"
+        "SCRUB AGE\tThe longest time that any segment has gone without a check.\n"
+        "CACHE\tThe hit rate of block reads since the node started.\n\n"
+        "During a rebalancing, the command also shows how much is left to copy, and how long that "
+        "takes at the rate of the last second. --why identifies a record whose value is lost by "
+        "its collection, time and version, because its key was stored with the value.\n\n"
+        "The exit code is 3 if a node is unreachable; 5 if one is damaged, is read-only or has a "
+        "conflicting map; and 6 if one is full or stalled, or has a wrong clock or an outdated "
+        "map. --json adds all statistics of each node.",
+    .examples = "kho status\n"
+                "kho status --why\n"
+                "kho status --json",
     .options = status_options,
     .words_min = 0,
     .words_max = 0,

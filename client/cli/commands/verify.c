@@ -1,5 +1,5 @@
-/* cmd_verify.c: verify: compares the digests of all replicas, partition by partition, and says what
- * to do where they differ. */
+/* verify.c: `kho verify` compares the digests of all replicas, partition by partition, and says
+ * what to do if they differ. */
 #include "client/cli/cluster/connect.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/util/print.h"
@@ -14,7 +14,7 @@ static int exit_of_result(const struct kho_verify_result *result)
 {
     if (result->partitions_differing > 0 || result->partitions_damaged > 0)
         return EXIT_DAMAGE;
-    return result->partitions_unreached > 0 ? EXIT_UNAVAILABLE : EXIT_DONE;
+    return result->partitions_unreached > 0 ? EXIT_UNAVAILABLE : EXIT_OK;
 }
 
 static json_t *verify_json(const struct kho_verify_result *result)
@@ -33,7 +33,7 @@ static void add_count(struct table *table, uint64_t count, bool bad)
     table_add_marked(table, human_count(count, &text), bad && count > 0 ? MARK_BAD : MARK_NONE);
 }
 
-static void print_results(const struct kho_verify_result *results, size_t count, int code)
+static void print_results(const struct kho_verify_result *results, size_t count)
 {
     static const char *const titles[] = {"COLLECTION", ">RECORDS",   ">BYTES",  ">PARTITIONS",
                                          ">DIFFERING", ">UNREACHED", ">DAMAGED"};
@@ -51,10 +51,6 @@ static void print_results(const struct kho_verify_result *results, size_t count,
     }
     table_print(&table);
     table_fini(&table);
-    if (code == EXIT_DAMAGE)
-        say("replicas differ or are damaged; 'kho repair' makes them equal");
-    else if (code == EXIT_UNAVAILABLE)
-        say("some replica couldn't be asked; 'kho status' says which node and why");
 }
 
 static void verify_cb(struct kho *client, int status, const struct kho_verify_result *results,
@@ -68,19 +64,25 @@ static void verify_cb(struct kho *client, int status, const struct kho_verify_re
         code = exit_worse(code, exit_of_result(&results[i]));
     verifying->exit = code;
     if (status == KHO_ENOCOLLECTION) {
-        say("%s: the cluster has no such collection", verifying->args->words[0]);
+        say_no_collection(verifying->args->words[0]);
         return;
     }
     if (status != 0)
-        say("%s", kho_strerror(status));
+        say_error(status, "%s", kho_strerror(status));
     if (args_flag(verifying->args, "json")) {
         json_t *list = must(json_array());
         for (size_t i = 0; i < count; i++)
             json_array_append_new(list, verify_json(&results[i]));
-        print_json(json_pack("{s:b, s:o}", "equal", code == EXIT_DONE, "collections", list), true);
+        print_json_result(json_pack("{s:b, s:o}", "equal", code == EXIT_OK, "collections", list),
+                          true);
     } else if (count > 0) {
-        print_results(results, count, code);
+        print_results(results, count);
     }
+    if (count > 0 && code == EXIT_DAMAGE)
+        say_error(KHO_EDAMAGED, "replicas differ or are damaged; 'kho repair' makes them equal");
+    else if (count > 0 && code == EXIT_UNAVAILABLE)
+        say_error(KHO_EUNAVAILABLE,
+                  "a replica is unreachable; 'kho status' shows which node and why");
 }
 
 static int verify_run(const struct args *args)
@@ -92,13 +94,13 @@ static int verify_run(const struct args *args)
     if (connection == NULL)
         return code;
     if (collection != NULL)
-        connection_seek(connection, collection);
+        connection_find_collection(connection, collection);
     int rc =
         kho_verify(connection->client, collection, connection->deadline_ms, verify_cb, &verifying);
     if (rc == 0) {
         connection_wait(connection, &verifying.done);
     } else {
-        say("%s", kho_strerror(rc));
+        say_error(rc, "%s", kho_strerror(rc));
         verifying.exit = exit_of(rc);
     }
     connection_close(connection);
@@ -108,9 +110,12 @@ static int verify_run(const struct args *args)
 const struct command command_verify = {
     .words = "verify",
     .arguments = "[COLLECTION]",
-    .summary = "compare the digests of all replicas",
-    .details = "  Records count tombstones, too. Under load replicas differ by what is in flight.\n"
-               "  Exit code 5 where replicas differ or are damaged, 3 where one couldn't be asked.",
+    .summary = "Check that all replicas are equal.",
+    .details = "Compares the digests of all replicas, and changes nothing. The record counts "
+               "include tombstones. Under load, replicas differ by the writes in flight.\n\n"
+               "The exit code is 5 if replicas differ or are damaged, and 3 if one is unreachable.",
+    .examples = "kho verify\n"
+                "kho verify notes --json",
     .words_min = 0,
     .words_max = 1,
     .run = verify_run,

@@ -1,4 +1,4 @@
-/* give_up.c: see give_up.h. */
+/* auto_replace.c: see auto_replace.h. */
 #include "client/cli/repaird/auto_replace.h"
 
 #include <errno.h>
@@ -13,7 +13,7 @@
 
 enum { NAME_MAX_LEN = 32, NUMBER_MAX = 1000000 };
 
-/* The name of who comes after it: "b", "b-2", "b-3". */
+/* Derives the name of a replacement node: "b" gives "b-2", and "b-2" gives "b-3". */
 static void successor(const char *name, char ret_name[NAME_MAX_LEN + 1])
 {
     const char *dash = strrchr(name, '-');
@@ -27,59 +27,62 @@ static void successor(const char *name, char ret_name[NAME_MAX_LEN + 1])
     snprintf(ret_name, NAME_MAX_LEN + 1, "%.*s%s", (int)len, name, tail);
 }
 
-/* The spare is no use, and nothing was changed: the next one may be. */
-static bool may_try_next(const struct moving *moving, int rc)
+/* Returns true if the standby was unusable and the map is unchanged, so that the next standby can
+ * be tried. */
+static bool may_try_next(const struct rebalance *rebalance, int rc)
 {
-    return moving->rounds == 0 && rc != 0 && rc != KHO_ECANCELED && rc != KHO_EMOVING;
+    return rebalance->rounds == 0 && rc != 0 && rc != KHO_ECANCELED && rc != KHO_EREBALANCING;
 }
 
-static int replace(struct moving *moving, const char *name, const char *spares, char ret_by[33])
+static int replace(struct rebalance *rebalance, const char *name, const char *standbys,
+                   char ret_by[33])
 {
-    struct address_list list = {.rest = spares};
+    struct address_list list = {.rest = standbys};
     int rc = -ENOENT;
-    while (may_try_next(moving, rc) && address_list_next(&list)) {
-        char spare[KHO_ADDRESS_SIZE];
-        snprintf(spare, sizeof spare, "%.*s", (int)list.len, list.item);
+    while (may_try_next(rebalance, rc) && address_list_next(&list)) {
+        char standby[KHO_ADDRESS_SIZE];
+        snprintf(standby, sizeof standby, "%.*s", (int)list.len, list.item);
         const struct kho_node_change wanted = {.struct_size = sizeof wanted,
                                                .verb = KHO_NODE_REPLACE,
                                                .name = name,
                                                .by = ret_by,
-                                               .address = spare};
+                                               .address = standby};
         successor(name, ret_by);
-        rc = moving_run(moving, &wanted);
-        /* Another has that name. */
-        while (rc == -EEXIST && members_have(moving->connection->client, ret_by)) {
+        rc = rebalance_run(rebalance, &wanted);
+        /* Skip names that are already in use. */
+        while (rc == -EEXIST && topology_has_node(rebalance->connection->client, ret_by)) {
             char taken[NAME_MAX_LEN + 1];
             memcpy(taken, ret_by, sizeof taken);
             successor(taken, ret_by);
-            rc = moving_run(moving, &wanted);
+            rc = rebalance_run(rebalance, &wanted);
         }
     }
     return rc;
 }
 
-int give_up(struct moving *moving, const char *name, const char *spares, char ret_by[33])
+int auto_replace(struct rebalance *rebalance, const char *name, const char *standbys,
+                 char ret_by[33])
 {
     struct kho_cluster_info info;
-    int rc = kho_cluster(moving->connection->client, &info);
-    if (rc == 0 && !info.in_etcd && strcmp(info.home, name) == 0)
-        rc = KHO_ENOTHOME;
+    int rc = kho_cluster(rebalance->connection->client, &info);
+    if (rc == 0 && !info.in_etcd && strcmp(info.authority, name) == 0)
+        rc = KHO_ENOTAUTHORITY;
     if (rc != 0)
         return rc;
     const struct kho_node_change gone = {
         .struct_size = sizeof gone, .verb = KHO_NODE_REMOVE, .name = name};
-    /* One that holds nothing any more, or was only about to get something, just goes. */
+    /* A node that holds no data, or was only joining, can be removed directly. */
     ret_by[0] = '\0';
-    if (moving_change(moving, &gone) == 0)
+    if (rebalance_commit(rebalance, &gone) == 0)
         return 0;
-    if (spares != NULL) {
-        rc = replace(moving, name, spares, ret_by);
-        if (!may_try_next(moving, rc))
+    if (standbys != NULL) {
+        rc = replace(rebalance, name, standbys, ret_by);
+        if (!may_try_next(rebalance, rc))
             return rc;
     }
     ret_by[0] = '\0';
     const struct kho_node_change drain = {
         .struct_size = sizeof drain, .verb = KHO_NODE_DRAIN, .name = name};
-    rc = moving_run(moving, &drain);
-    return rc == 0 ? moving_run(moving, &gone) : rc;
+    rc = rebalance_run(rebalance, &drain);
+    return rc == 0 ? rebalance_run(rebalance, &gone) : rc;
 }

@@ -1,13 +1,18 @@
-/* give_up.h: a lost node's share goes to a spare one, or to the others; then it leaves the map. */
-#ifndef KHO_CLI_GIVE_UP_H
-#define KHO_CLI_GIVE_UP_H
+/* auto_replace.h: moves the replicas of a lost node to a standby node or to the remaining nodes,
+ * and then removes it from the map. */
+#ifndef KHO_CLIENT_CLI_REPAIRD_AUTO_REPLACE_H
+#define KHO_CLIENT_CLI_REPAIRD_AUTO_REPLACE_H
 
 #include "client/cli/cluster/rebalance.h"
 
-/* `spares`: "HOST:PORT,…", running nodes without a map, the first that is free takes its place;
- * NULL or none free: the other nodes do. *ret_by: the new node's name, or "". Where it was
- * interrupted, the same again goes on. 0, or as moving_run; KHO_ENOTHOME: the node is the map's
- * home, without which nothing can be decided. */
-int give_up(struct moving *moving, const char *name, const char *spares, char ret_by[33]);
+/* Replaces the node `name`. `standbys` is a list "HOST:PORT,..." of running nodes without a map,
+ * and the first usable one takes over. If it is NULL or none is usable, the remaining nodes take
+ * over. `ret_by` receives the new node's name, or "". Calling this again resumes an interrupted
+ * replacement.
+ *
+ * Returns 0, an error of the rebalance, or KHO_ENOTAUTHORITY if the lost node is the map authority,
+ * without which no map change can be committed. */
+int auto_replace(struct rebalance *rebalance, const char *name, const char *standbys,
+                 char ret_by[33]);
 
 #endif

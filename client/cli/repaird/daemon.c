@@ -1,18 +1,18 @@
-/* watch.c: see watch.h.
+/* daemon.c: the main loop of the repair daemon (see daemon.h).
  *
- * Happy path: every TICK_MS the lease is renewed (kho_lease) and the nodes are asked how they are
- * (health.h). A repair runs when the
- * rest after the last one is over (heal.h), or at once when a node has come back or tells of new
- * damage. It paces itself, so that services come first (client/pace.h).
+ * Every TICK_MS, the daemon renews its lease (kho_lease()) and queries the status of the nodes
+ * (health.h). A repair starts when the pause after the previous one is over (schedule.h), or
+ * immediately if a node has come back or reports new damage. Repairs throttle themselves so that
+ * applications have priority.
  *
- * Of several daemons the one that has the lease works, and one of the others when that is over.
- * Where nobody can give one, all work: they only do some of it twice.
+ * If several daemons run, only the lease holder repairs, and another takes over when the lease
+ * expires. If no node can grant the lease, all daemons repair, which only duplicates some work.
  *
- * Nodes that are away are told, once, and waited for; so is a cluster of which none answers. With
- * etcd away all goes on but changes of the map. A node that is away for long is given up only if
- * that was asked for (--auto-replace): by who has the lease, one at a time, as health_lost()
- * judges. A kill at any moment leaves what was copied so far, which is harmless, and the next
- * daemon goes on from there. SIGTERM ends what is under way. */
+ * Failure: an unreachable node or cluster is logged once, and the daemon waits for it. If etcd is
+ * unreachable, everything continues except map changes. With --auto-replace, the lease holder
+ * replaces nodes that stay unreachable, one at a time, as chosen by health_lost(). Killing the
+ * daemon is always safe: copied records remain, and the next daemon continues from there. SIGTERM
+ * cancels the current work. */
 #include "client/cli/repaird/daemon.h"
 
 #include <errno.h>
@@ -37,58 +37,58 @@
 
 enum {
     TICK_MS = 2000,
-    ASK_MS = 3000,
-    LEASE_MS = 15000, /* some ticks, each with what it may wait for */
-    GIVE_BACK_MS = 1000,
-    EVERY_MS = 5000,
+    REQUEST_TIMEOUT_MS = 3000,
+    LEASE_MS = 15000, /* several ticks, including their request timeouts */
+    RELEASE_TIMEOUT_MS = 1000,
+    DEFAULT_INTERVAL_MS = 5000,
     SETTLE_MS = 100,
-    GIVE_UP_AGAIN_MS = 60000,
-    GIVE_UP_LOOKS = 6, /* a node that only hangs comes back within fewer */
-    GIVE_UP_LEAST_MS = 6000,
+    REPLACE_RETRY_MS = 60000,
+    REPLACE_MIN_INTERVALS = 6, /* a node that merely hangs recovers within fewer intervals */
+    REPLACE_MIN_MS = 6000,
     OPEN_AGAIN_S = 2,
-    SPARE_MS = 1500
+    STANDBY_TIMEOUT_MS = 1500
 };
 
-enum role { ROLE_UNKNOWN, ROLE_WORKS, ROLE_STANDS_BY };
+enum role { ROLE_UNKNOWN, ROLE_ACTIVE, ROLE_PASSIVE };
 
-struct watch {
+struct repaird {
     const struct args *args;
     struct connection *connection;
     struct kho_repair_options options;
     uv_signal_t term, interrupt;
     uv_timer_t tick;
-    struct heal heal;
+    struct schedule schedule;
     struct health health;
-    char name[KHO_LEASE_NAME]; /* to the other daemons */
+    char name[KHO_LEASE_NAME]; /* identifies this daemon as the lease holder */
     enum role role;
-    bool leased;     /* and nobody else does */
-    uint64_t due_ms; /* the next repair */
-    bool news;       /* of the nodes, since the one under way began */
-    bool asking;     /* for the lease, or the nodes how they are */
-    bool go;         /* the main loop has something to do */
+    bool leased;     /* this daemon holds the lease */
+    uint64_t due_ms; /* when the next repair starts */
+    bool news;       /* a node's state has changed since the current repair began */
+    bool polling;    /* a lease or status request is in flight */
+    bool go;         /* the main loop has work to do */
     bool stopping;
-    /* The repair under way. */
+    /* The current repair. */
     bool working, ended;
     kho_call_id call;
     int status;
     struct kho_repair_result result;
     uint64_t begun_ms;
-    /* Nodes that are lost. */
-    uint64_t give_up_ms; /* after so long; 0: never */
-    struct moving moving;
+    /* Replacement of lost nodes. */
+    uint64_t replace_after_ms; /* replace a node that is unreachable for this long; 0: never */
+    struct rebalance rebalance;
 };
 
-static uint64_t now_ms(const struct watch *watch)
+static uint64_t now_ms(const struct repaird *repaird)
 {
-    return uv_now(&watch->connection->loop);
+    return uv_now(&repaird->connection->loop);
 }
 
-static void cancel(struct watch *watch)
+static void cancel(struct repaird *repaird)
 {
-    struct kho *client = watch->connection->client;
-    watch->moving.stop = true;
-    kho_cancel(client, watch->call);
-    kho_cancel(client, watch->moving.call);
+    struct kho *client = repaird->connection->client;
+    repaird->rebalance.stop = true;
+    kho_cancel(client, repaird->call);
+    kho_cancel(client, repaird->rebalance.call);
 }
 
 /* --- Ignored signals -------------------------------------------------------------------------- */
@@ -118,34 +118,35 @@ static void signals_log(void)
             continue;
         signals_received[number] = 0;
         struct kho_signal_name name = kho_signal_name(number);
-        notice(NOTICE_WARNING, "signal_ignored", json_pack("{s:s}", "signal", name.text),
-               KHO_SIGNAL_IGNORED_FORMAT, name.text);
+        logger_write(LEVEL_WARNING, "signal_ignored", json_pack("{s:s}", "signal", name.text),
+                     KHO_SIGNAL_IGNORED_FORMAT, name.text);
     }
 }
 
-/* --- The nodes -------------------------------------------------------------------------------- */
+/* --- Node status ------------------------------------------------------------------------------ */
 
-static void tell_node(struct kho *client, const struct health_node *node)
+static void log_node_status(struct kho *client, const struct health_node *node)
 {
     struct peers peers = peers_get(client);
     const struct kho_peer_error *peer = peers_find(&peers, node->name);
     struct small_text time;
     json_t *facts = json_pack("{s:s}", "node", node->name);
     if (node->status == 0)
-        notice(NOTICE_INFO, "node_back", facts, "node %s answers again, after %s", node->name,
-               human_seconds((double)node->before_ms / 1000, &time));
-    else if (health_is_away(node->status) && peer != NULL)
-        notice(NOTICE_WARNING, "node_away", facts, "node %s doesn't answer at %s: %s", node->name,
-               peer->address, peers_cause(peer->cause));
-    else if (health_is_away(node->status))
-        notice(NOTICE_WARNING, "node_away", facts, "node %s doesn't answer", node->name);
+        logger_write(LEVEL_INFO, "node_reachable", facts, "node %s is reachable again after %s",
+                     node->name, human_seconds((double)node->before_ms / 1000, &time));
+    else if (health_is_unreachable(node->status) && peer != NULL)
+        logger_write(LEVEL_WARNING, "node_unreachable", facts, "node %s is unreachable at %s: %s",
+                     node->name, peer->address, peers_cause(peer->cause));
+    else if (health_is_unreachable(node->status))
+        logger_write(LEVEL_WARNING, "node_unreachable", facts, "node %s is unreachable",
+                     node->name);
     else
-        notice(NOTICE_WARNING, "node_refused", facts, "node %s: %s", node->name,
-               kho_strerror(node->status));
+        logger_write(LEVEL_WARNING, "node_refused", facts, "node %s: %s", node->name,
+                     kho_strerror(node->status));
     free(peers.errors);
 }
 
-/* Logs the conditions that started or ended, in the words of `kho status`. */
+/* Logs the conditions that started or ended, with the same wording as `kho status`. */
 static void log_conditions(const struct health_node *node, const struct kho_node_status *status)
 {
     for (uint32_t i = 0; node_conditions[i].code != NULL; i++) {
@@ -156,244 +157,253 @@ static void log_conditions(const struct health_node *node, const struct kho_node
         json_t *facts = json_pack("{s:s, s:s}", "node", node->name, "condition", code);
         node_condition_text(status, &node_conditions[i], text);
         if ((node->started >> i & 1) != 0)
-            notice(NOTICE_WARNING, "condition_started", facts, "node %s: %s", node->name, text);
+            logger_write(LEVEL_WARNING, "condition_started", facts, "node %s: %s", node->name,
+                         text);
         else
-            notice(NOTICE_INFO, "condition_ended", facts, "node %s: the condition %s has ended",
-                   node->name, code);
+            logger_write(LEVEL_INFO, "condition_ended", facts,
+                         "node %s: the condition %s has ended", node->name, code);
     }
 }
 
-static const struct health_node *lost(const struct watch *watch)
+static const struct health_node *lost(const struct repaird *repaird)
 {
-    if (watch->give_up_ms == 0 || !watch->leased)
+    if (repaird->replace_after_ms == 0 || !repaird->leased)
         return NULL;
-    const struct health_node *node = health_lost(&watch->health, watch->give_up_ms);
+    const struct health_node *node = health_lost(&repaird->health, repaird->replace_after_ms);
     bool waits =
-        node != NULL && node->tried_ms != 0 && now_ms(watch) < node->tried_ms + GIVE_UP_AGAIN_MS;
+        node != NULL && node->tried_ms != 0 && now_ms(repaird) < node->tried_ms + REPLACE_RETRY_MS;
     return waits ? NULL : node;
 }
 
-/* Has the main loop something to do now? */
-static void consider(struct watch *watch)
+/* Sets `go` if the main loop has work to do. */
+static void consider(struct repaird *repaird)
 {
-    bool due = now_ms(watch) >= watch->due_ms || lost(watch) != NULL;
-    watch->go = watch->stopping || (watch->role == ROLE_WORKS && !watch->working && due);
+    bool due = now_ms(repaird) >= repaird->due_ms || lost(repaird) != NULL;
+    repaird->go = repaird->stopping || (repaird->role == ROLE_ACTIVE && !repaird->working && due);
 }
 
 static void on_nodes(struct kho *client, int status, const struct kho_node_status *nodes,
                      size_t count, void *arg)
 {
-    struct watch *watch = arg;
+    struct repaird *repaird = arg;
     (void)client;
-    watch->asking = false;
-    if (status == 0 && health_look(&watch->health, nodes, count, now_ms(watch))) {
-        watch->due_ms = now_ms(watch);
-        watch->news = true;
+    repaird->polling = false;
+    if (status == 0 && health_update(&repaird->health, nodes, count, now_ms(repaird))) {
+        repaird->due_ms = now_ms(repaird);
+        repaird->news = true;
     }
-    for (size_t i = 0; status == 0 && watch->role == ROLE_WORKS && i < watch->health.count; i++) {
-        if (watch->health.nodes[i].changed)
-            tell_node(watch->connection->client, &watch->health.nodes[i]);
-        log_conditions(&watch->health.nodes[i], &nodes[i]);
+    for (size_t i = 0; status == 0 && repaird->role == ROLE_ACTIVE && i < repaird->health.count;
+         i++) {
+        if (repaird->health.nodes[i].changed)
+            log_node_status(repaird->connection->client, &repaird->health.nodes[i]);
+        log_conditions(&repaird->health.nodes[i], &nodes[i]);
     }
-    consider(watch);
+    consider(repaird);
 }
 
 /* --- The lease -------------------------------------------------------------------------------- */
 
-static void take_role(struct watch *watch, enum role role, const char *holder)
+static void take_role(struct repaird *repaird, enum role role, const char *holder)
 {
-    enum role before = watch->role;
-    watch->role = role;
+    enum role before = repaird->role;
+    repaird->role = role;
     if (role == before)
         return;
-    if (role == ROLE_STANDS_BY) {
-        notice(NOTICE_INFO, "stands_by", json_pack("{s:s}", "holder", holder),
-               "standing by: %s repairs this cluster", holder);
-        cancel(watch);
-        consider(watch);
-    } else if (before == ROLE_STANDS_BY) {
-        notice(NOTICE_INFO, "takes_over", NULL, "taking over");
-        for (size_t i = 0; i < watch->health.count; i++) {
-            if (watch->health.nodes[i].status != 0)
-                tell_node(watch->connection->client, &watch->health.nodes[i]);
-            watch->health.nodes[i].conditions = 0; /* so that the next check logs them */
+    if (role == ROLE_PASSIVE) {
+        logger_write(LEVEL_INFO, "standing_by", json_pack("{s:s}", "holder", holder),
+                     "standing by: %s holds the repair lease", holder);
+        cancel(repaird);
+        consider(repaird);
+    } else if (before == ROLE_PASSIVE) {
+        logger_write(LEVEL_INFO, "taking_over", NULL, "taking over as the active repair daemon");
+        for (size_t i = 0; i < repaird->health.count; i++) {
+            if (repaird->health.nodes[i].status != 0)
+                log_node_status(repaird->connection->client, &repaird->health.nodes[i]);
+            repaird->health.nodes[i].conditions = 0; /* so that the next check logs them */
         }
     }
 }
 
 static void on_lease(struct kho *client, int status, const struct kho_lease *lease, void *arg)
 {
-    struct watch *watch = arg;
+    struct repaird *repaird = arg;
     bool others = status == 0 && !lease->held;
-    watch->leased = status == 0 && lease->held;
-    if (!watch->stopping)
-        take_role(watch, others ? ROLE_STANDS_BY : ROLE_WORKS, lease->name);
-    watch->asking = !watch->stopping && kho_status(client, ASK_MS, on_nodes, watch) == 0;
+    repaird->leased = status == 0 && lease->held;
+    if (!repaird->stopping)
+        take_role(repaird, others ? ROLE_PASSIVE : ROLE_ACTIVE, lease->name);
+    repaird->polling =
+        !repaird->stopping && kho_status(client, REQUEST_TIMEOUT_MS, on_nodes, repaird) == 0;
 }
 
 static void on_tick(uv_timer_t *timer)
 {
-    struct watch *watch = timer->data;
+    struct repaird *repaird = timer->data;
     signals_log();
-    if (!watch->asking && !watch->stopping)
-        watch->asking = kho_lease(watch->connection->client, watch->name, LEASE_MS, ASK_MS,
-                                  on_lease, watch) == 0;
+    if (!repaird->polling && !repaird->stopping)
+        repaird->polling = kho_lease(repaird->connection->client, repaird->name, LEASE_MS,
+                                     REQUEST_TIMEOUT_MS, on_lease, repaird) == 0;
 }
 
-static void on_given_back(struct kho *client, int status, const struct kho_lease *lease, void *arg)
+static void on_lease_released(struct kho *client, int status, const struct kho_lease *lease,
+                              void *arg)
 {
-    struct watch *watch = arg;
+    struct repaird *repaird = arg;
     (void)client;
     (void)status;
     (void)lease;
-    watch->ended = true;
+    repaird->ended = true;
 }
 
-/* So that the next one needn't wait for its end. */
-static void give_back(struct watch *watch)
+/* Releases the lease, so that another daemon need not wait for it to expire. */
+static void release_lease(struct repaird *repaird)
 {
-    watch->ended = watch->role != ROLE_WORKS || kho_lease(watch->connection->client, watch->name, 0,
-                                                          GIVE_BACK_MS, on_given_back, watch) != 0;
-    connection_wait(watch->connection, &watch->ended);
+    repaird->ended = repaird->role != ROLE_ACTIVE ||
+                     kho_lease(repaird->connection->client, repaird->name, 0, RELEASE_TIMEOUT_MS,
+                               on_lease_released, repaird) != 0;
+    connection_wait(repaird->connection, &repaird->ended);
 }
 
 static void on_signal(uv_signal_t *signal, int number)
 {
-    struct watch *watch = signal->data;
+    struct repaird *repaird = signal->data;
     (void)number;
-    watch->stopping = watch->go = true;
-    cancel(watch);
+    repaird->stopping = repaird->go = true;
+    cancel(repaird);
 }
 
-/* --- A repair --------------------------------------------------------------------------------- */
+/* --- Repairs ---------------------------------------------------------------------------------- */
 
-static void tell_begun(const struct kho_repair_result *r)
+static void log_repair_start(const struct kho_repair_result *r)
 {
-    struct small_text differing, episodes;
+    struct small_text differing, markers;
     char damaged[80] = "";
-    if (r->episodes_found > 0)
-        snprintf(damaged, sizeof damaged, ", %s are damaged",
-                 human_count(r->episodes_found, &episodes));
-    notice(NOTICE_INFO, "repair_begins",
-           json_pack("{s:I, s:I, s:I}", "partitions_differing", (json_int_t)r->partitions_differing,
-                     "episodes", (json_int_t)r->episodes_found, "partitions_moving",
-                     (json_int_t)r->partitions_moving),
-           "repair begins: replicas of %s partitions differ%s%s",
-           human_count(r->partitions_differing, &differing), damaged,
-           r->partitions_moving > 0 ? ", and a change of the nodes is under way" : "");
+    if (r->markers_found > 0)
+        snprintf(damaged, sizeof damaged, ", %s have damage markers",
+                 human_count(r->markers_found, &markers));
+    logger_write(LEVEL_INFO, "repair_started",
+                 json_pack("{s:I, s:I, s:I}", "partitions_differing",
+                           (json_int_t)r->partitions_differing, "damage_markers",
+                           (json_int_t)r->markers_found, "partitions_rebalancing",
+                           (json_int_t)r->partitions_rebalancing),
+                 "repair started: replicas of %s partitions differ%s%s",
+                 human_count(r->partitions_differing, &differing), damaged,
+                 r->partitions_rebalancing > 0 ? ", and a rebalance is in progress" : "");
 }
 
-static void tell_ended(const struct kho_repair_result *r, int status, uint64_t took_ms)
+static void log_repair_end(const struct kho_repair_result *r, int status, uint64_t took_ms)
 {
     struct small_text records, bytes, closed, time;
-    char whole[80] = "";
-    if (r->episodes_closed > 0)
-        snprintf(whole, sizeof whole, ", %s that were damaged are whole again",
-                 human_count(r->episodes_closed, &closed));
+    char repaired[80] = "";
+    if (r->markers_cleared > 0)
+        snprintf(repaired, sizeof repaired, ", %s damage markers cleared",
+                 human_count(r->markers_cleared, &closed));
     bool good = status == 0 || status == KHO_EUNAVAILABLE || status == KHO_ECANCELED;
-    notice(good ? NOTICE_INFO : NOTICE_ERROR, "repair_ended",
-           json_pack("{s:s, s:I, s:I, s:I, s:I, s:I, s:f}", "status", repairing_status(status),
-                     "records_copied", (json_int_t)r->records_copied, "bytes_copied",
-                     (json_int_t)r->bytes_copied, "records_lost", (json_int_t)r->records_lost,
-                     "episodes_closed", (json_int_t)r->episodes_closed, "nodes_unreached",
-                     (json_int_t)r->nodes_unreached, "seconds", (double)took_ms / 1000),
-           "repair ended after %s: %s records (%s) copied%s%s%s",
-           human_seconds((double)took_ms / 1000, &time), human_count(r->records_copied, &records),
-           human_bytes(r->bytes_copied, &bytes), whole, status != 0 ? "; " : "",
-           status != 0 ? repairing_status(status) : "");
+    logger_write(good ? LEVEL_INFO : LEVEL_ERROR, "repair_ended",
+                 json_pack("{s:s, s:I, s:I, s:I, s:I, s:I, s:f}", "code", code_of(status),
+                           "records_copied", (json_int_t)r->records_copied, "bytes_copied",
+                           (json_int_t)r->bytes_copied, "records_lost", (json_int_t)r->records_lost,
+                           "damage_markers_cleared", (json_int_t)r->markers_cleared,
+                           "nodes_unreached", (json_int_t)r->nodes_unreached, "seconds",
+                           (double)took_ms / 1000),
+                 "repair ended after %s: %s records (%s) copied%s%s%s",
+                 human_seconds((double)took_ms / 1000, &time),
+                 human_count(r->records_copied, &records), human_bytes(r->bytes_copied, &bytes),
+                 repaired, status != 0 ? "; " : "", status != 0 ? repair_run_describe(status) : "");
 }
 
 static void on_repair(struct kho *client, int status, const struct kho_repair_result *result,
                       int done, void *arg)
 {
-    struct watch *watch = arg;
+    struct repaird *repaird = arg;
     (void)client;
-    if (heal_begins(&watch->heal, result))
-        tell_begun(result);
-    watch->result = *result;
-    watch->status = status;
-    watch->ended = done != 0;
+    if (schedule_repair_begins(&repaird->schedule, result))
+        log_repair_start(result);
+    repaird->result = *result;
+    repaird->status = status;
+    repaird->ended = done != 0;
 }
 
-static void repair(struct watch *watch)
+static void repair(struct repaird *repaird)
 {
-    watch->ended = watch->news = false;
-    watch->working = true;
-    watch->begun_ms = now_ms(watch);
-    watch->result = (struct kho_repair_result){.partitions = 0};
-    watch->status =
-        kho_repair(watch->connection->client, &watch->options, on_repair, watch, &watch->call);
-    if (watch->status == 0)
-        connection_wait(watch->connection, &watch->ended);
-    watch->working = false;
-    watch->call = 0;
-    uint64_t took_ms = now_ms(watch) - watch->begun_ms;
-    if (heal_ended(&watch->heal, &watch->result, watch->status, took_ms))
-        tell_ended(&watch->result, watch->status, took_ms);
-    watch->due_ms = now_ms(watch) + (watch->news ? 0 : watch->heal.rest_ms);
+    repaird->ended = repaird->news = false;
+    repaird->working = true;
+    repaird->begun_ms = now_ms(repaird);
+    repaird->result = (struct kho_repair_result){.partitions = 0};
+    repaird->status = kho_repair(repaird->connection->client, &repaird->options, on_repair, repaird,
+                                 &repaird->call);
+    if (repaird->status == 0)
+        connection_wait(repaird->connection, &repaird->ended);
+    repaird->working = false;
+    repaird->call = 0;
+    uint64_t took_ms = now_ms(repaird) - repaird->begun_ms;
+    if (schedule_repair_ended(&repaird->schedule, &repaird->result, repaird->status, took_ms))
+        log_repair_end(&repaird->result, repaird->status, took_ms);
+    repaird->due_ms = now_ms(repaird) + (repaird->news ? 0 : repaird->schedule.pause_ms);
 }
 
-/* --- A node that is lost ---------------------------------------------------------------------- */
+/* --- Replacing a lost node -------------------------------------------------------------------- */
 
-static void tell_given_up(const struct watch *watch, const char *name, const char *by, int status)
+static void log_replacement(const struct repaird *repaird, const char *name, const char *by,
+                            int status)
 {
-    const struct moving *moving = &watch->moving;
+    const struct rebalance *rebalance = &repaird->rebalance;
     struct small_text records, bytes;
-    json_t *facts =
-        json_pack("{s:s, s:s, s:s, s:I, s:I}", "node", name, "status",
-                  status == 0 ? "ok" : kho_strerror(status), "by", by, "records_copied",
-                  (json_int_t)moving->copied, "bytes_copied", (json_int_t)moving->copied_bytes);
+    json_t *facts = json_pack("{s:s, s:s, s:s, s:I, s:I}", "node", name, "code", code_of(status),
+                              "replacement", by, "records_copied", (json_int_t)rebalance->copied,
+                              "bytes_copied", (json_int_t)rebalance->copied_bytes);
     if (status == 0)
-        notice(NOTICE_INFO, "given_up", facts,
-               "node %s has left the map: %s took its share, %s "
-               "records (%s) were copied",
-               name, by[0] != '\0' ? by : "the others", human_count(moving->copied, &records),
-               human_bytes(moving->copied_bytes, &bytes));
-    else if (status == KHO_ENOTHOME)
-        notice(NOTICE_ERROR, "given_up", facts,
-               "node %s can't be given up, since changes are "
-               "decided there: if it is permanently lost, see 'kho help node home'",
-               name);
+        logger_write(
+            LEVEL_INFO, "auto_replace_ended", facts,
+            "node %s removed from the map: its replicas moved to %s; %s records (%s) copied", name,
+            by[0] != '\0' ? by : "the other nodes", human_count(rebalance->copied, &records),
+            human_bytes(rebalance->copied_bytes, &bytes));
+    else if (status == KHO_ENOTAUTHORITY)
+        logger_write(LEVEL_ERROR, "auto_replace_ended", facts,
+                     "cannot replace node %s, because it is the map authority; if it is "
+                     "permanently lost, see 'kho help cluster set-authority'",
+                     name);
     else if (status == -EINVAL)
-        notice(NOTICE_ERROR, "given_up", facts,
-               "node %s can't be given up: too few others are left; "
-               "run a new one, and name it with --spare",
-               name);
+        logger_write(
+            LEVEL_ERROR, "auto_replace_ended", facts,
+            "cannot replace node %s: too few nodes would remain; start a new node and list it "
+            "with --standby",
+            name);
     else
-        notice(NOTICE_ERROR, "given_up", facts, "node %s can't be given up yet: %s", name,
-               kho_strerror(status));
+        logger_write(LEVEL_ERROR, "auto_replace_ended", facts, "cannot replace node %s yet: %s",
+                     name, kho_strerror(status));
 }
 
-static void replace_lost(struct watch *watch, const struct health_node *node)
+static void replace_lost(struct repaird *repaird, const struct health_node *node)
 {
     struct small_text time;
     char name[33], by[33] = "";
-    snprintf(name, sizeof name, "%s", node->name); /* the next look forgets the node */
-    int before = node->given_up;
+    snprintf(name, sizeof name, "%s", node->name); /* the next status update frees `node` */
+    int before = node->replace_status;
     if (before == 0)
-        notice(NOTICE_WARNING, "gives_up", json_pack("{s:s}", "node", name),
-               "node %s hasn't answered for %s: it is to be given up", name,
-               human_seconds((double)(now_ms(watch) - node->lost_ms) / 1000, &time));
-    watch->moving = (struct moving){
-        .connection = watch->connection, .pace = watch->options.bytes_per_second, .quiet = true};
-    watch->working = true;
-    int rc = give_up(&watch->moving, name, args_text(watch->args, "spare"), by);
-    watch->working = false;
+        logger_write(LEVEL_WARNING, "auto_replace_started", json_pack("{s:s}", "node", name),
+                     "node %s has been unreachable for %s; replacing it", name,
+                     human_seconds((double)(now_ms(repaird) - node->lost_ms) / 1000, &time));
+    repaird->rebalance = (struct rebalance){.connection = repaird->connection,
+                                            .max_rate = repaird->options.bytes_per_second,
+                                            .quiet = true};
+    repaird->working = true;
+    int rc = auto_replace(&repaird->rebalance, name, args_text(repaird->args, "standby"), by);
+    repaird->working = false;
     if (rc == 0 || (rc != before && rc != KHO_ECANCELED))
-        tell_given_up(watch, name, by, rc);
-    health_tried(&watch->health, name, rc, now_ms(watch));
+        log_replacement(repaird, name, by, rc);
+    health_tried(&repaird->health, name, rc, now_ms(repaird));
 }
 
-/* --- The daemon ------------------------------------------------------------------------------- */
+/* --- Startup and main loop -------------------------------------------------------------------- */
 
-/* Waits for the first node that answers, as long as it takes. Until then SIGTERM ends the process.
- * NULL: what was given can't be right; said. */
-static struct connection *watch_open(const struct args *args, int *ret_exit)
+/* Connects to the cluster, and retries until a node responds. Until then, SIGTERM terminates the
+ * process directly. Returns NULL after printing an error if the arguments are invalid. */
+static struct connection *repaird_connect(const struct args *args, int *ret_exit)
 {
     const char *dir;
     char *addresses = cluster_addresses(args, &dir);
     struct connection *connection = NULL;
-    int status = 0, told = 0;
+    int status = 0, logged = 0;
     *ret_exit = EXIT_USAGE;
     if (addresses == NULL)
         return NULL;
@@ -401,10 +411,11 @@ static struct connection *watch_open(const struct args *args, int *ret_exit)
         connection = connection_open_at(args, addresses, dir, CONNECT_DEADLINE_MS, &status);
         if (connection != NULL || status == -EPERM || exit_of(status) == EXIT_USAGE)
             break;
-        if (status != told)
-            notice(NOTICE_WARNING, "no_cluster", NULL, "no node of %s gives the cluster's map: %s",
-                   addresses, kho_strerror(status));
-        told = status;
+        if (status != logged)
+            logger_write(LEVEL_WARNING, "no_cluster", NULL,
+                         "cannot get the cluster map from %s: %s; retrying", addresses,
+                         kho_strerror(status));
+        logged = status;
         sleep(OPEN_AGAIN_S);
         signals_log();
     }
@@ -414,121 +425,126 @@ static struct connection *watch_open(const struct args *args, int *ret_exit)
     return connection;
 }
 
-static void handle(struct watch *watch, uv_signal_t *signal, int number)
+static void handle(struct repaird *repaird, uv_signal_t *signal, int number)
 {
-    uv_signal_init(&watch->connection->loop, signal);
-    signal->data = watch;
+    uv_signal_init(&repaird->connection->loop, signal);
+    signal->data = repaird;
     uv_signal_start(signal, on_signal, number);
 }
 
-static void begin(struct watch *watch)
+static void begin(struct repaird *repaird)
 {
     char host[KHO_LEASE_NAME - 12] = "?";
     gethostname(host, sizeof host - 1);
-    snprintf(watch->name, sizeof watch->name, "%s:%d", host, (int)getpid());
+    snprintf(repaird->name, sizeof repaird->name, "%s:%d", host, (int)getpid());
     struct kho_cluster_info info;
     struct small_text time;
-    handle(watch, &watch->term, SIGTERM);
-    handle(watch, &watch->interrupt, SIGINT);
-    uv_timer_init(&watch->connection->loop, &watch->tick);
-    watch->tick.data = watch;
-    uv_timer_start(&watch->tick, on_tick, 0, TICK_MS);
-    if (kho_cluster(watch->connection->client, &info) != 0)
+    handle(repaird, &repaird->term, SIGTERM);
+    handle(repaird, &repaird->interrupt, SIGINT);
+    uv_timer_init(&repaird->connection->loop, &repaird->tick);
+    repaird->tick.data = repaird;
+    uv_timer_start(&repaird->tick, on_tick, 0, TICK_MS);
+    if (kho_cluster(repaird->connection->client, &info) != 0)
         return;
     char id[33];
     hex_encode(info.cluster, sizeof info.cluster, id);
-    notice(NOTICE_INFO, "watching",
-           json_pack("{s:s, s:I}", "cluster", id, "nodes", (json_int_t)info.node_count),
-           "watching cluster %s of %zu nodes, every %s", id, info.node_count,
-           human_seconds(watch->heal.every_ms / 1000.0, &time));
+    logger_write(LEVEL_INFO, "watching",
+                 json_pack("{s:s, s:I}", "cluster", id, "nodes", (json_int_t)info.node_count),
+                 "watching cluster %s of %zu nodes, every %s", id, info.node_count,
+                 human_seconds(repaird->schedule.interval_ms / 1000.0, &time));
 }
 
-/* Spare nodes are looked at now, not on the day on which they are wanted. False: what was given
- * can't be addresses; said. */
-static bool look_at_spares(const char *spares)
+/* Checks the standby nodes at startup, so that problems show before they are needed. Returns false
+ * after printing an error if the list of addresses is invalid. */
+static bool check_standbys(const char *standbys)
 {
     char message[ADDRESS_MESSAGE_SIZE];
-    if (!address_list_check(spares, message, sizeof message)) {
-        say("--spare: %s", message);
+    if (!address_list_check(standbys, message, sizeof message)) {
+        say("--standby: %s", message);
         return false;
     }
-    for (struct address_list list = {.rest = spares}; address_list_next(&list);) {
-        char spare[KHO_ADDRESS_SIZE];
+    for (struct address_list list = {.rest = standbys}; address_list_next(&list);) {
+        char standby[KHO_ADDRESS_SIZE];
         int status = 0;
-        snprintf(spare, sizeof spare, "%.*s", (int)list.len, list.item);
-        struct connection *connection = connection_open_at(NULL, spare, NULL, SPARE_MS, &status);
+        snprintf(standby, sizeof standby, "%.*s", (int)list.len, list.item);
+        struct connection *connection =
+            connection_open_at(NULL, standby, NULL, STANDBY_TIMEOUT_MS, &status);
         if (connection != NULL)
-            notice(NOTICE_WARNING, "spare_taken", json_pack("{s:s}", "spare", spare),
-                   "spare node %s belongs to a cluster already, and can't take a lost one's place",
-                   spare);
-        else if (status != KHO_ENOMAP) /* as it should be */
-            notice(NOTICE_WARNING, "spare_away", json_pack("{s:s}", "spare", spare),
-                   "spare node %s doesn't answer: %s", spare, kho_strerror(status));
+            logger_write(
+                LEVEL_WARNING, "standby_in_use", json_pack("{s:s}", "standby", standby),
+                "standby node %s already belongs to a cluster, so it cannot replace a lost node",
+                standby);
+        else if (status != KHO_ENOMAP) /* a standby is expected to have no map */
+            logger_write(LEVEL_WARNING, "standby_unreachable",
+                         json_pack("{s:s}", "standby", standby),
+                         "standby node %s is unreachable: %s", standby, kho_strerror(status));
         connection_close(connection);
     }
     return true;
 }
 
-/* A node that hangs for a moment, or is started anew, keeps its share. */
-static bool give_up_is_late(const struct watch *watch)
+/* Checks that the --auto-replace delay is long enough for a node to survive a short hang or a
+ * restart. Returns false after printing an error. */
+static bool check_replace_delay(const struct repaird *repaird)
 {
-    uint64_t least = (uint64_t)GIVE_UP_LOOKS * watch->heal.every_ms;
-    struct small_text time, every;
-    if (least < GIVE_UP_LEAST_MS)
-        least = GIVE_UP_LEAST_MS;
-    if (watch->give_up_ms == 0 || watch->give_up_ms >= least)
+    uint64_t least = (uint64_t)REPLACE_MIN_INTERVALS * repaird->schedule.interval_ms;
+    struct small_text time, interval;
+    if (least < REPLACE_MIN_MS)
+        least = REPLACE_MIN_MS;
+    if (repaird->replace_after_ms == 0 || repaird->replace_after_ms >= least)
         return true;
-    say("--auto-replace takes at least %s where --every is %s: a node that only hangs would be "
-        "given up",
+    say("--auto-replace must be at least %s if --interval is %s; otherwise a node that hangs "
+        "briefly would be replaced",
         human_seconds((double)least / 1000, &time),
-        human_seconds(watch->heal.every_ms / 1000.0, &every));
+        human_seconds(repaird->schedule.interval_ms / 1000.0, &interval));
     return false;
 }
 
-int watch_run(const struct args *args)
+int repaird_run(const struct args *args)
 {
-    static struct watch watch; /* a loop that can't be closed may know it until the process ends */
-    int code = EXIT_DONE;
-    watch.args = args;
-    watch.heal.every_ms = EVERY_MS;
-    watch.options = (struct kho_repair_options){
-        .struct_size = sizeof watch.options,
+    /* Static, because a loop that fails to close may still refer to it. */
+    static struct repaird repaird;
+    int code = EXIT_OK;
+    repaird.args = args;
+    repaird.schedule.interval_ms = DEFAULT_INTERVAL_MS;
+    repaird.options = (struct kho_repair_options){
+        .struct_size = sizeof repaird.options,
         .collection = args->word_count > 0 ? args->words[0] : NULL,
         .settle_ms = SETTLE_MS,
     };
-    if (!take_pace(args, &watch.options.bytes_per_second) ||
-        !args_duration(args, "every", &watch.heal.every_ms) ||
-        !args_long_duration(args, "auto-replace", &watch.give_up_ms))
+    if (!parse_max_rate(args, &repaird.options.bytes_per_second) ||
+        !args_duration(args, "interval", &repaird.schedule.interval_ms) ||
+        !args_long_duration(args, "auto-replace", &repaird.replace_after_ms))
         return EXIT_USAGE;
-    if (watch.give_up_ms == 0 && args_text(args, "spare") != NULL) {
-        say("--spare is for --auto-replace TIME");
+    if (repaird.replace_after_ms == 0 && args_text(args, "standby") != NULL) {
+        say("--standby requires --auto-replace TIME");
         return EXIT_USAGE;
     }
-    if (!give_up_is_late(&watch))
+    if (!check_replace_delay(&repaird))
         return EXIT_USAGE;
-    notice_open(args_flag(args, "json"));
+    logger_open(args_flag(args, "json"));
     signals_ignore();
-    if (args_text(args, "spare") != NULL && !look_at_spares(args_text(args, "spare")))
+    if (args_text(args, "standby") != NULL && !check_standbys(args_text(args, "standby")))
         return EXIT_USAGE;
-    watch.connection = watch_open(args, &code);
-    if (watch.connection == NULL)
+    repaird.connection = repaird_connect(args, &code);
+    if (repaird.connection == NULL)
         return code;
-    begin(&watch);
-    while (!watch.stopping) {
-        watch.go = false;
-        connection_wait(watch.connection, &watch.go);
-        const struct health_node *node = lost(&watch);
-        if (!watch.stopping && node != NULL)
-            replace_lost(&watch, node);
-        else if (!watch.stopping)
-            repair(&watch);
+    begin(&repaird);
+    while (!repaird.stopping) {
+        repaird.go = false;
+        connection_wait(repaird.connection, &repaird.go);
+        const struct health_node *node = lost(&repaird);
+        if (!repaird.stopping && node != NULL)
+            replace_lost(&repaird, node);
+        else if (!repaird.stopping)
+            repair(&repaird);
     }
-    give_back(&watch);
-    notice(NOTICE_INFO, "stopped", NULL, "stopped");
-    uv_close((uv_handle_t *)&watch.tick, NULL);
-    uv_close((uv_handle_t *)&watch.term, NULL);
-    uv_close((uv_handle_t *)&watch.interrupt, NULL);
-    connection_close(watch.connection);
-    health_fini(&watch.health);
-    return EXIT_DONE;
+    release_lease(&repaird);
+    logger_write(LEVEL_INFO, "stopped", NULL, "stopped");
+    uv_close((uv_handle_t *)&repaird.tick, NULL);
+    uv_close((uv_handle_t *)&repaird.term, NULL);
+    uv_close((uv_handle_t *)&repaird.interrupt, NULL);
+    connection_close(repaird.connection);
+    health_fini(&repaird.health);
+    return EXIT_OK;
 }

@@ -1,10 +1,10 @@
-/* watch.h: `kho repair --watch`: the daemon that keeps the replicas equal. */
-#ifndef KHO_CLI_WATCH_H
-#define KHO_CLI_WATCH_H
+/* daemon.h: the repair daemon (`kho repair --watch`), which keeps the replicas in sync. */
+#ifndef KHO_CLIENT_CLI_REPAIRD_DAEMON_H
+#define KHO_CLIENT_CLI_REPAIRD_DAEMON_H
 
 #include "client/cli/util/args.h"
 
-/* Until SIGTERM or SIGINT. Returns an exit code. */
-int watch_run(const struct args *args);
+/* Runs the daemon until SIGTERM or SIGINT. Returns an exit code. */
+int repaird_run(const struct args *args);
 
 #endif

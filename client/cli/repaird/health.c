@@ -1,5 +1,5 @@
-/* health.c: see health.h. A node is known by its name; what isn't in the map any more is forgotten.
- */
+/* health.c: see health.h. Nodes are identified by name. The state of a node that has left the map
+ * is discarded. */
 #include "client/cli/repaird/health.h"
 
 #include <stdlib.h>
@@ -7,7 +7,7 @@
 
 #include "client/cli/cluster/node_table.h"
 
-bool health_is_away(int status)
+bool health_is_unreachable(int status)
 {
     return status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE;
 }
@@ -20,20 +20,22 @@ static const struct health_node *find(const struct health *health, const char *n
     return NULL;
 }
 
-/* Silent or slow is the same here: the one turns into the other from look to look. */
+/* Treats "unavailable" and "timed out" as equal, because an unreachable node alternates between
+ * them. */
 static bool same_status(int a, int b)
 {
-    return a == b || (health_is_away(a) && health_is_away(b));
+    return a == b || (health_is_unreachable(a) && health_is_unreachable(b));
 }
 
-static struct health_node look(const struct health *health, const struct kho_node_status *node,
-                               bool steady, uint64_t now_ms)
+static struct health_node update_node(const struct health *health,
+                                      const struct kho_node_status *node, bool steady,
+                                      uint64_t now_ms)
 {
     const struct health_node *before = find(health, node->name);
     struct health_node after = {.status = node->status,
                                 .since_ms = now_ms,
                                 .lost_ms = now_ms,
-                                .episodes = node_number(node, "episodes")};
+                                .markers = node_stat(node, "damage_markers")};
     strncpy(after.name, node->name, sizeof after.name - 1);
     strncpy(after.zone, node->zone, sizeof after.zone - 1);
     memcpy(after.incarnation, node->incarnation, sizeof after.incarnation);
@@ -50,7 +52,7 @@ static struct health_node look(const struct health *health, const struct kho_nod
     } else if (same_status(before->status, node->status)) {
         after.since_ms = before->since_ms;
         after.lost_ms = steady ? before->lost_ms : now_ms;
-        after.given_up = steady ? before->given_up : 0;
+        after.replace_status = steady ? before->replace_status : 0;
         after.tried_ms = steady ? before->tried_ms : 0;
     } else {
         after.changed = true;
@@ -59,40 +61,41 @@ static struct health_node look(const struct health *health, const struct kho_nod
     return after;
 }
 
-bool health_look(struct health *health, const struct kho_node_status *nodes, size_t count,
-                 uint64_t now_ms)
+bool health_update(struct health *health, const struct kho_node_status *nodes, size_t count,
+                   uint64_t now_ms)
 {
     struct health_node *after = must(calloc(count + 1, sizeof *after));
     bool different = count != health->count;
-    size_t answer = 0;
+    size_t responding = 0;
     for (size_t i = 0; i < count; i++)
-        answer += !health_is_away(nodes[i].status);
-    health->most = 2 * answer > count;
-    bool steady = health->most && now_ms - health->looked_ms <= HEALTH_GAP_MS;
+        responding += !health_is_unreachable(nodes[i].status);
+    health->majority = 2 * responding > count;
+    bool steady = health->majority && now_ms - health->checked_ms <= HEALTH_GAP_MS;
     for (size_t i = 0; i < count; i++) {
         const struct health_node *before = find(health, nodes[i].name);
-        after[i] = look(health, &nodes[i], steady, now_ms);
+        after[i] = update_node(health, &nodes[i], steady, now_ms);
         different |= before == NULL || after[i].changed || after[i].ended != 0 ||
-                     (nodes[i].status == 0 && after[i].episodes > before->episodes);
+                     (nodes[i].status == 0 && after[i].markers > before->markers);
     }
     free(health->nodes);
     health->nodes = after;
     health->count = count;
-    health->looked_ms = now_ms;
+    health->checked_ms = now_ms;
     return different;
 }
 
-/* Is there another node in its zone, and none that answers? One that was to be given up before is
- * lost by itself: who was to take its place, and died, too, is another matter. */
+/* Returns true if the node's zone has other nodes and none of them responds. Nodes whose
+ * replacement has already failed are ignored, because they were lost independently. The second lost
+ * node may even be the standby that was replacing the first. */
 static bool zone_is_gone(const struct health *health, const struct health_node *node)
 {
     size_t others = 0;
     for (size_t i = 0; i < health->count; i++) {
         const struct health_node *other = &health->nodes[i];
         if (other == node || node->zone[0] == '\0' || strcmp(other->zone, node->zone) != 0 ||
-            other->given_up != 0)
+            other->replace_status != 0)
             continue;
-        if (!health_is_away(other->status))
+        if (!health_is_unreachable(other->status))
             return false;
         others++;
     }
@@ -108,9 +111,9 @@ static bool goes_first(const struct health_node *node, const struct health_node 
 const struct health_node *health_lost(const struct health *health, uint64_t after_ms)
 {
     const struct health_node *lost = NULL;
-    for (size_t i = 0; health->most && i < health->count; i++) {
+    for (size_t i = 0; health->majority && i < health->count; i++) {
         const struct health_node *node = &health->nodes[i];
-        if (!health_is_away(node->status) || health->looked_ms - node->lost_ms < after_ms ||
+        if (!health_is_unreachable(node->status) || health->checked_ms - node->lost_ms < after_ms ||
             (lost != NULL && !goes_first(node, lost)) || zone_is_gone(health, node))
             continue;
         lost = node;
@@ -123,10 +126,10 @@ void health_tried(struct health *health, const char *name, int status, uint64_t 
     for (size_t i = 0; i < health->count; i++) {
         struct health_node *node = &health->nodes[i];
         if (strcmp(node->name, name) == 0) {
-            node->given_up = status;
+            node->replace_status = status;
             node->tried_ms = now_ms;
         }
-        if (status == 0) /* others may have waited for that */
+        if (status == 0) /* other replacements may have been blocked by this one */
             node->tried_ms = 0;
     }
 }

@@ -1,7 +1,7 @@
-/* health.h: which nodes answer, as one daemon sees it, and since when they don't. Pure: what the
- * nodes say, and the time, are brought by watch.c. */
-#ifndef KHO_CLI_HEALTH_H
-#define KHO_CLI_HEALTH_H
+/* health.h: tracks which nodes this daemon can reach, and for how long the others have been
+ * unreachable. It does no I/O: daemon.c supplies the status responses and the time. */
+#ifndef KHO_CLIENT_CLI_REPAIRD_HEALTH_H
+#define KHO_CLIENT_CLI_REPAIRD_HEALTH_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -12,47 +12,55 @@
 struct health_node {
     char name[33];
     uint8_t incarnation[16];
-    int status;        /* 0, or why it can't be asked */
-    uint64_t since_ms; /* when that began */
-    /* Away: since when, without a pause, this daemon has seen that while it reached most nodes. */
+    int status;        /* 0, or the error of the status request */
+    uint64_t since_ms; /* when the node entered this status */
+    /* For an unreachable node: since when this daemon has continuously seen it so while reaching a
+     * majority of the nodes. */
     uint64_t lost_ms;
     char zone[33];
-    uint64_t episodes;
+    uint64_t markers;
     /* One bit per entry of node_conditions. A condition starts when two checks in a row find it, so
      * that a normal map change is not reported. It stays while the node is unreachable. */
-    uint32_t seen;           /* at the last check */
-    uint32_t conditions;     /* that have started and not ended */
-    uint32_t started, ended; /* at the last check */
-    bool changed;            /* its status did, at the last look */
-    uint64_t before_ms;      /* then: how long it had been as it was */
-    /* Of the loss that goes on: how the last attempt to give it up ended, and when; 0: never. */
-    int given_up;
+    uint32_t seen;           /* conditions found at the last check */
+    uint32_t conditions;     /* conditions that have started and not ended */
+    uint32_t started, ended; /* changes at the last check */
+    bool changed;            /* the status changed at the last check */
+    uint64_t before_ms;      /* if `changed`: how long the previous status lasted */
+    /* The result and the time of the last attempt to replace the node during its current outage.
+     * Both are 0 if there was none. */
+    int replace_status;
     uint64_t tried_ms;
 };
 
-/* Zeroed at first. */
+/* The caller initialises this to zero. */
 struct health {
     struct health_node *nodes;
     size_t count;
-    uint64_t looked_ms; /* 0: never */
-    bool most;          /* of the nodes answered then */
+    uint64_t checked_ms; /* time of the last check, or 0 */
+    bool majority;       /* a majority of the nodes responded at that check */
 };
 
-/* Between looks that are further apart a node may have been there. */
+/* If two checks are further apart than this, a node may have been up in between, so its outage
+ * timer restarts. */
 #define HEALTH_GAP_MS 30000u
 
-/* A node that doesn't answer at all; others say why they are no use. */
-bool health_is_away(int status);
-/* Takes what kho_status told. True: something is different, so that a repair may find more to do
- * than the last one did. */
-bool health_look(struct health *health, const struct kho_node_status *nodes, size_t count,
-                 uint64_t now_ms);
-/* A node to be given up: it has been lost for so long; of several the one whose last attempt was
- * the longest ago, or that was lost first. Nobody while fewer than most nodes answer, since then it
- * may be us who are cut off; and not where a zone of several nodes is gone altogether: that is a
- * matter of its power or network, and too much to move. */
+/* Returns true if `status` means that the node did not respond at all, as opposed to returning an
+ * error. */
+bool health_is_unreachable(int status);
+/* Records the result of kho_status(). Returns true if something has changed, so that a new repair
+ * may find more work than the last one did. */
+bool health_update(struct health *health, const struct kho_node_status *nodes, size_t count,
+                   uint64_t now_ms);
+/* Returns a node that has been unreachable for at least `after_ms` and should be replaced, or NULL.
+ * Among several, it picks the one whose last attempt is oldest, and then the one that was lost
+ * first.
+ *
+ * It returns NULL unless a majority of the nodes respond, because the daemon itself may be cut off.
+ * It also skips a zone of several nodes that is entirely unreachable. That suggests a power or
+ * network failure, and would be too much data to move. */
 const struct health_node *health_lost(const struct health *health, uint64_t after_ms);
-/* So it went: others that are lost have their turn before it; all anew where it is gone. */
+/* Records an attempt to replace a node, so that other lost nodes are tried before it is retried.
+ * After a success, all nodes can be tried again immediately. */
 void health_tried(struct health *health, const char *name, int status, uint64_t now_ms);
 void health_fini(struct health *health);
 

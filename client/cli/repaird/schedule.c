@@ -1,53 +1,58 @@
-/* heal.c: see heal.h. */
+/* schedule.c: see schedule.h. */
 #include "client/cli/repaird/schedule.h"
 
-#define HEAL_LOOKING 20u /* rests are so many times as long as looking took */
+#define PAUSE_FACTOR 20u /* ratio of the pause to the duration of a repair that found nothing */
 
-/* Did it find the same as the one before? */
+/* Returns true if two repairs found the same problems. */
 static bool same(const struct kho_repair_result *a, const struct kho_repair_result *b)
 {
     return a->partitions_differing == b->partitions_differing &&
-           a->episodes_found == b->episodes_found && a->nodes_unreached == b->nodes_unreached;
+           a->markers_found == b->markers_found && a->nodes_unreached == b->nodes_unreached;
 }
 
-bool heal_begins(struct heal *heal, const struct kho_repair_result *result)
+bool schedule_repair_begins(struct schedule *schedule, const struct kho_repair_result *result)
 {
-    if (result->partitions == 0 || heal->told || (heal->vain && same(result, &heal->last)))
+    if (result->partitions == 0 || schedule->logged ||
+        (schedule->stuck && same(result, &schedule->last)))
         return false;
-    heal->told = true;
+    schedule->logged = true;
     return true;
 }
 
-/* Who is away is told of each node, and asked for anyway. */
+/* An unreachable node is not a failure here, because the daemon logs and polls each node
+ * separately. */
 static bool is_failure(int status)
 {
     return status != 0 && status != KHO_EUNAVAILABLE && status != KHO_ECANCELED;
 }
 
-static uint32_t rest(const struct heal *heal, uint64_t least_ms)
+static uint32_t clamp_pause(const struct schedule *schedule, uint64_t least_ms)
 {
-    uint64_t most = heal->every_ms > HEAL_REST_MAX_MS ? heal->every_ms : HEAL_REST_MAX_MS;
-    uint64_t ms = least_ms > heal->every_ms ? least_ms : heal->every_ms;
+    uint64_t most = schedule->interval_ms > SCHEDULE_PAUSE_MAX_MS ? schedule->interval_ms
+                                                                  : SCHEDULE_PAUSE_MAX_MS;
+    uint64_t ms = least_ms > schedule->interval_ms ? least_ms : schedule->interval_ms;
     return (uint32_t)(ms < most ? ms : most);
 }
 
-bool heal_ended(struct heal *heal, const struct kho_repair_result *result, int status,
-                uint64_t took_ms)
+bool schedule_repair_ended(struct schedule *schedule, const struct kho_repair_result *result,
+                           int status, uint64_t took_ms)
 {
-    bool mended = result->records_copied > 0 || result->records_dropped > 0 ||
-                  result->episodes_closed > 0 || result->layouts_finished > 0;
-    bool news = heal->told || mended || (is_failure(status) && status != heal->status);
-    /* Something differs, and whom it takes to mend it is away: his return begins the next one. */
+    bool progressed = result->records_copied > 0 || result->records_discarded > 0 ||
+                      result->markers_cleared > 0 || result->rebalances_finished > 0;
+    bool news =
+        schedule->logged || progressed || (is_failure(status) && status != schedule->status);
+    /* Replicas differ, but a required node is unreachable. Its return triggers the next repair. */
     bool waits = status == KHO_EUNAVAILABLE && result->partitions > 0;
-    heal->vain = !mended && (is_failure(status) || waits);
-    if (heal->vain)
-        heal->rest_ms = rest(heal, 2 * (uint64_t)heal->rest_ms);
-    else if (mended || result->nodes_unreached > 0) /* which is what took long */
-        heal->rest_ms = heal->every_ms;
+    schedule->stuck = !progressed && (is_failure(status) || waits);
+    if (schedule->stuck)
+        schedule->pause_ms = clamp_pause(schedule, 2 * (uint64_t)schedule->pause_ms);
+    /* The duration does not indicate load then. */
+    else if (progressed || result->nodes_unreached > 0)
+        schedule->pause_ms = schedule->interval_ms;
     else
-        heal->rest_ms = rest(heal, took_ms * HEAL_LOOKING);
-    heal->told = false;
-    heal->status = status;
-    heal->last = *result;
+        schedule->pause_ms = clamp_pause(schedule, took_ms * PAUSE_FACTOR);
+    schedule->logged = false;
+    schedule->status = status;
+    schedule->last = *result;
     return news;
 }

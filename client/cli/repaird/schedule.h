@@ -1,33 +1,35 @@
-/* heal.h: what `kho repair --watch` makes of each of its repairs: whether it is worth a line, and
- * how long to rest until the next. Pure: results and times are brought by watch.c.
+/* schedule.h: decides whether a repair of the daemon is worth logging, and how long to pause before
+ * the next one. It does no I/O: daemon.c supplies the results and the times.
  *
- * A repair that finds nothing to do costs the nodes their digests. Where they take long to tell
- * them they have better things to do, and the rest grows, so that looking takes a twentieth of the
- * time at most. What one repair can't mend (too many copies are damaged) the next can't either:
- * that is told once, and tried again ever more seldom until something changes. */
-#ifndef KHO_CLI_HEAL_H
-#define KHO_CLI_HEAL_H
+ * Even a repair that finds nothing makes the nodes report their digests. If that is slow, the nodes
+ * are busy, and the pause grows so that checking takes at most a twentieth of the time. If a repair
+ * cannot fix a problem (for example, too many replicas are damaged), the next one cannot either.
+ * The problem is logged once, and retried with exponential backoff until something changes. */
+#ifndef KHO_CLIENT_CLI_REPAIRD_SCHEDULE_H
+#define KHO_CLIENT_CLI_REPAIRD_SCHEDULE_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
 #include <kho/admin.h>
 
-#define HEAL_REST_MAX_MS 300000u
+#define SCHEDULE_PAUSE_MAX_MS 300000u
 
-struct heal {
-    uint32_t every_ms; /* set by the owner, who zeroes the rest */
-    uint32_t rest_ms;  /* until the next repair */
-    bool told;         /* that the one under way has begun */
-    bool vain;         /* the last one could do nothing about what it found, which was: */
+struct schedule {
+    uint32_t interval_ms; /* set by the owner, which zeroes the other fields */
+    uint32_t pause_ms;    /* pause before the next repair */
+    bool logged;          /* the start of the current repair has been logged */
+    bool stuck;           /* the last repair made no progress on the problems that it found */
     int status;
     struct kho_repair_result last;
 };
 
-/* The repair under way found something to do: is it worth a line? Once a repair at most. */
-bool heal_begins(struct heal *heal, const struct kho_repair_result *result);
-/* It has ended: is that worth a line? Where its beginning was, always. */
-bool heal_ended(struct heal *heal, const struct kho_repair_result *result, int status,
-                uint64_t took_ms);
+/* Takes a progress report of the current repair. Returns true if its start should be logged, which
+ * happens at most once per repair. */
+bool schedule_repair_begins(struct schedule *schedule, const struct kho_repair_result *result);
+/* Takes the final result of a repair and sets `pause_ms`. Returns true if the end should be logged,
+ * which is always the case if the start was logged. */
+bool schedule_repair_ended(struct schedule *schedule, const struct kho_repair_result *result,
+                           int status, uint64_t took_ms);
 
 #endif

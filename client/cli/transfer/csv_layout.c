@@ -114,8 +114,8 @@ int csv_layout_load(struct connection *connection, const char *collection,
 {
     int rc = load(connection, collection, ret_layout);
     if (rc != 0)
-        say("cannot read the CSV header of %s from the collection " LAYOUTS ": %s", collection,
-            kho_strerror(rc));
+        say_error(rc, "cannot read the CSV header of %s from the collection " LAYOUTS ": %s",
+                  collection, kho_strerror(rc));
     return exit_of(rc);
 }
 
@@ -153,7 +153,8 @@ void csv_layout_save(struct connection *connection, const char *collection,
         merged.mixed = true;
         say("warning: %s was imported before with another header (%s); an export now uses the "
             "columns of this file, which may not describe the older records",
-            collection, key_escape(old.header, old.header_len < 200 ? old.header_len : 200, &text));
+            collection,
+            bytes_escape(old.header, old.header_len < 200 ? old.header_len : 200, &text));
     }
     if (rc == 0)
         rc = store(connection, collection, &merged);

@@ -4,8 +4,8 @@
  * A layout is not stored in its collection, where applications would take it for a record. It is a
  * record in the collection "kho.imports", which the first such import creates. Its key is the
  * collection's id, which survives a rename and is never reused. */
-#ifndef KHO_CLI_CSV_LAYOUT_H
-#define KHO_CLI_CSV_LAYOUT_H
+#ifndef KHO_CLIENT_CLI_TRANSFER_CSV_LAYOUT_H
+#define KHO_CLIENT_CLI_TRANSFER_CSV_LAYOUT_H
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/transfer/format.h"

@@ -1,10 +1,10 @@
-/* format.c: what the record formats share: the buffer of a splitter, lines, line numbers, records
- * that are too long, messages.
+/* format.c: the code shared by all record formats: the splitter's buffer, lines and line numbers,
+ * overlong records, and error messages.
  *
- * The happy path: splitter_room() gives room behind the bytes held, splitter_next() asks the format
- * for the end of the record under way and for its key. The buffer holds one record at most and the
- * piece read ahead: a record that outgrows the limit is dropped piece by piece until its end shows
- * up, and then reported once, with the line where it began. */
+ * splitter_reserve() provides space after the buffered bytes. splitter_next() calls the format to
+ * find the end of the current record and its key. The buffer holds at most one record and one chunk
+ * of read-ahead. A record that exceeds the limit is discarded chunk by chunk until its end is
+ * found. It is then reported once, with the line on which it began. */
 #include "client/cli/transfer/format.h"
 
 #include <errno.h>
@@ -16,9 +16,9 @@
 
 #include <kho/error.h>
 
-#include "client/cli/transfer/format_detect.h"
+#include "client/cli/transfer/format_file_type.h"
 
-/* Terminators behind a value: "\r\n", and for deb822 an empty line more. */
+/* Allowance for the terminators after a value: "\r\n", plus an empty line for deb822. */
 enum { TERMINATORS_MAX = 8 };
 enum { FIRST_LINE_MAX = 4096 };
 
@@ -103,13 +103,13 @@ void splitter_reset(struct splitter *s)
     s->capacity = capacity;
 }
 
-/* The most bytes that a record may have, without terminators. */
+/* Returns the maximum size of a record, without terminators. */
 static size_t record_max(const struct splitter *s)
 {
     return s->options.value_max + (s->options.format->lead != NULL ? FORMAT_LEAD_MAX : 0);
 }
 
-uint8_t *splitter_room(struct splitter *s, size_t *ret_room)
+uint8_t *splitter_reserve(struct splitter *s, size_t *ret_space)
 {
     if (s->begin > 0) {
         size_t gone = s->begin;
@@ -120,10 +120,10 @@ uint8_t *splitter_room(struct splitter *s, size_t *ret_room)
         s->value_end = s->value_end > gone ? s->value_end - gone : 0;
         s->end -= gone;
     }
-    if (s->capacity - s->end < FORMAT_PIECE) {
-        size_t capacity = s->capacity == 0 ? 2 * (size_t)FORMAT_PIECE : s->capacity * 2;
-        size_t bound = record_max(s) + TERMINATORS_MAX + FORMAT_PIECE;
-        if (capacity > bound && bound >= s->end + FORMAT_PIECE)
+    if (s->capacity - s->end < FORMAT_CHUNK) {
+        size_t capacity = s->capacity == 0 ? 2 * (size_t)FORMAT_CHUNK : s->capacity * 2;
+        size_t bound = record_max(s) + TERMINATORS_MAX + FORMAT_CHUNK;
+        if (capacity > bound && bound >= s->end + FORMAT_CHUNK)
             capacity = bound;
         uint8_t *bytes = realloc(s->bytes, capacity);
         if (bytes == NULL)
@@ -131,7 +131,7 @@ uint8_t *splitter_room(struct splitter *s, size_t *ret_room)
         s->bytes = bytes;
         s->capacity = capacity;
     }
-    *ret_room = s->capacity - s->end;
+    *ret_space = s->capacity - s->end;
     return s->bytes + s->end;
 }
 
@@ -249,7 +249,7 @@ int splitter_set_key(struct splitter *s, struct format_record *record, const uin
                              "the record's key is empty; choose another field with --key");
     if (len > FORMAT_KEY_MAX)
         return splitter_fail(s, record->line, KHO_EKEYSIZE,
-                             "the record's key has %zu bytes, a key has at most %d; choose another "
+                             "the record's key has %zu bytes, but the limit is %d; choose another "
                              "field with --key",
                              len, FORMAT_KEY_MAX);
     record->key = key;
@@ -297,8 +297,8 @@ bool format_is_blank(const uint8_t *from, const uint8_t *to)
     return from == to;
 }
 
-/* The record under way has outgrown the limit: what is held of it is of no more use. Blanks may yet
- * turn out to be no record at all. */
+/* Discards the buffered part of a record that has exceeded the limit. If it is only white space, it
+ * may still turn out not to be a record. */
 static void drop_part(struct splitter *s)
 {
     if (!s->overlong) {
@@ -315,8 +315,8 @@ static void drop_part(struct splitter *s)
     splitter_skip(s, to);
 }
 
-/* Too long is what the value is, or the bytes to its known end: so that it doesn't depend on the
- * pieces in which they came. */
+/* Checks both the value's length and the distance to the record's end, so that the result does not
+ * depend on how the input was divided into chunks. */
 static bool is_overlong(const struct splitter *s, size_t value_len, size_t to)
 {
     return s->overlong || value_len > record_max(s) ||
@@ -345,13 +345,12 @@ int splitter_next(struct splitter *s, struct format_record *ret_record)
             .line = s->overlong ? s->record_line : s->line,
         };
         bool overlong = is_overlong(s, record.value_len, s->scan);
-        int rc = overlong
-                     ? splitter_fail(s, record.line, KHO_EVALUESIZE,
-                                     "the record that begins here has more than %zu bytes, the "
-                                     "most that a value may have; split it, or store it by "
-                                     "reference",
-                                     s->options.value_max)
-                     : s->options.format->key(s, &record);
+        int rc = overlong ? splitter_fail(s, record.line, KHO_EVALUESIZE,
+                                          "the record that begins here exceeds the value size "
+                                          "limit of %zu bytes; split it, or store it by "
+                                          "reference",
+                                          s->options.value_max)
+                          : s->options.format->key(s, &record);
         splitter_skip(s, s->scan);
         s->overlong = false;
         s->in_record = false;
@@ -370,17 +369,17 @@ static bool feed(struct splitter *s, const void *bytes, size_t len)
 {
     const uint8_t *from = bytes;
     while (len > 0) {
-        size_t room;
-        uint8_t *to = splitter_room(s, &room);
+        size_t space;
+        uint8_t *to = splitter_reserve(s, &space);
         if (to == NULL)
             return false;
-        size_t part = len < room ? len : room;
+        size_t part = len < space ? len : space;
         memcpy(to, from, part);
         splitter_filled(s, part);
         from += part;
         len -= part;
         if (len > 0 && s->options.format->scan(s))
-            return false; /* its end came before its last byte */
+            return false; /* the record would end before its last byte */
     }
     return true;
 }
@@ -393,9 +392,8 @@ static bool same_bytes(const uint8_t *a, size_t a_len, const uint8_t *b, size_t 
 enum format_fit format_fit(struct splitter *s, const struct format_record *record)
 {
     splitter_reset(s);
-    s->stage = SPLITTER_RECORDS; /* a mark would belong to the value */
-    snprintf(s->message, sizeof s->message,
-             "its bytes would be read back as something else than one record");
+    s->stage = SPLITTER_RECORDS; /* a byte order mark would be part of the value */
+    snprintf(s->message, sizeof s->message, "an import would not read its bytes as one record");
     const char *separator = s->options.format->separator;
     uint8_t lead[FORMAT_LEAD_MAX];
     if (s->options.format->lead != NULL && !feed(s, lead, s->options.format->lead(record, lead)))
@@ -411,7 +409,7 @@ enum format_fit format_fit(struct splitter *s, const struct format_record *recor
     if (!same_bytes(got.value, got.value_len, record->value, record->value_len))
         return FORMAT_UNFIT;
     if (s->options.format == &format_lines)
-        return FORMAT_FITS; /* its keys are places in a file, not a part of it */
+        return FORMAT_FITS; /* its keys are line numbers, which are not stored in the file */
     return same_bytes(got.key, got.key_len, record->key, record->key_len) ? FORMAT_FITS
                                                                           : FORMAT_OTHER_KEY;
 }

@@ -1,19 +1,20 @@
-/* format.h: the record formats of import and export, as stream parsers over bytes: no file, no
- * output, memory bounded by the longest record. A record's value is its raw bytes; its key comes
- * from a field of it, from file and line, or stands before it.
+/* format.h: the record formats of import and export. A splitter is a streaming parser that divides
+ * bytes into records. It does no I/O, and its memory is bounded by the longest record. A record's
+ * value is its raw bytes. Its key comes from one of its fields, from the file name and line number,
+ * or from a prefix before the value.
  *
- * A splitter is fed in pieces of any size:
+ * The caller feeds a splitter chunks of any size:
  *
- *     for (;;) {
- *         while ((rc = splitter_next(s, &record)) != 0)    a record (1), or a bad one (negative)
- *             …
- *         if (at the end)
- *             break;
- *         uint8_t *to = splitter_room(s, &room);
- *         splitter_filled(s, read(fd, to, room));          at the end of the file: splitter_end()
- *     } */
-#ifndef KHO_CLI_FORMAT_H
-#define KHO_CLI_FORMAT_H
+ *      for (;;) {
+ *          while ((rc = splitter_next(s, &record)) != 0)    1: a record; negative: a bad one
+ *              ...
+ *          if (at the end)
+ *              break;
+ *          uint8_t *to = splitter_reserve(s, &space);
+ *          splitter_filled(s, read(fd, to, space));         at the end of the file: splitter_end()
+ *      } */
+#ifndef KHO_CLIENT_CLI_TRANSFER_FORMAT_H
+#define KHO_CLIENT_CLI_TRANSFER_FORMAT_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -24,37 +25,41 @@ enum {
     FORMAT_VALUE_MAX = 16 << 20,
     FORMAT_LEAD_MAX = FORMAT_KEY_MAX + 64,
     FORMAT_MESSAGE_MAX = 400,
-    FORMAT_PIECE = 256 << 10 /* what splitter_room offers at least */
+    FORMAT_CHUNK = 256 << 10 /* minimum space that splitter_reserve() returns */
 };
 
 struct splitter;
 
 struct format_record {
-    const uint8_t *key; /* lent until the next call on the splitter, as is the value */
+    const uint8_t *key; /* key and value are borrowed until the next call on the splitter */
     size_t key_len;
     const uint8_t *value;
     size_t value_len;
-    uint64_t line; /* its first */
+    uint64_t line; /* the line on which the record starts */
 };
 
-/* One format: constants, and the two questions that it answers. */
+/* The constants and callbacks that define one format. */
 struct format {
     const char *name;
-    const char *suffixes;    /* of file names: " .csv .tsv " */
-    const char *default_key; /* NULL: none, or not a matter of names */
-    const char *separator;   /* what an export writes behind each value */
-    const char *no_fields;   /* why there is none to choose with --key; NULL: there are some */
-    /* Writes what an export puts before a value, and returns its length; NULL: nothing. */
+    const char *suffixes;    /* file name suffixes, separated by spaces */
+    const char *default_key; /* name of the default key field, or NULL */
+    const char *separator;   /* what an export writes after each value */
+    const char *no_fields;   /* explains why --key is not supported; NULL if it is */
+    /* Writes the prefix (lead) that an export puts before a value, and returns its length. May be
+     * NULL. */
     size_t (*lead)(const struct format_record *record, uint8_t to[FORMAT_LEAD_MAX]);
-    const char *last; /* what an export's last line has before the number of records; NULL: none */
+    /* Text before the record count in an export's last line; NULL if there is no such line. */
+    const char *last;
     /* Inspects the start of the file before the first scan; may be NULL. Returns 1 when it is done,
      * 0 if it needs more bytes, or -EINVAL with the reason in s->message. */
     int (*start)(struct splitter *s);
-    /* Looks for the end of the record from s->scan on. True: [s->begin, s->value_end) is its value
-     * and s->scan the first byte behind it; with a lead, that is part of the range. */
+    /* Searches for the end of the record, starting at s->scan. If it returns true, [s->begin,
+     * s->value_end) is the value including any lead, and s->scan is the first byte after the
+     * record. */
     bool (*scan)(struct splitter *s);
-    /* Sets key and key_len of a record whose value is known, with a lead its value, too. 1; 0: no
-     * record after all (a header); negative: s->message says why. */
+    /* Sets the key of a scanned record, and also its value if the format has a lead. Returns 1, 0
+     * if the bytes are not a record (such as a header), or an error with the reason in
+     * s->message. */
     int (*key)(struct splitter *s, struct format_record *record);
 };
 
@@ -66,11 +71,11 @@ extern const struct format format_tsv;
 extern const struct format format_lines;
 extern const struct format format_records;
 
-/* By name; NULL: none has it. */
+/* Returns the format with this name, or NULL. */
 const struct format *format_find(const char *name);
-/* By the suffix of a file's name, or by the names that such files bear; NULL: can't tell. */
+/* Guesses the format from a file's suffix or well-known name. Returns NULL if neither is known. */
 const struct format *format_guess(const char *file);
-/* "deb822, json, jsonl, csv, tsv, lines, records" */
+/* Returns the names of all formats, separated by commas. */
 const char *format_names(void);
 
 static inline bool format_is_csv(const struct format *format)
@@ -126,7 +131,7 @@ enum splitter_stage {
 
 /* The state of the JSON scanner within one record. */
 struct json_scan {
-    size_t depth;        /* of open brackets */
+    size_t depth;        /* number of open brackets */
     uint8_t last;        /* the last byte that was not white space */
     bool line_start;     /* the next byte is the first of its line */
     bool multiline;      /* the record contains a line end */
@@ -148,25 +153,25 @@ struct splitter {
     struct splitter_options options;
     uint8_t *bytes;
     size_t capacity;
-    size_t begin;     /* of the record under way */
-    size_t scan;      /* the format goes on here */
-    size_t seen;      /* no newline in [scan, seen) */
-    size_t value_end; /* as far as the format knows */
-    size_t end;       /* bytes held */
-    uint64_t line;    /* of bytes[begin], from 1 */
+    size_t begin;     /* start of the current record */
+    size_t scan;      /* where the format continues scanning */
+    size_t seen;      /* there is no line end in [scan, seen) */
+    size_t value_end; /* end of the value, as far as it has been scanned */
+    size_t end;       /* number of buffered bytes */
+    uint64_t line;    /* line number of bytes[begin], from 1 */
     enum splitter_stage stage;
     bool scanned_cr; /* the last line ended with CR, so an LF that follows belongs to it */
     bool counted_cr; /* the same, for the bytes that `line` has counted */
     bool ended;
-    bool refused;         /* nothing more of the file can be read: no record comes any more */
-    bool in_record;       /* something of the record under way was seen */
-    bool overlong;        /* its first part was dropped */
-    bool midline;         /* bytes[scan] isn't the first of its line, for the same reason */
-    uint64_t record_line; /* where it began, if overlong */
+    bool refused;         /* the rest of the file is unreadable, so no more records are returned */
+    bool in_record;       /* part of the current record has been seen */
+    bool overlong;        /* the record is too long, and its first part was discarded */
+    bool midline;         /* bytes[scan] is in the middle of a line whose start was discarded */
+    uint64_t record_line; /* first line of an overlong record */
     uint64_t short_rows;  /* csv: how many rows have omitted their last columns */
     unsigned mode;        /* csv, json: state of the scan */
-    bool header_done;     /* csv; records: the last line was read */
-    size_t column;        /* csv: of the key; records: how many were read */
+    bool header_done;     /* csv: the first row was read; records: the last line was read */
+    size_t column;        /* csv: the key's column; records: the number of records read */
     struct csv_dialect csv;
     uint8_t *header; /* csv: a copy of the header row, owned by the splitter; NULL: none */
     size_t header_len;
@@ -183,19 +188,24 @@ struct splitter {
 /* Borrows the strings of `options` until splitter_fini. */
 void splitter_init(struct splitter *s, const struct splitter_options *options);
 void splitter_fini(struct splitter *s);
-/* As fresh, keeping the memory. */
+/* Returns the splitter to its initial state, but keeps its buffer. */
 void splitter_reset(struct splitter *s);
 
-/* Room for more bytes, FORMAT_PIECE at least; NULL: no memory. Only after splitter_next said 0. */
-uint8_t *splitter_room(struct splitter *s, size_t *ret_room);
+/* Returns space for at least FORMAT_CHUNK more bytes, or NULL if there is no memory. Call it only
+ * after splitter_next() has returned 0. */
+uint8_t *splitter_reserve(struct splitter *s, size_t *ret_space);
 void splitter_filled(struct splitter *s, size_t len);
 void splitter_end(struct splitter *s);
 
-/* 1: a record; 0: more bytes are needed, or after splitter_end() there is none left;
- * KHO_EMALFORMED, KHO_EKEYSIZE, KHO_EVALUESIZE: this one is skipped for the cause in s->message
- * (file, line, cause, remedy), the next call goes on behind it; -ENOMEM: so is this one, which may
- * be a good one. -EINVAL: nothing more of the file can be read, e.g. the header lacks the key's
- * column, or a whole record is damaged; from then on there is no record. */
+/* Parses the next record. After an error, s->message gives the file, line, cause and remedy.
+ * Returns:
+ * - 1 for a record.
+ * - 0 if more bytes are needed or, after splitter_end(), if no record is left.
+ * - KHO_EMALFORMED, KHO_EKEYSIZE or KHO_EVALUESIZE if a bad record was skipped. The next call
+ *   continues after it.
+ * - -ENOMEM if a record that may be valid was skipped.
+ * - -EINVAL if the rest of the file cannot be read, for example because the header lacks the key's
+ *   column or a backup is corrupt. No records follow. */
 int splitter_next(struct splitter *s, struct format_record *ret_record);
 
 /* Returns true if the file has stated where its records end, as a closed JSON array does. Such a
@@ -207,12 +217,12 @@ const uint8_t *format_find_line_end(const uint8_t *from, const uint8_t *to);
 /* For formats: finds the first line that is not blank, without its indentation and cut to a few
  * thousand bytes. Returns false if more bytes are needed. */
 bool splitter_first_line(const struct splitter *s, const uint8_t **ret_line, size_t *ret_len);
-/* For formats: the next whole line [s->scan, *ret_end), its terminator left out, *ret_next behind
- * that; false: it isn't there yet. */
+/* For formats: finds the next complete line. It is [s->scan, *ret_end) without its terminator, and
+ * the following line starts at *ret_next. Returns false if more bytes are needed. */
 bool splitter_line(struct splitter *s, size_t *ret_end, size_t *ret_next);
-/* Drops [begin, to) as no part of any record. */
+/* Discards the bytes [begin, to). */
 void splitter_skip(struct splitter *s, size_t to);
-/* Whether there is nothing but spaces, tabs and carriage returns. */
+/* Returns true if the range holds only spaces, tabs and carriage returns. */
 bool format_is_blank(const uint8_t *from, const uint8_t *to);
 /* Writes "file:line: " and the sentence into s->message and returns `code`. */
 int splitter_fail(struct splitter *s, uint64_t line, int code, const char *sentence, ...)
@@ -221,12 +231,12 @@ int splitter_fail(struct splitter *s, uint64_t line, int code, const char *sente
 int splitter_set_key(struct splitter *s, struct format_record *record, const uint8_t *key,
                      size_t len);
 
-/* Whether a value, written between the format's lead and separator, is read back as one record that
- * equals it. `s` is a splitter for such questions alone. */
+/* The result of format_fit(), which checks whether an exported value would be imported again as one
+ * identical record. That function resets `s`, so it needs a splitter of its own. */
 enum format_fit {
     FORMAT_FITS,
-    FORMAT_OTHER_KEY, /* it does, but an import finds another key in it */
-    FORMAT_UNFIT      /* s->message says why, where that is known */
+    FORMAT_OTHER_KEY, /* the value is preserved, but an import would derive a different key */
+    FORMAT_UNFIT      /* the value is not preserved; s->message gives the reason, if known */
 };
 enum format_fit format_fit(struct splitter *s, const struct format_record *record);
 

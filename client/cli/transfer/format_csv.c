@@ -63,17 +63,17 @@ static bool csv_scan(struct splitter *s)
 /* --- Detecting the dialect -------------------------------------------------------------------- */
 
 /* What a sample looks like in one dialect. */
-struct survey {
-    size_t columns; /* of the first row; 0 if that row is malformed */
+struct sample_stats {
+    size_t columns; /* columns in the first row; 0 if that row is malformed */
     size_t rows;
     size_t misfits; /* rows that are malformed or have another number of columns */
     size_t split;   /* rows with more than one column */
 };
 
-static struct survey survey(const struct splitter *s, uint8_t delimiter, bool no_quotes)
+static struct sample_stats sample_stats(const struct splitter *s, uint8_t delimiter, bool no_quotes)
 {
     struct csv_dialect dialect = {.delimiter = delimiter, .no_quotes = no_quotes};
-    struct survey result = {0};
+    struct sample_stats result = {0};
     bool whole = s->end - s->begin < SAMPLE_MAX, malformed = false;
     size_t end = whole ? s->end : s->begin + SAMPLE_MAX, row = s->begin, columns = 1;
     enum csv_mode mode = CSV_FIELD;
@@ -177,12 +177,13 @@ static int refuse_unknown_delimiter(struct splitter *s)
     return 1;
 }
 
-/* Decides for a file whose first row has none of the common delimiters. Returns 1 or -EINVAL. */
+/* Detects the delimiter of a file whose first row has none of the common ones. Returns 1 or
+ * -EINVAL. */
 static int detect_rare_delimiter(struct splitter *s)
 {
     char name[2];
     for (const char *c = COMMON_DELIMITERS; *c != '\0'; c++) {
-        struct survey found = survey(s, (uint8_t)*c, s->csv.no_quotes);
+        struct sample_stats found = sample_stats(s, (uint8_t)*c, s->csv.no_quotes);
         if (found.columns == 1 && 2 * found.split >= found.rows)
             return splitter_fail(s, s->line, -EINVAL,
                                  "the first row has one column, but most rows contain the "
@@ -191,7 +192,7 @@ static int detect_rare_delimiter(struct splitter *s)
                                  csv_delimiter_name((uint8_t)*c, name));
     }
     for (const char *c = RARE_DELIMITERS; *c != '\0'; c++) {
-        struct survey found = survey(s, (uint8_t)*c, s->csv.no_quotes);
+        struct sample_stats found = sample_stats(s, (uint8_t)*c, s->csv.no_quotes);
         if (found.columns < 2 || found.rows < 2 || found.misfits > 0)
             continue;
         if (*c == ' ' && refuse_unknown_delimiter(s) < 0)
@@ -208,10 +209,10 @@ static int detect_rare_delimiter(struct splitter *s)
 /* Returns 1 or -EINVAL. */
 static int detect_delimiter(struct splitter *s)
 {
-    struct survey best = {.misfits = SIZE_MAX};
+    struct sample_stats best = {.misfits = SIZE_MAX};
     uint8_t rival = 0;
     for (const char *c = COMMON_DELIMITERS; *c != '\0'; c++) {
-        struct survey found = survey(s, (uint8_t)*c, s->csv.no_quotes);
+        struct sample_stats found = sample_stats(s, (uint8_t)*c, s->csv.no_quotes);
         if (found.columns < 2)
             continue;
         if (found.misfits < best.misfits) {
@@ -289,7 +290,8 @@ static int csv_start(struct splitter *s)
     int rc = s->csv.delimiter != 0 ? 1 : detect_delimiter(s);
     if (rc == 1 && s->csv.delimiter == '\t') {
         /* Spreadsheets quote the fields of TSV, but most other programs do not. */
-        struct survey quoted = survey(s, '\t', false), plain = survey(s, '\t', true);
+        struct sample_stats quoted = sample_stats(s, '\t', false),
+                            plain = sample_stats(s, '\t', true);
         s->csv.no_quotes |= plain.columns > 1 && plain.misfits == 0 && quoted.misfits > 0;
     }
     return rc;
@@ -586,7 +588,7 @@ static int csv_key(struct splitter *s, struct format_record *record)
         s->csv.columns = (size_t)columns;
     if (key.begin == NULL)
         return splitter_fail(s, record->line, KHO_EMALFORMED,
-                             "the row has %d column%s, and the key is to be column %zu", columns,
+                             "the row has %d column%s, but the key is in column %zu", columns,
                              columns == 1 ? "" : "s", s->column + 1);
     if ((size_t)columns > s->csv.columns && !s->csv.allow_ragged)
         return splitter_fail(s, record->line, KHO_EMALFORMED,

@@ -1,10 +1,10 @@
-/* format_deb822.c: Debian's control format (man deb822): stanzas of "Field: text" lines, parted by
- * empty lines. A line that begins with a blank continues the field above it. The value is the
- * stanza's bytes without the end of its last line; the key is the text of one field on its first
- * line, by default Package, whose name is matched without regard to case.
+/* format_deb822.c: Debian's control format (man deb822): stanzas of "Field: text" lines, separated
+ * by empty lines. A line that starts with white space continues the field above it. The value is
+ * the stanza without its last line end. The key is the first line of one field, by default Package.
+ * Field names are case-insensitive.
  *
- * Lines of blanks count as empty, as apt reads them. A stanza that lacks the field, or has a line
- * that is neither field nor continuation, is reported and skipped. */
+ * As in apt, a line of only white space counts as empty. A stanza is reported and skipped if it
+ * lacks the key field, or has a line that is neither a field nor a continuation. */
 #include "client/cli/transfer/format.h"
 
 #include <string.h>
@@ -37,8 +37,8 @@ static bool deb822_scan(struct splitter *s)
     return s->ended && s->in_record && s->scan == s->end;
 }
 
-/* One line of the stanza: 1 it is the field that is looked for, 0 another, negative: neither field
- * nor continuation. */
+/* Classifies one line of a stanza. Returns 1 for the key field, 0 for another field or a
+ * continuation, and KHO_EMALFORMED otherwise. */
 static int match_line(const struct splitter *s, const uint8_t *line, const uint8_t *end,
                       const uint8_t **ret_text)
 {
@@ -61,10 +61,10 @@ static int take_text(struct splitter *s, struct format_record *record, uint64_t 
     while (to > from && is_space(to[-1]))
         to--;
     if (from == to)
-        return splitter_fail(s, line, KHO_EKEYSIZE,
-                             "the field %.60s has no text on its first line, and it is to be the "
-                             "key; choose another field with --key",
-                             s->options.key_field);
+        return splitter_fail(
+            s, line, KHO_EKEYSIZE,
+            "the key field %.60s has no text on its first line; choose another field with --key",
+            s->options.key_field);
     return splitter_set_key(s, record, from, (size_t)(to - from));
 }
 
@@ -83,9 +83,8 @@ static int deb822_key(struct splitter *s, struct format_record *record)
         int rc = match_line(s, at, end, &text);
         if (rc < 0)
             return splitter_fail(s, line, rc,
-                                 "the line is neither a field (\"Name: text\") nor the "
-                                 "continuation of one (a blank, then text); is the file of another "
-                                 "--format?");
+                                 "the line is neither a field (\"Name: text\") nor a continuation "
+                                 "(a space, then text); check --format");
         if (rc == 1 && found == 1)
             return splitter_fail(s, line, KHO_EMALFORMED,
                                  "the stanza has a second field %.60s; separate stanzas with an "
@@ -98,10 +97,10 @@ static int deb822_key(struct splitter *s, struct format_record *record)
         }
     }
     if (found == 0)
-        return splitter_fail(s, record->line, KHO_EMALFORMED,
-                             "the stanza that begins here has no field %.60s; name the key's with "
-                             "--key",
-                             s->options.key_field);
+        return splitter_fail(
+            s, record->line, KHO_EMALFORMED,
+            "the stanza that begins here has no field %.60s; name the key field with --key",
+            s->options.key_field);
     return 1;
 }
 

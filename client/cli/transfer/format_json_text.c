@@ -11,7 +11,7 @@
 #include <jansson.h>
 
 #include "client/cli/transfer/format.h"
-#include "client/cli/transfer/format_detect.h"
+#include "client/cli/transfer/format_file_type.h"
 
 /* Returns the next byte, or 0 at the end. */
 static uint8_t peek(const struct json_text *text)
@@ -168,7 +168,7 @@ static void json_release(void *memory)
     free(memory);
 }
 
-ssize_t json_text_decode(struct json_text string, uint8_t *to, size_t room)
+ssize_t json_text_decode(struct json_text string, uint8_t *to, size_t space)
 {
     const void *bytes = string.begin + 1;
     size_t len = (size_t)(string.end - string.begin) - 2;
@@ -185,7 +185,7 @@ ssize_t json_text_decode(struct json_text string, uint8_t *to, size_t room)
         bytes = json_string_value(json);
         len = json_string_length(json);
     }
-    if (len <= room)
+    if (len <= space)
         memcpy(to, bytes, len);
     json_decref(json);
     return (ssize_t)len;

@@ -3,8 +3,8 @@
  * jansson cannot do this job, because it rejects valid JSON: integers above 64 bits, reals beyond a
  * double, \u0000 in a member name, unpaired surrogates, and more than 2,048 levels of nesting. It
  * only decodes the strings that an import needs. These functions are not thread-safe. */
-#ifndef KHO_CLI_FORMAT_JSON_TEXT_H
-#define KHO_CLI_FORMAT_JSON_TEXT_H
+#ifndef KHO_CLIENT_CLI_TRANSFER_FORMAT_JSON_TEXT_H
+#define KHO_CLIENT_CLI_TRANSFER_FORMAT_JSON_TEXT_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -35,6 +35,6 @@ bool json_text_wraps_array(struct json_text text);
 
 /* Decodes a valid string, given with its quotes, and copies it to `to` if it fits. Returns its
  * length, -EILSEQ if it contains an unpaired surrogate, or -ENOMEM. */
-ssize_t json_text_decode(struct json_text string, uint8_t *to, size_t room);
+ssize_t json_text_decode(struct json_text string, uint8_t *to, size_t space);
 
 #endif

@@ -1,6 +1,6 @@
-/* format_lines.c: plain lines. Each line is a record, an empty one too; its terminator (LF, CRLF
- * or CR) isn't part of the value, and the last line may lack it. The key is the file's name, a
- * colon and the line's number from 1: "notes.txt:17". */
+/* format_lines.c: plain lines. Each line is a record, even if it is empty. The terminator (LF, CRLF
+ * or CR) is not part of the value, and the last line may lack it. The key is the file name, a colon
+ * and the line number from 1, such as "notes.txt:17". */
 #include "client/cli/transfer/format.h"
 
 #include <stdio.h>
@@ -24,7 +24,7 @@ static int lines_key(struct splitter *s, struct format_record *record)
     if (len < 0 || (size_t)len >= sizeof s->key)
         return splitter_fail(s, record->line, KHO_EKEYSIZE,
                              "the file's name is too long to be part of a key; import it from its "
-                             "own folder");
+                             "own directory");
     return splitter_set_key(s, record, s->key, (size_t)len);
 }
 
@@ -32,7 +32,7 @@ const struct format format_lines = {
     .name = "lines",
     .suffixes = ".txt .log .lines",
     .separator = "\n",
-    .no_fields = "plain lines have no fields; their keys are the file's name and their number",
+    .no_fields = "plain lines have no fields; their keys are the file's name and the line number",
     .scan = lines_scan,
     .key = lines_key,
 };

@@ -1,8 +1,8 @@
-/* format_reader.c: see format_reader.h. Each stage pulls from the one before it:
+/* format_reader.c: see format_reader.h. Each stage reads from the one before it:
  *
- *     read callback -> file -> decompress() -> plain -> decode() -> splitter
+ *      read callback -> file -> decompress() -> plain -> decode() -> splitter
  *
- * A stage returns a number of bytes, 0 at the end, -EAGAIN or -EIO. It hands on all bytes that
+ * A stage returns a number of bytes, 0 at the end, -EAGAIN or -EIO. It passes on all bytes that
  * precede an error before it reports the error. */
 #include "client/cli/transfer/format_reader.h"
 
@@ -11,11 +11,11 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "client/cli/transfer/format_detect.h"
+#include "client/cli/transfer/format_file_type.h"
 
 enum { GZIP_ONLY = 16 + MAX_WBITS, UTF8_CHARACTER_MAX = 4 };
 
-typedef ssize_t (*stage_fn)(struct format_reader *reader, uint8_t *to, size_t room);
+typedef ssize_t (*stage_fn)(struct format_reader *reader, uint8_t *to, size_t space);
 
 __attribute__((format(printf, 2, 3))) static int fail(struct format_reader *reader,
                                                       const char *format, ...)
@@ -47,9 +47,9 @@ static int refill(struct format_reader *reader, struct reader_buffer *buffer, st
     return 0;
 }
 
-static ssize_t read_file(struct format_reader *reader, uint8_t *to, size_t room)
+static ssize_t read_file(struct format_reader *reader, uint8_t *to, size_t space)
 {
-    ssize_t got = reader->read(reader->read_arg, to, room);
+    ssize_t got = reader->read(reader->read_arg, to, space);
     if (got < 0 && got != -EAGAIN)
         return fail(reader, "cannot read the file: %s", strerror((int)-got));
     return got;
@@ -58,7 +58,7 @@ static ssize_t read_file(struct format_reader *reader, uint8_t *to, size_t room)
 /* --- Decompression ---------------------------------------------------------------------------- */
 
 /* Returns the number of bytes inflated from the buffered input, which may be 0, or -EIO. */
-static ssize_t inflate_buffered(struct format_reader *reader, uint8_t *to, size_t room)
+static ssize_t inflate_buffered(struct format_reader *reader, uint8_t *to, size_t space)
 {
     struct reader_buffer *file = &reader->file;
     z_stream *gzip = &reader->gzip;
@@ -73,18 +73,18 @@ static ssize_t inflate_buffered(struct format_reader *reader, uint8_t *to, size_
     gzip->next_in = file->bytes + file->begin;
     gzip->avail_in = (uInt)held(file);
     gzip->next_out = to;
-    gzip->avail_out = (uInt)room;
+    gzip->avail_out = (uInt)space;
     int rc = inflate(gzip, Z_NO_FLUSH);
     file->begin = file->end - gzip->avail_in;
     reader->in_gzip_member = rc != Z_STREAM_END;
     /* If there is output, zlib reports the same error again at the next call. */
-    if (gzip->avail_out == room && rc != Z_OK && rc != Z_STREAM_END && rc != Z_BUF_ERROR)
+    if (gzip->avail_out == space && rc != Z_OK && rc != Z_STREAM_END && rc != Z_BUF_ERROR)
         return fail(reader, "the gzip data is corrupt (%s); get another copy of the file",
                     gzip->msg != NULL ? gzip->msg : zError(rc));
-    return (ssize_t)(room - gzip->avail_out);
+    return (ssize_t)(space - gzip->avail_out);
 }
 
-static ssize_t decompress(struct format_reader *reader, uint8_t *to, size_t room)
+static ssize_t decompress(struct format_reader *reader, uint8_t *to, size_t space)
 {
     struct reader_buffer *file = &reader->file;
     for (;;) {
@@ -95,13 +95,13 @@ static ssize_t decompress(struct format_reader *reader, uint8_t *to, size_t room
             reader->compression = gzip ? READER_GZIP : READER_UNCOMPRESSED;
         }
         if (reader->compression == READER_UNCOMPRESSED && held(file) > 0) {
-            size_t len = held(file) < room ? held(file) : room;
+            size_t len = held(file) < space ? held(file) : space;
             memcpy(to, file->bytes + file->begin, len);
             file->begin += len;
             return (ssize_t)len;
         }
         if (reader->compression == READER_GZIP) {
-            ssize_t len = inflate_buffered(reader, to, room);
+            ssize_t len = inflate_buffered(reader, to, space);
             if (len != 0)
                 return len;
             if (held(file) > 0)
@@ -185,19 +185,19 @@ static size_t copy_buffered(struct format_reader *reader, uint8_t *to)
 
 /* Converts buffered bytes and returns the length of the result. Fails the reader if bytes follow
  * that are invalid in the encoding. */
-static size_t convert_buffered(struct format_reader *reader, uint8_t *to, size_t room)
+static size_t convert_buffered(struct format_reader *reader, uint8_t *to, size_t space)
 {
     struct reader_buffer *plain = &reader->plain;
     char *in = (char *)plain->bytes + plain->begin, *out = (char *)to;
-    size_t in_left = held(plain), out_left = room;
+    size_t in_left = held(plain), out_left = space;
     /* A call without input flushes a character that iconv has kept in case an accent follows. */
     bool flush = in_left == 0 && plain->ended;
     size_t rc = iconv(reader->iconv, flush ? NULL : &in, &in_left, &out, &out_left);
     bool invalid = rc == (size_t)-1 && (errno == EILSEQ || (errno == EINVAL && plain->ended));
     reader->offset += held(plain) - in_left;
     plain->begin = plain->end - in_left;
-    size_t len = strnlen((const char *)to, room - out_left);
-    if (len < room - out_left)
+    size_t len = strnlen((const char *)to, space - out_left);
+    if (len < space - out_left)
         fail_at_nul(reader);
     else if (invalid)
         fail(reader,
@@ -207,8 +207,8 @@ static size_t convert_buffered(struct format_reader *reader, uint8_t *to, size_t
     return len;
 }
 
-/* `room` is at least the size of a buffer. */
-static ssize_t decode(struct format_reader *reader, uint8_t *to, size_t room)
+/* Decodes the next bytes into `to`. `space` must be at least the size of a reader_buffer. */
+static ssize_t decode(struct format_reader *reader, uint8_t *to, size_t space)
 {
     struct reader_buffer *plain = &reader->plain;
     while (!reader->failed) {
@@ -218,7 +218,7 @@ static ssize_t decode(struct format_reader *reader, uint8_t *to, size_t room)
             choose_decoding(reader, plain->bytes, len) < 0)
             break;
         if (reader->decoding != READER_UNDETECTED) {
-            len = reader->decoding == READER_ICONV ? convert_buffered(reader, to, room)
+            len = reader->decoding == READER_ICONV ? convert_buffered(reader, to, space)
                                                    : copy_buffered(reader, to);
             if (len > 0 || (plain->ended && !reader->failed))
                 return (ssize_t)len;
@@ -234,7 +234,7 @@ static ssize_t decode(struct format_reader *reader, uint8_t *to, size_t room)
 void format_reader_init(struct format_reader *reader, const struct splitter_options *options,
                         const char *encoding, format_reader_read_fn read, void *read_arg)
 {
-    _Static_assert(sizeof reader->plain.bytes <= FORMAT_PIECE, "a splitter takes a whole buffer");
+    _Static_assert(sizeof reader->plain.bytes <= FORMAT_CHUNK, "a splitter takes a whole buffer");
     memset(reader, 0, sizeof *reader);
     splitter_init(&reader->splitter, options);
     reader->read = read;
@@ -260,9 +260,9 @@ int format_reader_next(struct format_reader *reader, struct format_record *ret_r
         int rc = splitter_next(s, ret_record);
         if (rc != 0 || s->ended || s->refused)
             return rc;
-        size_t room;
-        uint8_t *to = splitter_room(s, &room);
-        ssize_t got = to != NULL ? decode(reader, to, room)
+        size_t space;
+        uint8_t *to = splitter_reserve(s, &space);
+        ssize_t got = to != NULL ? decode(reader, to, space)
                                  : fail(reader, "there is not enough memory to read the file");
         if (got == -EAGAIN)
             return -EAGAIN;

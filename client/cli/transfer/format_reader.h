@@ -1,8 +1,8 @@
 /* format_reader.h: turns the bytes of a file into records. The reader decompresses gzip (zlib),
  * converts the text to UTF-8 (iconv) and feeds a splitter. It does no I/O of its own, its memory is
  * bounded by the longest record, and its results do not depend on the sizes of the reads. */
-#ifndef KHO_CLI_FORMAT_READER_H
-#define KHO_CLI_FORMAT_READER_H
+#ifndef KHO_CLIENT_CLI_TRANSFER_FORMAT_READER_H
+#define KHO_CLIENT_CLI_TRANSFER_FORMAT_READER_H
 
 #include <iconv.h>
 #include <sys/types.h>
@@ -11,9 +11,9 @@
 
 #include "client/cli/transfer/format.h"
 
-/* Reads up to `room` bytes of the file. Returns their number, 0 at the end of the file, -EAGAIN if
+/* Reads up to `space` bytes of the file. Returns their number, 0 at the end of the file, -EAGAIN if
  * no bytes are available yet, or another negative errno value. */
-typedef ssize_t (*format_reader_read_fn)(void *arg, uint8_t *to, size_t room);
+typedef ssize_t (*format_reader_read_fn)(void *arg, uint8_t *to, size_t space);
 
 struct reader_buffer {
     uint8_t bytes[64 << 10];

@@ -1,18 +1,18 @@
-/* format_records.c: whole records, key and value, any bytes: what a backup is made of.
+/* format_records.c: the backup format. It stores keys and values, which may contain any bytes.
  *
- *     <bytes of the key> <bytes of the value> <32 hex digits>\n     the head
- *     the key's bytes, the value's bytes, \n
- *     end <number of records>\n                                    the last line
+ *      <key length> <value length> <32 hex digits>\n     the record's header
+ *      <key><value>\n
+ *      end <number of records>\n                         the last line of the file
  *
- * The numbers are decimal, without leading zeros: a key has 1 to 1,024 bytes, a value 0 to 16 MiB.
- * The digits, lowercase, are XXH3_128bits_withSeed(value, XXH3_64bits(key)), the higher half first.
- * Nothing else stands in the file.
+ * The numbers are decimal, without leading zeros. A key has 1 to 1,024 bytes, and a value 0 to 16
+ * MiB. The lowercase hex digits are XXH3_128bits_withSeed(value, XXH3_64bits(key)), high half
+ * first. The file contains nothing else.
  *
- * The happy path: the record under way is looked at from its head on whenever bytes have come; once
- * all of it is there, its hash is checked and key and value are lent where they lie.
+ * The current record's header is parsed again whenever more bytes arrive. Once the record is
+ * complete, its hash is verified, and the key and value are returned without copying.
  *
- * Only a head says where the next one is. So a record that breaks a rule ends the file: nothing
- * behind it is read. A file that was cut between two records lacks the last line. */
+ * Failure: only a header tells where the next record starts, so an invalid record ends the import.
+ * A file that was truncated between two records is recognised by its missing last line. */
 #include "client/cli/transfer/format.h"
 
 #include <assert.h>
@@ -25,18 +25,19 @@
 
 enum {
     HASH_DIGITS = 32,
-    HEAD_MAX = 4 + 1 + 8 + 1 + HASH_DIGITS + 1 /* "1024 16777216 …\n" */
+    HEADER_MAX = 4 + 1 + 8 + 1 + HASH_DIGITS + 1 /* "1024 16777216 …\n" */
 };
-static_assert(HEAD_MAX + FORMAT_KEY_MAX <= FORMAT_LEAD_MAX, "a head and its key fit");
+static_assert(HEADER_MAX + FORMAT_KEY_MAX <= FORMAT_LEAD_MAX, "a header and its key must fit");
 
 static const char LAST[] = "end ";
 
-/* What is held of a record: offsets from its first byte. */
-struct layout {
-    size_t key, value, end; /* of the value; its newline follows */
-    bool last;              /* it is the last line, which ends at `key` and names */
+/* A parsed header. Offsets are relative to the record's first byte. */
+struct record_offsets {
+    size_t key, value, end; /* `end` is the end of the value, where a newline follows */
+    /* This is the last line; it ends at `key` and gives the count `records`. */
+    bool last;
     size_t records;
-    const char *broken; /* the rule that its head breaks, or NULL */
+    const char *broken; /* why the header is invalid, or NULL */
 };
 
 static void hash_text(const uint8_t *key, size_t key_len, const uint8_t *value, size_t value_len,
@@ -50,8 +51,8 @@ static void hash_text(const uint8_t *key, size_t key_len, const uint8_t *value, 
     }
 }
 
-/* Writes a number and a space, and returns their end. printf takes as long for a head as a scan
- * for the record. */
+/* Writes a number and a space, and returns their end. printf is avoided, because formatting a
+ * header with it takes as long as scanning the record. */
 static uint8_t *put_number(uint8_t *to, size_t number)
 {
     size_t len = 1;
@@ -63,19 +64,20 @@ static uint8_t *put_number(uint8_t *to, size_t number)
     return to + len + 1;
 }
 
-/* Takes a number and the space behind it from a line with its newline. NULL: there is none. */
+/* Parses a number and the following space in a line that ends with a newline. Returns the position
+ * after them, or NULL if they are invalid. */
 static const uint8_t *take_number(const uint8_t *at, size_t *ret_number)
 {
     const uint8_t *first = at;
     size_t number = 0;
     for (; *at >= '0' && *at <= '9'; at++)
-        number = number * 10 + (size_t)(*at - '0'); /* may wrap: with over 8 digits it's none */
+        number = number * 10 + (size_t)(*at - '0'); /* may wrap, but over 8 digits are rejected */
     bool fits = at > first && at - first <= 8 && (*first != '0' || at - first == 1);
     *ret_number = number;
     return fits && *at == ' ' ? at + 1 : NULL;
 }
 
-/* The last line: "end ", a number, a newline. */
+/* Parses the last line: "end ", a number and a newline. Returns false for any other line. */
 static bool read_last(const uint8_t *line, const uint8_t *newline, size_t *ret_records)
 {
     const uint8_t *at = line + sizeof LAST - 1;
@@ -88,55 +90,56 @@ static bool read_last(const uint8_t *line, const uint8_t *newline, size_t *ret_r
     return at == newline;
 }
 
-/* Reads the head of the record under way. False: it isn't all there yet. */
-static bool read_head(const struct splitter *s, struct layout *ret_layout)
+/* Parses the header of the current record. Returns false if more bytes are needed. */
+static bool parse_header(const struct splitter *s, struct record_offsets *ret_offsets)
 {
-    const uint8_t *head = s->bytes + s->begin, *at = head;
+    const uint8_t *header = s->bytes + s->begin, *at = header;
     size_t held = s->end - s->begin, key_len = 0, value_len = 0;
-    const uint8_t *newline = memchr(head, '\n', held < HEAD_MAX ? held : HEAD_MAX);
-    if (newline == NULL && held < HEAD_MAX)
+    const uint8_t *newline = memchr(header, '\n', held < HEADER_MAX ? held : HEADER_MAX);
+    if (newline == NULL && held < HEADER_MAX)
         return false;
-    *ret_layout = (struct layout){.broken = "this line isn't the head of a record"};
-    if (newline != NULL && read_last(head, newline, &ret_layout->records)) {
-        ret_layout->last = true;
-        ret_layout->key = (size_t)(newline + 1 - head);
-        ret_layout->broken = ret_layout->records == s->column
-                                 ? NULL
-                                 : "this last line names another number of records than came";
+    *ret_offsets = (struct record_offsets){.broken = "this line is not a record header"};
+    if (newline != NULL && read_last(header, newline, &ret_offsets->records)) {
+        ret_offsets->last = true;
+        ret_offsets->key = (size_t)(newline + 1 - header);
+        ret_offsets->broken =
+            ret_offsets->records == s->column
+                ? NULL
+                : "the count in this last line differs from the number of records read";
         return true;
     }
     if (newline == NULL || (at = take_number(at, &key_len)) == NULL ||
         (at = take_number(at, &value_len)) == NULL || newline - at != HASH_DIGITS)
         return true;
-    ret_layout->broken = NULL;
+    ret_offsets->broken = NULL;
     if (key_len == 0 || key_len > FORMAT_KEY_MAX)
-        ret_layout->broken = "a key has 1 to 1,024 bytes, not what this line says";
+        ret_offsets->broken = "the key length in this header is not between 1 and 1,024";
     else if (value_len > s->options.value_max)
-        ret_layout->broken = "a value has at most 16 MiB, not what this line says";
-    ret_layout->key = (size_t)(newline + 1 - head);
-    ret_layout->value = ret_layout->key + key_len;
-    ret_layout->end = ret_layout->value + value_len;
+        ret_offsets->broken = "the value length in this header exceeds 16 MiB";
+    ret_offsets->key = (size_t)(newline + 1 - header);
+    ret_offsets->value = ret_offsets->key + key_len;
+    ret_offsets->end = ret_offsets->value + value_len;
     return true;
 }
 
 static bool records_scan(struct splitter *s)
 {
-    struct layout layout;
-    /* A record that is refused has no bytes: so it is never one that is too long. */
+    struct record_offsets offsets;
+    /* An invalid record is returned with no bytes, so that it is never reported as too long. */
     s->value_end = s->scan = s->begin;
     if (s->begin == s->end)
         return s->ended && !s->header_done;
-    if (!read_head(s, &layout))
+    if (!parse_header(s, &offsets))
         return s->ended;
-    if (layout.broken != NULL || s->header_done)
+    if (offsets.broken != NULL || s->header_done)
         return true;
-    if (layout.last) {
-        s->scan = s->begin + layout.key;
+    if (offsets.last) {
+        s->scan = s->begin + offsets.key;
         return true;
     }
-    if (s->end - s->begin <= layout.end)
+    if (s->end - s->begin <= offsets.end)
         return s->ended;
-    s->value_end = s->begin + layout.end;
+    s->value_end = s->begin + offsets.end;
     s->scan = s->value_end + 1;
     return true;
 }
@@ -144,39 +147,39 @@ static bool records_scan(struct splitter *s)
 static int records_key(struct splitter *s, struct format_record *record)
 {
     const uint8_t *bytes = s->bytes + s->begin;
-    struct layout layout;
+    struct record_offsets offsets;
     char hash[HASH_DIGITS];
     const char *broken = NULL;
     if (s->begin == s->end) {
         broken = "the file ends without its last line";
     } else if (s->header_done) {
-        broken = "something stands behind the last line";
-    } else if (!read_head(s, &layout)) {
-        broken = "the file ends in this head of a record";
-    } else if (layout.broken != NULL) {
-        broken = layout.broken;
-    } else if (layout.last) {
+        broken = "data follows the last line";
+    } else if (!parse_header(s, &offsets)) {
+        broken = "the file ends within this record header";
+    } else if (offsets.broken != NULL) {
+        broken = offsets.broken;
+    } else if (offsets.last) {
         s->header_done = true;
         return 0;
     } else if (s->scan == s->begin) {
         broken = "the file ends within the record that begins here";
     } else {
-        record->key = bytes + layout.key;
-        record->key_len = layout.value - layout.key;
-        record->value = bytes + layout.value;
-        record->value_len = layout.end - layout.value;
+        record->key = bytes + offsets.key;
+        record->key_len = offsets.value - offsets.key;
+        record->value = bytes + offsets.value;
+        record->value_len = offsets.end - offsets.value;
         hash_text(record->key, record->key_len, record->value, record->value_len, hash);
-        if (memcmp(bytes + layout.key - 1 - HASH_DIGITS, hash, HASH_DIGITS) != 0 ||
-            bytes[layout.end] != '\n')
-            broken = "the record that begins here doesn't match its hash";
+        if (memcmp(bytes + offsets.key - 1 - HASH_DIGITS, hash, HASH_DIGITS) != 0 ||
+            bytes[offsets.end] != '\n')
+            broken = "the record that begins here does not match its hash";
     }
     if (broken == NULL) {
         s->column++;
         return 1;
     }
     return splitter_fail(s, record->line, -EINVAL,
-                         "%s: the file is damaged or cut here; the records before it were stored, "
-                         "take the others from another copy",
+                         "%s: the file is damaged or truncated here; the earlier records were "
+                         "stored; import the rest from another copy",
                          broken);
 }
 
@@ -196,7 +199,7 @@ const struct format format_records = {
     .name = "records",
     .suffixes = ".kho",
     .separator = "\n",
-    .no_fields = "whole records bring their keys along",
+    .no_fields = "the records format already contains the keys",
     .lead = records_lead,
     .last = LAST,
     .scan = records_scan,

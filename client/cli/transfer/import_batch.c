@@ -1,5 +1,5 @@
-/* batch.c: see batch.h. A batch owns copies of its records, since between the question and the
- * write the source's buffer moves on. Only memory can fail here (must). */
+/* import_batch.c: see import_batch.h. A batch owns copies of its records, because the input buffer
+ * is reused between the stat and the put. If memory runs out, must() terminates the process. */
 #include "client/cli/transfer/import_batch.h"
 
 #include <errno.h>
@@ -36,10 +36,10 @@ void batch_destroy(struct batch *batch)
 
 static size_t copy(struct batch *batch, const void *bytes, size_t len)
 {
-    if (batch->room - batch->used < len || batch->bytes == NULL) {
-        while (batch->room - batch->used < len || batch->room == 0)
-            batch->room = batch->room == 0 ? (size_t)64 << 10 : 2 * batch->room;
-        batch->bytes = must(realloc(batch->bytes, batch->room));
+    if (batch->space - batch->used < len || batch->bytes == NULL) {
+        while (batch->space - batch->used < len || batch->space == 0)
+            batch->space = batch->space == 0 ? (size_t)64 << 10 : 2 * batch->space;
+        batch->bytes = must(realloc(batch->bytes, batch->space));
     }
     size_t at = batch->used;
     if (len > 0)
@@ -96,13 +96,14 @@ static bool same_content(const struct batch *batch, const struct slot *slot,
 
 void batch_take_stat(struct batch *batch, const struct kho_result *results, size_t count)
 {
-    batch->asked = true;
+    batch->stat_done = true;
     for (size_t i = 0; i < count && i < batch->item_count; i++) {
         struct slot *slot = &batch->slots[batch->slot_of[i]];
         int status = results[i].status;
         if (status == 0 && same_content(batch, slot, &results[i]))
             slot->state = SLOT_SKIPPED;
-        /* Absent, different or damaged: the write decides. */
+        /* A record that is absent, different or damaged keeps waiting, and is written by the
+         * put. */
         if (status == 0 || status == KHO_ENOTFOUND || status == KHO_EDAMAGED ||
             status == KHO_EUNKNOWN)
             continue;

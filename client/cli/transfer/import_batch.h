@@ -1,7 +1,8 @@
-/* batch.h: some records of an import on their way: asked for (stat), written where they differ
- * (put), written again with their tokens where that ended in doubt. */
-#ifndef KHO_CLI_BATCH_H
-#define KHO_CLI_BATCH_H
+/* import_batch.h: a batch of records being imported. A stat first finds the records that the
+ * cluster already has. A put then writes the others. Writes that end in doubt are retried with
+ * their tokens. */
+#ifndef KHO_CLIENT_CLI_TRANSFER_IMPORT_BATCH_H
+#define KHO_CLIENT_CLI_TRANSFER_IMPORT_BATCH_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -14,15 +15,15 @@
 enum { BATCH_BYTES_MAX = 1 << 20, BATCH_TRIES_MAX = 4 };
 
 enum slot_state {
-    SLOT_WAITING, /* to be asked for or written */
+    SLOT_WAITING, /* waiting for a stat or a put */
     SLOT_STORED,
-    SLOT_SKIPPED,  /* the cluster has it already */
-    SLOT_REPEATED, /* a later record of the same key took its place */
-    SLOT_FAILED    /* status says why */
+    SLOT_SKIPPED,  /* the cluster already has this value */
+    SLOT_REPEATED, /* replaced by a later record with the same key */
+    SLOT_FAILED    /* `status` gives the reason */
 };
 
 struct slot {
-    size_t key, key_len; /* offsets into the batch's bytes */
+    size_t key, key_len; /* `key` and `value` are offsets into the batch's bytes */
     size_t value, value_len;
     uint64_t line;
     enum slot_state state;
@@ -32,35 +33,35 @@ struct slot {
 };
 
 struct batch {
-    struct batch *next; /* in the owner's list of those that wait for room */
+    struct batch *next; /* in the owner's list of batches that wait for client capacity */
     void *owner;
-    uint64_t first; /* the number of its first record in the import */
+    uint64_t first; /* number of the batch's first record within the import */
     uint64_t last;
     struct slot *slots;
     size_t count, capacity;
     uint8_t *bytes;
-    size_t used, room;
-    struct kho_item *items; /* of the call under way, and the slots they stand for */
+    size_t used, space;
+    struct kho_item *items; /* items of the call in flight; `slot_of` maps them to slots */
     size_t *slot_of;
     size_t item_count;
-    bool asked; /* the stat is over */
+    bool stat_done; /* the stat has completed, or is not needed */
     unsigned tries;
 };
 
 struct batch *batch_create(void *owner, size_t capacity, uint64_t first);
 void batch_destroy(struct batch *batch);
-/* Copies a record in. */
+/* Copies a record into the batch, which must not be full. */
 void batch_add(struct batch *batch, const struct format_record *record, uint64_t number);
 bool batch_full(const struct batch *batch);
 
-/* Gathers the waiting slots into items. 0: none waits. */
+/* Fills `items` from the waiting slots. Returns their number. */
 size_t batch_gather(struct batch *batch);
-/* Takes the answers to a stat of those items: equal ones are skipped. */
+/* Applies the results of a stat. Records whose stored value is identical are skipped. */
 void batch_take_stat(struct batch *batch, const struct kho_result *results, size_t count);
-/* Takes the answers to a put: what is in doubt waits again, with its token, until its tries are
- * over. */
+/* Applies the results of a put. A write that is in doubt waits for a retry with its token, for up
+ * to BATCH_TRIES_MAX attempts in total. */
 void batch_take_put(struct batch *batch, const struct kho_result *results, size_t count);
-/* Whether a failure means that going on with other records is of no use. */
+/* Returns true if the error would affect other records too, so that the import should stop. */
 bool batch_failure_is_general(int status);
 
 #endif

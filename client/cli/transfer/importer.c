@@ -1,18 +1,18 @@
-/* import.c: see import.h.
+/* importer.c: see importer.h.
  *
- * The happy path: advance() takes records from the splitter into the current batch, sends it when
- * it is full (or when nothing is under way), and reads on when the splitter runs dry; each end of a
- * read, a batch or a wait calls it again. A regular file is read where it is wanted; a pipe or a
- * terminal is polled, so that a slow one doesn't hold up the replies.
+ * advance() moves records from the reader into the current batch. It sends the batch when it is
+ * full, or when no other batch is in flight. Every completed read, batch or timer calls advance()
+ * again. A regular file is read synchronously. A pipe or a terminal is polled, so that slow input
+ * does not delay the handling of responses.
  *
- * Equal keys: of a regular file it is known which record of a key is the last (look-ahead). In a
- * stream a record whose key is in the current batch takes the earlier one's place; one whose key
- * may be in a batch under way waits until all those have ended. Unless duplicates are allowed, each
- * replaced record is reported and the import fails.
+ * Duplicate keys: for a regular file, a first pass (the look-ahead) finds the last record of each
+ * key. In a stream, a record replaces an earlier one with the same key in the current batch. If the
+ * earlier one may be in flight, the record waits until all batches have completed. Unless
+ * duplicates are allowed, each replaced record is reported and the import fails.
  *
- * Failures: a bad record is told (the first few) and skipped. A record that the cluster refuses for
- * a cause that will hit the next as well (unavailable, full) stops the reading; what is under way
- * ends, and a second run goes on where this one stopped. */
+ * Failure: an invalid record is skipped, and the first few are reported. An error that would affect
+ * the next records too, such as an unavailable or full cluster, stops the reading. The batches in
+ * flight complete, and a second run continues where this one stopped. */
 #include "client/cli/transfer/importer.h"
 
 #include <errno.h>
@@ -22,7 +22,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "client/cli/transfer/format_detect.h"
+#include "client/cli/transfer/format_file_type.h"
 #include "client/cli/transfer/format_json_text.h"
 #include "client/cli/transfer/format_reader.h"
 #include "client/cli/transfer/import_batch.h"
@@ -30,7 +30,7 @@
 #include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 
-enum { BATCHES_MAX = 8, TOLD_MAX = 10, PACE_MS = 10 };
+enum { BATCHES_MAX = 8, REPORTED_MAX = 10, THROTTLE_MS = 10 };
 
 struct import {
     struct connection *connection;
@@ -38,47 +38,47 @@ struct import {
     struct import_counts counts;
     struct format_reader reader;
     struct progress progress;
-    struct seen seen;
+    struct key_set key_set;
     bool looked_ahead;
-    uint64_t expected;           /* records, by the look-ahead */
-    struct format_record record; /* taken from the splitter, not yet in a batch */
+    uint64_t expected;           /* number of records found by the look-ahead */
+    struct format_record record; /* read, but not yet in a batch */
     bool have_record;
     bool first_wraps_array; /* the first record is a JSON object around an array of objects */
-    bool barrier;           /* the record waits until no batch is under way */
-    uint64_t number;        /* of the next record */
+    bool barrier;           /* `record` waits until no batch is in flight */
+    uint64_t number;        /* number of the next record */
     uint64_t read_bytes;
     struct batch *current;
-    struct batch *waiting; /* for room */
-    unsigned under_way;
-    uint64_t told;
+    struct batch *waiting; /* batches that wait for client capacity */
+    unsigned in_flight;
+    uint64_t reported;
     int exit;
     bool stopping;
     bool read_end;
     bool finished;
     double begun;
-    double pace_begun; /* moved ahead after a stall, so that no burst makes up for it */
-    uint64_t taken;    /* records since then */
-    bool polls;        /* the source is a pipe, a terminal, a socket */
+    double throttle_begun; /* start of the rate measurement; reset after a stall to avoid a burst */
+    uint64_t taken;        /* records added to batches since then */
+    bool polls;            /* the input is a pipe, a terminal or a socket */
     bool polling;
     bool readable;  /* the poll has fired since the last read */
-    int file_flags; /* of it, before libuv changed them */
+    int file_flags; /* the input's flags before libuv changed them */
     uv_poll_t poll;
-    uv_timer_t pace;
+    uv_timer_t throttle;
 };
 
 static void advance(struct import *im);
-static void batch_go_on(struct batch *batch);
+static void batch_continue(struct batch *batch);
 
-static bool may_tell(struct import *im)
+static bool may_report(struct import *im)
 {
-    im->told++;
-    if (im->told == TOLD_MAX + 1) {
+    im->reported++;
+    if (im->reported == REPORTED_MAX + 1) {
         progress_clear(&im->progress);
-        say("further records that fail are counted only");
+        say("further failed records are counted but not listed");
     }
-    if (im->told <= TOLD_MAX)
+    if (im->reported <= REPORTED_MAX)
         progress_clear(&im->progress);
-    return im->told <= TOLD_MAX;
+    return im->reported <= REPORTED_MAX;
 }
 
 static void stop(struct import *im, int code)
@@ -87,27 +87,28 @@ static void stop(struct import *im, int code)
     im->stopping = true;
 }
 
-/* What is under way ends, and is counted. */
+/* Stops reading. The batches in flight still complete and are counted. */
 static void interrupted_cb(void *arg)
 {
     struct import *im = arg;
     progress_clear(&im->progress);
-    say("interrupted: run it again to go on");
+    say("interrupted; run the import again to continue");
     stop(im, EXIT_OTHER);
     advance(im);
 }
 
 /* --- Batches ---------------------------------------------------------------------------------- */
 
-static void tell_slot(struct import *im, const struct batch *batch, const struct slot *slot)
+static void report_slot(struct import *im, const struct batch *batch, const struct slot *slot)
 {
     struct key_text key;
     bool first_stop = batch_failure_is_general(slot->status) && !im->stopping;
-    if (!may_tell(im) && !first_stop)
+    if (!may_report(im) && !first_stop)
         return;
-    say("%s:%llu: %s: %s%s", im->options->splitter.source, (unsigned long long)slot->line,
-        key_escape(batch->bytes + slot->key, slot->key_len, &key), kho_strerror(slot->status),
-        first_stop ? "; the import stops here, run it again to go on" : "");
+    say_error(slot->status, "%s:%llu: %s: %s%s", im->options->splitter.source,
+              (unsigned long long)slot->line,
+              key_escape(batch->bytes + slot->key, slot->key_len, &key), kho_strerror(slot->status),
+              first_stop ? "; the import stops here; run it again to continue" : "");
 }
 
 static void batch_finish(struct batch *batch)
@@ -128,14 +129,14 @@ static void batch_finish(struct batch *batch)
         case SLOT_WAITING:
         case SLOT_FAILED:
             im->counts.failed++;
-            tell_slot(im, batch, slot);
+            report_slot(im, batch, slot);
             im->exit = exit_worse(im->exit, exit_of(slot->status));
             if (batch_failure_is_general(slot->status))
                 im->stopping = true;
             break;
         }
     }
-    im->under_way--;
+    im->in_flight--;
     batch_destroy(batch);
 }
 
@@ -145,15 +146,15 @@ static void results_cb(struct kho *client, const struct kho_result *results, siz
     struct batch *batch = arg;
     struct import *im = batch->owner;
     (void)client;
-    if (!batch->asked)
+    if (!batch->stat_done)
         batch_take_stat(batch, results, count);
     else
         batch_take_put(batch, results, count);
-    batch_go_on(batch);
+    batch_continue(batch);
     advance(im);
 }
 
-static void room_cb(struct kho *client, int status, void *arg)
+static void capacity_cb(struct kho *client, int status, void *arg)
 {
     struct import *im = arg;
     struct batch *batch = im->waiting;
@@ -163,14 +164,14 @@ static void room_cb(struct kho *client, int status, void *arg)
     while (batch != NULL) {
         struct batch *next = batch->next;
         batch->next = NULL;
-        batch_go_on(batch);
+        batch_continue(batch);
         batch = next;
     }
     advance(im);
 }
 
-/* The batch's next call, or its end. */
-static void batch_go_on(struct batch *batch)
+/* Starts the batch's next call, or finishes the batch if no record is waiting. */
+static void batch_continue(struct batch *batch)
 {
     struct import *im = batch->owner;
     if (batch_gather(batch) == 0) {
@@ -178,13 +179,13 @@ static void batch_go_on(struct batch *batch)
         return;
     }
     struct kho *client = im->connection->client;
-    int rc = (batch->asked ? kho_put : kho_stat)(client, im->options->collection, batch->items,
-                                                 batch->item_count, im->connection->deadline_ms,
-                                                 results_cb, batch, NULL);
+    int rc = (batch->stat_done ? kho_put : kho_stat)(client, im->options->collection, batch->items,
+                                                     batch->item_count, im->connection->deadline_ms,
+                                                     results_cb, batch, NULL);
     if (rc == KHO_EBUSY) {
         batch->next = im->waiting;
         im->waiting = batch;
-        kho_on_room(client, room_cb, im);
+        kho_on_capacity(client, capacity_cb, im);
         return;
     }
     if (rc == 0)
@@ -203,9 +204,9 @@ static void send_current(struct import *im)
     im->current = NULL;
     if (batch == NULL)
         return;
-    im->under_way++;
-    batch->asked = im->options->store_all;
-    batch_go_on(batch);
+    im->in_flight++;
+    batch->stat_done = im->options->store_all;
+    batch_continue(batch);
 }
 
 /* --- Records ---------------------------------------------------------------------------------- */
@@ -216,13 +217,13 @@ static void count_duplicate(struct import *im, const char *other)
 {
     struct key_text key;
     im->counts.repeated++;
-    if (!im->options->allow_duplicates && may_tell(im))
+    if (!im->options->allow_duplicates && may_report(im))
         say("%s:%llu: duplicate key '%s': %s record has the same key", im->options->splitter.source,
             (unsigned long long)im->record.line,
             key_escape(im->record.key, im->record.key_len, &key), other);
 }
 
-/* Seeks the slot of the same key in the current batch and takes it out. */
+/* Marks the record with the same key in the current batch as replaced. */
 static void replace_in_current(struct import *im)
 {
     for (size_t i = im->current->count; i > 0; i--) {
@@ -236,10 +237,11 @@ static void replace_in_current(struct import *im)
     }
 }
 
-/* What to do with the record, given what was seen: 1 take it, 0 leave it out, -1 not yet. */
-static int judge(struct import *im)
+/* Checks the current record for a duplicate key. Returns 1 to import it, 0 to skip it, or -1 if it
+ * must wait for the batches in flight. */
+static int resolve_duplicate(struct import *im)
 {
-    struct seen_entry *entry = seen_key(&im->seen, im->record.key, im->record.key_len);
+    struct key_set_entry *entry = key_set_insert(&im->key_set, im->record.key, im->record.key_len);
     if (im->looked_ahead) {
         if (entry->number == im->number || entry->number == UINT64_MAX)
             return 1;
@@ -249,7 +251,7 @@ static int judge(struct import *im)
     if (entry->number != UINT64_MAX) {
         if (im->current != NULL && entry->number >= im->current->first)
             replace_in_current(im);
-        else if (im->under_way > 0)
+        else if (im->in_flight > 0)
             return -1;
         count_duplicate(im, "an earlier");
     }
@@ -257,15 +259,15 @@ static int judge(struct import *im)
     return 1;
 }
 
-/* Whether the rate allows one record more. */
+/* Returns true if the rate limit allows another record. */
 static bool may_take(struct import *im)
 {
     double rate = (double)im->options->rate, now = seconds_now();
     if (im->options->rate == 0)
         return true;
-    double behind = (now - im->pace_begun) * rate - (double)im->taken;
+    double behind = (now - im->throttle_begun) * rate - (double)im->taken;
     if (behind > rate / 4 + 1) {
-        im->pace_begun = now;
+        im->throttle_begun = now;
         im->taken = 0;
         behind = 0;
     }
@@ -275,16 +277,16 @@ static bool may_take(struct import *im)
 static size_t batch_capacity(const struct import *im)
 {
     uint64_t capacity = im->options->batch;
-    uint64_t share = im->options->rate / 50; /* twenty milliseconds' worth at a time */
+    uint64_t share = im->options->rate / 50; /* the records of 20 ms */
     if (im->options->rate > 0 && capacity > share)
         capacity = share > 0 ? share : 1;
     return (size_t)capacity;
 }
 
-/* Puts the record at hand into a batch. False: it has to wait. */
-static bool place(struct import *im)
+/* Adds the current record to a batch, or skips it as a duplicate. Returns false if it must wait. */
+static bool add_to_batch(struct import *im)
 {
-    int take = judge(im);
+    int take = resolve_duplicate(im);
     if (take < 0) {
         im->barrier = true;
         send_current(im);
@@ -308,14 +310,14 @@ static bool place(struct import *im)
 /* --- Reading ---------------------------------------------------------------------------------- */
 
 /* The reader's callback. A polled source is read once per event, so that the loop keeps running. */
-static ssize_t read_cb(void *arg, uint8_t *to, size_t room)
+static ssize_t read_cb(void *arg, uint8_t *to, size_t space)
 {
     struct import *im = arg;
     if (im->polls && !im->readable)
         return -EAGAIN;
     im->readable = false;
     for (;;) {
-        ssize_t got = read(im->options->fd, to, room);
+        ssize_t got = read(im->options->fd, to, space);
         if (got >= 0) {
             im->read_bytes += (uint64_t)got;
             return got;
@@ -336,7 +338,7 @@ static void start_reader(struct import *im)
 static void readable_cb(uv_poll_t *poll, int status, int events)
 {
     struct import *im = poll->data;
-    (void)status; /* read() tells the cause */
+    (void)status; /* read() reports the error */
     (void)events;
     uv_poll_stop(poll);
     im->polling = false;
@@ -344,7 +346,8 @@ static void readable_cb(uv_poll_t *poll, int status, int events)
     advance(im);
 }
 
-/* libuv refuses to poll what is always readable: that is read like a file. */
+/* Sets up polling. libuv refuses to poll input that is always readable, so that is read like a
+ * file. */
 static void open_source(struct import *im)
 {
     if (im->options->regular)
@@ -359,7 +362,7 @@ static void close_source(struct import *im)
     if (!im->polls)
         return;
     uv_close((uv_handle_t *)&im->poll, NULL);
-    /* The terminal or pipe is others', too. */
+    /* Restore the flags, because other processes share the terminal or pipe. */
     if (im->file_flags >= 0)
         fcntl(im->options->fd, F_SETFL, im->file_flags);
 }
@@ -369,7 +372,7 @@ static void count_bad_input(struct import *im, int rc)
 {
     bool final = rc == -EINVAL || rc == -EIO;
     im->counts.failed++;
-    if (may_tell(im) || final) {
+    if (may_report(im) || final) {
         progress_clear(&im->progress);
         say("%s", im->reader.splitter.message);
     }
@@ -382,7 +385,8 @@ static void count_bad_input(struct import *im, int rc)
     im->exit = exit_worse(im->exit, usage ? EXIT_USAGE : EXIT_OTHER);
 }
 
-/* One record more at hand: true. False: there is none for now, or no more. */
+/* Reads the next valid record into im->record. Returns false if none is available yet, or at the
+ * end. */
 static bool take_record(struct import *im)
 {
     while (!im->stopping) {
@@ -406,7 +410,7 @@ static bool take_record(struct import *im)
     return false;
 }
 
-static void pace_cb(uv_timer_t *timer)
+static void throttle_cb(uv_timer_t *timer)
 {
     advance(timer->data);
 }
@@ -415,7 +419,7 @@ static void finish(struct import *im)
 {
     im->counts.seconds = seconds_now() - im->begun;
     im->finished = true;
-    uv_close((uv_handle_t *)&im->pace, NULL);
+    uv_close((uv_handle_t *)&im->throttle, NULL);
     close_source(im);
     if (im->looked_ahead && !im->stopping && im->number != im->expected) {
         say("%s changed while it was read: %llu records, %llu before; run the import again",
@@ -429,31 +433,31 @@ static void advance(struct import *im)
 {
     progress_draw(&im->progress, im->counts.stored + im->counts.skipped, im->read_bytes,
                   im->read_bytes);
-    while (!im->stopping && !im->polling && !im->finished && im->under_way < BATCHES_MAX) {
+    while (!im->stopping && !im->polling && !im->finished && im->in_flight < BATCHES_MAX) {
         if (!may_take(im)) {
-            uv_timer_start(&im->pace, pace_cb, PACE_MS, 0);
+            uv_timer_start(&im->throttle, throttle_cb, THROTTLE_MS, 0);
             break;
         }
         if (!im->have_record && !take_record(im))
             break;
-        if (im->barrier && im->under_way > 0)
+        if (im->barrier && im->in_flight > 0)
             break;
-        if (!place(im))
+        if (!add_to_batch(im))
             break;
     }
     bool read_out = im->read_end && !im->have_record;
-    /* Nothing under way: no reason to wait for a fuller batch. */
-    if (im->current != NULL && !im->stopping && (im->under_way == 0 || read_out))
+    /* If nothing is in flight, there is no reason to wait for a fuller batch. */
+    if (im->current != NULL && !im->stopping && (im->in_flight == 0 || read_out))
         send_current(im);
     if (im->stopping) {
         batch_destroy(im->current);
         im->current = NULL;
     }
-    if ((im->stopping || read_out) && im->under_way == 0 && im->current == NULL && !im->finished)
+    if ((im->stopping || read_out) && im->in_flight == 0 && im->current == NULL && !im->finished)
         finish(im);
 }
 
-/* --- The whole -------------------------------------------------------------------------------- */
+/* --- Running an import ------------------------------------------------------------------------ */
 
 /* Reads a regular file once before the import. This finds the last record of each key, so that
  * repeated runs store the same records. It also finds a file that cannot be read at all. */
@@ -463,7 +467,8 @@ static void look_ahead(struct import *im)
     int rc;
     while ((rc = format_reader_next(&im->reader, &im->record)) != 0) {
         if (rc == 1) {
-            seen_key(&im->seen, im->record.key, im->record.key_len)->number = im->expected++;
+            key_set_insert(&im->key_set, im->record.key, im->record.key_len)->number =
+                im->expected++;
         } else if (rc == -EIO || (rc == -EINVAL && im->expected == 0)) {
             count_bad_input(im, rc);
             say("nothing was imported");
@@ -474,7 +479,7 @@ static void look_ahead(struct import *im)
     format_reader_fini(&im->reader);
     start_reader(im);
     if (lseek(im->options->fd, 0, SEEK_SET) != 0) {
-        say("can't go back to the start of %s: %s", source, strerror(errno));
+        say("cannot seek to the start of %s: %s", source, strerror(errno));
         im->exit = EXIT_OTHER;
     }
 }
@@ -483,16 +488,16 @@ static void store_records(struct import *im)
 {
     struct connection *connection = im->connection;
     progress_init(&im->progress, "import", im->options->size);
-    im->begun = im->pace_begun = im->progress.begun;
-    uv_timer_init(&connection->loop, &im->pace);
-    im->pace.data = im;
+    im->begun = im->throttle_begun = im->progress.begun;
+    uv_timer_init(&connection->loop, &im->throttle);
+    im->throttle.data = im;
     open_source(im);
     connection_on_interrupt(connection, interrupted_cb, im);
     advance(im);
     connection_wait(connection, &im->finished);
     connection_off_interrupt(connection);
     progress_clear(&im->progress);
-    /* The handles' memory is theirs until they are closed. */
+    /* Let libuv finish closing the handles before their memory is freed. */
     uv_run(&connection->loop, UV_RUN_NOWAIT);
 }
 
@@ -507,7 +512,7 @@ static struct import *import_create(const struct import_options *options)
 static void import_destroy(struct import *im)
 {
     format_reader_fini(&im->reader);
-    seen_fini(&im->seen);
+    key_set_fini(&im->key_set);
     free(im);
 }
 
@@ -575,7 +580,7 @@ int import_run(struct connection *connection, const struct import_options *optio
     if (im->exit == 0 && options->create) {
         int rc = connection_create(connection, options->collection);
         if (rc != 0)
-            say("collection %s: %s", options->collection, kho_strerror(rc));
+            say_error(rc, "collection %s: %s", options->collection, kho_strerror(rc));
         im->exit = exit_of(rc);
     }
     if (im->exit == 0)
@@ -595,7 +600,8 @@ int import_dry_run(const struct import_options *options, struct import_result *r
     double begun = seconds_now();
     ret_result->key_count = 0;
     while (take_record(im)) {
-        struct seen_entry *entry = seen_key(&im->seen, im->record.key, im->record.key_len);
+        struct key_set_entry *entry =
+            key_set_insert(&im->key_set, im->record.key, im->record.key_len);
         if (entry->number != UINT64_MAX)
             count_duplicate(im, "an earlier");
         entry->number = im->counts.records++;

@@ -1,7 +1,7 @@
-/* import.h: the pipeline of `kho import`: a file read piece by piece, split into records, sent in
- * batches, several under way at once. */
-#ifndef KHO_CLI_IMPORT_H
-#define KHO_CLI_IMPORT_H
+/* importer.h: the pipeline of `kho import`. It reads a file in chunks, splits it into records and
+ * sends them in batches, several of which are in flight at once. */
+#ifndef KHO_CLIENT_CLI_TRANSFER_IMPORTER_H
+#define KHO_CLIENT_CLI_TRANSFER_IMPORTER_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -17,21 +17,21 @@ struct import_options {
     const char *encoding; /* as for format_reader_init */
     int fd;
     bool regular;          /* a file that can be read twice */
-    uint64_t size;         /* of a regular one */
-    uint64_t rate;         /* records a second; 0: as fast as it goes */
-    uint64_t batch;        /* records in a call */
-    bool store_all;        /* don't ask what is there already */
+    uint64_t size;         /* size of a regular file */
+    uint64_t rate;         /* records per second; 0: unlimited */
+    uint64_t batch;        /* records per call */
+    bool store_all;        /* write every record, without checking whether it is already stored */
     bool allow_duplicates; /* a repeated key is not an error */
     bool create;           /* create the collection if it is missing */
 };
 
 struct import_counts {
-    uint64_t records; /* in the source, bad ones left out */
+    uint64_t records; /* valid records in the input */
     uint64_t stored;
     uint64_t skipped;
-    uint64_t repeated; /* keys that come again later: the last record wins */
-    uint64_t failed;   /* bad records, and those that the cluster didn't take */
-    uint64_t bytes;    /* of values stored */
+    uint64_t repeated; /* records replaced by a later one with the same key */
+    uint64_t failed;   /* invalid records, and records that could not be stored */
+    uint64_t bytes;    /* total size of the values stored */
     double seconds;
 };
 

@@ -1,5 +1,5 @@
-/* seen.c: see seen.h. Open addressing, doubled at two thirds; without memory the process ends with
- * a sentence (must). */
+/* key_set.c: see key_set.h. The table uses open addressing, and doubles when it is two thirds full.
+ * If memory runs out, must() terminates the process. */
 #include "client/cli/transfer/key_set.h"
 
 #include <stdlib.h>
@@ -8,8 +8,8 @@
 
 #include "client/cli/util/print.h"
 
-static struct seen_entry *find(struct seen_entry *entries, size_t capacity, uint64_t low,
-                               uint64_t high)
+static struct key_set_entry *find(struct key_set_entry *entries, size_t capacity, uint64_t low,
+                                  uint64_t high)
 {
     size_t at = (size_t)low & (capacity - 1);
     while ((entries[at].low | entries[at].high) != 0 &&
@@ -18,35 +18,35 @@ static struct seen_entry *find(struct seen_entry *entries, size_t capacity, uint
     return &entries[at];
 }
 
-static void grow(struct seen *seen)
+static void grow(struct key_set *key_set)
 {
-    size_t capacity = seen->capacity == 0 ? 1024 : 2 * seen->capacity;
-    struct seen_entry *entries = must(calloc(capacity, sizeof *entries));
-    for (size_t i = 0; i < seen->capacity; i++) {
-        const struct seen_entry *old = &seen->entries[i];
+    size_t capacity = key_set->capacity == 0 ? 1024 : 2 * key_set->capacity;
+    struct key_set_entry *entries = must(calloc(capacity, sizeof *entries));
+    for (size_t i = 0; i < key_set->capacity; i++) {
+        const struct key_set_entry *old = &key_set->entries[i];
         if ((old->low | old->high) != 0)
             *find(entries, capacity, old->low, old->high) = *old;
     }
-    free(seen->entries);
-    seen->entries = entries;
-    seen->capacity = capacity;
+    free(key_set->entries);
+    key_set->entries = entries;
+    key_set->capacity = capacity;
 }
 
-struct seen_entry *seen_key(struct seen *seen, const void *key, size_t len)
+struct key_set_entry *key_set_insert(struct key_set *key_set, const void *key, size_t len)
 {
-    if (3 * (seen->count + 1) > 2 * seen->capacity)
-        grow(seen);
+    if (3 * (key_set->count + 1) > 2 * key_set->capacity)
+        grow(key_set);
     XXH128_hash_t hash = XXH3_128bits(key, len);
-    uint64_t low = hash.low64, high = hash.high64 | 1; /* never the free one */
-    struct seen_entry *entry = find(seen->entries, seen->capacity, low, high);
+    uint64_t low = hash.low64, high = hash.high64 | 1; /* nonzero, unlike a free entry */
+    struct key_set_entry *entry = find(key_set->entries, key_set->capacity, low, high);
     if (entry->low != low || entry->high != high) {
-        *entry = (struct seen_entry){.low = low, .high = high, .number = UINT64_MAX};
-        seen->count++;
+        *entry = (struct key_set_entry){.low = low, .high = high, .number = UINT64_MAX};
+        key_set->count++;
     }
     return entry;
 }
 
-void seen_fini(struct seen *seen)
+void key_set_fini(struct key_set *key_set)
 {
-    free(seen->entries);
+    free(key_set->entries);
 }

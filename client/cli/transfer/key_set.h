@@ -1,25 +1,26 @@
-/* seen.h: the keys of one import, by their hash, each with the number of its last record: what
- * finds a key that comes twice. 128 bits of hash: a false match is out of the question at any size
- * that fits in memory. About 48 bytes a key at the worst load. */
-#ifndef KHO_CLI_SEEN_H
-#define KHO_CLI_SEEN_H
+/* key_set.h: detects duplicate keys in an import. It maps the 128-bit hash of each key to the
+ * number of its last record. With 128 bits, a false match is negligible for any set that fits in
+ * memory. The set needs about 48 bytes per key at the worst load factor. */
+#ifndef KHO_CLIENT_CLI_TRANSFER_KEY_SET_H
+#define KHO_CLIENT_CLI_TRANSFER_KEY_SET_H
 
 #include <stddef.h>
 #include <stdint.h>
 
-struct seen_entry {
-    uint64_t low, high; /* both zero: free */
+struct key_set_entry {
+    uint64_t low, high; /* the key's hash; both are 0 in a free entry */
     uint64_t number;
 };
 
-struct seen {
-    struct seen_entry *entries;
+struct key_set {
+    struct key_set_entry *entries;
     size_t capacity; /* a power of two */
     size_t count;
 };
 
-/* The entry of a key; a new one has number UINT64_MAX. Lent until the next call. */
-struct seen_entry *seen_key(struct seen *seen, const void *key, size_t len);
-void seen_fini(struct seen *seen);
+/* Finds or inserts the entry for a key. A new entry has the number UINT64_MAX. The entry is valid
+ * until the next call. */
+struct key_set_entry *key_set_insert(struct key_set *key_set, const void *key, size_t len);
+void key_set_fini(struct key_set *key_set);
 
 #endif

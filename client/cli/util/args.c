@@ -1,6 +1,5 @@
-/* args.c: takes a command line apart by the table of options that a command brings, and turns their
- * texts into numbers. Whatever is wrong is said to stderr with the remedy; the caller exits with
- * EXIT_USAGE. */
+/* args.c: parses a command line according to the command's table of options, and converts option
+ * values to numbers. Errors are printed on stderr, and the caller exits with EXIT_USAGE. */
 #include "client/cli/util/args.h"
 
 #include <stdlib.h>
@@ -9,20 +8,23 @@
 #include <base/units.h>
 
 #include "client/cli/util/command.h"
+#include "client/cli/util/help.h"
 #include "client/cli/util/print.h"
 
 const struct option_spec args_globals[] = {
-    {"cluster", "HOST:PORT,…", "nodes to begin with; else KHO_CLUSTER, else the local cluster"},
-    {"dir", "FOLDER", "the local cluster's folder, by default ./kho-local"},
-    {"deadline", "TIME", "how long one operation may take: 500ms, 10s (default 10s)"},
-    {"etcd", "URL,…", "where the cluster's changes are decided in etcd; else KHO_ETCD"},
-    {"etcd-user", "NAME", "for an etcd that asks for it"},
-    {"etcd-password-file", "FILE", "whose first line is that user's password"},
-    {"etcd-ca", "FILE", "PEM: whom to trust, of https addresses (default: the system's)"},
-    {"etcd-cert", "FILE", "PEM: our certificate, where etcd asks for one"},
-    {"etcd-key", "FILE", "PEM: its key"},
-    {"json", NULL, "print results as JSON"},
-    {"help", NULL, "explain the command"},
+    {"cluster", "ADDRESSES",
+     "Seed nodes, as HOST:PORT,... (default: KHO_CLUSTER, or else the local cluster)."},
+    {"dir", "DIR", "Directory of the local cluster (default: ./kho-local)."},
+    {"deadline", "TIME", "Time limit of one operation (default: 10s)."},
+    {"etcd", "URL,...", "The etcd that is the map authority (default: KHO_ETCD)."},
+    {"etcd-user", "NAME", "User name for etcd."},
+    {"etcd-password-file", "FILE", "File whose first line is that user's password."},
+    {"etcd-ca", "FILE",
+     "Trusted CA certificates for https endpoints, in PEM format (default: those of the system)."},
+    {"etcd-cert", "FILE", "Client certificate for etcd, in PEM format."},
+    {"etcd-key", "FILE", "Private key of that certificate, in PEM format."},
+    {"json", NULL, "Print results and errors as JSON."},
+    {"help", NULL, "Show the help of the command."},
     {NULL, NULL, NULL},
 };
 
@@ -34,8 +36,26 @@ static const struct option_spec *find(const struct option_spec *specs, const cha
     return NULL;
 }
 
-bool args_take_option(struct args *args, const struct option_spec *specs, int argc, char **argv,
-                      int *at)
+static void say_unknown_option(const struct args *args, const struct option_spec *specs,
+                               const char *arg)
+{
+    const char *name = arg + strspn(arg, "-");
+    char *typed = must(strndup(name, strcspn(name, "=")));
+    struct suggestion suggestion = {.typed = typed};
+    for (; specs != NULL && specs->name != NULL; specs++)
+        suggestion_consider(&suggestion, specs->name, specs->name);
+    for (specs = args_globals; specs->name != NULL; specs++)
+        suggestion_consider(&suggestion, specs->name, specs->name);
+    if (suggestion.best != NULL)
+        say("unknown option '%s'; did you mean '--%s'?", arg, suggestion.best);
+    else
+        say("unknown option '%s'; see 'kho help%s%s'", arg, args->command != NULL ? " " : "",
+            args->command != NULL ? args->command->words : "");
+    free(typed);
+}
+
+bool args_parse_option(struct args *args, const struct option_spec *specs, int argc, char **argv,
+                       int *at)
 {
     const char *arg = strcmp(argv[*at], "-h") == 0 ? "--help" : argv[*at];
     const char *name = arg + (arg[1] == '-' ? 2 : 1);
@@ -44,8 +64,7 @@ bool args_take_option(struct args *args, const struct option_spec *specs, int ar
     if (spec == NULL)
         spec = find(args_globals, name, len);
     if (spec == NULL || arg[1] != '-') {
-        say("unknown option '%s'; see kho help%s%s", arg, args->command != NULL ? " " : "",
-            args->command != NULL ? args->command->words : "");
+        say_unknown_option(args, specs, arg);
         return false;
     }
     const char *text = name[len] == '=' ? name + len + 1 : NULL;
@@ -55,18 +74,19 @@ bool args_take_option(struct args *args, const struct option_spec *specs, int ar
     }
     if (spec->value != NULL && text == NULL) {
         if (*at + 1 >= argc) {
-            say("--%s wants a value: --%s %s", spec->name, spec->name, spec->value);
+            say("--%s needs a value: --%s %s", spec->name, spec->name, spec->value);
             return false;
         }
         text = argv[++*at];
     }
-    /* A variable that isn't set: what stands behind it must not be some other cluster. */
+    /* An empty value usually comes from an unset shell variable. Falling back to the default could
+     * then address the wrong cluster. */
     if (spec->value != NULL && *text == '\0' && find(args_globals, spec->name, len) == spec) {
-        say("--%s is empty: leave it out, or say which", spec->name);
+        say("--%s is empty; give a value or omit the option", spec->name);
         return false;
     }
     if (args->given_count == ARGS_OPTIONS_MAX) {
-        say("too many options; at most %d are taken", ARGS_OPTIONS_MAX);
+        say("too many options; the limit is %d", ARGS_OPTIONS_MAX);
         return false;
     }
     args->given[args->given_count].spec = spec;
@@ -75,13 +95,9 @@ bool args_take_option(struct args *args, const struct option_spec *specs, int ar
     return true;
 }
 
-bool args_take(struct args *args, int argc, char **argv, int at)
+bool args_parse_argv(struct args *args, int argc, char **argv, int at)
 {
-    args->words = calloc((size_t)argc + 1, sizeof *args->words);
-    if (args->words == NULL) {
-        say("no memory");
-        return false;
-    }
+    args->words = must(calloc((size_t)argc + 1, sizeof *args->words));
     bool words_only = false;
     while (at < argc) {
         const char *arg = argv[at];
@@ -89,7 +105,7 @@ bool args_take(struct args *args, int argc, char **argv, int at)
             words_only = true;
             at++;
         } else if (!words_only && arg[0] == '-' && arg[1] != '\0') {
-            if (!args_take_option(args, args->command->options, argc, argv, &at))
+            if (!args_parse_option(args, args->command->options, argc, argv, &at))
                 return false;
         } else {
             args->words[args->word_count++] = arg;
@@ -144,12 +160,12 @@ bool args_size(const struct args *args, const char *name, uint64_t *ret_size)
     return true;
 }
 
-/* Whoever writes "30" may mean anything. */
+/* Returns true, after printing an error, if a duration is a bare number, which is ambiguous. */
 static bool lacks_unit(const char *name, const char *text)
 {
     if (*text == '\0' || text[strspn(text, "0123456789")] != '\0')
         return false;
-    say("--%s: '%s' has no unit: %ss, %sm", name, text, text, text);
+    say("--%s: '%s' has no unit; write for example %ss or %sm", name, text, text, text);
     return true;
 }
 
@@ -162,7 +178,7 @@ bool args_duration(const struct args *args, const char *name, uint32_t *ret_ms)
         return false;
     uint64_t ms;
     if (!units_parse_duration(text, &ms) || ms == 0 || ms > 3600000) {
-        say("--%s takes a time such as 500ms or 10s, up to an hour, not '%s'", name, text);
+        say("--%s takes a duration such as 500ms or 10s, up to an hour, not '%s'", name, text);
         return false;
     }
     *ret_ms = (uint32_t)ms;
@@ -178,7 +194,7 @@ bool args_long_duration(const struct args *args, const char *name, uint64_t *ret
         return false;
     uint64_t ms;
     if (!units_parse_duration(text, &ms) || ms == 0 || ms > 30ull * 24 * 3600000) {
-        say("--%s takes a time such as 90m or 12h, up to 30 days, not '%s'", name, text);
+        say("--%s takes a duration such as 90m or 12h, up to 30 days, not '%s'", name, text);
         return false;
     }
     *ret_ms = ms;

@@ -1,7 +1,7 @@
-/* args.h: the arguments of one command: options anywhere, then words. "--name VALUE" and
- * "--name=VALUE" are the same; "--" ends the options. */
-#ifndef KHO_CLI_ARGS_H
-#define KHO_CLI_ARGS_H
+/* args.h: parses the options and positional arguments ("words") of one command. Options may appear
+ * anywhere. "--name VALUE" and "--name=VALUE" are equivalent, and "--" ends the options. */
+#ifndef KHO_CLIENT_CLI_UTIL_ARGS_H
+#define KHO_CLIENT_CLI_UTIL_ARGS_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -11,7 +11,7 @@ struct command;
 
 struct option_spec {
     const char *name;  /* without dashes */
-    const char *value; /* its value's name in help; NULL: a flag */
+    const char *value; /* the name of its value in the help; NULL for a flag */
     const char *help;
 };
 
@@ -19,7 +19,7 @@ enum { ARGS_OPTIONS_MAX = 32 };
 
 struct args {
     const struct command *command;
-    const char **words; /* the command's own left out */
+    const char **words; /* the positional arguments, without the command's name */
     size_t word_count;
     struct {
         const struct option_spec *spec;
@@ -28,29 +28,29 @@ struct args {
     size_t given_count;
 };
 
-/* Options that every command takes. */
+/* The options that every command accepts. */
 extern const struct option_spec args_globals[];
 
-/* Takes one option at argv[*at] and moves *at behind it; `specs` may be NULL. False: a wrong one,
- * said to stderr. */
-bool args_take_option(struct args *args, const struct option_spec *specs, int argc, char **argv,
-                      int *at);
-/* Takes options and words from argv[at] on. False: said to stderr. */
-bool args_take(struct args *args, int argc, char **argv, int at);
+/* Parses the option at argv[*at] and advances *at past it. `specs` may be NULL. Returns false after
+ * printing an error. */
+bool args_parse_option(struct args *args, const struct option_spec *specs, int argc, char **argv,
+                       int *at);
+/* Parses all options and words from argv[at] on. Returns false after printing an error. */
+bool args_parse_argv(struct args *args, int argc, char **argv, int at);
 void args_fini(struct args *args);
 
-/* The last value given, "" for a flag; NULL: not given. */
+/* Returns the last value given for an option, "" for a flag, or NULL if the option is absent. */
 const char *args_text(const struct args *args, const char *name);
 bool args_flag(const struct args *args, const char *name);
-/* Into *ret_number, which keeps its value when the option isn't given. False: not a number from
- * least to most, said to stderr. */
+/* Parses an option as a number from `least` to `most`. *ret_number is unchanged if the option is
+ * absent. Returns false after printing an error. */
 bool args_number(const struct args *args, const char *name, uint64_t least, uint64_t most,
                  uint64_t *ret_number);
-/* The same for "64K", "32M", "4G" (powers of 1,024). */
+/* Like args_number(), for a size such as "64K", "32M" or "4G" (powers of 1,024). */
 bool args_size(const struct args *args, const char *name, uint64_t *ret_size);
-/* "500ms", "10s", "5m": milliseconds, to an hour. */
+/* Like args_number(), for a duration of up to an hour, such as "500ms", "10s" or "5m". */
 bool args_duration(const struct args *args, const char *name, uint32_t *ret_ms);
-/* The same to 30 days: "90m", "12h". */
+/* Like args_duration(), but up to 30 days. */
 bool args_long_duration(const struct args *args, const char *name, uint64_t *ret_ms);
 
 #endif

@@ -1,4 +1,4 @@
-/* whole.c: see whole.h. */
+/* atomic_file.c: see atomic_file.h. */
 #include "client/cli/util/atomic_file.h"
 
 #include <errno.h>
@@ -13,36 +13,37 @@
 #include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 
-static void forget(struct whole *whole)
+static void free_paths(struct atomic_file *atomic)
 {
-    free(whole->file);
-    free(whole->part);
+    free(atomic->file);
+    free(atomic->part);
 }
 
-/* Nobody else writes it, and it is empty. Where files can't be locked, who knows. */
+/* Locks and empties the temporary file. Returns false if another process is writing it. On a file
+ * system without locks, another writer goes undetected. */
 static bool part_is_ours(int fd, const char *part)
 {
-    struct stat own, there;
+    struct stat own, existing;
     if (flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK)
         return false;
-    return fstat(fd, &own) == 0 && stat(part, &there) == 0 && own.st_ino == there.st_ino &&
+    return fstat(fd, &own) == 0 && stat(part, &existing) == 0 && own.st_ino == existing.st_ino &&
            ftruncate(fd, 0) == 0;
 }
 
-/* The part, with owner, group and rights of the file whose place it takes, as far as they can be
- * given. A new file holds records, or the map: its owner's alone. */
-static FILE *open_part(const char *part, const struct stat *there)
+/* Opens the temporary file, and copies the owner, group and permissions of the existing target as
+ * far as that is allowed. A new file holds records or the map, so only its owner may read it. */
+static FILE *open_part(const char *part, const struct stat *existing)
 {
     int fd = open(part, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (fd >= 0 && !part_is_ours(fd, part)) {
-        say("another program is writing %s", part);
+        say_error(-EBUSY, "another program is writing %s", part);
         close(fd);
         errno = EBUSY;
         return NULL;
     }
-    mode_t mode = there != NULL ? there->st_mode & 0777 : 0600;
-    if (fd >= 0 && there != NULL && fchown(fd, there->st_uid, there->st_gid) != 0 &&
-        fchown(fd, (uid_t)-1, there->st_gid) != 0)
+    mode_t mode = existing != NULL ? existing->st_mode & 0777 : 0600;
+    if (fd >= 0 && existing != NULL && fchown(fd, existing->st_uid, existing->st_gid) != 0 &&
+        fchown(fd, (uid_t)-1, existing->st_gid) != 0)
         mode &= 0707;
     if (fd >= 0)
         (void)fchmod(fd, mode);
@@ -52,71 +53,72 @@ static FILE *open_part(const char *part, const struct stat *there)
     return out;
 }
 
-int whole_open(struct whole *whole, const char *file)
+int atomic_file_open(struct atomic_file *atomic, const char *file)
 {
-    struct stat there, link;
-    bool is_there = stat(file, &there) == 0;
-    /* A link that leads nowhere yet is followed by writing to it. */
-    bool in_place = is_there ? !S_ISREG(there.st_mode) : lstat(file, &link) == 0;
-    *whole = (struct whole){.file = is_there && !in_place ? realpath(file, NULL) : strdup(file)};
-    if (whole->file == NULL)
+    struct stat existing, link;
+    bool exists = stat(file, &existing) == 0;
+    /* A dangling symbolic link is followed by writing to it directly. */
+    bool in_place = exists ? !S_ISREG(existing.st_mode) : lstat(file, &link) == 0;
+    *atomic =
+        (struct atomic_file){.file = exists && !in_place ? realpath(file, NULL) : strdup(file)};
+    if (atomic->file == NULL)
         return -errno;
     if (!in_place) {
-        whole->part = must(malloc(strlen(whole->file) + sizeof ".part"));
-        strcpy(whole->part, whole->file);
-        strcat(whole->part, ".part");
+        atomic->part = must(malloc(strlen(atomic->file) + sizeof ".part"));
+        strcpy(atomic->part, atomic->file);
+        strcat(atomic->part, ".part");
     }
-    whole->out = in_place ? fopen(file, "we") : open_part(whole->part, is_there ? &there : NULL);
-    if (whole->out != NULL)
+    atomic->out = in_place ? fopen(file, "we") : open_part(atomic->part, exists ? &existing : NULL);
+    if (atomic->out != NULL)
         return 0;
     int rc = -errno;
-    forget(whole);
+    free_paths(atomic);
     return rc != 0 ? rc : -EIO;
 }
 
-/* What was written is on the disk. */
-static int settle(const struct whole *whole, int error)
+/* Makes the written data durable, unless `error` is set. Returns the first error. */
+static int sync_file(const struct atomic_file *atomic, int error)
 {
-    if (error == 0 && fflush(whole->out) != 0)
+    if (error == 0 && fflush(atomic->out) != 0)
         error = -errno;
     /* A write that failed earlier leaves nothing for fflush to report. */
-    if (error == 0 && ferror(whole->out))
+    if (error == 0 && ferror(atomic->out))
         error = -EIO;
-    /* What is no file knows no sync. */
-    if (error == 0 && whole->part != NULL && fsync(fileno(whole->out)) != 0)
+    /* Pipes and devices cannot be synced. */
+    if (error == 0 && atomic->part != NULL && fsync(fileno(atomic->out)) != 0)
         error = -errno;
     return error;
 }
 
-/* The lock goes with it. */
-static int end(struct whole *whole, int error)
+/* Closes the file, which also releases its lock. */
+static int end(struct atomic_file *atomic, int error)
 {
-    if (fclose(whole->out) != 0 && error == 0)
+    if (fclose(atomic->out) != 0 && error == 0)
         error = -errno;
-    forget(whole);
+    free_paths(atomic);
     return error;
 }
 
-int whole_close(struct whole *whole, int error)
+int atomic_file_close(struct atomic_file *atomic, int error)
 {
-    error = settle(whole, error);
-    if (error == 0 && whole->part != NULL && rename(whole->part, whole->file) != 0)
+    error = sync_file(atomic, error);
+    if (error == 0 && atomic->part != NULL && rename(atomic->part, atomic->file) != 0)
         error = -errno;
-    if (error != 0 && whole->part != NULL)
-        unlink(whole->part);
-    return end(whole, error);
+    if (error != 0 && atomic->part != NULL)
+        unlink(atomic->part);
+    return end(atomic, error);
 }
 
-int whole_leave(struct whole *whole)
+int atomic_file_leave(struct atomic_file *atomic)
 {
-    return end(whole, settle(whole, 0));
+    return end(atomic, sync_file(atomic, 0));
 }
 
-int whole_write(const char *file, const void *bytes, size_t len)
+int atomic_file_write(const char *file, const void *bytes, size_t len)
 {
-    struct whole whole;
-    int rc = whole_open(&whole, file);
+    struct atomic_file atomic;
+    int rc = atomic_file_open(&atomic, file);
     if (rc != 0)
         return rc;
-    return whole_close(&whole, fwrite(bytes, 1, len, whole.out) == len ? 0 : -errno);
+    return atomic_file_close(&atomic, fwrite(bytes, 1, len, atomic.out) == len ? 0 : -errno);
 }

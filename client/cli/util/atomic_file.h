@@ -1,26 +1,27 @@
-/* whole.h: a file that is written beside its place, as FILE.part, and gets its name when all of it
- * is on the disk. A link is followed, and a file that is there hands on its rights. Where something
- * else than a file has that name (a pipe, a device), it is written to as it is. */
-#ifndef KHO_CLI_WHOLE_H
-#define KHO_CLI_WHOLE_H
+/* atomic_file.h: replaces a file atomically. The data is written to FILE.part, which is renamed to
+ * FILE once it is durable. Symbolic links are followed, and an existing file's owner and
+ * permissions are preserved. If FILE is not a regular file (a pipe or a device), it is written
+ * directly. */
+#ifndef KHO_CLIENT_CLI_UTIL_ATOMIC_FILE_H
+#define KHO_CLIENT_CLI_UTIL_ATOMIC_FILE_H
 
 #include <stddef.h>
 #include <stdio.h>
 
-struct whole {
-    char *file; /* behind links */
-    char *part; /* NULL: written in place */
+struct atomic_file {
+    char *file; /* the target, with symbolic links resolved */
+    char *part; /* the temporary file; NULL if the target is written directly */
     FILE *out;
 };
 
-/* 0 or -errno. */
-int whole_open(struct whole *whole, const char *file);
-/* Gives it its name, if `error` is 0 and the disk has it; else what was written goes again. Returns
- * the first error, as -errno. */
-int whole_close(struct whole *whole, int error);
-/* Leaves what was written as FILE.part, which there must be. 0 or -errno. */
-int whole_leave(struct whole *whole);
-/* All at once. 0 or -errno. */
-int whole_write(const char *file, const void *bytes, size_t len);
+/* Opens the file for writing through `out`. Returns 0 or -errno. */
+int atomic_file_open(struct atomic_file *atomic, const char *file);
+/* If `error` is 0, syncs the temporary file and renames it. Otherwise, or if that fails, removes
+ * it. Returns 0 or the first error, as -errno. */
+int atomic_file_close(struct atomic_file *atomic, int error);
+/* Closes the file but leaves it as FILE.part. `part` must not be NULL. Returns 0 or -errno. */
+int atomic_file_leave(struct atomic_file *atomic);
+/* Opens, writes and closes a file. Returns 0 or -errno. */
+int atomic_file_write(const char *file, const void *bytes, size_t len);
 
 #endif

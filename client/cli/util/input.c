@@ -1,5 +1,5 @@
-/* input.c: see input.h. A value is read whole, at most one byte beyond the largest that can be
- * stored, so that too long a file is told by its name. */
+/* input.c: see input.h. A value is read into memory completely. Reading stops once it exceeds the
+ * size limit, so that the error can name the file. */
 #include "client/cli/util/input.h"
 
 #include <errno.h>
@@ -13,7 +13,7 @@
 
 enum { VALUE_MAX = 16 << 20, KEY_MAX = 1024 };
 
-static int read_whole(int fd, const char *name, struct input *ret_input)
+static int read_all(int fd, const char *name, struct input *ret_input)
 {
     size_t len = 0, capacity = 1 << 16;
     uint8_t *bytes = must(malloc(capacity));
@@ -24,7 +24,7 @@ static int read_whole(int fd, const char *name, struct input *ret_input)
         if (got < 0 && errno == EINTR)
             continue;
         if (got < 0) {
-            say("can't read %s: %s", name, strerror(errno));
+            say_error(-errno, "cannot read %s: %s", name, strerror(errno));
             free(bytes);
             return EXIT_OTHER;
         }
@@ -32,7 +32,8 @@ static int read_whole(int fd, const char *name, struct input *ret_input)
             break;
         len += (size_t)got;
         if (len > VALUE_MAX) {
-            say("%s has more than %d bytes, the most that a value may have", name, VALUE_MAX);
+            say_error(KHO_EVALUESIZE, "%s has more than %d bytes, the maximum size of a value",
+                      name, VALUE_MAX);
             free(bytes);
             return EXIT_USAGE;
         }
@@ -44,32 +45,39 @@ static int read_whole(int fd, const char *name, struct input *ret_input)
 int input_value(const char *argument, struct input *ret_input)
 {
     if (strcmp(argument, "-") == 0)
-        return read_whole(STDIN_FILENO, "standard input", ret_input);
+        return read_all(STDIN_FILENO, "standard input", ret_input);
     if (argument[0] != '@') {
         *ret_input = (struct input){.bytes = argument, .len = strlen(argument)};
         return 0;
     }
     int fd = open(argument + 1, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
-        say("can't open the value's file %s: %s (a value that begins with '@' comes through "
-            "standard input: '-')",
+        say("cannot open the value file %s: %s (to store a value that begins with '@', pass it on "
+            "standard input with '-')",
             argument + 1, strerror(errno));
         return EXIT_USAGE;
     }
-    int rc = read_whole(fd, argument + 1, ret_input);
+    int rc = read_all(fd, argument + 1, ret_input);
     close(fd);
     return rc;
 }
 
 int input_key(const struct args *args, const char *argument, struct input *ret_input)
 {
-    if (!args_flag(args, "escaped")) {
+    uint8_t uuid[UUID_SIZE];
+    bool literal = args_flag(args, "literal"), escaped = args_flag(args, "escaped");
+    if (literal && escaped) {
+        say("--literal and --escaped contradict each other; give one of them");
+        return EXIT_USAGE;
+    }
+    if (literal || (!escaped && !uuid_parse(argument, uuid))) {
         *ret_input = (struct input){.bytes = argument, .len = strlen(argument)};
     } else {
         uint8_t *bytes = must(malloc(KEY_MAX));
         int len = key_unescape(argument, bytes, KEY_MAX);
         if (len == -EINVAL) {
-            say("'%s': with --escaped a '%%' is followed by two hex digits", argument);
+            say("invalid key '%s': with --escaped, each '%%' must be followed by two hex digits",
+                argument);
             free(bytes);
             return EXIT_USAGE;
         }
@@ -78,7 +86,8 @@ int input_key(const struct args *args, const char *argument, struct input *ret_i
     }
     if (ret_input->len > 0 && ret_input->len <= KEY_MAX)
         return 0;
-    say("%s; this one has %s", kho_strerror(KHO_EKEYSIZE), ret_input->len == 0 ? "none" : "more");
+    say_error(KHO_EKEYSIZE, "%s; this key is %s", kho_strerror(KHO_EKEYSIZE),
+              ret_input->len == 0 ? "empty" : "longer");
     input_fini(ret_input);
     return EXIT_USAGE;
 }

@@ -1,6 +1,6 @@
-/* input.h: whole values and keys from the command line: an argument, a file, standard input. */
-#ifndef KHO_CLI_INPUT_H
-#define KHO_CLI_INPUT_H
+/* input.h: reads keys and values from an argument, a file or standard input. */
+#ifndef KHO_CLIENT_CLI_UTIL_INPUT_H
+#define KHO_CLIENT_CLI_UTIL_INPUT_H
 
 #include <stddef.h>
 #include <stdint.h>
@@ -10,13 +10,14 @@ struct args;
 struct input {
     const void *bytes;
     size_t len;
-    void *owned; /* to be freed, or NULL */
+    void *owned; /* memory that input_fini() frees, or NULL */
 };
 
-/* The value behind "TEXT", "-" (standard input) or "@FILE". 0, or an exit code after a sentence on
- * stderr. `bytes` of an argument are borrowed from it. */
+/* Reads the value given as "TEXT", "-" (standard input) or "@FILE". For "TEXT", `bytes` is borrowed
+ * from the argument. Returns 0, or an exit code after printing an error. */
 int input_value(const char *argument, struct input *ret_input);
-/* The key behind an argument, percent-decoded with --escaped. Same results. */
+/* Reads a key. A UUID stands for its 16 bytes, unless --literal is given. With --escaped, %XX
+ * stands for one byte. Returns 0, or an exit code after printing an error. */
 int input_key(const struct args *args, const char *argument, struct input *ret_input);
 void input_fini(struct input *input);
 

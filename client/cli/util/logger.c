@@ -1,8 +1,9 @@
-/* notice.c: see notice.h. "2026-01-31T08:15:00.123Z info node b answers again", as kho-node writes
- * them; where stderr is the journal's own stream (JOURNAL_STREAM names its device and inode) the
- * journal keeps the time and reads the priority from "<6>" (sd-daemon(3)).
+/* logger.c: see logger.h. Lines have the same format as those of kho-node:
+ * "2026-01-31T08:15:00.123Z info MESSAGE". If stderr is connected to the systemd journal
+ * (JOURNAL_STREAM names its device and inode), the journal adds the time, and reads the priority
+ * from a prefix such as "<6>"; see sd-daemon(3).
  *
- * A line that can't be written is lost: there is nowhere to say so. */
+ * A line that cannot be written is lost, because there is nowhere to report that. */
 #include "client/cli/util/logger.h"
 
 #include <stdarg.h>
@@ -15,11 +16,11 @@
 
 #include "client/cli/util/print.h"
 
-enum { SENTENCE_MAX = 800 };
+enum { MESSAGE_MAX = 800 };
 
 static bool in_json, in_journal;
 
-void notice_open(bool json)
+void logger_open(bool json)
 {
     const char *stream = getenv("JOURNAL_STREAM");
     struct stat st;
@@ -43,23 +44,23 @@ static void time_text(char *to, size_t size)
     snprintf(to + len, size - len, ".%03dZ", (int)(now.tv_nsec / 1000000));
 }
 
-void notice(enum notice_level level, const char *event, json_t *facts, const char *sentence, ...)
+void logger_write(enum log_level level, const char *event, json_t *facts, const char *format, ...)
 {
     static const char *const levels[] = {
-        [NOTICE_INFO] = "info", [NOTICE_WARNING] = "warning", [NOTICE_ERROR] = "error"};
-    static const int priorities[] = {[NOTICE_INFO] = 6, [NOTICE_WARNING] = 4, [NOTICE_ERROR] = 3};
-    char text[SENTENCE_MAX], time[40];
+        [LEVEL_INFO] = "info", [LEVEL_WARNING] = "warning", [LEVEL_ERROR] = "error"};
+    static const int priorities[] = {[LEVEL_INFO] = 6, [LEVEL_WARNING] = 4, [LEVEL_ERROR] = 3};
+    char text[MESSAGE_MAX], time[40];
     va_list list;
-    va_start(list, sentence);
-    vsnprintf(text, sizeof text, sentence, list);
+    va_start(list, format);
+    vsnprintf(text, sizeof text, format, list);
     va_end(list);
     time_text(time, sizeof time);
     if (in_json) {
         json_t *json = must(json_pack("{s:s, s:s, s:s, s:o}", "time", time, "level", levels[level],
-                                      "event", event, "text", text_json(text, strlen(text))));
+                                      "event", event, "message", text_json(text, strlen(text))));
         if (facts != NULL)
             json_object_update(json, facts);
-        print_json(json, false);
+        print_json_line(json);
         fflush(stdout);
     } else if (in_journal) {
         fprintf(stderr, "<%d>%s\n", priorities[level], text);

@@ -1,19 +1,19 @@
-/* notice.h: the lines of a command that runs for long, for the service manager's journal or a file:
- * time, level and sentence on stderr; with --json an object a line on stdout. */
-#ifndef KHO_CLI_NOTICE_H
-#define KHO_CLI_NOTICE_H
+/* logger.h: the log of a long-running command. Each event is a line on stderr with the time, the
+ * level and a message. With --json it is one JSON object per line on stdout. */
+#ifndef KHO_CLIENT_CLI_UTIL_LOGGER_H
+#define KHO_CLIENT_CLI_UTIL_LOGGER_H
 
 #include <stdbool.h>
 
 #include <jansson.h>
 
-enum notice_level { NOTICE_INFO, NOTICE_WARNING, NOTICE_ERROR };
+enum log_level { LEVEL_INFO, LEVEL_WARNING, LEVEL_ERROR };
 
-/* How all that follow are written. */
-void notice_open(bool json);
-/* `event` names the kind of line for programs, `facts` are its members (taken over; NULL: none);
- * the sentence is for people, and among the members too. */
-void notice(enum notice_level level, const char *event, json_t *facts, const char *sentence, ...)
+/* Selects the format of all later events. */
+void logger_open(bool json);
+/* Logs an event. `event` is its stable name for programs. `facts` holds further members of the JSON
+ * object, and this function takes ownership of it; NULL is allowed. */
+void logger_write(enum log_level level, const char *event, json_t *facts, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
 
 #endif

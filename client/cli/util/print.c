@@ -1,5 +1,6 @@
-/* print.c: see print.h. Everything goes through stdio; a failure to write is noted by the stream
- * and told once, at the end, by print_flush(). Exit codes are decided here, in one table. */
+/* print.c: see print.h. All output goes through stdio. The stream remembers a failed write, and
+ * print_flush() reports it once. This file also maps every status to its exit code and JSON
+ * code. */
 #include "client/cli/util/print.h"
 
 #include <errno.h>
@@ -15,25 +16,104 @@
 
 #include "client/cli/util/command.h"
 
-/* Why the first write failed: by the end errno tells something else. */
+/* The errno of the first failed write to stdout, saved because later calls overwrite errno. */
 static int print_error;
 
-void say(const char *sentence, ...)
+enum { MESSAGE_MAX = 4096 };
+
+/* What print_finish() reports. */
+static struct {
+    FILE *stream;   /* NULL without --json */
+    json_t *result; /* NULL if the command has set none */
+    bool pretty;
+    bool record_failed;        /* a line with a record's own error code was printed */
+    int status;                /* of the most serious say_error(), or 0 */
+    char message[MESSAGE_MAX]; /* of that error; without one, of the last say() */
+} report;
+
+void print_set_error(int status, const char *message)
 {
-    va_list list;
+    int before = exit_of(report.status);
+    if (exit_worse(before, exit_of(status)) == before && report.status != 0)
+        return;
+    report.status = status;
+    snprintf(report.message, sizeof report.message, "%s", message);
+}
+
+__attribute__((format(printf, 2, 0))) static void say_list(int status, const char *format,
+                                                           va_list list)
+{
+    char message[MESSAGE_MAX];
+    va_list copy;
+    va_copy(copy, list);
+    vsnprintf(message, sizeof message, format, copy);
+    va_end(copy);
+    print_set_error(status, message);
     if (fflush(stdout) != 0 && print_error == 0)
         print_error = errno;
     fputs("kho: ", stderr);
-    va_start(list, sentence);
-    vfprintf(stderr, sentence, list);
-    va_end(list);
+    vfprintf(stderr, format, list);
     fputc('\n', stderr);
+}
+
+void say(const char *format, ...)
+{
+    va_list list;
+    va_start(list, format);
+    say_list(0, format, list);
+    va_end(list);
+}
+
+int say_error(int status, const char *format, ...)
+{
+    va_list list;
+    va_start(list, format);
+    say_list(status, format, list);
+    va_end(list);
+    return exit_of(status);
+}
+
+int say_no_collection(const char *name)
+{
+    return say_error(KHO_ENOCOLLECTION,
+                     "%s: the cluster has no such collection; 'kho ls' lists the collections",
+                     name);
+}
+
+int say_no_node(const char *name)
+{
+    return say_error(CLI_ENONODE, "the map has no node %s; 'kho status' lists the nodes", name);
+}
+
+const char *code_of(int status)
+{
+    switch (status) {
+    case 0:
+        return "OK";
+    case CLI_EUSAGE:
+        return "EUSAGE";
+    case CLI_ENONODE:
+        return "ENONODE";
+    case CLI_ENOLOCAL:
+        return "ENOLOCAL";
+    case CLI_EUNHEALTHY:
+        return "EUNHEALTHY";
+    default:
+        break;
+    }
+    const char *name = kho_error_name(status);
+    if (name == NULL)
+        name = strerrorname_np(-status);
+    return name != NULL ? name : "EFAILED";
 }
 
 void *must(void *memory)
 {
     if (memory == NULL) {
-        say("no memory");
+        say("out of memory");
+        /* print_finish() would need memory. */
+        if (report.stream != NULL)
+            fputs("{\"code\":\"ENOMEM\",\"message\":\"out of memory\"}\n", report.stream);
         exit(EXIT_OTHER);
     }
     return memory;
@@ -43,10 +123,14 @@ int exit_of(int status)
 {
     switch (status) {
     case 0:
-        return EXIT_DONE;
+        return EXIT_OK;
     case KHO_ENOTFOUND:
+        return EXIT_NO_RECORD;
     case KHO_ENOCOLLECTION:
-        return EXIT_NOT_FOUND;
+    case CLI_ENONODE:
+    case CLI_ENOLOCAL:
+        return EXIT_NO_TARGET;
+    case CLI_EUSAGE:
     case KHO_EKEYSIZE:
     case KHO_EVALUESIZE:
     case KHO_ECOLLECTIONNAME:
@@ -59,8 +143,8 @@ int exit_of(int status)
     case KHO_ESTOPPING:
     case KHO_ECONNLIMIT:
     case KHO_ENODEBUSY:
-    case KHO_EETCDAWAY:
-    case KHO_EHOMEAWAY:
+    case KHO_EETCDUNREACHABLE:
+    case KHO_EAUTHORITYUNREACHABLE:
     case KHO_ERESOLVE:
     case KHO_ERESOLVER:
     case -ECONNREFUSED:
@@ -74,7 +158,7 @@ int exit_of(int status)
     case KHO_EDAMAGED:
     case KHO_EUNKNOWN:
     case KHO_ECHECKSUM:
-    case KHO_EEPISODE:
+    case KHO_EDAMAGEMARKER:
     case KHO_EOVERLAP:
     case KHO_ECOLLISION:
         return EXIT_DAMAGE;
@@ -85,12 +169,12 @@ int exit_of(int status)
 
 int exit_worse(int a, int b)
 {
-    static const int order[] = {EXIT_DAMAGE, EXIT_IN_DOUBT, EXIT_UNAVAILABLE,
-                                EXIT_OTHER,  EXIT_USAGE,    EXIT_NOT_FOUND};
+    static const int order[] = {EXIT_DAMAGE, EXIT_IN_DOUBT,  EXIT_UNAVAILABLE, EXIT_OTHER,
+                                EXIT_USAGE,  EXIT_NO_TARGET, EXIT_NO_RECORD};
     for (size_t i = 0; i < sizeof order / sizeof order[0]; i++)
         if (a == order[i] || b == order[i])
             return order[i];
-    return EXIT_DONE;
+    return EXIT_OK;
 }
 
 bool print_colored(FILE *file)
@@ -114,26 +198,26 @@ static bool reader_is_gone(void)
 
 bool print_flush(void)
 {
-    static bool told;
+    static bool reported;
     errno = 0;
     if (fflush(stdout) == 0 && !ferror(stdout))
         return true;
-    /* It stays 0 where a printf() failed and has left nothing to be flushed. */
+    /* errno stays 0 if an earlier printf() failed and left nothing to flush. */
     if (print_error == 0)
         print_error = errno;
     if (print_error == EPIPE || (print_error == 0 && reader_is_gone())) {
-        /* The reader has seen enough: end as any filter does, without a word. */
+        /* The reader needs no more output, so exit silently, as any filter does. */
         signal(SIGPIPE, SIG_DFL);
         raise(SIGPIPE);
     }
-    if (!told)
-        say("can't write to standard output%s%s", print_error != 0 ? ": " : "",
+    if (!reported)
+        say("cannot write to standard output%s%s", print_error != 0 ? ": " : "",
             print_error != 0 ? strerror(print_error) : "");
-    told = true;
+    reported = true;
     return false;
 }
 
-/* The length of the UTF-8 sequence at `at`, printable and shortest; 0: none. */
+/* Returns the length of the UTF-8 sequence at `at`, or 0 if it is invalid or not printable. */
 static size_t utf8_length(const uint8_t *at, const uint8_t *end)
 {
     uint8_t c = *at;
@@ -165,21 +249,21 @@ static bool is_text(const uint8_t *at, const uint8_t *end)
     return true;
 }
 
-/* Bytes that need no escape in a key that isn't text, and no quotes in a shell either. */
+/* Returns true for bytes that need neither an escape in a binary key nor quotes in a shell. */
 static bool is_plain(uint8_t c)
 {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
            c == '_' || c == '.';
 }
 
-const char *key_escape(const void *key, size_t len, struct key_text *text)
+const char *bytes_escape(const void *bytes, size_t len, struct key_text *text)
 {
     static const char digits[] = "0123456789ABCDEF";
-    const uint8_t *at = key, *end = at + len;
+    const uint8_t *at = bytes, *end = at + len;
     char *to = text->text, *to_end = text->text + sizeof text->text - 3;
-    bool whole = is_text(at, end);
+    bool printable = is_text(at, end);
     for (; at < end && to < to_end; at++) {
-        if (whole ? *at != '%' : is_plain(*at) && !(at == key && *at == '-')) {
+        if (printable ? *at != '%' : is_plain(*at) && !(at == bytes && *at == '-')) {
             *to++ = (char)*at;
         } else {
             *to++ = '%';
@@ -191,11 +275,75 @@ const char *key_escape(const void *key, size_t len, struct key_text *text)
     return text->text;
 }
 
+/* The number of bytes in each group of a UUID. */
+static const size_t uuid_groups[] = {4, 2, 2, 2, 6};
+enum { UUID_GROUPS = sizeof uuid_groups / sizeof uuid_groups[0] };
+
+const char *uuid_format(const uint8_t *bytes, struct key_text *text)
+{
+    char *to = text->text;
+    for (size_t i = 0; i < UUID_GROUPS; bytes += uuid_groups[i++]) {
+        if (i > 0)
+            *to++ = '-';
+        hex_encode(bytes, uuid_groups[i], to);
+        to += 2 * uuid_groups[i];
+    }
+    return text->text;
+}
+
+bool uuid_parse(const char *text, uint8_t *ret_bytes)
+{
+    char digits[2 * UUID_SIZE + 1] = "", *to = digits;
+    uint8_t bytes[UUID_SIZE];
+    if (strlen(text) != UUID_TEXT_LEN)
+        return false;
+    for (size_t i = 0; i < UUID_GROUPS; i++) {
+        if (i > 0 && *text++ != '-')
+            return false;
+        to = mempcpy(to, text, 2 * uuid_groups[i]);
+        text += 2 * uuid_groups[i];
+    }
+    if (!hex_decode(digits, bytes, sizeof bytes))
+        return false;
+    memcpy(ret_bytes, bytes, sizeof bytes);
+    return true;
+}
+
+static bool prints_as_uuid(const uint8_t *key, size_t len)
+{
+    return len == UUID_SIZE && !is_text(key, key + len);
+}
+
+/* Escapes the first hyphen of a text that looks like a UUID. Returns true if it did. */
+static bool escape_uuid_lookalike(struct key_text *text)
+{
+    uint8_t bytes[UUID_SIZE];
+    if (!uuid_parse(text->text, bytes))
+        return false;
+    char *hyphen = text->text + 2 * uuid_groups[0];
+    memmove(hyphen + 3, hyphen + 1, strlen(hyphen + 1) + 1);
+    hyphen[0] = '%';
+    hyphen[1] = '2';
+    hyphen[2] = 'D';
+    return true;
+}
+
+const char *key_escape(const void *key, size_t len, struct key_text *text)
+{
+    if (prints_as_uuid(key, len))
+        return uuid_format(key, text);
+    bytes_escape(key, len, text);
+    escape_uuid_lookalike(text);
+    return text->text;
+}
+
 const char *key_word(const void *key, size_t len, struct key_text *text, bool *ret_escaped)
 {
     const uint8_t *at = key, *end = at + len;
     char *to = text->text;
     *ret_escaped = false;
+    if (prints_as_uuid(key, len))
+        return uuid_format(key, text);
     for (; at < end && to < text->text + sizeof text->text - 3; at++) {
         if (is_plain(*at) && !(at == key && *at == '-')) {
             *to++ = (char)*at;
@@ -205,6 +353,7 @@ const char *key_word(const void *key, size_t len, struct key_text *text, bool *r
         }
     }
     *to = '\0';
+    *ret_escaped |= escape_uuid_lookalike(text);
     return text->text;
 }
 
@@ -219,6 +368,8 @@ static int hex_digit(char c)
 int key_unescape(const char *text, uint8_t *to, size_t max)
 {
     size_t len = 0;
+    if (max >= UUID_SIZE && uuid_parse(text, to))
+        return UUID_SIZE;
     for (; *text != '\0'; text++) {
         if (len == max)
             return -E2BIG;
@@ -328,13 +479,38 @@ void table_addf(struct table *table, const char *format, ...)
     table_add(table, text);
 }
 
-/* Characters, not bytes: those that don't continue a UTF-8 sequence. */
+/* Returns the number of characters in UTF-8 text. */
 static size_t width_of(const char *text)
 {
     size_t width = 0;
     for (; *text != '\0'; text++)
         width += ((uint8_t)*text & 0xC0) != 0x80;
     return width;
+}
+
+void print_wrapped(FILE *file, size_t column, size_t indent, const char *format, ...)
+{
+    char *text;
+    va_list list;
+    va_start(list, format);
+    int len = vasprintf(&text, format, list);
+    va_end(list);
+    char *rest = must(len >= 0 ? text : NULL);
+    for (bool first = true; rest != NULL; first = false) {
+        const char *word = strsep(&rest, " ");
+        size_t width = width_of(word);
+        if (!first && column + 1 + width > PRINT_COLUMNS) {
+            fprintf(file, "\n%*s", (int)indent, "");
+            column = indent;
+        } else if (!first) {
+            fputc(' ', file);
+            column++;
+        }
+        fputs(word, file);
+        column += width;
+    }
+    fputc('\n', file);
+    free(text);
 }
 
 static void print_cell(const char *text, size_t width, bool right, bool last, const char *color)
@@ -366,30 +542,97 @@ static void measure(const struct table *table, size_t *width)
     }
 }
 
-void table_print(const struct table *table)
+/* Prints the columns from `first` up to but excluding `end`. If `with_name` is set, column 0
+ * precedes them. */
+static void print_columns(const struct table *table, const size_t *width, bool with_name,
+                          size_t first, size_t end)
 {
     static const char *const colors[] = {[MARK_NONE] = NULL, [MARK_GOOD] = "32", [MARK_BAD] = "31"};
-    size_t width[TABLE_COLUMNS_MAX] = {0};
     bool color = print_colored(stdout);
-    measure(table, width);
-    for (size_t column = 0; column < table->columns; column++) {
-        bool right = table->titles[column][0] == '>';
-        print_cell(table->titles[column] + right, width[column], right,
-                   column + 1 == table->columns, color ? "2" : NULL);
-    }
-    for (size_t i = 0, column = 0; i < table->count; i++) {
-        print_cell(table->cells[i].text, width[column], table->titles[column][0] == '>',
-                   column + 1 == table->columns, color ? colors[table->cells[i].mark] : NULL);
-        column = column + 1 < table->columns ? column + 1 : 0;
+    /* Row 0 holds the titles. */
+    for (size_t row = 0; row * table->columns <= table->count; row++) {
+        for (size_t column = with_name ? 0 : first; column < end;
+             column = column < first ? first : column + 1) {
+            bool right = table->titles[column][0] == '>';
+            const char *text = table->titles[column] + right, *style = "2";
+            if (row > 0) {
+                const struct table_cell *cell = &table->cells[(row - 1) * table->columns + column];
+                text = cell->text;
+                style = colors[cell->mark];
+            }
+            print_cell(text, width[column], right, column + 1 == end, color ? style : NULL);
+        }
     }
 }
 
-void print_json(json_t *json, bool pretty)
+void table_print(const struct table *table)
 {
-    must(json);
-    json_dumpf(json, stdout, JSON_ENCODE_ANY | (pretty ? JSON_INDENT(2) : JSON_COMPACT));
-    putchar('\n');
+    size_t width[TABLE_COLUMNS_MAX] = {0};
+    measure(table, width);
+    bool with_name = table->titles[0][0] != '>' && table->columns > 1;
+    for (size_t first = with_name, end; first < table->columns; first = end) {
+        size_t used = (with_name ? width[0] + 2 : 0) + width[first];
+        /* Splitting two columns would not make a long name or key any shorter. */
+        for (end = first + 1; end < table->columns &&
+                              (table->columns == 2 || used + 2 + width[end] <= PRINT_COLUMNS);
+             end++)
+            used += 2 + width[end];
+        if (first > with_name)
+            putchar('\n');
+        print_columns(table, width, with_name, first, end);
+    }
+}
+
+static void write_json(FILE *file, json_t *json, bool pretty)
+{
+    json_dumpf(json, file, pretty ? JSON_INDENT(2) : JSON_COMPACT);
+    fputc('\n', file);
     json_decref(json);
+}
+
+void print_json_line(json_t *json)
+{
+    const char *code = json_string_value(json_object_get(must(json), "code"));
+    report.record_failed |= code != NULL && strcmp(code, "OK") != 0;
+    write_json(stdout, json, false);
+}
+
+void print_json_result(json_t *json, bool pretty)
+{
+    json_decref(report.result);
+    report.result = must(json);
+    report.pretty = pretty;
+}
+
+void print_set_json_stream(FILE *file)
+{
+    report.stream = file;
+}
+
+/* Returns the status to report for a command that exits with `code`. */
+static int final_status(int code)
+{
+    static const int defaults[] = {
+        [EXIT_NO_RECORD] = KHO_ENOTFOUND,      [EXIT_USAGE] = CLI_EUSAGE,
+        [EXIT_UNAVAILABLE] = KHO_EUNAVAILABLE, [EXIT_IN_DOUBT] = KHO_EINDOUBT,
+        [EXIT_DAMAGE] = KHO_EDAMAGED,          [EXIT_OTHER] = CLI_EFAILED,
+        [EXIT_NO_TARGET] = KHO_ENOCOLLECTION};
+    return code != EXIT_OK && report.status != 0 ? report.status : defaults[code];
+}
+
+void print_finish(int code)
+{
+    bool has_error = code != EXIT_OK && (report.status != 0 || !report.record_failed);
+    if (report.stream != NULL && (report.result != NULL || has_error)) {
+        json_t *json = must(json_pack("{s:s}", "code", code_of(final_status(code))));
+        if (code != EXIT_OK)
+            json_object_set_new(json, "message", text_json(report.message, strlen(report.message)));
+        if (report.result != NULL)
+            json_object_update(json, report.result);
+        write_json(report.stream, json, report.pretty);
+    }
+    json_decref(report.result);
+    report.result = NULL;
 }
 
 json_t *text_json(const void *bytes, size_t len)
@@ -398,20 +641,21 @@ json_t *text_json(const void *bytes, size_t len)
     if (json != NULL)
         return json;
     struct key_text text;
-    return json_string(key_escape(bytes, len, &text));
+    return json_string(bytes_escape(bytes, len, &text));
 }
 
 json_t *result_json(const struct kho_result *result, bool written)
 {
     static const char *const outcomes[] = {
-        [KHO_APPLIED] = "applied", [KHO_NOT_APPLIED] = "not applied", [KHO_IN_DOUBT] = "in doubt"};
+        [KHO_APPLIED] = "applied", [KHO_NOT_APPLIED] = "not_applied", [KHO_IN_DOUBT] = "in_doubt"};
     struct key_text key;
     struct small_text version;
     char hash[33];
     json_t *json = must(json_object());
+    json_object_set_new(json, "code", json_string(code_of(result->status)));
+    if (result->status != 0)
+        json_object_set_new(json, "message", json_string(kho_strerror(result->status)));
     json_object_set_new(json, "key", json_string(key_escape(result->key, result->key_len, &key)));
-    json_object_set_new(json, "status",
-                        json_string(result->status == 0 ? "ok" : kho_strerror(result->status)));
     if (written)
         json_object_set_new(json, "outcome", json_string(outcomes[result->outcome]));
     if (result->version.counter != 0) {

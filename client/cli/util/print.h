@@ -1,7 +1,6 @@
-/* print.h: what people and programs read: aligned tables, keys that survive a terminal, human
- * numbers, JSON. */
-#ifndef KHO_CLI_PRINT_H
-#define KHO_CLI_PRINT_H
+/* print.h: the output of the commands: messages, errors, tables, keys, numbers and JSON. */
+#ifndef KHO_CLIENT_CLI_UTIL_PRINT_H
+#define KHO_CLIENT_CLI_UTIL_PRINT_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -11,37 +10,76 @@
 #include <jansson.h>
 #include <kho/admin.h>
 
-/* "kho: …" on stderr, with a newline. */
-void say(const char *sentence, ...) __attribute__((format(printf, 1, 2)));
-/* The exit code that stands for a code of error.h or -errno. */
+/* Prints "kho: MESSAGE" and a newline on stderr. If the command fails without calling say_error(),
+ * its last message becomes the JSON error, with a code derived from the exit code. Usage errors
+ * rely on this. */
+void say(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/* Like say(), for a failure with a known status, which becomes the "code" of the JSON output. Of
+ * several failures, the first of those with the most serious exit code is used. Returns
+ * exit_of(status). */
+int say_error(int status, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Like say_error(), but prints nothing, because the result already shows the failure. */
+void print_set_error(int status, const char *message);
+/* Prints that the collection or the node does not exist, and returns EXIT_NO_TARGET. */
+int say_no_collection(const char *name);
+int say_no_node(const char *name);
+
+/* Statuses that only the CLI produces. They do not overlap with kho/error.h or -errno. */
+enum cli_error {
+    CLI_EUSAGE = -2001,     /* the command line is invalid */
+    CLI_ENONODE = -2002,    /* there is no node of that name */
+    CLI_ENOLOCAL = -2003,   /* the directory holds no local cluster */
+    CLI_EUNHEALTHY = -2004, /* a node has a condition other than damage */
+    CLI_EFAILED = -2005     /* a failure without a more specific code */
+};
+/* Returns the stable name of a status, such as "OK", "ENOTFOUND" or "EACCES". */
+const char *code_of(int status);
+/* Returns the exit code for a status: 0, a code of kho/error.h, an enum cli_error or -errno. */
 int exit_of(int status);
-/* The graver of two exit codes, for commands with many results: damage, in doubt, unavailable,
- * other, not found. */
+/* Returns the more serious of two exit codes. The order is: damage, in doubt, unavailable, other,
+ * usage, no such collection or node, no such record. */
 int exit_worse(int a, int b);
 
-/* Whether to colour this stream: a terminal, and neither NO_COLOR nor TERM=dumb. */
+/* Returns true if the stream is a terminal, NO_COLOR is not set and TERM is not "dumb". */
 bool print_colored(FILE *file);
 
-/* Writes to stdout, noting the first failure. */
+/* The width that help texts and tables must fit in. */
+enum { PRINT_COLUMNS = 80 };
+/* Prints one paragraph and a newline, breaking lines at spaces. The cursor is at `column`, and
+ * further lines are indented by `indent`. */
+void print_wrapped(FILE *file, size_t column, size_t indent, const char *format, ...)
+    __attribute__((format(printf, 4, 5)));
+
+/* Writes to stdout, and remembers the first failure for print_flush(). */
 void print_bytes(const void *bytes, size_t len);
-/* Flushes stdout. Ends the process as SIGPIPE does if the reader has gone; false: another failure,
- * said to stderr. */
+/* Flushes stdout. If the reader has closed the pipe, it ends the process with SIGPIPE. Returns
+ * false after printing any other error. */
 bool print_flush(void);
 
-/* A key as text: valid UTF-8 without control characters stays, every other byte and '%' becomes
- * %XX, so that it can be read back whatever it was. */
+/* A buffer for the printable form of a key or of other bytes. */
 enum { KEY_TEXT_MAX = 3 * 1024 + 1 };
 struct key_text {
     char text[KEY_TEXT_MAX];
 };
+/* Formats bytes reversibly. In printable UTF-8 text, only '%' becomes %XX. In other data, so does
+ * every byte except letters, digits, '-', '_' and '.'. */
+const char *bytes_escape(const void *bytes, size_t len, struct key_text *text);
+/* Like bytes_escape(), but a key of 16 bytes that is not text is formatted as a UUID. So that no
+ * two keys look the same, a text key that looks like a UUID gets %2D for its first hyphen. */
 const char *key_escape(const void *key, size_t len, struct key_text *text);
-/* A key as one word of a shell's line, which takes --escaped where *ret_escaped says so. */
+
+enum { UUID_SIZE = 16, UUID_TEXT_LEN = 36 };
+/* Formats UUID_SIZE bytes, in order, as lower-case hex digits in groups of 8-4-4-4-12. */
+const char *uuid_format(const uint8_t *bytes, struct key_text *text);
+/* Parses that form, in either case, into UUID_SIZE bytes. Returns false for any other text. */
+bool uuid_parse(const char *text, uint8_t *ret_bytes);
+/* Formats a key as one shell word. Sets *ret_escaped if the word needs --escaped. */
 const char *key_word(const void *key, size_t len, struct key_text *text, bool *ret_escaped);
-/* The bytes of an escaped key, at most `max`; negative: a '%' without two hex digits, or too long.
- */
+/* Reverses key_escape(). Returns the key's length, -EINVAL if a '%' lacks its two hex digits, or
+ * -E2BIG if the key has more than `max` bytes. */
 int key_unescape(const char *text, uint8_t *to, size_t max);
 
-/* Small texts. */
+/* A buffer for a formatted number, duration or version. */
 struct small_text {
     char text[48];
 };
@@ -55,16 +93,18 @@ static inline const char *plural(uint64_t count)
 }
 
 const char *human_seconds(double seconds, struct small_text *text); /* "1 h 02 min", "3 d 04 h" */
-/* "1789569971234567890-1a2b3c4d" */
+/* Formats a version: "1789569971234567890-1a2b3c4d". */
 const char *version_text(struct kho_version version, struct small_text *text);
-/* When it was written, after the nodes' clocks: "2026-01-31 12:00:00". */
+/* Formats the time of a write, according to the nodes' clocks: "2026-01-31 12:00:00". */
 const char *version_time(struct kho_version version, struct small_text *text);
-/* 2 * len hex digits; `to` has room for one more byte. */
+/* Writes 2 * len hex digits and a NUL to `to`. */
 void hex_encode(const uint8_t *bytes, size_t len, char *to);
-/* False: not exactly 2 * len hex digits. */
+/* Returns false unless the text is exactly 2 * len hex digits. */
 bool hex_decode(const char *text, uint8_t *to, size_t len);
 
-/* An aligned table. Columns whose title begins with '>' are aligned to the right. */
+/* An aligned table. A column whose title begins with '>' is right-aligned. A table wider than
+ * PRINT_COLUMNS is printed in several parts, one below the other. Each part repeats the first
+ * column if that is left-aligned, because it then names the row. */
 enum { TABLE_COLUMNS_MAX = 16 };
 enum table_mark { MARK_NONE, MARK_GOOD, MARK_BAD };
 struct table_cell {
@@ -79,20 +119,32 @@ struct table {
 };
 void table_init(struct table *table, const char *const *titles, size_t columns);
 void table_fini(struct table *table);
-/* The next cell, row by row; copied. */
+/* Adds the next cell, row by row. The text is copied. */
 void table_add(struct table *table, const char *text);
 void table_add_marked(struct table *table, const char *text, enum table_mark mark);
 void table_addf(struct table *table, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void table_print(const struct table *table);
 
-/* Prints a document with a newline and takes it over. `pretty`: over several lines. */
-void print_json(json_t *json, bool pretty);
-/* Members of one record's result: key, status, version, hash, length; of a write its outcome, too,
- * and the token if it is in doubt. */
+/* Sets the command's JSON result, an object of which it takes ownership. print_finish() adds "code"
+ * and prints it, indented if `pretty` is set. */
+void print_json_result(json_t *json, bool pretty);
+/* Prints one object of a stream, such as a record or a log event, at once and on one line. Takes
+ * ownership of it. */
+void print_json_line(json_t *json);
+/* Selects the stream on which print_finish() prints JSON. With NULL, the default, it prints none.
+ */
+void print_set_json_stream(FILE *file);
+/* Ends the output of a command that exits with `code`. With --json it prints the result or the
+ * error as one object with a "code". It prints nothing if a command without a result succeeded, or
+ * if the only failures are those of records, whose lines have their own codes. */
+void print_finish(int code);
+/* Returns one record's result: its code, key, version, hash and length. If `written` is set, it
+ * adds the outcome, and the token of a write in doubt. */
 json_t *result_json(const struct kho_result *result, bool written);
-/* A string of JSON; of bytes that aren't UTF-8, their escaped form. */
+/* Returns a JSON string. Bytes that are not valid UTF-8 are escaped as by bytes_escape(). */
 json_t *text_json(const void *bytes, size_t len);
-/* Any memory that must be there: NULL ends the process with EXIT_OTHER. */
+/* Returns `memory`. If an allocation has failed and it is NULL, ends the process with
+ * EXIT_OTHER. */
 void *must(void *memory);
 
 #endif

@@ -1,5 +1,4 @@
-/* progress.c: see progress.h. Nothing is drawn where stderr is no terminal. It can't fail: a line
- * that isn't shown is no loss. */
+/* progress.c: see progress.h. Write errors are ignored, because the line is only informative. */
 #include "client/cli/util/progress.h"
 
 #include <stdio.h>

@@ -1,28 +1,28 @@
-/* progress.h: one line on stderr that is drawn over and over, when stderr is a terminal: records,
- * rate, bytes, and the time left where the size is known. */
-#ifndef KHO_CLI_PROGRESS_H
-#define KHO_CLI_PROGRESS_H
+/* progress.h: a progress line on stderr, if that is a terminal. It shows the records, the rate, the
+ * bytes and, if the total is known, the remaining time. */
+#ifndef KHO_CLIENT_CLI_UTIL_PROGRESS_H
+#define KHO_CLIENT_CLI_UTIL_PROGRESS_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
 struct progress {
-    const char *what; /* "import", borrowed */
-    uint64_t total;   /* of `done` in progress_draw; 0: not known */
-    double begun;     /* seconds */
+    const char *what; /* a label such as "import"; borrowed */
+    uint64_t total;   /* the final value of `done` in progress_draw(); 0 if unknown */
+    double begun;     /* the start time, from seconds_now() */
     double drawn;
     bool active;
     bool color;
     bool shown;
 };
 
-/* Seconds on a steady clock. */
+/* Returns the time of a monotonic clock in seconds. */
 double seconds_now(void);
 
 void progress_init(struct progress *progress, const char *what, uint64_t total);
-/* Draws at most five times a second. `done` of `total` are finished. */
+/* Redraws the line, at most five times per second. `done` is the finished part of `total`. */
 void progress_draw(struct progress *progress, uint64_t records, uint64_t bytes, uint64_t done);
-/* Wipes the line, before anything else is printed and at the end. */
+/* Erases the line. Call it before printing anything else, and at the end. */
 void progress_clear(struct progress *progress);
 
 #endif

@@ -1,39 +1,39 @@
-/* serve_digest.c: DIGEST: count, bytes and sum of each (collection, partition) of a range.
+/* handle_digest.c: returns the count, size and hash sum of each (collection, partition) in a range.
  *
- * Happy path: a job walks the partitions of which this node is a replica and writes an entry for
- * each table that has records. An open episode is told in the entries of its partition, or, where
- * the partition has none, in one of no collection (KHO_ALL). */
+ * A job visits the partitions of which this node is a replica, and writes one entry per collection
+ * that has records there. The entries also report the partition's damage marker. If a damaged
+ * partition has no records, an entry for KHO_ALL reports the marker. */
 #include "node/server/admin/handle_digest.h"
 
 #include "node/rpc/access.h"
 #include "node/rpc/request.h"
 
-enum serve_verdict serve_digest(struct conn *conn, const struct wire_head *head,
+enum frame_result handle_digest(struct conn *conn, const struct wire_header *header,
                                 const uint8_t *body, uint32_t len)
 {
-    struct serve_policy policy = {0};
+    struct access_policy policy = {0};
     int status = 0;
-    if (len != WIRE_DIGEST_ASK || kho_load32(body + 12) != 0)
-        return SERVE_MALFORMED;
+    if (len != WIRE_DIGEST_REQUEST || kho_load32(body + 12) != 0)
+        return FRAME_MALFORMED;
     uint32_t collection = kho_load32(body), from = kho_load32(body + 4), to = kho_load32(body + 8);
     if (collection != KHO_ALL)
-        status = serve_policy(conn, &policy, collection, SERVE_VERB_LIST);
-    else if (!serve_allowed(conn, KHO_ALL, SERVE_VERB_LIST))
+        status = access_policy(conn, &policy, collection, ACCESS_LIST);
+    else if (!access_allowed(conn, KHO_ALL, ACCESS_LIST))
         status = KHO_EDENIED;
     if (status == 0 && (from > to || to > store_map(conn->host->store)->partitions))
         status = KHO_EMALFORMED;
     if (status < 0) {
-        serve_answer(conn, head->type, head->request, status);
-        return SERVE_DONE;
+        request_send_status(conn, header->type, header->request, status);
+        return FRAME_DONE;
     }
-    struct request *request = request_begin(conn, head);
+    struct request *request = request_begin(conn, header);
     if (request == NULL)
-        return serve_wait(conn, CONN_WAIT_POOL);
-    request->ask.collection = collection;
-    request->ask.partition_from = from;
-    request->ask.partition_to = to;
+        return backpressure_wait(conn, CONN_WAIT_POOL);
+    request->query.collection = collection;
+    request->query.partition_from = from;
+    request->query.partition_to = to;
     job_begin(request);
-    return SERVE_DONE;
+    return FRAME_DONE;
 }
 
 static void digest_write(struct request *request, const struct wire_digest_entry *entry)
@@ -46,33 +46,33 @@ static void digest_write(struct request *request, const struct wire_digest_entry
     conn_frame_added(request->conn, WIRE_DIGEST_ENTRY, 1);
 }
 
-/* Returns how many collections have records there. */
+/* Writes the entries of one partition. Returns the number of collections examined. */
 static uint32_t digest_partition(struct request *request, uint32_t partition)
 {
-    struct serve *serve = serve_of(request->conn);
+    struct server *server = server_of(request->conn);
     struct wire_digest_entry entry = {0};
-    uint32_t ids[KHO_MAP_COLLECTIONS_MAX] = {request->ask.collection}, count = 1;
-    bool told = false;
-    if (!serve_is_replica(serve, partition, store_map(serve->store)->width))
+    uint32_t ids[KHO_MAP_COLLECTIONS_MAX] = {request->query.collection}, count = 1;
+    bool reported = false;
+    if (!access_is_replica(server, partition, store_map(server->store)->width))
         return 0;
-    if (request->ask.collection == KHO_ALL)
-        count = store_collections(serve->store, partition, ids, KHO_MAP_COLLECTIONS_MAX);
+    if (request->query.collection == KHO_ALL)
+        count = store_collections(server->store, partition, ids, KHO_MAP_COLLECTIONS_MAX);
     count = (uint32_t)kho_min(count, KHO_MAP_COLLECTIONS_MAX);
     for (uint32_t i = 0; i < count; i++) {
-        struct serve_policy policy = {0};
-        if (serve_policy(request->conn, &policy, ids[i], SERVE_VERB_LIST) < 0 ||
-            !serve_is_replica(serve, partition, policy.replicas) ||
-            !store_digest(serve->store, ids[i], partition, &entry))
+        struct access_policy policy = {0};
+        if (access_policy(request->conn, &policy, ids[i], ACCESS_LIST) < 0 ||
+            !access_is_replica(server, partition, policy.replicas) ||
+            !store_digest(server->store, ids[i], partition, &entry))
             continue;
         entry.collection = ids[i];
         entry.partition = partition;
         digest_write(request, &entry);
-        told = true;
+        reported = true;
     }
-    if (told)
+    if (reported)
         return count;
-    (void)store_digest(serve->store, KHO_ALL, partition, &entry);
-    if (entry.episode == 0)
+    (void)store_digest(server->store, KHO_ALL, partition, &entry);
+    if (entry.marker == 0)
         return count;
     entry.collection = KHO_ALL;
     entry.partition = partition;
@@ -80,21 +80,21 @@ static uint32_t digest_partition(struct request *request, uint32_t partition)
     return count;
 }
 
-enum job_result serve_digest_step(struct request *request)
+enum job_result handle_digest_run(struct request *request)
 {
     struct conn *conn = request->conn;
-    struct serve *serve = serve_of(conn);
-    /* To pass over a collection without records takes a fraction of what an entry does. */
-    uint32_t passing = 1 + store_map(serve->store)->collection_count / 16;
-    while (request->ask.partition_from < request->ask.partition_to) {
+    struct server *server = server_of(conn);
+    /* Skipping an empty collection costs about 1/16 of writing an entry. */
+    uint32_t skip_cost = 1 + store_map(server->store)->collection_count / 16;
+    while (request->query.partition_from < request->query.partition_to) {
         if (conn->unsent >= CONN_UNSENT_MAX)
             return JOB_BLOCKED;
-        if (!serve_may_write(serve, SHARE_BUFFER_MIDDLE))
+        if (!job_may_write(server, RESPONSE_BUFFER_MIDDLE))
             return JOB_STARVED;
-        if (serve->units == 0)
+        if (server->units == 0)
             return JOB_UNITS;
-        uint32_t cost = passing + digest_partition(request, request->ask.partition_from++);
-        serve->units -= (uint32_t)kho_min(cost, serve->units);
+        uint32_t cost = skip_cost + digest_partition(request, request->query.partition_from++);
+        server->units -= (uint32_t)kho_min(cost, server->units);
     }
     if (conn_frame(conn, request, WIRE_DIGEST, request->id, 0, 0) != NULL)
         conn_frame_end(conn, 0, 0);

@@ -1,9 +1,9 @@
-/* serve_lease.c: owns LEASE: who repairs the cluster, of several programs that could.
+/* handle_lease.c: grants the lease that selects one of several repair daemons.
  *
- * Happy path: who asks first has it for as long as it said, and again each time it asks before that
- * is over; the others are told who it is. When it is over, or given back, the next who asks has it.
- * It is in memory alone and forgotten at a restart: two at once do no harm, they only do some work
- * twice. */
+ * The first requester holds the lease for the duration that it requested, and may renew it. Other
+ * requesters receive the holder's name. After the lease expires or is released, the next requester
+ * gets it. The lease is kept only in memory and is lost at a restart. That is safe, because two
+ * concurrent holders merely duplicate some work. */
 #include "node/server/admin/handle_lease.h"
 
 #include "node/rpc/access.h"
@@ -14,35 +14,35 @@ static uint32_t lease_left_ms(const struct lease *lease, uint64_t now_ns)
     return lease->until_ns > now_ns ? (uint32_t)((lease->until_ns - now_ns + 999999) / 1000000) : 0;
 }
 
-enum serve_verdict serve_lease(struct conn *conn, const struct wire_head *head, const uint8_t *body,
-                               uint32_t len)
+enum frame_result handle_lease(struct conn *conn, const struct wire_header *header,
+                               const uint8_t *body, uint32_t len)
 {
-    struct serve *serve = serve_of(conn);
-    struct lease *lease = &serve->lease;
-    struct wire_lease_ask ask;
-    uint64_t now_ns = serve->host.now.mono_ns;
-    if (head->count != 1 || len != WIRE_LEASE_ASK || !wire_lease_ask_decode(body, &ask))
-        return SERVE_MALFORMED;
-    if (!serve_allowed(conn, KHO_ALL, SERVE_VERB_ADMIN)) {
-        serve_answer(conn, head->type, head->request, KHO_EDENIED);
-        return SERVE_DONE;
+    struct server *server = server_of(conn);
+    struct lease *lease = &server->lease;
+    struct wire_lease_request query;
+    uint64_t now_ns = server->host.now.mono_ns;
+    if (header->count != 1 || len != WIRE_LEASE_REQUEST || !wire_lease_request_decode(body, &query))
+        return FRAME_MALFORMED;
+    if (!access_allowed(conn, KHO_ALL, ACCESS_ADMIN)) {
+        request_send_status(conn, header->type, header->request, KHO_EDENIED);
+        return FRAME_DONE;
     }
-    if (ask.ttl_ms > WIRE_LEASE_MS_MAX && !KHO_PLANTED(lease_unbounded))
-        ask.ttl_ms = WIRE_LEASE_MS_MAX;
-    struct wire_lease_answer answer = {.held = now_ns >= lease->until_ns ||
-                                               kho_id_equal(&lease->holder, &ask.holder)};
-    if (answer.held) {
-        *lease = (struct lease){.holder = ask.holder,
-                                .until_ns = now_ns + (uint64_t)ask.ttl_ms * 1000000u};
-        memcpy(lease->name, ask.name, sizeof lease->name);
+    if (query.ttl_ms > WIRE_LEASE_MS_MAX && !KHO_MUTATION(lease_unbounded))
+        query.ttl_ms = WIRE_LEASE_MS_MAX;
+    struct wire_lease_response response = {.held = now_ns >= lease->until_ns ||
+                                                   kho_id_equal(&lease->holder, &query.holder)};
+    if (response.held) {
+        *lease = (struct lease){.holder = query.holder,
+                                .until_ns = now_ns + (uint64_t)query.ttl_ms * 1000000u};
+        memcpy(lease->name, query.name, sizeof lease->name);
     }
-    answer.left_ms = lease_left_ms(lease, now_ns);
-    memcpy(answer.name, lease->name, sizeof answer.name);
-    uint8_t *to = conn_frame(conn, NULL, head->type, head->request, 0, WIRE_LEASE_ANSWER);
+    response.left_ms = lease_left_ms(lease, now_ns);
+    memcpy(response.name, lease->name, sizeof response.name);
+    uint8_t *to = conn_frame(conn, NULL, header->type, header->request, 0, WIRE_LEASE_RESPONSE);
     if (to == NULL)
-        return SERVE_DONE;
-    wire_lease_answer_encode(&answer, to);
-    conn_frame_added(conn, WIRE_LEASE_ANSWER, 1);
+        return FRAME_DONE;
+    wire_lease_response_encode(&response, to);
+    conn_frame_added(conn, WIRE_LEASE_RESPONSE, 1);
     conn_frame_end(conn, 0, 0);
-    return SERVE_DONE;
+    return FRAME_DONE;
 }

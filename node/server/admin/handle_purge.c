@@ -1,67 +1,68 @@
-/* serve_drop.c: TOMBSTONES and DROP: what somebody asks who has all replicas drop their tombstones
- * (store_drop.c).
+/* handle_purge.c: the requests with which a repair finds and purges tombstones on all replicas
+ * (store_purge.c).
  *
- * Happy path: both are answered at once, from the index. A drop needs no durable manifest before
- * its answer: what a crash brings back is a tombstone, and harmless. */
+ * Both are served immediately from the index. The response to a purge does not wait for a durable
+ * manifest, because a crash can only bring back a tombstone, which is harmless. */
 #include "node/server/admin/handle_purge.h"
 
 #include "node/rpc/access.h"
 #include "node/rpc/request.h"
 
-enum serve_verdict serve_tombstones(struct conn *conn, const struct wire_head *head,
+enum frame_result handle_tombstones(struct conn *conn, const struct wire_header *header,
                                     const uint8_t *body, uint32_t len)
 {
-    struct serve *serve = serve_of(conn);
-    if (head->count > KHO_TOMBSTONES_ASKS || len != (uint32_t)head->count * WIRE_TOMBSTONES_ASK)
-        return SERVE_MALFORMED;
-    if (!serve_allowed(conn, KHO_ALL, SERVE_VERB_ADMIN)) {
-        serve_answer(conn, head->type, head->request, KHO_EDENIED);
-        return SERVE_DONE;
+    struct server *server = server_of(conn);
+    if (header->count > KHO_TOMBSTONES_ENTRIES_MAX ||
+        len != (uint32_t)header->count * WIRE_TOMBSTONES_REQUEST)
+        return FRAME_MALFORMED;
+    if (!access_allowed(conn, KHO_ALL, ACCESS_ADMIN)) {
+        request_send_status(conn, header->type, header->request, KHO_EDENIED);
+        return FRAME_DONE;
     }
-    uint32_t bytes = (uint32_t)head->count * WIRE_TOMBSTONES_ANSWER;
-    uint8_t *to = conn_frame(conn, NULL, head->type, head->request, 0, bytes);
+    uint32_t bytes = (uint32_t)header->count * WIRE_TOMBSTONES_RESPONSE;
+    uint8_t *to = conn_frame(conn, NULL, header->type, header->request, 0, bytes);
     if (to == NULL)
-        return SERVE_DONE;
-    for (uint32_t i = 0; i < head->count; i++) {
-        struct wire_tombstones_ask ask;
-        struct wire_tombstones_answer answer;
-        wire_tombstones_ask_decode(body + (size_t)i * WIRE_TOMBSTONES_ASK, &ask);
-        store_tombstones(serve->store, ask.collection, ask.partition, ask.counter, serve->host.now,
-                         &answer);
-        wire_tombstones_answer_encode(&answer, to + (size_t)i * WIRE_TOMBSTONES_ANSWER);
+        return FRAME_DONE;
+    for (uint32_t i = 0; i < header->count; i++) {
+        struct wire_tombstones_request query;
+        struct wire_tombstones_response response;
+        wire_tombstones_request_decode(body + (size_t)i * WIRE_TOMBSTONES_REQUEST, &query);
+        store_tombstones(server->store, query.collection, query.partition, query.counter,
+                         server->host.now, &response);
+        wire_tombstones_response_encode(&response, to + (size_t)i * WIRE_TOMBSTONES_RESPONSE);
     }
-    conn_frame_added(conn, bytes, head->count);
+    conn_frame_added(conn, bytes, header->count);
     conn_frame_end(conn, 0, 0);
-    return SERVE_DONE;
+    return FRAME_DONE;
 }
 
-static bool drop_check(const uint8_t *body, uint32_t len, uint32_t count)
+static bool purge_valid(const uint8_t *body, uint32_t len, uint32_t count)
 {
-    struct wire_drop_ask ask;
-    if (len != count * WIRE_DROP_ASK)
+    struct wire_purge_request query;
+    if (len != count * WIRE_PURGE_REQUEST)
         return false;
     for (uint32_t i = 0; i < count; i++)
-        if (!wire_drop_ask_decode(body + (size_t)i * WIRE_DROP_ASK, &ask))
+        if (!wire_purge_request_decode(body + (size_t)i * WIRE_PURGE_REQUEST, &query))
             return false;
     return true;
 }
 
-enum serve_verdict serve_drop(struct conn *conn, const struct wire_head *head, const uint8_t *body,
-                              uint32_t len)
+enum frame_result handle_purge(struct conn *conn, const struct wire_header *header,
+                               const uint8_t *body, uint32_t len)
 {
-    struct serve *serve = serve_of(conn);
-    if (head->count > KHO_TOMBSTONES_ASKS || !drop_check(body, len, head->count))
-        return SERVE_MALFORMED;
-    if (!serve_allowed(conn, KHO_ALL, SERVE_VERB_ADMIN)) {
-        serve_answer(conn, head->type, head->request, KHO_EDENIED);
-        return SERVE_DONE;
+    struct server *server = server_of(conn);
+    if (header->count > KHO_TOMBSTONES_ENTRIES_MAX || !purge_valid(body, len, header->count))
+        return FRAME_MALFORMED;
+    if (!access_allowed(conn, KHO_ALL, ACCESS_ADMIN)) {
+        request_send_status(conn, header->type, header->request, KHO_EDENIED);
+        return FRAME_DONE;
     }
-    int32_t statuses[KHO_TOMBSTONES_ASKS];
-    for (uint32_t i = 0; i < head->count; i++) {
-        struct wire_drop_ask ask;
-        wire_drop_ask_decode(body + (size_t)i * WIRE_DROP_ASK, &ask);
-        statuses[i] = store_drop(serve->store, ask.partition, ask.counter, serve->host.now);
+    int32_t statuses[KHO_TOMBSTONES_ENTRIES_MAX];
+    for (uint32_t i = 0; i < header->count; i++) {
+        struct wire_purge_request query;
+        wire_purge_request_decode(body + (size_t)i * WIRE_PURGE_REQUEST, &query);
+        statuses[i] = store_purge(server->store, query.partition, query.counter, server->host.now);
     }
-    serve_answer_statuses(conn, head->type, head->request, head->count, statuses);
-    return SERVE_DONE;
+    request_send_statuses(conn, header->type, header->request, header->count, statuses);
+    return FRAME_DONE;
 }

@@ -11,7 +11,8 @@ static const uint64_t REFUSAL_GAP_NS = 5000000000;
 
 enum unit { UNIT_NONE, UNIT_COUNT, UNIT_MS };
 
-/* The start line is `start`, the statistic's value unless the unit is UNIT_NONE, and `remedy`. */
+/* When a condition starts, the log line is `start`, the statistic's value (unless the unit is
+ * UNIT_NONE) and `remedy`. When it ends, the line is `end`. */
 static const struct condition {
     enum wire_stat stat;
     enum unit unit;
@@ -38,11 +39,11 @@ static const struct condition {
      "; check the disk, then restart or replace the node", "the shard is no longer read-only"},
     {STAT_suspect, UNIT_NONE, "recovery found damage, so this replica is suspect and does not vote",
      "; run 'kho repair'", "this replica is no longer suspect"},
-    {STAT_episodes, UNIT_COUNT, "this replica has unrepaired damage (damage markers: ",
+    {STAT_damage_markers, UNIT_COUNT, "this replica has unrepaired damage (damage markers: ",
      "); run 'kho repair'", "this replica no longer has unrepaired damage"},
     {STAT_disk_low, UNIT_NONE, "the disk is full to its reserve (--reserve)",
      ": user writes are refused; free some space or add a node",
-     "the disk has room again: user writes are accepted"},
+     "the disk has free space again: user writes are accepted"},
     {STAT_disk_full, UNIT_NONE, "the disk is full",
      ": deletes and repairs are refused too; free some space or add a node",
      "the disk is no longer full: deletes and repairs are accepted"},
@@ -77,35 +78,35 @@ void health_client_refused(struct health *health, struct kho_now now)
 }
 
 /* A shard that has stored a new map is making progress, so its grace period starts again. */
-static bool map_lagging(const struct serve *serve)
+static bool map_lagging(const struct server *server)
 {
-    const struct health *health = &serve->health;
-    return health->cluster_epoch != 0 && health->behind_epoch == serve_epoch(serve);
+    const struct health *health = &server->health;
+    return health->cluster_epoch != 0 && health->behind_epoch == server_epoch(server);
 }
 
-void health_epoch_seen(struct serve *serve, uint64_t epoch)
+void health_epoch_seen(struct server *server, uint64_t epoch)
 {
-    struct health *health = &serve->health;
-    uint64_t own = serve_epoch(serve);
+    struct health *health = &server->health;
+    uint64_t own = server_epoch(server);
     if (own == 0 || epoch <= own)
         return;
-    if (!map_lagging(serve)) {
+    if (!map_lagging(server)) {
         health->cluster_epoch = 0;
         health->behind_epoch = own;
-        health->behind_since_ns = serve->host.now.mono_ns;
+        health->behind_since_ns = server->host.now.mono_ns;
     }
     health->cluster_epoch = kho_max(health->cluster_epoch, epoch);
 }
 
-void health_reported(struct serve *serve, const struct wire_health_report *report)
+void health_reported(struct server *server, const struct wire_health_report *report)
 {
-    struct health *health = &serve->health;
+    struct health *health = &server->health;
     if (report->clock_skew_ms != KHO_CLOCK_SKEW_UNKNOWN)
-        health->cluster_boot_ms = boot_ms(serve->host.now) - (uint64_t)report->clock_skew_ms;
+        health->cluster_boot_ms = boot_ms(server->host.now) - (uint64_t)report->clock_skew_ms;
     if (report->epoch == 0)
         return;
-    health_epoch_seen(serve, report->epoch);
-    health->cluster_epoch = report->epoch > serve_epoch(serve) ? report->epoch : 0;
+    health_epoch_seen(server, report->epoch);
+    health->cluster_epoch = report->epoch > server_epoch(server) ? report->epoch : 0;
 }
 
 /* --- Statistics ------------------------------------------------------------------------------- */
@@ -118,9 +119,9 @@ static uint64_t oldest_op_ns(const struct health *health)
     return KHO_CONTAINER_OF(health->disk_ops.next, struct op, in_flight)->started_ns;
 }
 
-static bool writes_waiting(const struct serve *serve)
+static bool writes_waiting(const struct server *server)
 {
-    return !queue_empty(&serve->waiting) || serve->room_waiters > 0;
+    return !queue_empty(&server->waiting) || server->store_waiters > 0;
 }
 
 /* Returns the time since `since_ns` if that is long enough to be a stall, else 0. */
@@ -130,24 +131,24 @@ static uint64_t stalled_ms(uint64_t since_ns, struct kho_now now)
     return waited_ms >= KHO_STALL_MS ? waited_ms : 0;
 }
 
-void health_stats(const struct serve *serve, uint64_t *stats)
+void health_stats(const struct server *server, uint64_t *stats)
 {
-    const struct health *health = &serve->health;
-    struct kho_now now = serve->host.now;
+    const struct health *health = &server->health;
+    struct kho_now now = server->host.now;
     /* An operation counts only if the previous check saw it too. If the process was paused just
      * before it submitted the operation, the disk is not to blame for the delay. */
     if (oldest_op_ns(health) == health->disk_checked_op_ns)
         stats[STAT_disk_stalled_ms] = stalled_ms(health->disk_checked_op_ns, now);
     /* A write that waits for the disk is reported as a stalled disk, or is about to be. */
     bool disk_slow = oldest_op_ns(health) < now.mono_ns - kho_min(CHECK_INTERVAL_NS, now.mono_ns);
-    if (!disk_slow && health->writes_since_ns != 0 && writes_waiting(serve) &&
-        health->writes_durable == store_durable(serve->store))
+    if (!disk_slow && health->writes_since_ns != 0 && writes_waiting(server) &&
+        health->writes_durable == store_durable(server->store))
         stats[STAT_writes_stalled_ms] = stalled_ms(health->writes_since_ns, now);
     if (refusing_clients(health, now))
         stats[STAT_clients_refused_ms] =
             stalled_ms(health->refusing_since_ns, (struct kho_now){.mono_ns = health->refused_ns});
     wire_clock_stats((int64_t)(boot_ms(now) - health->cluster_boot_ms), stats);
-    if (map_lagging(serve) && now.mono_ns - health->behind_since_ns >= KHO_MAP_LAG_MS * NS_PER_MS)
+    if (map_lagging(server) && now.mono_ns - health->behind_since_ns >= KHO_MAP_LAG_MS * NS_PER_MS)
         stats[STAT_epochs_behind] = health->cluster_epoch - health->behind_epoch;
 }
 
@@ -166,15 +167,15 @@ static void value_format(enum unit unit, unsigned long long value, char *ret_tex
         snprintf(ret_text, size, "%llu h %02llu min", minutes / 60, minutes % 60);
 }
 
-void health_check(struct serve *serve)
+void health_check(struct server *server)
 {
-    struct health *health = &serve->health;
-    struct kho_now now = serve->host.now;
+    struct health *health = &server->health;
+    struct kho_now now = server->host.now;
     uint64_t stats[STAT_COUNT] = {0};
-    bool ready = store_phase(serve->store) == STORE_READY;
+    bool ready = store_phase(server->store) == STORE_READY;
     if (ready)
-        store_health_stats(serve->store, stats);
-    health_stats(serve, stats);
+        store_health_stats(server->store, stats);
+    health_stats(server, stats);
     for (uint32_t i = 0; i < KHO_COUNT_OF(conditions); i++) {
         const struct condition *condition = &conditions[i];
         bool active = stats[condition->stat] != 0;
@@ -186,27 +187,27 @@ void health_check(struct serve *serve)
         char value[48];
         value_format(condition->unit, stats[condition->stat], value, sizeof value);
         if (active)
-            world_event(serve->world, EVENT_WARNING, "%s%s%s", condition->start, value,
-                        condition->remedy);
+            env_log(server->env, EVENT_WARNING, "%s%s%s", condition->start, value,
+                    condition->remedy);
         else
-            world_event(serve->world, EVENT_INFO, "%s", condition->end);
+            env_log(server->env, EVENT_INFO, "%s", condition->end);
     }
     /* The wait starts again with each commit, and when the disk recovers from a stall. */
-    if (!writes_waiting(serve) || stats[STAT_disk_stalled_ms] != 0) {
+    if (!writes_waiting(server) || stats[STAT_disk_stalled_ms] != 0) {
         health->writes_since_ns = 0;
     } else if (health->writes_since_ns == 0 ||
-               health->writes_durable != store_durable(serve->store)) {
+               health->writes_durable != store_durable(server->store)) {
         health->writes_since_ns = now.mono_ns;
-        health->writes_durable = store_durable(serve->store);
+        health->writes_durable = store_durable(server->store);
     }
     health->disk_checked_op_ns = oldest_op_ns(health);
     health->check_ns = now.mono_ns + CHECK_INTERVAL_NS;
 }
 
-uint64_t health_deadline(const struct serve *serve)
+uint64_t health_deadline(const struct server *server)
 {
-    const struct health *health = &serve->health;
+    const struct health *health = &server->health;
     bool watching = health->active != 0 || !queue_empty(&health->disk_ops) ||
-                    writes_waiting(serve) || map_lagging(serve);
+                    writes_waiting(server) || map_lagging(server);
     return watching ? health->check_ns : UINT64_MAX;
 }

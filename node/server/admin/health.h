@@ -4,12 +4,12 @@
  * statistics once per second and whenever a client requests them. It writes one log line when a
  * condition starts and one when it ends. `kho status` derives a node's state from the same
  * statistics. To add a condition, add its statistic to KHO_STATS, and a row to the tables in
- * health.c and client/cli/nodes.c.
+ * health.c and client/cli/cluster/node_table.c.
  *
  * Nodes do not talk to each other, so a shard learns the cluster's time and epoch from its clients.
  * That information affects only statistics and log lines, never the response to a request. */
-#ifndef KHO_NODE_HEALTH_H
-#define KHO_NODE_HEALTH_H
+#ifndef KHO_NODE_SERVER_ADMIN_HEALTH_H
+#define KHO_NODE_SERVER_ADMIN_HEALTH_H
 
 #include <proto/wire.h>
 
@@ -32,15 +32,15 @@ static inline void health_op_completed(struct op *op)
 /* Records that a client was refused because all connections are in use. */
 void health_client_refused(struct health *health, struct kho_now now);
 /* Records that a client of this cluster uses the map of `epoch`. */
-void health_epoch_seen(struct serve *serve, uint64_t epoch);
+void health_epoch_seen(struct server *server, uint64_t epoch);
 /* Records what a client found when it compared the nodes. It replaces what the shard believed. */
-void health_reported(struct serve *serve, const struct wire_health_report *report);
+void health_reported(struct server *server, const struct wire_health_report *report);
 
 /* Sets the statistics that this module measures; `stats` has STAT_COUNT entries. */
-void health_stats(const struct serve *serve, uint64_t *stats);
+void health_stats(const struct server *server, uint64_t *stats);
 /* Logs the conditions that started or ended since the previous check. */
-void health_check(struct serve *serve);
+void health_check(struct server *server);
 /* Returns when health_check() must run even if nothing else wakes the shard, or UINT64_MAX. */
-uint64_t health_deadline(const struct serve *serve);
+uint64_t health_deadline(const struct server *server);
 
 #endif

@@ -5,36 +5,38 @@
 #include "node/server/admin/map_limits.h"
 
 enum {
-    EPOCH_WAIT_S = 10,     /* a sender is told to retry if the limit will rise far enough by then */
-    EPOCH_SKIP_BEYOND = 16 /* of a node whose own epoch is far above the limit */
+    /* The sender may retry if the limit will be high enough within this time. */
+    EPOCH_WAIT_S = 10,
+    /* The skip allowed on a node whose epoch is already far above the limit. */
+    EPOCH_SKIP_BEYOND = 16
 };
 
-static const char *epoch_refusal(uint64_t current, uint64_t next, enum map_standing standing,
+static const char *epoch_refusal(uint64_t current, uint64_t next, enum map_trust trust,
                                  uint64_t wall_ms)
 {
     uint64_t limit = map_epoch_limit(wall_ms), skip = next - current;
-    if (KHO_PLANTED(epoch_unbounded))
+    if (KHO_MUTATION(epoch_unbounded))
         return NULL;
     if (current > limit + KHO_MAP_EPOCH_SKIP_MAX && skip <= EPOCH_SKIP_BEYOND)
         return NULL;
     if (next > limit)
         return "its epoch is above the limit for this node's clock";
-    if (standing == MAP_COMMITTED || current == 0 || skip == 1)
+    if (trust == MAP_COMMITTED || current == 0 || skip == 1)
         return NULL;
     if (skip > KHO_MAP_EPOCH_SKIP_MAX)
         return "it skips more than 1,048,576 epochs";
     return next > limit / 2 ? "it skips to an epoch above half of the limit" : NULL;
 }
 
-static const char *floor_refusal(uint64_t current, uint64_t next, enum map_standing standing,
-                                 uint64_t wall_ms)
+static const char *watermark_refusal(uint64_t current, uint64_t next, enum map_trust trust,
+                                     uint64_t wall_ms)
 {
-    uint64_t ahead_ms = standing == MAP_PROPOSED ? KHO_COUNTER_AHEAD_MS : KHO_MAP_FLOOR_AHEAD_MS;
+    uint64_t ahead_ms = trust == MAP_PROPOSED ? KHO_COUNTER_AHEAD_MS : KHO_MAP_WATERMARK_AHEAD_MS;
     uint64_t limit = version_counter_at(wall_ms) + version_counter_at(ahead_ms);
-    if (next > current && next > limit && !KHO_PLANTED(floor_unbounded))
+    if (next > current && next > limit && !KHO_MUTATION(watermark_unbounded))
         return "its purge watermark is too far ahead of this node's clock";
     /* A map that a majority committed may replace one with a higher watermark that it never saw. */
-    return next < current && standing == MAP_PROPOSED ? "it lowers the purge watermark" : NULL;
+    return next < current && trust == MAP_PROPOSED ? "it lowers the purge watermark" : NULL;
 }
 
 /* The id of a new collection is the epoch of its map, or one more than the highest id. */
@@ -77,19 +79,20 @@ static const char *since_refusal(const struct map *current, const struct map *ne
                 struct map_node before;
                 map_node(current, map_replica(current, p, j), &before);
                 if (kho_id_equal(&before.incarnation, &node.incarnation))
-                    return "it would make a replica discard a partition that it keeps";
+                    return "it marks an existing replica as new, which would erase that replica's "
+                           "records";
             }
         }
     return NULL;
 }
 
 static const char *fields_refusal(const struct map *current, const struct map *next,
-                                  enum map_standing standing, uint64_t wall_ms)
+                                  enum map_trust trust, uint64_t wall_ms)
 {
     if (kho_load32(next->bytes + 72) != 1)
         return "its feature level is not 1";
-    const char *reason =
-        floor_refusal(current != NULL ? current->floor : 0, next->floor, standing, wall_ms);
+    const char *reason = watermark_refusal(current != NULL ? current->watermark : 0,
+                                           next->watermark, trust, wall_ms);
     if (reason == NULL)
         reason = collections_refusal(current, next);
     if (reason != NULL || current == NULL)
@@ -97,21 +100,21 @@ static const char *fields_refusal(const struct map *current, const struct map *n
     if (next->replicas != current->replicas || next->width != current->width ||
         next->write_quorum != current->write_quorum || next->read_quorum != current->read_quorum)
         return "it changes the number of replicas or a quorum";
-    return standing != MAP_COMMITTED ? since_refusal(current, next) : NULL;
+    return trust != MAP_COMMITTED ? since_refusal(current, next) : NULL;
 }
 
-int map_limits_check(const struct map *current, const struct map *next, enum map_standing standing,
+int map_limits_check(const struct map *current, const struct map *next, enum map_trust trust,
                      uint64_t wall_ms, const char **ret_reason)
 {
     uint64_t epoch = current != NULL ? current->epoch : 0;
     if (current != NULL &&
         (next->epoch <= epoch || !kho_id_equal(&current->cluster, &next->cluster)))
         return 0;
-    const char *reason = fields_refusal(current, next, standing, wall_ms);
+    const char *reason = fields_refusal(current, next, trust, wall_ms);
     if (reason == NULL) {
-        reason = epoch_refusal(epoch, next->epoch, standing, wall_ms);
+        reason = epoch_refusal(epoch, next->epoch, trust, wall_ms);
         uint64_t soon_ms = wall_ms + EPOCH_WAIT_S * UINT64_C(1000);
-        if (reason != NULL && epoch_refusal(epoch, next->epoch, standing, soon_ms) == NULL)
+        if (reason != NULL && epoch_refusal(epoch, next->epoch, trust, soon_ms) == NULL)
             return KHO_EBUSY;
     }
     if (reason == NULL)

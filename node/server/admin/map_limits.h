@@ -1,18 +1,18 @@
-/* map_limits.h: the limits on a map that a peer pushes, beyond those of its format (map.h).
+/* map_limits.h: the limits on a map that a client pushes, beyond those of its format (map.h).
  *
- * A node keeps a map for good, and every later map builds on it. A number that leaves no room for a
- * successor would therefore end all changes of the cluster. The limits depend on how much the
- * sender claims: a node that lags must be able to accept what the others have accepted.
- * client/doc/protocol-limits.md lists the limits with their reasons. */
-#ifndef KHO_NODE_MAP_LIMITS_H
-#define KHO_NODE_MAP_LIMITS_H
+ * A node keeps a map permanently, and every later map builds on it. A number at the end of its
+ * range would therefore prevent all further changes to the cluster. The limits depend on what the
+ * sender claims about the map, because a lagging node must be able to accept what the others have
+ * accepted. client/doc/protocol-limits.md lists the limits with their reasons. */
+#ifndef KHO_NODE_SERVER_ADMIN_MAP_LIMITS_H
+#define KHO_NODE_SERVER_ADMIN_MAP_LIMITS_H
 
 #include <proto/map.h>
 
-/* The values of `decide` in MAP_PUSH (wire.h). */
-enum map_standing {
+/* What the sender claims about a map: the byte at offset 16 of MAP_PUSH (wire.h). */
+enum map_trust {
     MAP_UNCONFIRMED = 0, /* an admin distributes the map, which may not be committed yet */
-    MAP_PROPOSED = 1,    /* an admin asks this node to commit it */
+    MAP_PROPOSED = 1,    /* an admin requests that this node commit it */
     MAP_COMMITTED = 2    /* a client relays it, and has evidence that it is committed */
 };
 
@@ -27,7 +27,7 @@ static inline uint64_t map_epoch_limit(uint64_t wall_ms)
  * Returns 0; KHO_EBUSY if the epoch will be within its limit in a few seconds; or KHO_EMAPLIMIT,
  * and then *ret_reason is a static text that names the field. A map of another cluster, or one that
  * is not newer, passes: store_map_set() refuses it with its own error. */
-int map_limits_check(const struct map *current, const struct map *next, enum map_standing standing,
+int map_limits_check(const struct map *current, const struct map *next, enum map_trust trust,
                      uint64_t wall_ms, const char **ret_reason);
 
 #endif

@@ -1,12 +1,14 @@
-/* serve_large.c: WRITE_LARGE: one record whose value comes in DATA frames.
+/* handle_large.c: WRITE_LARGE, which writes one record whose value follows in DATA frames.
  *
- * Happy path: the begin names head and key; a buffer for the whole record is taken from the share;
- * DATA fills it in order, and what has come is hashed (or unpacked for that), so that hardly a turn
- * is about a whole value; the frame that completes it is consumed once the store has room; then the
- * record goes the way of a WRITE of one. What may fail: the record is refused at the begin (its
- * DATA is then dropped as it comes); no buffer is free: a connection without a value under way
- * waits for one, another is told KHO_EBUSY, since holding one and waiting for a second could block
- * everybody; the value is longer or shorter than it said (malformed). */
+ * The first frame has the record's header and key. A buffer for the whole record is taken from the
+ * buffer budget, and DATA frames fill it in order. The value is decompressed and hashed as it
+ * arrives, so that one step rarely processes all of it. The last frame waits until the store has
+ * capacity. The record is then stored as in WRITE.
+ *
+ * If the record is refused at the start, its DATA frames are discarded. If no buffer is available,
+ * the connection waits. A connection that already has an incomplete value gets KHO_EBUSY instead,
+ * because holding one buffer while waiting for another could deadlock. A value whose length differs
+ * from its header is malformed. */
 #include "node/server/data/handle_large.h"
 
 #include "node/rpc/access.h"
@@ -17,7 +19,7 @@
 
 #include <stdalign.h>
 
-/* Values that one connection may have under way. */
+/* The limit on incomplete values per connection. */
 enum { LARGE_PER_CONN_MAX = 16 };
 
 static struct request *large_find(const struct conn *conn, uint64_t id)
@@ -30,7 +32,7 @@ static struct request *large_find(const struct conn *conn, uint64_t id)
     return NULL;
 }
 
-static uint32_t large_under_way(const struct conn *conn)
+static uint32_t large_in_flight(const struct conn *conn)
 {
     uint32_t count = 0;
     QUEUE_FOREACH (link, &conn->assemblies)
@@ -38,7 +40,8 @@ static uint32_t large_under_way(const struct conn *conn)
     return count;
 }
 
-/* Head, key and value, and behind them what is known of the value so far. */
+/* Returns the buffer size: the record's header, key and value, followed by an aligned struct
+ * value_check. */
 static uint32_t large_bytes(const struct record *record)
 {
     return (uint32_t)(record_size(record) + alignof(struct value_check) - 1 +
@@ -52,144 +55,145 @@ static struct value_check *large_check_of(const struct request *request)
     return (struct value_check *)(void *)(end + pad);
 }
 
-/* What can be said before the value is there. */
+/* Makes the checks that do not need the value. Returns 0 or the record's error. */
 static int large_check(struct conn *conn, const struct record *record)
 {
-    struct serve *serve = serve_of(conn);
-    struct serve_policy policy = {0};
+    struct server *server = server_of(conn);
+    struct access_policy policy = {0};
     struct key_hash hash;
-    int status = serve_policy(conn, &policy, record->collection, SERVE_VERB_WRITE);
+    int status = access_policy(conn, &policy, record->collection, ACCESS_WRITE);
     if (status != 0)
         return status;
-    uint32_t partition = serve_locate(serve, &policy, record->key, record->key_len, &hash);
-    if (!serve_is_replica(serve, partition, policy.replicas))
+    uint32_t partition = access_locate(server, &policy, record->key, record->key_len, &hash);
+    if (!access_is_replica(server, partition, policy.replicas))
         return KHO_ENOTREPLICA;
-    status = store_failed(serve->store);
-    if (status == 0 && large_bytes(record) > serve->host.share.large_max)
+    status = store_failed(server->store);
+    if (status == 0 && large_bytes(record) > server->host.budget.large_max)
         status = KHO_EFULL;
     return status;
 }
 
-/* Takes the buffer and keeps head and key in it. */
-static enum serve_verdict large_begin(struct conn *conn, const struct wire_head *head,
-                                      const uint8_t *body, uint32_t len,
-                                      const struct record *record)
+/* Allocates the buffer and copies the record's header and key into it. */
+static enum frame_result large_begin(struct conn *conn, const struct wire_header *header,
+                                     const uint8_t *body, uint32_t len, const struct record *record)
 {
-    struct share *share = &conn->host->share;
-    uint32_t drops_len = (head->flags & KHO_FRAME_COPY) != 0 ? WIRE_DROPS : 0;
+    struct buffer_budget *budget = &conn->host->budget;
+    uint32_t generation_len = (header->flags & KHO_FRAME_COPY) != 0 ? WIRE_PURGE_GENERATION : 0;
     uint32_t size = large_bytes(record);
-    bool free_now = share->large_used + size <= share->large_max && share_has(share, size, true);
+    bool free_now =
+        budget->large_used + size <= budget->large_max && buffers_available(budget, size, true);
     if (!free_now && !queue_empty(&conn->assemblies)) {
         int32_t busy = KHO_EBUSY;
-        serve_answer_statuses(conn, head->type, head->request, 1, &busy);
-        return SERVE_DONE;
+        request_send_statuses(conn, header->type, header->request, 1, &busy);
+        return FRAME_DONE;
     }
     if (!free_now) {
         conn->wait_bytes = size;
-        return serve_wait(conn, CONN_WAIT_LARGE);
+        return backpressure_wait(conn, CONN_WAIT_LARGE);
     }
-    struct request *request = request_begin(conn, head);
+    struct request *request = request_begin(conn, header);
     if (request == NULL)
-        return serve_wait(conn, CONN_WAIT_POOL);
+        return backpressure_wait(conn, CONN_WAIT_POOL);
     if (!request_body(request, size, true)) {
         request_end(request);
         conn->wait_bytes = size;
-        return serve_wait(conn, CONN_WAIT_LARGE);
+        return backpressure_wait(conn, CONN_WAIT_LARGE);
     }
-    memcpy(request->body, body + drops_len, len - drops_len);
-    request->offset = len - drops_len;
+    memcpy(request->body, body + generation_len, len - generation_len);
+    request->offset = len - generation_len;
     request->body_len = (uint32_t)record_size(record);
     value_check_begin(large_check_of(request));
-    request->drops = drops_len > 0 ? kho_load64(body) : 0;
+    request->purge_generation = generation_len > 0 ? kho_load64(body) : 0;
     queue_push(&conn->assemblies, &request->link);
     conn->value_bytes += request->body_len;
-    conn_owes(conn);
-    return SERVE_DONE;
+    conn_arm_sweep(conn);
+    return FRAME_DONE;
 }
 
-enum serve_verdict serve_large(struct conn *conn, const struct wire_head *head, const uint8_t *body,
-                               uint32_t len)
+enum frame_result handle_large(struct conn *conn, const struct wire_header *header,
+                               const uint8_t *body, uint32_t len)
 {
-    uint32_t drops_len = (head->flags & KHO_FRAME_COPY) != 0 ? WIRE_DROPS : 0;
+    uint32_t generation_len = (header->flags & KHO_FRAME_COPY) != 0 ? WIRE_PURGE_GENERATION : 0;
     struct record record;
-    if (head->count != 1 || len < drops_len)
-        return SERVE_MALFORMED;
-    int used = record_decode_head(body + drops_len, len - drops_len, &record);
-    if (used < 0 || (uint32_t)used != len - drops_len || record.stored_len == 0 ||
-        large_find(conn, head->request) != NULL)
-        return SERVE_MALFORMED;
+    if (header->count != 1 || len < generation_len)
+        return FRAME_MALFORMED;
+    int used = record_decode_header(body + generation_len, len - generation_len, &record);
+    if (used < 0 || (uint32_t)used != len - generation_len || record.stored_len == 0 ||
+        large_find(conn, header->request) != NULL)
+        return FRAME_MALFORMED;
     int32_t status = large_check(conn, &record);
-    if (status == 0 && large_under_way(conn) >= LARGE_PER_CONN_MAX)
+    if (status == 0 && large_in_flight(conn) >= LARGE_PER_CONN_MAX)
         status = KHO_EBUSY;
     if (status != 0) {
-        serve_answer_statuses(conn, head->type, head->request, 1, &status);
-        return SERVE_DONE;
+        request_send_statuses(conn, header->type, header->request, 1, &status);
+        return FRAME_DONE;
     }
-    return large_begin(conn, head, body, len, &record);
+    return large_begin(conn, header, body, len, &record);
 }
 
-/* The value is whole: from here on it is a WRITE of one. */
+/* Stores the complete record, like a WRITE with one entry. */
 static void large_write(struct conn *conn, struct request *request)
 {
-    struct serve *serve = serve_of(conn);
-    struct serve_policy policy = {0};
+    struct server *server = server_of(conn);
+    struct access_policy policy = {0};
     struct record record;
     uint64_t sequence = 0;
     int used = record_decode(request->body, request->body_len, &record);
     KHO_ASSERT(used > 0 && (uint32_t)used == request->body_len);
     bool copy = (request->flags & KHO_FRAME_COPY) != 0;
     queue_remove(&request->link);
+    KHO_ASSERT(request->offset == request->body_len && conn->value_bytes >= request->body_len);
     conn->value_bytes -= request->body_len;
     conn->slow_ns = 0;
     int32_t status = KHO_EEPOCHOLD;
-    if (serve_epoch(serve) == request->epoch) {
+    if (server_epoch(server) == request->epoch) {
         bool matches = value_check_end(large_check_of(request), &record);
-        status = matches
-                     ? serve_write_record(conn, &policy, &record, copy, request->drops, &sequence)
-                     : KHO_ECHECKSUM;
+        status = matches ? handle_write_record(conn, &policy, &record, copy,
+                                               request->purge_generation, &sequence)
+                         : KHO_ECHECKSUM;
         request_body_release(request);
         if (status != 0)
-            serve_answer_statuses(conn, request->type, request->id, 1, &status);
+            request_send_statuses(conn, request->type, request->id, 1, &status);
     } else {
-        request_answer(request, status);
+        request_respond(request, status);
     }
     if (status != 0) {
         request_end(request);
         return;
     }
     request->sequence = sequence;
-    serve_await(serve, request);
+    request_await_commit(server, request);
 }
 
-/* Goes on with the check of the value. */
-static void large_look(struct conn *conn, const struct request *request)
+/* Passes the newly received bytes to the value's hash check. */
+static void large_verify_received(struct conn *conn, const struct request *request)
 {
     struct record record;
-    int head = record_decode_head(request->body, request->body_len, &record);
-    KHO_ASSERT(head > 0 && (uint32_t)head <= request->offset);
-    record.value = request->body + head;
-    value_check_go(large_check_of(request), &record, request->offset - (uint32_t)head,
-                   serve_of(conn)->piece);
+    int header = record_decode_header(request->body, request->body_len, &record);
+    KHO_ASSERT(header > 0 && (uint32_t)header <= request->offset);
+    record.value = request->body + header;
+    value_check_update(large_check_of(request), &record, request->offset - (uint32_t)header,
+                       server_of(conn)->chunk_buffer);
 }
 
-enum serve_verdict serve_data(struct conn *conn, const struct wire_head *head, const uint8_t *body,
-                              uint32_t len)
+enum frame_result handle_data(struct conn *conn, const struct wire_header *header,
+                              const uint8_t *body, uint32_t len)
 {
-    struct request *request = large_find(conn, head->request);
-    /* Of a value that was refused at its begin. */
+    struct request *request = large_find(conn, header->request);
+    /* The frame belongs to a value that was refused at its start. */
     if (request == NULL)
-        return SERVE_DONE;
+        return FRAME_DONE;
     uint32_t rest = request->body_len - request->offset;
-    bool last = (head->flags & KHO_FRAME_MORE) == 0;
+    bool last = (header->flags & KHO_FRAME_MORE) == 0;
     if (len == 0 || len > rest || last != (len == rest))
-        return SERVE_MALFORMED;
+        return FRAME_MALFORMED;
     bool copy = (request->flags & KHO_FRAME_COPY) != 0;
-    if (last && !serve_room(conn, request->body_len, 1, copy))
-        return SERVE_WAIT;
+    if (last && !backpressure_check_store(conn, request->body_len, 1, copy))
+        return FRAME_WAIT;
     memcpy(request->body + request->offset, body, len);
     request->offset += len;
-    large_look(conn, request);
+    large_verify_received(conn, request);
     if (last)
         large_write(conn, request);
-    return SERVE_DONE;
+    return FRAME_DONE;
 }

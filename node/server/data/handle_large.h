@@ -1,12 +1,12 @@
 /* handle_large.h: handles WRITE_LARGE and DATA, which carry one value in several frames. */
-#ifndef KHO_NODE_HANDLE_LARGE_H
-#define KHO_NODE_HANDLE_LARGE_H
+#ifndef KHO_NODE_SERVER_DATA_HANDLE_LARGE_H
+#define KHO_NODE_SERVER_DATA_HANDLE_LARGE_H
 
 #include "node/rpc/backpressure.h"
 
-enum serve_verdict serve_large(struct conn *conn, const struct wire_head *head, const uint8_t *body,
-                               uint32_t len);
-enum serve_verdict serve_data(struct conn *conn, const struct wire_head *head, const uint8_t *body,
-                              uint32_t len);
+enum frame_result handle_large(struct conn *conn, const struct wire_header *header,
+                               const uint8_t *body, uint32_t len);
+enum frame_result handle_data(struct conn *conn, const struct wire_header *header,
+                              const uint8_t *body, uint32_t len);
 
 #endif

@@ -1,57 +1,59 @@
-/* serve_probe.c: PROBE: state, version and floor of keys, from the index alone.
+/* handle_probe.c: PROBE, which returns the state, version and purge watermark of keys from the
+ * index alone.
  *
- * Happy path: the entries are looked up and answered group by group. A key of an unknown
- * collection is absent. A partition of which this node is no replica, or which the map doesn't
- * have, is answered as unknown: "absent" would be a vote (R2). */
+ * The entries are looked up in groups. A key of an unknown collection is absent. If the partition
+ * does not exist or this node is not its replica, the state is unknown, because "absent" would
+ * count as a vote (R2). */
 #include "node/server/data/handle_probe.h"
 
 #include "node/rpc/access.h"
 
-/* Takes back the store's answer where it isn't this node's to give. */
-static void probe_check(struct conn *conn, struct serve_policy *policy,
-                        const struct wire_probe_ask *ask, struct wire_probe_answer *answer)
+/* Overrides the store's result if this node may not respond for the key. */
+static void probe_check(struct conn *conn, struct access_policy *policy,
+                        const struct wire_probe_request *query,
+                        struct wire_probe_response *response)
 {
-    int status = serve_policy(conn, policy, ask->collection, SERVE_VERB_READ);
+    int status = access_policy(conn, policy, query->collection, ACCESS_READ);
     if (status == KHO_ENOCOLLECTION)
-        *answer = (struct wire_probe_answer){.state = WIRE_ABSENT};
-    else if (status < 0 || !serve_is_replica(serve_of(conn), ask->partition, policy->replicas))
-        *answer = (struct wire_probe_answer){.state = WIRE_UNKNOWN};
+        *response = (struct wire_probe_response){.state = WIRE_ABSENT};
+    else if (status < 0 || !access_is_replica(server_of(conn), query->partition, policy->replicas))
+        *response = (struct wire_probe_response){.state = WIRE_UNKNOWN};
 }
 
-static void probe_group(struct conn *conn, struct serve_policy *policy, const uint8_t *body,
+static void probe_group(struct conn *conn, struct access_policy *policy, const uint8_t *body,
                         uint32_t count, uint8_t *to)
 {
-    struct wire_probe_ask asks[STORE_GROUP];
-    struct wire_probe_answer answers[STORE_GROUP];
-    const struct store *store = serve_of(conn)->store;
+    struct wire_probe_request queries[STORE_GROUP];
+    struct wire_probe_response responses[STORE_GROUP];
+    const struct store *store = server_of(conn)->store;
     KHO_ASSERT(count > 0);
     for (uint32_t i = 0; i < count; i++) {
-        wire_probe_ask_decode(body + (size_t)i * WIRE_PROBE_ASK, &asks[i]);
-        map_prefetch(store_map(store), asks[i].partition);
+        wire_probe_request_decode(body + (size_t)i * WIRE_PROBE_REQUEST, &queries[i]);
+        map_prefetch(store_map(store), queries[i].partition);
     }
-    store_probe(store, asks, count, answers);
+    store_probe(store, queries, count, responses);
     for (uint32_t i = 0; i < count; i++) {
-        probe_check(conn, policy, &asks[i], &answers[i]);
-        wire_probe_answer_encode(&answers[i], to + (size_t)i * WIRE_PROBE_ANSWER);
+        probe_check(conn, policy, &queries[i], &responses[i]);
+        wire_probe_response_encode(&responses[i], to + (size_t)i * WIRE_PROBE_RESPONSE);
     }
 }
 
-enum serve_verdict serve_probe(struct conn *conn, const struct wire_head *head, const uint8_t *body,
-                               uint32_t len)
+enum frame_result handle_probe(struct conn *conn, const struct wire_header *header,
+                               const uint8_t *body, uint32_t len)
 {
-    struct serve_policy policy = {0};
-    if (len != (uint32_t)head->count * WIRE_PROBE_ASK)
-        return SERVE_MALFORMED;
-    uint32_t bytes = (uint32_t)head->count * WIRE_PROBE_ANSWER;
-    uint8_t *to = conn_frame(conn, NULL, WIRE_PROBE, head->request, 0, bytes);
+    struct access_policy policy = {0};
+    if (len != (uint32_t)header->count * WIRE_PROBE_REQUEST)
+        return FRAME_MALFORMED;
+    uint32_t bytes = (uint32_t)header->count * WIRE_PROBE_RESPONSE;
+    uint8_t *to = conn_frame(conn, NULL, WIRE_PROBE, header->request, 0, bytes);
     if (to == NULL)
-        return SERVE_DONE;
-    for (uint32_t i = 0; i < head->count; i += STORE_GROUP) {
-        uint32_t group = (uint32_t)kho_min(STORE_GROUP, head->count - i);
-        probe_group(conn, &policy, body + (size_t)i * WIRE_PROBE_ASK, group,
-                    to + (size_t)i * WIRE_PROBE_ANSWER);
+        return FRAME_DONE;
+    for (uint32_t i = 0; i < header->count; i += STORE_GROUP) {
+        uint32_t group = (uint32_t)kho_min(STORE_GROUP, header->count - i);
+        probe_group(conn, &policy, body + (size_t)i * WIRE_PROBE_REQUEST, group,
+                    to + (size_t)i * WIRE_PROBE_RESPONSE);
     }
-    conn_frame_added(conn, bytes, head->count);
+    conn_frame_added(conn, bytes, header->count);
     conn_frame_end(conn, 0, 0);
-    return SERVE_DONE;
+    return FRAME_DONE;
 }

@@ -1,10 +1,10 @@
 /* handle_probe.h: handles PROBE, which returns the versions of keys from the index. */
-#ifndef KHO_NODE_HANDLE_PROBE_H
-#define KHO_NODE_HANDLE_PROBE_H
+#ifndef KHO_NODE_SERVER_DATA_HANDLE_PROBE_H
+#define KHO_NODE_SERVER_DATA_HANDLE_PROBE_H
 
 #include "node/rpc/backpressure.h"
 
-enum serve_verdict serve_probe(struct conn *conn, const struct wire_head *head, const uint8_t *body,
-                               uint32_t len);
+enum frame_result handle_probe(struct conn *conn, const struct wire_header *header,
+                               const uint8_t *body, uint32_t len);
 
 #endif

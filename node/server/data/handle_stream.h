@@ -1,12 +1,12 @@
-/* handle_stream.h: handles PULL, which streams records in disk order. */
-#ifndef KHO_NODE_HANDLE_STREAM_H
-#define KHO_NODE_HANDLE_STREAM_H
+/* handle_stream.h: handles the request that streams records in disk order. */
+#ifndef KHO_NODE_SERVER_DATA_HANDLE_STREAM_H
+#define KHO_NODE_SERVER_DATA_HANDLE_STREAM_H
 
 #include "node/rpc/backpressure.h"
 #include "node/rpc/job.h"
 
-enum serve_verdict serve_pull(struct conn *conn, const struct wire_head *head, const uint8_t *body,
-                              uint32_t len);
-enum job_result serve_pull_step(struct request *request);
+enum frame_result handle_stream(struct conn *conn, const struct wire_header *header,
+                                const uint8_t *body, uint32_t len);
+enum job_result handle_stream_run(struct request *request);
 
 #endif

@@ -1,34 +1,36 @@
-/* handle_write.h: handles WRITE, and the steps that all kinds of write share. */
-#ifndef KHO_NODE_HANDLE_WRITE_H
-#define KHO_NODE_HANDLE_WRITE_H
+/* handle_write.h: handles WRITE, and provides the code that all kinds of write share. */
+#ifndef KHO_NODE_SERVER_DATA_HANDLE_WRITE_H
+#define KHO_NODE_SERVER_DATA_HANDLE_WRITE_H
 
 #include "node/rpc/access.h"
 #include "node/rpc/backpressure.h"
 #include "node/rpc/request.h"
 
-enum serve_verdict serve_write(struct conn *conn, const struct wire_head *head, const uint8_t *body,
-                               uint32_t len);
-/* One record whose layout and value are checked; the status of its entry, and the sequence where it
- * is 0. */
-int serve_write_record(struct conn *conn, struct serve_policy *policy, const struct record *record,
-                       bool copy, uint64_t drops, uint64_t *ret_sequence);
-/* Answers what has become durable, or never will. */
-void serve_write_progress(struct serve *serve);
+enum frame_result handle_write(struct conn *conn, const struct wire_header *header,
+                               const uint8_t *body, uint32_t len);
+/* Stores one record whose encoding and content hash have been verified. Returns the record's
+ * status. On success, *ret_sequence is the commit to wait for. */
+int handle_write_record(struct conn *conn, struct access_policy *policy,
+                        const struct record *record, bool copy, uint64_t purge_generation,
+                        uint64_t *ret_sequence);
+/* Responds to the waiting requests whose commit has become durable or has failed. */
+void handle_write_progress(struct server *server);
 
-/* A block as it came. */
-struct serve_block {
+/* A compressed block as the client sent it. */
+struct received_block {
     const uint8_t *stored;
     uint32_t stored_len, raw_len;
     uint32_t records;
 };
 
-/* Admits and stores `count` records decoded in serve->entries, from `first` on: where `block` isn't
- * NULL as that block, if all of it can be; else one by one. Their statuses go to serve->statuses;
- * *highest rises to the sequence to wait for. Returns how many were refused. */
-uint32_t serve_write_entries(struct conn *conn, struct serve_policy *policy, uint32_t first,
-                             uint32_t count, bool copy, const struct serve_block *block,
-                             uint64_t *highest);
-/* The entries of the frame are stored, or refused: its request waits for the commit. */
-void serve_write_await(struct request *request, uint64_t sequence, uint32_t refused);
+/* Checks and stores `count` records of server->entries, starting at `first`. If `block` is not NULL
+ * and all records are accepted, they are stored as that block; otherwise one by one. It writes
+ * their statuses to server->statuses, and raises *highest to the commit to wait for. Returns the
+ * number of refused records. */
+uint32_t handle_write_entries(struct conn *conn, struct access_policy *policy, uint32_t first,
+                              uint32_t count, bool copy, const struct received_block *block,
+                              uint64_t *highest);
+/* Makes the request wait for its commit, after each of its entries was stored or refused. */
+void handle_write_await(struct request *request, uint64_t sequence, uint32_t refused);
 
 #endif

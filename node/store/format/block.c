@@ -1,14 +1,15 @@
-/* block.c: encodes, packs, checks and unpacks blocks (layout: block.h).
+/* block.c: encodes, packs, verifies and unpacks blocks. block.h describes the format.
  *
- * Writing: records are laid end to end, packed, hashed; the head is encoded once segment and offset
- * are known. Reading: the head is checked before any of its lengths is used, the body's hash before
- * it is unpacked. All failures are codes: the bytes come from a disk. */
+ * To write a block, the records are concatenated, packed and hashed. The header is encoded once the
+ * segment and offset are known. To read a block, the header is verified before any of its lengths
+ * is used, and the body's hash is verified before the body is unpacked. Invalid input gives an
+ * error code, never an assertion, because the bytes come from a disk. */
 #include "node/store/format/block.h"
 
 #include <assert.h>
 #include <proto/block_codec.h>
 
-/* The offsets written down in block.h, at compile time. */
+/* The field offsets that block.h documents. */
 enum {
     AT_SEQUENCE = 8,
     AT_CLUSTER = 16,
@@ -26,40 +27,41 @@ enum {
     AT_KEY_ID = 112,
     AT_CHECKSUM = 176
 };
-static_assert(AT_CHECKSUM + 16 == BLOCK_HEAD, "the checksum ends the head");
-static_assert(BLOCK_HEAD % BLOCK_ALIGN == 0, "a block's body is aligned like its head");
-static_assert(AT_KEY_ID + 16 + 24 + 16 + 8 == AT_CHECKSUM, "reserved fields of encryption");
+static_assert(AT_CHECKSUM + 16 == BLOCK_HEADER, "the checksum ends the header");
+static_assert(BLOCK_HEADER % BLOCK_ALIGN == 0, "a block's body is aligned like its header");
+static_assert(AT_KEY_ID + 16 + 24 + 16 + 8 == AT_CHECKSUM, "encryption fields end at the checksum");
 
-void block_head_encode(const struct block_head *head, const struct identity *identity, uint8_t *to)
+void block_header_encode(const struct block_header *header, const struct identity *identity,
+                         uint8_t *to)
 {
-    KHO_ASSERT(head->records > 0);
-    KHO_ASSERT(head->stored_len <= head->raw_len);
-    memset(to, 0, BLOCK_HEAD);
+    KHO_ASSERT(header->records > 0);
+    KHO_ASSERT(header->stored_len <= header->raw_len);
+    memset(to, 0, BLOCK_HEADER);
     kho_store32(to, BLOCK_MAGIC);
     kho_store16(to + 4, BLOCK_FORMAT);
     kho_store16(to + 6, BLOCK_FORMAT);
-    kho_store64(to + AT_SEQUENCE, head->sequence);
+    kho_store64(to + AT_SEQUENCE, header->sequence);
     memcpy(to + AT_CLUSTER, identity->cluster.bytes, 16);
     memcpy(to + AT_INCARNATION, identity->incarnation.bytes, 16);
     kho_store32(to + AT_SHARD, identity->shard);
-    kho_store32(to + AT_COLLECTION, head->collection);
-    kho_store64(to + AT_SEGMENT, head->segment);
-    kho_store64(to + AT_OFFSET, head->offset);
-    kho_store32(to + AT_RAW, head->raw_len);
-    kho_store32(to + AT_STORED, head->stored_len);
-    kho_store32(to + AT_RECORDS, head->records);
-    to[AT_CODEC] = head->codec;
-    memcpy(to + AT_HASH, head->body_hash.bytes, 16);
+    kho_store32(to + AT_COLLECTION, header->collection);
+    kho_store64(to + AT_SEGMENT, header->segment);
+    kho_store64(to + AT_OFFSET, header->offset);
+    kho_store32(to + AT_RAW, header->raw_len);
+    kho_store32(to + AT_STORED, header->stored_len);
+    kho_store32(to + AT_RECORDS, header->records);
+    to[AT_CODEC] = header->codec;
+    memcpy(to + AT_HASH, header->body_hash.bytes, 16);
     struct kho_id checksum = hash128(to, AT_CHECKSUM);
     memcpy(to + AT_CHECKSUM, checksum.bytes, 16);
 }
 
-static int check_fields(const uint8_t *from, const struct block_head *h)
+static int check_fields(const uint8_t *from, const struct block_header *h)
 {
     static const uint8_t zeros[AT_CHECKSUM - AT_KEY_ID];
-    if (h->records < 1 || h->raw_len < KHO_RECORD_HEAD + 1 || h->raw_len > BLOCK_BODY_MAX ||
+    if (h->records < 1 || h->raw_len < KHO_RECORD_HEADER + 1 || h->raw_len > BLOCK_BODY_MAX ||
         h->stored_len < 1 || h->stored_len > h->raw_len ||
-        h->records > h->raw_len / (KHO_RECORD_HEAD + 1))
+        h->records > h->raw_len / (KHO_RECORD_HEADER + 1))
         return KHO_EMALFORMED;
     if (h->raw_len > BLOCK_RAW_MAX && (h->records > 1 || h->codec != KHO_CODEC_NONE))
         return KHO_EMALFORMED;
@@ -71,8 +73,8 @@ static int check_fields(const uint8_t *from, const struct block_head *h)
     return 0;
 }
 
-int block_head_decode(const uint8_t *from, const struct identity *identity,
-                      struct block_head *ret_head)
+int block_header_decode(const uint8_t *from, const struct identity *identity,
+                        struct block_header *ret_header)
 {
     if (kho_load32(from) != BLOCK_MAGIC)
         return KHO_EMALFORMED;
@@ -87,7 +89,7 @@ int block_head_decode(const uint8_t *from, const struct identity *identity,
         return KHO_EINCARNATION;
     if (kho_load32(from + AT_SHARD) != identity->shard)
         return KHO_ESHARD;
-    struct block_head h = {
+    struct block_header h = {
         .sequence = kho_load64(from + AT_SEQUENCE),
         .segment = kho_load64(from + AT_SEGMENT),
         .offset = kho_load64(from + AT_OFFSET),
@@ -101,25 +103,25 @@ int block_head_decode(const uint8_t *from, const struct identity *identity,
     int error = check_fields(from, &h);
     if (error != 0)
         return error;
-    *ret_head = h;
+    *ret_header = h;
     return 0;
 }
 
-/* Whether the records leave something to compress: of their bytes, a fifth at least would have to
- * go for all to save an eighth. */
+/* Returns true if compression is worth trying: at least a fifth of the bytes must not be compressed
+ * already, or the block is unlikely to shrink by an eighth. */
 static bool compressible(const uint8_t *raw, uint32_t raw_len)
 {
     uint32_t packed = 0;
-    for (uint64_t at = 0; at + KHO_RECORD_HEAD <= raw_len;)
+    for (uint64_t at = 0; at + KHO_RECORD_HEADER <= raw_len;)
         at += record_span(raw + at, &packed);
     return packed <= raw_len - raw_len / 5;
 }
 
 uint32_t block_pack(const uint8_t *raw, uint32_t raw_len, uint8_t *to, uint8_t *ret_codec)
 {
-    KHO_ASSERT(raw_len > KHO_RECORD_HEAD);
+    KHO_ASSERT(raw_len > KHO_RECORD_HEADER);
     if (raw_len <= BLOCK_RAW_MAX && compressible(raw, raw_len)) {
-        /* It has to save an eighth: less isn't worth the work of every reader. */
+        /* A saving of less than an eighth is not worth decompressing on every read. */
         uint32_t n = compress_block(raw, raw_len, to, raw_len - raw_len / 8);
         if (n > 0) {
             *ret_codec = KHO_CODEC_LZ4;
@@ -131,21 +133,21 @@ uint32_t block_pack(const uint8_t *raw, uint32_t raw_len, uint8_t *to, uint8_t *
     return raw_len;
 }
 
-bool block_body_matches(const struct block_head *head, const uint8_t *body)
+bool block_body_matches(const struct block_header *header, const uint8_t *body)
 {
-    struct kho_id hash = hash128(body, head->stored_len);
-    return kho_id_equal(&hash, &head->body_hash);
+    struct kho_id hash = hash128(body, header->stored_len);
+    return kho_id_equal(&hash, &header->body_hash);
 }
 
-int block_unpack(const struct block_head *head, const uint8_t *body, uint8_t *to)
+int block_unpack(const struct block_header *header, const uint8_t *body, uint8_t *to)
 {
-    if (head->codec == KHO_CODEC_NONE) {
-        memcpy(to, body, head->raw_len);
+    if (header->codec == KHO_CODEC_NONE) {
+        memcpy(to, body, header->raw_len);
         return 0;
     }
-    int n = LZ4_decompress_safe((const char *)body, (char *)to, (int)head->stored_len,
-                                (int)head->raw_len);
-    return n >= 0 && (uint32_t)n == head->raw_len ? 0 : KHO_EMALFORMED;
+    int n = LZ4_decompress_safe((const char *)body, (char *)to, (int)header->stored_len,
+                                (int)header->raw_len);
+    return n >= 0 && (uint32_t)n == header->raw_len ? 0 : KHO_EMALFORMED;
 }
 
 int block_next(const uint8_t *raw, uint32_t raw_len, uint32_t *offset, struct record *ret_record)

@@ -1,13 +1,14 @@
-/* footer.c: gathers the entries of a stretch, sorts and encodes them, and reads them back (layout:
- * footer.h).
+/* footer.c: collects, sorts and encodes the entries of a footer, and reads them back. footer.h
+ * describes the format.
  *
- * Making: entries are noted in the order of the log. A radix sort (tag, collection, partition, the
- * least significant first, each pass stable) brings them into order whatever they are; what the
- * bits that it looks at don't tell apart, one pass of insertion settles. Then each column is
- * written less its smallest value, in as few bytes as its largest needs.
+ * Entries are added in log order. A stable radix sort orders them by fingerprint, then collection,
+ * then partition. The radix sort uses only some of the bits, and one pass of insertion sort
+ * resolves the ties. Each column is then written relative to its smallest value, in as few bytes as
+ * its largest value needs.
  *
- * Reading: the head is checked before any of its lengths is used, the body's hash before its
- * content, and all entries before the first is handed out: so that walking them can't fail. */
+ * When a footer is read, the header is verified before any of its lengths is used, and the body's
+ * hash before the body. All entries are validated before the first is returned, so iteration cannot
+ * fail. */
 #include "node/store/format/footer.h"
 
 #include "node/base/env.h"
@@ -30,7 +31,7 @@ enum {
     AT_WRITER_BASE = 116,
     AT_COUNTER_BASE = 120,
     AT_SIZE_BASE = 128,
-    AT_PLACE_BASE = 132,
+    AT_LOCATION_BASE = 132,
     AT_PREDECESSOR = 136,
     AT_STORED = 152,
     AT_RESERVED = 156,
@@ -38,132 +39,136 @@ enum {
     AT_CHECKSUM = 176,
     DIGIT_BITS = 13,
     DIGITS = 1 << DIGIT_BITS,
-    PLACE_BITS = 28
+    LOCATION_BITS = 28
 };
-static_assert(AT_CHECKSUM + 16 == FOOTER_HEAD, "the checksum ends the head");
-static_assert(KHO_PARTITIONS_MAX <= DIGITS, "a partition is one digit");
-static_assert(FOOTER_ENTRIES_MAX <= UINT16_MAX, "the length of a run");
+static_assert(AT_CHECKSUM + 16 == FOOTER_HEADER, "the checksum ends the header");
+static_assert(KHO_PARTITIONS_MAX <= DIGITS, "a partition fits in one radix digit");
+static_assert(FOOTER_ENTRIES_MAX <= UINT16_MAX, "a run's length fits in 16 bits");
 
-/* The columns, in their order; the last four have a width and a base. */
-enum { TAG_HIGH, TAG_LOW, COUNTER, WRITER, SIZE, PLACE, FIXED = COUNTER };
-static_assert(PLACE + 1 == FOOTER_COLUMNS, "all columns are named");
+/* The columns in on-disk order. The last four have a width and a base. */
+enum { FINGERPRINT_HIGH, FINGERPRINT_LOW, COUNTER, WRITER, SIZE, LOCATION, FIXED = COUNTER };
+static_assert(LOCATION + 1 == FOOTER_COLUMNS, "all columns are named");
 
 static const uint8_t WIDTHS_MAX[FOOTER_COLUMNS - FIXED] = {8, 4, 4, 4};
 
-/* --- Gathering -------------------------------------------------------------------------------- */
+/* --- Collecting entries ----------------------------------------------------------------------- */
 
-int footer_maker_init(struct footer_maker *maker, struct shard_world *world, uint32_t due)
+int footer_builder_init(struct footer_builder *builder, struct shard_env *env, uint32_t due)
 {
     KHO_ASSERT(due >= 1 && due <= FOOTER_ENTRIES);
-    *maker = (struct footer_maker){.world = world, .due = due};
-    maker->entries = world_allocate(world, FOOTER_ENTRIES_MAX * sizeof *maker->entries, 0);
-    maker->refs = world_allocate(world, FOOTERS_MAX * sizeof *maker->refs, 0);
+    *builder = (struct footer_builder){.env = env, .due = due};
+    builder->entries = env_allocate(env, FOOTER_ENTRIES_MAX * sizeof *builder->entries, 0);
+    builder->refs = env_allocate(env, FOOTERS_MAX * sizeof *builder->refs, 0);
     for (int i = 0; i < 2; i++)
-        maker->keys[i] = world_allocate(world, FOOTER_ENTRIES_MAX * sizeof(uint64_t), 0);
-    maker->counters = world_allocate(world, DIGITS * sizeof *maker->counters, 0);
-    bool ok = maker->entries != NULL && maker->refs != NULL && maker->keys[0] != NULL &&
-              maker->keys[1] != NULL && maker->counters != NULL;
+        builder->keys[i] = env_allocate(env, FOOTER_ENTRIES_MAX * sizeof(uint64_t), 0);
+    builder->counters = env_allocate(env, DIGITS * sizeof *builder->counters, 0);
+    bool ok = builder->entries != NULL && builder->refs != NULL && builder->keys[0] != NULL &&
+              builder->keys[1] != NULL && builder->counters != NULL;
     return ok ? 0 : -ENOMEM;
 }
 
-void footer_maker_fini(struct footer_maker *maker)
+void footer_builder_fini(struct footer_builder *builder)
 {
-    struct shard_world *world = maker->world;
-    if (world == NULL)
+    struct shard_env *env = builder->env;
+    if (env == NULL)
         return;
-    world_release(world, maker->entries, FOOTER_ENTRIES_MAX * sizeof *maker->entries);
-    world_release(world, maker->refs, FOOTERS_MAX * sizeof *maker->refs);
+    env_release(env, builder->entries, FOOTER_ENTRIES_MAX * sizeof *builder->entries);
+    env_release(env, builder->refs, FOOTERS_MAX * sizeof *builder->refs);
     for (int i = 0; i < 2; i++)
-        world_release(world, maker->keys[i], FOOTER_ENTRIES_MAX * sizeof(uint64_t));
-    world_release(world, maker->counters, DIGITS * sizeof *maker->counters);
-    maker->world = NULL;
+        env_release(env, builder->keys[i], FOOTER_ENTRIES_MAX * sizeof(uint64_t));
+    env_release(env, builder->counters, DIGITS * sizeof *builder->counters);
+    builder->env = NULL;
 }
 
-void footer_maker_reset(struct footer_maker *maker)
+void footer_builder_reset(struct footer_builder *builder)
 {
-    footer_maker_skip(maker);
-    maker->ref_count = 0;
+    footer_builder_skip(builder);
+    builder->ref_count = 0;
 }
 
-void footer_maker_ref(struct footer_maker *maker, const struct footer_ref *ref)
+void footer_builder_ref(struct footer_builder *builder, const struct footer_ref *ref)
 {
-    if (maker->ref_count < FOOTERS_MAX)
-        maker->refs[maker->ref_count++] = *ref;
+    if (builder->ref_count < FOOTERS_MAX)
+        builder->refs[builder->ref_count++] = *ref;
 }
 
-bool footer_maker_takes(const struct footer_maker *maker, uint64_t epoch, uint32_t records)
+bool footer_builder_accepts(const struct footer_builder *builder, uint64_t epoch, uint32_t records)
 {
-    return !maker->begun || (maker->epoch == epoch && records <= FOOTER_ENTRIES_MAX - maker->count);
+    return !builder->begun ||
+           (builder->epoch == epoch && records <= FOOTER_ENTRIES_MAX - builder->count);
 }
 
-void footer_maker_commit(struct footer_maker *maker, uint64_t offset, uint64_t sequence,
-                         uint64_t epoch)
+void footer_builder_commit(struct footer_builder *builder, uint64_t offset, uint64_t sequence,
+                           uint64_t epoch)
 {
-    if (maker->begun) {
-        KHO_ASSERT(maker->epoch == epoch);
+    if (builder->begun) {
+        KHO_ASSERT(builder->epoch == epoch);
         return;
     }
-    maker->begun = true;
-    maker->from = offset;
-    maker->first = sequence;
-    maker->epoch = epoch;
+    builder->begun = true;
+    builder->from = offset;
+    builder->first = sequence;
+    builder->epoch = epoch;
 }
 
-void footer_maker_stored(struct footer_maker *maker, uint32_t bytes)
+void footer_builder_stored(struct footer_builder *builder, uint32_t bytes)
 {
-    maker->stored += bytes;
+    builder->stored += bytes;
 }
 
-void footer_maker_add(struct footer_maker *maker, const struct footer_entry *entry)
+void footer_builder_add(struct footer_builder *builder, const struct footer_entry *entry)
 {
-    KHO_ASSERT(maker->begun && maker->count < FOOTER_ENTRIES_MAX);
-    maker->entries[maker->count++] = *entry;
+    KHO_ASSERT(builder->begun && builder->count < FOOTER_ENTRIES_MAX);
+    builder->entries[builder->count++] = *entry;
 }
 
-void footer_maker_skip(struct footer_maker *maker)
+void footer_builder_skip(struct footer_builder *builder)
 {
-    maker->count = 0;
-    maker->stored = 0;
-    maker->begun = false;
+    builder->count = 0;
+    builder->stored = 0;
+    builder->begun = false;
 }
 
-bool footer_due(const struct footer_maker *maker, uint64_t position)
+bool footer_due(const struct footer_builder *builder, uint64_t position)
 {
-    return maker->begun && (maker->count >= maker->due || position - maker->from >= FOOTER_STRETCH);
+    return builder->begun &&
+           (builder->count >= builder->due || position - builder->from >= FOOTER_RANGE_BYTES);
 }
 
 /* --- Sorting ---------------------------------------------------------------------------------- */
 
-/* What is sorted is a key of one word for each entry, so that the passes leave the entries alone,
- * which the processor's cache doesn't hold. From its highest bit: partition, the low bits of the
- * collection, the first bits of the tag, the entry's position. */
+/* The sort works on one 64-bit key per entry, because the entries themselves do not fit in the CPU
+ * cache. From the highest bit down, a key holds the partition, the low bits of the collection, the
+ * first bits of the fingerprint, and the entry's index. */
 enum {
-    KEY_TAG = 15,
+    KEY_FINGERPRINT = 15,
     KEY_COLLECTION = 64 - 2 * DIGIT_BITS,
     KEY_PARTITION = 64 - DIGIT_BITS,
-    KEY_TAG_BITS = KEY_COLLECTION - KEY_TAG
+    KEY_FINGERPRINT_BITS = KEY_COLLECTION - KEY_FINGERPRINT
 };
-static_assert(FOOTER_ENTRIES_MAX <= 1 << KEY_TAG, "a position fits below the tag");
-static_assert(KEY_TAG_BITS <= 2 * DIGIT_BITS, "the tag is two digits");
+static_assert(FOOTER_ENTRIES_MAX <= 1 << KEY_FINGERPRINT,
+              "an entry's index fits below the fingerprint");
+static_assert(KEY_FINGERPRINT_BITS <= 2 * DIGIT_BITS, "the fingerprint bits fit in two digits");
 
 static inline uint64_t key_of(const struct footer_entry *e, uint32_t position)
 {
     return (uint64_t)e->partition << KEY_PARTITION |
            (uint64_t)(e->collection % DIGITS) << KEY_COLLECTION |
-           e->tag.high >> (64 - KEY_TAG_BITS) << KEY_TAG | position;
+           e->fingerprint.high >> (64 - KEY_FINGERPRINT_BITS) << KEY_FINGERPRINT | position;
 }
 
-static inline const struct footer_entry *entry_of(const struct footer_maker *maker, uint64_t key)
+static inline const struct footer_entry *entry_of(const struct footer_builder *builder,
+                                                  uint64_t key)
 {
-    return &maker->entries[key % (1u << KEY_TAG)];
+    return &builder->entries[key % (1u << KEY_FINGERPRINT)];
 }
 
-/* By the digit that begins at bit `shift`. */
-static void sort_pass(struct footer_maker *maker, uint32_t shift)
+/* Sorts the keys by the digit that begins at bit `shift`. */
+static void sort_pass(struct footer_builder *builder, uint32_t shift)
 {
-    const uint64_t *from = maker->keys[0];
-    uint64_t *to = maker->keys[1];
-    uint32_t *counters = maker->counters, count = maker->count, sum = 0;
+    const uint64_t *from = builder->keys[0];
+    uint64_t *to = builder->keys[1];
+    uint32_t *counters = builder->counters, count = builder->count, sum = 0;
     memset(counters, 0, DIGITS * sizeof *counters);
     for (uint32_t i = 0; i < count; i++)
         counters[(from[i] >> shift) % DIGITS]++;
@@ -174,8 +179,8 @@ static void sort_pass(struct footer_maker *maker, uint32_t shift)
     }
     for (uint32_t i = 0; i < count; i++)
         to[counters[(from[i] >> shift) % DIGITS]++] = from[i];
-    maker->keys[1] = maker->keys[0];
-    maker->keys[0] = to;
+    builder->keys[1] = builder->keys[0];
+    builder->keys[0] = to;
 }
 
 static int entry_compare(const struct footer_entry *a, const struct footer_entry *b)
@@ -184,46 +189,50 @@ static int entry_compare(const struct footer_entry *a, const struct footer_entry
         return a->partition < b->partition ? -1 : 1;
     if (a->collection != b->collection)
         return a->collection < b->collection ? -1 : 1;
-    return key_tag_compare(a->tag, b->tag);
+    return key_fingerprint_compare(a->fingerprint, b->fingerprint);
 }
 
-/* Leaves the keys in keys[0], in the order of the footer. */
-static void entries_sort(struct footer_maker *maker)
+/* Sorts the keys into footer order. The result is in keys[0]. */
+static void entries_sort(struct footer_builder *builder)
 {
-    uint32_t differing = 0; /* bits of the collections */
-    for (uint32_t i = 0; i < maker->count; i++) {
-        maker->keys[0][i] = key_of(&maker->entries[i], i);
-        differing |= maker->entries[i].collection ^ maker->entries[0].collection;
+    KHO_ASSERT(builder->count <= FOOTER_ENTRIES_MAX);
+    uint32_t differing = 0; /* the bits in which the collection ids differ */
+    for (uint32_t i = 0; i < builder->count; i++) {
+        builder->keys[0][i] = key_of(&builder->entries[i], i);
+        differing |= builder->entries[i].collection ^ builder->entries[0].collection;
     }
-    sort_pass(maker, KEY_TAG);
-    sort_pass(maker, KEY_TAG + DIGIT_BITS);
+    sort_pass(builder, KEY_FINGERPRINT);
+    sort_pass(builder, KEY_FINGERPRINT + DIGIT_BITS);
     if (differing != 0)
-        sort_pass(maker, KEY_COLLECTION);
-    sort_pass(maker, KEY_PARTITION);
-    /* Nearly all is in order now: two keys of a table that share 23 bits of their hash are rare. */
-    uint32_t told = differing < DIGITS ? KEY_TAG : KEY_PARTITION; /* from here on keys decide */
-    uint64_t *keys = maker->keys[0];
-    for (uint32_t i = 1; i < maker->count; i++) {
+        sort_pass(builder, KEY_COLLECTION);
+    sort_pass(builder, KEY_PARTITION);
+    /* The keys are now almost sorted, because two entries of a table rarely share 23 fingerprint
+     * bits. */
+    /* Key bits at and above this shift give the exact order. */
+    uint32_t exact_shift = differing < DIGITS ? KEY_FINGERPRINT : KEY_PARTITION;
+    uint64_t *keys = builder->keys[0];
+    for (uint32_t i = 1; i < builder->count; i++) {
         uint64_t moved = keys[i];
         uint32_t to = i;
-        for (; to > 0 && (keys[to - 1] ^ moved) >> told == 0 &&
-               entry_compare(entry_of(maker, keys[to - 1]), entry_of(maker, moved)) > 0;
+        for (; to > 0 && (keys[to - 1] ^ moved) >> exact_shift == 0 &&
+               entry_compare(entry_of(builder, keys[to - 1]), entry_of(builder, moved)) > 0;
              to--)
             keys[to] = keys[to - 1];
         keys[to] = moved;
     }
 }
 
-/* The i-th entry in the order of the footer; one that comes later is fetched towards the cache. */
-static inline const struct footer_entry *entry_sorted(const struct footer_maker *maker, size_t i)
+/* Returns the i-th entry in footer order, and prefetches a later one. */
+static inline const struct footer_entry *entry_sorted(const struct footer_builder *builder,
+                                                      size_t i)
 {
     enum { AHEAD = 24 };
-    if (i + AHEAD < maker->count) {
-        const struct footer_entry *later = entry_of(maker, maker->keys[0][i + AHEAD]);
+    if (i + AHEAD < builder->count) {
+        const struct footer_entry *later = entry_of(builder, builder->keys[0][i + AHEAD]);
         kho_prefetch(later);
         kho_prefetch(&later->tombstone);
     }
-    return entry_of(maker, maker->keys[0][i]);
+    return entry_of(builder, builder->keys[0][i]);
 }
 
 /* --- Encoding --------------------------------------------------------------------------------- */
@@ -233,53 +242,53 @@ static inline uint64_t size_of(const struct footer_entry *e)
     return (uint64_t)e->value_bytes * 2 + e->tombstone;
 }
 
-/* The bytes that the values from 0 to `range` need. */
+/* Returns the number of bytes needed to store values from 0 to `range`. */
 static uint8_t width_for(uint64_t range)
 {
     return range == 0 ? 0 : (uint8_t)((71 - __builtin_clzll(range)) / 8);
 }
 
-static void widths_choose(const struct footer_maker *maker, struct footer_head *head)
+static void widths_choose(const struct footer_builder *builder, struct footer_header *header)
 {
     uint64_t low[4] = {UINT64_MAX, UINT64_MAX, UINT64_MAX, UINT64_MAX}, high[4] = {0};
-    for (uint32_t i = 0; i < maker->count; i++) {
-        const struct footer_entry *e = &maker->entries[i];
-        const uint64_t values[4] = {e->version.counter, e->version.writer, size_of(e), e->place};
-#pragma GCC unroll 4 /* so that all stays in registers */
+    for (uint32_t i = 0; i < builder->count; i++) {
+        const struct footer_entry *e = &builder->entries[i];
+        const uint64_t values[4] = {e->version.counter, e->version.writer, size_of(e), e->location};
+#pragma GCC unroll 4 /* keeps both arrays in registers */
         for (int k = 0; k < 4; k++) {
             low[k] = kho_min(low[k], values[k]);
             high[k] = kho_max(high[k], values[k]);
         }
     }
     for (int k = 0; k < 4; k++) {
-        if (maker->count == 0)
+        if (builder->count == 0)
             low[k] = 0;
-        head->widths[k] = width_for(high[k] - low[k]);
+        header->widths[k] = width_for(high[k] - low[k]);
     }
-    head->counter_base = low[0];
-    head->writer_base = (uint32_t)low[1];
-    head->size_base = (uint32_t)low[2];
-    head->place_base = (uint32_t)low[3];
+    header->counter_base = low[0];
+    header->writer_base = (uint32_t)low[1];
+    header->size_base = (uint32_t)low[2];
+    header->location_base = (uint32_t)low[3];
 }
 
-static uint8_t *refs_encode(const struct footer_maker *maker, uint8_t *to)
+static uint8_t *refs_encode(const struct footer_builder *builder, uint8_t *to)
 {
-    for (uint32_t i = 0; i < maker->ref_count; i++, to += FOOTER_REF) {
-        kho_store32(to, maker->refs[i].offset);
-        kho_store32(to + 4, maker->refs[i].length);
-        kho_store32(to + 8, maker->refs[i].from);
-        kho_store32(to + 12, maker->refs[i].entries);
+    for (uint32_t i = 0; i < builder->ref_count; i++, to += FOOTER_REF) {
+        kho_store32(to, builder->refs[i].offset);
+        kho_store32(to + 4, builder->refs[i].length);
+        kho_store32(to + 8, builder->refs[i].from);
+        kho_store32(to + 12, builder->refs[i].entries);
     }
     return to;
 }
 
-static uint8_t *runs_encode(const struct footer_maker *maker, uint8_t *to)
+static uint8_t *runs_encode(const struct footer_builder *builder, uint8_t *to)
 {
     uint32_t length = 0;
-    for (uint32_t i = 0; i < maker->count; i += length, to += FOOTER_RUN) {
-        const struct footer_entry *e = entry_sorted(maker, i);
-        for (length = 1; i + length < maker->count; length++) {
-            const struct footer_entry *next = entry_sorted(maker, i + length);
+    for (uint32_t i = 0; i < builder->count; i += length, to += FOOTER_RUN) {
+        const struct footer_entry *e = entry_sorted(builder, i);
+        for (length = 1; i + length < builder->count; length++) {
+            const struct footer_entry *next = entry_sorted(builder, i + length);
             if (next->partition != e->partition || next->collection != e->collection)
                 break;
         }
@@ -290,128 +299,130 @@ static uint8_t *runs_encode(const struct footer_maker *maker, uint8_t *to)
     return to;
 }
 
-/* Where the columns begin; ret_columns[FOOTER_COLUMNS] is the end of the body. */
-static void columns_find(const uint8_t *start, const struct footer_head *head,
+/* Computes where each column begins. ret_columns[FOOTER_COLUMNS] is the end of the body. */
+static void columns_find(const uint8_t *start, const struct footer_header *header,
                          const uint8_t *ret_columns[FOOTER_COLUMNS + 1])
 {
     for (int k = 0; k < FOOTER_COLUMNS; k++) {
-        uint32_t width = k == TAG_HIGH ? 8 : k == TAG_LOW ? 1 : head->widths[k - FIXED];
+        uint32_t width = k == FINGERPRINT_HIGH  ? 8
+                         : k == FINGERPRINT_LOW ? 1
+                                                : header->widths[k - FIXED];
         ret_columns[k] = start;
-        start += (size_t)width * head->entries + FOOTER_SLACK;
+        start += (size_t)width * header->entries + FOOTER_SLACK;
     }
     ret_columns[FOOTER_COLUMNS] = start;
 }
 
-/* A value of `width` bytes is stored as 8: what it overwrites behind it is written next, or
- * slack. */
-static void columns_encode(const struct footer_maker *maker, const struct footer_head *head,
+/* Writes the columns. Every value is stored as 8 bytes, whatever its width. The excess bytes are
+ * overwritten by the next value or by the column's zero padding. */
+static void columns_encode(const struct footer_builder *builder, const struct footer_header *header,
                            uint8_t *start)
 {
     const uint8_t *found[FOOTER_COLUMNS + 1];
     uint8_t *columns[FOOTER_COLUMNS];
-    const uint8_t *w = head->widths;
-    columns_find(start, head, found);
+    const uint8_t *w = header->widths;
+    columns_find(start, header, found);
     for (int k = 0; k < FOOTER_COLUMNS; k++)
         columns[k] = start + (found[k] - start);
-    for (size_t i = 0; i < head->entries; i++) {
-        const struct footer_entry *e = entry_sorted(maker, i);
-        kho_store64(columns[TAG_HIGH] + 8 * i, e->tag.high);
-        columns[TAG_LOW][i] = e->tag.low;
-        kho_store64(columns[COUNTER] + w[0] * i, e->version.counter - head->counter_base);
-        kho_store64(columns[WRITER] + w[1] * i, e->version.writer - head->writer_base);
-        kho_store64(columns[SIZE] + w[2] * i, size_of(e) - head->size_base);
-        kho_store64(columns[PLACE] + w[3] * i, e->place - head->place_base);
+    for (size_t i = 0; i < header->entries; i++) {
+        const struct footer_entry *e = entry_sorted(builder, i);
+        kho_store64(columns[FINGERPRINT_HIGH] + 8 * i, e->fingerprint.high);
+        columns[FINGERPRINT_LOW][i] = e->fingerprint.low;
+        kho_store64(columns[COUNTER] + w[0] * i, e->version.counter - header->counter_base);
+        kho_store64(columns[WRITER] + w[1] * i, e->version.writer - header->writer_base);
+        kho_store64(columns[SIZE] + w[2] * i, size_of(e) - header->size_base);
+        kho_store64(columns[LOCATION] + w[3] * i, e->location - header->location_base);
     }
     for (int k = 1; k <= FOOTER_COLUMNS; k++)
         memset(start + (found[k] - start) - FOOTER_SLACK, 0, FOOTER_SLACK);
 }
 
-static void head_encode(const struct footer_head *head, const struct identity *identity,
-                        uint8_t *to)
+static void header_encode(const struct footer_header *header, const struct identity *identity,
+                          uint8_t *to)
 {
-    memset(to, 0, FOOTER_HEAD);
-    unit_head_begin(to, FOOTER_MAGIC, head->segment, identity);
-    kho_store32(to + AT_LENGTH, head->length);
-    kho_store64(to + AT_OFFSET, head->offset);
-    kho_store64(to + AT_FROM, head->from);
-    kho_store64(to + AT_FIRST, head->first);
-    kho_store64(to + AT_LAST, head->last);
-    kho_store64(to + AT_EPOCH, head->epoch);
-    kho_store32(to + AT_ENTRIES, head->entries);
-    kho_store32(to + AT_RUNS, head->runs);
-    kho_store32(to + AT_FOOTERS, head->footers);
-    kho_store32(to + AT_BODY, head->body);
-    memcpy(to + AT_WIDTHS, head->widths, sizeof head->widths);
-    kho_store32(to + AT_WRITER_BASE, head->writer_base);
-    kho_store64(to + AT_COUNTER_BASE, head->counter_base);
-    kho_store32(to + AT_SIZE_BASE, head->size_base);
-    kho_store32(to + AT_PLACE_BASE, head->place_base);
-    memcpy(to + AT_PREDECESSOR, head->predecessor.bytes, 16);
-    kho_store32(to + AT_STORED, head->stored);
-    memcpy(to + AT_BODY_HASH, head->body_hash.bytes, 16);
+    memset(to, 0, FOOTER_HEADER);
+    unit_header_begin(to, FOOTER_MAGIC, header->segment, identity);
+    kho_store32(to + AT_LENGTH, header->length);
+    kho_store64(to + AT_OFFSET, header->offset);
+    kho_store64(to + AT_FROM, header->from);
+    kho_store64(to + AT_FIRST, header->first);
+    kho_store64(to + AT_LAST, header->last);
+    kho_store64(to + AT_EPOCH, header->epoch);
+    kho_store32(to + AT_ENTRIES, header->entries);
+    kho_store32(to + AT_RUNS, header->runs);
+    kho_store32(to + AT_FOOTERS, header->footers);
+    kho_store32(to + AT_BODY, header->body);
+    memcpy(to + AT_WIDTHS, header->widths, sizeof header->widths);
+    kho_store32(to + AT_WRITER_BASE, header->writer_base);
+    kho_store64(to + AT_COUNTER_BASE, header->counter_base);
+    kho_store32(to + AT_SIZE_BASE, header->size_base);
+    kho_store32(to + AT_LOCATION_BASE, header->location_base);
+    memcpy(to + AT_PREDECESSOR, header->predecessor.bytes, 16);
+    kho_store32(to + AT_STORED, header->stored);
+    memcpy(to + AT_BODY_HASH, header->body_hash.bytes, 16);
     struct kho_id checksum = hash128(to, AT_CHECKSUM);
     memcpy(to + AT_CHECKSUM, checksum.bytes, 16);
 }
 
-void footer_encode(struct footer_maker *maker, const struct identity *identity, uint32_t alignment,
-                   struct footer_head *head, uint8_t *to)
+void footer_encode(struct footer_builder *builder, const struct identity *identity,
+                   uint32_t alignment, struct footer_header *header, uint8_t *to)
 {
     const uint8_t *columns[FOOTER_COLUMNS + 1];
-    KHO_ASSERT(maker->begun && maker->ref_count < FOOTERS_MAX);
-    KHO_ASSERT(maker->from < head->offset && maker->first <= head->last);
-    head->from = maker->from;
-    head->first = maker->first;
-    head->epoch = maker->epoch;
-    head->entries = maker->count;
-    head->footers = maker->ref_count;
-    head->stored = maker->stored;
-    entries_sort(maker);
-    widths_choose(maker, head);
-    uint8_t *body = to + FOOTER_HEAD;
-    uint8_t *runs = refs_encode(maker, body);
-    uint8_t *start = runs_encode(maker, runs);
-    head->runs = (uint32_t)(start - runs) / FOOTER_RUN;
-    columns_find(start, head, columns);
-    columns_encode(maker, head, start);
-    head->body = (uint32_t)(columns[FOOTER_COLUMNS] - body);
+    KHO_ASSERT(builder->begun && builder->ref_count < FOOTERS_MAX);
+    KHO_ASSERT(builder->from < header->offset && builder->first <= header->last);
+    header->from = builder->from;
+    header->first = builder->first;
+    header->epoch = builder->epoch;
+    header->entries = builder->count;
+    header->footers = builder->ref_count;
+    header->stored = builder->stored;
+    entries_sort(builder);
+    widths_choose(builder, header);
+    uint8_t *body = to + FOOTER_HEADER;
+    uint8_t *runs = refs_encode(builder, body);
+    uint8_t *start = runs_encode(builder, runs);
+    header->runs = (uint32_t)(start - runs) / FOOTER_RUN;
+    columns_find(start, header, columns);
+    columns_encode(builder, header, start);
+    header->body = (uint32_t)(columns[FOOTER_COLUMNS] - body);
     uint64_t end =
-        segment_unit_end(head->offset, FOOTER_HEAD + (uint64_t)head->body, alignment, true);
-    head->length = (uint32_t)(end - head->offset);
-    KHO_ASSERT(head->length <= footer_bytes(maker->count, maker->ref_count, alignment));
-    memset(body + head->body, 0, head->length - FOOTER_HEAD - head->body);
-    head->body_hash = hash128(body, head->body);
-    head_encode(head, identity, to);
-    struct footer_ref ref = {.offset = (uint32_t)head->offset,
-                             .length = head->length,
-                             .from = (uint32_t)head->from,
-                             .entries = head->entries};
-    footer_maker_ref(maker, &ref);
-    footer_maker_skip(maker);
+        segment_unit_end(header->offset, FOOTER_HEADER + (uint64_t)header->body, alignment, true);
+    header->length = (uint32_t)(end - header->offset);
+    KHO_ASSERT(header->length <= footer_bytes(builder->count, builder->ref_count, alignment));
+    memset(body + header->body, 0, header->length - FOOTER_HEADER - header->body);
+    header->body_hash = hash128(body, header->body);
+    header_encode(header, identity, to);
+    struct footer_ref ref = {.offset = (uint32_t)header->offset,
+                             .length = header->length,
+                             .from = (uint32_t)header->from,
+                             .entries = header->entries};
+    footer_builder_ref(builder, &ref);
+    footer_builder_skip(builder);
 }
 
-/* --- Checking --------------------------------------------------------------------------------- */
+/* --- Validation ------------------------------------------------------------------------------- */
 
-static bool head_valid(const struct footer_head *h)
+static bool header_valid(const struct footer_header *h)
 {
     for (int k = 0; k < 4; k++)
         if (h->widths[k] > WIDTHS_MAX[k])
             return false;
     return h->offset < SEGMENT_BYTES_MAX && h->offset % SECTOR == 0 && h->from < h->offset &&
            h->from % SECTOR == 0 && h->stored <= h->offset - h->from && h->first >= 1 &&
-           h->first <= h->last && h->last <= RISING_MAX && h->epoch <= RISING_MAX &&
+           h->first <= h->last && h->last <= MONOTONIC_MAX && h->epoch <= MONOTONIC_MAX &&
            h->entries <= FOOTER_ENTRIES_MAX && h->runs <= h->entries &&
            (h->runs > 0) == (h->entries > 0) && h->footers < FOOTERS_MAX &&
            h->length % SECTOR == 0 && h->length <= FOOTER_BYTES_MAX && h->body <= h->length &&
-           h->length - h->body >= FOOTER_HEAD;
+           h->length - h->body >= FOOTER_HEADER;
 }
 
-int footer_head_decode(const uint8_t *from, const struct identity *identity,
-                       struct footer_head *ret_head)
+int footer_header_decode(const uint8_t *from, const struct identity *identity,
+                         struct footer_header *ret_header)
 {
-    int error = unit_head_check(from, FOOTER_MAGIC, AT_CHECKSUM, FOOTER_FORMAT, identity);
+    int error = unit_header_check(from, FOOTER_MAGIC, AT_CHECKSUM, FOOTER_FORMAT, identity);
     if (error != 0)
         return error;
-    struct footer_head h = {
+    struct footer_header h = {
         .segment = kho_load64(from + 8),
         .length = kho_load32(from + AT_LENGTH),
         .offset = kho_load64(from + AT_OFFSET),
@@ -427,73 +438,74 @@ int footer_head_decode(const uint8_t *from, const struct identity *identity,
         .writer_base = kho_load32(from + AT_WRITER_BASE),
         .counter_base = kho_load64(from + AT_COUNTER_BASE),
         .size_base = kho_load32(from + AT_SIZE_BASE),
-        .place_base = kho_load32(from + AT_PLACE_BASE),
+        .location_base = kho_load32(from + AT_LOCATION_BASE),
     };
     memcpy(h.widths, from + AT_WIDTHS, sizeof h.widths);
     memcpy(h.predecessor.bytes, from + AT_PREDECESSOR, 16);
     memcpy(h.body_hash.bytes, from + AT_BODY_HASH, 16);
-    if (!head_valid(&h) || !all_zero(from + AT_RESERVED, AT_BODY_HASH - AT_RESERVED))
+    if (!header_valid(&h) || !all_zero(from + AT_RESERVED, AT_BODY_HASH - AT_RESERVED))
         return KHO_EMALFORMED;
-    *ret_head = h;
+    *ret_header = h;
     return 0;
 }
 
 static bool refs_valid(const struct footer *footer)
 {
     uint64_t end = 0;
-    for (uint32_t i = 0; i < footer->head.footers; i++) {
+    for (uint32_t i = 0; i < footer->header.footers; i++) {
         struct footer_ref r = footer_ref_at(footer, i);
-        if (r.from < end || r.offset <= r.from || r.length < FOOTER_HEAD ||
+        if (r.from < end || r.offset <= r.from || r.length < FOOTER_HEADER ||
             r.length > FOOTER_BYTES_MAX)
             return false;
         end = (uint64_t)r.offset + r.length;
     }
-    return end <= footer->head.from;
+    return end <= footer->header.from;
 }
 
 static inline uint64_t value_at(const struct footer *footer, int column, size_t i)
 {
     int k = column - FIXED;
-    return kho_load64(footer->columns[column] + footer->head.widths[k] * i) & footer->masks[k];
+    return kho_load64(footer->columns[column] + footer->header.widths[k] * i) & footer->masks[k];
 }
 
 static bool entry_valid(const struct footer *footer, size_t i)
 {
-    const struct footer_head *h = &footer->head;
+    const struct footer_header *h = &footer->header;
     uint64_t counter = value_at(footer, COUNTER, i) + h->counter_base;
     uint64_t size = value_at(footer, SIZE, i) + h->size_base;
-    uint64_t place = value_at(footer, PLACE, i) + h->place_base;
-    uint64_t offset = (place >> 6) * BLOCK_ALIGN;
+    uint64_t location = value_at(footer, LOCATION, i) + h->location_base;
+    uint64_t offset = (location >> 6) * BLOCK_ALIGN;
     return counter >= 1 && counter <= KHO_COUNTER_MAX && counter >= h->counter_base &&
            value_at(footer, WRITER, i) + h->writer_base <= UINT32_MAX &&
-           size / 2 <= KHO_VALUE_MAX && (size % 2 == 0 || size == 1) && place >> PLACE_BITS == 0 &&
-           offset > h->from && offset < h->offset;
+           size / 2 <= KHO_VALUE_MAX && (size % 2 == 0 || size == 1) &&
+           location >> LOCATION_BITS == 0 && offset > h->from && offset < h->offset;
 }
 
-static struct key_tag tag_at(const struct footer *footer, size_t i)
+static struct key_fingerprint fingerprint_at(const struct footer *footer, size_t i)
 {
-    return (struct key_tag){.high = kho_load64(footer->columns[TAG_HIGH] + 8 * i),
-                            .low = footer->columns[TAG_LOW][i]};
+    return (struct key_fingerprint){.high = kho_load64(footer->columns[FINGERPRINT_HIGH] + 8 * i),
+                                    .low = footer->columns[FINGERPRINT_LOW][i]};
 }
 
 static bool runs_valid(const struct footer *footer)
 {
     uint64_t before = 0;
     uint32_t at = 0;
-    for (uint32_t r = 0; r < footer->head.runs; r++) {
+    for (uint32_t r = 0; r < footer->header.runs; r++) {
         const uint8_t *run = footer->runs + (size_t)r * FOOTER_RUN;
         uint64_t table = (uint64_t)kho_load16(run + 4) << 32 | kho_load32(run);
         uint32_t count = kho_load16(run + 6);
         if ((r > 0 && table <= before) || kho_load16(run + 4) >= KHO_PARTITIONS_MAX || count == 0 ||
-            count > footer->head.entries - at)
+            count > footer->header.entries - at)
             return false;
         for (uint32_t i = 0; i < count; i++, at++)
             if (!entry_valid(footer, at) ||
-                (i > 0 && key_tag_compare(tag_at(footer, at - 1), tag_at(footer, at)) > 0))
+                (i > 0 && key_fingerprint_compare(fingerprint_at(footer, at - 1),
+                                                  fingerprint_at(footer, at)) > 0))
                 return false;
         before = table;
     }
-    return at == footer->head.entries;
+    return at == footer->header.entries;
 }
 
 static bool slack_valid(const uint8_t *const columns[FOOTER_COLUMNS + 1])
@@ -504,28 +516,28 @@ static bool slack_valid(const uint8_t *const columns[FOOTER_COLUMNS + 1])
     return true;
 }
 
-int footer_open(const uint8_t *bytes, const struct footer_head *head, struct footer *ret_footer)
+int footer_open(const uint8_t *bytes, const struct footer_header *header, struct footer *ret_footer)
 {
     const uint8_t *columns[FOOTER_COLUMNS + 1];
-    const uint8_t *body = bytes + FOOTER_HEAD;
-    struct footer f = {.head = *head, .refs = body};
+    const uint8_t *body = bytes + FOOTER_HEADER;
+    struct footer f = {.header = *header, .refs = body};
     uint64_t row = 9;
     for (int k = 0; k < 4; k++) {
-        row += head->widths[k];
-        f.masks[k] = head->widths[k] == 8 ? UINT64_MAX : (1ull << head->widths[k] * 8) - 1;
+        row += header->widths[k];
+        f.masks[k] = header->widths[k] == 8 ? UINT64_MAX : (1ull << header->widths[k] * 8) - 1;
     }
-    uint64_t needed = (uint64_t)head->footers * FOOTER_REF + (uint64_t)head->runs * FOOTER_RUN +
-                      row * head->entries + (uint64_t)FOOTER_COLUMNS * FOOTER_SLACK;
-    if (needed != head->body)
+    uint64_t needed = (uint64_t)header->footers * FOOTER_REF + (uint64_t)header->runs * FOOTER_RUN +
+                      row * header->entries + (uint64_t)FOOTER_COLUMNS * FOOTER_SLACK;
+    if (needed != header->body)
         return KHO_EMALFORMED;
-    struct kho_id hash = hash128(body, head->body);
-    if (!kho_id_equal(&hash, &head->body_hash))
+    struct kho_id hash = hash128(body, header->body);
+    if (!kho_id_equal(&hash, &header->body_hash))
         return KHO_ECHECKSUM;
-    f.runs = body + (size_t)head->footers * FOOTER_REF;
-    columns_find(f.runs + (size_t)head->runs * FOOTER_RUN, head, columns);
+    f.runs = body + (size_t)header->footers * FOOTER_REF;
+    columns_find(f.runs + (size_t)header->runs * FOOTER_RUN, header, columns);
     memcpy(f.columns, columns, sizeof f.columns);
     if (!slack_valid(columns) || !refs_valid(&f) || !runs_valid(&f) ||
-        !all_zero(body + head->body, head->length - FOOTER_HEAD - head->body))
+        !all_zero(body + header->body, header->length - FOOTER_HEADER - header->body))
         return KHO_EMALFORMED;
     *ret_footer = f;
     return 0;
@@ -533,6 +545,7 @@ int footer_open(const uint8_t *bytes, const struct footer_head *head, struct foo
 
 struct footer_ref footer_ref_at(const struct footer *footer, uint32_t i)
 {
+    KHO_ASSERT(i < footer->header.footers);
     const uint8_t *ref = footer->refs + (size_t)i * FOOTER_REF;
     return (struct footer_ref){.offset = kho_load32(ref),
                                .length = kho_load32(ref + 4),
@@ -540,27 +553,28 @@ struct footer_ref footer_ref_at(const struct footer *footer, uint32_t i)
                                .entries = kho_load32(ref + 12)};
 }
 
-/* --- Walking ---------------------------------------------------------------------------------- */
+/* --- Iteration -------------------------------------------------------------------------------- */
 
 void footer_begin(struct footer_cursor *cursor, const struct footer *footer)
 {
     *cursor = (struct footer_cursor){.footer = footer};
 }
 
-/* The ends of a run's columns: where the run before it ended is in the cache already. */
+/* Prefetches the end of the run in each column. The start is cached already, because the previous
+ * run ended there. */
 static void run_prefetch(const struct footer_cursor *cursor)
 {
     const struct footer *f = cursor->footer;
     size_t last = (size_t)cursor->at + cursor->left - 1;
-    kho_prefetch(f->columns[TAG_HIGH] + 8 * last);
-    kho_prefetch(f->columns[TAG_LOW] + last);
+    kho_prefetch(f->columns[FINGERPRINT_HIGH] + 8 * last);
+    kho_prefetch(f->columns[FINGERPRINT_LOW] + last);
     for (int k = FIXED; k < FOOTER_COLUMNS; k++)
-        kho_prefetch(f->columns[k] + f->head.widths[k - FIXED] * last);
+        kho_prefetch(f->columns[k] + f->header.widths[k - FIXED] * last);
 }
 
 bool footer_run(struct footer_cursor *cursor)
 {
-    if (cursor->run == cursor->footer->head.runs)
+    if (cursor->run == cursor->footer->header.runs)
         return false;
     const uint8_t *run = cursor->footer->runs + (size_t)cursor->run++ * FOOTER_RUN;
     cursor->at += cursor->left;
@@ -577,24 +591,25 @@ void footer_take(struct footer_cursor *cursor, struct footer_entry *ret_entry)
     size_t i = cursor->at++;
     KHO_ASSERT(cursor->left > 0);
     cursor->left--;
-    uint64_t size = value_at(f, SIZE, i) + f->head.size_base;
+    uint64_t size = value_at(f, SIZE, i) + f->header.size_base;
     *ret_entry = (struct footer_entry){
         .collection = cursor->collection,
         .partition = cursor->partition,
-        .tag = tag_at(f, i),
+        .fingerprint = fingerprint_at(f, i),
         .version = {.counter =
-                        version_counter_stored(value_at(f, COUNTER, i) + f->head.counter_base),
-                    .writer = (uint32_t)value_at(f, WRITER, i) + f->head.writer_base},
+                        version_counter_stored(value_at(f, COUNTER, i) + f->header.counter_base),
+                    .writer = (uint32_t)value_at(f, WRITER, i) + f->header.writer_base},
         .value_bytes = (uint32_t)(size / 2),
-        .place = (uint32_t)value_at(f, PLACE, i) + f->head.place_base,
+        .location = (uint32_t)value_at(f, LOCATION, i) + f->header.location_base,
         .tombstone = size % 2 != 0,
     };
 }
 
-bool footer_peek(const struct footer_cursor *cursor, uint32_t ahead, struct key_tag *ret_tag)
+bool footer_peek(const struct footer_cursor *cursor, uint32_t ahead,
+                 struct key_fingerprint *ret_fingerprint)
 {
     if (ahead >= cursor->left)
         return false;
-    *ret_tag = tag_at(cursor->footer, (size_t)cursor->at + ahead);
+    *ret_fingerprint = fingerprint_at(cursor->footer, (size_t)cursor->at + ahead);
     return true;
 }

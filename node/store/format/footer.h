@@ -1,75 +1,81 @@
-/* footer.h: the entries of a stretch of a segment, as one unit behind it: what a start reads in
- * place of the data.
+/* footer.h: a footer lists the index entries of a range of a segment, so that startup need not read
+ * the data in that range.
  *
- * The log writes a footer into the segment, between two commits, whenever so many records or bytes
- * have gathered since the last one (footer_due), where the map's epoch changes, and as the last
- * thing in a segment. A footer covers the commits from its field `from` up to itself; the footers
- * of an orderly sealed segment together cover all of it. What none covers (the end that a crash
- * left behind, the stretch of a damaged footer) is read block by block instead, so a footer is
- * never needed for a record to be found: it only spares reading the data.
+ * The log writes a footer between two commits when enough records or bytes have accumulated since
+ * the previous footer (footer_due()), when the map's epoch changes, and at the end of a segment. A
+ * footer covers the commits from its field `from` up to its own offset. The footers of a cleanly
+ * sealed segment together cover the whole segment. A range without a footer (the tail after a
+ * crash, or the range of a damaged footer) is read block by block. A footer is therefore only an
+ * optimisation: no record depends on it.
  *
- * It is no commit: it has no sequence of its own, no commit names it as its predecessor, and no
- * acknowledgement waits for it. So a footer that is torn or rotten hurts no record (R3).
+ * A footer is not a commit. It has no sequence, no commit refers to it as its predecessor, and no
+ * acknowledgement waits for it. A torn or corrupt footer therefore loses no record (R3).
  *
- * It says exactly what a scan of the blocks would say, versions that a later record of the stretch
- * replaces included.
+ * A footer lists exactly what a scan of the blocks would find, including versions that a later
+ * record in the range replaces.
  *
- * Head (192)
- *   off len field
- *     0   4 magic "khoF"
- *     4   2 format       1
- *     6   2 least_reader 1
- *     8   8 segment      id
- *    16  16 cluster
- *    32  16 incarnation
- *    48   4 shard
- *    52   4 length       of the whole: head, body and zeros up to segment_unit_end()
- *    56   8 offset       of this head in the segment
- *    64   8 from         offset of the first commit that it covers, below `offset`
- *    72   8 first        that commit's sequence
- *    80   8 last         the sequence of the last commit that it covers; at least `first`
- *    88   8 epoch        of the map under which all of these commits were accepted
- *    96   4 entries      at most FOOTER_ENTRIES_MAX
- *   100   4 runs         at most `entries`
- *   104   4 footers      in the segment before this one, at most FOOTERS_MAX - 1
- *   108   4 body         its length
- *   112   1 width of the column of counters, 0 to 8
- *   113   1 writers, 0 to 4
- *   114   1 sizes, 0 to 4
- *   115   1 places, 0 to 4
- *   116   4 base of the writers
- *   120   8 base of the counters
- *   128   4 base of the sizes
- *   132   4 base of the places
- *   136  16 predecessor  checksum of the head of commit `last`: what the next commit names
- *   152   4 stored       what the blocks that it covers take (live.h); 0: not told
- *   156   4 reserved, 0
- *   160  16 body_hash    XXH3-128, canonical order, of the body
- *   176  16 checksum     XXH3-128, canonical order, of the 176 bytes before
- * Body
- *     a list of the footers before (16 each, rising, none reaching beyond `from`)
- *     0   4 offset
- *     4   4 length
- *     8   4 from
- *    12   4 entries
- *     runs (8 each): entries of one table, rising by (partition, collection)
- *     0   4 collection
- *     4   2 partition
- *     6   2 entries      at least 1; `entries` in all runs
- *     columns, a value an entry, each column followed by 8 zeros (so that any value can be read as
- *     8 bytes); within a run by rising tag, equal ones by rising place in the log
- *     8 × n  high part of the tag
- *     1 × n  low part of the tag
- *     w × n  counter of the version, less its base; 1 to KHO_COUNTER_MAX
- *     w × n  writer of the version, less its base
- *     w × n  2 × the value's uncompressed length, plus 1 for a tombstone (whose length is 0), less
- *            its base
- *     w × n  place (place.h) without its segment, less its base: an offset from `from` to `offset`
+ * Header (192 bytes)
+ *    off len field
+ *      0   4 magic "khoF"
+ *      4   2 format       1
+ *      6   2 least_reader 1
+ *      8   8 segment      id
+ *     16  16 cluster
+ *     32  16 incarnation
+ *     48   4 shard
+ *     52   4 length       of header, body and the zero padding up to segment_unit_end()
+ *     56   8 offset       of this header in the segment
+ *     64   8 from         offset of the first commit that it covers; less than `offset`
+ *     72   8 first        sequence of that commit
+ *     80   8 last         sequence of the last commit that it covers; at least `first`
+ *     88   8 epoch        of the map under which all of these commits were accepted
+ *     96   4 entries      at most FOOTER_ENTRIES_MAX
+ *    100   4 runs         at most `entries`
+ *    104   4 footers      number of earlier footers in the segment, at most FOOTERS_MAX - 1
+ *    108   4 body         length of the body
+ *    112   1 width of the counter column in bytes, 0 to 8
+ *    113   1 width of the writer column, 0 to 4
+ *    114   1 width of the size column, 0 to 4
+ *    115   1 width of the location column, 0 to 4
+ *    116   4 base of the writers
+ *    120   8 base of the counters
+ *    128   4 base of the sizes
+ *    132   4 base of the locations
+ *    136  16 predecessor  header checksum of commit `last`, which the next commit refers to
+ *    152   4 stored       bytes that the covered blocks occupy (usage.h); 0 if not recorded
+ *    156   4 reserved, 0
+ *    160  16 body_hash    XXH3-128, canonical byte order, of the body
+ *    176  16 checksum     XXH3-128, canonical byte order, of the preceding 176 bytes
  *
- * Hashes don't compress, the rest is small once its base is taken off: some 20 bytes a record with
- * one writer, 24 with many. */
-#ifndef KHO_NODE_FOOTER_H
-#define KHO_NODE_FOOTER_H
+ * The body has three parts. The first lists the earlier footers of the segment in ascending order,
+ * 16 bytes each. None extends beyond `from`.
+ *      0   4 offset
+ *      4   4 length
+ *      8   4 from
+ *     12   4 entries
+ *
+ * The second lists the runs, 8 bytes each, sorted by (partition, collection). A run is the entries
+ * of one index table.
+ *      0   4 collection
+ *      4   2 partition
+ *      6   2 entries      at least 1; the sum over all runs is the header's `entries`
+ *
+ * The third holds six columns with one value per entry (n entries, w bytes wide). Each column is
+ * followed by 8 zero bytes, so that any value can be loaded as 8 bytes. Within a run, entries are
+ * sorted by fingerprint, then by position in the log.
+ *      8 × n  high part of the fingerprint
+ *      1 × n  low part of the fingerprint
+ *      w × n  version counter (1 to KHO_COUNTER_MAX), minus its base
+ *      w × n  version writer, minus its base
+ *      w × n  2 × the value's uncompressed length, plus 1 for a tombstone (whose length is 0),
+ *             minus its base
+ *      w × n  location (location.h) without the segment, minus its base; its offset lies
+ *             between `from` and `offset`
+ *
+ * Fingerprints do not compress, but the other columns are narrow once the base is subtracted. An
+ * entry takes about 20 bytes with one writer, and 24 with many. */
+#ifndef KHO_NODE_STORE_FORMAT_FOOTER_H
+#define KHO_NODE_STORE_FORMAT_FOOTER_H
 
 #include <proto/key.h>
 #include <proto/version.h>
@@ -77,23 +83,24 @@
 #include "node/base/config.h"
 #include "node/store/format/segment.h"
 
-struct shard_world;
+struct shard_env;
 
 enum {
-    FOOTER_HEAD = 192,
+    FOOTER_HEADER = 192,
     FOOTER_FORMAT = 1,
     FOOTER_REF = 16,
     FOOTER_RUN = 8,
-    FOOTER_ENTRY = 37, /* at most, with a run of its own */
+    FOOTER_ENTRY = 37, /* most bytes per entry, if it has a run of its own */
     FOOTER_SLACK = 8,
     FOOTER_COLUMNS = 6,
-    FOOTERS_MAX = 1024,         /* in a segment; the log writes none beyond */
-    FOOTER_ENTRIES_MAX = 24576, /* where one is due but the one before is still being written */
-    FOOTER_STRETCH = 16 << 20
+    FOOTERS_MAX = 1024, /* per segment; the log writes no more than this */
+    /* The limit if a footer is due while the previous one is still being written. */
+    FOOTER_ENTRIES_MAX = 24576,
+    FOOTER_RANGE_BYTES = 16 << 20
 };
 #define FOOTER_MAGIC 0x466F686Bu /* "khoF" */
 
-struct footer_head {
+struct footer_header {
     uint64_t segment;
     uint64_t offset;
     uint64_t from;
@@ -105,23 +112,24 @@ struct footer_head {
     uint32_t stored;
     struct kho_id predecessor;
     struct kho_id body_hash;
-    uint8_t widths[4]; /* of counters, writers, sizes, places */
+    uint8_t widths[4]; /* of the counter, writer, size and location columns */
     uint64_t counter_base;
-    uint32_t writer_base, size_base, place_base;
+    uint32_t writer_base, size_base, location_base;
 };
 
-/* What the index knows of a record, less the segment. */
+/* The index entry of a record, without the segment. */
 struct footer_entry {
-    struct key_tag tag;
+    struct key_fingerprint fingerprint;
     struct version version;
     uint32_t value_bytes; /* uncompressed */
-    uint32_t place;       /* the low 28 bits of place_encode(): the block's offset and size class */
+    /* The low 28 bits of location_encode(): the block's offset and size class. */
+    uint32_t location;
     uint32_t collection;
     uint16_t partition;
     bool tombstone;
 };
 
-/* Another footer of the segment. */
+/* A reference to an earlier footer of the same segment. */
 struct footer_ref {
     uint32_t offset;
     uint32_t length;
@@ -129,107 +137,111 @@ struct footer_ref {
     uint32_t entries;
 };
 
-/* What has to stay free for a footer of so many records that lists so many others. */
+/* Returns the space to reserve for a footer with `records` entries that lists `footers` earlier
+ * footers. */
 static inline uint64_t footer_bytes(uint64_t records, uint32_t footers, uint32_t alignment)
 {
     uint64_t fixed =
-        FOOTER_HEAD + (uint64_t)footers * FOOTER_REF + (uint64_t)FOOTER_COLUMNS * FOOTER_SLACK;
+        FOOTER_HEADER + (uint64_t)footers * FOOTER_REF + (uint64_t)FOOTER_COLUMNS * FOOTER_SLACK;
     return kho_round_up(fixed + FOOTER_ENTRY * records, alignment) + segment_slack(alignment);
 }
 
-/* More than any footer has. */
+/* An upper bound on the length of any footer. */
 #define FOOTER_BYTES_MAX footer_bytes(FOOTER_ENTRIES_MAX, FOOTERS_MAX, 65536)
 
-/* --- Making ----------------------------------------------------------------------------------- */
+/* --- Building --------------------------------------------------------------------------------- */
 
-/* The records since the last footer of one segment, and which footers it has. */
-struct footer_maker {
-    struct shard_world *world;
-    uint32_t due;                 /* a footer is, with so many entries: up to FOOTER_ENTRIES */
-    struct footer_entry *entries; /* FOOTER_ENTRIES_MAX, in order of the log */
+/* Collects the records written to a segment since its last footer, and the list of the segment's
+ * footers. */
+struct footer_builder {
+    struct shard_env *env;
+    uint32_t due;                 /* entries at which a footer is due; at most FOOTER_ENTRIES */
+    struct footer_entry *entries; /* capacity FOOTER_ENTRIES_MAX, in log order */
     uint32_t count;
-    bool begun;     /* a commit was noted: the rest holds */
-    uint64_t from;  /* where the stretch begins */
-    uint64_t first; /* sequence of its first commit */
+    bool begun;     /* a commit was added, so the next fields are valid */
+    uint64_t from;  /* offset at which the range begins */
+    uint64_t first; /* sequence of the range's first commit */
     uint64_t epoch;
-    uint32_t stored;         /* by its blocks */
-    struct footer_ref *refs; /* FOOTERS_MAX */
+    uint32_t stored;         /* bytes that the range's blocks occupy */
+    struct footer_ref *refs; /* capacity FOOTERS_MAX */
     uint32_t ref_count;
-    uint64_t *keys[2]; /* of the entries, being sorted */
+    uint64_t *keys[2]; /* sort keys of the entries, and scratch space */
     uint32_t *counters;
 };
 
-/* -ENOMEM (fini it in any case). */
-int footer_maker_init(struct footer_maker *maker, struct shard_world *world, uint32_t due);
-void footer_maker_fini(struct footer_maker *maker);
-/* Begins a segment. */
-void footer_maker_reset(struct footer_maker *maker);
-/* Notes an earlier footer of the segment, by rising offset. Those beyond FOOTERS_MAX are left out:
- * the log makes none there. */
-void footer_maker_ref(struct footer_maker *maker, const struct footer_ref *ref);
-/* True if a commit of `records` records under `epoch` may be noted; if not, a footer is written
- * first, or footer_maker_skip() leaves the stretch to be read block by block. */
-bool footer_maker_takes(const struct footer_maker *maker, uint64_t epoch, uint32_t records);
-/* Notes a commit that begins at `offset`; its records follow, in its order. */
-void footer_maker_commit(struct footer_maker *maker, uint64_t offset, uint64_t sequence,
-                         uint64_t epoch);
-/* Notes what one or more of its blocks take. */
-void footer_maker_stored(struct footer_maker *maker, uint32_t bytes);
-void footer_maker_add(struct footer_maker *maker, const struct footer_entry *entry);
-/* Forgets the stretch: no footer will cover it. */
-void footer_maker_skip(struct footer_maker *maker);
-/* True if a footer should be written now that the log has come to `position`. */
-bool footer_due(const struct footer_maker *maker, uint64_t position);
+/* Returns 0 or -ENOMEM. Call footer_builder_fini() in either case. */
+int footer_builder_init(struct footer_builder *builder, struct shard_env *env, uint32_t due);
+void footer_builder_fini(struct footer_builder *builder);
+/* Prepares the builder for a new segment. */
+void footer_builder_reset(struct footer_builder *builder);
+/* Adds an earlier footer of the segment. Footers must be added in order of offset. Those beyond
+ * FOOTERS_MAX are ignored, because the log writes no further footer in such a segment. */
+void footer_builder_ref(struct footer_builder *builder, const struct footer_ref *ref);
+/* Returns true if a commit with `records` records, accepted under `epoch`, can be added to the
+ * range. If not, the caller must first write a footer or call footer_builder_skip(). */
+bool footer_builder_accepts(const struct footer_builder *builder, uint64_t epoch, uint32_t records);
+/* Adds a commit that begins at `offset`. The caller then adds the commit's records in order. */
+void footer_builder_commit(struct footer_builder *builder, uint64_t offset, uint64_t sequence,
+                           uint64_t epoch);
+/* Adds the stored size of one or more blocks of the commit. */
+void footer_builder_stored(struct footer_builder *builder, uint32_t bytes);
+void footer_builder_add(struct footer_builder *builder, const struct footer_entry *entry);
+/* Abandons the current range. No footer will cover it, so startup will read its blocks. */
+void footer_builder_skip(struct footer_builder *builder);
+/* Returns true if a footer should be written now that the log has reached `position`. */
+bool footer_due(const struct footer_builder *builder, uint64_t position);
 
-/* Writes the footer of the stretch into `to` (footer_bytes() of them), and begins the next
- * one. Takes segment, offset, last and predecessor from `head`, fills in the rest. Work: a sort in
- * linear time, some 30 ns an entry. */
-void footer_encode(struct footer_maker *maker, const struct identity *identity, uint32_t alignment,
-                   struct footer_head *head, uint8_t *to);
+/* Encodes the footer of the current range into `to` (at most footer_bytes() bytes), and begins a
+ * new range. The caller sets segment, offset, last and predecessor in `header`; this function sets
+ * the rest. It sorts in linear time, at about 30 ns per entry. */
+void footer_encode(struct footer_builder *builder, const struct identity *identity,
+                   uint32_t alignment, struct footer_header *header, uint8_t *to);
 
 /* --- Reading ---------------------------------------------------------------------------------- */
 
-/* Reads FOOTER_HEAD bytes. Codes as of block_head_decode. The caller compares segment and offset.
- */
-int footer_head_decode(const uint8_t *from, const struct identity *identity,
-                       struct footer_head *ret_head);
+/* Decodes FOOTER_HEADER bytes. Returns the same codes as block_header_decode(). The caller must
+ * check segment and offset. */
+int footer_header_decode(const uint8_t *from, const struct identity *identity,
+                         struct footer_header *ret_header);
 
-/* A footer whose bytes were checked; they stay where they are while it is used. */
+/* A view of a verified footer. The underlying bytes must stay valid while the view is used. */
 struct footer {
-    struct footer_head head;
+    struct footer_header header;
     const uint8_t *refs;
     const uint8_t *runs;
     const uint8_t *columns[FOOTER_COLUMNS];
     uint64_t masks[4];
 };
 
-/* Checks the `head->length` bytes of a footer whose head was decoded from their start, entry by
- * entry. 0; KHO_ECHECKSUM; KHO_EMALFORMED. */
-int footer_open(const uint8_t *bytes, const struct footer_head *head, struct footer *ret_footer);
+/* Verifies all `header->length` bytes of a footer, including every entry. `header` was decoded from
+ * the start of `bytes`. Returns 0, KHO_ECHECKSUM or KHO_EMALFORMED. */
+int footer_open(const uint8_t *bytes, const struct footer_header *header,
+                struct footer *ret_footer);
 struct footer_ref footer_ref_at(const struct footer *footer, uint32_t i);
 
-/* Walks the entries table by table:
+/* Iterates over the entries, table by table:
  *
- *     footer_begin(&cursor, &footer);
- *     while (footer_run(&cursor))
- *         while (cursor.left > 0)
- *             footer_take(&cursor, &entry);
- */
+ *      footer_begin(&cursor, &footer);
+ *      while (footer_run(&cursor))
+ *          while (cursor.left > 0)
+ *              footer_take(&cursor, &entry); */
 struct footer_cursor {
     const struct footer *footer;
-    uint32_t run;  /* the next one */
-    uint32_t at;   /* the next entry */
-    uint32_t left; /* entries of this run */
+    uint32_t run;  /* index of the next run */
+    uint32_t at;   /* index of the next entry */
+    uint32_t left; /* entries remaining in the current run */
     uint32_t collection, partition;
 };
 
 void footer_begin(struct footer_cursor *cursor, const struct footer *footer);
-/* Goes to the next run, and fetches it towards the cache; what is left of this one is passed over.
- * False: no more. */
+/* Advances to the next run and prefetches it, skipping the rest of the current run. Returns false
+ * if there are no more runs. */
 bool footer_run(struct footer_cursor *cursor);
-/* The run's next entry; one is left. */
+/* Returns the next entry of the current run, which must have one left. */
 void footer_take(struct footer_cursor *cursor, struct footer_entry *ret_entry);
-/* The tag of the entry `ahead` entries on, of this or a later run, for a prefetch. False: none. */
-bool footer_peek(const struct footer_cursor *cursor, uint32_t ahead, struct key_tag *ret_tag);
+/* Returns the fingerprint of the entry that is `ahead` entries further on, for prefetching. Returns
+ * false if the current run has no such entry. */
+bool footer_peek(const struct footer_cursor *cursor, uint32_t ahead,
+                 struct key_fingerprint *ret_fingerprint);
 
 #endif

@@ -1,87 +1,90 @@
-/* place.h: where a block lies, in the 48 bits that an index entry has for it.
+/* location.h: the location of a block, encoded in the 48 bits that an index entry has for it.
  *
- *   bits 28..47  slot of the segment in the shard's table (not its id: slots are of this run)
- *   bits  6..27  offset of the block in the segment, in units of 64 bytes
- *   bits  0..5   size class of the stored block, head included
+ *    bits 28..47  slot of the segment in the shard's segment table (not the segment's id;
+ *                 slots are valid only until the next restart)
+ *    bits  6..27  offset of the block in the segment, in units of 64 bytes
+ *    bits  0..5   size class of the stored block, including its header
  *
- * A class stands for an upper bound on the length, so that one read of known length fetches the
- * block. Packed blocks, which are read for one record of many, have bounds in steps of a sector:
+ * A size class is an upper bound on the length, so that a single read can fetch the block. Packed
+ * blocks are often read for just one of their records, so their bounds increase in steps of one
+ * sector:
  *
- *   class 0..32   bound 512 * (class + 1), up to 16,896: a block of BLOCK_RAW_MAX that didn't
- *                 compress, head included
- *   class 33..63  with n = class - 33: bound 2^(14 + n / 3) * (5/4, 25/16, 2 by n mod 3)
+ *    class 0..32   bound 512 * (class + 1), up to 16,896, which holds an incompressible block of
+ *                  BLOCK_RAW_MAX bytes and its header
+ *    class 33..63  with n = class - 33: bound 2^(14 + n / 3) * (5/4, 25/16 or 2, by n mod 3)
  *
- * A large block is read by its value's length where that is less (reader.c). */
-#ifndef KHO_NODE_PLACE_H
-#define KHO_NODE_PLACE_H
+ * For a large block, the reader uses the value's length instead if that gives a smaller bound
+ * (reader.c). */
+#ifndef KHO_NODE_STORE_FORMAT_LOCATION_H
+#define KHO_NODE_STORE_FORMAT_LOCATION_H
 
 #include <base/base.h>
 
 enum {
-    PLACE_UNIT = 64,
-    PLACE_CLASSES = 64,
-    PLACE_STEP = 512,
-    PLACE_STEPS = 33,               /* classes with bounds in steps */
-    PLACE_SLOTS_MAX = (1 << 20) - 1 /* the last slot would collide with PLACE_UNKNOWN */
+    LOCATION_UNIT = 64,
+    LOCATION_CLASSES = 64,
+    LOCATION_STEP = 512,
+    LOCATION_STEPS = 33,               /* number of classes whose bounds increase linearly */
+    LOCATION_SLOTS_MAX = (1 << 20) - 1 /* the last slot would collide with LOCATION_UNKNOWN */
 };
 
-/* The upper bound of a class. */
-static inline uint32_t place_class_bytes(uint32_t class)
+/* Returns the upper bound of a size class, in bytes. */
+static inline uint32_t location_class_bytes(uint32_t class)
 {
     static const uint32_t sixteenths[3] = {20, 25, 32};
-    KHO_ASSERT(class < PLACE_CLASSES);
-    if (class < PLACE_STEPS)
-        return (class + 1) * PLACE_STEP;
-    uint32_t n = class - PLACE_STEPS;
+    KHO_ASSERT(class < LOCATION_CLASSES);
+    if (class < LOCATION_STEPS)
+        return (class + 1) * LOCATION_STEP;
+    uint32_t n = class - LOCATION_STEPS;
     return sixteenths[n % 3] << (10 + n / 3);
 }
 
-/* The lowest class whose bound is at least `bytes`, which is more than 0. */
-static inline uint32_t place_class_of(uint32_t bytes)
+/* Returns the lowest class whose bound is at least `bytes`, which must be positive. */
+static inline uint32_t location_class_of(uint32_t bytes)
 {
-    KHO_ASSERT(bytes > 0 && bytes <= place_class_bytes(PLACE_CLASSES - 1));
-    if (bytes <= PLACE_STEPS * PLACE_STEP)
-        return (bytes - 1) / PLACE_STEP;
-    /* The octave whose bounds end at 2^(n + 1) begins behind 2^n. */
+    KHO_ASSERT(bytes > 0 && bytes <= location_class_bytes(LOCATION_CLASSES - 1));
+    if (bytes <= LOCATION_STEPS * LOCATION_STEP)
+        return (bytes - 1) / LOCATION_STEP;
+    /* Three classes cover each range from 2^n (exclusive) to 2^(n + 1). */
     uint32_t octave = 31 - (uint32_t)__builtin_clz(bytes - 1);
-    uint32_t class = PLACE_STEPS + (octave - 14) * 3;
-    while (place_class_bytes(class) < bytes)
+    uint32_t class = LOCATION_STEPS + (octave - 14) * 3;
+    while (location_class_bytes(class) < bytes)
         class ++;
     return class;
 }
 
-static inline uint64_t place_encode(uint32_t slot, uint64_t offset, uint32_t bytes)
+static inline uint64_t location_encode(uint32_t slot, uint64_t offset, uint32_t bytes)
 {
-    KHO_ASSERT(slot < PLACE_SLOTS_MAX);
-    KHO_ASSERT(offset % PLACE_UNIT == 0 && offset < 256u << 20);
-    return (uint64_t)slot << 28 | (offset / PLACE_UNIT) << 6 | place_class_of(bytes);
+    KHO_ASSERT(slot < LOCATION_SLOTS_MAX);
+    KHO_ASSERT(offset % LOCATION_UNIT == 0 && offset < 256u << 20);
+    return (uint64_t)slot << 28 | (offset / LOCATION_UNIT) << 6 | location_class_of(bytes);
 }
-/* The place without its slot, as footers have it, and back. */
-static inline uint32_t place_in_segment(uint64_t place)
+/* These two functions remove and add the slot. Footers store locations without it. */
+static inline uint32_t location_in_segment(uint64_t location)
 {
-    return (uint32_t)(place & 0xFFFFFFFu);
+    return (uint32_t)(location & 0xFFFFFFFu);
 }
-static inline uint64_t place_in_slot(uint32_t slot, uint32_t in_segment)
+static inline uint64_t location_in_slot(uint32_t slot, uint32_t in_segment)
 {
     return (uint64_t)slot << 28 | in_segment;
 }
-static inline uint32_t place_slot(uint64_t place)
+static inline uint32_t location_slot(uint64_t location)
 {
-    return (uint32_t)(place >> 28);
+    return (uint32_t)(location >> 28);
 }
-static inline uint64_t place_offset(uint64_t place)
+static inline uint64_t location_offset(uint64_t location)
 {
-    return ((place >> 6) & 0x3FFFFFu) * PLACE_UNIT;
+    return ((location >> 6) & 0x3FFFFFu) * LOCATION_UNIT;
 }
-/* The upper bound of the stored block's length. */
-static inline uint32_t place_bytes(uint64_t place)
+/* Returns an upper bound on the stored length of the block. */
+static inline uint32_t location_bytes(uint64_t location)
 {
-    return place_class_bytes((uint32_t)(place & 0x3Fu));
+    return location_class_bytes((uint32_t)(location & 0x3Fu));
 }
-/* What names the block: the place without its size class. */
-static inline uint64_t place_block(uint64_t place)
+/* Returns the location without its size class, which identifies the block. */
+static inline uint64_t location_block(uint64_t location)
 {
-    return place & ~(uint64_t)0x3Fu;
+    return location & ~(uint64_t)0x3Fu;
 }
 
 #endif

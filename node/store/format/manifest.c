@@ -1,7 +1,9 @@
-/* manifest.c: the manifest in memory, and as bytes (layout: manifest.h).
+/* manifest.c: maintains the manifest in memory, and encodes and decodes it. manifest.h describes
+ * the format.
  *
- * The state in memory is changed at once; store.c has it written and tells those who wait when that
- * is durable. Decoding trusts nothing: all counts are checked against the length first. */
+ * Changes take effect in memory immediately. store.c writes the file and notifies the waiters when
+ * it is durable. Decoding does not trust its input: all counts are first checked against the
+ * length. */
 #include "node/store/format/manifest.h"
 
 #include "node/base/env.h"
@@ -16,87 +18,86 @@ static uint32_t bitmap_bytes(uint32_t partitions)
 {
     return (uint32_t)kho_round_up((partitions + 7) / 8, 8);
 }
-static uint32_t episode_bytes(uint32_t partitions)
+static uint32_t marker_bytes(uint32_t partitions)
 {
-    return MANIFEST_EPISODE + bitmap_bytes(partitions);
+    return MANIFEST_MARKER + bitmap_bytes(partitions);
 }
 
 /* --- Lists ------------------------------------------------------------------------------------ */
 
-static void *list_add(struct shard_world *world, struct list *list, size_t item)
+static void *list_add(struct shard_env *env, struct list *list, size_t item)
 {
-    if (list->count == list->room) {
-        uint32_t room = list->room == 0 ? 8 : list->room * 2;
-        void *items = world_allocate(world, room * item, 0);
+    KHO_ASSERT(list->count <= list->capacity);
+    if (list->count == list->capacity) {
+        uint32_t capacity = list->capacity == 0 ? 8 : list->capacity * 2;
+        void *items = env_allocate(env, capacity * item, 0);
         if (items == NULL)
             return NULL;
         if (list->count > 0)
             memcpy(items, list->items, list->count * item);
-        world_release(world, list->items, list->room * item);
+        env_release(env, list->items, list->capacity * item);
         list->items = items;
-        list->room = room;
+        list->capacity = capacity;
     }
     void *added = (uint8_t *)list->items + list->count++ * item;
     memset(added, 0, item);
     return added;
 }
 
-static void list_fini(struct shard_world *world, struct list *list, size_t item)
+static void list_fini(struct shard_env *env, struct list *list, size_t item)
 {
-    world_release(world, list->items, list->room * item);
+    env_release(env, list->items, list->capacity * item);
     *list = (struct list){0};
 }
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Lifecycle -------------------------------------------------------------------------------- */
 
-void manifest_init(struct manifest *manifest, struct shard_world *world)
+void manifest_init(struct manifest *manifest, struct shard_env *env)
 {
-    *manifest = (struct manifest){.world = world,
+    *manifest = (struct manifest){.env = env,
                                   .next_segment = 1,
-                                  .next_episode = 1,
+                                  .next_marker = 1,
                                   .oldest = MANIFEST_NO_SLOT,
                                   .newest = MANIFEST_NO_SLOT};
 }
 
 void manifest_fini(struct manifest *manifest)
 {
-    struct shard_world *world = manifest->world;
-    if (world == NULL)
+    struct shard_env *env = manifest->env;
+    if (env == NULL)
         return;
-    for (uint32_t i = 0; i < manifest->episodes.count; i++)
-        world_release(world, manifest_episode(manifest, i)->bits,
-                      bitmap_bytes(manifest->partitions));
-    list_fini(world, &manifest->segments, sizeof(struct segment));
-    list_fini(world, &manifest->episodes, sizeof(struct episode));
-    list_fini(world, &manifest->damages, sizeof(struct damage));
-    list_fini(world, &manifest->retired, sizeof(uint64_t));
-    world_release(world, manifest->floors, manifest->partitions * sizeof(struct floor));
-    manifest->floors = NULL;
+    for (uint32_t i = 0; i < manifest->markers.count; i++)
+        env_release(env, manifest_marker(manifest, i)->bits, bitmap_bytes(manifest->partitions));
+    list_fini(env, &manifest->segments, sizeof(struct segment));
+    list_fini(env, &manifest->markers, sizeof(struct damage_marker));
+    list_fini(env, &manifest->damages, sizeof(struct damage));
+    list_fini(env, &manifest->reclaimed, sizeof(uint64_t));
+    env_release(env, manifest->watermarks, manifest->partitions * sizeof(struct watermark));
+    manifest->watermarks = NULL;
 }
 
 int manifest_set_partitions(struct manifest *manifest, uint32_t partitions)
 {
     KHO_ASSERT(manifest->partitions == 0 && partitions > 0);
-    size_t size = partitions * sizeof(struct floor);
-    manifest->floors = world_allocate(manifest->world, size, 0);
-    if (manifest->floors == NULL)
+    size_t size = partitions * sizeof(struct watermark);
+    manifest->watermarks = env_allocate(manifest->env, size, 0);
+    if (manifest->watermarks == NULL)
         return -ENOMEM;
-    memset(manifest->floors, 0, size);
+    memset(manifest->watermarks, 0, size);
     manifest->partitions = partitions;
     return 0;
 }
 
 void manifest_unset_partitions(struct manifest *manifest)
 {
-    struct shard_world *world = manifest->world;
-    for (uint32_t i = 0; i < manifest->episodes.count; i++)
-        world_release(world, manifest_episode(manifest, i)->bits,
-                      bitmap_bytes(manifest->partitions));
-    manifest->episodes.count = 0;
-    world_release(world, manifest->floors, manifest->partitions * sizeof(struct floor));
-    manifest->floors = NULL;
+    struct shard_env *env = manifest->env;
+    for (uint32_t i = 0; i < manifest->markers.count; i++)
+        env_release(env, manifest_marker(manifest, i)->bits, bitmap_bytes(manifest->partitions));
+    manifest->markers.count = 0;
+    env_release(env, manifest->watermarks, manifest->partitions * sizeof(struct watermark));
+    manifest->watermarks = NULL;
     manifest->partitions = 0;
-    manifest->hiding = 0;
+    manifest->unknown_markers = 0;
 }
 
 /* --- Segments --------------------------------------------------------------------------------- */
@@ -106,12 +107,12 @@ int manifest_take_slot(struct manifest *manifest, uint32_t *ret_slot)
     uint32_t slot = 0, count = manifest->segments.count;
     while (slot < count && manifest_segment(manifest, slot)->state != SEGMENT_FREE)
         slot++;
-    if (slot >= PLACE_SLOTS_MAX)
+    if (slot >= LOCATION_SLOTS_MAX)
         return -ENOSPC;
     if (slot == count &&
-        list_add(manifest->world, &manifest->segments, sizeof(struct segment)) == NULL)
+        list_add(manifest->env, &manifest->segments, sizeof(struct segment)) == NULL)
         return -ENOMEM;
-    *manifest_segment(manifest, slot) = (struct segment){.state = SEGMENT_MADE, .file = -1};
+    *manifest_segment(manifest, slot) = (struct segment){.state = SEGMENT_CREATING, .file = -1};
     *ret_slot = slot;
     return 0;
 }
@@ -120,7 +121,7 @@ void manifest_list(struct manifest *manifest, uint32_t slot, const struct segmen
 {
     uint32_t newest = manifest->newest;
     struct segment *listed = manifest_segment(manifest, slot);
-    KHO_ASSERT(listed->state == SEGMENT_MADE);
+    KHO_ASSERT(listed->state == SEGMENT_CREATING);
     *listed = *segment;
     listed->state = SEGMENT_LISTED;
     listed->older = newest;
@@ -148,7 +149,7 @@ bool manifest_has_segments(const struct manifest *manifest)
 {
     for (uint32_t i = 0; i < manifest->segments.count; i++) {
         uint8_t state = manifest_segment(manifest, i)->state;
-        if (state == SEGMENT_LISTED || state == SEGMENT_RETIRED)
+        if (state == SEGMENT_LISTED || state == SEGMENT_RECLAIMED)
             return true;
     }
     return false;
@@ -156,6 +157,7 @@ bool manifest_has_segments(const struct manifest *manifest)
 
 static void unlist(struct manifest *manifest, struct segment *segment)
 {
+    KHO_ASSERT(segment->state == SEGMENT_LISTED && manifest->listed > 0);
     if (segment->older == MANIFEST_NO_SLOT) {
         manifest->oldest = segment->newer;
         manifest->base = segment->last;
@@ -201,47 +203,47 @@ uint32_t manifest_damage_count(const struct manifest *manifest)
     return count;
 }
 
-int manifest_retire(struct manifest *manifest, uint32_t slot)
+int manifest_reclaim(struct manifest *manifest, uint32_t slot)
 {
     struct segment *segment = manifest_segment(manifest, slot);
     KHO_ASSERT(segment->state == SEGMENT_LISTED && segment->sealed);
-    uint64_t *added = list_add(manifest->world, &manifest->retired, sizeof *added);
+    uint64_t *added = list_add(manifest->env, &manifest->reclaimed, sizeof *added);
     if (added == NULL)
         return -ENOMEM;
     *added = segment->id;
     unlist(manifest, segment);
     manifest_drop_damage(manifest, segment->id);
-    segment->state = SEGMENT_RETIRED;
+    segment->state = SEGMENT_RECLAIMED;
     return 0;
 }
 
-/* Where the id is among the retired ones, or their count. */
-static uint32_t retired_find(const struct manifest *manifest, uint64_t id)
+/* Returns the index of the id in the reclaimed list, or the list's length if it is absent. */
+static uint32_t reclaimed_find(const struct manifest *manifest, uint64_t id)
 {
-    const uint64_t *ids = manifest->retired.items;
+    const uint64_t *ids = manifest->reclaimed.items;
     uint32_t i = 0;
-    while (i < manifest->retired.count && ids[i] != id)
+    while (i < manifest->reclaimed.count && ids[i] != id)
         i++;
     return i;
 }
 
-bool manifest_is_retired(const struct manifest *manifest, uint64_t id)
+bool manifest_is_reclaimed(const struct manifest *manifest, uint64_t id)
 {
-    return retired_find(manifest, id) < manifest->retired.count;
+    return reclaimed_find(manifest, id) < manifest->reclaimed.count;
 }
 
-void manifest_retired_gone(struct manifest *manifest, uint64_t id)
+void manifest_reclaimed_file_gone(struct manifest *manifest, uint64_t id)
 {
-    uint64_t *ids = manifest->retired.items;
-    uint32_t at = retired_find(manifest, id);
-    KHO_ASSERT(at < manifest->retired.count);
-    ids[at] = ids[--manifest->retired.count];
+    uint64_t *ids = manifest->reclaimed.items;
+    uint32_t at = reclaimed_find(manifest, id);
+    KHO_ASSERT(at < manifest->reclaimed.count);
+    ids[at] = ids[--manifest->reclaimed.count];
 }
 
 void manifest_free_slot(struct manifest *manifest, uint32_t slot)
 {
     struct segment *segment = manifest_segment(manifest, slot);
-    KHO_ASSERT(segment->state == SEGMENT_RETIRED || segment->state == SEGMENT_MADE);
+    KHO_ASSERT(segment->state == SEGMENT_RECLAIMED || segment->state == SEGMENT_CREATING);
     *segment = (struct segment){.state = SEGMENT_FREE, .file = -1};
 }
 
@@ -263,7 +265,7 @@ void manifest_add_damage(struct manifest *manifest, const struct damage *damage)
 {
     if (manifest->damages.count >= MANIFEST_DAMAGES_MAX)
         return;
-    struct damage *added = list_add(manifest->world, &manifest->damages, sizeof *added);
+    struct damage *added = list_add(manifest->env, &manifest->damages, sizeof *added);
     if (added != NULL)
         *added = *damage;
 }
@@ -281,19 +283,20 @@ bool manifest_cut_damage(struct manifest *manifest, uint64_t segment, uint64_t o
     }
     if (splits > MANIFEST_DAMAGES_MAX - count)
         return false;
-    /* What is behind a cut in the middle first, while nothing has changed. */
+    /* First append the second half of each range that is split, so that a failure leaves the list
+     * unchanged. */
     for (uint32_t i = 0; i < count && splits > 0; i++) {
-        struct damage behind = *manifest_damage(manifest, i);
-        if (behind.segment != segment || behind.offset >= offset || damage_end(&behind) <= end)
+        struct damage after = *manifest_damage(manifest, i);
+        if (after.segment != segment || after.offset >= offset || damage_end(&after) <= end)
             continue;
-        behind.length = damage_end(&behind) - end;
-        behind.offset = end;
-        struct damage *added = list_add(manifest->world, damages, sizeof *added);
+        after.length = damage_end(&after) - end;
+        after.offset = end;
+        struct damage *added = list_add(manifest->env, damages, sizeof *added);
         if (added == NULL) {
             damages->count = count;
             return false;
         }
-        *added = behind;
+        *added = after;
     }
     for (uint32_t i = 0; i < damages->count; i++) {
         struct damage d = *manifest_damage(manifest, i);
@@ -315,103 +318,104 @@ bool manifest_cut_damage(struct manifest *manifest, uint64_t segment, uint64_t o
     return cut;
 }
 
-/* --- Episodes --------------------------------------------------------------------------------- */
+/* --- Damage markers --------------------------------------------------------------------------- */
 
-static bool hides(const struct episode *episode)
+static bool makes_unknown(const struct damage_marker *marker)
 {
-    return episode->kind != WIRE_EPISODE_SUSPECT && !episode->versions_known;
+    return marker->kind != WIRE_MARKER_SUSPECT && !marker->versions_known;
 }
 
-static struct episode *episode_add(struct manifest *manifest)
+static struct damage_marker *marker_add(struct manifest *manifest)
 {
     uint32_t bytes = bitmap_bytes(manifest->partitions);
     KHO_ASSERT(manifest->partitions > 0);
-    if (manifest->episodes.count >= MANIFEST_EPISODES_MAX)
+    if (manifest->markers.count >= MANIFEST_MARKERS_MAX)
         return NULL;
-    uint8_t *bits = world_allocate(manifest->world, bytes, 0);
+    uint8_t *bits = env_allocate(manifest->env, bytes, 0);
     if (bits == NULL)
         return NULL;
-    struct episode *episode = list_add(manifest->world, &manifest->episodes, sizeof *episode);
-    if (episode == NULL) {
-        world_release(manifest->world, bits, bytes);
+    struct damage_marker *marker = list_add(manifest->env, &manifest->markers, sizeof *marker);
+    if (marker == NULL) {
+        env_release(manifest->env, bits, bytes);
         return NULL;
     }
     memset(bits, 0, bytes);
-    episode->bits = bits;
-    return episode;
+    marker->bits = bits;
+    return marker;
 }
 
-struct episode *manifest_open_episode(struct manifest *manifest, uint8_t kind, uint64_t epoch,
-                                      uint64_t now_ms, bool versions_known)
+struct damage_marker *manifest_open_marker(struct manifest *manifest, uint8_t kind, uint64_t epoch,
+                                           uint64_t now_ms, bool versions_known)
 {
-    for (uint32_t i = 0; i < manifest->episodes.count; i++) {
-        struct episode *e = manifest_episode(manifest, i);
+    for (uint32_t i = 0; i < manifest->markers.count; i++) {
+        struct damage_marker *e = manifest_marker(manifest, i);
         if (e->kind == kind && e->epoch == epoch && e->versions_known == versions_known)
             return e;
     }
-    struct episode *e = episode_add(manifest);
+    struct damage_marker *e = marker_add(manifest);
     if (e == NULL)
         return NULL;
-    e->id = manifest->next_episode++;
+    e->id = manifest->next_marker++;
     e->kind = kind;
     e->epoch = epoch;
     e->opened_ms = now_ms;
     e->versions_known = versions_known;
-    manifest->hiding += hides(e);
+    manifest->unknown_markers += makes_unknown(e);
     return e;
 }
 
-void manifest_episode_set(struct manifest *manifest, struct episode *episode, uint32_t partition)
+void manifest_marker_set(struct manifest *manifest, struct damage_marker *marker,
+                         uint32_t partition)
 {
     KHO_ASSERT(partition < manifest->partitions);
-    if (manifest_episode_has(episode, partition))
+    if (manifest_marker_has(marker, partition))
         return;
-    episode->bits[partition / 8] |= (uint8_t)(1u << (partition % 8));
-    episode->open++;
+    marker->bits[partition / 8] |= (uint8_t)(1u << (partition % 8));
+    marker->open++;
 }
 
-struct episode *manifest_episode_find(const struct manifest *manifest, uint64_t id)
+struct damage_marker *manifest_marker_find(const struct manifest *manifest, uint64_t id)
 {
-    for (uint32_t i = 0; i < manifest->episodes.count; i++)
-        if (manifest_episode(manifest, i)->id == id)
-            return manifest_episode(manifest, i);
+    for (uint32_t i = 0; i < manifest->markers.count; i++)
+        if (manifest_marker(manifest, i)->id == id)
+            return manifest_marker(manifest, i);
     return NULL;
 }
 
-bool manifest_episode_clear(struct manifest *manifest, uint64_t id, uint32_t partition)
+bool manifest_marker_clear(struct manifest *manifest, uint64_t id, uint32_t partition)
 {
-    struct episode *e = manifest_episode_find(manifest, id);
-    if (e == NULL || partition >= manifest->partitions || !manifest_episode_has(e, partition))
+    struct damage_marker *e = manifest_marker_find(manifest, id);
+    if (e == NULL || partition >= manifest->partitions || !manifest_marker_has(e, partition))
         return false;
     e->bits[partition / 8] &= (uint8_t) ~(1u << (partition % 8));
     if (--e->open > 0)
         return true;
-    manifest->hiding -= hides(e);
-    world_release(manifest->world, e->bits, bitmap_bytes(manifest->partitions));
-    uint32_t at = (uint32_t)(e - (struct episode *)manifest->episodes.items);
-    memmove(e, e + 1, (manifest->episodes.count - at - 1) * sizeof *e);
-    manifest->episodes.count--;
+    manifest->unknown_markers -= makes_unknown(e);
+    env_release(manifest->env, e->bits, bitmap_bytes(manifest->partitions));
+    uint32_t at = (uint32_t)(e - (struct damage_marker *)manifest->markers.items);
+    memmove(e, e + 1, (manifest->markers.count - at - 1) * sizeof *e);
+    manifest->markers.count--;
     return true;
 }
 
-uint64_t manifest_hides(const struct manifest *manifest, uint32_t partition)
+uint64_t manifest_unknown_marker(const struct manifest *manifest, uint32_t partition)
 {
-    if (manifest->hiding == 0 || partition >= manifest->partitions)
+    if (manifest->unknown_markers == 0 || partition >= manifest->partitions)
         return 0;
-    for (uint32_t i = 0; i < manifest->episodes.count; i++) {
-        const struct episode *e = manifest_episode(manifest, i);
-        if (hides(e) && manifest_episode_has(e, partition))
+    for (uint32_t i = 0; i < manifest->markers.count; i++) {
+        const struct damage_marker *e = manifest_marker(manifest, i);
+        if (makes_unknown(e) && manifest_marker_has(e, partition))
             return e->id;
     }
     return 0;
 }
 
-uint64_t manifest_episode_of(const struct manifest *manifest, uint32_t partition)
+uint64_t manifest_marker_of(const struct manifest *manifest, uint32_t partition)
 {
-    uint64_t id = manifest_hides(manifest, partition);
-    for (uint32_t i = 0; id == 0 && i < manifest->episodes.count; i++) {
-        const struct episode *e = manifest_episode(manifest, i);
-        if (partition < manifest->partitions && manifest_episode_has(e, partition))
+    uint64_t id = manifest_unknown_marker(manifest, partition);
+    for (uint32_t i = 0; id == 0 && i < manifest->markers.count; i++) {
+        const struct damage_marker *e = manifest_marker(manifest, i);
+        if (partition < manifest->partitions && manifest_marker_has(e, partition))
             id = e->id;
     }
     return id;
@@ -419,29 +423,30 @@ uint64_t manifest_episode_of(const struct manifest *manifest, uint32_t partition
 
 bool manifest_suspect(const struct manifest *manifest)
 {
-    for (uint32_t i = 0; i < manifest->episodes.count; i++)
-        if (manifest_episode(manifest, i)->kind == WIRE_EPISODE_SUSPECT)
+    for (uint32_t i = 0; i < manifest->markers.count; i++)
+        if (manifest_marker(manifest, i)->kind == WIRE_MARKER_SUSPECT)
             return true;
     return false;
 }
 
-/* --- As bytes --------------------------------------------------------------------------------- */
+/* --- Encoding and decoding -------------------------------------------------------------------- */
 
-static uint32_t floors_set(const struct manifest *manifest)
+static uint32_t watermarks_set(const struct manifest *manifest)
 {
     uint32_t count = 0;
     for (uint32_t p = 0; p < manifest->partitions; p++)
-        count += manifest->floors[p].floor != 0 || manifest->floors[p].drops != 0;
+        count +=
+            manifest->watermarks[p].counter != 0 || manifest->watermarks[p].purge_generation != 0;
     return count;
 }
 
 size_t manifest_length(const struct manifest *manifest)
 {
-    return MANIFEST_HEAD + (size_t)manifest->listed * MANIFEST_SEGMENT +
-           (size_t)manifest->episodes.count * episode_bytes(manifest->partitions) +
+    return MANIFEST_HEADER + (size_t)manifest->listed * MANIFEST_SEGMENT +
+           (size_t)manifest->markers.count * marker_bytes(manifest->partitions) +
            (size_t)manifest->damages.count * MANIFEST_DAMAGE +
-           (size_t)floors_set(manifest) * MANIFEST_FLOOR +
-           (size_t)manifest->retired.count * MANIFEST_RETIRED;
+           (size_t)watermarks_set(manifest) * MANIFEST_WATERMARK +
+           (size_t)manifest->reclaimed.count * MANIFEST_RECLAIMED;
 }
 
 static struct kho_id manifest_checksum(const uint8_t *bytes, size_t length)
@@ -478,39 +483,39 @@ static uint8_t *encode_lists(const struct manifest *manifest, uint8_t *p)
             kho_store32(p + 44, s->footer_bytes);
             memcpy(p + 48, s->last_checksum.bytes, 16);
             kho_store64(p + 64, s->stored);
-            kho_store64(p + 72, s->weight);
+            kho_store64(p + 72, s->logical_bytes);
         }
         kho_store64(p + 80, s->checked_ms);
         p += MANIFEST_SEGMENT;
     }
-    for (uint32_t i = 0; i < manifest->episodes.count; i++) {
-        const struct episode *e = manifest_episode(manifest, i);
+    for (uint32_t i = 0; i < manifest->markers.count; i++) {
+        const struct damage_marker *e = manifest_marker(manifest, i);
         kho_store64(p, e->id);
         p[8] = e->kind;
         kho_store64(p + 16, e->epoch);
         kho_store64(p + 24, e->opened_ms);
-        memcpy(p + MANIFEST_EPISODE, e->bits, bitmap_bytes(manifest->partitions));
-        p += episode_bytes(manifest->partitions);
+        memcpy(p + MANIFEST_MARKER, e->bits, bitmap_bytes(manifest->partitions));
+        p += marker_bytes(manifest->partitions);
     }
     for (uint32_t i = 0; i < manifest->damages.count; i++, p += MANIFEST_DAMAGE) {
         const struct damage *d = manifest_damage(manifest, i);
         kho_store64(p, d->segment);
         kho_store64(p + 8, d->offset);
         kho_store64(p + 16, d->length);
-        kho_store64(p + 24, d->episode);
+        kho_store64(p + 24, d->marker);
         kho_store64(p + 32, d->found_ms);
     }
     for (uint32_t i = 0; i < manifest->partitions; i++) {
-        const struct floor *f = &manifest->floors[i];
-        if (f->floor == 0 && f->drops == 0)
+        const struct watermark *f = &manifest->watermarks[i];
+        if (f->counter == 0 && f->purge_generation == 0)
             continue;
         kho_store32(p, i);
-        kho_store64(p + 8, f->floor);
-        kho_store64(p + 16, f->drops);
-        p += MANIFEST_FLOOR;
+        kho_store64(p + 8, f->counter);
+        kho_store64(p + 16, f->purge_generation);
+        p += MANIFEST_WATERMARK;
     }
-    for (uint32_t i = 0; i < manifest->retired.count; i++, p += MANIFEST_RETIRED)
-        kho_store64(p, ((const uint64_t *)manifest->retired.items)[i]);
+    for (uint32_t i = 0; i < manifest->reclaimed.count; i++, p += MANIFEST_RECLAIMED)
+        kho_store64(p, ((const uint64_t *)manifest->reclaimed.items)[i]);
     return p;
 }
 
@@ -529,17 +534,17 @@ void manifest_encode(const struct manifest *m, uint8_t *to)
     kho_store64(to + 72, m->generation);
     kho_store64(to + 80, m->durable);
     kho_store64(to + 88, m->next_segment);
-    kho_store64(to + 96, m->next_episode);
+    kho_store64(to + 96, m->next_marker);
     kho_store64(to + 104, m->readmitted);
     kho_store32(to + 112, m->partitions);
     kho_store32(to + 116, m->listed);
-    kho_store32(to + 120, m->episodes.count);
+    kho_store32(to + 120, m->markers.count);
     kho_store32(to + 124, m->damages.count);
-    kho_store32(to + 128, floors_set(m));
-    kho_store32(to + 132, m->retired.count);
+    kho_store32(to + 128, watermarks_set(m));
+    kho_store32(to + 132, m->reclaimed.count);
     kho_store64(to + 136, m->base);
     memcpy(to + AT_BASE_CHECKSUM, m->base_checksum.bytes, 16);
-    uint8_t *end = encode_lists(m, to + MANIFEST_HEAD);
+    uint8_t *end = encode_lists(m, to + MANIFEST_HEADER);
     KHO_ASSERT((size_t)(end - to) == length);
     struct kho_id checksum = manifest_checksum(to, length);
     memcpy(to + 16, checksum.bytes, 16);
@@ -568,7 +573,7 @@ static bool decode_checkpoint(struct manifest *m, const uint8_t *from)
     if (kho_load32(from) != CHECKPOINT_MAGIC || kho_load32(from + 4) != m->identity.shard ||
         memcmp(from + 8, m->identity.incarnation.bytes, 16) != 0 ||
         kho_load64(from + AT_CHECKPOINT_SUM) != XXH3_64bits(from, AT_CHECKPOINT_SUM) ||
-        checkpoint.durable > RISING_MAX || checkpoint.footers > checkpoint.durable)
+        checkpoint.durable > MONOTONIC_MAX || checkpoint.footers > checkpoint.durable)
         return false;
     m->checkpoint = checkpoint;
     return true;
@@ -597,7 +602,7 @@ static int decode_segments(struct manifest *manifest, const uint8_t **p, uint32_
             .footer = kho_load32(*p + 40),
             .footer_bytes = kho_load32(*p + 44),
             .stored = kho_load64(*p + 64),
-            .weight = kho_load64(*p + 72),
+            .logical_bytes = kho_load64(*p + 72),
             .checked_ms = kho_load64(*p + 80),
             .file = -1,
         };
@@ -611,7 +616,7 @@ static int decode_segments(struct manifest *manifest, const uint8_t **p, uint32_
         if (s.sealed &&
             (s.end < segment_start(s.alignment) || s.end > s.size || s.end % s.alignment != 0))
             return KHO_EMALFORMED;
-        if (!footer_valid(&s) || (s.sealed && (s.last < last || s.last > RISING_MAX)))
+        if (!footer_valid(&s) || (s.sealed && (s.last < last || s.last > MONOTONIC_MAX)))
             return KHO_EMALFORMED;
         last = s.sealed ? s.last : last;
         int error = manifest_add_segment(manifest, &s);
@@ -622,39 +627,39 @@ static int decode_segments(struct manifest *manifest, const uint8_t **p, uint32_
     return 0;
 }
 
-static int decode_episodes(struct manifest *manifest, const uint8_t **p, uint32_t count)
+static int decode_markers(struct manifest *manifest, const uint8_t **p, uint32_t count)
 {
     uint32_t bytes = bitmap_bytes(manifest->partitions);
     for (uint32_t i = 0; i < count; i++) {
-        struct episode *e = episode_add(manifest);
+        struct damage_marker *e = marker_add(manifest);
         if (e == NULL)
             return -ENOMEM;
         e->id = kho_load64(*p);
         e->kind = (*p)[8];
         e->epoch = kho_load64(*p + 16);
         e->opened_ms = kho_load64(*p + 24);
-        memcpy(e->bits, *p + MANIFEST_EPISODE, bytes);
+        memcpy(e->bits, *p + MANIFEST_MARKER, bytes);
         for (uint32_t b = 0; b < bytes; b++)
             e->open += (uint32_t)__builtin_popcount(e->bits[b]);
         for (uint32_t b = manifest->partitions; b < bytes * 8; b++)
-            if (manifest_episode_has(e, b))
+            if (manifest_marker_has(e, b))
                 return KHO_EMALFORMED;
-        if (e->id == 0 || e->id >= manifest->next_episode || e->open == 0 ||
-            e->kind < WIRE_EPISODE_SUSPECT || e->kind > WIRE_EPISODE_WIPED)
+        if (e->id == 0 || e->id >= manifest->next_marker || e->open == 0 ||
+            e->kind < WIRE_MARKER_SUSPECT || e->kind > WIRE_MARKER_WIPED)
             return KHO_EMALFORMED;
-        manifest->hiding += hides(e);
-        *p += MANIFEST_EPISODE + bytes;
+        manifest->unknown_markers += makes_unknown(e);
+        *p += MANIFEST_MARKER + bytes;
     }
     return 0;
 }
 
-static int decode_retired(struct manifest *manifest, const uint8_t *p, uint32_t count)
+static int decode_reclaimed(struct manifest *manifest, const uint8_t *p, uint32_t count)
 {
-    for (uint32_t i = 0; i < count; i++, p += MANIFEST_RETIRED) {
+    for (uint32_t i = 0; i < count; i++, p += MANIFEST_RECLAIMED) {
         uint64_t id = kho_load64(p);
-        if (id == 0 || id >= manifest->next_segment || manifest_is_retired(manifest, id))
+        if (id == 0 || id >= manifest->next_segment || manifest_is_reclaimed(manifest, id))
             return KHO_EMALFORMED;
-        uint64_t *added = list_add(manifest->world, &manifest->retired, sizeof *added);
+        uint64_t *added = list_add(manifest->env, &manifest->reclaimed, sizeof *added);
         if (added == NULL)
             return -ENOMEM;
         *added = id;
@@ -663,37 +668,37 @@ static int decode_retired(struct manifest *manifest, const uint8_t *p, uint32_t 
 }
 
 static int decode_rest(struct manifest *manifest, const uint8_t *p, uint32_t damages,
-                       uint32_t floors, uint32_t retired)
+                       uint32_t watermarks, uint32_t reclaimed)
 {
     for (uint32_t i = 0; i < damages; i++, p += MANIFEST_DAMAGE) {
         struct damage d = {
             .segment = kho_load64(p),
             .offset = kho_load64(p + 8),
             .length = kho_load64(p + 16),
-            .episode = kho_load64(p + 24),
+            .marker = kho_load64(p + 24),
             .found_ms = kho_load64(p + 32),
         };
-        struct damage *added = list_add(manifest->world, &manifest->damages, sizeof d);
+        struct damage *added = list_add(manifest->env, &manifest->damages, sizeof d);
         if (added == NULL)
             return -ENOMEM;
         *added = d;
     }
-    for (uint32_t i = 0; i < floors; i++, p += MANIFEST_FLOOR) {
+    for (uint32_t i = 0; i < watermarks; i++, p += MANIFEST_WATERMARK) {
         uint32_t partition = kho_load32(p);
         if (partition >= manifest->partitions)
             return KHO_EMALFORMED;
-        manifest->floors[partition] =
-            (struct floor){.floor = kho_load64(p + 8), .drops = kho_load64(p + 16)};
+        manifest->watermarks[partition] = (struct watermark){
+            .counter = kho_load64(p + 8), .purge_generation = kho_load64(p + 16)};
     }
-    return decode_retired(manifest, p, retired);
+    return decode_reclaimed(manifest, p, reclaimed);
 }
 
 int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
 {
-    if (available < MANIFEST_HEAD || kho_load32(from) != MANIFEST_MAGIC)
+    if (available < MANIFEST_HEADER || kho_load32(from) != MANIFEST_MAGIC)
         return KHO_EMALFORMED;
     uint64_t length = kho_load64(from + 8);
-    if (length < MANIFEST_HEAD || length > available || length > MANIFEST_LENGTH_MAX)
+    if (length < MANIFEST_HEADER || length > available || length > MANIFEST_LENGTH_MAX)
         return KHO_EMALFORMED;
     struct kho_id checksum = manifest_checksum(from, length);
     if (memcmp(checksum.bytes, from + 16, 16) != 0)
@@ -707,24 +712,25 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
     m->generation = kho_load64(from + 72);
     m->durable = kho_load64(from + 80);
     m->next_segment = kho_load64(from + 88);
-    m->next_episode = kho_load64(from + 96);
+    m->next_marker = kho_load64(from + 96);
     m->readmitted = kho_load64(from + 104);
     uint32_t partitions = kho_load32(from + 112), segments = kho_load32(from + 116);
-    uint32_t episodes = kho_load32(from + 120), damages = kho_load32(from + 124);
-    uint32_t floors = kho_load32(from + 128), retired = kho_load32(from + 132);
+    uint32_t markers = kho_load32(from + 120), damages = kho_load32(from + 124);
+    uint32_t watermarks = kho_load32(from + 128), reclaimed = kho_load32(from + 132);
     m->base = kho_load64(from + 136);
     memcpy(m->base_checksum.bytes, from + AT_BASE_CHECKSUM, 16);
-    uint64_t wanted = MANIFEST_HEAD + (uint64_t)segments * MANIFEST_SEGMENT +
-                      (uint64_t)episodes * episode_bytes(partitions) +
-                      (uint64_t)damages * MANIFEST_DAMAGE + (uint64_t)floors * MANIFEST_FLOOR +
-                      (uint64_t)retired * MANIFEST_RETIRED;
+    uint64_t wanted =
+        MANIFEST_HEADER + (uint64_t)segments * MANIFEST_SEGMENT +
+        (uint64_t)markers * marker_bytes(partitions) + (uint64_t)damages * MANIFEST_DAMAGE +
+        (uint64_t)watermarks * MANIFEST_WATERMARK + (uint64_t)reclaimed * MANIFEST_RECLAIMED;
     if (partitions > KHO_PARTITIONS_MAX || wanted != length || m->shard_count == 0 ||
-        episodes > MANIFEST_EPISODES_MAX || damages > MANIFEST_DAMAGES_MAX ||
-        !all_zero(from + AT_RESERVED, MANIFEST_HEAD - AT_RESERVED) || m->generation > RISING_MAX ||
-        m->durable > RISING_MAX || m->base > RISING_MAX || m->next_segment > RISING_MAX ||
-        m->next_episode > RISING_MAX || m->readmitted > RISING_MAX ||
+        markers > MANIFEST_MARKERS_MAX || damages > MANIFEST_DAMAGES_MAX ||
+        !all_zero(from + AT_RESERVED, MANIFEST_HEADER - AT_RESERVED) ||
+        m->generation > MONOTONIC_MAX || m->durable > MONOTONIC_MAX || m->base > MONOTONIC_MAX ||
+        m->next_segment > MONOTONIC_MAX || m->next_marker > MONOTONIC_MAX ||
+        m->readmitted > MONOTONIC_MAX ||
         (partitions == 0) != kho_id_is_zero(&m->identity.cluster) ||
-        (partitions == 0 && segments + episodes + damages + floors + retired > 0))
+        (partitions == 0 && segments + markers + damages + watermarks + reclaimed > 0))
         return KHO_EMALFORMED;
     if (kho_load16(from + 4) >= 2) {
         size_t at = kho_round_up(length, MANIFEST_CHECKPOINT);
@@ -733,10 +739,10 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
         m->checkpoint_offset = m->checkpoint_damaged ? 0 : at;
     }
     int error = partitions > 0 ? manifest_set_partitions(m, partitions) : 0;
-    const uint8_t *p = from + MANIFEST_HEAD;
+    const uint8_t *p = from + MANIFEST_HEADER;
     if (error == 0)
         error = decode_segments(m, &p, segments);
     if (error == 0)
-        error = decode_episodes(m, &p, episodes);
-    return error != 0 ? error : decode_rest(m, p, damages, floors, retired);
+        error = decode_markers(m, &p, markers);
+    return error != 0 ? error : decode_rest(m, p, damages, watermarks, reclaimed);
 }

@@ -1,110 +1,123 @@
-/* manifest.h: what a shard knows about its folder besides the log: which segments are live, which
- * damage is known, which episodes are open. A small file that is replaced whole (replace.c).
+/* manifest.h: the manifest holds a shard's durable metadata: the list of segments, the known
+ * damaged ranges, the open damage markers and the purge watermarks. It is a small file that is
+ * replaced atomically (atomic_file.h).
  *
- * File "manifest": head, then segments, episodes, damage, floors, retired, then zeros up to a
- * multiple of 4,096, the checkpoint, and zeros up to the alignment.
- * Head (192)
- *   off len field
- *     0   4 magic "khoN"
- *     4   2 format       2; a file of format 1 has no checkpoint
- *     6   2 least_reader 1
- *     8   8 length       of all that counts: head and the five lists
- *    16  16 checksum     XXH3-128, canonical order, of the bytes from 32 to `length`, seeded with
- *                        the XXH3-64 of the 16 bytes before
- *    32  16 cluster      zero: no map came yet
- *    48  16 incarnation
- *    64   4 shard
- *    68   4 shard_count
- *    72   8 generation   one more with each replacement
- *    80   8 durable      a sequence known to be durable
- *    88   8 next_segment the lowest segment id never used
- *    96   8 next_episode the lowest episode id never used; from 1
- *   104   8 readmitted   the highest epoch of a readmission that was handled (R2, WIPED)
- *   112   4 partitions   P; 0 where cluster is zero
- *   116   4 segments     counts of the lists
- *   120   4 episodes
- *   124   4 damages
- *   128   4 floors
- *   132   4 retired
- *   136   8 base         the sequence up to which segments account that are retired and older than
- *                        all listed ones; from 0
- *   144  16 base_checksum  of the last whole commit's head up to there: the first predecessor
- *   160  32 reserved, 0
- * Segment (88), by rising id
- *     0   8 id
- *     8   8 size         of the file
- *    16   4 alignment
- *    20   1 sealed       1: nothing is written any more, all that follows holds
- *    21   1 copied       percent of `stored` that compaction wrote; 0 to 100
- *    22   2 reserved
- *    24   8 end          of the commits
- *    32   8 last         the sequence up to which this segment and those before account for; what
- *                        was lost or dropped at its end is included, and so are the retired
- *                        segments between this one and the next; never falls, from `base` on
- *    40   4 footer       offset of the last footer in it; 0: none is known
- *    44   4 footer_bytes its length
- *    48  16 last_checksum  of the last whole commit's head up to here: the next predecessor
- *    64   8 stored       bytes of its blocks as stored (live.h); below 2^32
- *    72   8 weight       what all its records weigh
- *    80   8 checked_ms   wall time when the scrub has last read it whole, or it was made
- * Episode (32 + P / 8, rounded up to 8)
- *     0   8 id
- *     8   1 kind         enum wire_episode_kind
- *     9   7 reserved
- *    16   8 epoch        of the map in force when it opened
- *    24   8 opened_ms
- *    32   … a bit a partition: 1 where it is open; bit p mod 8 of byte p / 8
- * Damage (40): a stretch of a segment known to be damaged; kept when its episode is closed, so that
- * a block that was healed by a copy opens no episode at the next start
- *     0   8 segment      id
- *     8   8 offset
- *    16   8 length       up to the end: 2^64 - 1. 0 is not damage: it notes that a crash
- *                        interrupted the write of the footer at `offset`
- *    24   8 episode      that it opened, 0: none (nothing live was lost)
- *    32   8 found_ms
- * Floor (24), of partitions where either isn't 0, rising
- *     0   4 partition
- *     4   4 reserved
- *     8   8 floor        tombstones at or below this counter were dropped here (R7); the next
- *                        start drops those again that it finds in the log
- *    16   8 drops
- * Retired (8): the id of a segment that isn't listed any more since nothing in it is wanted, while
- * its file may still be there: it goes at the next start
- * Checkpoint (4,096): how far the log is durable, so that recovery can tell a log that has lost its
- * end from a torn write (node/doc/durability.md). It is the only part of the file that is also
- * overwritten in place, which needs no free space. Its fields lie in one sector, so a power cut
- * leaves either the old or the new values.
- *     0   4 magic "khoD"
- *     4   4 shard
- *     8  16 incarnation
- *    24   8 durable      all commits up to this sequence are durable
- *    32   8 footers      all footers that directly follow a commit below this sequence are durable
- *    40   8 checksum     XXH3-64 of the 40 bytes before
- *    48   … zeros
+ * The file "manifest" consists of a header; lists of segments, damage markers, damaged ranges,
+ * watermarks and reclaimed segments; zeros up to a multiple of 4,096; the checkpoint; and zeros up
+ * to the disk's alignment.
  *
- * The segment table of this run lives here, too: its persisted part and what only this run knows. A
- * segment's slot in it is what places name (place.h). Ids rise for ever, slots are used again: once
- * a segment has retired and nothing names its slot. */
-#ifndef KHO_NODE_MANIFEST_H
-#define KHO_NODE_MANIFEST_H
+ * Header (192 bytes)
+ *    off len field
+ *      0   4 magic "khoN"
+ *      4   2 format       2; a file of format 1 has no checkpoint
+ *      6   2 least_reader 1
+ *      8   8 length       of the header and the five lists
+ *     16  16 checksum     XXH3-128, canonical byte order, of the bytes from 32 to `length`,
+ *                         seeded with the XXH3-64 of the first 16 bytes
+ *     32  16 cluster      zero until the shard has received a map
+ *     48  16 incarnation
+ *     64   4 shard
+ *     68   4 shard_count
+ *     72   8 generation   incremented each time the file is replaced
+ *     80   8 durable      a sequence that is known to be durable
+ *     88   8 next_segment the lowest segment id that was never used
+ *     96   8 next_marker  the lowest marker id that was never used; starts at 1
+ *    104   8 readmitted   the epoch of the latest readmission that was handled (R2)
+ *    112   4 partitions   P; 0 if cluster is zero
+ *    116   4 segments     this and the next four fields count the entries of the lists
+ *    120   4 markers
+ *    124   4 damages
+ *    128   4 watermarks
+ *    132   4 reclaimed
+ *    136   8 base         the last sequence of the reclaimed segments that are older than all
+ *                         listed ones; starts at 0
+ *    144  16 base_checksum  header checksum of the last intact commit up to `base`, which is the
+ *                         predecessor of the first listed commit
+ *    160  32 reserved, 0
+ *
+ * Segment (88 bytes), sorted by id
+ *      0   8 id
+ *      8   8 size         of the file
+ *     16   4 alignment
+ *     20   1 sealed       1 if nothing more will be written; the next fields are then valid
+ *     21   1 copied       percentage of `stored` that compaction wrote; 0 to 100
+ *     22   2 reserved
+ *     24   8 end          offset at which the commits end
+ *     32   8 last         the last sequence that this segment accounts for, including commits
+ *                         lost or dropped at its end, and reclaimed segments between it and the
+ *                         next listed one; never decreases, starting from `base`
+ *     40   4 footer       offset of its last footer; 0 if none is known
+ *     44   4 footer_bytes length of that footer
+ *     48  16 last_checksum  header checksum of the last intact commit up to `last`, which is the
+ *                         predecessor of the next commit
+ *     64   8 stored       bytes that its blocks occupy (usage.h); below 2^32
+ *     72   8 logical      total logical size of its records (usage.h)
+ *     80   8 checked_ms   wall time at which it was created or last scrubbed completely
+ *
+ * Damage marker (32 + P / 8 bytes, rounded up to 8)
+ *      0   8 id
+ *      8   1 kind         a marker kind of proto/wire.h
+ *      9   7 reserved
+ *     16   8 epoch        of the map that was current when the marker was opened
+ *     24   8 opened_ms
+ *     32   … one bit per partition, 1 if it is marked; partition p is bit p mod 8 of byte p / 8
+ *
+ * Damaged range (40 bytes): a range of a segment that is known to be damaged. It is kept after its
+ * marker is cleared, so that a block whose records were repaired does not open a new marker at the
+ * next start.
+ *      0   8 segment      id
+ *      8   8 offset
+ *     16   8 length       2^64 - 1 means up to the end. 0 is not damage: it records that a crash
+ *                         interrupted the write of the footer at `offset`
+ *     24   8 marker       that the damage opened; 0 if no live record was lost
+ *     32   8 found_ms
+ *
+ * Watermark (24 bytes), sorted by partition; omitted if counter and generation are both 0
+ *      0   4 partition
+ *      4   4 reserved
+ *      8   8 counter      tombstones at or below this counter were purged here (R7); the next
+ *                         start purges again those that it finds in the log
+ *     16   8 purge_generation
+ *
+ * Reclaimed segment (8 bytes): the id of a segment that is no longer listed because it has no live
+ * records, but whose file may still exist. The next start removes the file.
+ *
+ * Checkpoint (4,096 bytes): how far the log is durable, so that recovery can distinguish a log that
+ * has lost its end from a torn write (node/doc/durability.md). It is the only part of the file that
+ * is also overwritten in place, which needs no free space. Its fields lie in one sector, so a power
+ * cut leaves either the old or the new values.
+ *      0   4 magic "khoD"
+ *      4   4 shard
+ *      8  16 incarnation
+ *     24   8 durable      all commits up to this sequence are durable
+ *     32   8 footers      all footers that directly follow a commit below this sequence are durable
+ *     40   8 checksum     XXH3-64 of the preceding 40 bytes
+ *     48   … zeros
+ *
+ * In memory, the manifest also holds the segment table, which has both persisted fields and fields
+ * that last only until the next restart. A location (location.h) refers to a segment by its slot in
+ * this table. Ids are never reused. A slot is reused once its segment is reclaimed and nothing
+ * refers to it. */
+#ifndef KHO_NODE_STORE_FORMAT_MANIFEST_H
+#define KHO_NODE_STORE_FORMAT_MANIFEST_H
 
 #include <proto/wire.h>
 
 #include "node/store/format/segment.h"
 
-struct shard_world;
+struct shard_env;
 
 enum {
-    MANIFEST_HEAD = 192,
+    MANIFEST_HEADER = 192,
     MANIFEST_FORMAT = 2,
     MANIFEST_LEAST_READER = 1,
     MANIFEST_CHECKPOINT = 4096,
     MANIFEST_SEGMENT = 88,
-    MANIFEST_EPISODE = 32,
+    MANIFEST_MARKER = 32,
     MANIFEST_DAMAGE = 40,
-    MANIFEST_FLOOR = 24,
-    MANIFEST_RETIRED = 8,
-    MANIFEST_EPISODES_MAX = 1024,
+    MANIFEST_WATERMARK = 24,
+    MANIFEST_RECLAIMED = 8,
+    MANIFEST_MARKERS_MAX = 1024,
     MANIFEST_DAMAGES_MAX = 1 << 16
 };
 #define MANIFEST_MAGIC      0x4E6F686Bu /* "khoN" */
@@ -114,10 +127,10 @@ enum {
 #define MANIFEST_NO_SLOT    UINT32_MAX
 
 enum segment_state {
-    SEGMENT_FREE,   /* the slot has no segment */
-    SEGMENT_MADE,   /* its file is being made */
-    SEGMENT_LISTED, /* in the manifest */
-    SEGMENT_RETIRED /* not any more: reads that began before may still name the slot */
+    SEGMENT_FREE,     /* the slot has no segment */
+    SEGMENT_CREATING, /* the file is being preallocated */
+    SEGMENT_LISTED,   /* listed in the manifest */
+    SEGMENT_RECLAIMED /* no longer listed, but reads in flight may still use the slot */
 };
 
 struct segment {
@@ -129,54 +142,60 @@ struct segment {
     uint64_t last;
     struct kho_id last_checksum;
     uint32_t footer,
-        footer_bytes;        /* the last one known to be written; in the manifest: if sealed */
-    uint64_t stored, weight; /* of what was put into it: live.h */
-    uint64_t copied;         /* of `stored`: what compaction wrote, in the order of partitions */
+        footer_bytes; /* the last footer known to be written; persisted only if sealed */
+    uint64_t stored, logical_bytes; /* totals of everything written to it (usage.h) */
+    uint64_t copied; /* the part of `stored` that compaction wrote, sorted by partition */
     uint64_t checked_ms;
-    /* Of this run only. */
-    uint64_t live_weight, live_records;
-    uint64_t landed;       /* unsealed: all up to here is written, commits and footers */
-    uint32_t users;        /* reads of scrub and pull under way */
-    bool rewrite;          /* something in it is broken: compaction copies what isn't, and its file
-                              isn't used again */
-    bool unread;           /* the start couldn't read all of it */
-    bool doubted;          /* nor could compaction, which tries once more */
-    bool stays;            /* compaction can't empty it */
-    uint64_t later_ns;     /* nor before then: it had no memory or room for it, or doubted */
-    bool unsifted;         /* the scrub hasn't looked at it in this pass (sift.h) */
-    bool covers;           /* it holds a record whose key has a tombstone that is to go */
+    /* The remaining fields are not persisted. */
+    uint64_t live_logical_bytes, live_records;
+    /* If unsealed: all commits and footers up to this offset are written. */
+    uint64_t written_end;
+    uint32_t readers; /* scrub and stream reads in flight */
+    /* It is damaged: compaction copies the intact records, and the file is not reused. */
+    bool rewrite;
+    bool unread;        /* startup could not read all of it */
+    bool read_retried;  /* compaction could not read it either, and tries once more */
+    bool uncompactable; /* compaction cannot empty it */
+    /* Compaction skips it until this time, after a lack of memory or disk space, or a failed
+     * read. */
+    uint64_t retry_ns;
+    /* The current purge check has not examined it yet (purge_check.h). */
+    bool purge_unchecked;
+    /* It holds a record that is shadowed by a tombstone due for purging. */
+    bool has_shadowed;
     uint8_t state;         /* enum segment_state */
-    uint32_t older, newer; /* neighbours among the listed ones, by id; MANIFEST_NO_SLOT: none */
+    uint32_t older, newer; /* slots of its listed neighbours by id, or MANIFEST_NO_SLOT */
     int32_t file;
-    bool open;     /* the file can be read */
-    bool foreign;  /* it is open, but another's: nothing in it is read */
-    bool touched;  /* recovery found other bytes than zeros behind its head… */
-    uint64_t used; /* …up to here */
-    struct survey_first {
-        uint64_t sequence; /* 0: none was seen */
+    bool open;     /* the file is open for reading */
+    bool foreign;  /* the file is open but has a different identity, so it is never read */
+    bool touched;  /* recovery found non-zero bytes after the header */
+    uint64_t used; /* offset at which those bytes end */
+    struct first_commit_info {
+        uint64_t sequence; /* 0 if no commit was seen */
         struct kho_id predecessor;
-    } first; /* the commit that it begins with, as its head says */
-    struct survey_footer {
-        uint64_t last; /* the highest sequence that it covers */
+    } first; /* the segment's first commit, according to that commit's header */
+    struct last_footer_info {
+        uint64_t last; /* the highest sequence that the footer covers */
         uint32_t offset, length;
-    } seen; /* the last footer that the survey saw, durable or not */
+    } seen; /* the last footer that recovery saw, whether durable or not */
 };
 
-/* Compaction takes it whatever share of it is dead, and so the log leaves it for the next one. */
-static inline bool segment_goes(const struct segment *segment)
+/* Returns true if the segment must be compacted regardless of how much of it is dead. If it is the
+ * current segment, the log then moves on to the next one. */
+static inline bool segment_must_compact(const struct segment *segment)
 {
-    return segment->rewrite || segment->covers;
+    return segment->rewrite || segment->has_shadowed;
 }
 
-struct episode {
+struct damage_marker {
     uint64_t id;
     uint64_t epoch;
     uint64_t opened_ms;
-    uint8_t kind; /* enum wire_episode_kind */
+    uint8_t kind; /* a marker kind of proto/wire.h */
     uint8_t *bits;
-    uint32_t open; /* bits that are set */
-    /* Of this run only: the index still has the versions of what is damaged, so only the values of
-     * the entries that say so are unknown. After a restart all the partition is. */
+    uint32_t open; /* number of marked partitions */
+    /* Not persisted. True if the index still has the versions of the damaged records, so that only
+     * their values are unknown. After a restart, the whole partition is unknown. */
     bool versions_known;
 };
 
@@ -184,60 +203,63 @@ struct damage {
     uint64_t segment;
     uint64_t offset;
     uint64_t length;
-    uint64_t episode;
+    uint64_t marker;
     uint64_t found_ms;
 };
 
-/* Where it ends; UINT64_MAX: nowhere before the file does. */
+/* Returns the end offset of the range, or UINT64_MAX if it extends to the end of the file. */
 static inline uint64_t damage_end(const struct damage *damage)
 {
     return damage->length > UINT64_MAX - damage->offset ? UINT64_MAX
                                                         : damage->offset + damage->length;
 }
 
-struct floor {
-    uint64_t floor;
-    uint64_t drops;
-    /* Of this run only (sift.h). */
-    uint64_t clean; /* tombstones up to this counter cover nothing in the log */
-    uint64_t fresh; /* the lowest that came since the pass began */
+struct watermark {
+    uint64_t counter;
+    uint64_t purge_generation;
+    /* The remaining fields are not persisted (purge_check.h). */
+    uint64_t purgeable;  /* tombstones up to this counter shadow nothing in the log */
+    uint64_t lowest_new; /* the lowest tombstone counter since the current purge check began */
 };
 
 struct checkpoint {
     uint64_t durable, footers;
 };
 
-/* A growing array: `items` has room for `room`. */
+/* A growable array. */
 struct list {
     void *items;
-    uint32_t count, room;
+    uint32_t count, capacity;
 };
 
 struct manifest {
-    struct shard_world *world;
+    struct shard_env *env;
     struct identity identity;
     uint32_t shard_count;
-    uint64_t generation, durable, next_segment, next_episode, readmitted;
+    uint64_t generation, durable, next_segment, next_marker, readmitted;
     uint32_t partitions;
-    struct list segments;            /* struct segment, the slot is the position */
-    uint32_t oldest, newest, listed; /* of the listed ones: slots, and how many there are */
+    struct list segments; /* struct segment, indexed by slot */
+    /* Slots of the oldest and newest listed segment, and the number listed. */
+    uint32_t oldest, newest, listed;
     uint64_t base;
     struct kho_id base_checksum;
-    struct list episodes;         /* struct episode */
-    struct list damages;          /* struct damage, in order of finding */
-    struct list retired;          /* uint64_t, ids */
-    struct floor *floors;         /* one a partition once `partitions` is known */
-    uint32_t hiding;              /* open episodes that hide (manifest_hides) */
+    struct list markers;          /* struct damage_marker */
+    struct list damages;          /* struct damage, in the order found */
+    struct list reclaimed;        /* uint64_t segment ids */
+    struct watermark *watermarks; /* one per partition, once `partitions` is known */
+    /* Open markers that make a partition unknown (manifest_unknown_marker()). */
+    uint32_t unknown_markers;
     struct checkpoint checkpoint; /* the last one that was read or submitted for writing */
     uint64_t checkpoint_offset;   /* in the file on disk; 0 if it has none or that is not known */
     bool checkpoint_damaged; /* the file that was read should have had a valid one, but did not */
 };
 
-void manifest_init(struct manifest *manifest, struct shard_world *world);
+void manifest_init(struct manifest *manifest, struct shard_env *env);
 void manifest_fini(struct manifest *manifest);
-/* Once, when the first map comes: floors and bitmaps get their size. -ENOMEM. */
+/* Sets the partition count when the first map arrives, which sizes the watermarks and marker
+ * bitmaps. Returns 0 or -ENOMEM. */
 int manifest_set_partitions(struct manifest *manifest, uint32_t partitions);
-/* As before that: no floors, no episodes. */
+/* Undoes manifest_set_partitions(), and removes all watermarks and markers. */
 void manifest_unset_partitions(struct manifest *manifest);
 
 size_t manifest_length(const struct manifest *manifest);
@@ -247,9 +269,9 @@ void manifest_encode(const struct manifest *manifest, uint8_t *to);
 size_t manifest_checkpoint_offset(const struct manifest *manifest);
 /* Writes MANIFEST_CHECKPOINT bytes. */
 void manifest_checkpoint_encode(const struct manifest *manifest, uint8_t *to);
-/* Fills a manifest that was only init()ed. 0; KHO_EMALFORMED; KHO_ECHECKSUM; KHO_EVERSION; -ENOMEM
- * (fini it in any case). Identity and shard count are filled in, not compared. A damaged or
- * missing checkpoint is not an error: it sets `checkpoint_damaged`. */
+/* Decodes a file into a freshly initialised manifest. Returns 0, KHO_EMALFORMED, KHO_ECHECKSUM,
+ * KHO_EVERSION or -ENOMEM; call manifest_fini() in any case. The caller must check the identity and
+ * shard count. A damaged or missing checkpoint is not an error: it sets `checkpoint_damaged`. */
 int manifest_decode(struct manifest *manifest, const uint8_t *from, size_t length);
 
 static inline struct segment *manifest_segment(const struct manifest *manifest, uint32_t slot)
@@ -257,70 +279,78 @@ static inline struct segment *manifest_segment(const struct manifest *manifest, 
     KHO_ASSERT(slot < manifest->segments.count);
     return (struct segment *)manifest->segments.items + slot;
 }
-static inline struct episode *manifest_episode(const struct manifest *manifest, uint32_t i)
+static inline struct damage_marker *manifest_marker(const struct manifest *manifest, uint32_t i)
 {
-    KHO_ASSERT(i < manifest->episodes.count);
-    return (struct episode *)manifest->episodes.items + i;
+    KHO_ASSERT(i < manifest->markers.count);
+    return (struct damage_marker *)manifest->markers.items + i;
 }
 static inline struct damage *manifest_damage(const struct manifest *manifest, uint32_t i)
 {
     KHO_ASSERT(i < manifest->damages.count);
     return (struct damage *)manifest->damages.items + i;
 }
-/* A free slot for a segment that is being made. -ENOMEM; -ENOSPC: places name no more slots.
- * Pointers to segments are void afterwards: the table may have moved. */
+/* Reserves a free slot for a new segment. Returns 0, -ENOMEM, or -ENOSPC if locations cannot
+ * address more slots. The table may move, which invalidates all pointers to segments. */
 int manifest_take_slot(struct manifest *manifest, uint32_t *ret_slot);
-/* Lists a segment, whose id is higher than all before, in a slot that was taken for it. */
+/* Lists a segment in the slot that was reserved for it. Its id must be higher than all listed
+ * ids. */
 void manifest_list(struct manifest *manifest, uint32_t slot, const struct segment *segment);
-/* Both. */
+/* Calls manifest_take_slot(), then manifest_list(). */
 int manifest_add_segment(struct manifest *manifest, const struct segment *segment);
-/* Has any slot one that is listed, or was? */
+/* Returns true if any slot holds a listed or reclaimed segment. */
 bool manifest_has_segments(const struct manifest *manifest);
-/* Whether a damage of that segment is known. */
+/* Returns true if the segment with this id has a known damaged range. */
 bool manifest_has_damage(const struct manifest *manifest, uint64_t segment);
 /* Returns the number of damaged ranges that are known. */
 uint32_t manifest_damage_count(const struct manifest *manifest);
-/* Forgets all damage of that segment. */
+/* Removes all damaged ranges of the segment with this id. */
 void manifest_drop_damage(struct manifest *manifest, uint64_t segment);
-/* Takes a sealed segment in which nothing is wanted off the list, its damages too; the one before
- * it accounts for its sequences from now on, so that the log has no gap. Its slot stays taken until
- * manifest_free_slot(). -ENOMEM, and nothing happened. */
-int manifest_retire(struct manifest *manifest, uint32_t slot);
-bool manifest_is_retired(const struct manifest *manifest, uint64_t id);
-/* The file of a retired segment is gone for good. */
-void manifest_retired_gone(struct manifest *manifest, uint64_t id);
-/* Nothing names the slot of a retired segment any more, or none was made in it. */
+/* Removes a sealed segment without live records from the list, together with its damaged ranges.
+ * The preceding segment takes over its sequences, so that the log has no gap. The slot stays
+ * reserved until manifest_free_slot(). Returns 0, or -ENOMEM without changing anything. */
+int manifest_reclaim(struct manifest *manifest, uint32_t slot);
+bool manifest_is_reclaimed(const struct manifest *manifest, uint64_t id);
+/* Records that the file of a reclaimed segment is durably gone. */
+void manifest_reclaimed_file_gone(struct manifest *manifest, uint64_t id);
+/* Frees the slot of a reclaimed segment that nothing refers to, or of a segment whose creation
+ * failed. */
 void manifest_free_slot(struct manifest *manifest, uint32_t slot);
-/* True if [offset, offset + length) of the segment lies within known damage. */
+/* Returns true if [offset, offset + length) of the segment lies within a known damaged range. */
 bool manifest_damage_known(const struct manifest *manifest, uint64_t segment, uint64_t offset,
                            uint64_t length);
-/* Drops damage that can't be noted (bound or memory) silently: the list saves work only. */
+/* Adds a damaged range. If the list is full or there is no memory, the range is silently ignored:
+ * the list only saves work. */
 void manifest_add_damage(struct manifest *manifest, const struct damage *damage);
-/* [offset, offset + length) of the segment holds after all: known damage is cut around it. False:
- * none is known there, or a part behind it can't be noted, and then nothing happened. */
+/* Removes [offset, offset + length) of the segment from the damaged ranges, because it has proved
+ * intact. Returns false without changing anything if no damage is known there, or if a range would
+ * have to be split and the list cannot grow. */
 bool manifest_cut_damage(struct manifest *manifest, uint64_t segment, uint64_t offset,
                          uint64_t length);
 
-/* --- Episodes --------------------------------------------------------------------------------- */
+/* --- Damage markers --------------------------------------------------------------------------- */
 
-/* An open one of that kind, epoch and mark, or a new one without partitions; NULL: no memory, or
- * MANIFEST_EPISODES_MAX. Reusing one keeps the list short: a repair that closes it works under a
- * higher epoch anyway. */
-struct episode *manifest_open_episode(struct manifest *manifest, uint8_t kind, uint64_t epoch,
-                                      uint64_t now_ms, bool versions_known);
-void manifest_episode_set(struct manifest *manifest, struct episode *episode, uint32_t partition);
-/* Closes one partition; an episode without partitions is removed. False: it wasn't open. */
-bool manifest_episode_clear(struct manifest *manifest, uint64_t id, uint32_t partition);
-struct episode *manifest_episode_find(const struct manifest *manifest, uint64_t id);
-static inline bool manifest_episode_has(const struct episode *episode, uint32_t partition)
+/* Returns an open marker with this kind, epoch and `versions_known`, or else a new one without
+ * partitions. Returns NULL if there is no memory or MANIFEST_MARKERS_MAX is reached. Reuse keeps
+ * the list short, and is safe because the repair that clears a marker runs under a higher epoch. */
+struct damage_marker *manifest_open_marker(struct manifest *manifest, uint8_t kind, uint64_t epoch,
+                                           uint64_t now_ms, bool versions_known);
+void manifest_marker_set(struct manifest *manifest, struct damage_marker *marker,
+                         uint32_t partition);
+/* Clears the marker in one partition, and removes it if no partition remains. Returns false if the
+ * partition was not marked. */
+bool manifest_marker_clear(struct manifest *manifest, uint64_t id, uint32_t partition);
+struct damage_marker *manifest_marker_find(const struct manifest *manifest, uint64_t id);
+static inline bool manifest_marker_has(const struct damage_marker *marker, uint32_t partition)
 {
-    return (episode->bits[partition / 8] >> (partition % 8) & 1) != 0;
+    return (marker->bits[partition / 8] >> (partition % 8) & 1) != 0;
 }
-/* The id of an open episode that hides what the partition may have lost: not SUSPECT ones, whose
- * answers are flagged, nor those whose versions are known. 0: none. */
-uint64_t manifest_hides(const struct manifest *manifest, uint32_t partition);
-/* The id of any open episode of the partition, those that hide first; 0: none. */
-uint64_t manifest_episode_of(const struct manifest *manifest, uint32_t partition);
+/* Returns the id of an open marker that makes the partition respond "unknown", or 0. Two kinds of
+ * marker do not count: those of a suspect tail, where responses are flagged instead, and those with
+ * `versions_known`. */
+uint64_t manifest_unknown_marker(const struct manifest *manifest, uint32_t partition);
+/* Returns the id of any open marker of the partition, preferring one that makes it unknown, or
+ * 0. */
+uint64_t manifest_marker_of(const struct manifest *manifest, uint32_t partition);
 bool manifest_suspect(const struct manifest *manifest);
 
 #endif

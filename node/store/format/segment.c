@@ -1,28 +1,29 @@
-/* segment.c: encodes and checks the heads of segments and commits, and judges a commit as a whole
- * (layouts: segment.h).
+/* segment.c: encodes and verifies the headers of segments and commits, and verifies whole commits.
+ * segment.h describes the formats.
  *
- * commit_check() follows the blocks of a commit and says whether it is whole, torn or damaged; the
- * caller knows whether it was durable once and draws the conclusion (recover.c). */
+ * commit_check() follows the blocks of a commit and reports whether it is intact, torn or corrupt.
+ * The caller knows whether the commit was ever durable, and decides what to do
+ * (recovery/replay.c). */
 #include "node/store/format/segment.h"
 
 #include <assert.h>
 
 enum {
-    AT_SEGMENT = 56, /* of a commit */
+    AT_SEGMENT = 56, /* in a commit header */
     AT_CLUSTER = 16,
     AT_INCARNATION = 32,
     AT_SHARD = 48,
     AT_COMMIT_CHECKSUM = 176,
     AT_COMMIT_RESERVED = 140,
-    AT_SEGMENT_CHECKSUM = SEGMENT_HEAD - 16,
+    AT_SEGMENT_CHECKSUM = SEGMENT_HEADER - 16,
     AT_SEGMENT_RESERVED = 72
 };
-static_assert(AT_COMMIT_CHECKSUM + 16 == COMMIT_HEAD, "the checksum ends the head");
-static_assert(COMMIT_HEAD % BLOCK_ALIGN == 0, "the first block follows its commit's head");
-static_assert(BLOCK_BODY_MAX + BLOCK_HEAD + COMMIT_HEAD + (2 << 20) < COMMIT_BYTES_MAX,
+static_assert(AT_COMMIT_CHECKSUM + 16 == COMMIT_HEADER, "the checksum ends the header");
+static_assert(COMMIT_HEADER % BLOCK_ALIGN == 0, "the first block follows its commit's header");
+static_assert(BLOCK_BODY_MAX + BLOCK_HEADER + COMMIT_HEADER + (2 << 20) < COMMIT_BYTES_MAX,
               "a commit holds its target and one more record");
 
-void unit_head_begin(uint8_t *to, uint32_t magic, uint64_t at8, const struct identity *identity)
+void unit_header_begin(uint8_t *to, uint32_t magic, uint64_t at8, const struct identity *identity)
 {
     kho_store32(to, magic);
     kho_store16(to + 4, 1);
@@ -33,8 +34,8 @@ void unit_head_begin(uint8_t *to, uint32_t magic, uint64_t at8, const struct ide
     kho_store32(to + AT_SHARD, identity->shard);
 }
 
-int unit_head_check(const uint8_t *from, uint32_t magic, size_t checksum_at, uint16_t format,
-                    const struct identity *identity)
+int unit_header_check(const uint8_t *from, uint32_t magic, size_t checksum_at, uint16_t format,
+                      const struct identity *identity)
 {
     if (kho_load32(from) != magic)
         return KHO_EMALFORMED;
@@ -55,26 +56,27 @@ static bool alignment_valid(uint32_t alignment)
     return alignment >= SECTOR && alignment <= 65536 && (alignment & (alignment - 1)) == 0;
 }
 
-void segment_head_encode(const struct segment_head *head, const struct identity *identity,
-                         uint8_t *to)
+void segment_header_encode(const struct segment_header *header, const struct identity *identity,
+                           uint8_t *to)
 {
-    KHO_ASSERT(alignment_valid(head->alignment));
-    memset(to, 0, SEGMENT_HEAD);
-    unit_head_begin(to, SEGMENT_MAGIC, head->segment, identity);
-    kho_store32(to + 52, head->alignment);
-    kho_store64(to + 56, head->size);
-    kho_store64(to + 64, head->created_ms);
+    KHO_ASSERT(alignment_valid(header->alignment));
+    memset(to, 0, SEGMENT_HEADER);
+    unit_header_begin(to, SEGMENT_MAGIC, header->segment, identity);
+    kho_store32(to + 52, header->alignment);
+    kho_store64(to + 56, header->size);
+    kho_store64(to + 64, header->created_ms);
     struct kho_id checksum = hash128(to, AT_SEGMENT_CHECKSUM);
     memcpy(to + AT_SEGMENT_CHECKSUM, checksum.bytes, 16);
 }
 
-int segment_head_decode(const uint8_t *from, const struct identity *identity,
-                        struct segment_head *ret_head)
+int segment_header_decode(const uint8_t *from, const struct identity *identity,
+                          struct segment_header *ret_header)
 {
-    int error = unit_head_check(from, SEGMENT_MAGIC, AT_SEGMENT_CHECKSUM, SEGMENT_FORMAT, identity);
+    int error =
+        unit_header_check(from, SEGMENT_MAGIC, AT_SEGMENT_CHECKSUM, SEGMENT_FORMAT, identity);
     if (error != 0)
         return error;
-    struct segment_head h = {
+    struct segment_header h = {
         .segment = kho_load64(from + 8),
         .alignment = kho_load32(from + 52),
         .size = kho_load64(from + 56),
@@ -84,39 +86,39 @@ int segment_head_decode(const uint8_t *from, const struct identity *identity,
         h.size > SEGMENT_BYTES_MAX ||
         !all_zero(from + AT_SEGMENT_RESERVED, AT_SEGMENT_CHECKSUM - AT_SEGMENT_RESERVED))
         return KHO_EMALFORMED;
-    *ret_head = h;
+    *ret_header = h;
     return 0;
 }
 
-void commit_head_encode(const struct commit_head *head, const struct identity *identity,
-                        uint8_t *to, struct kho_id *ret_checksum)
+void commit_header_encode(const struct commit_header *header, const struct identity *identity,
+                          uint8_t *to, struct kho_id *ret_checksum)
 {
-    KHO_ASSERT(head->length >= COMMIT_HEAD && head->length % SECTOR == 0);
-    memset(to, 0, COMMIT_HEAD);
-    unit_head_begin(to, COMMIT_MAGIC, head->sequence, identity);
-    kho_store32(to + 52, head->blocks);
-    kho_store64(to + AT_SEGMENT, head->segment);
-    kho_store64(to + 64, head->offset);
-    kho_store64(to + 72, head->durable);
-    kho_store64(to + 80, head->epoch);
-    kho_store32(to + 88, head->length);
-    kho_store32(to + 92, head->zero_sectors);
-    memcpy(to + 96, head->predecessor.bytes, 16);
-    memcpy(to + 112, head->heads_hash.bytes, 16);
-    kho_store64(to + 128, head->written_ms);
-    kho_store32(to + 136, head->records);
+    KHO_ASSERT(header->length >= COMMIT_HEADER && header->length % SECTOR == 0);
+    memset(to, 0, COMMIT_HEADER);
+    unit_header_begin(to, COMMIT_MAGIC, header->sequence, identity);
+    kho_store32(to + 52, header->blocks);
+    kho_store64(to + AT_SEGMENT, header->segment);
+    kho_store64(to + 64, header->offset);
+    kho_store64(to + 72, header->durable);
+    kho_store64(to + 80, header->epoch);
+    kho_store32(to + 88, header->length);
+    kho_store32(to + 92, header->zero_sectors);
+    memcpy(to + 96, header->predecessor.bytes, 16);
+    memcpy(to + 112, header->headers_hash.bytes, 16);
+    kho_store64(to + 128, header->written_ms);
+    kho_store32(to + 136, header->records);
     struct kho_id checksum = hash128(to, AT_COMMIT_CHECKSUM);
     memcpy(to + AT_COMMIT_CHECKSUM, checksum.bytes, 16);
     *ret_checksum = checksum;
 }
 
-int commit_head_decode(const uint8_t *from, const struct identity *identity,
-                       struct commit_head *ret_head, struct kho_id *ret_checksum)
+int commit_header_decode(const uint8_t *from, const struct identity *identity,
+                         struct commit_header *ret_header, struct kho_id *ret_checksum)
 {
-    int error = unit_head_check(from, COMMIT_MAGIC, AT_COMMIT_CHECKSUM, COMMIT_FORMAT, identity);
+    int error = unit_header_check(from, COMMIT_MAGIC, AT_COMMIT_CHECKSUM, COMMIT_FORMAT, identity);
     if (error != 0)
         return error;
-    struct commit_head h = {
+    struct commit_header h = {
         .sequence = kho_load64(from + 8),
         .blocks = kho_load32(from + 52),
         .segment = kho_load64(from + AT_SEGMENT),
@@ -129,14 +131,15 @@ int commit_head_decode(const uint8_t *from, const struct identity *identity,
         .records = kho_load32(from + 136),
     };
     memcpy(h.predecessor.bytes, from + 96, 16);
-    memcpy(h.heads_hash.bytes, from + 112, 16);
-    if (h.sequence == 0 || h.sequence > RISING_MAX || h.epoch > RISING_MAX ||
+    memcpy(h.headers_hash.bytes, from + 112, 16);
+    if (h.sequence == 0 || h.sequence > MONOTONIC_MAX || h.epoch > MONOTONIC_MAX ||
         h.durable >= h.sequence || h.length < SECTOR || h.length % SECTOR != 0 ||
-        h.length > COMMIT_BYTES_MAX || h.offset % SECTOR != 0 || h.blocks > h.length / BLOCK_HEAD ||
-        h.records < h.blocks || h.zero_sectors > h.length / SECTOR ||
+        h.length > COMMIT_BYTES_MAX || h.offset % SECTOR != 0 ||
+        h.blocks > h.length / BLOCK_HEADER || h.records < h.blocks ||
+        h.zero_sectors > h.length / SECTOR ||
         !all_zero(from + AT_COMMIT_RESERVED, AT_COMMIT_CHECKSUM - AT_COMMIT_RESERVED))
         return KHO_EMALFORMED;
-    *ret_head = h;
+    *ret_header = h;
     memcpy(ret_checksum->bytes, from + AT_COMMIT_CHECKSUM, 16);
     return 0;
 }
@@ -165,28 +168,28 @@ uint32_t zero_sectors(const uint8_t *bytes, size_t len)
     return count;
 }
 
-int commit_next_block(const uint8_t *commit, const struct commit_head *head,
+int commit_next_block(const uint8_t *commit, const struct commit_header *header,
                       const struct identity *identity, uint32_t *offset,
-                      struct block_head *ret_block)
+                      struct block_header *ret_block)
 {
-    struct block_head block;
-    if (*offset + BLOCK_HEAD > head->length)
+    struct block_header block;
+    if (*offset + BLOCK_HEADER > header->length)
         return KHO_EMALFORMED;
-    int error = block_head_decode(commit + *offset, identity, &block);
+    int error = block_header_decode(commit + *offset, identity, &block);
     if (error < 0)
         return error;
-    if (block.segment != head->segment || block.sequence != head->sequence ||
-        block.offset != head->offset + *offset)
+    if (block.segment != header->segment || block.sequence != header->sequence ||
+        block.offset != header->offset + *offset)
         return KHO_EMALFORMED;
     uint64_t end = *offset + block_span(block.stored_len);
-    if (end > kho_round_up(head->length, BLOCK_ALIGN))
+    if (end > kho_round_up(header->length, BLOCK_ALIGN))
         return KHO_EMALFORMED;
     *ret_block = block;
     *offset = (uint32_t)end;
     return 1;
 }
 
-/* True if a sector that [from, to) of the commit touches is all zero. */
+/* Returns true if any sector that overlaps [from, to) of the commit is all zero. */
 static bool zero_sector_within(const uint8_t *commit, uint32_t from, uint32_t to)
 {
     for (uint32_t at = from / SECTOR * SECTOR; at < to; at += SECTOR)
@@ -195,55 +198,55 @@ static bool zero_sector_within(const uint8_t *commit, uint32_t from, uint32_t to
     return false;
 }
 
-void commit_hash_head(struct kho_id *heads_hash, const uint8_t *block_head)
+void commit_hash_block_header(struct kho_id *headers_hash, const uint8_t *block_header)
 {
-    uint8_t bytes[16 + BLOCK_HEAD];
-    memcpy(bytes, heads_hash->bytes, 16);
-    memcpy(bytes + 16, block_head, BLOCK_HEAD);
-    *heads_hash = hash128(bytes, sizeof bytes);
+    uint8_t bytes[16 + BLOCK_HEADER];
+    memcpy(bytes, headers_hash->bytes, 16);
+    memcpy(bytes + 16, block_header, BLOCK_HEADER);
+    *headers_hash = hash128(bytes, sizeof bytes);
 }
 
-/* Follows the blocks; false where one can't be followed. */
-static bool check_blocks(const uint8_t *commit, const struct commit_head *head,
+/* Verifies the blocks in order. Returns false if a block header is invalid. */
+static bool check_blocks(const uint8_t *commit, const struct commit_header *header,
                          const struct identity *identity, struct commit_check *check)
 {
-    struct kho_id heads_hash = {{0}};
-    uint32_t offset = COMMIT_HEAD;
-    for (uint32_t i = 0; i < head->blocks; i++) {
-        struct block_head block;
+    struct kho_id headers_hash = {{0}};
+    uint32_t offset = COMMIT_HEADER;
+    for (uint32_t i = 0; i < header->blocks; i++) {
+        struct block_header block;
         uint32_t at = offset;
         check->walked = at;
-        if (commit_next_block(commit, head, identity, &offset, &block) != 1) {
-            uint32_t end = at + BLOCK_HEAD < head->length ? at + BLOCK_HEAD : head->length;
+        if (commit_next_block(commit, header, identity, &offset, &block) != 1) {
+            uint32_t end = at + BLOCK_HEADER < header->length ? at + BLOCK_HEADER : header->length;
             check->torn = check->torn && zero_sector_within(commit, at, end);
             return false;
         }
-        uint32_t body_end = at + BLOCK_HEAD + block.stored_len;
-        uint32_t end = offset < head->length ? offset : head->length;
-        commit_hash_head(&heads_hash, commit + at);
+        uint32_t body_end = at + BLOCK_HEADER + block.stored_len;
+        uint32_t end = offset < header->length ? offset : header->length;
+        commit_hash_block_header(&headers_hash, commit + at);
         check->padding = check->padding && all_zero(commit + body_end, end - body_end);
-        if (!block_body_matches(&block, commit + at + BLOCK_HEAD)) {
+        if (!block_body_matches(&block, commit + at + BLOCK_HEADER)) {
             check->bad_blocks++;
             check->torn = check->torn && zero_sector_within(commit, at, body_end);
         }
     }
-    check->walked = offset < head->length ? offset : head->length;
-    if (!kho_id_equal(&heads_hash, &head->heads_hash)) {
+    check->walked = offset < header->length ? offset : header->length;
+    if (!kho_id_equal(&headers_hash, &header->headers_hash)) {
         check->torn = false;
         return false;
     }
     return true;
 }
 
-void commit_check(const uint8_t *commit, const struct commit_head *head,
+void commit_check(const uint8_t *commit, const struct commit_header *header,
                   const struct identity *identity, struct commit_check *ret_check)
 {
     struct commit_check check = {.padding = true, .torn = true};
-    check.heads = check_blocks(commit, head, identity, &check);
-    if (check.heads && !all_zero(commit + check.walked, head->length - check.walked))
+    check.headers = check_blocks(commit, header, identity, &check);
+    if (check.headers && !all_zero(commit + check.walked, header->length - check.walked))
         check.padding = false;
-    check.whole = check.heads && check.bad_blocks == 0 && check.padding;
-    check.torn = !check.whole && check.torn && check.padding &&
-                 zero_sectors(commit, head->length) > head->zero_sectors;
+    check.intact = check.headers && check.bad_blocks == 0 && check.padding;
+    check.torn = !check.intact && check.torn && check.padding &&
+                 zero_sectors(commit, header->length) > header->zero_sectors;
     *ret_check = check;
 }

@@ -1,89 +1,93 @@
-/* segment.h: the append-only file of one shard's log, and the commits in it.
+/* segment.h: a segment is one append-only file of a shard's log, and consists of commits.
  *
- * A segment is made under a temporary name at its full size, written with zeros, and only then
- * used. Its first 4,096 bytes are its head; commits follow from segment_start() on, each at the
- * next multiple of the alignment; behind the last one the zeros go on.
+ * A segment is created under a temporary name at its full size and filled with zeros before it is
+ * used. Its first 4,096 bytes are the header. Commits follow from segment_start(), each at the next
+ * multiple of the alignment. After the last commit, the file contains zeros.
  *
- * Segment head (4,096)
- *   off len field
- *     0   4 magic "khoS"
- *     4   2 format       1
- *     6   2 least_reader 1
- *     8   8 segment      id, never used twice in a folder
- *    16  16 cluster
- *    32  16 incarnation
- *    48   4 shard
- *    52   4 alignment    of its commits: a power of two, 512 to 65,536
- *    56   8 size         of the file: a multiple of 1 MiB, at most 256 MiB
- *    64   8 created_ms   wall time, for people
- *    72  …  reserved, 0
- *  4080  16 checksum     XXH3-128, canonical order, of the 4,080 bytes before
+ * Segment header (4,096 bytes)
+ *    off len field
+ *      0   4 magic "khoS"
+ *      4   2 format       1
+ *      6   2 least_reader 1
+ *      8   8 segment      id, never reused within a data directory
+ *     16  16 cluster
+ *     32  16 incarnation
+ *     48   4 shard
+ *     52   4 alignment    of its commits: a power of two, 512 to 65,536
+ *     56   8 size         of the file: a multiple of 1 MiB, at most 256 MiB
+ *     64   8 created_ms   wall time, informational only
+ *     72  …  reserved, 0
+ *   4080  16 checksum     XXH3-128, canonical byte order, of the preceding 4,080 bytes
  *
- * Commit: one aligned write, the unit of durability: a head (192), blocks at multiples of 64, zeros
- * up to a multiple of the alignment; a large one goes on up to a multiple of SEGMENT_PAGE, as
- * footers do. A commit without blocks marks the end of the log as durable (R3).
- *   off len field
- *     0   4 magic "khoC"
- *     4   2 format       1
- *     6   2 least_reader 1
- *     8   8 sequence     of this commit: rises by one through all segments; lost and dropped ones
- *                        leave a gap that the manifest knows
- *    16  16 cluster
- *    32  16 incarnation
- *    48   4 shard
- *    52   4 blocks
- *    56   8 segment
- *    64   8 offset       of this head in the segment
- *    72   8 durable      the highest sequence that was durable when this was written
- *    80   8 epoch        of the map under which its records were accepted
- *    88   4 length       head, blocks and padding: a multiple of the alignment
- *    92   4 zero_sectors sectors of 512 bytes within `length` that are all zero as written
- *    96  16 predecessor  checksum of the head of the commit before, in whichever segment; zero for
- *                        the first one of a folder
- *   112  16 heads_hash   of all its block heads, chained: zero, then for each block XXH3-128,
- *                        canonical order, of the hash so far (16) and the block's head (192)
- *   128   8 written_ms   wall time, for people
- *   136   4 records      in all blocks
- *   140  36 reserved, 0
- *   176  16 checksum     XXH3-128, canonical order, of the 176 bytes before
+ * A commit is one aligned write, and is the unit of durability. It consists of a header (192
+ * bytes), blocks at multiples of 64, and zeros up to a multiple of the alignment. Large commits,
+ * like footers, are padded to a multiple of SEGMENT_PAGE. An empty commit, without blocks, proves
+ * that the preceding commits are durable (R3).
+ *    off len field
+ *      0   4 magic "khoC"
+ *      4   2 format       1
+ *      6   2 least_reader 1
+ *      8   8 sequence     increases by one per commit, across all segments; lost and dropped
+ *                         commits leave a gap that the manifest records
+ *     16  16 cluster
+ *     32  16 incarnation
+ *     48   4 shard
+ *     52   4 blocks
+ *     56   8 segment
+ *     64   8 offset       of this header in the segment
+ *     72   8 durable      the highest sequence that was durable when this commit was written
+ *     80   8 epoch        of the map under which its records were accepted
+ *     88   4 length       header, blocks and padding: a multiple of the alignment
+ *     92   4 zero_sectors number of 512-byte sectors within `length` that were written as zeros
+ *     96  16 predecessor  header checksum of the previous commit, which may be in another
+ *                         segment; zero for the first commit of a log
+ *    112  16 headers_hash chained hash of the block headers: starts as zero; for each block, the
+ *                         XXH3-128 (canonical) of the hash so far (16) and the header (192)
+ *    128   8 written_ms   wall time, informational only
+ *    136   4 records      in all blocks
+ *    140  36 reserved, 0
+ *    176  16 checksum     XXH3-128, canonical byte order, of the preceding 176 bytes
  *
- * zero_sectors is what tells torn from rotten: the file was zeros before the commit was written, so
- * a commit with more zero sectors than it was written with has sectors that never reached the disk.
+ * zero_sectors distinguishes a torn write from corruption. The file held zeros before the commit
+ * was written, so if a commit has more zero sectors than it was written with, some sectors never
+ * reached the disk.
  *
- * Between commits and behind the last one lie footers (footer.h): what a start reads in place of
- * the commits before them. A segment is full when the next commit and the footer of what has none
- * yet would not fit any more. */
-#ifndef KHO_NODE_SEGMENT_H
-#define KHO_NODE_SEGMENT_H
+ * Footers (footer.h) lie between commits and after the last one. Startup reads them instead of the
+ * commits that they cover. A segment is full when it cannot hold the next commit plus the footer
+ * for all commits that have none yet. */
+#ifndef KHO_NODE_STORE_FORMAT_SEGMENT_H
+#define KHO_NODE_STORE_FORMAT_SEGMENT_H
 
 #include "node/store/format/block.h"
 
 enum {
-    SEGMENT_HEAD = 4096,
+    SEGMENT_HEADER = 4096,
     SEGMENT_FORMAT = 1,
     SEGMENT_UNIT = 1 << 20,
     SEGMENT_PAGE = 4096,
-    SEGMENT_LARGE = 32 << 10, /* such commits end with a page, and want no zeros ahead of them */
+    /* Commits of at least this size are padded to a page, and do not benefit from a zero-filled
+     * file. */
+    SEGMENT_LARGE = 32 << 10,
     SECTOR = 512,
-    COMMIT_HEAD = 192,
+    COMMIT_HEADER = 192,
     COMMIT_FORMAT = 1,
-    COMMIT_BYTES_MAX = 20 << 20 /* 1 MiB of blocks, then one more record of any size */
+    COMMIT_BYTES_MAX = 20 << 20 /* 1 MiB of blocks, plus one more record of any size */
 };
 #define SEGMENT_BYTES_MAX (256u << 20)
-/* What only rises (sequences, ids, generations, epochs) never comes near this; bytes that say it
- * did are no file of ours, and would overflow what goes on from them. */
-#define RISING_MAX    (UINT64_C(1) << 62)
+/* Monotonic counters (sequences, ids, generations, epochs) never come near this limit. A higher
+ * value on disk is invalid, and is rejected because incrementing it could overflow. */
+#define MONOTONIC_MAX (UINT64_C(1) << 62)
 #define SEGMENT_MAGIC 0x536F686Bu /* "khoS" */
 #define COMMIT_MAGIC  0x436F686Bu /* "khoC" */
 
-struct segment_head {
+struct segment_header {
     uint64_t segment;
     uint64_t size;
     uint64_t created_ms;
     uint32_t alignment;
 };
 
-struct commit_head {
+struct commit_header {
     uint64_t sequence;
     uint64_t segment;
     uint64_t offset;
@@ -95,73 +99,75 @@ struct commit_head {
     uint32_t zero_sectors;
     uint32_t records;
     struct kho_id predecessor;
-    struct kho_id heads_hash;
+    struct kho_id headers_hash;
 };
 
-/* Where the first commit goes. */
+/* Returns the offset of the first commit. */
 static inline uint64_t segment_start(uint32_t alignment)
 {
-    return kho_max(SEGMENT_HEAD, alignment);
+    return kho_max(SEGMENT_HEADER, alignment);
 }
 
-/* Where a commit or footer ends that begins at `offset`. File systems allocate whole pages: a
- * direct write of a part of one where nothing was written yet waits for all others of the file, and
- * they for it (ext4). Small ones lie close together all the same: most of them come to written
- * pages. */
+/* Returns the padded end of a commit or footer that begins at `offset`. Large ones are padded to a
+ * page, because file systems allocate whole pages: on ext4, a direct write to part of an unwritten
+ * page is serialised with all other writes to the file. Small commits are not padded, because most
+ * of them go to pages that are already written. */
 static inline uint64_t segment_unit_end(uint64_t offset, uint64_t bytes, uint32_t alignment,
                                         bool large)
 {
     return kho_round_up(offset + bytes, large ? kho_max(SEGMENT_PAGE, alignment) : alignment);
 }
-/* By how much that may be more than `bytes`, which are a multiple of the alignment. */
+/* Returns the most padding that segment_unit_end() adds to a length that is already aligned. */
 static inline uint32_t segment_slack(uint32_t alignment)
 {
     return alignment < SEGMENT_PAGE ? SEGMENT_PAGE - alignment : 0;
 }
 
-/* What the heads of segments, commits and footers have in common: magic, format, 8 bytes of their
- * own, then whose they are; and the checksum that ends them. */
-void unit_head_begin(uint8_t *to, uint32_t magic, uint64_t at8, const struct identity *identity);
-/* Codes as of block_head_decode. */
-int unit_head_check(const uint8_t *from, uint32_t magic, size_t checksum_at, uint16_t format,
-                    const struct identity *identity);
+/* Writes the fields that segment, commit and footer headers have in common: magic, format, 8
+ * type-specific bytes (`at8`), and the identity. */
+void unit_header_begin(uint8_t *to, uint32_t magic, uint64_t at8, const struct identity *identity);
+/* Verifies the common fields and the checksum. Returns the same codes as block_header_decode(). */
+int unit_header_check(const uint8_t *from, uint32_t magic, size_t checksum_at, uint16_t format,
+                      const struct identity *identity);
 
-/* Writes SEGMENT_HEAD bytes. */
-void segment_head_encode(const struct segment_head *head, const struct identity *identity,
-                         uint8_t *to);
-/* Codes as of block_head_decode. */
-int segment_head_decode(const uint8_t *from, const struct identity *identity,
-                        struct segment_head *ret_head);
+/* Writes SEGMENT_HEADER bytes to `to`. */
+void segment_header_encode(const struct segment_header *header, const struct identity *identity,
+                           uint8_t *to);
+/* Returns the same codes as block_header_decode(). */
+int segment_header_decode(const uint8_t *from, const struct identity *identity,
+                          struct segment_header *ret_header);
 
-/* Writes COMMIT_HEAD bytes; *ret_checksum is the next one's predecessor. */
-void commit_head_encode(const struct commit_head *head, const struct identity *identity,
-                        uint8_t *to, struct kho_id *ret_checksum);
-/* Adds a block's head to heads_hash, which begins as zeros. */
-void commit_hash_head(struct kho_id *heads_hash, const uint8_t *block_head);
-/* Codes as of block_head_decode. */
-int commit_head_decode(const uint8_t *from, const struct identity *identity,
-                       struct commit_head *ret_head, struct kho_id *ret_checksum);
+/* Writes COMMIT_HEADER bytes to `to`. *ret_checksum is the next commit's `predecessor`. */
+void commit_header_encode(const struct commit_header *header, const struct identity *identity,
+                          uint8_t *to, struct kho_id *ret_checksum);
+/* Adds a block's header to `headers_hash`, which starts as zeros. */
+void commit_hash_block_header(struct kho_id *headers_hash, const uint8_t *block_header);
+/* Returns the same codes as block_header_decode(). */
+int commit_header_decode(const uint8_t *from, const struct identity *identity,
+                         struct commit_header *ret_header, struct kho_id *ret_checksum);
 
-/* All-zero sectors of `len` bytes (a multiple of 512). */
+/* Counts the all-zero sectors in `len` bytes. `len` is a multiple of 512. */
 uint32_t zero_sectors(const uint8_t *bytes, size_t len);
 bool all_zero(const uint8_t *bytes, size_t len);
 
-/* What a look at a whole commit finds. */
+/* The result of commit_check(). */
 struct commit_check {
-    bool whole;          /* all heads and bodies hold */
-    bool heads;          /* all block heads hold: damage is known to be in bodies only */
-    bool padding;        /* what should be zeros between and behind the blocks is */
-    bool torn;           /* not whole, and explained by sectors that were never written */
-    uint32_t bad_blocks; /* known ones */
-    uint32_t walked;     /* bytes from the commit's start up to where heads could be followed */
+    bool intact;         /* all headers, bodies and padding are valid */
+    bool headers;        /* all block headers are valid, so any damage is in the bodies */
+    bool padding;        /* the padding between and after the blocks is zero */
+    bool torn;           /* not intact, and unwritten sectors explain all of the damage */
+    uint32_t bad_blocks; /* blocks found to have a damaged body */
+    uint32_t walked;     /* offset in the commit up to which block headers could be followed */
 };
-/* Checks `head->length` bytes of a commit whose head was decoded from their start. */
-void commit_check(const uint8_t *commit, const struct commit_head *head,
+/* Verifies all `header->length` bytes of a commit. `header` was decoded from the start of
+ * `commit`. */
+void commit_check(const uint8_t *commit, const struct commit_header *header,
                   const struct identity *identity, struct commit_check *ret_check);
-/* The block at *offset of the commit, which is moved to the next one. 1: the head holds (the body
- * is not looked at); 0: no more blocks; KHO_EMALFORMED or another code: it can't be followed. */
-int commit_next_block(const uint8_t *commit, const struct commit_head *head,
+/* Decodes the header of the block at *offset of the commit, and advances *offset to the next block.
+ * The body is not verified. Returns 1, or KHO_EMALFORMED or another error if there is no valid
+ * block header at *offset. */
+int commit_next_block(const uint8_t *commit, const struct commit_header *header,
                       const struct identity *identity, uint32_t *offset,
-                      struct block_head *ret_block);
+                      struct block_header *ret_block);
 
 #endif

@@ -1,29 +1,30 @@
-/* tree.h: the entries of one table: buckets (bucket.h) below directories, by the bits of their
- * tags.
+/* extendible_hash.h: stores the entries of one table as a tree of directories with buckets
+ * (bucket.h) as leaves, keyed by fingerprint bits.
  *
- * A small table is one bucket. A bucket that is full becomes two, by the next bit of the tag, and a
- * directory tells which: 2^n references, by the n bits behind those that its place implies. A
- * bucket that has fewer bits of its own than the directory tells apart is referred to several times
- * in a row. (Fagin, Nievergelt, Pippenger, Strong, "Extendible hashing", 1979.) A directory grows
- * by doubling, up to 256 references; what needs more bits gets a directory of its own below. So no
- * step of growth copies more than some KiB, tables of all sizes find a bucket in few steps, and
- * tags that were chosen to fall together cost directories in proportion to their entries. The order
- * of buckets is the order of tags, which is that of listing.
+ * A small table is a single bucket. A full bucket is split in two by the next bit of the
+ * fingerprint. A directory selects the bucket: it has 2^n references, indexed by the n bits that
+ * follow the directory's own prefix. A bucket with a shorter prefix than the directory resolves
+ * occupies several consecutive slots. (Fagin, Nievergelt, Pippenger, Strong, "Extendible hashing",
+ * 1979.)
  *
- * A directory is a cell:
+ * A directory grows by doubling, up to 256 references. A bucket that needs more bits gets a new
+ * directory below that one. As a result, no growth step copies more than a few KiB, a lookup takes
+ * few steps at any table size, and deliberately colliding fingerprints cost memory only in
+ * proportion to their number. Buckets are in fingerprint order, which is the order of listings.
  *
- *     0   4 owner     as below
- *     4   1 kind      CELL_DIRECTORY
- *     5   1 bits      n, 1 to 8
- *     6   1 base      bits of the tag that come before
- *     7   1 0
- *     8 4*2^n         references; the top bit says that one is to a directory
+ * A directory is a slab object:
  *
- * The owner of a bucket or directory is the directory above or, with the top bit set, the number of
- * its table. Buckets aren't joined when they empty: an empty one takes 8 bytes, and goes with its
- * table. */
-#ifndef KHO_NODE_TREE_H
-#define KHO_NODE_TREE_H
+ *      0   4 owner     see below
+ *      4   1 kind      OBJECT_DIRECTORY
+ *      5   1 bits      n, 1 to 8
+ *      6   1 base      length of the directory's prefix in bits
+ *      7   1 0
+ *      8 4*2^n         references; the top bit marks a reference to a directory
+ *
+ * The owner of a bucket or directory is its parent directory or, if the top bit is set, the number
+ * of its table. Empty buckets are not merged. Each takes 8 bytes, and is freed with its table. */
+#ifndef KHO_NODE_STORE_INDEX_EXTENDIBLE_HASH_H
+#define KHO_NODE_STORE_INDEX_EXTENDIBLE_HASH_H
 
 #include "node/store/index/bucket.h"
 
@@ -32,73 +33,86 @@ enum {
     DIRECTORY_BASE = 6,
     DIRECTORY_SLOTS = 8,
     DIRECTORY_BITS_MAX = 8,
-    TREE_POOLS = BUCKET_POOLS + DIRECTORY_BITS_MAX
+    EXTENDIBLE_HASH_POOLS = BUCKET_POOLS + DIRECTORY_BITS_MAX
 };
-/* Of an owner: it is a table, the other bits are its number. */
-#define TREE_TABLE (1u << 31)
-/* Of a reference in a directory or table: it is to a directory. */
-#define TREE_DIRECTORY (1u << 31)
+/* Set in an owner if it is a table. The other bits are the table's number. */
+#define EXTENDIBLE_HASH_TABLE (1u << 31)
+/* Set in a reference if it points to a directory. */
+#define EXTENDIBLE_HASH_DIRECTORY (1u << 31)
 
-/* The sizes of the cells that trees are made of, TREE_POOLS of them: for cells_init(). */
-void tree_sizes(uint32_t *ret_sizes);
+/* Writes the EXTENDIBLE_HASH_POOLS object sizes that slab_init() needs. */
+void extendible_hash_sizes(uint32_t *ret_sizes);
 
-/* What a table keeps of its tree. Growth changes it, and so does tree_moved(). */
-struct tree {
-    cell_ref root; /* 0: no entry */
-    uint32_t bits; /* that the root tells apart, so that a look-up need not read its head */
+/* The root of a table's tree. Growth and extendible_hash_moved() update it. */
+struct extendible_hash {
+    slab_ref root; /* 0 if the table is empty */
+    /* A copy of the root directory's `bits`, so that a lookup need not read its header. */
+    uint32_t bits;
 };
 
-/* The slot of the root directory that a tag leads to; NULL: the root is a bucket, or nothing. */
-static inline const uint8_t *tree_slot(const struct cells *cells, const struct tree *tree,
-                                       struct key_tag tag)
+/* Returns the root directory's slot for a fingerprint, or NULL if the root is a bucket or the tree
+ * is empty. */
+static inline const uint8_t *extendible_hash_slot(const struct slab_allocator *allocator,
+                                                  const struct extendible_hash *tree,
+                                                  struct key_fingerprint fingerprint)
 {
-    if ((tree->root & TREE_DIRECTORY) == 0)
+    if ((tree->root & EXTENDIBLE_HASH_DIRECTORY) == 0)
         return NULL;
-    return cell_at(cells, tree->root & ~TREE_DIRECTORY) + DIRECTORY_SLOTS +
-           4 * (size_t)(tag.high >> (64 - tree->bits));
+    return slab_object(allocator, tree->root & ~EXTENDIBLE_HASH_DIRECTORY) + DIRECTORY_SLOTS +
+           4 * (size_t)(fingerprint.high >> (64 - tree->bits));
 }
 
-/* Fetches that slot towards the cache. A prefetch of NULL would walk the page tables each time. */
-static inline void tree_prefetch(const struct cells *cells, const struct tree *tree,
-                                 struct key_tag tag)
+/* Prefetches the root directory's slot for a fingerprint. It avoids prefetching NULL, which would
+ * walk the page tables each time. */
+static inline void extendible_hash_prefetch(const struct slab_allocator *allocator,
+                                            const struct extendible_hash *tree,
+                                            struct key_fingerprint fingerprint)
 {
-    if ((tree->root & TREE_DIRECTORY) != 0)
-        kho_prefetch(tree_slot(cells, tree, tag));
+    if ((tree->root & EXTENDIBLE_HASH_DIRECTORY) != 0)
+        kho_prefetch(extendible_hash_slot(allocator, tree, fingerprint));
 }
 
-/* The bucket for a tag; it isn't touched. */
-static inline cell_ref tree_bucket(const struct cells *cells, const struct tree *tree,
-                                   struct key_tag tag)
+/* Returns the bucket for a fingerprint, without reading the bucket. */
+static inline slab_ref extendible_hash_bucket(const struct slab_allocator *allocator,
+                                              const struct extendible_hash *tree,
+                                              struct key_fingerprint fingerprint)
 {
-    const uint8_t *slot = tree_slot(cells, tree, tag);
-    cell_ref ref = slot != NULL ? kho_load32(slot) : tree->root;
-    while ((ref & TREE_DIRECTORY) != 0) {
-        const uint8_t *directory = cell_at(cells, ref & ~TREE_DIRECTORY);
-        uint32_t at = tag_bits(tag, directory[DIRECTORY_BASE]) >> (8 - directory[DIRECTORY_BITS]);
+    const uint8_t *slot = extendible_hash_slot(allocator, tree, fingerprint);
+    slab_ref ref = slot != NULL ? kho_load32(slot) : tree->root;
+    while ((ref & EXTENDIBLE_HASH_DIRECTORY) != 0) {
+        const uint8_t *directory = slab_object(allocator, ref & ~EXTENDIBLE_HASH_DIRECTORY);
+        uint32_t at = fingerprint_bits(fingerprint, directory[DIRECTORY_BASE]) >>
+                      (8 - directory[DIRECTORY_BITS]);
         ref = kho_load32(directory + DIRECTORY_SLOTS + 4 * (size_t)at);
     }
     return ref;
 }
 
-/* Makes one empty bucket of an empty tree. KHO_EFULL: no memory, and nothing happened. */
-int tree_create(struct cells *cells, struct tree *tree, cell_ref table);
-/* Adds an entry that isn't there; `bucket` is that of its tag. KHO_EFULL: no memory; all entries
- * are where they were. */
-int tree_add(struct cells *cells, struct tree *tree, cell_ref bucket,
-             const struct index_entry *entry);
-/* Splits the bucket, which has bits left to be split by; `more`: room that each half has beyond
- * its entries. KHO_EFULL, as above. */
-int tree_split(struct cells *cells, struct tree *tree, cell_ref bucket, const uint32_t more[2]);
-/* Frees all. */
-void tree_clear(struct cells *cells, struct tree *tree);
-/* The first entry at or after `from`. */
-bool tree_next(const struct cells *cells, const struct tree *tree, struct key_tag from,
-               struct index_entry *ret_entry);
-/* The first tag behind a bucket of the tree; false: it is the last one. `tag`: any of the bucket.
- */
-bool tree_behind(const uint8_t *bucket, struct key_tag tag, struct key_tag *ret_tag);
-/* A cell has moved: what refers to it is told, and what it owns. `tree` is that of the table that
- * owns it, or NULL if a directory does. */
-void tree_moved(const struct cells *cells, struct tree *tree, cell_ref from, cell_ref to);
+/* Gives an empty tree its first bucket. Returns 0, or KHO_EFULL without changing anything if there
+ * is no memory. */
+int extendible_hash_create(struct slab_allocator *allocator, struct extendible_hash *tree,
+                           slab_ref table);
+/* Adds a new entry. `bucket` is the bucket for its fingerprint. Returns 0, or KHO_EFULL if there is
+ * no memory; the tree then holds the same entries as before. */
+int extendible_hash_add(struct slab_allocator *allocator, struct extendible_hash *tree,
+                        slab_ref bucket, const struct index_entry *entry);
+/* Splits a bucket whose depth is below BUCKET_DEPTH_MAX. more[i] is the spare capacity that half i
+ * should get. Returns the same codes as extendible_hash_add(). */
+int extendible_hash_split(struct slab_allocator *allocator, struct extendible_hash *tree,
+                          slab_ref bucket, const uint32_t more[2]);
+/* Frees all buckets and directories. */
+void extendible_hash_clear(struct slab_allocator *allocator, struct extendible_hash *tree);
+/* Finds the first entry at or after `from`. Returns false if there is none. */
+bool extendible_hash_next(const struct slab_allocator *allocator,
+                          const struct extendible_hash *tree, struct key_fingerprint from,
+                          struct index_entry *ret_entry);
+/* Computes the first fingerprint after a bucket's range. `fingerprint` is any value in that range.
+ * Returns false if this is the last bucket. */
+bool extendible_hash_after(const uint8_t *bucket, struct key_fingerprint fingerprint,
+                           struct key_fingerprint *ret_fingerprint);
+/* Updates the parent and the children of an object that has moved. `tree` is the owning table's
+ * tree, or NULL if the owner is a directory. */
+void extendible_hash_moved(const struct slab_allocator *allocator, struct extendible_hash *tree,
+                           slab_ref from, slab_ref to);
 
 #endif

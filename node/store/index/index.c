@@ -1,12 +1,13 @@
-/* index.c: the tables of the index, their digests, and what the index takes of the memory.
+/* index.c: the tables of the index, their digests, and the index's memory accounting.
  *
- * A collection has its tables in groups, each made at the first entry of one of them: few records
- * take few groups, and partitions of other shards none, or nearly. A table is a digest and a tree
- * of entries (tree.h), whose cells have the slabs of the whole index in common (cells.h).
+ * A collection allocates its tables in groups, each when the first of its tables gets an entry. A
+ * small collection therefore needs few groups, and the partitions of other shards need almost none.
+ * A table is a digest and a tree of entries (extendible_hash.h). All trees share one slab allocator
+ * (slab.h).
  *
- * Failure: a new entry earns KHO_EFULL where its cells would need a slab past the memory's bound. A
- * reservation charges its entries to the budget at once; while one is out, slabs may pass the bound
- * by what it charged. */
+ * Inserting a new entry fails with KHO_EFULL if it needs a slab that would exceed the memory limit.
+ * A reservation is charged to the budget immediately. While one is outstanding, slabs may exceed
+ * the limit by the amount charged. */
 #include "node/store/index/index.h"
 
 #include "node/base/env.h"
@@ -17,8 +18,8 @@
 #include <proto/record.h>
 
 enum {
-    /* What a reserved entry is charged: an entry, its print, and its share of a bucket that was
-     * just split and of slabs that were just begun. */
+    /* The charge per reserved entry: the entry, its hash byte, and its share of a freshly split
+     * bucket and of new slabs. */
     RESERVE_BYTES = 48,
     DIGESTED_BYTES = 21,
     DIGESTED_VERSION = 9,
@@ -28,35 +29,36 @@ enum {
 #define TOMBSTONE_BIT (1ull << 63)
 
 struct table {
-    struct tree tree;
-    uint64_t ceiling; /* index_ceiling() */
+    struct extendible_hash tree;
+    uint64_t ceiling; /* see index_ceiling() */
     struct index_digest digest;
 };
 
 struct collection {
     uint32_t id;
-    uint32_t ordinal; /* its own while it is here: table numbers begin at ordinal * partitions */
+    /* Unique among existing collections; table numbers begin at ordinal * partitions. */
+    uint32_t ordinal;
     uint32_t table_count;
-    struct table **groups; /* 1 << group_bits of them; NULL: none of its tables had an entry */
+    /* 1 << group_bits groups; NULL if none of a group's tables has had an entry. */
+    struct table **groups;
 };
 
 struct index {
-    struct shard_world *world;
+    struct shard_env *env;
     uint64_t seed;
     uint32_t partitions;
-    uint32_t group_bits; /* the lowest bits of a partition are the number of its group */
+    uint32_t group_bits; /* this many low bits of a partition select its group */
     uint32_t collection_count;
-    uint32_t collection_room;       /* of the list, more than the count where some were dropped */
-    struct collection *collections; /* by rising id */
+    uint32_t collection_capacity;   /* exceeds the count after collections were dropped */
+    struct collection *collections; /* sorted by id */
     struct index_digest totals;
     uint32_t reserved;
-    struct cells cells;
+    struct slab_allocator allocator;
 };
 
 /* --- Digests ---------------------------------------------------------------------------------- */
 
-/* Adds what one entry contributes, or takes it away: the sum is modulo 2^128, so taking away is
- * exact. */
+/* Adds `one` to a digest, or subtracts it. The sum is modulo 2^128, so subtraction is exact. */
 static inline void digest_change(struct index_digest *digest, const struct index_digest *one,
                                  bool add)
 {
@@ -71,13 +73,13 @@ static inline void digest_change(struct index_digest *digest, const struct index
     digest->sum_high = (uint64_t)(sum >> 64);
 }
 
-/* What is hashed of an entry. The hash reads words across these fields, and a processor serves such
- * a read only once the stores have reached its cache: who has much to hash does other work between
- * this and digest_hash(). */
+/* Encodes the bytes of an entry that are hashed. The hash loads words that span these fields, and
+ * the CPU stalls such a load until the stores have reached the cache. Hot callers therefore do
+ * other work between this function and digest_hash(). */
 static void digest_encode(const struct index_entry *entry, uint8_t bytes[DIGESTED_BYTES])
 {
-    kho_store64(bytes, entry->tag.high);
-    bytes[8] = entry->tag.low;
+    kho_store64(bytes, entry->fingerprint.high);
+    bytes[8] = entry->fingerprint.low;
     kho_store64(bytes + DIGESTED_VERSION,
                 entry->version.counter | (entry->tombstone ? TOMBSTONE_BIT : 0));
     kho_store32(bytes + DIGESTED_WRITER, entry->version.writer);
@@ -91,15 +93,15 @@ static void digest_hash(const struct index *index, struct index_digest *digest,
     struct index_digest one = {
         .count = 1,
         .tombstones = entry->tombstone,
-        .bytes = (uint64_t)KHO_RECORD_HEAD + kho_min(entry->value_bytes, INDEX_VALUE_MAX),
+        .bytes = (uint64_t)KHO_RECORD_HEADER + kho_min(entry->value_bytes, INDEX_VALUE_MAX),
         .sum_low = hash.low64,
         .sum_high = hash.high64,
     };
     digest_change(digest, &one, add);
 }
 
-/* Adds an entry, or takes it away. It is as the index holds it (bucket_get), so that what is taken
- * away is what was added. */
+/* Adds an entry to a digest, or subtracts it. The entry must have the form that bucket_get()
+ * returns, so that exactly what was added is subtracted. */
 static void digest_entry(const struct index *index, struct index_digest *digest,
                          const struct index_entry *entry, bool add)
 {
@@ -108,7 +110,7 @@ static void digest_entry(const struct index *index, struct index_digest *digest,
     digest_hash(index, digest, entry, bytes, add);
 }
 
-/* What a table has got, or lost. */
+/* Applies a change to the table's digest and to the totals. */
 static void table_change(struct index *index, struct table *table,
                          const struct index_digest *change)
 {
@@ -118,8 +120,8 @@ static void table_change(struct index *index, struct table *table,
 
 /* --- Collections ------------------------------------------------------------------------------ */
 
-/* Where the collection is, or would be, among the sorted ones. */
-static uint32_t collection_place(const struct index *index, uint32_t id)
+/* Returns the position that the collection has, or would have, in the sorted list. */
+static uint32_t collection_position(const struct index *index, uint32_t id)
 {
     uint32_t low = 0, high = index->collection_count;
     while (low < high) {
@@ -134,20 +136,21 @@ static uint32_t collection_place(const struct index *index, uint32_t id)
 
 static struct collection *collection_find(const struct index *index, uint32_t id)
 {
-    uint32_t at = collection_place(index, id);
+    uint32_t at = collection_position(index, id);
     if (at < index->collection_count && index->collections[at].id == id)
         return &index->collections[at];
     return NULL;
 }
 
-/* The lowest that no collection has: of some bits only, so those that went are used again. */
+/* Returns the lowest unused ordinal. Table numbers have few bits, so the ordinals of dropped
+ * collections are reused. */
 static uint32_t ordinal_free(const struct index *index)
 {
     uint32_t ordinal = 0;
     for (uint32_t i = 0; i < index->collection_count; i++)
         if (index->collections[i].ordinal == ordinal) {
             ordinal++;
-            i = UINT32_MAX; /* and from the first one on again */
+            i = UINT32_MAX; /* restart the loop */
         }
     return ordinal;
 }
@@ -159,13 +162,14 @@ static size_t groups_bytes(const struct index *index)
 
 static struct collection *collection_make(struct index *index, uint32_t id)
 {
-    uint32_t at = collection_place(index, id), count = index->collection_count;
-    struct cells *cells = &index->cells;
-    struct table **groups = cells_allocate(cells, groups_bytes(index));
-    struct collection *collections = cells_allocate(cells, (count + 1) * sizeof *collections);
+    uint32_t at = collection_position(index, id), count = index->collection_count;
+    struct slab_allocator *allocator = &index->allocator;
+    struct table **groups = slab_heap_allocate(allocator, groups_bytes(index));
+    struct collection *collections =
+        slab_heap_allocate(allocator, (count + 1) * sizeof *collections);
     if (groups == NULL || collections == NULL) {
-        cells_release(cells, groups, groups_bytes(index));
-        cells_release(cells, collections, (count + 1) * sizeof *collections);
+        slab_heap_release(allocator, groups, groups_bytes(index));
+        slab_heap_release(allocator, collections, (count + 1) * sizeof *collections);
         return NULL;
     }
     for (uint32_t i = 0; i < 1u << index->group_bits; i++)
@@ -174,28 +178,29 @@ static struct collection *collection_make(struct index *index, uint32_t id)
         collections[i < at ? i : i + 1] = index->collections[i];
     collections[at] =
         (struct collection){.id = id, .ordinal = ordinal_free(index), .groups = groups};
-    cells_release(cells, index->collections, index->collection_room * sizeof *collections);
+    slab_heap_release(allocator, index->collections,
+                      index->collection_capacity * sizeof *collections);
     index->collections = collections;
-    index->collection_count = index->collection_room = count + 1;
+    index->collection_count = index->collection_capacity = count + 1;
     return &collections[at];
 }
 
 static void collection_release(struct index *index, struct collection *c)
 {
     for (uint32_t i = 0; i < 1u << index->group_bits; i++)
-        cells_release(&index->cells, c->groups[i], GROUP_TABLES * sizeof(struct table));
-    cells_release(&index->cells, c->groups, groups_bytes(index));
+        slab_heap_release(&index->allocator, c->groups[i], GROUP_TABLES * sizeof(struct table));
+    slab_heap_release(&index->allocator, c->groups, groups_bytes(index));
 }
 
-/* Neighbours are in different groups, so that the partitions of a shard, which lie as far apart as
- * there are shards, share theirs. */
+/* Returns the group of a partition. Consecutive partitions are in different groups. A shard's
+ * partitions are a shard count apart, so they tend to share groups. */
 static struct table **group_of(const struct index *index, const struct collection *c,
                                uint32_t partition)
 {
     return &c->groups[partition & ((1u << index->group_bits) - 1)];
 }
 
-/* The table, whether it has entries or not, or NULL: its group wasn't made. */
+/* Returns the table, even if it is empty, or NULL if its group is not allocated. */
 static struct table *table_at(const struct index *index, const struct collection *c,
                               uint32_t partition)
 {
@@ -203,7 +208,7 @@ static struct table *table_at(const struct index *index, const struct collection
     return group != NULL ? &group[partition >> index->group_bits] : NULL;
 }
 
-/* The same, or NULL where it has no entry. */
+/* Like table_at(), but returns NULL for an empty table. */
 static struct table *table_used(const struct index *index, const struct collection *c,
                                 uint32_t partition)
 {
@@ -211,7 +216,7 @@ static struct table *table_used(const struct index *index, const struct collecti
     return table != NULL && table->tree.root != 0 ? table : NULL;
 }
 
-/* As table_at(), by the collection's id; the table itself isn't touched. */
+/* Like table_at(), but takes a collection id. It does not read the table. */
 static struct table *table_named(const struct index *index, uint32_t collection, uint32_t partition)
 {
     KHO_ASSERT(partition < index->partitions);
@@ -219,14 +224,15 @@ static struct table *table_named(const struct index *index, uint32_t collection,
     return c != NULL ? table_at(index, c, partition) : NULL;
 }
 
-/* The same, or NULL where it has no entry. */
+/* Like table_named(), but returns NULL for an empty table. */
 static struct table *table_get(const struct index *index, uint32_t collection, uint32_t partition)
 {
     struct table *table = table_named(index, collection, partition);
     return table != NULL && table->tree.root != 0 ? table : NULL;
 }
 
-/* The table that is to have an entry, and its collection; NULL: the memory's bound is reached. */
+/* Returns the table and its collection, creating them if necessary. Returns NULL if the memory
+ * limit is reached. */
 static struct table *table_make(struct index *index, uint32_t collection, uint32_t partition,
                                 struct collection **ret_collection)
 {
@@ -237,7 +243,7 @@ static struct table *table_make(struct index *index, uint32_t collection, uint32
     *ret_collection = c;
     struct table **group = group_of(index, c, partition);
     if (*group == NULL) {
-        *group = cells_allocate(&index->cells, GROUP_TABLES * sizeof **group);
+        *group = slab_heap_allocate(&index->allocator, GROUP_TABLES * sizeof **group);
         if (*group == NULL)
             return NULL;
         memset(*group, 0, GROUP_TABLES * sizeof **group);
@@ -245,59 +251,60 @@ static struct table *table_make(struct index *index, uint32_t collection, uint32
     return table_at(index, c, partition);
 }
 
-/* An entry's bucket and its number there. False: it isn't there; *ret_bucket is 0 without a table.
- */
-static bool table_find(const struct index *index, const struct table *table, struct key_tag tag,
-                       cell_ref *ret_bucket, uint32_t *ret_i)
+/* Finds an entry's bucket and its index in that bucket. Returns false if there is no such entry.
+ * *ret_bucket is 0 if the table is missing or empty. */
+static bool table_find(const struct index *index, const struct table *table,
+                       struct key_fingerprint fingerprint, slab_ref *ret_bucket, uint32_t *ret_i)
 {
     *ret_bucket = 0;
     if (table == NULL || table->tree.root == 0)
         return false;
-    *ret_bucket = tree_bucket(&index->cells, &table->tree, tag);
-    const uint8_t *bucket = cell_at(&index->cells, *ret_bucket);
-    *ret_i = bucket_find(bucket, tag);
+    *ret_bucket = extendible_hash_bucket(&index->allocator, &table->tree, fingerprint);
+    const uint8_t *bucket = slab_object(&index->allocator, *ret_bucket);
+    *ret_i = bucket_find(bucket, fingerprint);
     return *ret_i < bucket_count(bucket);
 }
 
 static void table_clear(struct index *index, struct collection *collection, struct table *table)
 {
-    tree_clear(&index->cells, &table->tree);
+    KHO_ASSERT(table->tree.root != 0 && collection->table_count > 0);
+    extendible_hash_clear(&index->allocator, &table->tree);
     memset(table, 0, sizeof *table);
     collection->table_count--;
 }
 
-/* A cell of the index has got another place. */
-static void index_cell_moved(void *arg, cell_ref owner, cell_ref from, cell_ref to)
+/* Called by the slab allocator when a bucket or directory has moved. */
+static void index_object_moved(void *arg, slab_ref owner, slab_ref from, slab_ref to)
 {
     struct index *index = arg;
-    struct tree *tree = NULL;
-    if ((owner & TREE_TABLE) != 0) {
-        uint32_t number = owner & ~TREE_TABLE, i = 0;
+    struct extendible_hash *tree = NULL;
+    if ((owner & EXTENDIBLE_HASH_TABLE) != 0) {
+        uint32_t number = owner & ~EXTENDIBLE_HASH_TABLE, i = 0;
         while (index->collections[i].ordinal != number / index->partitions)
             KHO_ASSERT(++i < index->collection_count);
         tree = &table_at(index, &index->collections[i], number % index->partitions)->tree;
     }
-    tree_moved(&index->cells, tree, from, to);
+    extendible_hash_moved(&index->allocator, tree, from, to);
 }
 
-/* --- The door --------------------------------------------------------------------------------- */
+/* --- Interface -------------------------------------------------------------------------------- */
 
-int index_create(struct shard_world *world, uint32_t partitions, uint64_t seed,
+int index_create(struct shard_env *env, uint32_t partitions, uint64_t seed,
                  struct index **ret_index)
 {
     KHO_ASSERT(partitions >= 1 && partitions <= KHO_PARTITIONS_MAX);
-    struct index *index = world_allocate(world, sizeof *index, 0);
+    struct index *index = env_allocate(env, sizeof *index, 0);
     if (index == NULL)
         return -ENOMEM;
     memset(index, 0, sizeof *index);
-    index->world = world;
+    index->env = env;
     index->seed = seed;
     index->partitions = partitions;
     while ((uint64_t)GROUP_TABLES << index->group_bits < partitions)
         index->group_bits++;
-    uint32_t sizes[TREE_POOLS];
-    tree_sizes(sizes);
-    cells_init(&index->cells, world, sizes, TREE_POOLS, index_cell_moved, index);
+    uint32_t sizes[EXTENDIBLE_HASH_POOLS];
+    extendible_hash_sizes(sizes);
+    slab_init(&index->allocator, env, sizes, EXTENDIBLE_HASH_POOLS, index_object_moved, index);
     *ret_index = index;
     return 0;
 }
@@ -312,23 +319,23 @@ void index_destroy(struct index *index)
         struct table *table;
         for (uint32_t p = 0; p < index->partitions; p++)
             if ((table = table_used(index, c, p)) != NULL)
-                tree_clear(&index->cells, &table->tree);
+                extendible_hash_clear(&index->allocator, &table->tree);
         collection_release(index, c);
     }
-    cells_release(&index->cells, index->collections,
-                  index->collection_room * sizeof *index->collections);
-    cells_fini(&index->cells);
-    world_release(index->world, index, sizeof *index);
+    slab_heap_release(&index->allocator, index->collections,
+                      index->collection_capacity * sizeof *index->collections);
+    slab_fini(&index->allocator);
+    env_release(index->env, index, sizeof *index);
 }
 
 bool index_get(const struct index *index, uint32_t collection, uint32_t partition,
-               struct key_tag tag, struct index_entry *ret_entry)
+               struct key_fingerprint fingerprint, struct index_entry *ret_entry)
 {
-    cell_ref bucket;
+    slab_ref bucket;
     uint32_t i;
-    if (!table_find(index, table_get(index, collection, partition), tag, &bucket, &i))
+    if (!table_find(index, table_get(index, collection, partition), fingerprint, &bucket, &i))
         return false;
-    bucket_get(cell_at(&index->cells, bucket), i, ret_entry);
+    bucket_get(slab_object(&index->allocator, bucket), i, ret_entry);
     return true;
 }
 
@@ -347,23 +354,23 @@ void index_prefetch_table(const struct index *index, uint32_t collection, uint32
     kho_prefetch_write(&table->digest.sum_high);
 }
 
-/* --- Groups of keys --------------------------------------------------------------------------- */
+/* --- Batched lookups -------------------------------------------------------------------------- */
 
-/* Where the keys of a group lead. Each step is a loop of its own that reads what the one before has
- * fetched: the shorter a loop, the more of its misses a processor has under way. */
-struct reach {
+/* The intermediate results of a batched lookup. Each step is a separate loop that reads what the
+ * previous step prefetched. The shorter a loop is, the more cache misses the CPU can overlap. */
+struct group_lookup {
     const struct table *tables[INDEX_GROUP];
-    cell_ref refs[INDEX_GROUP];
+    slab_ref refs[INDEX_GROUP];
     const uint8_t *buckets[INDEX_GROUP];
-    uint64_t matches[INDEX_GROUP]; /* as bucket_matches() */
+    uint64_t matches[INDEX_GROUP]; /* results of bucket_matches() */
 };
 
-/* What a key without a table leads to, so that the steps needn't tell it from the others. */
+/* Empty placeholders for keys without a table, so that the steps need no special case. */
 static const struct table NO_TABLE;
-static const uint8_t NO_BUCKET[BUCKET_PRINTS + BUCKET_ENTRIES_MAX];
+static const uint8_t NO_BUCKET[BUCKET_HASH_BYTES + BUCKET_ENTRIES_MAX];
 
-static void reach_tables(const struct index *index, const struct index_key *keys, uint32_t count,
-                         struct reach *reach)
+static void lookup_tables(const struct index *index, const struct index_key *keys, uint32_t count,
+                          struct group_lookup *group_lookup)
 {
     const struct collection *c = NULL;
     for (uint32_t i = 0; i < count; i++) {
@@ -372,43 +379,45 @@ static void reach_tables(const struct index *index, const struct index_key *keys
         const struct table *table = c != NULL && keys[i].partition < index->partitions
                                         ? table_at(index, c, keys[i].partition)
                                         : NULL;
-        reach->tables[i] = table != NULL ? table : &NO_TABLE;
-        kho_prefetch(reach->tables[i]);
+        group_lookup->tables[i] = table != NULL ? table : &NO_TABLE;
+        kho_prefetch(group_lookup->tables[i]);
     }
 }
 
-static void reach_entries(const struct index *index, const struct index_key *keys, uint32_t count,
-                          struct reach *ret_reach)
+static void lookup_entries(const struct index *index, const struct index_key *keys, uint32_t count,
+                           struct group_lookup *ret_lookup)
 {
-    const struct cells *cells = &index->cells;
+    const struct slab_allocator *allocator = &index->allocator;
     KHO_ASSERT(count <= INDEX_GROUP);
-    reach_tables(index, keys, count, ret_reach);
+    lookup_tables(index, keys, count, ret_lookup);
     for (uint32_t i = 0; i < count; i++)
-        tree_prefetch(cells, &ret_reach->tables[i]->tree, keys[i].tag);
+        extendible_hash_prefetch(allocator, &ret_lookup->tables[i]->tree, keys[i].fingerprint);
     for (uint32_t i = 0; i < count; i++) {
-        cell_ref ref = tree_bucket(cells, &ret_reach->tables[i]->tree, keys[i].tag);
-        ret_reach->refs[i] = ref;
-        ret_reach->buckets[i] = ref != 0 ? cell_at(cells, ref) : NO_BUCKET;
+        slab_ref ref =
+            extendible_hash_bucket(allocator, &ret_lookup->tables[i]->tree, keys[i].fingerprint);
+        ret_lookup->refs[i] = ref;
+        ret_lookup->buckets[i] = ref != 0 ? slab_object(allocator, ref) : NO_BUCKET;
     }
     for (uint32_t i = 0; i < count; i++)
-        bucket_prefetch_prints(ret_reach->buckets[i]);
+        bucket_prefetch_hash_bytes(ret_lookup->buckets[i]);
     for (uint32_t i = 0; i < count; i++) {
-        ret_reach->matches[i] = bucket_matches(ret_reach->buckets[i], keys[i].tag);
-        bucket_prefetch_match(ret_reach->buckets[i], ret_reach->matches[i]);
+        ret_lookup->matches[i] = bucket_matches(ret_lookup->buckets[i], keys[i].fingerprint);
+        bucket_prefetch_match(ret_lookup->buckets[i], ret_lookup->matches[i]);
     }
 }
 
 uint32_t index_get_group(const struct index *index, const struct index_key *keys, uint32_t count,
                          struct index_entry *ret_entries)
 {
-    struct reach reach;
+    struct group_lookup group_lookup;
     uint32_t found = 0;
-    reach_entries(index, keys, count, &reach);
+    lookup_entries(index, keys, count, &group_lookup);
     for (uint32_t i = 0; i < count; i++) {
-        uint32_t at = bucket_find_among(reach.buckets[i], keys[i].tag, reach.matches[i]);
-        if (at == bucket_count(reach.buckets[i]))
+        uint32_t at = bucket_find_among(group_lookup.buckets[i], keys[i].fingerprint,
+                                        group_lookup.matches[i]);
+        if (at == bucket_count(group_lookup.buckets[i]))
             continue;
-        bucket_get(reach.buckets[i], at, &ret_entries[i]);
+        bucket_get(group_lookup.buckets[i], at, &ret_entries[i]);
         found |= 1u << i;
     }
     return found;
@@ -416,89 +425,91 @@ uint32_t index_get_group(const struct index *index, const struct index_key *keys
 
 void index_prefetch(const struct index *index, const struct index_key *keys, uint32_t count)
 {
-    struct reach reach;
-    reach_entries(index, keys, count, &reach);
+    struct group_lookup group_lookup;
+    lookup_entries(index, keys, count, &group_lookup);
 }
 
 void index_prefetch_puts(const struct index *index, const struct index_key *keys, uint32_t count)
 {
-    struct reach reach;
-    reach_entries(index, keys, count, &reach);
+    struct group_lookup group_lookup;
+    lookup_entries(index, keys, count, &group_lookup);
     for (uint32_t i = 0; i < count; i++) {
-        kho_prefetch_write(&reach.tables[i]->digest.sum_high);
-        if (reach.refs[i] != 0 &&
-            bucket_find_among(reach.buckets[i], keys[i].tag, reach.matches[i]) ==
-                bucket_count(reach.buckets[i]))
-            bucket_prefetch_growth(&index->cells, reach.refs[i]);
+        kho_prefetch_write(&group_lookup.tables[i]->digest.sum_high);
+        if (group_lookup.refs[i] != 0 &&
+            bucket_find_among(group_lookup.buckets[i], keys[i].fingerprint,
+                              group_lookup.matches[i]) == bucket_count(group_lookup.buckets[i]))
+            bucket_prefetch_growth(&index->allocator, group_lookup.refs[i]);
     }
 }
 
 /* --- One entry -------------------------------------------------------------------------------- */
 
-/* An empty bucket for a table that has none. */
+/* Creates the first bucket of an empty table. */
 static int table_begin(struct index *index, struct collection *c, struct table *table,
                        uint32_t partition)
 {
-    cell_ref owner = TREE_TABLE | (c->ordinal * index->partitions + partition);
-    int rc = tree_create(&index->cells, &table->tree, owner);
+    slab_ref owner = EXTENDIBLE_HASH_TABLE | (c->ordinal * index->partitions + partition);
+    int rc = extendible_hash_create(&index->allocator, &table->tree, owner);
     c->table_count += rc == 0;
     return rc;
 }
 
-/* A put is over. */
-static void table_settle(struct index *index, struct collection *c, struct table *table)
+/* Called after each change: frees the table's tree if it is empty, and defragments the slabs. */
+static void table_finish_change(struct index *index, struct collection *c, struct table *table)
 {
     if (table->digest.count == 0 && table->tree.root != 0)
         table_clear(index, c, table);
-    cells_settle(&index->cells);
+    slab_defragment(&index->allocator);
 }
 
-/* Puts an entry that isn't there; `bucket`: what table_find() said. */
+/* Inserts a new entry. `bucket` is the result of table_find(). */
 static int put_at(struct index *index, struct collection *c, struct table *table,
-                  uint32_t partition, cell_ref bucket, const struct index_entry *entry)
+                  uint32_t partition, slab_ref bucket, const struct index_entry *entry)
 {
     struct index_digest change = {0};
     uint8_t digested[DIGESTED_BYTES];
     digest_encode(entry, digested);
     int rc = bucket == 0 ? table_begin(index, c, table, partition) : 0;
     if (rc == 0)
-        rc = tree_add(&index->cells, &table->tree, bucket != 0 ? bucket : table->tree.root, entry);
+        rc = extendible_hash_add(&index->allocator, &table->tree,
+                                 bucket != 0 ? bucket : table->tree.root, entry);
     if (rc == 0) {
         digest_hash(index, &change, entry, digested, true);
         table_change(index, table, &change);
     }
-    table_settle(index, c, table);
+    table_finish_change(index, c, table);
     return rc;
 }
 
-static void replace_at(struct index *index, struct table *table, cell_ref bucket, uint32_t i,
+static void replace_at(struct index *index, struct table *table, slab_ref bucket, uint32_t i,
                        const struct index_entry *old, const struct index_entry *entry)
 {
     struct index_digest change = {0};
-    if (!KHO_PLANTED(digest_not_updated))
+    if (!KHO_MUTATION(digest_not_updated))
         digest_entry(index, &change, old, false);
-    bucket_set(cell_at(&index->cells, bucket), i, entry);
+    bucket_set(slab_object(&index->allocator, bucket), i, entry);
     digest_entry(index, &change, entry, true);
     table_change(index, table, &change);
 }
 
 int index_put_higher(struct index *index, uint32_t collection, uint32_t partition,
-                     const struct index_entry *entry, bool *ret_there, struct index_entry *ret_old)
+                     const struct index_entry *entry, bool *ret_existed,
+                     struct index_entry *ret_old)
 {
     struct collection *c;
     struct table *table = table_make(index, collection, partition, &c);
     if (table == NULL)
         return KHO_EFULL;
-    cell_ref bucket;
+    slab_ref bucket;
     uint32_t i;
     table->ceiling = kho_max(table->ceiling, entry->version.counter);
-    *ret_there = table_find(index, table, entry->tag, &bucket, &i);
-    if (!*ret_there) {
+    *ret_existed = table_find(index, table, entry->fingerprint, &bucket, &i);
+    if (!*ret_existed) {
         int rc = put_at(index, c, table, partition, bucket, entry);
         return rc != 0 ? rc : 1;
     }
-    bucket_get(cell_at(&index->cells, bucket), i, ret_old);
-    if (!index_replaces(entry, ret_old) && !KHO_PLANTED(lower_replaces))
+    bucket_get(slab_object(&index->allocator, bucket), i, ret_old);
+    if (!index_replaces(entry, ret_old) && !KHO_MUTATION(lower_replaces))
         return 0;
     replace_at(index, table, bucket, i, ret_old, entry);
     return 1;
@@ -506,49 +517,51 @@ int index_put_higher(struct index *index, uint32_t collection, uint32_t partitio
 
 /* --- Many entries of one table ---------------------------------------------------------------- */
 
-/* What index_put_all() is about. */
+/* The state of index_put_all(). */
 struct load {
     struct index *index;
-    struct tree *tree;
+    struct extendible_hash *tree;
     const struct index_entry *entries;
     uint32_t count;
-    uint32_t at;           /* the next entry */
-    uint32_t heads, whole; /* entries whose buckets' heads, or all of them, are being fetched */
+    uint32_t at;             /* index of the next entry */
+    uint32_t headers, whole; /* how far bucket headers, and whole buckets, have been prefetched */
     struct index_digest change;
     int64_t unknown;
 };
 
-/* True if an entry isn't likely to have the same bucket as the one before it: the root, at least,
- * tells them apart. */
-static bool load_parts(const struct load *load, uint32_t i)
+/* Returns true if entry i is probably in a different bucket than the previous entry, because they
+ * have different slots in the root directory. */
+static bool load_starts_bucket(const struct load *load, uint32_t i)
 {
     const struct index_entry *entry = &load->entries[i];
     uint32_t bits = load->tree->bits;
-    return i == 0 || (bits > 0 && (entry[0].tag.high ^ entry[-1].tag.high) >> (64 - bits) != 0);
+    return i == 0 || (bits > 0 &&
+                      (entry[0].fingerprint.high ^ entry[-1].fingerprint.high) >> (64 - bits) != 0);
 }
 
 static const uint8_t *load_ahead(const struct load *load, uint32_t i)
 {
-    const struct cells *cells = &load->index->cells;
-    return cell_at(cells, tree_bucket(cells, load->tree, load->entries[i].tag));
+    const struct slab_allocator *allocator = &load->index->allocator;
+    return slab_object(allocator,
+                       extendible_hash_bucket(allocator, load->tree, load->entries[i].fingerprint));
 }
 
-/* The cache misses of buckets to come overlap with the work on this one: first their heads, then
- * what these say is all that will be read or moved. */
+/* Prefetches upcoming buckets, so that their cache misses overlap with the work on the current one.
+ * The headers come first, because they give the size of the rest. */
 static void load_prefetch(struct load *load)
 {
-    enum { HEADS_AHEAD = 40, WHOLE_AHEAD = 16 };
-    uint32_t heads = (uint32_t)kho_min(load->at + HEADS_AHEAD, load->count);
+    enum { HEADERS_AHEAD = 40, WHOLE_AHEAD = 16 };
+    uint32_t headers = (uint32_t)kho_min(load->at + HEADERS_AHEAD, load->count);
     uint32_t whole = (uint32_t)kho_min(load->at + WHOLE_AHEAD, load->count);
-    for (; load->heads < heads; load->heads++)
-        if (load_parts(load, load->heads))
-            bucket_prefetch_prints(load_ahead(load, load->heads));
+    for (; load->headers < headers; load->headers++)
+        if (load_starts_bucket(load, load->headers))
+            bucket_prefetch_hash_bytes(load_ahead(load, load->headers));
     for (; load->whole < whole; load->whole++)
-        if (load_parts(load, load->whole))
+        if (load_starts_bucket(load, load->whole))
             bucket_prefetch_whole(load_ahead(load, load->whole));
 }
 
-/* Puts an entry in the place of the one that is there, if its version says so. */
+/* Replaces the existing entry i if index_replaces() allows it. */
 static void load_replace(struct load *load, uint8_t *bucket, uint32_t i,
                          const struct index_entry *entry)
 {
@@ -559,55 +572,56 @@ static void load_replace(struct load *load, uint8_t *bucket, uint32_t i,
     digest_entry(load->index, &load->change, &old, false);
     bucket_set(bucket, i, entry);
     digest_entry(load->index, &load->change, entry, true);
-    load->unknown += (entry->place == PLACE_UNKNOWN) - (old.place == PLACE_UNKNOWN);
+    load->unknown += (entry->location == LOCATION_UNKNOWN) - (old.location == LOCATION_UNKNOWN);
 }
 
-/* Where the entries end that belong to the same bucket as the next one. */
+/* Returns the end of the run of entries that belong to the same bucket as the next entry. */
 static uint32_t load_end(const struct load *load, const uint8_t *bucket)
 {
-    struct key_tag behind;
+    struct key_fingerprint after;
     uint32_t end = load->at + 1;
-    if (!tree_behind(bucket, load->entries[load->at].tag, &behind))
+    if (!extendible_hash_after(bucket, load->entries[load->at].fingerprint, &after))
         return load->count;
-    while (end < load->count && key_tag_compare(load->entries[end].tag, behind) < 0)
+    while (end < load->count && key_fingerprint_compare(load->entries[end].fingerprint, after) < 0)
         end++;
     return end;
 }
 
-/* Puts the next entries that belong to one bucket; or splits it, if it hasn't room for the new ones
- * among them, so that they belong to two. */
+/* Stores the next run of entries that belong to one bucket. If the bucket cannot hold the new ones,
+ * it is split instead, and the caller tries again. */
 static int load_bucket(struct load *load)
 {
-    struct cells *cells = &load->index->cells;
-    cell_ref ref = tree_bucket(cells, load->tree, load->entries[load->at].tag);
-    uint8_t *bucket = cell_at(cells, ref);
+    struct slab_allocator *allocator = &load->index->allocator;
+    slab_ref ref =
+        extendible_hash_bucket(allocator, load->tree, load->entries[load->at].fingerprint);
+    uint8_t *bucket = slab_object(allocator, ref);
     const struct index_entry *fresh[BUCKET_ENTRIES_MAX];
     uint8_t digested[BUCKET_ENTRIES_MAX][DIGESTED_BYTES];
     uint32_t count = bucket_count(bucket), end = load_end(load, bucket), fresh_count = 0;
-    uint32_t more[2] = {0}; /* new ones by their next bit */
+    uint32_t more[2] = {0}; /* new entries per half, if the bucket is split */
     for (uint32_t at = load->at; at < end; at++) {
         const struct index_entry *entry = &load->entries[at];
-        uint32_t i = bucket_find(bucket, entry->tag);
+        uint32_t i = bucket_find(bucket, entry->fingerprint);
         if (i < count) {
             load_replace(load, bucket, i, entry);
             continue;
         }
-        more[tag_bits(entry->tag, bucket[BUCKET_DEPTH]) >> 7]++;
+        more[fingerprint_bits(entry->fingerprint, bucket[BUCKET_DEPTH]) >> 7]++;
         if (fresh_count < BUCKET_ENTRIES_MAX) {
             digest_encode(entry, digested[fresh_count]);
             fresh[fresh_count++] = entry;
         }
     }
     if (count + more[0] + more[1] > BUCKET_ENTRIES_MAX)
-        return tree_split(cells, load->tree, ref, more);
-    int rc = bucket_reserve(cells, &ref, count + fresh_count);
+        return extendible_hash_split(allocator, load->tree, ref, more);
+    int rc = bucket_reserve(allocator, &ref, count + fresh_count);
     if (rc != 0)
         return rc;
-    bucket = cell_at(cells, ref);
+    bucket = slab_object(allocator, ref);
     for (uint32_t i = 0; i < fresh_count; i++) {
         bucket_append(bucket, fresh[i]);
         digest_hash(load->index, &load->change, fresh[i], digested[i], true);
-        load->unknown += fresh[i]->place == PLACE_UNKNOWN;
+        load->unknown += fresh[i]->location == LOCATION_UNKNOWN;
     }
     load->at = end;
     return 0;
@@ -630,7 +644,7 @@ int index_put_all(struct index *index, uint32_t collection, uint32_t partition,
         rc = load_bucket(&load);
     }
     table_change(index, table, &load.change);
-    table_settle(index, c, table);
+    table_finish_change(index, c, table);
     *ret_unknown = load.unknown;
     return rc;
 }
@@ -639,16 +653,16 @@ int index_put_all(struct index *index, uint32_t collection, uint32_t partition,
 
 int index_reserve(struct index *index, uint32_t count)
 {
-    struct shard_world *world = index->world;
+    struct shard_env *env = index->env;
     uint64_t bytes = (uint64_t)count * RESERVE_BYTES;
     uint64_t charged = (uint64_t)index->reserved * RESERVE_BYTES + bytes;
-    if (world->memory_bytes > world->memory_max || bytes > world->memory_max - world->memory_bytes)
+    if (env->memory_bytes > env->memory_max || bytes > env->memory_max - env->memory_bytes)
         return KHO_EFULL;
-    if (index->cells.bytes + charged > CELLS_BYTES_MAX)
+    if (index->allocator.bytes + charged > SLAB_TOTAL_BYTES_MAX)
         return KHO_EFULL;
-    world->memory_bytes += bytes;
+    env->memory_bytes += bytes;
     index->reserved += count;
-    index->cells.beyond = index->reserved > 0;
+    index->allocator.may_exceed_budget = index->reserved > 0;
     return 0;
 }
 
@@ -656,35 +670,36 @@ void index_unreserve(struct index *index, uint32_t count)
 {
     KHO_ASSERT(count <= index->reserved);
     index->reserved -= count;
-    index->cells.beyond = index->reserved > 0;
-    index->world->memory_bytes -= (uint64_t)count * RESERVE_BYTES;
+    index->allocator.may_exceed_budget = index->reserved > 0;
+    index->env->memory_bytes -= (uint64_t)count * RESERVE_BYTES;
 }
 
-bool index_remove(struct index *index, uint32_t collection, uint32_t partition, struct key_tag tag)
+bool index_remove(struct index *index, uint32_t collection, uint32_t partition,
+                  struct key_fingerprint fingerprint)
 {
     struct table *table = table_get(index, collection, partition);
     struct index_entry old;
-    cell_ref bucket;
+    slab_ref bucket;
     uint32_t i;
-    if (!table_find(index, table, tag, &bucket, &i))
+    if (!table_find(index, table, fingerprint, &bucket, &i))
         return false;
     struct index_digest change = {0};
-    bucket_get(cell_at(&index->cells, bucket), i, &old);
+    bucket_get(slab_object(&index->allocator, bucket), i, &old);
     digest_entry(index, &change, &old, false);
     table_change(index, table, &change);
-    bucket_remove(&index->cells, bucket, i);
-    table_settle(index, collection_find(index, collection), table);
+    bucket_remove(&index->allocator, bucket, i);
+    table_finish_change(index, collection_find(index, collection), table);
     return true;
 }
 
-bool index_repoint(struct index *index, uint32_t collection, uint32_t partition, struct key_tag tag,
-                   uint64_t place)
+bool index_repoint(struct index *index, uint32_t collection, uint32_t partition,
+                   struct key_fingerprint fingerprint, uint64_t location)
 {
-    cell_ref bucket;
+    slab_ref bucket;
     uint32_t i;
-    if (!table_find(index, table_get(index, collection, partition), tag, &bucket, &i))
+    if (!table_find(index, table_get(index, collection, partition), fingerprint, &bucket, &i))
         return false;
-    bucket_repoint(cell_at(&index->cells, bucket), i, place);
+    bucket_repoint(slab_object(&index->allocator, bucket), i, location);
     return true;
 }
 
@@ -698,7 +713,7 @@ void index_drop_partition(struct index *index, uint32_t partition)
         digest_change(&index->totals, &table->digest, false);
         table_clear(index, &index->collections[i], table);
     }
-    cells_settle(&index->cells);
+    slab_defragment(&index->allocator);
 }
 
 void index_drop_collection(struct index *index, uint32_t collection)
@@ -713,17 +728,17 @@ void index_drop_collection(struct index *index, uint32_t collection)
         digest_change(&index->totals, &table->digest, false);
         table_clear(index, c, table);
     }
-    cells_settle(&index->cells);
+    slab_defragment(&index->allocator);
     collection_release(index, c);
     index->collection_count--;
     memmove(c, c + 1, (size_t)(index->collections + index->collection_count - c) * sizeof *c);
 }
 
 bool index_next(const struct index *index, uint32_t collection, uint32_t partition,
-                struct key_tag from, struct index_entry *ret_entry)
+                struct key_fingerprint from, struct index_entry *ret_entry)
 {
     const struct table *table = table_get(index, collection, partition);
-    return table != NULL && tree_next(&index->cells, &table->tree, from, ret_entry);
+    return table != NULL && extendible_hash_next(&index->allocator, &table->tree, from, ret_entry);
 }
 
 bool index_digest(const struct index *index, uint32_t collection, uint32_t partition,
@@ -755,18 +770,19 @@ typedef bool (*scan_each)(void *arg, uint32_t collection, uint32_t partition,
 static void table_scan(struct index *index, uint32_t collection, uint32_t partition,
                        const struct table *table, scan_each each, void *arg)
 {
-    struct key_tag from = {0};
+    struct key_fingerprint from = {0};
     uint8_t *bucket;
     do {
         struct index_entry entry;
-        bucket = cell_at(&index->cells, tree_bucket(&index->cells, &table->tree, from));
+        bucket = slab_object(&index->allocator,
+                             extendible_hash_bucket(&index->allocator, &table->tree, from));
         bucket_prefetch_whole(bucket);
         for (uint32_t i = 0; i < bucket_count(bucket); i++) {
             bucket_get(bucket, i, &entry);
             if (each(arg, collection, partition, &entry))
-                bucket_repoint(bucket, i, entry.place);
+                bucket_repoint(bucket, i, entry.location);
         }
-    } while (tree_behind(bucket, from, &from));
+    } while (extendible_hash_after(bucket, from, &from));
 }
 
 void index_scan(struct index *index, uint32_t collection, uint32_t partition, scan_each each,
@@ -784,23 +800,24 @@ void index_scan(struct index *index, uint32_t collection, uint32_t partition, sc
     }
 }
 
-static_assert((int)INDEX_TOMBSTONES == (int)BUCKET_ENTRIES_MAX, "all of a bucket");
+static_assert((int)INDEX_TOMBSTONES == (int)BUCKET_ENTRIES_MAX, "the result holds a whole bucket");
 
 bool index_tombstones(const struct index *index, uint32_t collection, uint32_t partition,
-                      uint64_t counter, struct key_tag *from, struct index_entry *ret_entries,
-                      uint32_t *ret_count)
+                      uint64_t counter, struct key_fingerprint *from,
+                      struct index_entry *ret_entries, uint32_t *ret_count)
 {
     const struct table *table = table_get(index, collection, partition);
     *ret_count = 0;
     if (table == NULL || table->digest.tombstones == 0)
         return false;
-    const uint8_t *bucket = cell_at(&index->cells, tree_bucket(&index->cells, &table->tree, *from));
+    const uint8_t *bucket = slab_object(
+        &index->allocator, extendible_hash_bucket(&index->allocator, &table->tree, *from));
     for (uint32_t i = 0; i < bucket_count(bucket); i++) {
         struct index_entry *entry = &ret_entries[*ret_count];
         bucket_get(bucket, i, entry);
         *ret_count += entry->tombstone && entry->version.counter <= counter;
     }
-    return tree_behind(bucket, *from, from);
+    return extendible_hash_after(bucket, *from, from);
 }
 
 void index_totals(const struct index *index, struct index_digest *ret_totals)
@@ -810,5 +827,5 @@ void index_totals(const struct index *index, struct index_digest *ret_totals)
 
 uint64_t index_memory(const struct index *index)
 {
-    return sizeof *index + index->cells.bytes;
+    return sizeof *index + index->allocator.bytes;
 }

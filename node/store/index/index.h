@@ -1,56 +1,60 @@
-/* index.h: the in-memory index of one shard: which version of each key is durable, and where.
+/* index.h: the in-memory index of one shard. For each key, it holds the newest durable version and
+ * its location.
  *
- * One table per (collection, partition), made at its first entry, which grows bucket by bucket: no
- * entry that comes moves more than some KiB. A table is a tree by the bits of the tags (tree.h), so
- * that listing is a sweep in their order and a cursor stays good while the table grows; its leaves
- * are buckets of up to 64 entries of INDEX_ENTRY_BYTES (bucket.h), in cells without holes between
- * them (cells.h). In all a record takes 31 to 32 bytes: tag 9, version 12 (the top bit of the
- * counter marks a tombstone), place 6, value length 3 (a value of exactly 16 MiB counts as one byte
- * less, on every replica alike), and what is left unused.
+ * There is one table per (collection, partition), created with its first entry. A table grows one
+ * bucket at a time, so no insertion moves more than a few KiB. It is a tree keyed by fingerprint
+ * bits (extendible_hash.h), so a listing runs in fingerprint order and a cursor stays valid while
+ * the table grows. The leaves are buckets of up to 64 entries of INDEX_ENTRY_BYTES (bucket.h),
+ * densely packed in slabs (slab.h).
  *
- * Each table maintains its digest: count, bytes (record heads, keys excluded, and values) and the
- * sum of XXH3-128(tag, version) seeded with the cluster's seed, modulo 2^128. A sum, since XOR
- * would hide an entry that is there twice. Place and damage don't enter it: replicas that hold the
- * same versions have the same digest. */
-#ifndef KHO_NODE_INDEX_H
-#define KHO_NODE_INDEX_H
+ * A record takes 31 to 32 bytes in total: fingerprint 9, version 12 (the counter's top bit marks a
+ * tombstone), location 6, value length 3, and some unused space. A value of exactly 16 MiB counts
+ * as one byte shorter, on every replica alike.
+ *
+ * Each table maintains a digest: the record count, the bytes (record headers and values, without
+ * keys), and the sum modulo 2^128 of XXH3-128(fingerprint, version), seeded with the cluster's
+ * seed. It is a sum because XOR would hide a duplicated entry. Locations and damage do not affect
+ * it, so replicas with the same versions have the same digest. */
+#ifndef KHO_NODE_STORE_INDEX_INDEX_H
+#define KHO_NODE_STORE_INDEX_INDEX_H
 
 #include <proto/key.h>
 #include <proto/record.h>
 #include <proto/version.h>
 #include <proto/wire.h>
 
-struct shard_world;
+struct shard_env;
 struct index;
 
 enum {
     INDEX_ENTRY_BYTES = 29,
-    INDEX_GROUP = 32,               /* keys that are looked up together: a bit each in a word */
-    INDEX_VALUE_MAX = (1 << 24) - 1 /* a longer value counts as so long */
+    INDEX_GROUP = 32,               /* keys per batched lookup; one bit each in the result mask */
+    INDEX_VALUE_MAX = (1 << 24) - 1 /* longer values are recorded with this length */
 };
 
-/* Where a record's block lies: segment slot (20 bits), offset in the segment / 64 (22 bits), size
- * class of the stored block (6 bits): 48 bits. */
-#define PLACE_UNKNOWN 0xFFFFFFFFFFFFu /* the value is damaged; key and version are known (R2) */
+/* An entry's location has 48 bits (location.h): segment slot (20), offset in the segment / 64 (22),
+ * and size class of the stored block (6). */
+/* The value is damaged, but key and version are known (R2). */
+#define LOCATION_UNKNOWN 0xFFFFFFFFFFFFu
 
-/* What the index knows a key by. */
+/* Identifies a key in the index. */
 struct index_key {
     uint32_t collection, partition;
-    struct key_tag tag;
+    struct key_fingerprint fingerprint;
 };
 
 struct index_entry {
-    struct key_tag tag;
+    struct key_fingerprint fingerprint;
     struct version version;
     bool tombstone;
-    uint64_t place;
+    uint64_t location;
     uint32_t value_bytes; /* uncompressed length */
 };
 
-/* Bytes of the entry's record without its key, at most. */
+/* Returns an upper bound on the length of the entry's record, without the key. */
 static inline uint32_t index_record_len(const struct index_entry *entry)
 {
-    return KHO_RECORD_HEAD + entry->value_bytes + (entry->value_bytes == INDEX_VALUE_MAX);
+    return KHO_RECORD_HEADER + entry->value_bytes + (entry->value_bytes == INDEX_VALUE_MAX);
 }
 
 struct index_digest {
@@ -60,83 +64,91 @@ struct index_digest {
     uint64_t sum_low, sum_high;
 };
 
-/* Memory comes from the world's budget. `seed` is the cluster's, of the digests. */
-int index_create(struct shard_world *world, uint32_t partitions, uint64_t seed,
+/* Creates an index that allocates from the shard's memory budget. `seed` is the cluster's seed,
+ * used for digests. Returns 0 or -ENOMEM. */
+int index_create(struct shard_env *env, uint32_t partitions, uint64_t seed,
                  struct index **ret_index);
 void index_destroy(struct index *index);
 
 bool index_get(const struct index *index, uint32_t collection, uint32_t partition,
-               struct key_tag tag, struct index_entry *ret_entry);
-/* The same of INDEX_GROUP keys at most; one of a partition that there isn't is absent. Bit i of the
- * answer: ret_entries[i] is that of keys[i]. A look-up waits for memory four times (table, slot,
- * prints, entry), some 150 ns each: those of a group wait together. */
+               struct key_fingerprint fingerprint, struct index_entry *ret_entry);
+/* Looks up at most INDEX_GROUP keys. Bit i of the result is set if keys[i] was found, and
+ * ret_entries[i] is then its entry. A key with an invalid partition is not found. A lookup has four
+ * cache misses (table, slot, hash bytes, entry) of about 150 ns each, and the misses of a group
+ * overlap. */
 uint32_t index_get_group(const struct index *index, const struct index_key *keys, uint32_t count,
                          struct index_entry *ret_entries);
-/* Fetches towards the cache what index_get() of such a group will touch: for those who look later,
- * when the index may have changed. */
+/* Prefetches what index_get() will touch for these keys. This is for callers that look the keys up
+ * later, when the index may have changed. */
 void index_prefetch(const struct index *index, const struct index_key *keys, uint32_t count);
-/* The same for index_put_higher(), which moves the bucket of a new key if that is full. */
+/* Prefetches what index_put_higher() will touch, including the whole bucket if a new key would make
+ * it move. */
 void index_prefetch_puts(const struct index *index, const struct index_key *keys, uint32_t count);
-/* No entry of that table has a higher counter; it may be of one that was removed. 0: no table. It
- * costs none of the waits for a bucket. */
+/* Returns an upper bound on the version counters in a table, or 0 if there is no such table. The
+ * bound may come from a removed entry. The call reads no bucket. */
 uint64_t index_ceiling(const struct index *index, uint32_t collection, uint32_t partition);
-/* Fetches towards the cache what that reads, and what a put changes of the table itself. */
+/* Prefetches what index_ceiling() reads, and the fields of the table that a put changes. */
 void index_prefetch_table(const struct index *index, uint32_t collection, uint32_t partition);
-/* True if `entry` takes the place of an older one of its key: unless that has a higher version, or
- * the same one and `entry` no place. */
+/* Returns true if `entry` should replace the key's existing entry `old`: if its version is higher,
+ * or if the versions are equal and `entry` has a location. */
 static inline bool index_replaces(const struct index_entry *entry, const struct index_entry *old)
 {
     int order = version_compare(entry->version, old->version);
-    return order > 0 || (order == 0 && entry->place != PLACE_UNKNOWN);
+    return order > 0 || (order == 0 && entry->location != LOCATION_UNKNOWN);
 }
-/* Inserts an entry, or replaces that of its tag if it index_replaces() it: with one look-up. 1:
- * put, 0: left alone; *ret_there and *ret_old: what was there. KHO_EFULL: a new entry, and the
- * memory's bound is reached; replacing never fails. */
+/* Inserts an entry, or replaces the key's existing entry if index_replaces() allows it, with one
+ * lookup. Returns 1 if the entry was stored, and 0 if the existing one was kept. *ret_existed and
+ * *ret_old describe the previous entry. Returns KHO_EFULL if the key is new and the memory limit is
+ * reached; replacing never fails. */
 int index_put_higher(struct index *index, uint32_t collection, uint32_t partition,
-                     const struct index_entry *entry, bool *ret_there, struct index_entry *ret_old);
-/* What index_put_higher() would do with each of these entries of one table, which rise by tag: all
- * that belong to a bucket at once, so that it grows in one step and is fetched towards the cache
- * long before. *ret_unknown: how many more entries than before have no place. KHO_EFULL: some were
- * put, and *ret_unknown tells of these. */
+                     const struct index_entry *entry, bool *ret_existed,
+                     struct index_entry *ret_old);
+/* Does the same as index_put_higher() for many entries of one table, which must be sorted by
+ * fingerprint. All entries of a bucket are added together, so that the bucket grows once and can be
+ * prefetched early. *ret_unknown is the change in the number of entries with LOCATION_UNKNOWN.
+ * Returns 0, or KHO_EFULL if only some entries were stored; *ret_unknown then covers those. */
 int index_put_all(struct index *index, uint32_t collection, uint32_t partition,
                   const struct index_entry *entries, uint32_t count, int64_t *ret_unknown);
-/* Makes sure that `count` further new entries can be put without KHO_EFULL, or says KHO_EFULL. Used
- * before a write is accepted; reservations are given back by index_unreserve as entries land. */
+/* Reserves memory for `count` new entries, so that inserting them stays within the budget. Returns
+ * 0 or KHO_EFULL. The store reserves before it accepts a write, and calls index_unreserve() when
+ * the write is applied. */
 int index_reserve(struct index *index, uint32_t count);
 void index_unreserve(struct index *index, uint32_t count);
-/* Removes an entry: true if it was there. */
-bool index_remove(struct index *index, uint32_t collection, uint32_t partition, struct key_tag tag);
-/* Points an existing entry elsewhere, leaving digest and version alone. */
-bool index_repoint(struct index *index, uint32_t collection, uint32_t partition, struct key_tag tag,
-                   uint64_t place);
-/* Drops all tables of a partition (a former replica discards, R5). */
+/* Removes an entry. Returns true if it existed. */
+bool index_remove(struct index *index, uint32_t collection, uint32_t partition,
+                  struct key_fingerprint fingerprint);
+/* Changes the location of an entry, but not its version or the digest. Returns false if there is no
+ * such entry. */
+bool index_repoint(struct index *index, uint32_t collection, uint32_t partition,
+                   struct key_fingerprint fingerprint, uint64_t location);
+/* Drops all tables of a partition, because the node is no longer its replica (R5). */
 void index_drop_partition(struct index *index, uint32_t partition);
-/* Drops all tables of a collection that is no more. */
+/* Drops all tables of a deleted collection. */
 void index_drop_collection(struct index *index, uint32_t collection);
-/* The first entry at or after `from`. */
+/* Finds the first entry at or after `from`. Returns false if there is none. */
 bool index_next(const struct index *index, uint32_t collection, uint32_t partition,
-                struct key_tag from, struct index_entry *ret_entry);
-/* False, and zeros: no such table. */
+                struct key_fingerprint from, struct index_entry *ret_entry);
+/* Returns a table's digest. If there is no such table, it writes zeros and returns false. */
 bool index_digest(const struct index *index, uint32_t collection, uint32_t partition,
                   struct index_digest *ret_digest);
-/* Ids of the collections that have entries in the partition (KHO_ALL: in any), rising. Returns how
- * many they are; at most `max` are written. */
+/* Lists, in ascending order, the ids of the collections that have entries in the partition, or in
+ * any partition for KHO_ALL. Writes at most `max` ids, and returns the total number. */
 uint32_t index_collections(const struct index *index, uint32_t partition, uint32_t *ret_ids,
                            uint32_t max);
-/* Calls `each` for all entries of a collection (or KHO_ALL) in a partition (or KHO_ALL); it may
- * repoint through `entry->place` by returning true. */
+/* Calls `each` for every entry of a collection (or KHO_ALL) in a partition (or KHO_ALL). If the
+ * callback returns true, the index stores the new value of `entry->location`. */
 void index_scan(struct index *index, uint32_t collection, uint32_t partition,
                 bool (*each)(void *arg, uint32_t collection, uint32_t partition,
                              struct index_entry *entry),
                 void *arg);
-/* The tombstones at or below `counter` in one bucket of a table, at most INDEX_TOMBSTONES of them,
- * in no order: that of `*from`, which moves on to the next. Zero is the first. False: it was the
- * last. */
+/* index_tombstones() returns the tombstones at or below `counter` from the bucket that contains
+ * *from, unordered and at most INDEX_TOMBSTONES. It advances *from to the next bucket, and returns
+ * false after the last one. Start with *from set to zero. */
 enum { INDEX_TOMBSTONES = 64 };
 bool index_tombstones(const struct index *index, uint32_t collection, uint32_t partition,
-                      uint64_t counter, struct key_tag *from, struct index_entry *ret_entries,
-                      uint32_t *ret_count);
-/* Sums over all tables. */
+                      uint64_t counter, struct key_fingerprint *from,
+                      struct index_entry *ret_entries, uint32_t *ret_count);
+/* Returns the sum of the digests of all tables. */
 void index_totals(const struct index *index, struct index_digest *ret_totals);
 uint64_t index_memory(const struct index *index);
 

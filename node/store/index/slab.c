@@ -1,14 +1,14 @@
-/* cells.c: slabs, the cells in them, and the moves that keep free cells few.
+/* slab.c: allocates slabs and objects, and moves objects to limit fragmentation.
  *
- * Happy path: a pool hands out the freed cells of its first roomy slab, then those never used; when
- * it has no roomy slab it gets a new one, of 4 KiB while it has few and of 61 KiB then. What the
- * last cell leaves unused at the end of a slab is a hundredth of it. A slab whose last cell was
- * given back goes back to the heap.
+ * A pool allocates from its first partially used slab: first freed objects, then unused ones. If it
+ * has no such slab, it creates one, of 4 KiB while the pool is small and of 61 KiB later. About 1 %
+ * is left over at the end of a slab. A slab is released when its last object is freed.
  *
- * Evacuation: the emptiest of the slabs that have been roomy for longest is taken off the list; its
- * cells move into the others, from the last to the first. A free cell is known by its owner, 0.
+ * To evacuate a slab, the pool picks the emptiest of those that have been partially used for
+ * longest, and removes it from the list. Its objects move to other slabs, from the last to the
+ * first. A free object has the owner 0.
  *
- * Failure: where the world has no memory a cell isn't given, and the caller says so. */
+ * If the budget is exhausted, allocation returns 0 and the caller reports the error. */
 #include "node/store/index/slab.h"
 
 #include "node/base/env.h"
@@ -16,219 +16,223 @@
 #include <assert.h>
 
 enum {
-    CELL_SIZE_MIN = 8, /* a free cell's owner and the next one */
+    OBJECT_SIZE_MIN = 8, /* a free object holds an owner and a free-list link */
     SLAB_BYTES_MIN = 4096,
-    /* An odd number of lines: heads that lie whole pages apart share one set of the processor's
-     * cache, which holds eight of them. Of such sizes this leaves least behind the last bucket. */
+    /* An odd number of cache lines. If slab headers were a whole number of pages apart, they would
+     * all map to one set of the CPU cache, which holds only eight. Among such sizes, this one
+     * wastes the least space after the last bucket. */
     SLAB_BYTES = 981 * 64,
-    SLAB_HEAD = 48,    /* where the cells begin */
-    HEAP_HEAD = 8,     /* what the heap adds (glibc), of which the world knows nothing */
-    FREE_SHARE = 1024, /* free cells: at most one for so many in use, and a slab */
-    EVACUATED_LOOKED_AT = 8,
+    SLAB_HEADER = 48,     /* offset of the first object */
+    HEAP_OVERHEAD = 8,    /* what glibc adds to an allocation; not charged to the budget */
+    USED_PER_FREE = 1024, /* one free object is allowed per this many in use, plus one slab */
+    EVACUATION_CANDIDATES = 8,
     SLABS_FIRST = 64,
-    OFFSET_NEXT = 4 /* in a free cell: the next one */
+    OFFSET_NEXT = 4 /* offset of the free-list link in a free object */
 };
-static_assert(sizeof(struct slab) <= SLAB_HEAD, "the cells begin behind the head");
-static_assert(SLAB_HEAD % CELL_UNIT == 0, "places are multiples of the unit");
-static_assert(SLAB_BYTES / CELL_UNIT <= 1 << SLAB_PLACE_BITS, "a reference reaches all places");
+static_assert(sizeof(struct slab) <= SLAB_HEADER, "objects begin after the header");
+static_assert(SLAB_HEADER % SLAB_UNIT == 0, "offsets are multiples of the unit");
+static_assert(SLAB_BYTES / SLAB_UNIT <= 1 << SLAB_OFFSET_BITS,
+              "a reference can address the whole slab");
 
-#define SLABS_MAX (1u << (31 - SLAB_PLACE_BITS))
+#define SLABS_MAX (1u << (31 - SLAB_OFFSET_BITS))
 
 /* --- Memory ----------------------------------------------------------------------------------- */
 
-void *cells_allocate(struct cells *cells, size_t size)
+void *slab_heap_allocate(struct slab_allocator *allocator, size_t size)
 {
-    struct shard_world *world = cells->world;
-    uint64_t max = world->memory_max;
-    if (cells->beyond)
-        world->memory_max = UINT64_MAX;
-    void *memory = world_allocate(world, size, 0);
-    world->memory_max = max;
+    struct shard_env *env = allocator->env;
+    uint64_t max = env->memory_max;
+    if (allocator->may_exceed_budget)
+        env->memory_max = UINT64_MAX;
+    void *memory = env_allocate(env, size, 0);
+    env->memory_max = max;
     if (memory != NULL)
-        cells->bytes += size;
+        allocator->bytes += size;
     return memory;
 }
 
-void cells_release(struct cells *cells, void *memory, size_t size)
+void slab_heap_release(struct slab_allocator *allocator, void *memory, size_t size)
 {
     if (memory == NULL)
         return;
-    cells->bytes -= size;
-    world_release(cells->world, memory, size);
+    allocator->bytes -= size;
+    env_release(allocator->env, memory, size);
 }
 
-void cells_init(struct cells *cells, struct shard_world *world, const uint32_t *sizes,
-                uint32_t pools,
-                void (*moved)(void *arg, cell_ref owner, cell_ref from, cell_ref to), void *arg)
+void slab_init(struct slab_allocator *allocator, struct shard_env *env, const uint32_t *sizes,
+               uint32_t pools, void (*moved)(void *arg, slab_ref owner, slab_ref from, slab_ref to),
+               void *arg)
 {
-    KHO_ASSERT(pools <= CELL_POOLS_MAX);
-    memset(cells, 0, sizeof *cells);
-    cells->world = world;
-    cells->moved = moved;
-    cells->arg = arg;
-    queue_init(&cells->unsettled);
+    KHO_ASSERT(pools <= SLAB_POOLS_MAX);
+    memset(allocator, 0, sizeof *allocator);
+    allocator->env = env;
+    allocator->moved = moved;
+    allocator->arg = arg;
+    queue_init(&allocator->fragmented);
     for (uint32_t i = 0; i < pools; i++) {
-        KHO_ASSERT(sizes[i] % CELL_UNIT == 0 && sizes[i] >= CELL_SIZE_MIN);
+        KHO_ASSERT(sizes[i] % SLAB_UNIT == 0 && sizes[i] >= OBJECT_SIZE_MIN);
         KHO_ASSERT(sizes[i] <= SLAB_BYTES_MIN / 2);
-        cells->pools[i].size = sizes[i];
-        queue_init(&cells->pools[i].roomy);
-        queue_init(&cells->pools[i].link);
+        allocator->pools[i].size = sizes[i];
+        queue_init(&allocator->pools[i].partial);
+        queue_init(&allocator->pools[i].link);
     }
 }
 
-void cells_fini(struct cells *cells)
+void slab_fini(struct slab_allocator *allocator)
 {
-    for (uint32_t i = 0; i < CELL_POOLS_MAX; i++)
-        KHO_ASSERT(cells->pools[i].capacity == 0);
-    cells_release(cells, cells->slabs, cells->slab_max * sizeof(struct slab *));
-    KHO_ASSERT(cells->bytes == 0);
+    for (uint32_t i = 0; i < SLAB_POOLS_MAX; i++)
+        KHO_ASSERT(allocator->pools[i].capacity == 0);
+    slab_heap_release(allocator, allocator->slabs, allocator->slab_max * sizeof(struct slab *));
+    KHO_ASSERT(allocator->bytes == 0);
 }
 
 /* --- Slabs ------------------------------------------------------------------------------------ */
 
-static struct slab *slab_of(const struct cells *cells, cell_ref ref)
+static struct slab *slab_of(const struct slab_allocator *allocator, slab_ref ref)
 {
-    return cells->slabs[ref >> SLAB_PLACE_BITS];
+    return allocator->slabs[ref >> SLAB_OFFSET_BITS];
 }
 
-static cell_ref slab_ref(const struct slab *slab, uint32_t cell)
+static slab_ref slab_object_ref(const struct slab *slab, uint32_t object)
 {
-    return slab->id << SLAB_PLACE_BITS | (SLAB_HEAD + cell * slab->size) / CELL_UNIT;
+    return slab->id << SLAB_OFFSET_BITS | (SLAB_HEADER + object * slab->size) / SLAB_UNIT;
 }
 
-/* How large the next slab of the pool will be. Two sizes only, so that the heap finds room for it
- * where one was. */
-static uint32_t slab_bytes(const struct cell_pool *pool)
+/* Returns the size of the pool's next slab. There are only two sizes, so that the heap can reuse
+ * the memory of released slabs. */
+static uint32_t next_slab_bytes(const struct slab_pool *pool)
 {
     bool few = (uint64_t)pool->capacity * pool->size < SLAB_BYTES;
-    return (few ? SLAB_BYTES_MIN : SLAB_BYTES) - HEAP_HEAD;
+    return (few ? SLAB_BYTES_MIN : SLAB_BYTES) - HEAP_OVERHEAD;
 }
 
-/* A free id; SLABS_MAX: there is none, or no memory for more of them. */
-static uint32_t slab_id(struct cells *cells)
+/* Returns a free slab id, or SLABS_MAX if all are in use or the id table cannot grow. */
+static uint32_t slab_id(struct slab_allocator *allocator)
 {
-    uint32_t id = cells->slab_hint;
-    while (id < cells->slab_max && cells->slabs[id] != NULL)
+    uint32_t id = allocator->slab_hint;
+    while (id < allocator->slab_max && allocator->slabs[id] != NULL)
         id++;
-    cells->slab_hint = id;
-    if (id < cells->slab_max || id == SLABS_MAX)
+    allocator->slab_hint = id;
+    if (id < allocator->slab_max || id == SLABS_MAX)
         return id;
-    uint32_t max = (uint32_t)kho_max(cells->slab_max * UINT64_C(2), SLABS_FIRST);
-    struct slab **slabs = cells_allocate(cells, max * sizeof *slabs);
+    uint32_t max = (uint32_t)kho_max(allocator->slab_max * UINT64_C(2), SLABS_FIRST);
+    struct slab **slabs = slab_heap_allocate(allocator, max * sizeof *slabs);
     if (slabs == NULL)
         return SLABS_MAX;
     memset(slabs, 0, max * sizeof *slabs);
-    if (cells->slab_max > 0)
-        memcpy(slabs, cells->slabs, cells->slab_max * sizeof *slabs);
-    cells_release(cells, cells->slabs, cells->slab_max * sizeof *slabs);
-    cells->slabs = slabs;
-    cells->slab_max = max;
+    if (allocator->slab_max > 0)
+        memcpy(slabs, allocator->slabs, allocator->slab_max * sizeof *slabs);
+    slab_heap_release(allocator, allocator->slabs, allocator->slab_max * sizeof *slabs);
+    allocator->slabs = slabs;
+    allocator->slab_max = max;
     return id;
 }
 
-static bool slab_add(struct cells *cells, struct cell_pool *pool)
+static bool slab_add(struct slab_allocator *allocator, struct slab_pool *pool)
 {
-    uint32_t id = slab_id(cells), bytes = slab_bytes(pool);
+    uint32_t id = slab_id(allocator), bytes = next_slab_bytes(pool);
     if (id == SLABS_MAX)
         return false;
-    struct slab *slab = cells_allocate(cells, bytes);
+    struct slab *slab = slab_heap_allocate(allocator, bytes);
     if (slab == NULL)
         return false;
-    uint32_t capacity = (bytes - SLAB_HEAD) / pool->size;
+    uint32_t capacity = (bytes - SLAB_HEADER) / pool->size;
     *slab = (struct slab){.id = id,
                           .bytes = bytes,
                           .size = (uint16_t)pool->size,
-                          .pool = (uint8_t)(pool - cells->pools),
+                          .pool = (uint8_t)(pool - allocator->pools),
                           .capacity = (uint16_t)capacity};
-    cells->slabs[id] = slab;
+    allocator->slabs[id] = slab;
     pool->capacity += capacity;
-    queue_push(&pool->roomy, &slab->link);
+    queue_push(&pool->partial, &slab->link);
     return true;
 }
 
-/* Gives an empty slab back to the heap. */
-static void slab_drop(struct cells *cells, struct cell_pool *pool, struct slab *slab)
+/* Releases an empty slab to the heap. */
+static void slab_drop(struct slab_allocator *allocator, struct slab_pool *pool, struct slab *slab)
 {
     KHO_ASSERT(slab->used == 0);
     queue_remove(&slab->link);
     if (pool->evacuated == slab)
         pool->evacuated = NULL;
     pool->capacity -= slab->capacity;
-    cells->slabs[slab->id] = NULL;
-    cells->slab_hint = (uint32_t)kho_min(cells->slab_hint, slab->id);
-    cells_release(cells, slab, slab->bytes);
+    allocator->slabs[slab->id] = NULL;
+    allocator->slab_hint = (uint32_t)kho_min(allocator->slab_hint, slab->id);
+    slab_heap_release(allocator, slab, slab->bytes);
 }
 
-/* --- Cells ------------------------------------------------------------------------------------ */
+/* --- Objects ---------------------------------------------------------------------------------- */
 
-/* What is left in the slab may be handed out again. */
-static void evacuation_stop(struct cell_pool *pool)
+/* Stops the evacuation, so that the slab can be used for allocations again. */
+static void evacuation_stop(struct slab_pool *pool)
 {
     if (pool->evacuated != NULL)
-        queue_push(&pool->roomy, &pool->evacuated->link);
+        queue_push(&pool->partial, &pool->evacuated->link);
     pool->evacuated = NULL;
 }
 
-cell_ref cells_take(struct cells *cells, uint32_t number, cell_ref owner)
+slab_ref slab_alloc(struct slab_allocator *allocator, uint32_t number, slab_ref owner)
 {
-    struct cell_pool *pool = &cells->pools[number];
+    struct slab_pool *pool = &allocator->pools[number];
     KHO_ASSERT(owner != 0);
-    if (queue_empty(&pool->roomy))
+    if (queue_empty(&pool->partial))
         evacuation_stop(pool);
-    if (queue_empty(&pool->roomy) && !slab_add(cells, pool))
+    if (queue_empty(&pool->partial) && !slab_add(allocator, pool))
         return 0;
-    struct slab *slab = KHO_CONTAINER_OF(pool->roomy.next, struct slab, link);
-    cell_ref ref;
+    struct slab *slab = KHO_CONTAINER_OF(pool->partial.next, struct slab, link);
+    slab_ref ref;
     if (slab->free != 0) {
-        ref = slab_ref(slab, slab->free - 1u);
-        slab->free = kho_load16(cell_at(cells, ref) + OFFSET_NEXT);
+        ref = slab_object_ref(slab, slab->free - 1u);
+        slab->free = kho_load16(slab_object(allocator, ref) + OFFSET_NEXT);
     } else {
-        ref = slab_ref(slab, slab->fresh++);
+        ref = slab_object_ref(slab, slab->fresh++);
     }
-    kho_store32(cell_at(cells, ref), owner);
+    kho_store32(slab_object(allocator, ref), owner);
     pool->used++;
     if (++slab->used == slab->capacity)
         queue_remove(&slab->link);
     return ref;
 }
 
-static bool pool_unsettled(const struct cell_pool *pool)
+static bool pool_fragmented(const struct slab_pool *pool)
 {
-    return pool->capacity - pool->used > pool->used / FREE_SHARE + slab_bytes(pool) / pool->size;
+    return pool->capacity - pool->used >
+           pool->used / USED_PER_FREE + next_slab_bytes(pool) / pool->size;
 }
 
-void cells_give(struct cells *cells, cell_ref ref, uint32_t number)
+void slab_free(struct slab_allocator *allocator, slab_ref ref, uint32_t number)
 {
-    struct cell_pool *pool = &cells->pools[number];
-    struct slab *slab = slab_of(cells, ref);
-    uint8_t *cell = cell_at(cells, ref);
-    KHO_ASSERT(slab->pool == number && cell_owner(cell) != 0);
-    kho_store32(cell, 0);
-    kho_store16(cell + OFFSET_NEXT, slab->free);
-    slab->free = (uint16_t)((uint32_t)(cell - (uint8_t *)slab - SLAB_HEAD) / pool->size + 1);
+    struct slab_pool *pool = &allocator->pools[number];
+    struct slab *slab = slab_of(allocator, ref);
+    uint8_t *object = slab_object(allocator, ref);
+    KHO_ASSERT(slab->pool == number && slab_object_owner(object) != 0);
+    kho_store32(object, 0);
+    kho_store16(object + OFFSET_NEXT, slab->free);
+    slab->free = (uint16_t)((uint32_t)(object - (uint8_t *)slab - SLAB_HEADER) / pool->size + 1);
     pool->used--;
-    cells->given++;
+    allocator->freed++;
     if (slab->used-- == slab->capacity && pool->evacuated != slab)
-        queue_push_front(&pool->roomy, &slab->link);
+        queue_push_front(&pool->partial, &slab->link);
     if (slab->used == 0)
-        slab_drop(cells, pool, slab);
-    if (queue_empty(&pool->link) && pool_unsettled(pool))
-        queue_push(&cells->unsettled, &pool->link);
+        slab_drop(allocator, pool, slab);
+    if (queue_empty(&pool->link) && pool_fragmented(pool))
+        queue_push(&allocator->fragmented, &pool->link);
 }
 
-void cells_moved(const struct cells *cells, cell_ref from, cell_ref to)
+void slab_notify_moved(const struct slab_allocator *allocator, slab_ref from, slab_ref to)
 {
-    cells->moved(cells->arg, cell_owner(cell_at(cells, to)), from, to);
+    allocator->moved(allocator->arg, slab_object_owner(slab_object(allocator, to)), from, to);
 }
 
 /* --- Evacuation ------------------------------------------------------------------------------- */
 
-/* Chooses the slab to empty: the emptiest of those that have been roomy for longest. */
-static struct slab *slab_choose(const struct cell_pool *pool)
+/* Chooses the slab to evacuate: the emptiest of those that have been partially used for longest. */
+static struct slab *slab_choose(const struct slab_pool *pool)
 {
     struct slab *chosen = NULL;
-    const struct queue *link = pool->roomy.prev;
-    for (uint32_t i = 0; i < EVACUATED_LOOKED_AT && link != &pool->roomy; i++, link = link->prev) {
+    const struct queue *link = pool->partial.prev;
+    for (uint32_t i = 0; i < EVACUATION_CANDIDATES && link != &pool->partial;
+         i++, link = link->prev) {
         struct slab *slab = KHO_CONTAINER_OF(link, struct slab, link);
         if (chosen == NULL || slab->used < chosen->used)
             chosen = slab;
@@ -236,54 +240,58 @@ static struct slab *slab_choose(const struct cell_pool *pool)
     return chosen;
 }
 
-static void evacuation_begin(struct cell_pool *pool)
+static void evacuation_begin(struct slab_pool *pool)
 {
+    KHO_ASSERT(pool->evacuated == NULL && !queue_empty(&pool->partial));
     struct slab *slab = slab_choose(pool);
     queue_remove(&slab->link);
     pool->evacuated = slab;
     pool->unmoved = slab->fresh;
 }
 
-/* The next cell to be moved: the one in use with the highest number. */
-static cell_ref evacuation_next(const struct cells *cells, struct cell_pool *pool)
+/* Returns the next object to move, which is the used object with the highest index. */
+static slab_ref evacuation_next(const struct slab_allocator *allocator, struct slab_pool *pool)
 {
     KHO_ASSERT(pool->evacuated->used > 0);
     for (;;) {
         KHO_ASSERT(pool->unmoved > 0);
-        cell_ref ref = slab_ref(pool->evacuated, --pool->unmoved);
-        if (cell_owner(cell_at(cells, ref)) != 0)
+        slab_ref ref = slab_object_ref(pool->evacuated, --pool->unmoved);
+        if (slab_object_owner(slab_object(allocator, ref)) != 0)
             return ref;
     }
 }
 
-/* Moves one cell out of the pool's emptiest slab. False: there is nothing more to gain. */
-static bool pool_settle(struct cells *cells, struct cell_pool *pool)
+/* Moves one object out of the slab that is being evacuated. Returns false if there is nothing more
+ * to gain. */
+static bool pool_defragment(struct slab_allocator *allocator, struct slab_pool *pool)
 {
-    bool wanted = pool_unsettled(pool);
+    bool wanted = pool_fragmented(pool);
     if (wanted && pool->evacuated == NULL)
         evacuation_begin(pool);
-    if (!wanted || queue_empty(&pool->roomy)) {
+    if (!wanted || queue_empty(&pool->partial)) {
         evacuation_stop(pool);
         return false;
     }
-    cell_ref from = evacuation_next(cells, pool);
-    cell_ref to = cells_take(cells, pool->evacuated->pool, cell_owner(cell_at(cells, from)));
-    KHO_ASSERT(to != 0); /* a roomy slab had one */
-    memcpy(cell_at(cells, to), cell_at(cells, from), pool->size);
-    cells_give(cells, from, pool->evacuated->pool);
-    cells_moved(cells, from, to);
+    slab_ref from = evacuation_next(allocator, pool);
+    slab_ref to = slab_alloc(allocator, pool->evacuated->pool,
+                             slab_object_owner(slab_object(allocator, from)));
+    KHO_ASSERT(to != 0); /* a partially used slab had a free object */
+    memcpy(slab_object(allocator, to), slab_object(allocator, from), pool->size);
+    slab_free(allocator, from, pool->evacuated->pool);
+    slab_notify_moved(allocator, from, to);
     return true;
 }
 
-void cells_settle(struct cells *cells)
+void slab_defragment(struct slab_allocator *allocator)
 {
-    uint32_t moves = cells->given;
-    while (moves > 0 && !queue_empty(&cells->unsettled)) {
-        struct cell_pool *pool = KHO_CONTAINER_OF(cells->unsettled.next, struct cell_pool, link);
-        if (pool_settle(cells, pool))
+    uint32_t moves = allocator->freed;
+    while (moves > 0 && !queue_empty(&allocator->fragmented)) {
+        struct slab_pool *pool =
+            KHO_CONTAINER_OF(allocator->fragmented.next, struct slab_pool, link);
+        if (pool_defragment(allocator, pool))
             moves--;
         else
             queue_remove(&pool->link);
     }
-    cells->given = 0;
+    allocator->freed = 0;
 }

@@ -1,106 +1,111 @@
-/* cells.h: memory for the many small parts of the index, in exact sizes and without holes.
+/* slab.h: a compacting slab allocator for the many small objects of the index.
  *
- * A cell is a piece of a slab; a slab is one allocation of the shard's world, cut into cells of one
- * size: one of the pools that the user names. The heap would add 8 to 16 bytes to each part,
- * round it up, and keep what one size gives back from all others. Here a size (a multiple of 4) has
- * slabs of its own, and its free cells stay few: when they pass a thousandth of those in use (and
- * one slab), cells_settle() moves cells out of the emptiest slab until it can go back to the heap.
- * So cells move, and are named by reference:
+ * A slab is one allocation from the shard's memory budget, divided into objects of one size. The
+ * caller defines one pool per size, a multiple of 4. The general heap would add 8 to 16 bytes to
+ * each object, round it up, and be unable to reuse memory freed by one size for another.
  *
- *   bit  31      0: the user's
- *   bits 14..30  slab
- *   bits  0..13  place in the slab / 4
+ * The allocator keeps the number of free objects low. When they exceed a thousandth of those in use
+ * plus one slab, slab_defragment() moves objects out of the emptiest slab until that slab can be
+ * released. Because objects move, they are addressed by reference:
  *
- * which reaches 2^17 slabs of 64 KiB. 0 is no cell.
+ *    bit  31      0; the caller may use it
+ *    bits 14..30  slab id
+ *    bits  0..13  offset in the slab / 4
  *
- * The first four bytes of a cell hold its owner: never 0, and what they mean is the user's. When
- * cells_settle() has moved a cell, `moved` is told the owner and both references, and must change
- * every reference to it. */
-#ifndef KHO_NODE_CELLS_H
-#define KHO_NODE_CELLS_H
+ * This addresses 2^17 slabs of 64 KiB. The reference 0 means no object.
+ *
+ * The first four bytes of an object hold its owner, a non-zero value whose meaning the caller
+ * defines. When slab_defragment() moves an object, it calls `moved` with the owner and the old and
+ * new references. The callback must update every reference to the object. */
+#ifndef KHO_NODE_STORE_INDEX_SLAB_H
+#define KHO_NODE_STORE_INDEX_SLAB_H
 
 #include <base/base.h>
 
-struct shard_world;
+struct shard_env;
 
-typedef uint32_t cell_ref;
+typedef uint32_t slab_ref;
 
-enum { CELL_UNIT = 4, CELL_POOLS_MAX = 48, SLAB_PLACE_BITS = 14 };
-/* What references are sure to reach: slabs are smaller than 64 KiB, the first ones much. */
-#define CELLS_BYTES_MAX (UINT64_C(7) << 30)
+enum { SLAB_UNIT = 4, SLAB_POOLS_MAX = 48, SLAB_OFFSET_BITS = 14 };
+/* The total size that references can always address. It is below 8 GiB because slabs are smaller
+ * than 64 KiB, and the first ones much smaller. */
+#define SLAB_TOTAL_BYTES_MAX (UINT64_C(7) << 30)
 
 struct slab {
-    struct queue link; /* in its pool's `roomy`, while it has a free cell and isn't evacuated */
+    /* In its pool's `partial` list, if it has a free object and is not being evacuated. */
+    struct queue link;
     uint32_t id;
-    uint32_t bytes; /* of the allocation, this head included */
-    uint16_t size;  /* of its cells */
+    uint32_t bytes; /* size of the allocation, including this header */
+    uint16_t size;  /* size of each object */
     uint8_t pool;
-    uint16_t capacity; /* cells */
+    uint16_t capacity; /* in objects */
     uint16_t used;
-    uint16_t fresh; /* cells from here on were never used */
-    uint16_t free;  /* first of the list of freed cells, counted from 1; 0: none */
+    uint16_t fresh; /* objects from this index on were never used */
+    uint16_t free;  /* index plus 1 of the first object in the free list; 0 if the list is empty */
 };
 
-/* The cells of one size. */
-struct cell_pool {
+/* All objects of one size. */
+struct slab_pool {
     uint32_t size;
-    struct queue roomy; /* slabs with free cells, the next to be taken from first */
-    struct queue link;  /* in `unsettled`, while it has too many free cells */
+    struct queue partial; /* slabs with free objects; allocation uses the first */
+    struct queue link;    /* in the `fragmented` list while the pool has too many free objects */
     struct slab *evacuated;
-    uint32_t unmoved; /* cells of that slab from here on are free */
+    uint32_t unmoved; /* objects of the evacuated slab from this index on are free */
     uint32_t used;
     uint32_t capacity;
 };
 
-struct cells {
-    struct shard_world *world;
-    void (*moved)(void *arg, cell_ref owner, cell_ref from, cell_ref to);
+struct slab_allocator {
+    struct shard_env *env;
+    void (*moved)(void *arg, slab_ref owner, slab_ref from, slab_ref to);
     void *arg;
-    struct slab **slabs; /* by id; NULL: the id is free */
-    uint32_t slab_max;   /* ids that `slabs` has room for */
-    uint32_t slab_hint;  /* ids below are taken */
-    bool beyond;         /* memory may pass the world's bound: it was reserved */
-    uint64_t bytes;      /* of slabs and `slabs`, as the world counts them */
-    uint32_t given;      /* cells given back since the last cells_settle() */
-    struct queue unsettled;
-    struct cell_pool pools[CELL_POOLS_MAX];
+    struct slab **slabs;    /* indexed by id; NULL if the id is free */
+    uint32_t slab_max;      /* capacity of `slabs` */
+    uint32_t slab_hint;     /* all lower ids are in use */
+    bool may_exceed_budget; /* true while memory is reserved (index_reserve()) */
+    uint64_t bytes;         /* memory charged to the budget */
+    uint32_t freed;         /* objects freed since the last slab_defragment() */
+    struct queue fragmented;
+    struct slab_pool pools[SLAB_POOLS_MAX];
 };
 
-/* `sizes`: of each pool, multiples of 4, at least 8. */
-void cells_init(struct cells *cells, struct shard_world *world, const uint32_t *sizes,
-                uint32_t pools,
-                void (*moved)(void *arg, cell_ref owner, cell_ref from, cell_ref to), void *arg);
-/* All cells are given back. */
-void cells_fini(struct cells *cells);
+/* `sizes` gives the object size of each pool: a multiple of 4, and at least 8. */
+void slab_init(struct slab_allocator *allocator, struct shard_env *env, const uint32_t *sizes,
+               uint32_t pools, void (*moved)(void *arg, slab_ref owner, slab_ref from, slab_ref to),
+               void *arg);
+/* All objects must have been freed. */
+void slab_fini(struct slab_allocator *allocator);
 
-/* The cell's bytes, at a multiple of 4. Valid until it is given back, or cells_settle(). */
-static inline uint8_t *cell_at(const struct cells *cells, cell_ref ref)
+/* Returns the object's address, which is aligned to 4 bytes. It is valid until the object is freed
+ * or slab_defragment() is called. */
+static inline uint8_t *slab_object(const struct slab_allocator *allocator, slab_ref ref)
 {
-    struct slab *slab = cells->slabs[ref >> SLAB_PLACE_BITS];
-    return (uint8_t *)slab + (size_t)(ref & ((1u << SLAB_PLACE_BITS) - 1)) * CELL_UNIT;
+    struct slab *slab = allocator->slabs[ref >> SLAB_OFFSET_BITS];
+    return (uint8_t *)slab + (size_t)(ref & ((1u << SLAB_OFFSET_BITS) - 1)) * SLAB_UNIT;
 }
-/* Fetches towards the cache what cells_give() reads of the cell's slab. */
-static inline void cells_prefetch(const struct cells *cells, cell_ref ref)
+/* Prefetches the slab header that slab_free() reads. */
+static inline void slab_prefetch(const struct slab_allocator *allocator, slab_ref ref)
 {
-    kho_prefetch_write(cells->slabs[ref >> SLAB_PLACE_BITS]);
+    kho_prefetch_write(allocator->slabs[ref >> SLAB_OFFSET_BITS]);
 }
-static inline cell_ref cell_owner(const uint8_t *cell)
+static inline slab_ref slab_object_owner(const uint8_t *object)
 {
-    return kho_load32(cell);
+    return kho_load32(object);
 }
 
-/* A cell of that pool, its bytes unset but for the owner. 0: the memory's bound is reached. */
-cell_ref cells_take(struct cells *cells, uint32_t pool, cell_ref owner);
-void cells_give(struct cells *cells, cell_ref ref, uint32_t pool);
-/* Tells the owner that a cell has another place, as cells_settle() does: for the user's own moves.
- */
-void cells_moved(const struct cells *cells, cell_ref from, cell_ref to);
-/* Where a pool has too many free cells, moves as many cells as were given back since the last
- * call. A slab that is emptied holds fewer cells than its going removes free ones, so that calling
- * this after each change keeps the free ones within the bound above. */
-void cells_settle(struct cells *cells);
-/* Memory of the world from the heap for other parts of the index, under the same bound. */
-void *cells_allocate(struct cells *cells, size_t size);
-void cells_release(struct cells *cells, void *memory, size_t size);
+/* Allocates an object from a pool. Only its owner is initialised. Returns 0 if the memory limit is
+ * reached. */
+slab_ref slab_alloc(struct slab_allocator *allocator, uint32_t pool, slab_ref owner);
+void slab_free(struct slab_allocator *allocator, slab_ref ref, uint32_t pool);
+/* Calls the `moved` callback for an object that the caller has moved itself. */
+void slab_notify_moved(const struct slab_allocator *allocator, slab_ref from, slab_ref to);
+/* If a pool has too many free objects, moves up to as many objects as were freed since the last
+ * call. Releasing a slab removes more free objects than it takes moves to empty it, so calling this
+ * after each change maintains the bound described above. */
+void slab_defragment(struct slab_allocator *allocator);
+/* Allocates ordinary heap memory for other parts of the index, under the same limit as the
+ * slabs. */
+void *slab_heap_allocate(struct slab_allocator *allocator, size_t size);
+void slab_heap_release(struct slab_allocator *allocator, void *memory, size_t size);
 
 #endif

@@ -1,13 +1,14 @@
-/* log.c: commits on their way to the disk (log.h): gathered, closed, started.
+/* log.c: fills commits, closes them and starts their writes (log.h).
  *
- * Taking a record: it is encoded into the raw block; a full raw block is packed behind the blocks
- * that the gathering commit has already; a record that doesn't fit a packed block becomes one of
- * its own. Starting a commit: its place in a segment is chosen, heads are encoded with it, the
- * write is pushed; a footer that is due follows it. Its end stands in log_land.c, the keys on their
- * way in log_look.c, the questions of room in log_room.c.
+ * An appended record is encoded into the open block. When that block is full, it is packed and
+ * added to the filling commit. A record that is too large for a packed block gets a block of its
+ * own. To start a commit, the log chooses its position in a segment, encodes the headers and queues
+ * the write, followed by a footer if one is due. log_apply.c handles completions, log_inflight.c
+ * tracks the keys in flight, and log_space.c checks capacity.
  *
- * It can fail in three ways: no room now (backpressure, -EAGAIN), no room on the disk (refused
- * before anything is taken), and a failed write (R4: nothing lands from there on). */
+ * There are three kinds of failure. If no commit is free, the result is -EAGAIN (backpressure). If
+ * the disk is full, the record is refused before anything is appended. If a write fails, no further
+ * commit is applied (R4). */
 #include "node/store/log/log.h"
 
 #include "node/store/log/log_apply.h"
@@ -17,7 +18,7 @@
 
 #include <assert.h>
 
-static_assert(sizeof(struct pending) <= 80, "a hundred thousand of them may be in flight");
+static_assert(sizeof(struct pending) <= 80, "keep it small: 100,000 may be in flight");
 
 static uint32_t commit_bytes(uint32_t slots)
 {
@@ -25,45 +26,45 @@ static uint32_t commit_bytes(uint32_t slots)
                     LOG_COMMIT_BLOCKS * (uint32_t)sizeof(struct commit_block));
 }
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Lifecycle -------------------------------------------------------------------------------- */
 
 static int commit_init(struct log *log, struct commit *commit, uint32_t slot)
 {
-    struct shard_world *world = log->depot->world;
+    struct shard_env *env = log->shared->env;
     *commit = (struct commit){.slot = slot};
     queue_push(&log->free, &commit->link);
-    commit->base = world_allocate(world, LOG_COMMIT_BUFFER, depot_page(log->depot));
-    commit->blocks = world_allocate(world, LOG_COMMIT_BLOCKS * sizeof *commit->blocks, 0);
-    commit->entries = world_allocate(world, LOG_COMMIT_RECORDS * sizeof *commit->entries, 0);
+    commit->base = env_allocate(env, LOG_COMMIT_BUFFER, state_buffer_alignment(log->shared));
+    commit->blocks = env_allocate(env, LOG_COMMIT_BLOCKS * sizeof *commit->blocks, 0);
+    commit->entries = env_allocate(env, LOG_COMMIT_RECORDS * sizeof *commit->entries, 0);
     bool ok = commit->base != NULL && commit->blocks != NULL && commit->entries != NULL;
     return ok ? 0 : -ENOMEM;
 }
 
-int log_init(struct log *log, struct depot *depot)
+int log_init(struct log *log, struct store_state *shared)
 {
-    struct shard_world *world = depot->world;
-    uint32_t slots = depot->options.commits_max + 2;
-    KHO_ASSERT(depot->options.commits_max >= 1 && slots <= LOG_SLOTS_MAX);
-    /* At most a fifth of the memory. */
-    while (slots > 3 && commit_bytes(slots) > depot->options.memory_max / 5)
+    struct shard_env *env = shared->env;
+    uint32_t slots = shared->options.commits_max + 2;
+    KHO_ASSERT(shared->options.commits_max >= 1 && slots <= LOG_SLOTS_MAX);
+    /* Commit buffers may use at most a fifth of the memory. */
+    while (slots > 3 && commit_bytes(slots) > shared->options.memory_max / 5)
         slots--;
-    *log = (struct log){.depot = depot,
+    *log = (struct log){.shared = shared,
                         .slots = slots,
-                        .flying_max = slots - 2,
+                        .in_flight_max = slots - 2,
                         .current = LOG_NO_SEGMENT,
-                        .spare = LOG_NO_SEGMENT,
-                        .landed_segment = LOG_NO_SEGMENT};
+                        .next = LOG_NO_SEGMENT,
+                        .applied_segment = LOG_NO_SEGMENT};
     queue_init(&log->free);
     queue_init(&log->ready);
-    queue_init(&log->flying);
-    log->commits = world_allocate(world, slots * sizeof *log->commits, 0);
-    log->raw = world_allocate(world, BLOCK_RAW_MAX, 0);
+    queue_init(&log->in_flight);
+    log->commits = env_allocate(env, slots * sizeof *log->commits, 0);
+    log->raw = env_allocate(env, BLOCK_RAW_MAX, 0);
     log->footer.bytes =
-        (uint32_t)footer_bytes(FOOTER_ENTRIES_MAX, FOOTERS_MAX, depot->options.alignment);
-    log->footer.buffer = world_allocate(world, log->footer.bytes, depot_page(depot));
-    log->buckets = world_allocate(world, LOG_BUCKETS * sizeof *log->buckets, 0);
+        (uint32_t)footer_bytes(FOOTER_ENTRIES_MAX, FOOTERS_MAX, shared->options.alignment);
+    log->footer.buffer = env_allocate(env, log->footer.bytes, state_buffer_alignment(shared));
+    log->buckets = env_allocate(env, LOG_BUCKETS * sizeof *log->buckets, 0);
     if (log->commits != NULL)
-        memset(log->commits, 0, slots * sizeof *log->commits); /* log_fini() looks at each */
+        memset(log->commits, 0, slots * sizeof *log->commits); /* log_fini() reads every element */
     if (log->commits == NULL || log->raw == NULL || log->buckets == NULL ||
         log->footer.buffer == NULL)
         return -ENOMEM;
@@ -77,29 +78,29 @@ int log_init(struct log *log, struct depot *depot)
 void log_buffer_release(struct log *log, struct commit *commit)
 {
     if (commit->buffer != NULL && commit->buffer != commit->base) {
-        log->depot->world->transient_bytes -= commit->buffer_bytes;
-        world_release(log->depot->world, commit->buffer, commit->buffer_bytes);
+        log->shared->env->transient_bytes -= commit->buffer_bytes;
+        env_release(log->shared->env, commit->buffer, commit->buffer_bytes);
     }
     commit->buffer = NULL;
 }
 
 void log_fini(struct log *log)
 {
-    if (log->depot == NULL)
+    if (log->shared == NULL)
         return;
-    struct shard_world *world = log->depot->world;
+    struct shard_env *env = log->shared->env;
     for (uint32_t i = 0; log->commits != NULL && i < log->slots; i++) {
         struct commit *c = &log->commits[i];
         log_buffer_release(log, c);
-        world_release(world, c->base, LOG_COMMIT_BUFFER);
-        world_release(world, c->blocks, LOG_COMMIT_BLOCKS * sizeof *c->blocks);
-        world_release(world, c->entries, LOG_COMMIT_RECORDS * sizeof *c->entries);
+        env_release(env, c->base, LOG_COMMIT_BUFFER);
+        env_release(env, c->blocks, LOG_COMMIT_BLOCKS * sizeof *c->blocks);
+        env_release(env, c->entries, LOG_COMMIT_RECORDS * sizeof *c->entries);
     }
-    world_release(world, log->commits, log->slots * sizeof *log->commits);
-    world_release(world, log->raw, BLOCK_RAW_MAX);
-    world_release(world, log->footer.buffer, log->footer.bytes);
-    world_release(world, log->buckets, LOG_BUCKETS * sizeof *log->buckets);
-    log->depot = NULL;
+    env_release(env, log->commits, log->slots * sizeof *log->commits);
+    env_release(env, log->raw, BLOCK_RAW_MAX);
+    env_release(env, log->footer.buffer, log->footer.bytes);
+    env_release(env, log->buckets, LOG_BUCKETS * sizeof *log->buckets);
+    log->shared = NULL;
 }
 
 uint32_t log_areas(const struct log *log, struct io_area *ret_areas)
@@ -110,40 +111,41 @@ uint32_t log_areas(const struct log *log, struct io_area *ret_areas)
     return log->slots + 1;
 }
 
-/* --- Gathering -------------------------------------------------------------------------------- */
+/* --- Appending -------------------------------------------------------------------------------- */
 
-static void gather_open(struct log *log)
+static void commit_open(struct log *log)
 {
+    KHO_ASSERT(log->filling == NULL && !queue_empty(&log->free));
     struct commit *c = KHO_CONTAINER_OF(queue_pop(&log->free), struct commit, link);
     KHO_ASSERT(c->state == COMMIT_FREE);
-    c->state = COMMIT_GATHERING;
+    c->state = COMMIT_FILLING;
     c->sequence = ++log->sequence;
-    c->epoch = log->depot->epoch;
+    c->epoch = log->shared->epoch;
     c->buffer = c->base;
     c->buffer_bytes = LOG_COMMIT_BUFFER;
-    c->used = COMMIT_HEAD;
+    c->used = COMMIT_HEADER;
     c->block_count = 0;
     c->entry_count = 0;
-    c->landed = 0;
-    c->weight = 0;
+    c->applied = 0;
+    c->logical_bytes = 0;
     c->copied = 0;
-    log->gather = c;
+    log->filling = c;
 }
 
-/* Makes room for `bytes` more in the gathering commit's buffer. */
-static int gather_grow(struct log *log, uint64_t bytes)
+/* Ensures that the filling commit's buffer has space for `bytes` more bytes. */
+static int commit_grow(struct log *log, uint64_t bytes)
 {
-    struct shard_world *world = log->depot->world;
-    uint32_t alignment = log->depot->options.alignment;
-    struct commit *c = log->gather;
+    struct shard_env *env = log->shared->env;
+    uint32_t alignment = log->shared->options.alignment;
+    struct commit *c = log->filling;
     uint64_t needed = kho_round_up(c->used + bytes, alignment) + segment_slack(alignment);
     if (needed <= c->buffer_bytes)
         return 0;
     KHO_ASSERT(needed <= COMMIT_BYTES_MAX);
-    uint8_t *buffer = world_allocate(world, needed, depot_page(log->depot));
+    uint8_t *buffer = env_allocate(env, needed, state_buffer_alignment(log->shared));
     if (buffer == NULL)
         return -ENOMEM;
-    world->transient_bytes += needed;
+    env->transient_bytes += needed;
     memcpy(buffer, c->buffer, c->used);
     log_buffer_release(log, c);
     c->buffer = buffer;
@@ -154,9 +156,9 @@ static int gather_grow(struct log *log, uint64_t bytes)
 static void block_add(struct log *log, uint32_t collection, uint32_t raw_len, uint32_t stored_len,
                       uint32_t records, uint8_t codec)
 {
-    struct commit *c = log->gather;
+    struct commit *c = log->filling;
     uint32_t end = c->used + (uint32_t)block_span(stored_len);
-    uint32_t body_end = c->used + BLOCK_HEAD + stored_len;
+    uint32_t body_end = c->used + BLOCK_HEADER + stored_len;
     KHO_ASSERT(c->block_count < LOG_COMMIT_BLOCKS);
     KHO_ASSERT(body_end <= end && end <= c->buffer_bytes);
     c->blocks[c->block_count++] =
@@ -166,20 +168,21 @@ static void block_add(struct log *log, uint32_t collection, uint32_t raw_len, ui
                               .stored_len = stored_len,
                               .records = records,
                               .codec = codec,
-                              .hash = hash128(c->buffer + c->used + BLOCK_HEAD, stored_len)};
+                              .hash = hash128(c->buffer + c->used + BLOCK_HEADER, stored_len)};
     memset(c->buffer + body_end, 0, end - body_end);
     c->used = end;
 }
 
-/* Packs the raw block into the gathering commit, whose buffer has room: gather_take saw to it. */
+/* Packs the open block into the filling commit. commit_add_record() has ensured that it fits. */
 static void raw_close(struct log *log)
 {
-    struct commit *c = log->gather;
+    struct commit *c = log->filling;
     uint8_t codec;
     if (log->raw_records == 0)
         return;
     KHO_ASSERT(c->used + block_span(log->raw_used) <= c->buffer_bytes);
-    uint32_t stored = block_pack(log->raw, log->raw_used, c->buffer + c->used + BLOCK_HEAD, &codec);
+    uint32_t stored =
+        block_pack(log->raw, log->raw_used, c->buffer + c->used + BLOCK_HEADER, &codec);
     block_add(log, log->raw_collection, log->raw_used, stored, log->raw_records, codec);
     log->raw_used = 0;
     log->raw_records = 0;
@@ -187,28 +190,28 @@ static void raw_close(struct log *log)
 
 void log_cut(struct log *log)
 {
-    struct commit *c = log->gather;
+    struct commit *c = log->filling;
     if (c == NULL)
         return;
     raw_close(log);
-    log->gather = NULL;
+    log->filling = NULL;
     c->state = COMMIT_READY;
     queue_push(&log->ready, &c->link);
 }
 
-/* Puts the record's bytes into the gathering commit. */
-static int gather_take(struct log *log, const struct record *record)
+/* Adds the record's bytes to the filling commit. */
+static int commit_add_record(struct log *log, const struct record *record)
 {
-    struct commit *c = log->gather;
+    struct commit *c = log->filling;
     uint32_t size = (uint32_t)record_size(record);
-    /* What is in the raw block, and this record as a block of its own, at worst. */
-    int error = gather_grow(log, block_span(BLOCK_RAW_MAX) + block_span(size));
+    /* In the worst case, the open block is closed and this record becomes a block of its own. */
+    int error = commit_grow(log, block_span(BLOCK_RAW_MAX) + block_span(size));
     if (error != 0)
         return error;
     if (log->raw_used + size > BLOCK_RAW_MAX)
         raw_close(log);
     if (size > BLOCK_RAW_MAX) {
-        record_encode(record, c->buffer + c->used + BLOCK_HEAD);
+        record_encode(record, c->buffer + c->used + BLOCK_HEADER);
         block_add(log, record->collection, size, size, 1, KHO_CODEC_NONE);
         return 0;
     }
@@ -222,30 +225,31 @@ static int gather_take(struct log *log, const struct record *record)
     return 0;
 }
 
-/* The commit that gathers: the one at hand, or a fresh one where that is full. NULL: none is free
- * now. `records` of them will be put in, as `blocks` more blocks. */
-static struct commit *gather_at_hand(struct log *log, uint32_t records, uint32_t blocks,
-                                     struct kho_now now)
+/* Returns a commit that can accept `records` more records in `blocks` more blocks: the filling
+ * commit, or a new one if that is full. Returns NULL if no commit is free. */
+static struct commit *commit_for_append(struct log *log, uint32_t records, uint32_t blocks,
+                                        struct kho_now now)
 {
-    if (log->gather != NULL && log_gather_full(log, records, blocks)) {
+    if (log->filling != NULL && log_filling_full(log, records, blocks)) {
         log_cut(log);
         log_pump(log, false, now);
     }
-    if (log->gather == NULL) {
+    if (log->filling == NULL) {
         if (queue_empty(&log->free))
             return NULL;
-        gather_open(log);
+        commit_open(log);
     }
-    return log->gather;
+    return log->filling;
 }
 
 static void pending_add(struct log *log, struct commit *c, uint32_t block, uint32_t partition,
-                        struct key_tag tag, const struct record *record, bool reserved)
+                        struct key_fingerprint fingerprint, const struct record *record,
+                        bool reserved)
 {
     c->entries[c->entry_count] = (struct pending){
         .collection = record->collection,
         .partition = partition,
-        .tag = tag,
+        .fingerprint = fingerprint,
         .version = record->version,
         .hash = record->hash,
         .value_bytes = record->raw_len,
@@ -253,40 +257,41 @@ static void pending_add(struct log *log, struct commit *c, uint32_t block, uint3
         .tombstone = record_is_tombstone(record),
         .reserved = reserved,
     };
-    c->weight += live_weight(record->raw_len);
-    log->records_taken++;
+    c->logical_bytes += usage_logical_size(record->raw_len);
+    log->records_accepted++;
     log_pending_insert(log, c, c->entry_count++);
 }
 
-int log_take(struct log *log, uint32_t partition, struct key_tag tag, const struct record *record,
-             bool reserved, struct kho_now now, uint64_t *ret_sequence)
+int log_append(struct log *log, uint32_t partition, struct key_fingerprint fingerprint,
+               const struct record *record, bool reserved, struct kho_now now,
+               uint64_t *ret_sequence)
 {
     uint32_t size = (uint32_t)record_size(record);
-    int error = log_place_check(log, block_span(size) + BLOCK_ALIGN, 1, false);
+    int error = log_check_space(log, block_span(size) + BLOCK_ALIGN, 1, false);
     if (error != 0)
         return error;
-    struct commit *c = gather_at_hand(log, 1, 1, now);
+    struct commit *c = commit_for_append(log, 1, 1, now);
     if (c == NULL)
         return -EAGAIN;
-    if (gather_take(log, record) != 0)
-        return log->flying_count > 0 ? -EAGAIN : KHO_EFULL;
-    /* Small records are in the block that will be packed next, large ones in the last closed. */
+    if (commit_add_record(log, record) != 0)
+        return log->in_flight_count > 0 ? -EAGAIN : KHO_EFULL;
+    /* A small record is in the open block, and a large one is in the last closed block. */
     uint32_t block = c->block_count - (size > BLOCK_RAW_MAX);
-    pending_add(log, c, block, partition, tag, record, reserved);
+    pending_add(log, c, block, partition, fingerprint, record, reserved);
     *ret_sequence = c->sequence;
     return 0;
 }
 
-int log_take_block(struct log *log, const struct store_entry *entries, uint32_t count,
-                   const uint8_t *stored, uint32_t stored_len, uint32_t raw_len, struct kho_now now,
-                   uint64_t *ret_sequence)
+int log_append_block(struct log *log, const struct store_entry *entries, uint32_t count,
+                     const uint8_t *stored, uint32_t stored_len, uint32_t raw_len,
+                     struct kho_now now, uint64_t *ret_sequence)
 {
     KHO_ASSERT(stored_len < raw_len && raw_len <= BLOCK_RAW_MAX);
-    int error = log_place_check(log, block_span(stored_len) + BLOCK_ALIGN, count, false);
+    int error = log_check_space(log, block_span(stored_len) + BLOCK_ALIGN, count, false);
     if (error != 0)
         return error;
-    struct commit *c = gather_at_hand(log, count, 2, now);
-    if (c == NULL || gather_grow(log, block_span(BLOCK_RAW_MAX) + block_span(stored_len)) != 0)
+    struct commit *c = commit_for_append(log, count, 2, now);
+    if (c == NULL || commit_grow(log, block_span(BLOCK_RAW_MAX) + block_span(stored_len)) != 0)
         return -EAGAIN;
     raw_close(log);
     uint32_t collection = entries[0].record.collection;
@@ -294,20 +299,21 @@ int log_take_block(struct log *log, const struct store_entry *entries, uint32_t 
         const struct store_entry *e = &entries[i];
         if (e->record.collection != collection)
             collection = 0;
-        pending_add(log, c, c->block_count, e->partition, key_tag(e->hash), &e->record, e->new_key);
+        pending_add(log, c, c->block_count, e->partition, key_fingerprint(e->hash), &e->record,
+                    e->new_key);
     }
-    memcpy(c->buffer + c->used + BLOCK_HEAD, stored, stored_len);
+    memcpy(c->buffer + c->used + BLOCK_HEADER, stored, stored_len);
     block_add(log, collection, raw_len, stored_len, count, KHO_CODEC_LZ4);
     *ret_sequence = c->sequence;
     return 0;
 }
 
-/* --- Copies ----------------------------------------------------------------------------------- */
+/* --- Copies made by compaction ---------------------------------------------------------------- */
 
-bool log_copies_welcome(const struct log *log)
+bool log_accepts_copies(const struct log *log)
 {
-    /* With room in flight and nothing ready a commit gathers, or one is free. */
-    return !log->depot->read_only && log->flying_count < log->flying_max &&
+    /* If a write slot is free and no commit is ready, then a commit is filling or one is free. */
+    return !log->shared->read_only && log->in_flight_count < log->in_flight_max &&
            queue_empty(&log->ready);
 }
 
@@ -316,28 +322,28 @@ int log_copy(struct log *log, uint32_t collection, const uint8_t *raw, uint32_t 
              uint64_t *ret_sequence)
 {
     uint8_t codec;
-    int error = log_place_check(log, block_span(raw_len) + BLOCK_ALIGN, count, true);
+    int error = log_check_space(log, block_span(raw_len) + BLOCK_ALIGN, count, true);
     if (error != 0)
         return error;
-    struct commit *c = gather_at_hand(log, count, 2, now);
+    struct commit *c = commit_for_append(log, count, 2, now);
     if (c == NULL)
         return -EAGAIN;
-    if (gather_grow(log, block_span(BLOCK_RAW_MAX) + block_span(raw_len)) != 0)
+    if (commit_grow(log, block_span(BLOCK_RAW_MAX) + block_span(raw_len)) != 0)
         return KHO_EFULL;
     raw_close(log);
-    uint32_t stored = block_pack(raw, raw_len, c->buffer + c->used + BLOCK_HEAD, &codec);
+    uint32_t stored = block_pack(raw, raw_len, c->buffer + c->used + BLOCK_HEADER, &codec);
     for (uint32_t i = 0; i < count; i++) {
         const struct log_copy *copy = &copies[i];
         c->entries[c->entry_count++] = (struct pending){.collection = collection,
                                                         .partition = copy->partition,
-                                                        .tag = copy->tag,
+                                                        .fingerprint = copy->fingerprint,
                                                         .version = copy->version,
                                                         .from = copy->from,
                                                         .value_bytes = copy->value_bytes,
                                                         .block = (uint16_t)c->block_count,
                                                         .copy = true,
                                                         .tombstone = copy->tombstone};
-        c->weight += live_weight(copy->value_bytes);
+        c->logical_bytes += usage_logical_size(copy->value_bytes);
     }
     block_add(log, collection, raw_len, stored, count, codec);
     c->copied += (uint32_t)block_span(stored);
@@ -347,94 +353,99 @@ int log_copy(struct log *log, uint32_t collection, const uint8_t *raw, uint32_t 
 
 /* --- Footers ---------------------------------------------------------------------------------- */
 
-/* Notes a commit that has its place: a footer will say what is in it. */
-static void tail_note(struct log *log, const struct commit *c)
+/* Adds a positioned commit to the footer builder. */
+static void tail_add_commit(struct log *log, const struct commit *c)
 {
-    struct footer_maker *tail = &log->depot->tail;
-    footer_maker_commit(tail, c->offset, c->sequence, c->epoch);
-    footer_maker_stored(tail, c->used - COMMIT_HEAD);
+    struct footer_builder *tail = &log->shared->tail;
+    footer_builder_commit(tail, c->offset, c->sequence, c->epoch);
+    footer_builder_stored(tail, c->used - COMMIT_HEADER);
     for (uint32_t i = 0; i < c->entry_count; i++) {
         const struct pending *p = &c->entries[i];
         const struct commit_block *b = &c->blocks[p->block];
-        uint64_t place = place_encode(0, c->offset + b->offset, BLOCK_HEAD + b->stored_len);
+        uint64_t location = location_encode(0, c->offset + b->offset, BLOCK_HEADER + b->stored_len);
         struct footer_entry entry = {.collection = p->collection,
                                      .partition = (uint16_t)p->partition,
-                                     .tag = p->tag,
+                                     .fingerprint = p->fingerprint,
                                      .version = p->version,
                                      .value_bytes = p->value_bytes,
-                                     .place = (uint32_t)place,
+                                     .location = (uint32_t)location,
                                      .tombstone = p->tombstone};
-        footer_maker_add(tail, &entry);
+        footer_builder_add(tail, &entry);
     }
 }
 
-/* Writes the footer of what is in the tail. False: one is under way still. */
+/* Starts writing the footer for the tail. Returns false if the previous footer is still in
+ * flight. */
 static bool footer_start(struct log *log)
 {
-    struct depot *depot = log->depot;
+    KHO_ASSERT(log->current != LOG_NO_SEGMENT);
+    struct store_state *shared = log->shared;
     struct log_footer *f = &log->footer;
-    struct segment *segment = manifest_segment(&depot->manifest, log->current);
-    /* Its room is promised with each commit; not so where a power cut took a footer on its way, and
-     * what it said is in the tail again. Then the next start reads the blocks, too. */
-    uint64_t most = footer_bytes(depot->tail.count, depot->tail.ref_count, segment->alignment);
-    if (depot->tail.ref_count == FOOTERS_MAX || log->position + most > segment->size) {
-        footer_maker_skip(&depot->tail);
+    struct segment *segment = manifest_segment(&shared->manifest, log->current);
+    /* Each commit reserves space for its footer. The exception is a footer that a power cut
+     * interrupted, whose entries recovery has put back into the tail. If there is no space, the
+     * footer is skipped, and the next start reads the blocks instead. */
+    uint64_t most = footer_bytes(shared->tail.count, shared->tail.ref_count, segment->alignment);
+    if (shared->tail.ref_count == FOOTERS_MAX || log->position + most > segment->size) {
+        footer_builder_skip(&shared->tail);
         return true;
     }
-    if (f->flying && !KHO_PLANTED(footer_buffer_reused))
+    if (f->in_flight && !KHO_MUTATION(footer_buffer_reused))
         return false;
-    struct footer_head head = {.segment = segment->id,
-                               .offset = log->position,
-                               .last = segment->last,
-                               .predecessor = log->predecessor};
-    footer_encode(&depot->tail, &depot->manifest.identity, segment->alignment, &head, f->buffer);
-    f->flying = true;
+    struct footer_header header = {.segment = segment->id,
+                                   .offset = log->position,
+                                   .last = segment->last,
+                                   .predecessor = log->predecessor};
+    footer_encode(&shared->tail, &shared->manifest.identity, segment->alignment, &header,
+                  f->buffer);
+    f->in_flight = true;
     f->segment = log->current;
-    f->last = head.last;
+    f->last = header.last;
     f->op = (struct op){.flags = OP_WRITE_DURABLE,
                         .file = segment->file,
                         .conn = -1,
                         .offset = log->position,
                         .data = f->buffer,
-                        .len = head.length};
-    log->position += head.length;
+                        .len = header.length};
+    log->position += header.length;
     KHO_ASSERT(log->position <= segment->size);
-    depot_push(depot, &f->op, OP_WRITE, PURPOSE_FOOTER, log);
+    state_push(shared, &f->op, OP_WRITE, PURPOSE_FOOTER, log);
     return true;
 }
 
-/* --- Starting --------------------------------------------------------------------------------- */
+/* --- Starting writes -------------------------------------------------------------------------- */
 
 static void switch_segment(struct log *log)
 {
-    struct manifest *manifest = &log->depot->manifest;
-    KHO_ASSERT(log->spare != LOG_NO_SEGMENT && !log->depot->tail.begun);
+    struct manifest *manifest = &log->shared->manifest;
+    KHO_ASSERT(log->next != LOG_NO_SEGMENT && !log->shared->tail.begun);
     if (log->current != LOG_NO_SEGMENT) {
         struct segment *old = manifest_segment(manifest, log->current);
         old->end = log->position;
         old->last_checksum = log->predecessor;
     }
-    log->current = log->spare;
-    log->spare = LOG_NO_SEGMENT;
+    log->current = log->next;
+    log->next = LOG_NO_SEGMENT;
     log->position = segment_start(manifest_segment(manifest, log->current)->alignment);
     log->bulk_bytes = 0;
-    footer_maker_reset(&log->depot->tail);
+    footer_builder_reset(&log->shared->tail);
 }
 
-/* Chooses the place of a commit, behind a footer where one has to be before it. False: no segment
- * has room, or that footer can't be written yet. */
-static bool choose_place(struct log *log, struct commit *c)
+/* Chooses the segment and offset of a commit, and first writes a footer if one is required. Returns
+ * false if no segment has space, or if that footer cannot be written yet. */
+static bool choose_location(struct log *log, struct commit *c)
 {
-    struct depot *depot = log->depot;
+    struct store_state *shared = log->shared;
     const struct load load = log_load(log, c);
-    bool fits = log_fits_current(log, &load), spare_fits = log_fits_spare(log, &load);
-    if (!fits && !spare_fits)
+    bool fits = log_fits_current(log, &load), next_fits = log_fits_next(log, &load);
+    if (!fits && !next_fits)
         return false;
-    /* Compaction takes sealed segments only: what it is to rewrite shall be one soon. Where there
-     * is a spare segment, there is a current one. */
-    if (spare_fits && segment_goes(manifest_segment(&depot->manifest, log->current)))
+    /* Compaction handles only sealed segments, so leave a segment that must be compacted as soon as
+     * possible. If there is a next segment, there is also a current one. */
+    if (next_fits && segment_must_compact(manifest_segment(&shared->manifest, log->current)))
         fits = false;
-    if (depot->tail.begun && (!fits || !footer_maker_takes(&depot->tail, c->epoch, c->entry_count)))
+    if (shared->tail.begun &&
+        (!fits || !footer_builder_accepts(&shared->tail, c->epoch, c->entry_count)))
         if (!footer_start(log))
             return false;
     if (!fits)
@@ -442,12 +453,12 @@ static bool choose_place(struct log *log, struct commit *c)
     c->segment = log->current;
     c->offset = log->position;
     log->position =
-        segment_unit_end(c->offset, c->used, depot->options.alignment, c->used >= SEGMENT_LARGE);
+        segment_unit_end(c->offset, c->used, shared->options.alignment, c->used >= SEGMENT_LARGE);
     c->length = (uint32_t)(log->position - c->offset);
-    log_weigh(log, c);
-    struct segment *segment = manifest_segment(&depot->manifest, log->current);
-    segment->stored += c->used - COMMIT_HEAD;
-    segment->weight += c->weight;
+    log_account_commit(log, c);
+    struct segment *segment = manifest_segment(&shared->manifest, log->current);
+    segment->stored += c->used - COMMIT_HEADER;
+    segment->logical_bytes += c->logical_bytes;
     segment->copied += c->copied;
     segment->last = c->sequence;
     return true;
@@ -455,68 +466,68 @@ static bool choose_place(struct log *log, struct commit *c)
 
 static struct kho_id encode_blocks(struct log *log, struct commit *c, uint64_t segment)
 {
-    struct kho_id heads_hash = {{0}};
+    struct kho_id headers_hash = {{0}};
     for (uint32_t i = 0; i < c->block_count; i++) {
         const struct commit_block *b = &c->blocks[i];
-        struct block_head head = {.sequence = c->sequence,
-                                  .segment = segment,
-                                  .offset = c->offset + b->offset,
-                                  .collection = b->collection,
-                                  .raw_len = b->raw_len,
-                                  .stored_len = b->stored_len,
-                                  .records = b->records,
-                                  .codec = b->codec,
-                                  .body_hash = b->hash};
-        block_head_encode(&head, &log->depot->manifest.identity, c->buffer + b->offset);
-        commit_hash_head(&heads_hash, c->buffer + b->offset);
+        struct block_header header = {.sequence = c->sequence,
+                                      .segment = segment,
+                                      .offset = c->offset + b->offset,
+                                      .collection = b->collection,
+                                      .raw_len = b->raw_len,
+                                      .stored_len = b->stored_len,
+                                      .records = b->records,
+                                      .codec = b->codec,
+                                      .body_hash = b->hash};
+        block_header_encode(&header, &log->shared->manifest.identity, c->buffer + b->offset);
+        commit_hash_block_header(&headers_hash, c->buffer + b->offset);
     }
-    return heads_hash;
+    return headers_hash;
 }
 
 static bool commit_start(struct log *log, struct commit *c, struct kho_now now)
 {
-    if (!choose_place(log, c))
+    if (!choose_location(log, c))
         return false;
-    const struct segment *segment = manifest_segment(&log->depot->manifest, c->segment);
+    const struct segment *segment = manifest_segment(&log->shared->manifest, c->segment);
     KHO_ASSERT(c->length <= c->buffer_bytes);
     memset(c->buffer + c->used, 0, c->length - c->used);
-    struct commit_head head = {.sequence = c->sequence,
-                               .segment = segment->id,
-                               .offset = c->offset,
-                               .durable = log->durable,
-                               .epoch = c->epoch,
-                               .written_ms = now.wall_ms,
-                               .blocks = c->block_count,
-                               .length = c->length,
-                               .records = c->entry_count,
-                               .predecessor = log->predecessor};
-    head.heads_hash = encode_blocks(log, c, segment->id);
-    /* The first sector holds the head, so it isn't zero whatever the fields are. */
-    head.zero_sectors = zero_sectors(c->buffer + SECTOR, c->length - SECTOR);
-    commit_head_encode(&head, &log->depot->manifest.identity, c->buffer, &log->predecessor);
-    c->state = COMMIT_FLYING;
-    queue_push(&log->flying, &c->link);
-    log->flying_count++;
-    c->op = (struct op){.flags = KHO_PLANTED(commit_not_synced) ? 0 : OP_WRITE_DURABLE,
+    struct commit_header header = {.sequence = c->sequence,
+                                   .segment = segment->id,
+                                   .offset = c->offset,
+                                   .durable = log->durable,
+                                   .epoch = c->epoch,
+                                   .written_ms = now.wall_ms,
+                                   .blocks = c->block_count,
+                                   .length = c->length,
+                                   .records = c->entry_count,
+                                   .predecessor = log->predecessor};
+    header.headers_hash = encode_blocks(log, c, segment->id);
+    /* The first sector holds the header, so it is never zero. */
+    header.zero_sectors = zero_sectors(c->buffer + SECTOR, c->length - SECTOR);
+    commit_header_encode(&header, &log->shared->manifest.identity, c->buffer, &log->predecessor);
+    c->state = COMMIT_IN_FLIGHT;
+    queue_push(&log->in_flight, &c->link);
+    log->in_flight_count++;
+    c->op = (struct op){.flags = KHO_MUTATION(commit_not_synced) ? 0 : OP_WRITE_DURABLE,
                         .file = segment->file,
                         .conn = -1,
                         .offset = c->offset,
                         .data = c->buffer,
                         .len = c->length};
-    depot_push(log->depot, &c->op, OP_WRITE, PURPOSE_COMMIT, c);
-    tail_note(log, c);
-    if (KHO_PLANTED(index_before_durable))
-        log_show(log, c);
-    if (footer_due(&log->depot->tail, log->position))
+    state_push(log->shared, &c->op, OP_WRITE, PURPOSE_COMMIT, c);
+    tail_add_commit(log, c);
+    if (KHO_MUTATION(index_before_durable))
+        log_apply_early(log, c);
+    if (footer_due(&log->shared->tail, log->position))
         footer_start(log);
     return true;
 }
 
 void log_pump(struct log *log, bool seal, struct kho_now now)
 {
-    while (!log->depot->read_only && log->flying_count < log->flying_max) {
+    while (!log->shared->read_only && log->in_flight_count < log->in_flight_max) {
         if (queue_empty(&log->ready)) {
-            if (!seal || log->gather == NULL)
+            if (!seal || log->filling == NULL)
                 return;
             log_cut(log);
         }
@@ -531,33 +542,35 @@ void log_pump(struct log *log, bool seal, struct kho_now now)
 
 bool log_idle(const struct log *log)
 {
-    if (!queue_empty(&log->flying) || log->footer.flying)
+    if (!queue_empty(&log->in_flight) || log->footer.in_flight)
         return false;
-    return log->depot->read_only || (log->gather == NULL && queue_empty(&log->ready));
+    return log->shared->read_only || (log->filling == NULL && queue_empty(&log->ready));
 }
 
-/* A delete waits for the current segment to be rewritten, and the next one is there. */
+/* Returns true if a purge is waiting for the current segment to be compacted, and the next segment
+ * is available. */
 static bool leaves_segment(const struct log *log)
 {
-    return log->spare != LOG_NO_SEGMENT &&
-           manifest_segment(&log->depot->manifest, log->current)->covers;
+    return log->next != LOG_NO_SEGMENT &&
+           manifest_segment(&log->shared->manifest, log->current)->has_shadowed;
 }
 
-bool log_wants_mark(const struct log *log)
+bool log_wants_empty_commit(const struct log *log)
 {
-    return log_idle(log) && !log->depot->read_only &&
-           (log->durable != log->marked || leaves_segment(log));
+    return log_idle(log) && !log->shared->read_only &&
+           (log->durable != log->empty_sequence || leaves_segment(log));
 }
 
-void log_mark(struct log *log, struct kho_now now)
+void log_write_empty_commit(struct log *log, struct kho_now now)
 {
-    KHO_ASSERT(log_wants_mark(log));
-    if (queue_empty(&log->free) || !log_place_for(log, COMMIT_HEAD, 0, true)) {
-        log->marked = log->durable; /* no room: the manifest will say it when the segment ends */
+    KHO_ASSERT(log_wants_empty_commit(log));
+    if (queue_empty(&log->free) || !log_has_space(log, COMMIT_HEADER, 0, true)) {
+        /* No space; the manifest records the sequence when the segment is sealed. */
+        log->empty_sequence = log->durable;
         return;
     }
-    gather_open(log);
-    log->marked = log->gather->sequence;
+    commit_open(log);
+    log->empty_sequence = log->filling->sequence;
     log_pump(log, true, now);
 }
 
@@ -565,8 +578,8 @@ void log_mark(struct log *log, struct kho_now now)
 
 void log_give_segment(struct log *log, uint32_t slot)
 {
-    KHO_ASSERT(log->spare == LOG_NO_SEGMENT);
-    log->spare = slot;
+    KHO_ASSERT(log->next == LOG_NO_SEGMENT);
+    log->next = slot;
     if (log->current == LOG_NO_SEGMENT)
         switch_segment(log);
 }

@@ -1,169 +1,181 @@
-/* log.h: the append-only log of one shard: group commit, durability in order, keys in flight.
+/* log.h: the append-only log of one shard, with group commit and in-order durability.
  *
- * A record is packed into the commit that gathers; the commit gets its sequence when it opens and
- * its segment and offset when it is sealed. Commits are written at the same time and may complete
- * in any order; they *land* in order: their records enter the index, and `durable` moves up (R1).
+ * A record is appended to the commit that is currently filling. A commit gets its sequence when it
+ * is opened, and its segment and offset when its write starts. Several commits can be in flight,
+ * and their writes may complete in any order. They are applied strictly in order: applying a commit
+ * enters its records into the index and advances `durable` (R1).
  *
- *     free -> gathering -> ready (waits for a place in flight, or a segment) -> flying -> landed
+ *      free -> filling -> ready (waits for a write slot or a segment) -> in flight -> applied
  *
- * Between commits it writes footers (footer.h) of what depot.tail has gathered, one as the last
- * thing in a segment: that is sealed once they are written and its last commit has landed.
+ * Between commits, and at the end of each segment, the log writes a footer (footer.h) for the
+ * records that store_state.tail has collected. A segment is sealed once its footers are written and
+ * its last commit is applied.
  *
- * Failure: a write that fails or is short makes the shard read-only (R4); neither that commit nor a
- * later one lands any more. */
-#ifndef KHO_NODE_LOG_H
-#define KHO_NODE_LOG_H
+ * A failed or short write makes the shard read-only (R4). Neither that commit nor any later one is
+ * applied. */
+#ifndef KHO_NODE_STORE_LOG_LOG_H
+#define KHO_NODE_STORE_LOG_LOG_H
 
 #include "node/store/state/state.h"
 
 enum {
-    LOG_COMMIT_TARGET = 1 << 20, /* a commit with so many bytes takes no more records */
-    LOG_COMMIT_BUFFER = 3 << 19, /* room of the buffer that each commit keeps */
+    LOG_COMMIT_TARGET = 1 << 20, /* a commit of this size accepts no more records */
+    LOG_COMMIT_BUFFER = 3 << 19, /* size of each commit's permanent buffer */
     LOG_COMMIT_RECORDS = 4096,
     LOG_COMMIT_BLOCKS = 1024,
-    LOG_SLOTS_MAX = 18, /* commits_max, one that gathers, one that is ready */
+    LOG_SLOTS_MAX = 18, /* commits_max in flight, one filling and one ready */
     LOG_BUCKETS = 1 << 14
 };
 
-/* A record on its way: what the index will say once it lands. A copy (compaction) is a record that
- * is in the index already: it only moves there, if the index still names the place it was copied
- * from, or lost it; no write is compared with it. */
+/* A record in flight: its future index entry. If `copy` is set, compaction is relocating a record
+ * that is already in the index. The entry is then updated only if it still points to the old
+ * location or has lost its value. Writes are not compared with such copies. */
 struct pending {
-    uint32_t next; /* handle of the next one in its bucket, 0: none */
+    uint32_t next; /* handle of the next record in the hash bucket, or 0 */
     uint32_t collection, partition;
-    struct key_tag tag;
+    struct key_fingerprint fingerprint;
     struct version version;
     union {
-        struct kho_id hash; /* of a write, for R6 */
-        uint64_t from;      /* of a copy */
+        struct kho_id hash; /* for a write: the content hash (R6) */
+        uint64_t from;      /* for a copy: the old location */
     };
     uint32_t value_bytes;
     uint16_t block;
     bool copy;
     bool tombstone;
-    bool reserved; /* an index entry was reserved for it */
-    bool dead;     /* its partition or collection was discarded meanwhile */
+    bool reserved; /* memory for an index entry was reserved */
+    bool dead;     /* its partition or collection has since been discarded */
 };
 
 struct commit_block {
-    uint32_t offset; /* of its head in the commit */
+    uint32_t offset; /* of the block's header within the commit */
     uint32_t collection, raw_len, stored_len, records;
     uint8_t codec;
     struct kho_id hash;
 };
 
-enum commit_state { COMMIT_FREE, COMMIT_GATHERING, COMMIT_READY, COMMIT_FLYING, COMMIT_DONE };
+enum commit_state { COMMIT_FREE, COMMIT_FILLING, COMMIT_READY, COMMIT_IN_FLIGHT, COMMIT_DONE };
 
 struct commit {
     struct queue link;
     uint8_t state;
     uint32_t slot;
     uint64_t sequence, epoch;
-    uint8_t *buffer; /* `base`, or a larger one for a large record */
+    uint8_t *buffer; /* `base`, or a temporary larger buffer for a large record */
     uint32_t buffer_bytes;
-    uint32_t used; /* head and closed blocks */
+    uint32_t used; /* bytes of the header and the closed blocks */
     uint8_t *base;
     struct commit_block *blocks;
     struct pending *entries;
     uint32_t block_count, entry_count;
-    uint32_t landed;  /* of the entries: the rest waits for memory if the write is done */
-    uint64_t weight;  /* of its records (live.h) */
-    uint32_t copied;  /* bytes of blocks that compaction wrote */
-    uint32_t segment; /* slot */
+    /* Entries applied so far; if the write is done, the rest are waiting for memory. */
+    uint32_t applied;
+    uint64_t logical_bytes; /* total logical size of its records (usage.h) */
+    uint32_t copied;        /* bytes of the blocks that compaction wrote */
+    uint32_t segment;       /* slot in the segment table */
     uint64_t offset;
     uint32_t length;
     struct op op;
 };
 
-/* The footer that is being written: one at a time, so that what a later one covers tells that it is
- * whole. */
+/* The footer that is being written. Only one is written at a time, so the presence of a later
+ * footer proves that the earlier one was written completely. */
 struct log_footer {
     uint8_t *buffer;
-    uint32_t bytes; /* of the buffer */
-    bool flying;
-    uint32_t segment; /* slot */
-    uint64_t last;    /* the sequence of the commit that it follows */
+    uint32_t bytes; /* size of the buffer */
+    bool in_flight;
+    uint32_t segment; /* slot in the segment table */
+    uint64_t last;    /* sequence of the commit that it follows */
     struct op op;
 };
 
 struct log {
-    struct depot *depot;
-    struct index *index; /* set once there is a map */
+    struct store_state *shared;
+    struct index *index; /* NULL until there is a map */
     struct commit *commits;
-    uint32_t slots, flying_max;
-    struct queue free, ready, flying; /* of commit.link; flying in order of sequence */
-    uint32_t flying_count;
-    struct commit *gather;
-    uint8_t *raw; /* the block that is being packed */
+    uint32_t slots, in_flight_max;
+    struct queue free, ready, in_flight; /* of commit.link; `in_flight` is in sequence order */
+    uint32_t in_flight_count;
+    struct commit *filling;
+    uint8_t *raw; /* the open block: records that are not yet packed */
     uint32_t raw_used, raw_records, raw_collection;
-    uint32_t *buckets; /* handles: slot * LOG_COMMIT_RECORDS + entry + 1 */
-    uint64_t sequence; /* the highest given to a commit */
+    uint32_t *buckets; /* hash table of handles: slot * LOG_COMMIT_RECORDS + entry + 1 */
+    uint64_t sequence; /* the highest sequence assigned to a commit */
     uint64_t durable;
-    uint64_t landed_end; /* of the last commit that landed, in this segment: */
-    uint32_t landed_segment;
-    uint64_t marked; /* the log ends with a mark while this equals `durable` and nothing moves */
+    uint64_t applied_end; /* end offset of the last applied commit, in `applied_segment` */
+    uint32_t applied_segment;
+    uint64_t empty_sequence; /* no empty commit is needed while this equals `durable` */
     struct kho_id predecessor;
-    uint32_t current, spare; /* segment slots, or LOG_NO_SEGMENT */
-    uint64_t position;       /* in the current one */
+    uint32_t current, next; /* segment slots, or LOG_NO_SEGMENT */
+    uint64_t position;      /* write offset in the current segment */
     struct log_footer footer;
-    uint32_t commit_bytes_mean; /* of the last commits, without copies */
-    uint64_t bulk_bytes;        /* of the current segment, written while that was large */
+    uint32_t commit_bytes_mean; /* moving average of the commit size, excluding copies */
+    /* Bytes of the current segment written while that average was large. */
+    uint64_t bulk_bytes;
     uint64_t idle_since_ns;
-    uint64_t awaited_ns;    /* since when a write waits for the first segment; 0: none does */
-    uint64_t land_again_ns; /* landing found no memory and is tried again then; 0: it didn't */
-    uint64_t commits_landed, bytes_landed, records_landed, footer_bytes_landed;
-    uint64_t records_taken, bytes_taken; /* without copies; the latter as commits have them */
+    uint64_t awaited_ns;     /* when a write began to wait for the first segment, or 0 */
+    uint64_t apply_retry_ns; /* when to retry applying after a lack of memory, or 0 */
+    uint64_t commits_applied, bytes_applied, records_applied, footer_bytes_written;
+    uint64_t records_accepted, bytes_accepted; /* excluding copies; bytes as stored in commits */
 };
 #define LOG_NO_SEGMENT UINT32_MAX
 
-int log_init(struct log *log, struct depot *depot);
+int log_init(struct log *log, struct store_state *shared);
 void log_fini(struct log *log);
-/* What commits and footers are written from: at most LOG_AREAS_MAX. Returns how many. */
+/* log_areas() lists the buffers that commits and footers are written from, at most LOG_AREAS_MAX,
+ * and returns their number. */
 enum { LOG_AREAS_MAX = LOG_SLOTS_MAX + 1 };
 uint32_t log_areas(const struct log *log, struct io_area *ret_areas);
 
-/* Takes a record. `reserved`: an index entry is reserved for it. Returns as log_room(), or
- * KHO_EFULL (no memory for a large one, and nothing in flight would give some back). */
-int log_take(struct log *log, uint32_t partition, struct key_tag tag, const struct record *record,
-             bool reserved, struct kho_now now, uint64_t *ret_sequence);
-/* Takes a block as store_write_block() has it; entries[].new_key: an index entry is reserved for
- * it. 0 or -EAGAIN. */
-int log_take_block(struct log *log, const struct store_entry *entries, uint32_t count,
-                   const uint8_t *stored, uint32_t stored_len, uint32_t raw_len, struct kho_now now,
-                   uint64_t *ret_sequence);
-/* A record that is stored anew elsewhere. */
+/* Appends a record. `reserved` means that memory for its index entry is reserved. Returns the same
+ * codes as log_check_capacity(), or KHO_EFULL if there is no memory for a large record and no
+ * commit in flight would free any. */
+int log_append(struct log *log, uint32_t partition, struct key_fingerprint fingerprint,
+               const struct record *record, bool reserved, struct kho_now now,
+               uint64_t *ret_sequence);
+/* Appends a compressed block; see store_write_block(). entries[i].new_key means that memory for an
+ * index entry is reserved. Returns 0, -EAGAIN or KHO_ENOSPACE. */
+int log_append_block(struct log *log, const struct store_entry *entries, uint32_t count,
+                     const uint8_t *stored, uint32_t stored_len, uint32_t raw_len,
+                     struct kho_now now, uint64_t *ret_sequence);
+/* A record that compaction relocates. */
 struct log_copy {
     uint32_t partition;
-    struct key_tag tag;
+    struct key_fingerprint fingerprint;
     struct version version;
     uint32_t value_bytes;
     bool tombstone;
-    uint64_t from; /* its place, as the index has it */
+    uint64_t from; /* its current location in the index */
 };
-/* True if a block of copies that is taken now begins its way to the disk at the end of this turn,
- * so that it keeps no write waiting. */
-bool log_copies_welcome(const struct log *log);
-/* Takes copies of one collection as a block of their own: `raw_len` bytes of records, the raw block
- * of a packed one or one large record, lent. Class COMPACTION of R4: the last made segment is kept
- * for it where no other can be made. Returns as log_room(), or KHO_EFULL (no memory for a large one
- * now). */
+/* Returns true if a block of copies appended now would be submitted at the end of this step, so
+ * that it would not delay any write. */
+bool log_accepts_copies(const struct log *log);
+/* Appends copies from one collection as a separate block. `raw` is borrowed, and holds `raw_len`
+ * bytes: either small records or one large record. Copies have the highest priority for disk space
+ * (R4): if no further segment can be created, the last one is reserved for them. Returns the same
+ * codes as log_check_capacity(), or KHO_EFULL if there is currently no memory for a large
+ * record. */
 int log_copy(struct log *log, uint32_t collection, const uint8_t *raw, uint32_t raw_len,
              const struct log_copy *copies, uint32_t count, struct kho_now now,
              uint64_t *ret_sequence);
-/* Closes the gathering commit: later records go to another one (a new epoch). */
+/* Closes the filling commit, so that later records go into a new one, for example when the epoch
+ * changes. */
 void log_cut(struct log *log);
-/* Starts what may start; `seal`: the gathering commit, too. */
+/* Starts writing as many ready commits as possible. If `seal` is true, that includes the filling
+ * commit. */
 void log_pump(struct log *log, bool seal, struct kho_now now);
-/* True if nothing is gathering, ready or flying (a failed shard's commits don't count). */
+/* Returns true if no commit is filling, ready or in flight. Commits that a read-only shard has
+ * abandoned do not count. */
 bool log_idle(const struct log *log);
-/* Idle, and something was written since the last mark, or a mark would begin the next segment where
- * the current one is to be rewritten. */
-bool log_wants_mark(const struct log *log);
-/* Writes an empty commit, if there is room for one. */
-void log_mark(struct log *log, struct kho_now now);
-/* A made segment, its slot. */
+/* Returns true if the log is idle and needs an empty commit: either records were written since the
+ * last one, or the log should move on to the next segment so that the current one can be
+ * compacted. */
+bool log_wants_empty_commit(const struct log *log);
+/* Writes an empty commit, if there is space for one. */
+void log_write_empty_commit(struct log *log, struct kho_now now);
+/* Gives the log a preallocated segment. */
 void log_give_segment(struct log *log, uint32_t slot);
-/* Gives back a commit's buffer where it is larger than its own. */
+/* Frees the commit's temporary large buffer, if it has one. */
 void log_buffer_release(struct log *log, struct commit *commit);
 
 #endif

@@ -1,163 +1,172 @@
-/* log_land.c: the ends of writes: commits land in order, segments are sealed (log.h).
+/* log_apply.c: handles completed writes, applies commits in order, and seals segments (log.h).
  *
- * Happy path: a commit's write ends, and with it those before it that wait; their entries enter the
- * index, `durable` moves up. A failed write is final (R4): neither that commit nor a later one
- * lands. Where the index finds no memory for a new key, landing stops there, is told once, and goes
- * on later: until then nothing from that key on is acknowledged or read. */
+ * When a commit's write completes and all earlier commits are applied, its entries enter the index
+ * and `durable` advances. A failed write is final (R4): neither that commit nor any later one is
+ * applied. If the index has no memory for a new key, applying stops there, logs one warning and is
+ * retried later. Until then, no record from that key on is acknowledged or readable. */
 #include "node/store/log/log_apply.h"
 
 #include "node/store/log/log_inflight.h"
 #include "node/store/state/usage.h"
 
-/* A copy: the index names it in place of where it came from, or of a value that was lost since. */
-static void land_copy(struct log *log, const struct commit *c, const struct pending *p)
+/* Points the index at a copy, if the entry still points to the copy's source or has since lost its
+ * value. */
+static void apply_copy(struct log *log, const struct commit *c, const struct pending *p)
 {
     struct index_entry old;
-    struct manifest *manifest = &log->depot->manifest;
+    struct manifest *manifest = &log->shared->manifest;
     const struct commit_block *b = &c->blocks[p->block];
-    uint64_t place = place_encode(c->segment, c->offset + b->offset, BLOCK_HEAD + b->stored_len);
-    if (!index_get(log->index, p->collection, p->partition, p->tag, &old) ||
-        (version_compare(old.version, p->version) != 0 && !KHO_PLANTED(compact_repoints_blindly)) ||
-        (!KHO_PLANTED(compact_repoints_blindly) && old.place != p->from &&
-         old.place != PLACE_UNKNOWN))
+    uint64_t location =
+        location_encode(c->segment, c->offset + b->offset, BLOCK_HEADER + b->stored_len);
+    if (!index_get(log->index, p->collection, p->partition, p->fingerprint, &old) ||
+        (version_compare(old.version, p->version) != 0 &&
+         !KHO_MUTATION(compact_repoints_blindly)) ||
+        (!KHO_MUTATION(compact_repoints_blindly) && old.location != p->from &&
+         old.location != LOCATION_UNKNOWN))
         return;
-    index_repoint(log->index, p->collection, p->partition, p->tag, place);
-    live_lose(manifest, old.place, old.value_bytes);
-    if (KHO_PLANTED(compact_drops_deletes) && p->tombstone &&
-        index_remove(log->index, p->collection, p->partition, p->tag))
+    index_repoint(log->index, p->collection, p->partition, p->fingerprint, location);
+    usage_remove(manifest, old.location, old.value_bytes);
+    if (KHO_MUTATION(compact_drops_deletes) && p->tombstone &&
+        index_remove(log->index, p->collection, p->partition, p->fingerprint))
         return;
-    live_gain(manifest, place, old.value_bytes);
-    if (old.place == PLACE_UNKNOWN && log->depot->values_unknown > 0)
-        log->depot->values_unknown--;
+    usage_add(manifest, location, old.value_bytes);
+    if (old.location == LOCATION_UNKNOWN && log->shared->damaged_values > 0)
+        log->shared->damaged_values--;
 }
 
-static const uint64_t LAND_AGAIN_NS = 100000000ull;
+static const uint64_t APPLY_RETRY_NS = 100000000ull;
 
-/* False: the index has no memory for it, and nothing happened. */
-static bool land_entry(struct log *log, const struct commit *c, const struct pending *p)
+/* Enters a written record into the index. Returns false without changing anything if there is no
+ * memory. */
+static bool apply_entry(struct log *log, const struct commit *c, const struct pending *p)
 {
-    struct index_entry old, entry = {.tag = p->tag,
+    struct index_entry old, entry = {.fingerprint = p->fingerprint,
                                      .version = p->version,
                                      .tombstone = p->tombstone,
                                      .value_bytes = p->value_bytes};
     const struct commit_block *b = &c->blocks[p->block];
-    bool there;
-    entry.place = place_encode(c->segment, c->offset + b->offset, BLOCK_HEAD + b->stored_len);
-    int put = index_put_higher(log->index, p->collection, p->partition, &entry, &there, &old);
+    bool exists;
+    entry.location =
+        location_encode(c->segment, c->offset + b->offset, BLOCK_HEADER + b->stored_len);
+    int put = index_put_higher(log->index, p->collection, p->partition, &entry, &exists, &old);
     if (put < 0)
-        return false; /* reserved in our bound when it was taken, but the heap has none */
+        return false; /* the budget was reserved, but the system is out of memory */
     const struct index_entry *newest = put == 1 ? &entry : &old;
     if (newest->tombstone)
-        sift_came(&log->depot->manifest, p->partition, newest->version.counter);
+        usage_note_tombstone(&log->shared->manifest, p->partition, newest->version.counter);
     if (put == 1) {
-        if (there)
-            live_lose(&log->depot->manifest, old.place, old.value_bytes);
-        live_gain(&log->depot->manifest, entry.place, entry.value_bytes);
-        if (there && old.place == PLACE_UNKNOWN && log->depot->values_unknown > 0)
-            log->depot->values_unknown--;
+        if (exists)
+            usage_remove(&log->shared->manifest, old.location, old.value_bytes);
+        usage_add(&log->shared->manifest, entry.location, entry.value_bytes);
+        if (exists && old.location == LOCATION_UNKNOWN && log->shared->damaged_values > 0)
+            log->shared->damaged_values--;
     }
     if (p->reserved)
         index_unreserve(log->index, 1);
     return true;
 }
 
-#ifdef KHO_WITH_PLANTED
-/* The entries of a commit under way enter the index. */
-void log_show(struct log *log, struct commit *c)
+#ifdef KHO_WITH_MUTATIONS
+/* A deliberate bug: enters the records of a commit into the index before they are durable. */
+void log_apply_early(struct log *log, struct commit *c)
 {
     for (uint32_t i = 0; i < c->entry_count; i++) {
         if (c->entries[i].copy || c->entries[i].dead)
             continue;
-        (void)land_entry(log, c, &c->entries[i]);
+        (void)apply_entry(log, c, &c->entries[i]);
         c->entries[i].reserved = false;
     }
 }
 #endif
 
-/* Fetches towards the cache what a group of entries will touch. Returns where the next begins. */
-static uint32_t land_prefetch(const struct log *log, const struct commit *c)
+/* Prefetches what applying the next group of entries will touch. Returns the index after that
+ * group. */
+static uint32_t apply_prefetch(const struct log *log, const struct commit *c)
 {
     struct index_key keys[INDEX_GROUP];
-    uint32_t count = (uint32_t)kho_min(INDEX_GROUP, c->entry_count - c->landed);
+    uint32_t count = (uint32_t)kho_min(INDEX_GROUP, c->entry_count - c->applied);
     for (uint32_t i = 0; i < count; i++) {
-        const struct pending *p = &c->entries[c->landed + i];
-        keys[i] = (struct index_key){p->collection, p->partition, p->tag};
-        log_prefetch(log, p->collection, p->partition, p->tag);
+        const struct pending *p = &c->entries[c->applied + i];
+        keys[i] = (struct index_key){p->collection, p->partition, p->fingerprint};
+        log_prefetch(log, p->collection, p->partition, p->fingerprint);
     }
     index_prefetch_puts(log->index, keys, count);
-    return c->landed + count;
+    return c->applied + count;
 }
 
-/* Up to where a segment can be read back: a footer under way isn't there yet. */
-static void landed_note(const struct log *log, uint32_t slot, uint64_t end)
+/* Advances the offset up to which a segment can be read back. It stops before a footer that is
+ * still in flight. */
+static void advance_written_end(const struct log *log, uint32_t slot, uint64_t end)
 {
-    struct segment *s = manifest_segment(&log->depot->manifest, slot);
-    if (log->footer.flying && log->footer.segment == slot)
+    struct segment *s = manifest_segment(&log->shared->manifest, slot);
+    if (log->footer.in_flight && log->footer.segment == slot)
         end = kho_min(end, log->footer.op.offset);
-    s->landed = kho_max(s->landed, end);
+    s->written_end = kho_max(s->written_end, end);
 }
 
-/* False: memory is wanting. Those before `landed` are in the index. */
-static bool land(struct log *log, struct commit *c)
+/* Applies a commit. Returns false if memory ran out; the entries before `applied` are then in the
+ * index. */
+static bool apply_commit(struct log *log, struct commit *c)
 {
-    for (uint32_t fetched = c->landed; c->landed < c->entry_count; c->landed++) {
-        struct pending *p = &c->entries[c->landed];
-        if (c->landed == fetched)
-            fetched = land_prefetch(log, c);
+    KHO_ASSERT(c->state == COMMIT_DONE && c->applied <= c->entry_count);
+    for (uint32_t fetched = c->applied; c->applied < c->entry_count; c->applied++) {
+        struct pending *p = &c->entries[c->applied];
+        if (c->applied == fetched)
+            fetched = apply_prefetch(log, c);
         if (p->dead)
             continue;
         if (p->copy) {
-            land_copy(log, c, p);
+            apply_copy(log, c, p);
             continue;
         }
-        if (!land_entry(log, c, p))
+        if (!apply_entry(log, c, p))
             return false;
-        log->records_landed++;
+        log->records_applied++;
         log_pending_remove(log, p);
     }
     KHO_ASSERT(c->sequence > log->durable);
     log->durable = c->sequence;
-    log->landed_end = c->offset + c->length;
-    log->landed_segment = c->segment;
-    landed_note(log, c->segment, log->landed_end);
-    log->commits_landed++;
-    log->bytes_landed += c->length;
+    log->applied_end = c->offset + c->length;
+    log->applied_segment = c->segment;
+    advance_written_end(log, c->segment, log->applied_end);
+    log->commits_applied++;
+    log->bytes_applied += c->length;
     queue_remove(&c->link);
-    log->flying_count--;
+    log->in_flight_count--;
     log_buffer_release(log, c);
     c->state = COMMIT_FREE;
-    queue_push_front(&log->free, &c->link); /* the next to be used, while the cache has it */
+    queue_push_front(&log->free, &c->link); /* reuse it first, while it is still cached */
     return true;
 }
 
 static struct segment *footer_of(const struct log *log)
 {
-    return manifest_segment(&log->depot->manifest, log->footer.segment);
+    return manifest_segment(&log->shared->manifest, log->footer.segment);
 }
 
-/* Segments behind the current one whose last commit has landed and whose footers are written are
- * sealed. */
+/* Seals each segment before the current one once its last commit is applied and its footers are
+ * written. */
 static void seal_segments(struct log *log)
 {
-    struct manifest *manifest = &log->depot->manifest;
+    struct manifest *manifest = &log->shared->manifest;
     struct segment *s = manifest_segment(manifest, log->current);
     while (s->older != MANIFEST_NO_SLOT) {
         s = manifest_segment(manifest, s->older);
         if (s->sealed)
             break;
-        if (s->last > log->durable || (log->footer.flying && footer_of(log) == s))
+        if (s->last > log->durable || (log->footer.in_flight && footer_of(log) == s))
             continue;
         s->sealed = true;
         manifest->durable = log->durable;
-        log->depot->manifest_dirty = true;
+        log->shared->manifest_dirty = true;
     }
 }
 
-/* Neither that commit nor what is behind it can land any more; those before still may. */
-static void commits_give_up(struct log *log, const struct commit *from)
+/* Abandons the commit `from` and all later ones. Earlier commits can still be applied. */
+static void commits_abandon(struct log *log, const struct commit *from)
 {
-    while (!queue_empty(&log->flying)) {
-        struct commit *last = KHO_CONTAINER_OF(log->flying.prev, struct commit, link);
+    while (!queue_empty(&log->in_flight)) {
+        struct commit *last = KHO_CONTAINER_OF(log->in_flight.prev, struct commit, link);
         if (last->sequence < from->sequence)
             break;
         queue_remove(&last->link);
@@ -165,80 +174,81 @@ static void commits_give_up(struct log *log, const struct commit *from)
     }
 }
 
-static void land_what_can(struct log *log, struct kho_now now)
+static void apply_completed(struct log *log, struct kho_now now)
 {
-    bool told = log->land_again_ns != 0;
-    log->land_again_ns = 0;
-    while (!queue_empty(&log->flying)) {
-        struct commit *first = KHO_CONTAINER_OF(log->flying.next, struct commit, link);
+    bool logged = log->apply_retry_ns != 0;
+    log->apply_retry_ns = 0;
+    while (!queue_empty(&log->in_flight)) {
+        struct commit *first = KHO_CONTAINER_OF(log->in_flight.next, struct commit, link);
         if (first->state != COMMIT_DONE)
             break;
-        if (land(log, first))
+        if (apply_commit(log, first))
             continue;
-        log->land_again_ns = now.mono_ns + LAND_AGAIN_NS;
-        if (!told)
-            world_event(log->depot->world, EVENT_WARNING,
-                        "the system has no memory for the index: writes wait for their "
-                        "acknowledgement until it has; give the node more, or lower --memory");
+        log->apply_retry_ns = now.mono_ns + APPLY_RETRY_NS;
+        if (!logged)
+            env_log(log->shared->env, EVENT_WARNING,
+                    "the system is out of memory for the index: writes are not acknowledged until "
+                    "memory is available; add memory or lower --memory");
         break;
     }
     seal_segments(log);
 }
 
-void log_land_again(struct log *log, bool last, struct kho_now now)
+void log_apply_retry(struct log *log, bool last, struct kho_now now)
 {
-    if (log->land_again_ns == 0 || (now.mono_ns < log->land_again_ns && !last))
+    if (log->apply_retry_ns == 0 || (now.mono_ns < log->apply_retry_ns && !last))
         return;
-    land_what_can(log, now);
-    if (log->land_again_ns == 0 || !last)
+    apply_completed(log, now);
+    if (log->apply_retry_ns == 0 || !last)
         return;
-    world_event(log->depot->world, EVENT_WARNING,
-                "the system has no memory for the index: the last writes are on the disk, though "
-                "unacknowledged, and the next start finds them");
-    log->depot->read_only = true;
-    log->land_again_ns = 0;
-    commits_give_up(log, KHO_CONTAINER_OF(log->flying.next, struct commit, link));
+    env_log(log->shared->env, EVENT_WARNING,
+            "the system is out of memory for the index: the last writes are on disk but were not "
+            "acknowledged; the next start will recover them");
+    log->shared->read_only = true;
+    log->apply_retry_ns = 0;
+    commits_abandon(log, KHO_CONTAINER_OF(log->in_flight.next, struct commit, link));
 }
 
 void log_completed(struct log *log, struct op *op, struct kho_now now)
 {
     struct commit *c = op->context;
-    KHO_ASSERT(c->state == COMMIT_FLYING && &c->op == op);
+    KHO_ASSERT(c->state == COMMIT_IN_FLIGHT && &c->op == op);
     log->idle_since_ns = now.mono_ns;
     bool failed = op->result < 0 || (uint32_t)op->result != op->len;
-    if (failed && !KHO_PLANTED(failed_write_acked)) {
+    if (failed && !KHO_MUTATION(failed_write_acked)) {
         int error = op->result < 0 ? op->result : -EIO;
-        const struct segment *segment = manifest_segment(&log->depot->manifest, c->segment);
-        if (!log->depot->read_only)
-            depot_fail(log->depot, "a write to", segment->id, c->offset, error);
-        commits_give_up(log, c);
+        const struct segment *segment = manifest_segment(&log->shared->manifest, c->segment);
+        if (!log->shared->read_only)
+            state_fail(log->shared, "a write to", segment->id, c->offset, error);
+        commits_abandon(log, c);
         return;
     }
     c->state = COMMIT_DONE;
-    if (KHO_PLANTED(lands_out_of_order) && c->landed == 0)
-        land(log, c);
-    land_what_can(log, now);
+    if (KHO_MUTATION(applied_out_of_order) && c->applied == 0)
+        apply_commit(log, c);
+    apply_completed(log, now);
 }
 
 void log_footer_completed(struct log *log, struct op *op, struct kho_now now)
 {
     struct segment *segment = footer_of(log);
-    KHO_ASSERT(log->footer.flying && op == &log->footer.op);
+    KHO_ASSERT(log->footer.in_flight && op == &log->footer.op);
     log->idle_since_ns = now.mono_ns;
-    log->footer.flying = false;
+    log->footer.in_flight = false;
     if (op->result < 0 || (uint32_t)op->result != op->len) {
         int error = op->result < 0 ? op->result : -EIO;
-        if (!log->depot->read_only)
-            depot_fail(log->depot, "a write to", segment->id, op->offset, error);
-        /* It was to be the last of its segment: what is sealed ends before it. */
+        if (!log->shared->read_only)
+            state_fail(log->shared, "a write to", segment->id, op->offset, error);
+        /* If the footer was the last item of its segment, the sealed segment ends before it. */
         if (log->current != log->footer.segment && segment->end == op->offset + op->len)
             segment->end = op->offset;
         return;
     }
     segment->footer = (uint32_t)op->offset;
     segment->footer_bytes = op->len;
-    if (log->landed_segment == log->footer.segment && log->landed_end >= op->offset)
-        landed_note(log, log->footer.segment, kho_max(log->landed_end, op->offset + op->len));
-    log->footer_bytes_landed += op->len;
+    if (log->applied_segment == log->footer.segment && log->applied_end >= op->offset)
+        advance_written_end(log, log->footer.segment,
+                            kho_max(log->applied_end, op->offset + op->len));
+    log->footer_bytes_written += op->len;
     seal_segments(log);
 }

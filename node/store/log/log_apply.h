@@ -1,19 +1,20 @@
 /* log_apply.h: handles the completion of the log's writes, and applies durable commits to the
  * index in order (R1). */
-#ifndef KHO_NODE_LOG_APPLY_H
-#define KHO_NODE_LOG_APPLY_H
+#ifndef KHO_NODE_STORE_LOG_LOG_APPLY_H
+#define KHO_NODE_STORE_LOG_LOG_APPLY_H
 
 #include "node/store/log/log.h"
 
-/* A commit's write ended: lands what can land. */
+/* Handles the completion of a commit's write, and applies all commits that can now be applied. */
 void log_completed(struct log *log, struct op *op, struct kho_now now);
-/* Goes on landing where memory was wanting, if it is time. `last`: there won't be another time:
- * what can't land now is left to the next start, which finds it on the disk. */
-void log_land_again(struct log *log, bool last, struct kho_now now);
-/* A footer's write ended. */
+/* Retries applying after a lack of memory, if the retry is due. If `last` is true, this is the
+ * final attempt: commits that still cannot be applied are left for the next start, which finds them
+ * on disk. */
+void log_apply_retry(struct log *log, bool last, struct kho_now now);
+/* Handles the completion of a footer's write. */
 void log_footer_completed(struct log *log, struct op *op, struct kho_now now);
 
-/* Only where faults are planted (kho/planted.h). */
-void log_show(struct log *log, struct commit *commit);
+/* Exists only in mutation builds (base/mutation.h). */
+void log_apply_early(struct log *log, struct commit *commit);
 
 #endif

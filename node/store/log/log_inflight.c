@@ -1,12 +1,14 @@
-/* log_look.c: the keys of the records in flight, by a hash table over all commits (log.h).
+/* log_inflight.c: a hash table of the records in flight, across all commits (log.h).
  *
- * Copies aren't in it: no write is compared with them. Nothing here fails. */
+ * Copies made by compaction are not in the table, because no write is compared with them. No
+ * function here can fail. */
 #include "node/store/log/log_inflight.h"
 
 static uint32_t *bucket_of(const struct log *log, uint32_t collection, uint32_t partition,
-                           struct key_tag tag)
+                           struct key_fingerprint fingerprint)
 {
-    uint64_t x = tag.high ^ ((uint64_t)collection << 40) ^ ((uint64_t)partition << 16) ^ tag.low;
+    uint64_t x = fingerprint.high ^ ((uint64_t)collection << 40) ^ ((uint64_t)partition << 16) ^
+                 fingerprint.low;
     return &log->buckets[kho_splitmix(&x) % LOG_BUCKETS];
 }
 
@@ -19,14 +21,14 @@ static struct pending *pending_at(const struct log *log, uint32_t handle)
 void log_pending_insert(struct log *log, struct commit *commit, uint32_t entry)
 {
     struct pending *p = &commit->entries[entry];
-    uint32_t *bucket = bucket_of(log, p->collection, p->partition, p->tag);
+    uint32_t *bucket = bucket_of(log, p->collection, p->partition, p->fingerprint);
     p->next = *bucket;
     *bucket = commit->slot * LOG_COMMIT_RECORDS + entry + 1;
 }
 
 void log_pending_remove(struct log *log, const struct pending *p)
 {
-    uint32_t *link = bucket_of(log, p->collection, p->partition, p->tag);
+    uint32_t *link = bucket_of(log, p->collection, p->partition, p->fingerprint);
     for (;;) {
         KHO_ASSERT(*link != 0);
         if (pending_at(log, *link) == p)
@@ -41,36 +43,37 @@ static uint64_t pending_sequence(const struct log *log, uint32_t handle)
     return log->commits[(handle - 1) / LOG_COMMIT_RECORDS].sequence;
 }
 
-void log_look(const struct log *log, uint32_t collection, uint32_t partition, struct key_tag tag,
-              const struct record *record, struct log_look *ret_look)
+void log_lookup(const struct log *log, uint32_t collection, uint32_t partition,
+                struct key_fingerprint fingerprint, const struct record *record,
+                struct log_lookup *ret_lookup)
 {
-    struct log_look look = {0};
-    uint32_t handle = *bucket_of(log, collection, partition, tag);
+    struct log_lookup lookup = {0};
+    uint32_t handle = *bucket_of(log, collection, partition, fingerprint);
     for (; handle != 0; handle = pending_at(log, handle)->next) {
         const struct pending *p = pending_at(log, handle);
         if (p->collection != collection || p->partition != partition ||
-            key_tag_compare(p->tag, tag) != 0)
+            key_fingerprint_compare(p->fingerprint, fingerprint) != 0)
             continue;
         uint64_t sequence = pending_sequence(log, handle);
-        if (!look.found || version_compare(p->version, look.version) > 0) {
-            look.version = p->version;
-            look.sequence = sequence;
+        if (!lookup.found || version_compare(p->version, lookup.version) > 0) {
+            lookup.version = p->version;
+            lookup.sequence = sequence;
         }
-        look.found = true;
+        lookup.found = true;
         if (version_compare(p->version, record->version) == 0) {
-            look.same = true;
-            look.same_sequence = sequence;
-            look.same_conflict = p->tombstone != record_is_tombstone(record) ||
-                                 !kho_id_equal(&p->hash, &record->hash);
+            lookup.same = true;
+            lookup.same_sequence = sequence;
+            lookup.same_conflict = p->tombstone != record_is_tombstone(record) ||
+                                   !kho_id_equal(&p->hash, &record->hash);
         }
     }
-    *ret_look = look;
+    *ret_lookup = lookup;
 }
 
 void log_prefetch(const struct log *log, uint32_t collection, uint32_t partition,
-                  struct key_tag tag)
+                  struct key_fingerprint fingerprint)
 {
-    kho_prefetch_write(bucket_of(log, collection, partition, tag));
+    kho_prefetch_write(bucket_of(log, collection, partition, fingerprint));
 }
 
 static void pending_discard(struct log *log, struct pending *p)
@@ -89,7 +92,7 @@ void log_discard_partition(struct log *log, uint32_t partition)
 {
     for (uint32_t i = 0; i < log->slots; i++) {
         struct commit *c = &log->commits[i];
-        for (uint32_t k = c->landed; c->state != COMMIT_FREE && k < c->entry_count; k++)
+        for (uint32_t k = c->applied; c->state != COMMIT_FREE && k < c->entry_count; k++)
             if (c->entries[k].partition == partition)
                 pending_discard(log, &c->entries[k]);
     }
@@ -99,7 +102,7 @@ void log_discard_collection(struct log *log, uint32_t collection)
 {
     for (uint32_t i = 0; i < log->slots; i++) {
         struct commit *c = &log->commits[i];
-        for (uint32_t k = c->landed; c->state != COMMIT_FREE && k < c->entry_count; k++)
+        for (uint32_t k = c->applied; c->state != COMMIT_FREE && k < c->entry_count; k++)
             if (c->entries[k].collection == collection)
                 pending_discard(log, &c->entries[k]);
     }

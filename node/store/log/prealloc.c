@@ -1,304 +1,307 @@
-/* maker.c: makes the next segment, one step after the other (maker.h).
+/* prealloc.c: the state machine that creates the next segment (prealloc.h).
  *
- * No room on the disk (ENOSPC at any step) removes the temporary file again and sets
- * depot.no_space: the log refuses what has no place before anything is taken, and store.c tries
- * again when the disk has room. No handle or memory to open the file passes, too: nothing was
- * written, and writes wait for the next attempt. Any other failure is final for the shard (R4). */
+ * ENOSPC at any step removes the temporary file and sets store_state.no_space. The log then refuses
+ * records that do not fit, and store.c tries again when the disk has space. A lack of file
+ * descriptors or memory when opening the file is also transient: nothing was written, and writes
+ * wait for the next attempt. Any other failure makes the shard read-only (R4). */
 #include "node/store/log/prealloc.h"
 
 enum {
     STEP_IDLE,
-    STEP_TAKE,
+    STEP_REUSE,
     STEP_OPEN,
     STEP_ALLOCATE,
     STEP_ZERO,
-    STEP_HEAD,
+    STEP_HEADER,
     STEP_SYNC,
     STEP_RENAME,
-    STEP_FOLDER,
+    STEP_SYNC_DIR,
     STEP_CLOSE,
     STEP_UNLINK
 };
 
-void maker_init(struct maker *maker, struct depot *depot)
+void prealloc_init(struct prealloc *prealloc, struct store_state *shared)
 {
-    *maker = (struct maker){
-        .depot = depot,
+    *prealloc = (struct prealloc){
+        .shared = shared,
     };
 }
 
-static void buffer_release(struct maker *maker)
+static void buffer_release(struct prealloc *prealloc)
 {
-    world_release(maker->depot->world, maker->buffer, MAKER_CHUNK);
-    maker->buffer = NULL;
+    env_release(prealloc->shared->env, prealloc->buffer, PREALLOC_CHUNK);
+    prealloc->buffer = NULL;
 }
 
-void maker_fini(struct maker *maker)
+void prealloc_fini(struct prealloc *prealloc)
 {
-    if (maker->depot != NULL)
-        buffer_release(maker);
+    if (prealloc->shared != NULL)
+        buffer_release(prealloc);
 }
 
-static void push(struct maker *maker, uint8_t step, enum op_kind kind)
+static void push(struct prealloc *prealloc, uint8_t step, enum op_kind kind)
 {
-    struct op *op = &maker->op;
-    bool final = step == STEP_FOLDER;
+    struct op *op = &prealloc->op;
+    bool final = step == STEP_SYNC_DIR;
     *op = (struct op){
-        .file = maker->file,
+        .file = prealloc->file,
         .conn = -1,
-        .name = {.kind = FILE_SEGMENT, .temporary = !final, .id = maker->id},
-        .target = {.kind = FILE_SEGMENT, .temporary = step == STEP_TAKE, .id = maker->id},
+        .name = {.kind = FILE_SEGMENT, .temporary = !final, .id = prealloc->id},
+        .target = {.kind = FILE_SEGMENT, .temporary = step == STEP_REUSE, .id = prealloc->id},
     };
-    maker->step = step;
-    if (step == STEP_TAKE)
-        op->name = (struct file_name){.kind = FILE_SEGMENT, .id = maker->recycled};
+    prealloc->step = step;
+    if (step == STEP_REUSE)
+        op->name = (struct file_name){.kind = FILE_SEGMENT, .id = prealloc->recycled};
     if (kind == OP_OPEN)
-        op->flags = OP_OPEN_DIRECT | (maker->recycled == 0 ? OP_OPEN_CREATE : 0);
+        op->flags = OP_OPEN_DIRECT | (prealloc->recycled == 0 ? OP_OPEN_CREATE : 0);
     if (kind == OP_WRITE) {
-        op->data = maker->buffer;
-        op->len = MAKER_CHUNK;
-        op->offset = maker->zeroed;
+        op->data = prealloc->buffer;
+        op->len = PREALLOC_CHUNK;
+        op->offset = prealloc->zeroed;
     }
     if (step == STEP_ALLOCATE) {
-        uint64_t size = maker->depot->options.segment_bytes;
+        uint64_t size = prealloc->shared->options.segment_bytes;
         KHO_ASSERT(size <= UINT32_MAX);
         op->len = (uint32_t)size;
         op->flags =
-            maker->recycled != 0 && !KHO_PLANTED(recycled_not_zeroed) ? OP_ALLOCATE_ZEROS : 0;
+            prealloc->recycled != 0 && !KHO_MUTATION(recycled_not_zeroed) ? OP_ALLOCATE_ZEROS : 0;
     }
-    depot_push(maker->depot, op, kind, PURPOSE_MAKE, maker);
+    state_push(prealloc->shared, op, kind, PURPOSE_PREALLOC, prealloc);
 }
 
-void maker_start(struct maker *maker)
+void prealloc_start(struct prealloc *prealloc)
 {
-    struct depot *depot = maker->depot;
-    KHO_ASSERT(!maker_busy(maker) && !maker->made);
-    maker->buffer = world_allocate(depot->world, MAKER_CHUNK, depot_page(depot));
-    if (maker->buffer == NULL)
+    struct store_state *shared = prealloc->shared;
+    KHO_ASSERT(!prealloc_busy(prealloc) && !prealloc->awaiting_manifest);
+    prealloc->buffer = env_allocate(shared->env, PREALLOC_CHUNK, state_buffer_alignment(shared));
+    if (prealloc->buffer == NULL)
         return;
-    if (manifest_take_slot(&depot->manifest, &maker->slot) != 0) {
-        buffer_release(maker);
+    if (manifest_take_slot(&shared->manifest, &prealloc->slot) != 0) {
+        buffer_release(prealloc);
         return;
     }
-    memset(maker->buffer, 0, MAKER_CHUNK);
-    maker->id = depot->manifest.next_segment++;
-    maker->file = depot_segment_file(maker->slot);
-    maker->zeroed = 0;
-    maker->zeros_wanted = MAKER_CHUNK;
-    maker->hurry = false;
-    maker->waiting = false;
-    maker->error = 0;
-    maker->recycled = depot->recycling_fails ? 0 : depot->kept;
-    if (maker->recycled != 0)
-        depot->kept = 0;
-    if (maker->recycled != 0)
-        push(maker, STEP_TAKE, OP_RENAME);
+    memset(prealloc->buffer, 0, PREALLOC_CHUNK);
+    prealloc->id = shared->manifest.next_segment++;
+    prealloc->file = state_segment_file(prealloc->slot);
+    prealloc->zeroed = 0;
+    prealloc->zeros_wanted = PREALLOC_CHUNK;
+    prealloc->skip_zeros = false;
+    prealloc->waiting = false;
+    prealloc->error = 0;
+    prealloc->recycled = shared->recycling_fails ? 0 : shared->kept;
+    if (prealloc->recycled != 0)
+        shared->kept = 0;
+    if (prealloc->recycled != 0)
+        push(prealloc, STEP_REUSE, OP_RENAME);
     else
-        push(maker, STEP_OPEN, OP_OPEN);
+        push(prealloc, STEP_OPEN, OP_OPEN);
 }
 
-/* Nothing was made. */
-static void end(struct maker *maker)
+/* Ends an attempt that created no segment. */
+static void end(struct prealloc *prealloc)
 {
-    buffer_release(maker);
-    manifest_free_slot(&maker->depot->manifest, maker->slot);
-    maker->step = STEP_IDLE;
+    buffer_release(prealloc);
+    manifest_free_slot(&prealloc->shared->manifest, prealloc->slot);
+    prealloc->step = STEP_IDLE;
 }
 
-/* The retired file can't be had: if it is there it is given up, and a fresh one is made. */
-static void take_fail(struct maker *maker, int error)
+/* Handles a failure to rename the reclaimed file. If the file still exists, reuse is disabled. The
+ * next attempt creates a new file. */
+static void reuse_failed(struct prealloc *prealloc, int error)
 {
-    struct depot *depot = maker->depot;
+    struct store_state *shared = prealloc->shared;
     char text[96];
     if (error != 0)
-        world_event(depot->world, EVENT_WARNING,
-                    "segment-%016llx can't be used again: %s; a new one is made",
-                    (unsigned long long)maker->recycled,
-                    depot_error_text(error, text, sizeof text));
-    if (error != 0 && error != -ENOENT && depot->kept == 0) {
-        depot->kept = maker->recycled;
-        depot->recycling_fails = true;
+        env_log(shared->env, EVENT_WARNING, "cannot reuse segment-%016llx: %s; creating a new file",
+                (unsigned long long)prealloc->recycled, state_error_text(error, text, sizeof text));
+    if (error != 0 && error != -ENOENT && shared->kept == 0) {
+        shared->kept = prealloc->recycled;
+        shared->recycling_fails = true;
     }
-    end(maker);
+    end(prealloc);
 }
 
-/* Making zeros of a file is a help that not every file system gives: only the errors that would
- * meet a fresh file as well count. */
-static bool zeros_unknown(int error)
+/* Returns true if the error means that the file system cannot zero a file in place. Errors that
+ * would also affect a new file do not mean that. */
+static bool zeroing_unsupported(int error)
 {
     return error != 0 && error != -EIO && error != -ENOSPC && error != -EDQUOT;
 }
 
-/* Ends an attempt: closes the handle if it was opened, then removes the file. */
-static void abandon(struct maker *maker, int error)
+/* Abandons the attempt: closes the file if it was opened, then removes it. */
+static void abandon(struct prealloc *prealloc, int error)
 {
-    struct depot *depot = maker->depot;
-    uint8_t step = maker->step;
-    maker->error = error;
-    if (step == STEP_TAKE) {
-        take_fail(maker, error);
+    struct store_state *shared = prealloc->shared;
+    uint8_t step = prealloc->step;
+    prealloc->error = error;
+    if (step == STEP_REUSE) {
+        reuse_failed(prealloc, error);
         return;
     }
-    if (step == STEP_ALLOCATE && maker->recycled != 0 && zeros_unknown(error)) {
-        depot->recycling_fails = true;
+    if (step == STEP_ALLOCATE && prealloc->recycled != 0 && zeroing_unsupported(error)) {
+        shared->recycling_fails = true;
         error = 0;
     }
     if (error == -ENOSPC || error == -EDQUOT) {
-        if (!depot->space_told)
-            world_event(depot->world, EVENT_WARNING,
-                        "no room for segment-%016llx of %llu bytes: writes are refused until the "
-                        "disk has room",
-                        (unsigned long long)maker->id,
-                        (unsigned long long)depot->options.segment_bytes);
-        depot->no_space = true;
-        depot->space_told = true;
-    } else if (error != 0 && !depot->read_only) {
-        depot_fail(depot, "making", maker->id, maker->zeroed, error);
+        if (!shared->no_space_logged)
+            env_log(shared->env, EVENT_WARNING,
+                    "no disk space for segment-%016llx (%llu bytes): writes are refused until "
+                    "space is freed",
+                    (unsigned long long)prealloc->id,
+                    (unsigned long long)shared->options.segment_bytes);
+        shared->no_space = true;
+        shared->no_space_logged = true;
+    } else if (error != 0 && !shared->read_only) {
+        state_fail(shared, "creating", prealloc->id, prealloc->zeroed, error);
     }
     if (step == STEP_OPEN) {
-        end(maker);
+        end(prealloc);
         return;
     }
-    push(maker, STEP_CLOSE, OP_CLOSE_FILE);
+    push(prealloc, STEP_CLOSE, OP_CLOSE_FILE);
 }
 
-static const uint64_t AGAIN_NS = 1000000000ull;
+static const uint64_t RETRY_NS = 1000000000ull;
 
-/* There is no handle for the file: later. One that was to be used again goes. */
-static void open_later(struct maker *maker, int error, struct kho_now now)
+/* Schedules a retry after a transient failure to open the file. A file that was going to be reused
+ * is removed. */
+static void open_later(struct prealloc *prealloc, int error, struct kho_now now)
 {
     char text[96];
-    maker->again_ns = now.mono_ns + AGAIN_NS;
-    if (!maker->told)
-        world_event(maker->depot->world, EVENT_WARNING,
-                    "segment-%016llx can't be made before it can be opened: %s",
-                    (unsigned long long)maker->id, depot_error_text(error, text, sizeof text));
-    maker->told = true;
-    if (maker->recycled != 0)
-        push(maker, STEP_UNLINK, OP_UNLINK);
+    prealloc->retry_ns = now.mono_ns + RETRY_NS;
+    if (!prealloc->open_error_logged)
+        env_log(prealloc->shared->env, EVENT_WARNING, "cannot create segment-%016llx: %s; retrying",
+                (unsigned long long)prealloc->id, state_error_text(error, text, sizeof text));
+    prealloc->open_error_logged = true;
+    if (prealloc->recycled != 0)
+        push(prealloc, STEP_UNLINK, OP_UNLINK);
     else
-        end(maker);
+        end(prealloc);
 }
 
-static void head_write(struct maker *maker, struct kho_now now)
+static void header_write(struct prealloc *prealloc, struct kho_now now)
 {
-    struct depot *depot = maker->depot;
-    struct segment_head head = {.segment = maker->id,
-                                .size = depot->options.segment_bytes,
-                                .created_ms = now.wall_ms,
-                                .alignment = depot->options.alignment};
-    maker->zeroed = 0;
-    segment_head_encode(&head, &depot->manifest.identity, maker->buffer);
-    push(maker, STEP_HEAD, OP_WRITE);
+    KHO_ASSERT(prealloc->buffer != NULL);
+    struct store_state *shared = prealloc->shared;
+    struct segment_header header = {.segment = prealloc->id,
+                                    .size = shared->options.segment_bytes,
+                                    .created_ms = now.wall_ms,
+                                    .alignment = shared->options.alignment};
+    prealloc->zeroed = 0;
+    segment_header_encode(&header, &shared->manifest.identity, prealloc->buffer);
+    push(prealloc, STEP_HEADER, OP_WRITE);
 }
 
-/* The next chunk of zeros, or what comes behind the last one, or a pause. The head names the
- * cluster, so it waits for the first map. */
-static void zero_next(struct maker *maker, struct kho_now now)
+/* Writes the next chunk of zeros, writes the header, or pauses. The header contains the cluster id,
+ * so it must wait for the first map. */
+static void zero_next(struct prealloc *prealloc, struct kho_now now)
 {
-    bool zeros = !maker->hurry && maker->zeroed < maker->depot->options.segment_bytes &&
-                 !(KHO_PLANTED(recycled_not_zeroed) && maker->recycled != 0);
-    maker->waiting = zeros ? maker->zeroed >= maker->zeros_wanted : maker->depot->map.bytes == NULL;
-    if (maker->waiting)
+    bool zeros = !prealloc->skip_zeros &&
+                 prealloc->zeroed < prealloc->shared->options.segment_bytes &&
+                 !(KHO_MUTATION(recycled_not_zeroed) && prealloc->recycled != 0);
+    prealloc->waiting =
+        zeros ? prealloc->zeroed >= prealloc->zeros_wanted : prealloc->shared->map.bytes == NULL;
+    if (prealloc->waiting)
         return;
     if (zeros)
-        push(maker, STEP_ZERO, OP_WRITE);
+        push(prealloc, STEP_ZERO, OP_WRITE);
     else
-        head_write(maker, now);
+        header_write(prealloc, now);
 }
 
-void maker_pace(struct maker *maker, uint64_t zeros_wanted, bool hurry, struct kho_now now)
+void prealloc_throttle(struct prealloc *prealloc, uint64_t zeros_wanted, bool skip_zeros,
+                       struct kho_now now)
 {
-    maker->zeros_wanted = zeros_wanted;
-    maker->hurry = maker->hurry || hurry;
-    if (maker->waiting)
-        zero_next(maker, now);
+    prealloc->zeros_wanted = zeros_wanted;
+    prealloc->skip_zeros = prealloc->skip_zeros || skip_zeros;
+    if (prealloc->waiting)
+        zero_next(prealloc, now);
 }
 
-static void step_after_close(struct maker *maker)
+static void step_after_close(struct prealloc *prealloc)
 {
-    if (maker->step == STEP_CLOSE && !maker->stopping) {
-        push(maker, STEP_UNLINK, OP_UNLINK);
+    if (prealloc->step == STEP_CLOSE && !prealloc->stopping) {
+        push(prealloc, STEP_UNLINK, OP_UNLINK);
         return;
     }
-    end(maker);
+    end(prealloc);
 }
 
-static void made(struct maker *maker, struct kho_now now, struct segment *ret_segment)
+static void made(struct prealloc *prealloc, struct kho_now now, struct segment *ret_segment)
 {
-    struct depot *depot = maker->depot;
-    buffer_release(maker);
-    maker->step = STEP_IDLE;
-    if (maker->recycled != 0)
-        manifest_retired_gone(&depot->manifest, maker->recycled);
-    maker->recycled_segments += maker->recycled != 0;
+    struct store_state *shared = prealloc->shared;
+    buffer_release(prealloc);
+    prealloc->step = STEP_IDLE;
+    if (prealloc->recycled != 0)
+        manifest_reclaimed_file_gone(&shared->manifest, prealloc->recycled);
+    prealloc->recycled_segments += prealloc->recycled != 0;
     *ret_segment = (struct segment){
-        .id = maker->id,
-        .size = depot->options.segment_bytes,
-        .alignment = depot->options.alignment,
-        .end = segment_start(depot->options.alignment),
+        .id = prealloc->id,
+        .size = shared->options.segment_bytes,
+        .alignment = shared->options.alignment,
+        .end = segment_start(shared->options.alignment),
         .checked_ms = now.wall_ms,
-        .file = maker->file,
+        .file = prealloc->file,
         .open = true,
     };
 }
 
-bool maker_completed(struct maker *maker, struct op *op, struct kho_now now,
-                     struct segment *ret_segment)
+bool prealloc_completed(struct prealloc *prealloc, struct op *op, struct kho_now now,
+                        struct segment *ret_segment)
 {
-    KHO_ASSERT(op == &maker->op && maker_busy(maker));
-    if (maker->step == STEP_CLOSE || maker->step == STEP_UNLINK) {
-        step_after_close(maker);
+    KHO_ASSERT(op == &prealloc->op && prealloc_busy(prealloc));
+    if (prealloc->step == STEP_CLOSE || prealloc->step == STEP_UNLINK) {
+        step_after_close(prealloc);
         return false;
     }
     int error = op->result < 0 ? op->result : 0;
     if (error == 0 && op->kind == OP_WRITE && (uint32_t)op->result != op->len)
         error = -EIO;
-    if (maker->step == STEP_OPEN && depot_open_passes(error)) {
-        open_later(maker, error, now);
+    if (prealloc->step == STEP_OPEN && state_open_error_transient(error)) {
+        open_later(prealloc, error, now);
         return false;
     }
-    if (error != 0 || maker->stopping) {
-        abandon(maker, error);
+    if (error != 0 || prealloc->stopping) {
+        abandon(prealloc, error);
         return false;
     }
-    switch (maker->step) {
-    case STEP_TAKE:
-        push(maker, STEP_OPEN, OP_OPEN);
+    switch (prealloc->step) {
+    case STEP_REUSE:
+        push(prealloc, STEP_OPEN, OP_OPEN);
         return false;
     case STEP_OPEN:
-        maker->told = false;
-        push(maker, STEP_ALLOCATE, OP_ALLOCATE);
+        prealloc->open_error_logged = false;
+        push(prealloc, STEP_ALLOCATE, OP_ALLOCATE);
         return false;
     case STEP_ALLOCATE:
-        push(maker, STEP_ZERO, OP_WRITE);
+        push(prealloc, STEP_ZERO, OP_WRITE);
         return false;
     case STEP_ZERO:
-        maker->zeroed += MAKER_CHUNK;
-        maker->zeroed_bytes += MAKER_CHUNK;
-        zero_next(maker, now);
+        prealloc->zeroed += PREALLOC_CHUNK;
+        prealloc->zeroed_bytes += PREALLOC_CHUNK;
+        zero_next(prealloc, now);
         return false;
-    case STEP_HEAD:
-        push(maker, STEP_SYNC, OP_SYNC);
+    case STEP_HEADER:
+        push(prealloc, STEP_SYNC, OP_SYNC);
         return false;
     case STEP_SYNC:
-        push(maker, STEP_RENAME, OP_RENAME);
+        push(prealloc, STEP_RENAME, OP_RENAME);
         return false;
     case STEP_RENAME:
-        push(maker, STEP_FOLDER, OP_SYNC_FOLDER);
+        push(prealloc, STEP_SYNC_DIR, OP_SYNC_DIR);
         return false;
     default:
-        KHO_ASSERT(maker->step == STEP_FOLDER);
+        KHO_ASSERT(prealloc->step == STEP_SYNC_DIR);
     }
-    made(maker, now, ret_segment);
+    made(prealloc, now, ret_segment);
     return true;
 }
 
-void maker_stop(struct maker *maker)
+void prealloc_stop(struct prealloc *prealloc)
 {
-    maker->stopping = true;
-    if (maker->waiting) {
-        maker->waiting = false;
-        abandon(maker, 0);
+    prealloc->stopping = true;
+    if (prealloc->waiting) {
+        prealloc->waiting = false;
+        abandon(prealloc, 0);
     }
 }

@@ -1,67 +1,71 @@
-/* maker.h: makes segment files ahead of need.
+/* prealloc.h: creates segment files before the log needs them.
  *
- * open segment-N.new, allocate its full size, write zeros (MAKER_CHUNK at a time, one write under
- * way), write the head, sync, rename, sync the folder. Only then is it given to the manifest, and
- * when that is durable to the log.
+ * The steps are: open segment-N.new, allocate its full size, write zeros (one PREALLOC_CHUNK at a
+ * time), write the header, sync, rename, and sync the directory. The segment is then listed in the
+ * manifest. When the manifest is durable, the log receives the segment.
  *
- * Where a retired segment's file was kept (retire.h), it is renamed to segment-N.new and allocated
- * anew, by which it reads as zeros: the file system has its blocks already, and the disk, too. From
- * there on it is like a fresh one. At each step a crash leaves a file that the manifest calls
- * retired, a temporary one, or a made one that isn't listed: a start removes any of them.
+ * If the file of a reclaimed segment was kept (reclaim.h), it is renamed to segment-N.new and
+ * allocated again, which makes it read as zeros while it keeps its disk blocks. From then on it is
+ * treated like a new file. A crash at any step leaves a file that the manifest lists as reclaimed,
+ * a temporary file, or a complete but unlisted file. Startup removes all three kinds.
  *
- * A node that isn't in a cluster yet makes its first one up to the head, which names the cluster:
- * so the first writes don't wait for the zeros.
+ * A node that has not joined a cluster prepares its first segment except for the header, which
+ * contains the cluster id. Its first writes then do not wait for the zeros.
  *
- * The zeros are paced by the log (maker_pace), since each delays the commits beside it: they are
- * written at full speed while the log is idle, else as small commits fill its current segment;
- * large ones gain less than the zeros cost. Where the log needs the segment before they are all
- * there, the rest stays allocated and unwritten: it reads as zeros, too, so that torn is told from
- * rotten as well; a synced write there costs about twice as much (the file system's journal), which
- * is less than to wait. */
-#ifndef KHO_NODE_MAKER_H
-#define KHO_NODE_MAKER_H
+ * The log throttles zero-filling (prealloc_throttle()), because it delays concurrent commits. Zeros
+ * are written at full speed while the log is idle, and otherwise at the rate at which small commits
+ * fill the current segment. Large commits gain less than the zeros cost. If the log needs the
+ * segment early, the rest stays allocated but unwritten. It still reads as zeros, so torn writes
+ * can still be distinguished from corruption. A synced write there takes about twice as long
+ * because of file system journaling, which is better than waiting. */
+#ifndef KHO_NODE_STORE_LOG_PREALLOC_H
+#define KHO_NODE_STORE_LOG_PREALLOC_H
 
 #include "node/store/state/state.h"
 
-enum { MAKER_CHUNK = 256 << 10 };
+enum { PREALLOC_CHUNK = 256 << 10 };
 
-struct maker {
-    struct depot *depot;
-    uint8_t step; /* 0: idle */
+struct prealloc {
+    struct store_state *shared;
+    uint8_t step; /* 0 if idle */
     uint64_t id;
-    uint64_t recycled;          /* the retired segment whose file it was; 0: a fresh one */
-    uint64_t recycled_segments; /* since the start */
-    uint32_t slot;              /* taken for it */
+    uint64_t recycled;          /* id of the reclaimed segment whose file is reused, or 0 */
+    uint64_t recycled_segments; /* total since startup */
+    uint32_t slot;              /* reserved in the segment table */
     int32_t file;
-    uint64_t zeroed;       /* of the one under way */
-    uint64_t zeroed_bytes; /* since the start */
+    uint64_t zeroed;       /* bytes zeroed in the current file */
+    uint64_t zeroed_bytes; /* total since startup */
     int error;
-    uint64_t zeros_wanted; /* by now */
-    bool hurry;            /* no more zeros */
-    bool waiting;          /* between two chunks, for maker_pace() */
+    uint64_t zeros_wanted; /* bytes that should be zeroed by now */
+    bool skip_zeros;       /* finish without writing more zeros */
+    bool waiting;          /* paused until prealloc_throttle() is called */
     bool stopping;
-    bool told;           /* an event said that there was no handle for it */
-    uint64_t again_ns;   /* not before: there was none */
-    bool made;           /* in the manifest, which isn't durable yet */
-    uint64_t generation; /* of the manifest that will name it */
-    uint8_t *buffer;     /* MAKER_CHUNK of zeros, while needed */
+    bool open_error_logged; /* a failure to open the file was logged */
+    uint64_t retry_ns;      /* earliest retry after such a failure */
+    bool awaiting_manifest; /* the segment is listed, but the manifest is not durable yet */
+    uint64_t generation;    /* of the manifest that will list it */
+    uint8_t *buffer;        /* PREALLOC_CHUNK zero bytes, allocated while needed */
     struct op op;
 };
 
-void maker_init(struct maker *maker, struct depot *depot);
-void maker_fini(struct maker *maker);
-static inline bool maker_busy(const struct maker *maker)
+void prealloc_init(struct prealloc *prealloc, struct store_state *shared);
+void prealloc_fini(struct prealloc *prealloc);
+static inline bool prealloc_busy(const struct prealloc *prealloc)
 {
-    return maker->step != 0;
+    return prealloc->step != 0;
 }
-/* Begins a segment. A lack of memory is met by trying again later. */
-void maker_start(struct maker *maker);
-/* True: a file is made and synced, *ret_segment describes it. */
-bool maker_completed(struct maker *maker, struct op *op, struct kho_now now,
-                     struct segment *ret_segment);
-/* Lets zeros be written up to `zeros_wanted` bytes; `hurry`: no more of them. */
-void maker_pace(struct maker *maker, uint64_t zeros_wanted, bool hurry, struct kho_now now);
-/* Gives up what is being made: its temporary file is removed at the next start. */
-void maker_stop(struct maker *maker);
+/* Starts creating a segment. If there is no memory, it does nothing, and the caller tries again
+ * later. */
+void prealloc_start(struct prealloc *prealloc);
+/* Handles a completed op. Returns true if the file is complete and synced; *ret_segment then
+ * describes it. */
+bool prealloc_completed(struct prealloc *prealloc, struct op *op, struct kho_now now,
+                        struct segment *ret_segment);
+/* Allows zero-filling up to `zeros_wanted` bytes. If `skip_zeros` is true, the segment is finished
+ * without more zeros. */
+void prealloc_throttle(struct prealloc *prealloc, uint64_t zeros_wanted, bool skip_zeros,
+                       struct kho_now now);
+/* Abandons the segment in progress. The next start removes its temporary file. */
+void prealloc_stop(struct prealloc *prealloc);
 
 #endif

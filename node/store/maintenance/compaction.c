@@ -1,98 +1,101 @@
-/* compact.c: chooses a segment, copies what is wanted in it, and has it retired (compact.h).
+/* compaction.c: chooses a segment, copies its live records and has it reclaimed (see compaction.h).
  *
- * It can be stopped at any point by want of room (in flight, in memory, on the disk): the block
- * under way is then taken up again where it was left. */
+ * Copying can be interrupted at any record by a lack of commit slots, memory or disk space. It
+ * later resumes at the same record. */
 #include "node/store/maintenance/compaction.h"
 
 #include "node/store/read/liveness.h"
 #include "node/store/state/damage.h"
 #include "node/store/state/usage.h"
 
-enum phase { PHASE_IDLE, PHASE_COPY, PHASE_FLUSH, PHASE_LAND, PHASE_SETTLE };
+enum phase { PHASE_IDLE, PHASE_COPY, PHASE_FLUSH, PHASE_WAIT_DURABLE, PHASE_FINISH };
 
-static const uint64_t LOOK_NS = 1000000000ull;
+static const uint64_t CHECK_NS = 1000000000ull;
 static const uint64_t RETRY_NS = 10000000ull;
 static const uint64_t BURST_NS = 10000000ull;
-static const uint64_t LACK_NS = 1000000000ull;   /* so long it waits for memory, */
-static const uint64_t LATER_NS = 60000000000ull; /* and then leaves the segment for so long */
+static const uint64_t MEMORY_WAIT_NS = 1000000000ull; /* how long to wait for memory */
+static const uint64_t LATER_NS = 60000000000ull;      /* how long a victim is postponed */
 enum {
-    SHORT_DEAD_PERCENT = 12, /* with the disk short, a segment is worth its copying from there on */
-    URGENT_PERCENT = 15,     /* so much above the share that starts it */
-    LEISURE_ASKED = 5000,    /* records a second: nothing is done at leisure */
-    CALM_ASKED = 100,        /* below that, at the whole pace, */
-    CALM_FACTOR = 4,         /* and at so much less above: services feel each slice */
-    EASED_FACTOR = 16,       /* the least pace beside services is so much less than the whole */
-    KEEP_UP_FACTOR = 4, /* over what just gives back their writes: walking, packing, a margin */
-    PACKING_FACTOR = 2, /* a byte that is packed counts as so many that are walked */
-    COMMIT_SECTORS = 4, /* of a commit of copies, at least */
-    SMALL_BYTES = 2048, /* as stored: of records that share their blocks with others */
-    FOOTER_BYTES = 24   /* what a record takes of footers, at most */
+    SHORT_DEAD_PERCENT = 12,   /* minimum dead percentage of a victim if disk space is low */
+    URGENT_PERCENT = 15,       /* urgent at this many percentage points above the threshold */
+    BUSY_RECORDS_PER_S = 5000, /* above this client load, reclustering pauses */
+    CALM_RECORDS_PER_S = 100,  /* below this client load, compaction runs at the full rate */
+    CALM_FACTOR = 4,           /* divides the recluster rate while clients are active */
+    SLOWED_FACTOR = 16,        /* the slowed rate is at least compact_rate divided by this */
+    /* Multiplies the rate that just offsets client writes, to cover reading, packing and a
+     * margin. */
+    KEEP_UP_FACTOR = 4,
+    PACKING_FACTOR = 2, /* cost of packing a byte, relative to reading one */
+    COMMIT_SECTORS = 4, /* minimum size of a commit of copies, in alignment units */
+    SMALL_BYTES = 2048, /* a segment whose mean stored record size is below this is reclustered */
+    FOOTER_BYTES = 24   /* upper bound for a record's footer entry */
 };
 
 #define OUT_COPIES_BYTES (COMPACT_COPIES * sizeof(struct log_copy))
 #define MEMORY_BYTES     (COMPACT_OUTS * (OUT_COPIES_BYTES + BLOCK_RAW_MAX) + BLOCK_RAW_MAX)
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Setup and teardown ----------------------------------------------------------------------- */
 
-void compact_init(struct compact *compact, struct depot *depot, struct log *log,
-                  struct reader *reader)
+void compaction_init(struct compaction *compaction, struct store_state *shared, struct log *log,
+                     struct reader *reader)
 {
-    *compact = (struct compact){.depot = depot, .log = log};
-    retire_init(&compact->retire, depot, reader);
-    walk_init(&compact->walk, depot);
+    *compaction = (struct compaction){.shared = shared, .log = log};
+    reclaim_init(&compaction->reclaim, shared, reader);
+    block_iter_init(&compaction->block_iter, shared);
 }
 
-static void memory_release(struct compact *compact)
+static void memory_release(struct compaction *compaction)
 {
-    world_release(compact->depot->world, compact->memory, MEMORY_BYTES);
-    compact->memory = NULL;
-    regroup_fini(&compact->regroup);
+    env_release(compaction->shared->env, compaction->memory, MEMORY_BYTES);
+    compaction->memory = NULL;
+    recluster_fini(&compaction->recluster);
 }
 
-void compact_fini(struct compact *compact)
+void compaction_fini(struct compaction *compaction)
 {
-    if (compact->depot == NULL)
+    if (compaction->shared == NULL)
         return;
-    walk_fini(&compact->walk);
-    memory_release(compact);
-    compact->depot = NULL;
+    block_iter_fini(&compaction->block_iter);
+    memory_release(compaction);
+    compaction->shared = NULL;
 }
 
-static bool memory_take(struct compact *compact)
+static bool memory_take(struct compaction *compaction)
 {
-    uint8_t *at = world_allocate(compact->depot->world, MEMORY_BYTES, 64);
+    uint8_t *at = env_allocate(compaction->shared->env, MEMORY_BYTES, 64);
     if (at == NULL)
         return false;
-    compact->memory = at;
+    compaction->memory = at;
     for (uint32_t i = 0; i < COMPACT_OUTS; i++, at += OUT_COPIES_BYTES)
-        compact->outs[i] = (struct compact_out){.copies = (struct log_copy *)(void *)at};
+        compaction->outs[i] = (struct compaction_output){.copies = (struct log_copy *)(void *)at};
     for (uint32_t i = 0; i < COMPACT_OUTS; i++, at += BLOCK_RAW_MAX)
-        compact->outs[i].raw = at;
-    compact->scratch = at;
-    struct shard_world *world = compact->depot->world;
-    uint32_t partitions = compact->depot->manifest.partitions;
-    cache_make_room(compact->retire.reader->cache, regroup_memory(world, partitions));
-    regroup_init(&compact->regroup, world, partitions);
+        compaction->outs[i].raw = at;
+    compaction->scratch = at;
+    struct shard_env *env = compaction->shared->env;
+    uint32_t partitions = compaction->shared->manifest.partitions;
+    cache_evict_for(compaction->reclaim.reader->cache, recluster_memory(env, partitions));
+    recluster_init(&compaction->recluster, env, partitions);
     return true;
 }
 
-uint64_t compact_memory(void)
+uint64_t compaction_memory(void)
 {
-    return MEMORY_BYTES + WINDOW_READ;
+    return MEMORY_BYTES + READ_WINDOW_BYTES;
 }
 
-/* --- Choosing --------------------------------------------------------------------------------- */
+/* --- Choosing a victim ------------------------------------------------------------------------ */
 
-void compact_dead(const struct compact *compact, uint64_t *ret_dead, uint64_t *ret_total)
+void compaction_dead_bytes(const struct compaction *compaction, uint64_t *ret_dead,
+                           uint64_t *ret_total)
 {
-    const struct manifest *manifest = &compact->depot->manifest;
+    const struct manifest *manifest = &compaction->shared->manifest;
     const struct segment *s;
     *ret_dead = *ret_total = 0;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
         if (!s->sealed)
             continue;
-        *ret_dead += live_dead_bytes(s);
+        *ret_dead += usage_dead_bytes(s);
         *ret_total += s->size;
     }
 }
@@ -102,100 +105,105 @@ static bool copies_mostly(const struct segment *s)
     return s->copied >= s->stored / 2;
 }
 
-/* The part of a segment that a rewrite could make smaller. Where compaction wrote it, room at its
- * end that the next commit may have been too large for would be left again. */
-static uint64_t at_stake(const struct segment *s)
+/* Returns the part of a segment that a rewrite could shrink. If compaction filled the segment, the
+ * unused space at its end does not count: the next commit did not fit there, and a rewrite would
+ * leave a similar gap. */
+static uint64_t shrinkable_bytes(const struct segment *s)
 {
     bool filled = s->size - s->end <= kho_min(s->size / 2, 2 * (uint64_t)COMMIT_BYTES_MAX);
     return copies_mostly(s) && filled ? s->end : s->size;
 }
 
-/* What the disk would get back of that. Of a segment that compaction wrote, most of what counts as
- * dead may be footers, which the copies would have, too. That is no gain: else it would write all
- * records again and again where they are small, or the disk is short. */
+/* Returns the bytes that compacting a segment would free. In a segment written by compaction, most
+ * dead bytes may be footers, which the copies would need as well. They are not counted. Otherwise
+ * small records, or all records on a nearly full disk, would be rewritten endlessly. */
 static uint64_t gain(const struct segment *s)
 {
     if (!copies_mostly(s))
-        return live_dead_bytes(s);
-    uint64_t again = live_bytes(s) + s->live_records * FOOTER_BYTES;
-    return at_stake(s) - kho_min(again, at_stake(s));
+        return usage_dead_bytes(s);
+    uint64_t again = usage_live_bytes(s) + s->live_records * FOOTER_BYTES;
+    return shrinkable_bytes(s) - kho_min(again, shrinkable_bytes(s));
 }
 
-/* What a start couldn't read may be whole: a disk that was away for a moment, a file that wasn't
- * copied yet. The index doesn't name what is in it, but it isn't given back before a repair has
- * closed the episodes, unless the disk is short. */
-static bool kept(const struct depot *depot, const struct segment *segment)
+/* Returns true if a segment must be kept although the index does not point to its records. Data
+ * that was unreadable at startup may be intact, for example after a brief disk outage or an
+ * unfinished file copy. It is kept until repair has cleared the damage markers, unless disk space
+ * is low. */
+static bool held_for_repair(const struct store_state *shared, const struct segment *segment)
 {
-    return segment->unread && depot->manifest.hiding > 0 && !depot_short(depot);
+    return segment->unread && shared->manifest.unknown_markers > 0 && !state_disk_low(shared);
 }
 
-/* Nothing is wanted there. What a read found broken may be whole after all: that is looked for. */
-static bool empty_for_good(const struct depot *depot, const struct segment *s)
+/* Returns true if a segment can be reclaimed without reading it. A readable segment with recorded
+ * damage is read first, because the affected blocks may be intact after all. */
+static bool certainly_empty(const struct store_state *shared, const struct segment *s)
 {
     bool readable = s->open && !s->foreign;
-    return s->live_records == 0 && !(readable && manifest_has_damage(&depot->manifest, s->id));
+    return s->live_records == 0 && !(readable && manifest_has_damage(&shared->manifest, s->id));
 }
 
-/* Of what it can work on now: else it would rewrite whole segments for the dead bytes of others. */
-static double dead_percent(const struct compact *compact, struct kho_now now)
+/* Returns the dead percentage of the segments that can be compacted now. Counting the others would
+ * cause segments with few dead bytes to be rewritten. */
+static double dead_percent(const struct compaction *compaction, struct kho_now now)
 {
-    const struct manifest *manifest = &compact->depot->manifest;
+    const struct manifest *manifest = &compaction->shared->manifest;
     const struct segment *s;
     uint64_t dead = 0, total = 0;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
-        if (!s->sealed || now.mono_ns < s->later_ns || kept(compact->depot, s))
+        if (!s->sealed || now.mono_ns < s->retry_ns || held_for_repair(compaction->shared, s))
             continue;
         dead += gain(s);
-        total += at_stake(s);
+        total += shrinkable_bytes(s);
     }
     return total > 0 ? (double)dead * 100 / (double)total : 0;
 }
 
-/* The disk is short, or far more of it is dead than what starts compaction. */
-static bool urgent(const struct compact *compact, struct kho_now now)
+/* Returns true if disk space is low, or the dead percentage is far above the threshold. */
+static bool urgent(const struct compaction *compaction, struct kho_now now)
 {
-    const struct depot *depot = compact->depot;
-    return depot_short(depot) ||
-           dead_percent(compact, now) >= depot->options.compact_dead_percent + URGENT_PERCENT;
+    const struct store_state *shared = compaction->shared;
+    return state_disk_low(shared) ||
+           dead_percent(compaction, now) >= shared->options.compact_dead_percent + URGENT_PERCENT;
 }
 
-/* A segment that gives its room back without needing any: first of all one in which nothing is
- * wanted for good. */
-static uint32_t choose_empty(const struct compact *compact, struct kho_now now)
+/* Returns a segment without live records, which can be freed without using more space, or
+ * MANIFEST_NO_SLOT. One that need not be read is preferred. */
+static uint32_t choose_empty(const struct compaction *compaction, struct kho_now now)
 {
-    const struct depot *depot = compact->depot;
+    const struct store_state *shared = compaction->shared;
     const struct segment *s;
     uint32_t found = MANIFEST_NO_SLOT;
-    for (uint32_t i = depot->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
-        s = manifest_segment(&depot->manifest, i);
-        if (!s->sealed || s->stays || kept(depot, s) || s->live_records > 0)
+    for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
+        s = manifest_segment(&shared->manifest, i);
+        if (!s->sealed || s->uncompactable || held_for_repair(shared, s) || s->live_records > 0)
             continue;
-        if (empty_for_good(depot, s))
+        if (certainly_empty(shared, s))
             return i;
-        if (found == MANIFEST_NO_SLOT && now.mono_ns >= s->later_ns)
+        if (found == MANIFEST_NO_SLOT && now.mono_ns >= s->retry_ns)
             found = i;
     }
     return found;
 }
 
-/* The sealed segment with the most dead bytes, if it is time; MANIFEST_NO_SLOT: none. */
-static uint32_t choose(const struct compact *compact, struct kho_now now)
+/* Returns the next victim, or MANIFEST_NO_SLOT if no compaction is due. Empty segments come first,
+ * then those marked for rewriting, then the one with the most dead bytes. */
+static uint32_t choose(const struct compaction *compaction, struct kho_now now)
 {
-    const struct depot *depot = compact->depot;
-    const struct manifest *manifest = &depot->manifest;
+    const struct store_state *shared = compaction->shared;
+    const struct manifest *manifest = &shared->manifest;
     const struct segment *s;
-    uint32_t best = choose_empty(compact, now);
+    uint32_t best = choose_empty(compaction, now);
     uint64_t best_dead = 0;
     if (best != MANIFEST_NO_SLOT)
         return best;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
-        if (!s->sealed || s->stays || kept(depot, s))
+        if (!s->sealed || s->uncompactable || held_for_repair(shared, s))
             continue;
-        if (now.mono_ns < s->later_ns)
+        if (now.mono_ns < s->retry_ns)
             continue;
-        if (segment_goes(s) && s->open)
+        if (segment_must_compact(s) && s->open)
             return i;
         if (s->open && gain(s) > best_dead) {
             best = i;
@@ -204,509 +212,534 @@ static uint32_t choose(const struct compact *compact, struct kho_now now)
     }
     if (best == MANIFEST_NO_SLOT)
         return best;
-    if (dead_percent(compact, now) >= depot->options.compact_dead_percent)
+    if (dead_percent(compaction, now) >= shared->options.compact_dead_percent)
         return best;
     uint64_t worth = manifest_segment(manifest, best)->size / 100 * SHORT_DEAD_PERCENT;
-    return depot_short(depot) && best_dead >= worth ? best : MANIFEST_NO_SLOT;
+    return state_disk_low(shared) && best_dead >= worth ? best : MANIFEST_NO_SLOT;
 }
 
-/* Records that share their blocks with others, and mostly lie as they were written. */
-static bool as_written(const struct segment *s)
+/* Returns true if a segment holds small records that are mostly still in write order. */
+static bool is_unclustered(const struct segment *s)
 {
-    return s->sealed && !s->stays && s->open && s->live_records > 0 && !copies_mostly(s) &&
-           live_bytes(s) / s->live_records < SMALL_BYTES;
+    return s->sealed && !s->uncompactable && s->open && s->live_records > 0 && !copies_mostly(s) &&
+           usage_live_bytes(s) / s->live_records < SMALL_BYTES;
 }
 
-uint64_t compact_as_written(const struct compact *compact)
+uint64_t compaction_unclustered_bytes(const struct compaction *compaction)
 {
-    const struct manifest *manifest = &compact->depot->manifest;
+    const struct manifest *manifest = &compaction->shared->manifest;
     const struct segment *s;
     uint64_t bytes = 0;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
-        bytes += as_written(s) ? live_bytes(s) : 0;
+        bytes += is_unclustered(s) ? usage_live_bytes(s) : 0;
     }
     return bytes;
 }
 
-/* The oldest segment to be regrouped, if there is the time and room for it. */
-static uint32_t choose_at_leisure(const struct compact *compact, struct kho_now now)
+/* Returns the oldest segment to recluster, or MANIFEST_NO_SLOT if there is none, clients are busy
+ * or disk space is low. */
+static uint32_t choose_unclustered(const struct compaction *compaction, struct kho_now now)
 {
-    const struct manifest *manifest = &compact->depot->manifest;
-    if (compact->busy || depot_short(compact->depot) || compact->depot->options.regroup_rate == 0)
+    const struct manifest *manifest = &compaction->shared->manifest;
+    if (compaction->busy || state_disk_low(compaction->shared) ||
+        compaction->shared->options.recluster_rate == 0)
         return MANIFEST_NO_SLOT;
     uint32_t i = manifest->oldest;
-    while (i != MANIFEST_NO_SLOT && (!as_written(manifest_segment(manifest, i)) ||
-                                     kept(compact->depot, manifest_segment(manifest, i)) ||
-                                     now.mono_ns < manifest_segment(manifest, i)->later_ns))
+    while (i != MANIFEST_NO_SLOT &&
+           (!is_unclustered(manifest_segment(manifest, i)) ||
+            held_for_repair(compaction->shared, manifest_segment(manifest, i)) ||
+            now.mono_ns < manifest_segment(manifest, i)->retry_ns))
         i = manifest_segment(manifest, i)->newer;
     return i;
 }
 
-/* How much services asked for since the last look. */
-static void look_at_services(struct compact *compact, struct kho_now now)
+/* Measures the client load since the last sample. */
+static void sample_load(struct compaction *compaction, struct kho_now now)
 {
-    uint64_t asked =
-        compact->log->records_taken + compact->retire.reader->reads + compact->depot->scanned;
-    double seconds = (double)(now.mono_ns - compact->looked_ns) / 1e9;
-    double rate = (double)(asked - compact->asked) / seconds;
-    compact->busy = rate > LEISURE_ASKED;
-    compact->calm = rate < CALM_ASKED;
-    compact->write_rate =
-        (uint64_t)((double)(compact->log->bytes_taken - compact->taken) / seconds);
-    compact->asked = asked;
-    compact->taken = compact->log->bytes_taken;
-    compact->looked_ns = now.mono_ns;
+    uint64_t requested = compaction->log->records_accepted + compaction->reclaim.reader->reads +
+                         compaction->shared->scanned;
+    double seconds = (double)(now.mono_ns - compaction->sampled_ns) / 1e9;
+    double rate = (double)(requested - compaction->requested) / seconds;
+    compaction->busy = rate > BUSY_RECORDS_PER_S;
+    compaction->calm = rate < CALM_RECORDS_PER_S;
+    compaction->write_rate =
+        (uint64_t)((double)(compaction->log->bytes_accepted - compaction->taken) / seconds);
+    compaction->requested = requested;
+    compaction->taken = compaction->log->bytes_accepted;
+    compaction->sampled_ns = now.mono_ns;
 }
 
-static void begin(struct compact *compact, struct kho_now now)
+static void begin(struct compaction *compaction, struct kho_now now)
 {
-    uint32_t victim = choose(compact, now);
-    compact->leisure = victim == MANIFEST_NO_SLOT;
-    compact->urgent = !compact->leisure && urgent(compact, now);
-    if (compact->leisure)
-        victim = choose_at_leisure(compact, now);
-    compact->look_ns = now.mono_ns + LOOK_NS;
-    compact->newest = compact->depot->manifest.newest;
-    bool begins = victim != MANIFEST_NO_SLOT && (compact->memory != NULL || memory_take(compact));
-    /* At leisure it is all about the order of partitions, which takes memory to sort. */
-    if (!begins || (compact->leisure && compact->regroup.memory == NULL)) {
-        if (compact->memory != NULL)
-            memory_release(compact);
+    KHO_ASSERT(compaction->phase == PHASE_IDLE);
+    uint32_t victim = choose(compaction, now);
+    compaction->reclustering = victim == MANIFEST_NO_SLOT;
+    compaction->urgent = !compaction->reclustering && urgent(compaction, now);
+    if (compaction->reclustering)
+        victim = choose_unclustered(compaction, now);
+    compaction->choose_ns = now.mono_ns + CHECK_NS;
+    compaction->newest = compaction->shared->manifest.newest;
+    bool begins =
+        victim != MANIFEST_NO_SLOT && (compaction->memory != NULL || memory_take(compaction));
+    /* Reclustering is pointless without the buffer that sorts records by partition. */
+    if (!begins || (compaction->reclustering && compaction->recluster.memory == NULL)) {
+        if (compaction->memory != NULL)
+            memory_release(compaction);
         return;
     }
-    compact->victim = victim;
-    compact->starved = false;
-    manifest_segment(&compact->depot->manifest, victim)->later_ns = 0;
-    compact->depot->rewriting = ++compact->begun;
-    compact->resume = 0;
-    compact->sequence = 0;
-    compact->lacks_ns = 0;
-    compact->phase = PHASE_SETTLE;
-    if (empty_for_good(compact->depot, manifest_segment(&compact->depot->manifest, victim)))
+    KHO_ASSERT(compaction->memory != NULL);
+    compaction->victim = victim;
+    compaction->starved = false;
+    manifest_segment(&compaction->shared->manifest, victim)->retry_ns = 0;
+    compaction->shared->rewriting = ++compaction->begun;
+    compaction->resume = 0;
+    compaction->sequence = 0;
+    compaction->no_memory_since_ns = 0;
+    compaction->phase = PHASE_FINISH;
+    if (certainly_empty(compaction->shared,
+                        manifest_segment(&compaction->shared->manifest, victim)))
         return;
-    walk_open(&compact->walk, victim);
-    compact->phase = PHASE_COPY;
+    block_iter_open(&compaction->block_iter, victim);
+    compaction->phase = PHASE_COPY;
 }
 
 /* --- Copying ---------------------------------------------------------------------------------- */
 
-static bool welcome(const struct compact *compact)
+static bool may_copy(const struct compaction *compaction)
 {
-    return compact->urgent ||
-           (log_copies_welcome(compact->log) && !(compact->leisure && compact->busy));
+    return compaction->urgent ||
+           (log_accepts_copies(compaction->log) && !(compaction->reclustering && compaction->busy));
 }
 
-static void memory_lacks(struct compact *compact, struct kho_now now)
+static void wait_for_memory(struct compaction *compaction, struct kho_now now)
 {
-    compact->next_ns = now.mono_ns + RETRY_NS;
-    if (compact->lacks_ns == 0)
-        compact->lacks_ns = now.mono_ns;
+    compaction->next_ns = now.mono_ns + RETRY_NS;
+    if (compaction->no_memory_since_ns == 0)
+        compaction->no_memory_since_ns = now.mono_ns;
 }
 
-/* Hands a block over to the log. False: later. */
-static bool hand_over(struct compact *compact, uint32_t collection, const uint8_t *raw,
-                      uint32_t raw_len, const struct log_copy *copies, uint32_t count,
-                      struct kho_now now)
+/* Appends a block of copies to the log. Returns false if the caller must retry later. */
+static bool submit_block(struct compaction *compaction, uint32_t collection, const uint8_t *raw,
+                         uint32_t raw_len, const struct log_copy *copies, uint32_t count,
+                         struct kho_now now)
 {
-    if (!welcome(compact))
+    if (!may_copy(compaction))
         return false;
-    int error =
-        log_copy(compact->log, collection, raw, raw_len, copies, count, now, &compact->sequence);
-    compact->starved = error == KHO_ENOSPACE;
+    int error = log_copy(compaction->log, collection, raw, raw_len, copies, count, now,
+                         &compaction->sequence);
+    compaction->starved = error == KHO_ENOSPACE;
     if (error == 0)
-        compact->bytes_out += raw_len;
+        compaction->bytes_out += raw_len;
     else
-        compact->next_ns = now.mono_ns + RETRY_NS;
+        compaction->next_ns = now.mono_ns + RETRY_NS;
     if (error == KHO_EFULL)
-        memory_lacks(compact, now);
+        wait_for_memory(compaction, now);
     else
-        compact->lacks_ns = 0;
+        compaction->no_memory_since_ns = 0;
     return error == 0;
 }
 
-static bool out_flush(struct compact *compact, struct compact_out *out, struct kho_now now)
+static bool out_flush(struct compaction *compaction, struct compaction_output *out,
+                      struct kho_now now)
 {
-    if (out->count > 0 &&
-        !hand_over(compact, out->collection, out->raw, out->used, out->copies, out->count, now))
+    if (out->count > 0 && !submit_block(compaction, out->collection, out->raw, out->used,
+                                        out->copies, out->count, now))
         return false;
     out->used = 0;
     out->count = 0;
     return true;
 }
 
-/* The block that is filled with records of a collection, with room for `size` bytes more. NULL:
- * what is in the way can't be handed over now. */
-static struct compact_out *out_for(struct compact *compact, uint32_t collection, uint32_t size,
-                                   struct kho_now now)
+/* Returns the output block for a collection, with space for `size` more bytes. Returns NULL if a
+ * block must be flushed first and the log cannot take it now. */
+static struct compaction_output *out_for(struct compaction *compaction, uint32_t collection,
+                                         uint32_t size, struct kho_now now)
 {
-    struct compact_out *fullest = &compact->outs[0], *empty = NULL;
+    struct compaction_output *fullest = &compaction->outs[0], *empty = NULL;
     for (uint32_t i = 0; i < COMPACT_OUTS; i++) {
-        struct compact_out *out = &compact->outs[i];
+        struct compaction_output *out = &compaction->outs[i];
         if (out->count == 0) {
             empty = out;
         } else if (out->collection == collection) {
             if (out->used + size <= BLOCK_RAW_MAX)
                 return out;
-            return out_flush(compact, out, now) ? out : NULL;
+            return out_flush(compaction, out, now) ? out : NULL;
         } else if (out->used > fullest->used) {
             fullest = out;
         }
     }
-    if (empty == NULL && !out_flush(compact, fullest, now))
+    if (empty == NULL && !out_flush(compaction, fullest, now))
         return NULL;
-    struct compact_out *out = empty != NULL ? empty : fullest;
+    struct compaction_output *out = empty != NULL ? empty : fullest;
     out->collection = collection;
     return out;
 }
 
-/* True if the index names the record at this very place, or its version without a value. */
-static bool wanted(const struct compact *compact, const struct resident *found,
-                   const struct block_head *head)
+/* Returns true if the index points to this record, or has its version but no value. */
+static bool wanted(const struct compaction *compaction, const struct record_liveness *found,
+                   const struct block_header *header)
 {
-    return found->named &&
-           (found->copy.from == PLACE_UNKNOWN || resident_at(found, compact->victim, head->offset));
+    return found->current && (found->copy.from == LOCATION_UNKNOWN ||
+                              liveness_is_at(found, compaction->victim, header->offset));
 }
 
-/* Packs a record with its like. False: no room now. */
-static bool pack(struct compact *compact, uint32_t collection, const uint8_t *bytes, uint32_t size,
-                 const struct log_copy *copy, struct kho_now now)
+/* Adds a record to the output block of its collection. Returns false if the caller must retry
+ * later. */
+static bool pack(struct compaction *compaction, uint32_t collection, const uint8_t *bytes,
+                 uint32_t size, const struct log_copy *copy, struct kho_now now)
 {
-    struct compact_out *out = out_for(compact, collection, size, now);
+    struct compaction_output *out = out_for(compaction, collection, size, now);
     if (out == NULL)
         return false;
     KHO_ASSERT(out->count < COMPACT_COPIES);
     out->copies[out->count++] = *copy;
+    KHO_ASSERT(out->collection == collection);
     memcpy(out->raw + out->used, bytes, size);
     out->used += size;
     return true;
 }
 
-/* A large record goes as it is, others are gathered, or packed at once where there is no memory for
- * that. False: no room now. */
-static bool found_copy(struct compact *compact, const struct resident *found, const uint8_t *raw,
-                       const struct block_head *head, struct kho_now now)
+/* Copies one record. A large record goes to the log directly. A small one goes to the recluster
+ * buffer, or to an output block if there is no such buffer. Returns false if the caller must retry
+ * later. */
+static bool found_copy(struct compaction *compaction, const struct record_liveness *found,
+                       const uint8_t *raw, const struct block_header *header, struct kho_now now)
 {
     uint32_t collection = found->record.collection;
     uint32_t size = (uint32_t)record_size(&found->record);
     const uint8_t *bytes = raw + found->end - size;
-    if (head->raw_len > BLOCK_RAW_MAX)
-        return hand_over(compact, collection, raw, head->raw_len, &found->copy, 1, now);
-    if (compact->regroup.memory == NULL)
-        return pack(compact, collection, bytes, size, &found->copy, now);
-    compact->emptying = !regroup_add(&compact->regroup, collection, bytes, size, &found->copy);
-    return !compact->emptying;
+    if (header->raw_len > BLOCK_RAW_MAX)
+        return submit_block(compaction, collection, raw, header->raw_len, &found->copy, 1, now);
+    if (compaction->recluster.memory == NULL)
+        return pack(compaction, collection, bytes, size, &found->copy, now);
+    compaction->emptying =
+        !recluster_add(&compaction->recluster, collection, bytes, size, &found->copy);
+    return !compaction->emptying;
 }
 
-/* Copies what is wanted in a block, from `resume` on. False: no room now. */
-static bool block_copy(struct compact *compact, const struct walk_block *block, struct kho_now now)
+/* Copies the wanted records of a block, starting at `resume`. Returns false if the caller must
+ * retry later. */
+static bool block_copy(struct compaction *compaction, const struct block_iter_item *block,
+                       struct kho_now now)
 {
-    const struct block_head *head = &block->head;
+    const struct block_header *header = &block->header;
     const uint8_t *raw = block->body;
-    struct resident found[RESIDENTS_MAX];
+    struct record_liveness found[LIVENESS_BATCH_MAX];
     uint32_t count;
-    if (!block->whole)
+    if (!block->intact)
         return true;
-    if (head->codec != KHO_CODEC_NONE) {
-        if (block_unpack(head, block->body, compact->scratch) != 0)
+    if (header->codec != KHO_CODEC_NONE) {
+        if (block_unpack(header, block->body, compaction->scratch) != 0)
             return true;
-        raw = compact->scratch;
+        raw = compaction->scratch;
     }
-    while ((count = residents_read(compact->depot, raw, head->raw_len, compact->resume, found)) >
-           0) {
-        residents_look(compact->depot, found, count);
-        for (uint32_t i = 0; i < count; compact->resume = found[i++].end)
-            if (wanted(compact, &found[i], head) && !found_copy(compact, &found[i], raw, head, now))
+    while ((count = liveness_decode(compaction->shared, raw, header->raw_len, compaction->resume,
+                                    found)) > 0) {
+        liveness_lookup(compaction->shared, found, count);
+        for (uint32_t i = 0; i < count; compaction->resume = found[i++].end)
+            if (wanted(compaction, &found[i], header) &&
+                !found_copy(compaction, &found[i], raw, header, now))
                 return false;
     }
-    compact->resume = 0;
+    compaction->resume = 0;
     return true;
 }
 
-/* Bytes of sources a second. Services feel each slice, so beside them it does what their writes
- * call for, and no more. */
-static uint64_t rate(const struct compact *compact)
+/* Returns the current rate limit in bytes of the victim per second. Each slice adds to client
+ * latency, so under load the rate is only what the clients' writes require. */
+static uint64_t rate(const struct compaction *compaction)
 {
-    const struct shard_options *options = &compact->depot->options;
-    if (compact->leisure)
-        return options->regroup_rate / (compact->calm ? 1 : CALM_FACTOR);
-    if (compact->calm || depot_short(compact->depot))
+    const struct shard_options *options = &compaction->shared->options;
+    if (compaction->reclustering)
+        return options->recluster_rate / (compaction->calm ? 1 : CALM_FACTOR);
+    if (compaction->calm || state_disk_low(compaction->shared))
         return options->compact_rate;
     uint64_t needed =
-        compact->write_rate * KEEP_UP_FACTOR * 100 / kho_max(options->compact_dead_percent, 1);
-    return kho_min(kho_max(needed, options->compact_rate / EASED_FACTOR), options->compact_rate);
+        compaction->write_rate * KEEP_UP_FACTOR * 100 / kho_max(options->compact_dead_percent, 1);
+    return kho_min(kho_max(needed, options->compact_rate / SLOWED_FACTOR), options->compact_rate);
 }
 
-/* It goes slower than it may, for the sake of services. */
-static bool eased(const struct compact *compact)
+/* Returns true if compaction runs below its configured rate to protect client latency. */
+static bool slowed(const struct compaction *compaction)
 {
-    return compact->leisure ? !compact->calm : rate(compact) < compact->depot->options.compact_rate;
+    return compaction->reclustering ? !compaction->calm
+                                    : rate(compaction) < compaction->shared->options.compact_rate;
 }
 
-static bool unpaced(const struct compact *compact)
+static bool unthrottled(const struct compaction *compaction)
 {
-    bool outrun = compact->write_rate > compact->depot->options.compact_rate / 2;
-    return compact->urgent && (outrun || depot_short(compact->depot));
+    bool outrun = compaction->write_rate > compaction->shared->options.compact_rate / 2;
+    return compaction->urgent && (outrun || state_disk_low(compaction->shared));
 }
 
-static void pace(struct compact *compact, double bytes, struct kho_now now)
+static void throttle(struct compaction *compaction, double bytes, struct kho_now now)
 {
-    if (unpaced(compact))
+    if (unthrottled(compaction))
         return;
-    uint64_t from = kho_max(compact->next_ns, now.mono_ns - kho_min(now.mono_ns, BURST_NS));
-    compact->next_ns = from + (uint64_t)(bytes * 1e9 / (double)kho_max(rate(compact), 1));
+    uint64_t from = kho_max(compaction->next_ns, now.mono_ns - kho_min(now.mono_ns, BURST_NS));
+    compaction->next_ns = from + (uint64_t)(bytes * 1e9 / (double)kho_max(rate(compaction), 1));
 }
 
-/* How much a turn is to walk or pack. A busy shard has too few turns for small slices, and
- * without memory to gather in, each would be a commit. */
-static uint64_t slice(const struct compact *compact)
+/* Returns the bytes to read or pack in one step. Small slices are not used on a busy shard, which
+ * has too few steps, or without a recluster buffer, because each slice would become a commit. */
+static uint64_t slice(const struct compaction *compaction)
 {
-    bool small = eased(compact) && !compact->busy && compact->regroup.memory != NULL;
-    return small ? EASED_SLICE : COMPACT_SLICE;
+    bool small = slowed(compaction) && !compaction->busy && compaction->recluster.memory != NULL;
+    return small ? SLOWED_SLICE : COMPACT_SLICE;
 }
 
-/* A turn has packed its slice, and enough for a commit that isn't mostly padding: that is dead from
- * birth, and would have the copies copied again. */
-static bool packed_enough(const struct compact *compact, uint32_t packed)
+/* Returns true if this step has packed its slice, and the commit is not mostly padding. Padding
+ * counts as dead space, and would cause the copies to be compacted again. */
+static bool packed_enough(const struct compaction *compaction, uint32_t packed)
 {
-    const struct commit *commit = compact->log->gather;
+    const struct commit *commit = compaction->log->filling;
     if (packed >= COMPACT_SLICE)
         return true;
-    return packed >= slice(compact) && commit != NULL &&
-           commit->used >= COMMIT_SECTORS * compact->depot->options.alignment;
+    return packed >= slice(compaction) && commit != NULL &&
+           commit->used >= COMMIT_SECTORS * compaction->shared->options.alignment;
 }
 
-/* What it counts for, in bytes of the source, to pack so many of the `used` bytes that are
- * gathered: their share of it, or a quarter of that where space is wanted soon. Eased it is more,
- * since services feel compression and commits more than the walk; dead bytes have no part in those.
- */
-static double packing_cost(const struct compact *compact, uint32_t packed, uint32_t used)
+/* Returns the throttle cost, in bytes of the victim, of packing `packed` of the `used` buffered
+ * bytes. The cost is their proportion of the bytes read, or a quarter of that if the goal is to
+ * free space. While slowed, it is higher but excludes dead bytes, because compression and commits
+ * affect clients more than reading does. */
+static double packing_cost(const struct compaction *compaction, uint32_t packed, uint32_t used)
 {
-    double share = (double)compact->gathered * packed / used;
-    if (eased(compact))
+    double share = (double)compaction->buffered_source_bytes * packed / used;
+    if (slowed(compaction))
         return (share < packed ? share : packed) * PACKING_FACTOR;
-    return compact->leisure ? share : share / 4;
+    return compaction->reclustering ? share : share / 4;
 }
 
-/* Packs what is gathered, a slice a turn. True: all of it. */
-static bool empty(struct compact *compact, struct kho_now now)
+/* Packs one slice of the recluster buffer. Returns true if the buffer is now empty. */
+static bool empty(struct compaction *compaction, struct kho_now now)
 {
-    struct regroup *regroup = &compact->regroup;
-    const struct regroup_item *item;
+    struct recluster *recluster = &compaction->recluster;
+    const struct recluster_item *item;
     const uint8_t *bytes;
-    uint32_t packed = 0, used = regroup->used;
-    while ((item = regroup_first(regroup, &bytes)) != NULL && !packed_enough(compact, packed) &&
-           pack(compact, item->collection, bytes, item->size, &item->copy, now)) {
+    uint32_t packed = 0, used = recluster->used;
+    while ((item = recluster_peek(recluster, &bytes)) != NULL &&
+           !packed_enough(compaction, packed) &&
+           pack(compaction, item->collection, bytes, item->size, &item->copy, now)) {
         packed += item->size;
-        regroup_pass(regroup);
+        recluster_pop(recluster);
     }
     if (packed > 0)
-        pace(compact, packing_cost(compact, packed, used), now);
-    compact->emptying = item != NULL;
+        throttle(compaction, packing_cost(compaction, packed, used), now);
+    compaction->emptying = item != NULL;
     if (item == NULL)
-        compact->gathered = 0;
+        compaction->buffered_source_bytes = 0;
     return item == NULL;
 }
 
-/* What has no commit yet is dropped: the segment has it still. */
-static void forget(struct compact *compact)
+/* Discards the copies that are not in a commit yet. The victim still holds those records. */
+static void discard_buffered(struct compaction *compaction)
 {
     const uint8_t *bytes;
-    while (regroup_first(&compact->regroup, &bytes) != NULL)
-        regroup_pass(&compact->regroup);
+    while (recluster_peek(&compaction->recluster, &bytes) != NULL)
+        recluster_pop(&compaction->recluster);
     for (uint32_t i = 0; i < COMPACT_OUTS; i++)
-        compact->outs[i].used = compact->outs[i].count = 0;
+        compaction->outs[i].used = compaction->outs[i].count = 0;
 }
 
-void compact_restart(struct compact *compact)
+void compaction_restart(struct compaction *compaction)
 {
-    if (compact->phase != PHASE_COPY && compact->phase != PHASE_FLUSH)
+    if (compaction->phase != PHASE_COPY && compaction->phase != PHASE_FLUSH)
         return;
-    forget(compact);
-    /* A read may be under way: once it has ended, copy() begins again. */
-    compact->walk.failed = true;
-    compact->phase = PHASE_COPY;
+    discard_buffered(compaction);
+    /* A read may be in flight. Once it has completed, copy() restarts the victim. */
+    compaction->block_iter.failed = true;
+    compaction->phase = PHASE_COPY;
 }
 
-/* Other segments go first, unless nothing more is wanted in this one: then it goes now. What is on
- * its way lands before. */
-static void leave(struct compact *compact, uint64_t until_ns)
+/* Stops copying and postpones the victim until `until_ns`, or lets it be reclaimed now if it is
+ * empty. Copies that are in flight become durable first. */
+static void postpone(struct compaction *compaction, uint64_t until_ns)
 {
-    struct segment *segment = manifest_segment(&compact->depot->manifest, compact->victim);
-    segment->later_ns = empty_for_good(compact->depot, segment) ? 0 : until_ns;
-    forget(compact);
-    walk_close(&compact->walk);
-    compact->phase = PHASE_LAND;
+    struct segment *segment = manifest_segment(&compaction->shared->manifest, compaction->victim);
+    segment->retry_ns = certainly_empty(compaction->shared, segment) ? 0 : until_ns;
+    discard_buffered(compaction);
+    block_iter_close(&compaction->block_iter);
+    compaction->phase = PHASE_WAIT_DURABLE;
 }
 
-/* There is no memory for a large value, and may not be for long. */
-static void leave_for_memory(struct compact *compact, struct kho_now now)
+/* Postpones a victim that has a value too large for the free memory, since the shortage may
+ * last. */
+static void postpone_for_memory(struct compaction *compaction, struct kho_now now)
 {
-    const struct segment *segment = manifest_segment(&compact->depot->manifest, compact->victim);
-    if (!compact->lack_told)
-        world_event(compact->depot->world, EVENT_WARNING,
-                    "segment-%016llx has a value too large for the memory that is left: compaction "
-                    "passes over it, and gives nothing back of it; raise --memory",
-                    (unsigned long long)segment->id);
-    compact->lack_told = true;
-    leave(compact, now.mono_ns + LATER_NS);
+    const struct segment *segment =
+        manifest_segment(&compaction->shared->manifest, compaction->victim);
+    if (!compaction->no_memory_logged)
+        env_log(compaction->shared->env, EVENT_WARNING,
+                "segment-%016llx has a value too large for the free memory, so compaction skips "
+                "the segment and cannot free its space; raise --memory",
+                (unsigned long long)segment->id);
+    compaction->no_memory_logged = true;
+    postpone(compaction, now.mono_ns + LATER_NS);
 }
 
-/* The disk has no room for copies, and there is a segment to be given back that needs none. */
-static bool gives_way(const struct compact *compact, struct kho_now now)
+/* Returns true if the disk has no space for copies, and another segment can be freed without
+ * copying. */
+static bool should_yield(const struct compaction *compaction, struct kho_now now)
 {
-    bool copies = compact->phase == PHASE_COPY || compact->phase == PHASE_FLUSH;
-    if (!copies || !compact->starved || compact->walk.waits)
+    bool copies = compaction->phase == PHASE_COPY || compaction->phase == PHASE_FLUSH;
+    if (!copies || !compaction->starved || compaction->block_iter.waits)
         return false;
-    uint32_t other = choose_empty(compact, now);
-    return other != MANIFEST_NO_SLOT && other != compact->victim;
+    uint32_t other = choose_empty(compaction, now);
+    return other != MANIFEST_NO_SLOT && other != compaction->victim;
 }
 
-static void copy(struct compact *compact, struct kho_now now)
+static void copy(struct compaction *compaction, struct kho_now now)
 {
-    if (compact->emptying && !empty(compact, now))
+    if (compaction->emptying && !empty(compaction, now))
         return;
-    uint64_t budget = slice(compact), before = compact->walk.passed;
-    struct walk_block block;
-    enum walk_found found;
-    while ((found = walk_look(&compact->walk, &budget, &block)) == WALK_BLOCK) {
-        if (!block_copy(compact, &block, now))
+    uint64_t budget = slice(compaction), before = compaction->block_iter.passed;
+    struct block_iter_item block;
+    enum block_iter_status found;
+    while ((found = block_iter_peek(&compaction->block_iter, &budget, &block)) ==
+           BLOCK_ITER_FOUND) {
+        if (!block_copy(compaction, &block, now))
             break;
-        walk_pass(&compact->walk, &block, &budget);
-        compact->lacks_ns = 0;
+        block_iter_advance(&compaction->block_iter, &block, &budget);
+        compaction->no_memory_since_ns = 0;
     }
-    uint64_t passed = compact->walk.passed - before;
-    compact->bytes_in += passed;
-    compact->gathered += passed;
-    pace(compact, (double)passed, now);
-    if (found == WALK_END)
-        compact->phase = PHASE_FLUSH;
-    else if (found == WALK_NO_ROOM)
-        memory_lacks(compact, now);
-    if (found != WALK_FAILED) {
-        if (compact->lacks_ns != 0 && now.mono_ns - compact->lacks_ns >= LACK_NS &&
-            !compact->walk.waits)
-            leave_for_memory(compact, now);
+    uint64_t passed = compaction->block_iter.passed - before;
+    compaction->bytes_in += passed;
+    compaction->buffered_source_bytes += passed;
+    throttle(compaction, (double)passed, now);
+    if (found == BLOCK_ITER_END)
+        compaction->phase = PHASE_FLUSH;
+    else if (found == BLOCK_ITER_NO_MEMORY)
+        wait_for_memory(compaction, now);
+    if (found != BLOCK_ITER_FAILED) {
+        if (compaction->no_memory_since_ns != 0 &&
+            now.mono_ns - compaction->no_memory_since_ns >= MEMORY_WAIT_NS &&
+            !compaction->block_iter.waits)
+            postpone_for_memory(compaction, now);
         return;
     }
-    /* Once more: what was copied by now isn't wanted there any more. */
-    walk_open(&compact->walk, compact->victim);
-    compact->resume = 0;
-    compact->emptying = true;
-    compact->next_ns = now.mono_ns + LOOK_NS;
+    /* Start the victim again. Records that were already copied are no longer live there, and are
+     * skipped. */
+    block_iter_open(&compaction->block_iter, compaction->victim);
+    compaction->resume = 0;
+    compaction->emptying = true;
+    compaction->next_ns = now.mono_ns + CHECK_NS;
 }
 
-static void flush(struct compact *compact, struct kho_now now)
+static void flush(struct compaction *compaction, struct kho_now now)
 {
-    if (!empty(compact, now))
+    if (!empty(compaction, now))
         return;
     for (uint32_t i = 0; i < COMPACT_OUTS; i++)
-        if (!out_flush(compact, &compact->outs[i], now))
+        if (!out_flush(compaction, &compaction->outs[i], now))
             return;
-    walk_close(&compact->walk);
-    compact->phase = PHASE_LAND;
+    block_iter_close(&compaction->block_iter);
+    compaction->phase = PHASE_WAIT_DURABLE;
 }
 
-/* --- Settling --------------------------------------------------------------------------------- */
+/* --- Finishing -------------------------------------------------------------------------------- */
 
-static void end(struct compact *compact)
+static void end(struct compaction *compaction)
 {
-    compact->phase = PHASE_IDLE;
-    compact->depot->rewriting = 0;
+    compaction->phase = PHASE_IDLE;
+    compaction->shared->rewriting = 0;
 }
 
-/* The copies have landed: what the index still names in the segment can't be read there. */
-static void settle(struct compact *compact, struct kho_now now)
+/* Reclaims the victim once its copies are durable. Any record that is still live in it was
+ * unreadable. */
+static void finish(struct compaction *compaction, struct kho_now now)
 {
-    struct depot *depot = compact->depot;
-    struct segment *segment = manifest_segment(&depot->manifest, compact->victim);
-    if (segment->later_ns != 0) {
-        end(compact);
-        compact->look_ns = now.mono_ns;
+    struct store_state *shared = compaction->shared;
+    struct segment *segment = manifest_segment(&shared->manifest, compaction->victim);
+    if (segment->retry_ns != 0) {
+        end(compaction);
+        compaction->choose_ns = now.mono_ns;
         return;
     }
-    if (retire_busy(&compact->retire))
+    if (reclaim_busy(&compaction->reclaim))
         return;
-    /* A disk that can't read for a moment reads again: nothing counts as lost at the first look. */
-    if (segment->live_records > 0 && !segment->doubted && !KHO_PLANTED(compact_frees_early)) {
-        segment->doubted = true;
-        segment->later_ns = now.mono_ns + LATER_NS;
-        end(compact);
+    /* The read error may be transient, so try once more later before declaring records lost. */
+    if (segment->live_records > 0 && !segment->read_retried && !KHO_MUTATION(compact_frees_early)) {
+        segment->read_retried = true;
+        segment->retry_ns = now.mono_ns + LATER_NS;
+        end(compaction);
         return;
     }
     if (segment->live_records > 0 &&
-        !damage_note(depot, compact->victim, 0, DAMAGE_TO_END, KHO_ECHECKSUM, now)) {
-        segment->stays = true;
-        end(compact);
+        !damage_record(shared, compaction->victim, 0, DAMAGE_TO_END, KHO_ECHECKSUM, now)) {
+        segment->uncompactable = true;
+        end(compaction);
         return;
     }
-    if (retire_start(&compact->retire, compact->victim) != 0)
+    if (reclaim_start(&compaction->reclaim, compaction->victim) != 0)
         return;
-    compact->segments++;
-    end(compact);
-    compact->look_ns = now.mono_ns;
+    compaction->segments++;
+    end(compaction);
+    compaction->choose_ns = now.mono_ns;
 }
 
-/* Now and then, and whenever the log has filled another segment. */
-static bool look_due(const struct compact *compact, struct kho_now now)
+/* A victim is chosen once per second, and whenever a new segment has been added. */
+static bool choice_due(const struct compaction *compaction, struct kho_now now)
 {
-    return now.mono_ns >= compact->look_ns || compact->newest != compact->depot->manifest.newest;
+    return now.mono_ns >= compaction->choose_ns ||
+           compaction->newest != compaction->shared->manifest.newest;
 }
 
-void compact_turn(struct compact *compact, struct kho_now now)
+void compaction_step(struct compaction *compaction, struct kho_now now)
 {
-    struct depot *depot = compact->depot;
-    retire_turn(&compact->retire);
-    if (depot->options.compact_rate == 0 || depot->index == NULL || depot->read_only ||
-        depot->folder_failed)
+    struct store_state *shared = compaction->shared;
+    reclaim_step(&compaction->reclaim);
+    if (shared->options.compact_rate == 0 || shared->index == NULL || shared->read_only ||
+        shared->metadata_failed)
         return;
-    if (now.mono_ns >= compact->looked_ns + LOOK_NS) {
-        look_at_services(compact, now);
-        /* What begins at leisure, or at its pace, may be needed by now. */
-        if (compact->leisure && compact->phase != PHASE_IDLE)
-            compact->leisure = choose(compact, now) == MANIFEST_NO_SLOT;
-        compact->urgent = !compact->leisure && urgent(compact, now);
-        if (unpaced(compact)) /* behind a large value an eased pause may last a minute */
-            compact->next_ns = kho_min(compact->next_ns, now.mono_ns);
-        if (gives_way(compact, now))
-            leave(compact, now.mono_ns + LACK_NS);
+    if (now.mono_ns >= compaction->sampled_ns + CHECK_NS) {
+        sample_load(compaction, now);
+        /* A recluster or a throttled compaction may have become urgent since it began. */
+        if (compaction->reclustering && compaction->phase != PHASE_IDLE)
+            compaction->reclustering = choose(compaction, now) == MANIFEST_NO_SLOT;
+        compaction->urgent = !compaction->reclustering && urgent(compaction, now);
+        if (unthrottled(compaction)) /* a slowed pause after a large value can last a minute */
+            compaction->next_ns = kho_min(compaction->next_ns, now.mono_ns);
+        if (should_yield(compaction, now))
+            postpone(compaction, now.mono_ns + MEMORY_WAIT_NS);
     }
-    if (compact->phase == PHASE_IDLE && look_due(compact, now))
-        begin(compact, now);
-    bool due = now.mono_ns >= compact->next_ns && welcome(compact);
-    if (compact->phase == PHASE_COPY && due)
-        copy(compact, now);
-    if (compact->phase == PHASE_FLUSH && due)
-        flush(compact, now);
-    if (compact->phase == PHASE_LAND &&
-        (compact->log->durable >= compact->sequence || KHO_PLANTED(compact_frees_early)))
-        compact->phase = PHASE_SETTLE;
-    if (compact->phase == PHASE_SETTLE)
-        settle(compact, now);
+    if (compaction->phase == PHASE_IDLE && choice_due(compaction, now))
+        begin(compaction, now);
+    bool due = now.mono_ns >= compaction->next_ns && may_copy(compaction);
+    if (compaction->phase == PHASE_COPY && due)
+        copy(compaction, now);
+    if (compaction->phase == PHASE_FLUSH && due)
+        flush(compaction, now);
+    if (compaction->phase == PHASE_WAIT_DURABLE &&
+        (compaction->log->durable >= compaction->sequence || KHO_MUTATION(compact_frees_early)))
+        compaction->phase = PHASE_FINISH;
+    if (compaction->phase == PHASE_FINISH)
+        finish(compaction, now);
 }
 
-uint64_t compact_deadline(const struct compact *compact)
+uint64_t compaction_deadline(const struct compaction *compaction)
 {
-    const struct depot *depot = compact->depot;
-    if (depot->options.compact_rate == 0 || depot->index == NULL || depot->read_only ||
-        depot->folder_failed)
+    const struct store_state *shared = compaction->shared;
+    if (shared->options.compact_rate == 0 || shared->index == NULL || shared->read_only ||
+        shared->metadata_failed)
         return UINT64_MAX;
-    switch (compact->phase) {
+    switch (compaction->phase) {
     case PHASE_IDLE:
-        return compact->look_ns;
+        return compaction->choose_ns;
     case PHASE_COPY:
     case PHASE_FLUSH:
-        if (compact->leisure && compact->busy)
-            return compact->looked_ns + LOOK_NS;
-        if (compact->walk.waits || !welcome(compact))
-            return UINT64_MAX; /* a completion will bring a turn */
-        return compact->next_ns;
+        if (compaction->reclustering && compaction->busy)
+            return compaction->sampled_ns + CHECK_NS;
+        if (compaction->block_iter.waits || !may_copy(compaction))
+            return UINT64_MAX; /* an op completion will trigger the next step */
+        return compaction->next_ns;
     default:
         return UINT64_MAX;
     }
 }
 
-void compact_completed(struct compact *compact, struct op *op)
+void compaction_completed(struct compaction *compaction, struct op *op)
 {
-    walk_completed(&compact->walk, op);
+    block_iter_completed(&compaction->block_iter, op);
 }

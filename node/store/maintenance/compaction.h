@@ -1,44 +1,46 @@
-/* compact.h: gives the disk back what overwritten and deleted records took.
+/* compaction.h: frees the disk space of overwritten and deleted records.
  *
- * Once the dead share of the sealed segments passes options.compact_dead_percent, or the disk runs
- * short, the segment with the most dead bytes is walked block by block. A record is wanted if the
- * index names it at this very place, or names its version but lost the value. Wanted ones are
- * gathered and leave partition by partition (regroup.h), in full blocks, each of one collection,
- * that go out with the commits of the turn (log_copy); when they land, the index is repointed where
- * it still names the old place. Then the segment retires (retire.h).
+ * Compaction starts when the dead bytes in sealed segments exceed options.compact_dead_percent, or
+ * when disk space is low. It reads the segment with the most dead bytes, the victim, block by
+ * block. A record is copied if the index points to it, or if the index has its version but has lost
+ * the value. Copies are sorted by partition (recluster.h), packed into full blocks of one
+ * collection each, and written with the normal commits (log_copy()). When such a commit is applied,
+ * each index entry that still points to the old location is updated. The victim is then reclaimed
+ * (reclaim.h).
  *
- *     idle -> copying -> flushing (what is gathered, blocks that aren't full)
- *          -> landing -> settling -> idle
+ *      idle -> copy -> flush buffered records -> wait until durable -> finish -> idle
  *
- * At leisure, when there is nothing to give back and services ask for little, segments of small
- * records that still lie as they were written are copied, too, once: listings, repairs and moves
- * then read a block for many records of a partition instead of one for each.
+ * Reclustering: if there is no space to free and client load is low, segments of small records that
+ * are still in write order are copied once. Listing, repair and rebalancing then get many records
+ * of a partition from each block that they read.
  *
- * Versions and digests stay what they are; tombstones are copied like all else until they are
- * dropped (R7), and a segment that holds older versions below old ones is rewritten first (sift.h).
- * A commit's epoch may only rise with a copy, and what the index has is valid in the present one
- * (R5).
+ * Versions and digests do not change. Tombstones are copied like other records until they are
+ * purged (R7). A segment is rewritten first if it holds versions that are shadowed by tombstones
+ * old enough to purge (purge_check.h). A copy can only move a record to a commit of the same or a
+ * higher epoch. That is safe because everything in the index is valid in the current epoch (R5).
  *
- * Recovery: until the manifest without the segment is durable, a start finds both copies, which say
- * the same.
+ * Recovery: until a manifest without the victim is durable, a restart finds two identical copies of
+ * a record.
  *
- * Damage (R2): what can't be read in the segment is passed over. Whatever the index still names
- * there when the copies have landed has lost its value: an episode in exactly its partitions. Then
- * nothing is left to be read in the segment, and it retires like any other: the manifest that
- * doesn't list it holds the episode. Where no episode can be opened, the segment stays.
+ * Damage (R2): unreadable blocks are skipped. If the index still points into the victim after the
+ * copies are durable, those values are lost, and exactly their partitions get a damage marker. The
+ * victim is then reclaimed as usual, and the manifest that drops it also holds the marker. If no
+ * marker can be created, the segment is kept.
  *
- * Memory: where a second brings none for a large value, the segment is left for a minute, and
- * others are compacted. What was copied by then stays copied.
+ * Memory: if there is no memory for a large value for one second, the victim is postponed for a
+ * minute and other segments are compacted. Copies that were already committed remain valid.
  *
- * Pace: options.compact_rate bytes of sources a second, a slice a turn, and none while commits wait
- * for a place in flight. It is urgent while the disk is short or the dead share far above what
- * starts it: copies no longer wait for commits then, and it goes as fast as it can if the disk is
- * short or services write more than half that pace, which would outrun it. While services ask and
- * the disk isn't short it is eased: to what gives back more than they write, a sixteenth at least.
- * At leisure it is options.regroup_rate while nobody asks; a quarter of that while services do; and
- * none while more than a few thousand records a second are asked for or written. */
-#ifndef KHO_NODE_COMPACT_H
-#define KHO_NODE_COMPACT_H
+ * Throttling: compaction reads up to options.compact_rate bytes per second, one slice per step, and
+ * pauses while commits are queued for writing. There are three exceptions:
+ * - It is urgent if disk space is low or the dead percentage is far above the threshold. It then no
+ *   longer yields to commits. It is also unthrottled if disk space is low or clients write at more
+ *   than half of compact_rate, which would outrun it.
+ * - It is slowed if clients are active and disk space is not low. It then runs just fast enough to
+ *   free more than they write, but at no less than a sixteenth of compact_rate.
+ * - Reclustering runs at options.recluster_rate on an idle shard and at a quarter of that under
+ *   light load. It pauses above a few thousand reads and writes per second. */
+#ifndef KHO_NODE_STORE_MAINTENANCE_COMPACTION_H
+#define KHO_NODE_STORE_MAINTENANCE_COMPACTION_H
 
 #include "node/store/log/log.h"
 #include "node/store/maintenance/reclaim.h"
@@ -46,68 +48,71 @@
 #include "node/store/read/block_iter.h"
 
 enum {
-    COMPACT_OUTS = 8,          /* collections whose blocks are being filled */
-    COMPACT_SLICE = 128 << 10, /* bytes of the source a turn */
-    EASED_SLICE = 16 << 10,    /* likewise, where services would feel more: a block */
-    COMPACT_COPIES = BLOCK_RAW_MAX / (KHO_RECORD_HEAD + 1)
+    COMPACT_OUTS = 8,          /* output blocks that can be open at once, one per collection */
+    COMPACT_SLICE = 128 << 10, /* bytes of the victim to read per step */
+    SLOWED_SLICE = 16 << 10,   /* the same while slowed for client latency: one block */
+    COMPACT_COPIES = BLOCK_RAW_MAX / (KHO_RECORD_HEADER + 1)
 };
 
-/* A block of copies that is being filled. */
-struct compact_out {
+/* An output block that is being filled with copies. */
+struct compaction_output {
     uint32_t collection;
     uint32_t used, count;
-    uint8_t *raw; /* BLOCK_RAW_MAX */
+    uint8_t *raw; /* BLOCK_RAW_MAX bytes */
     struct log_copy *copies;
 };
 
-struct compact {
-    struct depot *depot;
+struct compaction {
+    struct store_state *shared;
     struct log *log;
-    struct retire retire;
-    struct walk walk;
+    struct reclaim reclaim;
+    struct block_iter block_iter;
     uint8_t phase;
-    bool urgent;       /* copies go before commits */
-    bool starved;      /* no segment has room for copies */
-    bool leisure;      /* the victim has little to give back: only the order of its records */
-    bool busy, calm;   /* services asked for much, or nearly nothing, in the last second */
-    bool emptying;     /* what was gathered leaves before more is walked */
-    uint32_t victim;   /* slot */
-    uint32_t resume;   /* offset in the block under way: what is before it was copied */
-    uint64_t sequence; /* the highest that carries copies */
-    uint64_t look_ns;  /* when to look for a victim */
-    uint32_t newest;   /* segment at the last look */
-    uint64_t next_ns;  /* when the next slice may be walked */
-    uint64_t lacks_ns; /* since when there is no memory for the block under way; 0: there is */
-    bool lack_told;    /* an event said that a segment was left for that */
-    uint64_t looked_ns, asked, taken; /* the last look at services: when, and records, bytes then */
-    uint64_t write_rate;              /* bytes a second that they wrote until then */
-    uint64_t gathered;                /* bytes of the source whose records are gathered */
-    struct regroup regroup;
-    uint8_t *memory;  /* of outs and scratch, while it works */
-    uint8_t *scratch; /* an unpacked block */
-    struct compact_out outs[COMPACT_OUTS];
-    uint64_t begun;                         /* segments, since the start */
-    uint64_t segments, bytes_in, bytes_out; /* since the start */
+    bool urgent;        /* copies do not yield to client commits */
+    bool starved;       /* no segment has space for copies */
+    bool reclustering;  /* the victim is rewritten to sort its records, not to free space */
+    bool busy, calm;    /* client load in the last second was high; was close to zero */
+    bool emptying;      /* the recluster buffer must be drained before reading continues */
+    uint32_t victim;    /* slot of the segment being compacted */
+    uint32_t resume;    /* offset of the first uncopied record in the current block */
+    uint64_t sequence;  /* sequence of the last commit that carries copies */
+    uint64_t choose_ns; /* when to choose the next victim */
+    uint32_t newest;    /* the newest segment at the last choice */
+    uint64_t next_ns;   /* when the next slice may be processed */
+    uint64_t no_memory_since_ns; /* since when the current block has lacked memory, or 0 */
+    bool no_memory_logged;       /* a warning about a lack of memory has been logged */
+    /* The last load sample: its time, total records requested and total bytes written. */
+    uint64_t sampled_ns, requested, taken;
+    uint64_t write_rate; /* bytes per second written by clients, at the last sample */
+    /* Bytes of the victim whose live records are in `recluster`. */
+    uint64_t buffered_source_bytes;
+    struct recluster recluster;
+    uint8_t *memory;  /* backs `outs` and `scratch`; NULL while there is no work */
+    uint8_t *scratch; /* holds one decompressed block */
+    struct compaction_output outs[COMPACT_OUTS];
+    uint64_t begun;                         /* compactions begun since startup */
+    uint64_t segments, bytes_in, bytes_out; /* totals since startup */
 };
 
-void compact_init(struct compact *compact, struct depot *depot, struct log *log,
-                  struct reader *reader);
-void compact_fini(struct compact *compact);
-/* Memory that it takes while it works, large values aside. */
-uint64_t compact_memory(void);
-/* Goes on, at the end of a turn, before the log seals. */
-void compact_turn(struct compact *compact, struct kho_now now);
-/* When it wants a turn without being asked; UINT64_MAX: not at all. */
-uint64_t compact_deadline(const struct compact *compact);
-/* Records left the index with a new map: copies of them that it holds would come back under the new
- * epoch, since the next start believes the commit that has them (R5). So it forgets all copies that
- * have no commit yet, and begins the segment anew. */
-void compact_restart(struct compact *compact);
-/* A read of its walk ended. */
-void compact_completed(struct compact *compact, struct op *op);
-/* What the sealed segments take, and how much of it is dead. */
-void compact_dead(const struct compact *compact, uint64_t *ret_dead, uint64_t *ret_total);
-/* Bytes of live small records that are to be regrouped still. */
-uint64_t compact_as_written(const struct compact *compact);
+void compaction_init(struct compaction *compaction, struct store_state *shared, struct log *log,
+                     struct reader *reader);
+void compaction_fini(struct compaction *compaction);
+/* Returns the memory that a running compaction needs, not counting large values. */
+uint64_t compaction_memory(void);
+/* Makes progress. Call it at the end of a step, before the log seals its commit. */
+void compaction_step(struct compaction *compaction, struct kho_now now);
+/* Returns the time at which compaction next needs a step, or UINT64_MAX if it needs none. */
+uint64_t compaction_deadline(const struct compaction *compaction);
+/* Discards all copies that are not yet in a commit, and restarts the victim. Call it when a new map
+ * has removed records from the index. Otherwise buffered copies of those records would be committed
+ * under the new epoch, and the next start would bring them back (R5). */
+void compaction_restart(struct compaction *compaction);
+/* Handles the completion of a read of the block iterator. */
+void compaction_completed(struct compaction *compaction, struct op *op);
+/* Stores the dead bytes and the total size of the sealed segments. */
+void compaction_dead_bytes(const struct compaction *compaction, uint64_t *ret_dead,
+                           uint64_t *ret_total);
+/* Returns the bytes of small live records that have not been reclustered yet. */
+uint64_t compaction_unclustered_bytes(const struct compaction *compaction);
 
 #endif

@@ -1,106 +1,107 @@
-/* sift.c: passes over all segments, and what a record says of a tombstone (sift.h). */
+/* purge_check.c: checks records against tombstones, and tracks the passes (see purge_check.h). */
 #include "node/store/maintenance/purge_check.h"
 
 #include "node/store/state/usage.h"
 
-uint64_t sift_old(const struct depot *depot, struct kho_now now)
+uint64_t purge_check_cutoff(const struct store_state *shared, struct kho_now now)
 {
-    return version_counter_at(now.wall_ms - kho_min(now.wall_ms, depot->options.tombstone_ms));
+    return version_counter_at(now.wall_ms - kho_min(now.wall_ms, shared->options.tombstone_ms));
 }
 
 /* --- Records ---------------------------------------------------------------------------------- */
 
-static void sift_record(struct depot *depot, struct segment *segment, const struct record *record,
-                        uint64_t old)
+static void check_record(struct store_state *shared, struct segment *segment,
+                         const struct record *record, uint64_t old)
 {
     struct index_entry entry;
     struct key_hash hash =
-        key_hash(record->collection, record->key, record->key_len, depot->map.seed);
-    uint32_t partition = depot_partition(depot, record, hash);
-    if (!index_get(depot->index, record->collection, partition, key_tag(hash), &entry) ||
+        key_hash(record->collection, record->key, record->key_len, shared->map.seed);
+    uint32_t partition = state_partition(shared, record, hash);
+    if (!index_get(shared->index, record->collection, partition, key_fingerprint(hash), &entry) ||
         !entry.tombstone || version_compare(record->version, entry.version) >= 0)
         return;
     if (entry.version.counter <= old)
-        segment->covers = true;
+        segment->has_shadowed = true;
     else
-        sift_came(&depot->manifest, partition, entry.version.counter);
+        usage_note_tombstone(&shared->manifest, partition, entry.version.counter);
 }
 
-void sift_commit(struct depot *depot, uint32_t slot, const uint8_t *bytes,
-                 const struct commit_head *head, struct kho_now now)
+void purge_check_commit(struct store_state *shared, uint32_t slot, const uint8_t *bytes,
+                        const struct commit_header *header, struct kho_now now)
 {
-    struct segment *segment = manifest_segment(&depot->manifest, slot);
+    struct segment *segment = manifest_segment(&shared->manifest, slot);
     struct index_digest totals;
-    struct block_head block;
+    struct block_header block;
     struct record record;
     uint8_t unpacked[BLOCK_RAW_MAX];
-    uint64_t old = sift_old(depot, now);
-    uint32_t at = COMMIT_HEAD, begins = at;
-    index_totals(depot->index, &totals);
+    uint64_t old = purge_check_cutoff(shared, now);
+    uint32_t at = COMMIT_HEADER, begins = at;
+    index_totals(shared->index, &totals);
     if (totals.tombstones == 0)
-        return; /* those to come are fresh */
-    for (; commit_next_block(bytes, head, &depot->manifest.identity, &at, &block) == 1;
+        return; /* tombstones that arrive later are excluded from this pass */
+    for (; commit_next_block(bytes, header, &shared->manifest.identity, &at, &block) == 1;
          begins = at) {
-        const uint8_t *raw = bytes + begins + BLOCK_HEAD;
+        const uint8_t *raw = bytes + begins + BLOCK_HEADER;
         uint32_t offset = 0;
         if (!block_body_matches(&block, raw))
-            continue; /* the segment is rewritten without it */
+            continue; /* compaction will rewrite the segment without this block */
         if (block.codec != KHO_CODEC_NONE) {
             if (block_unpack(&block, raw, unpacked) != 0)
                 continue;
             raw = unpacked;
         }
         while (block_next(raw, block.raw_len, &offset, &record) == 1)
-            sift_record(depot, segment, &record, old);
+            check_record(shared, segment, &record, old);
     }
 }
 
 /* --- Passes ----------------------------------------------------------------------------------- */
 
-/* Marks what has records. Segments to come only get records that are still to come, or copies of
- * what the index names. */
+/* Marks the segments that hold records. Later segments need no check, because they receive only new
+ * records and copies of live ones. */
 static void segments_mark(const struct manifest *manifest)
 {
     struct segment *s;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
-        s->unsifted = (s->sealed ? s->end : s->landed) > segment_start(s->alignment);
+        s->purge_unchecked = (s->sealed ? s->end : s->written_end) > segment_start(s->alignment);
     }
 }
 
-static bool segments_sifted(const struct manifest *manifest)
+static bool segments_checked(const struct manifest *manifest)
 {
     const struct segment *s;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
-        if (s->unsifted || s->covers)
+        if (s->purge_unchecked || s->has_shadowed)
             return false;
     }
     return true;
 }
 
-void sift_turn(struct sift *sift, struct depot *depot, uint64_t taken, uint64_t durable)
+void purge_check_step(struct purge_check *purge_check, struct store_state *shared, uint64_t taken,
+                      uint64_t durable)
 {
-    struct manifest *manifest = &depot->manifest;
-    if (depot->options.compact_rate == 0)
-        return; /* older versions stay for ever */
-    /* A power cut must not bring back a segment that was taken off the list meanwhile. */
-    bool stable = !depot->manifest_dirty && depot->manifest_stable == manifest->generation;
-    if (sift->phase == SIFT_LOOK && stable && segments_sifted(manifest)) {
+    struct manifest *manifest = &shared->manifest;
+    if (shared->options.compact_rate == 0)
+        return; /* without compaction, older versions are never removed */
+    /* The manifest must be durable, so that a power cut cannot bring back a reclaimed segment. */
+    bool stable = !shared->manifest_dirty && shared->manifest_stable == manifest->generation;
+    if (purge_check->phase == PURGE_CHECK_SCANNING && stable && segments_checked(manifest)) {
         for (uint32_t p = 0; p < manifest->partitions; p++)
-            manifest->floors[p].clean = manifest->floors[p].fresh - 1;
-        sift->phase = SIFT_IDLE;
+            manifest->watermarks[p].purgeable = manifest->watermarks[p].lowest_new - 1;
+        purge_check->phase = PURGE_CHECK_IDLE;
     }
-    if (sift->phase == SIFT_IDLE) {
+    if (purge_check->phase == PURGE_CHECK_IDLE) {
         for (uint32_t p = 0; p < manifest->partitions; p++)
-            manifest->floors[p].fresh = UINT64_MAX;
-        sift->sequence = taken;
-        sift->rewriting = depot->rewriting;
-        sift->phase = SIFT_SETTLE;
+            manifest->watermarks[p].lowest_new = UINT64_MAX;
+        purge_check->sequence = taken;
+        purge_check->rewriting = shared->rewriting;
+        purge_check->phase = PURGE_CHECK_WAITING;
     }
-    bool copied = sift->rewriting == 0 || sift->rewriting != depot->rewriting;
-    if (sift->phase == SIFT_SETTLE && durable >= sift->sequence && copied) {
+    bool copied = purge_check->rewriting == 0 || purge_check->rewriting != shared->rewriting;
+    if (purge_check->phase == PURGE_CHECK_WAITING && durable >= purge_check->sequence && copied) {
         segments_mark(manifest);
-        sift->phase = SIFT_LOOK;
+        purge_check->phase = PURGE_CHECK_SCANNING;
     }
 }

@@ -1,35 +1,39 @@
-/* sift.h: which tombstones cover nothing any more (R7): no segment of the shard holds an older
- * version of their keys, which would come back if the tombstone went and then rotted in the log.
+/* purge_check.h: finds the tombstones that no longer shadow an older version of their key in any
+ * segment of the shard. Only those may be purged (R7). Otherwise the older version would reappear
+ * if the purged tombstone's copy in the log were later corrupted.
  *
- * Only a look at every record can tell, and the scrub takes one anyway. A pass begins when all that
- * was taken before is durable, copies that a compaction holds included (they may have been
- * overwritten since it read them), and marks the segments that have records. Where the scrub meets
- * a record below the tombstone that the index has of its key, the segment *covers* something: if
- * that tombstone is old enough to be dropped, compaction rewrites the segment without the record.
- * The pass ends when each marked segment was looked at, or is gone for good, and none covers
- * anything: then all tombstones below the lowest that came since it began are clean (struct floor).
+ * The check has to examine every record, so it runs as part of the scrub. A pass starts once all
+ * earlier writes are durable. That includes copies buffered by a running compaction, which may have
+ * been overwritten since they were read. The pass marks every segment that holds records.
  *
- * All of it is of this run: after a start nothing is clean before a pass has ended. */
-#ifndef KHO_NODE_SIFT_H
-#define KHO_NODE_SIFT_H
+ * If the scrub finds a record that is shadowed by a tombstone old enough to purge, it flags the
+ * segment, and compaction rewrites the segment without that record. The pass ends when every marked
+ * segment has been checked or durably removed, and none is flagged. All tombstones with a counter
+ * below the lowest one that arrived during the pass can then be purged.
+ *
+ * This state is not persistent. After a restart, nothing can be purged until a pass has ended. */
+#ifndef KHO_NODE_STORE_MAINTENANCE_PURGE_CHECK_H
+#define KHO_NODE_STORE_MAINTENANCE_PURGE_CHECK_H
 
 #include "node/store/state/state.h"
 
-enum sift_phase { SIFT_IDLE, SIFT_SETTLE, SIFT_LOOK };
+enum purge_check_phase { PURGE_CHECK_IDLE, PURGE_CHECK_WAITING, PURGE_CHECK_SCANNING };
 
-struct sift {
+struct purge_check {
     uint8_t phase;
-    uint64_t sequence;  /* taken when the pass began */
-    uint64_t rewriting; /* the compaction that was under way then */
+    uint64_t sequence;  /* the log's last assigned sequence when the pass began */
+    uint64_t rewriting; /* number of the compaction that was running then, or 0 */
 };
 
-/* Begins a pass, or ends it. `taken` and `durable` are the log's sequences. */
-void sift_turn(struct sift *sift, struct depot *depot, uint64_t taken, uint64_t durable);
-/* The scrub has a commit of the segment before it, its head decoded. */
-void sift_commit(struct depot *depot, uint32_t slot, const uint8_t *bytes,
-                 const struct commit_head *head, struct kho_now now);
-/* The highest counter of tombstones that are old enough to be dropped: nothing that was stamped
- * before them is on its way any more. */
-uint64_t sift_old(const struct depot *depot, struct kho_now now);
+/* Starts or ends a pass if its conditions are met. `taken` is the log's last assigned sequence, and
+ * `durable` its last durable one. */
+void purge_check_step(struct purge_check *purge_check, struct store_state *shared, uint64_t taken,
+                      uint64_t durable);
+/* Checks the records of a commit that the scrub has read from the segment in `slot`. */
+void purge_check_commit(struct store_state *shared, uint32_t slot, const uint8_t *bytes,
+                        const struct commit_header *header, struct kho_now now);
+/* Returns the highest version counter at which tombstones are old enough to purge. No write with an
+ * earlier version can still be in flight. */
+uint64_t purge_check_cutoff(const struct store_state *shared, struct kho_now now);
 
 #endif

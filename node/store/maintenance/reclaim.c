@@ -1,170 +1,174 @@
-/* retire.c: takes a segment off the list, and its file out of the folder (retire.h).
+/* reclaim.c: removes a segment from the manifest and its file from the directory (see reclaim.h).
  *
- * A file of full size is kept for the maker (depot.kept) where none is and the disk has room; where
- * the disk grows short, it is unlinked after all. Until the maker has it under another name, the
- * manifest calls it retired: a start removes it.
+ * A file that is kept for reuse stays on the manifest's reclaimed list until the preallocator has
+ * renamed it, so a restart unlinks it.
  *
- * Reads that began before the last record left the segment may still name it: they end before the
- * file is closed and the slot is used again. A file that can't be unlinked stays among the retired
- * ones for the next start; a folder that can't be synced is final (R4). */
+ * Reads that started before the segment's last record was moved may still refer to it. They
+ * complete before the file is closed and the slot is reused.
+ *
+ * Failure: a file that cannot be unlinked stays on the reclaimed list for the next start. A failed
+ * directory sync makes the shard read-only (R4). */
 #include "node/store/maintenance/reclaim.h"
 
-enum { STEP_IDLE, STEP_LISTED, STEP_CLOSE, STEP_UNLINK, STEP_FOLDER };
+enum { STEP_IDLE, STEP_LISTED, STEP_CLOSE, STEP_UNLINK, STEP_SYNC_DIR };
 
-void retire_init(struct retire *retire, struct depot *depot, struct reader *reader)
+void reclaim_init(struct reclaim *reclaim, struct store_state *shared, struct reader *reader)
 {
-    *retire = (struct retire){.depot = depot, .reader = reader};
+    *reclaim = (struct reclaim){.shared = shared, .reader = reader};
 }
 
-int retire_start(struct retire *retire, uint32_t slot)
+int reclaim_start(struct reclaim *reclaim, uint32_t slot)
 {
-    struct depot *depot = retire->depot;
-    const struct segment *segment = manifest_segment(&depot->manifest, slot);
-    KHO_ASSERT(!retire_busy(retire) && segment->live_records == 0);
-    retire->id = segment->id;
-    retire->whole = segment->open && !segment->rewrite &&
-                    segment->size == depot->options.segment_bytes &&
-                    !manifest_has_damage(&depot->manifest, segment->id);
-    int error = manifest_retire(&depot->manifest, slot);
+    struct store_state *shared = reclaim->shared;
+    const struct segment *segment = manifest_segment(&shared->manifest, slot);
+    KHO_ASSERT(!reclaim_busy(reclaim) && segment->live_records == 0);
+    reclaim->id = segment->id;
+    reclaim->intact = segment->open && !segment->rewrite &&
+                      segment->size == shared->options.segment_bytes &&
+                      !manifest_has_damage(&shared->manifest, segment->id);
+    int error = manifest_reclaim(&shared->manifest, slot);
     if (error != 0)
         return error;
-    retire->step = STEP_LISTED;
-    retire->slot = slot;
-    retire->durable = false;
-    retire->generation = depot->manifest.generation + 1;
-    depot->manifest_dirty = true;
+    reclaim->step = STEP_LISTED;
+    reclaim->slot = slot;
+    reclaim->durable = false;
+    reclaim->generation = shared->manifest.generation + 1;
+    shared->manifest_dirty = true;
     return 0;
 }
 
-void retire_logged(struct retire *retire, uint64_t generation)
+void reclaim_manifest_durable(struct reclaim *reclaim, uint64_t generation)
 {
-    if (retire->step == STEP_LISTED && retire->generation <= generation)
-        retire->durable = true;
+    if (reclaim->step == STEP_LISTED && reclaim->generation <= generation)
+        reclaim->durable = true;
 }
 
-static void push(struct retire *retire, uint8_t step, enum op_kind kind)
+static void push(struct reclaim *reclaim, uint8_t step, enum op_kind kind)
 {
-    retire->step = step;
-    retire->op = (struct op){.file = depot_segment_file(retire->slot),
-                             .conn = -1,
-                             .name = {.kind = FILE_SEGMENT, .id = retire->id}};
-    depot_push(retire->depot, &retire->op, kind, PURPOSE_RETIRE, retire);
+    reclaim->step = step;
+    reclaim->op = (struct op){.file = state_segment_file(reclaim->slot),
+                              .conn = -1,
+                              .name = {.kind = FILE_SEGMENT, .id = reclaim->id}};
+    state_push(reclaim->shared, &reclaim->op, kind, PURPOSE_RECLAIM, reclaim);
 }
 
-static bool worth_keeping(const struct retire *retire)
+static bool worth_keeping(const struct reclaim *reclaim)
 {
-    const struct depot *depot = retire->depot;
-    return retire->whole && depot->kept == 0 && !depot->recycling_fails && !depot->read_only &&
-           !depot_short(depot);
+    const struct store_state *shared = reclaim->shared;
+    return reclaim->intact && shared->kept == 0 && !shared->recycling_fails && !shared->read_only &&
+           !state_disk_low(shared);
 }
 
-/* Nothing names the slot any more. True: it has ended. */
-static bool file_end(struct retire *retire)
+/* Frees the slot, which is no longer in use, and keeps or unlinks the file. Returns true if the
+ * reclaim is complete. */
+static bool file_end(struct reclaim *reclaim)
 {
-    manifest_free_slot(&retire->depot->manifest, retire->slot);
-    retire->segments++;
-    if (!worth_keeping(retire)) {
-        push(retire, STEP_UNLINK, OP_UNLINK);
+    manifest_free_slot(&reclaim->shared->manifest, reclaim->slot);
+    KHO_ASSERT(reclaim_busy(reclaim));
+    reclaim->segments++;
+    if (!worth_keeping(reclaim)) {
+        push(reclaim, STEP_UNLINK, OP_UNLINK);
         return false;
     }
-    retire->depot->kept = retire->id;
-    retire->step = STEP_IDLE;
+    reclaim->shared->kept = reclaim->id;
+    reclaim->step = STEP_IDLE;
     return true;
 }
 
-static void kept_push(struct retire *retire, uint8_t step, enum op_kind kind)
+static void kept_push(struct reclaim *reclaim, uint8_t step, enum op_kind kind)
 {
-    retire->kept_step = step;
-    retire->kept_op =
-        (struct op){.file = -1, .conn = -1, .name = {.kind = FILE_SEGMENT, .id = retire->kept_id}};
-    depot_push(retire->depot, &retire->kept_op, kind, PURPOSE_RETIRE, retire);
+    reclaim->kept_step = step;
+    reclaim->kept_op =
+        (struct op){.file = -1, .conn = -1, .name = {.kind = FILE_SEGMENT, .id = reclaim->kept_id}};
+    state_push(reclaim->shared, &reclaim->kept_op, kind, PURPOSE_RECLAIM, reclaim);
 }
 
-/* What was kept goes where the disk is short, or it can't be used. */
-static void kept_drop(struct retire *retire)
+/* Unlinks the kept file if disk space is low or the file cannot be reused. */
+static void kept_unlink(struct reclaim *reclaim)
 {
-    struct depot *depot = retire->depot;
-    bool unwanted = depot_short(depot) || depot->recycling_fails;
-    if (depot->kept == 0 || depot->read_only || !unwanted || retire->kept_step != STEP_IDLE)
+    struct store_state *shared = reclaim->shared;
+    bool unwanted = state_disk_low(shared) || shared->recycling_fails;
+    if (shared->kept == 0 || shared->read_only || !unwanted || reclaim->kept_step != STEP_IDLE)
         return;
-    retire->kept_id = depot->kept;
-    depot->kept = 0;
-    kept_push(retire, STEP_UNLINK, OP_UNLINK);
+    reclaim->kept_id = shared->kept;
+    shared->kept = 0;
+    kept_push(reclaim, STEP_UNLINK, OP_UNLINK);
 }
 
-void retire_turn(struct retire *retire)
+void reclaim_step(struct reclaim *reclaim)
 {
-    struct reader *reader = retire->reader;
-    kept_drop(retire);
-    if (retire->step != STEP_LISTED || (!retire->durable && !KHO_PLANTED(retired_unlogged)) ||
-        reader_names(reader, retire->slot))
+    struct reader *reader = reclaim->reader;
+    kept_unlink(reclaim);
+    if (reclaim->step != STEP_LISTED ||
+        (!reclaim->durable && !KHO_MUTATION(reclaim_before_manifest)) ||
+        reader_uses_segment(reader, reclaim->slot))
         return;
-    struct segment *segment = manifest_segment(&retire->depot->manifest, retire->slot);
-    if (segment->users > 0)
+    struct segment *segment = manifest_segment(&reclaim->shared->manifest, reclaim->slot);
+    if (segment->readers > 0)
         return;
-    /* The last reads that named it may have found damage after it left the list. */
-    retire->whole = retire->whole && !segment->rewrite;
-    cache_forget_segment(reader->cache, retire->slot);
+    /* The last reads may have found damage after the segment was removed from the manifest. */
+    reclaim->intact = reclaim->intact && !segment->rewrite;
+    cache_invalidate_segment(reader->cache, reclaim->slot);
     if (segment->open || segment->foreign) {
         segment->open = segment->foreign = false;
-        push(retire, STEP_CLOSE, OP_CLOSE_FILE);
+        push(reclaim, STEP_CLOSE, OP_CLOSE_FILE);
     } else {
-        file_end(retire);
+        file_end(reclaim);
     }
 }
 
-static void unlink_failed(struct retire *retire, uint64_t id, int result)
+static void unlink_failed(struct reclaim *reclaim, uint64_t id, int result)
 {
     char text[96];
-    world_event(retire->depot->world, EVENT_WARNING,
-                "segment-%016llx isn't needed any more but can't be removed: %s; the next start "
-                "tries again",
-                (unsigned long long)id, depot_error_text(result, text, sizeof text));
+    env_log(reclaim->shared->env, EVENT_WARNING,
+            "segment-%016llx is no longer needed but cannot be removed: %s; the node will retry at "
+            "its next start",
+            (unsigned long long)id, state_error_text(result, text, sizeof text));
 }
 
-static void folder_synced(struct retire *retire, uint64_t id, int result)
+static void dir_synced(struct reclaim *reclaim, uint64_t id, int result)
 {
-    struct depot *depot = retire->depot;
+    struct store_state *shared = reclaim->shared;
     if (result == 0)
-        manifest_retired_gone(&depot->manifest, id);
-    else if (!depot->read_only)
-        depot_fail(depot, "syncing the folder without", id, 0, result);
+        manifest_reclaimed_file_gone(&shared->manifest, id);
+    else if (!shared->read_only)
+        state_fail(shared, "syncing the directory after removing", id, 0, result);
 }
 
-static bool kept_completed(struct retire *retire, int result)
+static bool kept_completed(struct reclaim *reclaim, int result)
 {
-    if (retire->kept_step == STEP_UNLINK && (result == 0 || result == -ENOENT)) {
-        kept_push(retire, STEP_FOLDER, OP_SYNC_FOLDER);
+    if (reclaim->kept_step == STEP_UNLINK && (result == 0 || result == -ENOENT)) {
+        kept_push(reclaim, STEP_SYNC_DIR, OP_SYNC_DIR);
         return false;
     }
-    if (retire->kept_step == STEP_UNLINK)
-        unlink_failed(retire, retire->kept_id, result);
+    if (reclaim->kept_step == STEP_UNLINK)
+        unlink_failed(reclaim, reclaim->kept_id, result);
     else
-        folder_synced(retire, retire->kept_id, result);
-    retire->kept_step = STEP_IDLE;
+        dir_synced(reclaim, reclaim->kept_id, result);
+    reclaim->kept_step = STEP_IDLE;
     return true;
 }
 
-bool retire_completed(struct retire *retire, struct op *op)
+bool reclaim_completed(struct reclaim *reclaim, struct op *op)
 {
     int result = op->result;
-    if (op == &retire->kept_op)
-        return kept_completed(retire, result);
-    KHO_ASSERT(op == &retire->op);
-    switch (retire->step) {
+    if (op == &reclaim->kept_op)
+        return kept_completed(reclaim, result);
+    KHO_ASSERT(op == &reclaim->op);
+    switch (reclaim->step) {
     case STEP_CLOSE:
-        return file_end(retire);
+        return file_end(reclaim);
     case STEP_UNLINK:
         if (result == 0 || result == -ENOENT) {
-            push(retire, STEP_FOLDER, OP_SYNC_FOLDER);
+            push(reclaim, STEP_SYNC_DIR, OP_SYNC_DIR);
             return false;
         }
-        unlink_failed(retire, retire->id, result);
+        unlink_failed(reclaim, reclaim->id, result);
         break;
     default:
-        KHO_ASSERT(retire->step == STEP_FOLDER);
-        folder_synced(retire, retire->id, result);
+        KHO_ASSERT(reclaim->step == STEP_SYNC_DIR);
+        dir_synced(reclaim, reclaim->id, result);
     }
-    retire->step = STEP_IDLE;
+    reclaim->step = STEP_IDLE;
     return true;
 }

@@ -1,49 +1,53 @@
-/* retire.h: the end of a segment in which nothing is wanted any more.
+/* reclaim.h: frees segments that have no live records, one at a time. The steps are:
  *
- *     listed -> off the manifest's list -> that is durable -> no read names it -> closed (its slot
- * is free) -> kept for the maker, which makes it another one
- *          -> or unlinked, the folder synced -> gone from the manifest's retired ones
+ * - Move the segment to the manifest's list of reclaimed segments, and wait until that is durable.
+ * - Wait until no read uses the segment, close the file and free its slot.
+ * - Either keep the file for reuse as a new segment (prealloc.h), or unlink it, sync the directory
+ *   and remove it from the list.
  *
- * One is kept, of full size and without damage, as long as the disk has room beside it: what is
- * made of it (maker.h) needs nothing allocated anew, on most file systems. It is given up where the
- * disk grows short, whatever the retirement under way waits for.
+ * At most one file is kept, and only if it has the full size, has no damage, and disk space is not
+ * low. On most file systems, reusing it avoids allocating new space. If disk space becomes low, the
+ * kept file is unlinked even while another reclaim is waiting.
  *
- * One at a time. A crash on the way leaves a file that the manifest calls retired, which goes at
- * the next start (recover.c); before the list is durable, a segment that is read once more, and
- * whose records are found where they were copied to as well. */
-#ifndef KHO_NODE_RETIRE_H
-#define KHO_NODE_RETIRE_H
+ * After a crash, recovery.c unlinks the files that the manifest lists as reclaimed. If that
+ * manifest was not durable yet, the segment is replayed once more, and its records are found both
+ * there and in their copies. */
+#ifndef KHO_NODE_STORE_MAINTENANCE_RECLAIM_H
+#define KHO_NODE_STORE_MAINTENANCE_RECLAIM_H
 
 #include "node/store/read/reader.h"
 
-struct retire {
-    struct depot *depot;
+struct reclaim {
+    struct store_state *shared;
     struct reader *reader;
-    uint8_t step; /* 0: idle */
+    uint8_t step; /* 0 if idle */
     uint32_t slot;
     uint64_t id;
-    uint64_t generation; /* of the manifest that doesn't list it */
-    bool durable;        /* that is */
-    bool whole;          /* its file has full size, and no damage was found in it */
-    uint64_t segments;   /* gone since the start */
+    uint64_t generation; /* first manifest generation without the segment */
+    bool durable;        /* that generation is durable */
+    bool intact;         /* the file has the full size and no known damage */
+    uint64_t segments;   /* segments reclaimed since startup */
     struct op op;
-    uint8_t kept_step; /* of the file that was kept and is given up; 0: none is */
+    uint8_t kept_step; /* progress of unlinking the kept file; 0 if idle */
     uint64_t kept_id;
     struct op kept_op;
 };
 
-void retire_init(struct retire *retire, struct depot *depot, struct reader *reader);
-static inline bool retire_busy(const struct retire *retire)
+void reclaim_init(struct reclaim *reclaim, struct store_state *shared, struct reader *reader);
+static inline bool reclaim_busy(const struct reclaim *reclaim)
 {
-    return retire->step != 0;
+    return reclaim->step != 0;
 }
-/* Begins with a sealed segment that the index doesn't name. -ENOMEM: later. */
-int retire_start(struct retire *retire, uint32_t slot);
-/* The manifest of that generation is durable. */
-void retire_logged(struct retire *retire, uint64_t generation);
-/* Goes on where it waits for reads, and gives up what was kept where the disk is short. */
-void retire_turn(struct retire *retire);
-/* True: it has ended, the disk may have room again. */
-bool retire_completed(struct retire *retire, struct op *op);
+/* Starts reclaiming a sealed segment that has no live records. Returns 0, or -ENOMEM if the caller
+ * must retry later. */
+int reclaim_start(struct reclaim *reclaim, uint32_t slot);
+/* Reports that the manifest of `generation` is durable. */
+void reclaim_manifest_durable(struct reclaim *reclaim, uint64_t generation);
+/* Continues a reclaim that is waiting for the manifest or for reads, and unlinks the kept file if
+ * disk space is low. */
+void reclaim_step(struct reclaim *reclaim);
+/* Handles a completed op. Returns true if a file has been dealt with, so that disk space may be
+ * available again. */
+bool reclaim_completed(struct reclaim *reclaim, struct op *op);
 
 #endif

@@ -1,111 +1,114 @@
-/* regroup.c: a list a partition over one buffer (regroup.h). */
+/* recluster.c: one linked list per partition, in a single buffer (see recluster.h). */
 #include "node/store/maintenance/recluster.h"
 
 enum {
-    RAW_MAX = 64 << 20, /* some 45 records of 300 bytes in each of 4,096 partitions: a block */
+    RAW_MAX = 64 << 20, /* about one block (45 records of 300 bytes) for each of 4,096 partitions */
     RAW_MIN = 256 << 10,
-    RECORD_MEAN = 192 /* more small ones than that fill the items first */
+    RECORD_MEAN = 192 /* with smaller records, `items` fills up before `raw` */
 };
 
-static size_t layout(struct regroup *regroup, uint32_t raw_max)
+static size_t set_capacity(struct recluster *recluster, uint32_t raw_max)
 {
-    regroup->raw_max = raw_max;
-    regroup->items_max = raw_max / RECORD_MEAN;
-    return regroup->items_max * sizeof(struct regroup_item) +
-           regroup->partitions * sizeof(uint32_t) + raw_max;
+    recluster->raw_max = raw_max;
+    recluster->items_max = raw_max / RECORD_MEAN;
+    return recluster->items_max * sizeof(struct recluster_item) +
+           recluster->partitions * sizeof(uint32_t) + raw_max;
 }
 
-static uint32_t raw_most(const struct shard_world *world)
+static uint32_t raw_most(const struct shard_env *env)
 {
     uint32_t raw = RAW_MAX;
-    while (raw > RAW_MIN && raw > world->memory_max / 16)
+    while (raw > RAW_MIN && raw > env->memory_max / 16)
         raw /= 2;
     return raw;
 }
 
-size_t regroup_memory(const struct shard_world *world, uint32_t partitions)
+size_t recluster_memory(const struct shard_env *env, uint32_t partitions)
 {
-    struct regroup regroup = {.partitions = partitions};
-    return layout(&regroup, raw_most(world));
+    struct recluster recluster = {.partitions = partitions};
+    return set_capacity(&recluster, raw_most(env));
 }
 
-void regroup_init(struct regroup *regroup, struct shard_world *world, uint32_t partitions)
+void recluster_init(struct recluster *recluster, struct shard_env *env, uint32_t partitions)
 {
-    *regroup = (struct regroup){.world = world, .partitions = partitions};
-    for (uint32_t raw = raw_most(world); raw >= RAW_MIN && regroup->memory == NULL; raw /= 2) {
-        regroup->bytes = layout(regroup, raw);
-        /* An eighth stays free for what can't wait. */
-        if (world->memory_bytes + regroup->bytes <= world->memory_max / 8 * 7)
-            regroup->memory = world_allocate(world, regroup->bytes, 64);
+    *recluster = (struct recluster){.env = env, .partitions = partitions};
+    for (uint32_t raw = raw_most(env); raw >= RAW_MIN && recluster->memory == NULL; raw /= 2) {
+        recluster->bytes = set_capacity(recluster, raw);
+        /* Leave an eighth of the memory free for allocations that cannot wait. */
+        if (env->memory_bytes + recluster->bytes <= env->memory_max / 8 * 7)
+            recluster->memory = env_allocate(env, recluster->bytes, 64);
     }
-    if (regroup->memory == NULL)
+    if (recluster->memory == NULL)
         return;
-    regroup->items = (struct regroup_item *)(void *)regroup->memory;
-    regroup->heads = (uint32_t *)(void *)(regroup->items + regroup->items_max);
-    regroup->raw = (uint8_t *)(regroup->heads + partitions);
-    memset(regroup->heads, 0, partitions * sizeof *regroup->heads);
+    recluster->items = (struct recluster_item *)(void *)recluster->memory;
+    recluster->heads = (uint32_t *)(void *)(recluster->items + recluster->items_max);
+    recluster->raw = (uint8_t *)(recluster->heads + partitions);
+    memset(recluster->heads, 0, partitions * sizeof *recluster->heads);
 }
 
-void regroup_fini(struct regroup *regroup)
+void recluster_fini(struct recluster *recluster)
 {
-    if (regroup->memory != NULL)
-        world_release(regroup->world, regroup->memory, regroup->bytes);
-    *regroup = (struct regroup){0};
+    if (recluster->memory != NULL)
+        env_release(recluster->env, recluster->memory, recluster->bytes);
+    *recluster = (struct recluster){0};
 }
 
-bool regroup_add(struct regroup *regroup, uint32_t collection, const uint8_t *bytes, uint32_t size,
-                 const struct log_copy *copy)
+bool recluster_add(struct recluster *recluster, uint32_t collection, const uint8_t *bytes,
+                   uint32_t size, const struct log_copy *copy)
 {
-    if (regroup->count == regroup->items_max || size > regroup->raw_max - regroup->used)
+    if (recluster->count == recluster->items_max || size > recluster->raw_max - recluster->used)
         return false;
-    KHO_ASSERT(copy->partition < regroup->partitions);
-    uint32_t *head = &regroup->heads[copy->partition];
-    regroup->items[regroup->count] = (struct regroup_item){.next = *head,
-                                                           .collection = collection,
-                                                           .offset = regroup->used,
-                                                           .size = size,
-                                                           .copy = *copy};
-    memcpy(regroup->raw + regroup->used, bytes, size);
-    regroup->used += size;
-    *head = ++regroup->count;
-    if (copy->partition < regroup->partition)
-        regroup->partition = copy->partition;
+    KHO_ASSERT(copy->partition < recluster->partitions);
+    uint32_t *head = &recluster->heads[copy->partition];
+    recluster->items[recluster->count] = (struct recluster_item){.next = *head,
+                                                                 .collection = collection,
+                                                                 .offset = recluster->used,
+                                                                 .size = size,
+                                                                 .copy = *copy};
+    memcpy(recluster->raw + recluster->used, bytes, size);
+    recluster->used += size;
+    *head = ++recluster->count;
+    if (copy->partition < recluster->partition)
+        recluster->partition = copy->partition;
     return true;
 }
 
-/* Fetches the bytes of an item, and the item behind it: that one says where its own lie. */
-static void item_prefetch(const struct regroup *regroup, const struct regroup_item *item)
+/* Prefetches an item's record, and the following item, whose offset the next call needs. */
+static void item_prefetch(const struct recluster *recluster, const struct recluster_item *item)
 {
-    enum { LINE = 64, BYTES_MAX = 8 * LINE }; /* of a longer one the processor guesses the rest */
+    /* Beyond BYTES_MAX, the hardware prefetcher takes over. */
+    enum { LINE = 64, BYTES_MAX = 8 * LINE };
     if (item->next != 0) {
-        const uint8_t *behind = (const uint8_t *)&regroup->items[item->next - 1];
+        const uint8_t *behind = (const uint8_t *)&recluster->items[item->next - 1];
         kho_prefetch(behind);
         kho_prefetch(behind + sizeof *item - 1);
     }
     for (uint32_t at = 0; at < item->size && at < BYTES_MAX; at += LINE)
-        kho_prefetch(regroup->raw + item->offset + at);
+        kho_prefetch(recluster->raw + item->offset + at);
 }
 
-const struct regroup_item *regroup_first(struct regroup *regroup, const uint8_t **ret_bytes)
+const struct recluster_item *recluster_peek(struct recluster *recluster, const uint8_t **ret_bytes)
 {
-    if (regroup->count == 0)
+    if (recluster->count == 0)
         return NULL;
-    while (regroup->partition < regroup->partitions && regroup->heads[regroup->partition] == 0)
-        regroup->partition++;
-    if (regroup->partition == regroup->partitions) {
-        regroup->partition = regroup->count = regroup->used = 0;
+    while (recluster->partition < recluster->partitions &&
+           recluster->heads[recluster->partition] == 0)
+        recluster->partition++;
+    if (recluster->partition == recluster->partitions) {
+        recluster->partition = recluster->count = recluster->used = 0;
         return NULL;
     }
-    const struct regroup_item *item = &regroup->items[regroup->heads[regroup->partition] - 1];
-    *ret_bytes = regroup->raw + item->offset;
+    const struct recluster_item *item =
+        &recluster->items[recluster->heads[recluster->partition] - 1];
+    *ret_bytes = recluster->raw + item->offset;
     if (item->next != 0)
-        item_prefetch(regroup, &regroup->items[item->next - 1]);
+        item_prefetch(recluster, &recluster->items[item->next - 1]);
     return item;
 }
 
-void regroup_pass(struct regroup *regroup)
+void recluster_pop(struct recluster *recluster)
 {
-    uint32_t *head = &regroup->heads[regroup->partition];
+    uint32_t *head = &recluster->heads[recluster->partition];
     KHO_ASSERT(*head != 0);
-    *head = regroup->items[*head - 1].next;
+    *head = recluster->items[*head - 1].next;
 }

@@ -1,49 +1,51 @@
-/* regroup.h: records on their way to another place, given back partition by partition.
+/* recluster.h: a buffer that sorts the records copied by compaction by partition.
  *
- * A log has records in the order in which they were written, so the records of one partition lie in
- * as many blocks as there are of them. Listing and repair read by partition. What compaction copies
- * is therefore gathered here, some ten thousands of records at a time, and leaves in the order of
- * partitions: a block then holds records of one or two of them.
+ * The log holds records in write order, so each record of a partition tends to be in a different
+ * block. Listing and repair read by partition. Compaction therefore buffers tens of thousands of
+ * records here, and writes them in partition order. A block then holds records of only one or two
+ * partitions.
  *
- *     regroup_add() … until it says false, then regroup_first(), regroup_pass() … until NULL */
-#ifndef KHO_NODE_REGROUP_H
-#define KHO_NODE_REGROUP_H
+ * Call recluster_add() until it returns false. Then alternate recluster_peek() and recluster_pop()
+ * until recluster_peek() returns NULL. */
+#ifndef KHO_NODE_STORE_MAINTENANCE_RECLUSTER_H
+#define KHO_NODE_STORE_MAINTENANCE_RECLUSTER_H
 
 #include "node/store/log/log.h"
 
-struct regroup_item {
-    uint32_t next; /* of the same partition: its number + 1, 0: none */
+struct recluster_item {
+    uint32_t next; /* index + 1 of the next item in the partition, or 0 */
     uint32_t collection;
-    uint32_t offset, size; /* of its bytes in `raw` */
+    uint32_t offset, size; /* the record's bytes in `raw` */
     struct log_copy copy;
 };
 
-struct regroup {
-    struct shard_world *world;
-    uint8_t *memory; /* NULL: none was to be had, and nothing can be added */
+struct recluster {
+    struct shard_env *env;
+    uint8_t *memory; /* NULL if allocation failed; nothing can be added then */
     size_t bytes;
     uint32_t partitions;
-    uint32_t *heads; /* a partition: the last that was added, its number + 1 */
-    struct regroup_item *items;
+    uint32_t *heads; /* per partition: index + 1 of the item added last, or 0 */
+    struct recluster_item *items;
     uint8_t *raw;
     uint32_t items_max, raw_max;
-    uint32_t count, used; /* of items, of raw */
-    uint32_t partition;   /* the first that has items left */
+    uint32_t count, used; /* number of items; bytes used in `raw` */
+    uint32_t partition;   /* no earlier partition has items left */
 };
 
-/* What regroup_init() takes where there is enough: about a sixteenth of the shard's memory. */
-size_t regroup_memory(const struct shard_world *world, uint32_t partitions);
-/* Takes memory, and less, down to none, where that is short. */
-void regroup_init(struct regroup *regroup, struct shard_world *world, uint32_t partitions);
-/* Takes a zeroed struct, too. */
-void regroup_fini(struct regroup *regroup);
-/* Copies a record's bytes. False: it is full. */
-bool regroup_add(struct regroup *regroup, uint32_t collection, const uint8_t *bytes, uint32_t size,
-                 const struct log_copy *copy);
-/* The first of those that are left, and its bytes: good until the next is added. NULL: none is, and
- * there is room for all again. */
-const struct regroup_item *regroup_first(struct regroup *regroup, const uint8_t **ret_bytes);
-/* Takes that one away. */
-void regroup_pass(struct regroup *regroup);
+/* Returns the bytes that recluster_init() allocates if memory is plentiful: about a sixteenth of
+ * the shard's memory. */
+size_t recluster_memory(const struct shard_env *env, uint32_t partitions);
+/* Allocates the buffer. If memory is short, the buffer is smaller, or `memory` stays NULL. */
+void recluster_init(struct recluster *recluster, struct shard_env *env, uint32_t partitions);
+/* Frees the buffer. A zeroed struct is allowed. */
+void recluster_fini(struct recluster *recluster);
+/* Copies a record into the buffer. Returns false if the buffer is full. */
+bool recluster_add(struct recluster *recluster, uint32_t collection, const uint8_t *bytes,
+                   uint32_t size, const struct log_copy *copy);
+/* Returns the next item in partition order, and its bytes. Both are valid until the next
+ * recluster_add(). If no item is left, resets the buffer and returns NULL. */
+const struct recluster_item *recluster_peek(struct recluster *recluster, const uint8_t **ret_bytes);
+/* Removes the item that recluster_peek() returned. */
+void recluster_pop(struct recluster *recluster);
 
 #endif

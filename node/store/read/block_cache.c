@@ -1,18 +1,19 @@
-/* cache.c: decompressed blocks in memory, by S3-FIFO.
+/* block_cache.c: the S3-FIFO cache of decompressed blocks.
  *
- * A published block enters the small queue, a tenth of the cache. Pushed to its end, it moves to
- * the main queue if it was asked for again more than once, else it goes, and only a trace of its
- * place remains; a block that comes back while its trace is fresh enters the main queue at once. At
- * the end of the main queue, blocks that were asked for get another round. So what a sweep reads
- * once passes through the small queue and leaves the main one alone.
+ * A published block enters the small queue, which holds a tenth of the cache. When it reaches the
+ * end of that queue, it moves to the main queue if it had at least two hits. Otherwise it is
+ * evicted, and a ghost entry remembers its location. A block that returns while its ghost is recent
+ * enters the main queue directly. At the end of the main queue, a block with hits is reinserted.
+ * Blocks that a scan reads once therefore never disturb the main queue.
  *
- * Traces are fingerprints in a table of fixed size, each with the count of evictions at its time:
- * it is fresh for as many evictions as the table has entries. A wrong fingerprint costs nothing but
- * a block in the wrong queue.
+ * Ghosts are hashes in a table of fixed size, each with the eviction count at the time it was
+ * added. A ghost is recent for as many evictions as the table has entries. A hash collision only
+ * puts a block in the wrong queue.
  *
- * Blocks that are in no queue (not published yet, or forgotten while pinned) stay in `detached`
- * until their last pin is given back, so that destroying the cache finds them. Failure: cache_add
- * finds no memory even after all unpinned blocks went. */
+ * Blocks that are in neither queue (unpublished, or invalidated while pinned) stay in `detached`
+ * until their last pin is released, so that cache_destroy() can find them.
+ *
+ * Failure: cache_add() can run out of memory even after all unpinned blocks were evicted. */
 #include "node/store/read/block_cache.h"
 
 #include "node/base/env.h"
@@ -21,28 +22,28 @@
 #include <errno.h>
 
 enum { QUEUE_NONE = 0, QUEUE_SMALL, QUEUE_MAIN };
-enum { ASKED_MAX = 3, ASKED_FOR_MAIN = 2, BLOCK_BYTES_TYPICAL = 16 << 10 };
-enum { SHRINK_STEPS = 256 }; /* blocks that may go in a turn */
-static const uint64_t HEADROOM_LEAST = 24u << 20;
+enum { HITS_MAX = 3, HITS_FOR_MAIN = 2, BLOCK_BYTES_TYPICAL = 16 << 10 };
+enum { SHRINK_STEPS = 256 }; /* maximum evictions per cache_shrink() */
+static const uint64_t HEADROOM_MIN = 24u << 20;
 
-struct trace {
+struct ghost {
     uint32_t fingerprint;
-    uint32_t evictions; /* the cache's count then, modulo 2^32 */
+    uint32_t evictions; /* cache.evictions when it was added, modulo 2^32 */
 };
 
 struct cache {
-    struct shard_world *world;
+    struct shard_env *env;
     uint64_t bytes_max;
-    uint64_t bytes;       /* of all blocks, heads included */
-    uint64_t small_bytes; /* of those in the small queue */
+    uint64_t bytes;       /* size of all blocks, including their structs */
+    uint64_t small_bytes; /* size of the blocks in the small queue */
     struct queue small, main, detached;
-    uint32_t queued, unpinned; /* blocks in the two queues; those of them without a pin */
-    uint64_t asked_last;       /* the place that was asked for last */
+    uint32_t queued, unpinned; /* blocks in the two queues; how many of them are unpinned */
+    uint64_t last_location;    /* location of the most recent hit */
     uint32_t evictions;
     uint32_t bucket_mask;
-    uint32_t trace_mask;
+    uint32_t ghost_mask;
     struct cache_block **buckets;
-    struct trace *traces;
+    struct ghost *ghosts;
 };
 
 static struct cache_block *block_of(struct queue *link)
@@ -53,42 +54,42 @@ static size_t block_bytes(const struct cache_block *block)
 {
     return sizeof *block + block->data_bytes;
 }
-static uint64_t place_hash(uint64_t place)
+static uint64_t location_hash(uint64_t location)
 {
-    return kho_splitmix(&place);
+    return kho_splitmix(&location);
 }
 
-/* --- Finding ---------------------------------------------------------------------------------- */
+/* --- Hash table ------------------------------------------------------------------------------- */
 
-static struct cache_block **bucket_of(const struct cache *cache, uint64_t place)
+static struct cache_block **bucket_of(const struct cache *cache, uint64_t location)
 {
-    return &cache->buckets[place_hash(place) & cache->bucket_mask];
+    return &cache->buckets[location_hash(location) & cache->bucket_mask];
 }
 
-static struct cache_block *find(const struct cache *cache, uint64_t place)
+static struct cache_block *find(const struct cache *cache, uint64_t location)
 {
-    struct cache_block *block = *bucket_of(cache, place);
-    while (block != NULL && block->place != place)
+    struct cache_block *block = *bucket_of(cache, location);
+    while (block != NULL && block->location != location)
         block = block->chain;
     return block;
 }
 
-/* --- Traces ----------------------------------------------------------------------------------- */
+/* --- Ghost entries ---------------------------------------------------------------------------- */
 
-static void trace_leave(struct cache *cache, uint64_t place)
+static void ghost_add(struct cache *cache, uint64_t location)
 {
-    uint64_t hash = place_hash(place);
+    uint64_t hash = location_hash(location);
     cache->evictions++;
-    cache->traces[hash & cache->trace_mask] =
-        (struct trace){.fingerprint = (uint32_t)(hash >> 32) | 1, .evictions = cache->evictions};
+    cache->ghosts[hash & cache->ghost_mask] =
+        (struct ghost){.fingerprint = (uint32_t)(hash >> 32) | 1, .evictions = cache->evictions};
 }
 
-static bool trace_fresh(const struct cache *cache, uint64_t place)
+static bool ghost_is_recent(const struct cache *cache, uint64_t location)
 {
-    uint64_t hash = place_hash(place);
-    const struct trace *trace = &cache->traces[hash & cache->trace_mask];
-    return trace->fingerprint == ((uint32_t)(hash >> 32) | 1) &&
-           cache->evictions - trace->evictions <= cache->trace_mask;
+    uint64_t hash = location_hash(location);
+    const struct ghost *ghost = &cache->ghosts[hash & cache->ghost_mask];
+    return ghost->fingerprint == ((uint32_t)(hash >> 32) | 1) &&
+           cache->evictions - ghost->evictions <= cache->ghost_mask;
 }
 
 /* --- Queues ----------------------------------------------------------------------------------- */
@@ -114,18 +115,21 @@ static void dequeue(struct cache *cache, struct cache_block *block)
     cache->unpinned -= block->pins == 0;
 }
 
-/* Frees a block that is in no queue and not found any more. */
+/* Frees a block that is in neither a queue nor the hash table. */
 static void block_free(struct cache *cache, struct cache_block *block)
 {
     size_t size = block_bytes(block);
+    KHO_ASSERT(cache->bytes >= size);
     cache->bytes -= size;
-    world_release(cache->world, block, size);
+    env_release(cache->env, block, size);
 }
 
-/* Makes a published block unfindable: freed, or detached while it is pinned. */
+/* Removes a published block from the hash table. The block is freed, or detached if it is
+ * pinned. */
 static void withdraw(struct cache *cache, struct cache_block *block)
 {
-    struct cache_block **link = bucket_of(cache, block->place);
+    KHO_ASSERT(block->queue != QUEUE_NONE);
+    struct cache_block **link = bucket_of(cache, block->location);
     while (*link != block)
         link = &(*link)->chain;
     *link = block->chain;
@@ -136,8 +140,8 @@ static void withdraw(struct cache *cache, struct cache_block *block)
         block_free(cache, block);
 }
 
-/* Looks at the oldest block of one queue: it goes, moves to the main queue, or gets another round.
- * True if it went. */
+/* Examines the oldest block of a queue, and evicts it, moves it to the main queue or reinserts it.
+ * Returns true if it was evicted. */
 static bool evict_step(struct cache *cache, bool from_small)
 {
     struct cache_block *block = block_of((from_small ? &cache->small : &cache->main)->next);
@@ -146,38 +150,38 @@ static bool evict_step(struct cache *cache, bool from_small)
         queue_push(from_small ? &cache->small : &cache->main, &block->link);
         return false;
     }
-    if (from_small && block->asked >= ASKED_FOR_MAIN) {
+    if (from_small && block->hits >= HITS_FOR_MAIN) {
         dequeue(cache, block);
-        block->asked = 0;
+        block->hits = 0;
         enqueue(cache, block, QUEUE_MAIN);
         return false;
     }
-    if (!from_small && block->asked > 0) {
-        block->asked--;
+    if (!from_small && block->hits > 0) {
+        block->hits--;
         queue_remove(&block->link);
         queue_push(&cache->main, &block->link);
         return false;
     }
     if (from_small)
-        trace_leave(cache, block->place);
+        ghost_add(cache, block->location);
     withdraw(cache, block);
     return true;
 }
 
-/* Turns a queue until one block goes: false if that queue has none to give. A block needs at most
- * ASKED_MAX + 1 turns, so that many rounds show that all are pinned or have moved. */
+/* Evicts one block from a queue, or returns false if there is no candidate. A block survives at
+ * most HITS_MAX visits, so after HITS_MAX + 1 rounds every block is pinned or has moved. */
 static bool evict_from(struct cache *cache, bool from_small)
 {
     struct queue *queue = from_small ? &cache->small : &cache->main;
-    uint32_t turns = (ASKED_MAX + 1) * cache->queued;
-    while (turns-- > 0 && !queue_empty(queue))
+    uint32_t attempts = (HITS_MAX + 1) * cache->queued;
+    while (attempts-- > 0 && !queue_empty(queue))
         if (evict_step(cache, from_small))
             return true;
     return false;
 }
 
-/* Evicts one block: false if all are pinned. What the small queue hands over to the main one is
- * found there in the second attempt. */
+/* Evicts one block, or returns false if all are pinned. The small queue may only promote blocks, so
+ * the main queue is tried after it. */
 static bool evict(struct cache *cache)
 {
     if (cache->unpinned == 0)
@@ -187,76 +191,78 @@ static bool evict(struct cache *cache)
     return evict_from(cache, false) || evict_from(cache, true) || evict_from(cache, false);
 }
 
-/* What the cache leaves to others: the index that grows, commits and pages of large values. One of
- * the largest values always fits, since a write of it would be refused else. */
-static uint64_t headroom(const struct shard_world *world)
+/* Returns the memory that the cache leaves free for index growth, commits and pages of large
+ * values. It always fits one value of the maximum size, because such a write would otherwise be
+ * refused. */
+static uint64_t headroom(const struct shard_env *env)
 {
-    return kho_max(world->memory_max / 8, HEADROOM_LEAST);
+    return kho_max(env->memory_max / 8, HEADROOM_MIN);
 }
-/* What it may have even where others need nearly all: reads go on. Only the last part is left to
- * what can't do without: the next segment, the manifest, a map. */
-static uint64_t share_least(const struct shard_world *world)
+/* Returns the memory that the cache may keep even if the shard is nearly full, so that reads can
+ * continue. memory_left() still leaves the last thirty-second for essential allocations: the next
+ * segment, the manifest and a map. */
+static uint64_t guaranteed_bytes(const struct shard_env *env)
 {
-    return world->memory_max / 32;
+    return env->memory_max / 32;
 }
 
 static bool memory_left(const struct cache *cache, size_t size)
 {
-    const struct shard_world *world = cache->world;
-    uint64_t wanted = world->memory_bytes + size;
-    if (wanted + headroom(world) <= world->memory_max)
+    const struct shard_env *env = cache->env;
+    uint64_t wanted = env->memory_bytes + size;
+    if (wanted + headroom(env) <= env->memory_max)
         return true;
-    return cache->bytes + size <= share_least(world) &&
-           wanted <= world->memory_max - world->memory_max / 32;
+    return cache->bytes + size <= guaranteed_bytes(env) &&
+           wanted <= env->memory_max - env->memory_max / 32;
 }
 
-/* Evicts one block if `bytes` more would take what the cache leaves to others. */
-static bool give_way(struct cache *cache, size_t bytes)
+/* Evicts one block if allocating `bytes` would reduce free memory below the headroom. */
+static bool evict_if_tight(struct cache *cache, size_t bytes)
 {
-    const struct shard_world *world = cache->world;
-    return world->memory_bytes + bytes + headroom(world) > world->memory_max &&
-           cache->bytes > share_least(world) && evict(cache);
+    const struct shard_env *env = cache->env;
+    return env->memory_bytes + bytes + headroom(env) > env->memory_max &&
+           cache->bytes > guaranteed_bytes(env) && evict(cache);
 }
 
 bool cache_shrink(struct cache *cache)
 {
     int steps = 0;
-    while (steps < SHRINK_STEPS && give_way(cache, 0))
+    while (steps < SHRINK_STEPS && evict_if_tight(cache, 0))
         steps++;
     return steps > 0;
 }
 
-void cache_make_room(struct cache *cache, size_t bytes)
+void cache_evict_for(struct cache *cache, size_t bytes)
 {
-    while (give_way(cache, bytes))
+    while (evict_if_tight(cache, bytes))
         ;
 }
 
-/* --- The door --------------------------------------------------------------------------------- */
+/* --- Interface -------------------------------------------------------------------------------- */
 
-int cache_create(struct shard_world *world, uint64_t bytes_max, struct cache **ret_cache)
+int cache_create(struct shard_env *env, uint64_t bytes_max, struct cache **ret_cache)
 {
     uint32_t buckets = 64;
     while (buckets < bytes_max / BLOCK_BYTES_TYPICAL && buckets < 1u << 24)
         buckets *= 2;
-    struct cache *cache = world_allocate(world, sizeof *cache, 0);
+    struct cache *cache = env_allocate(env, sizeof *cache, 0);
     if (cache == NULL)
         return -ENOMEM;
-    *cache = (struct cache){.world = world, .bytes_max = bytes_max, .asked_last = UINT64_MAX};
+    *cache = (struct cache){.env = env, .bytes_max = bytes_max, .last_location = UINT64_MAX};
     queue_init(&cache->small);
     queue_init(&cache->main);
     queue_init(&cache->detached);
     cache->bucket_mask = buckets - 1;
-    cache->trace_mask = buckets - 1;
-    cache->buckets = world_allocate(world, buckets * sizeof(struct cache_block *), 0);
-    cache->traces = world_allocate(world, buckets * sizeof *cache->traces, 0);
-    if (cache->buckets == NULL || cache->traces == NULL) {
+    cache->ghost_mask = buckets - 1;
+    cache->buckets = env_allocate(env, buckets * sizeof(struct cache_block *), 0);
+    cache->ghosts = env_allocate(env, buckets * sizeof *cache->ghosts, 0);
+    if (cache->buckets == NULL || cache->ghosts == NULL) {
         cache_destroy(cache);
         return -ENOMEM;
     }
     for (uint32_t i = 0; i < buckets; i++)
         cache->buckets[i] = NULL;
-    memset(cache->traces, 0, buckets * sizeof *cache->traces);
+    memset(cache->ghosts, 0, buckets * sizeof *cache->ghosts);
     *ret_cache = cache;
     return 0;
 }
@@ -265,7 +271,7 @@ void cache_destroy(struct cache *cache)
 {
     if (cache == NULL)
         return;
-    struct shard_world *world = cache->world;
+    struct shard_env *env = cache->env;
     queue_append_all(&cache->small, &cache->main);
     queue_append_all(&cache->small, &cache->detached);
     struct queue *link;
@@ -273,14 +279,14 @@ void cache_destroy(struct cache *cache)
         block_free(cache, block_of(link));
     KHO_ASSERT(cache->bytes == 0);
     size_t buckets = (size_t)cache->bucket_mask + 1;
-    world_release(world, cache->buckets, buckets * sizeof(struct cache_block *));
-    world_release(world, cache->traces, buckets * sizeof *cache->traces);
-    world_release(world, cache, sizeof *cache);
+    env_release(env, cache->buckets, buckets * sizeof(struct cache_block *));
+    env_release(env, cache->ghosts, buckets * sizeof *cache->ghosts);
+    env_release(env, cache, sizeof *cache);
 }
 
-void cache_prefetch(const struct cache *cache, uint64_t place, int step)
+void cache_prefetch(const struct cache *cache, uint64_t location, int step)
 {
-    struct cache_block **bucket = bucket_of(cache, place);
+    struct cache_block **bucket = bucket_of(cache, location);
     if (step == 0) {
         kho_prefetch(bucket);
     } else if (*bucket != NULL) {
@@ -289,31 +295,31 @@ void cache_prefetch(const struct cache *cache, uint64_t place, int step)
     }
 }
 
-struct cache_block *cache_get(struct cache *cache, uint64_t place, bool sweep)
+struct cache_block *cache_get(struct cache *cache, uint64_t location, bool sweep)
 {
-    struct cache_block *block = find(cache, place);
+    struct cache_block *block = find(cache, location);
     if (block == NULL)
         return NULL;
-    if (!sweep && place != cache->asked_last && block->asked < ASKED_MAX)
-        block->asked++;
+    if (!sweep && location != cache->last_location && block->hits < HITS_MAX)
+        block->hits++;
     if (!sweep)
-        cache->asked_last = place;
+        cache->last_location = location;
     cache->unpinned -= block->pins == 0;
     block->pins++;
     return block;
 }
 
-struct cache_block *cache_add(struct cache *cache, uint64_t place, uint32_t data_bytes)
+struct cache_block *cache_add(struct cache *cache, uint64_t location, uint32_t data_bytes)
 {
     struct cache_block *block;
     size_t size = sizeof *block + data_bytes;
     while (cache->bytes + size > cache->bytes_max && evict(cache))
         ;
-    while (!memory_left(cache, size) || (block = world_allocate(cache->world, size, 0)) == NULL)
+    while (!memory_left(cache, size) || (block = env_allocate(cache->env, size, 0)) == NULL)
         if (!evict(cache))
             return NULL;
     *block = (struct cache_block){
-        .place = place, .data = (uint8_t *)(block + 1), .data_bytes = data_bytes, .pins = 1};
+        .location = location, .data = (uint8_t *)(block + 1), .data_bytes = data_bytes, .pins = 1};
     queue_push(&cache->detached, &block->link);
     cache->bytes += size;
     return block;
@@ -322,14 +328,14 @@ struct cache_block *cache_add(struct cache *cache, uint64_t place, uint32_t data
 void cache_publish(struct cache *cache, struct cache_block *block)
 {
     KHO_ASSERT(block->queue == QUEUE_NONE && block->pins > 0);
-    /* Two reads may have fetched the same block: the first one stays. */
-    if (find(cache, block->place) != NULL)
+    /* If two reads fetched the same block, the first copy stays in the cache. */
+    if (find(cache, block->location) != NULL)
         return;
     queue_remove(&block->link);
-    struct cache_block **bucket = bucket_of(cache, block->place);
+    struct cache_block **bucket = bucket_of(cache, block->location);
     block->chain = *bucket;
     *bucket = block;
-    enqueue(cache, block, trace_fresh(cache, block->place) ? QUEUE_MAIN : QUEUE_SMALL);
+    enqueue(cache, block, ghost_is_recent(cache, block->location) ? QUEUE_MAIN : QUEUE_SMALL);
 }
 
 void cache_unpin(struct cache *cache, struct cache_block *block)
@@ -345,26 +351,26 @@ void cache_unpin(struct cache *cache, struct cache_block *block)
     block_free(cache, block);
 }
 
-void cache_forget(struct cache *cache, uint64_t place)
+void cache_invalidate(struct cache *cache, uint64_t location)
 {
-    struct cache_block *block = find(cache, place);
+    struct cache_block *block = find(cache, location);
     if (block != NULL)
         withdraw(cache, block);
 }
 
-static void forget_from(struct cache *cache, struct queue *queue, uint32_t slot)
+static void invalidate_in_queue(struct cache *cache, struct queue *queue, uint32_t slot)
 {
     QUEUE_FOREACH_SAFE (link, queue) {
         struct cache_block *block = block_of(link);
-        if (place_slot(block->place) == slot)
+        if (location_slot(block->location) == slot)
             withdraw(cache, block);
     }
 }
 
-void cache_forget_segment(struct cache *cache, uint32_t slot)
+void cache_invalidate_segment(struct cache *cache, uint32_t slot)
 {
-    forget_from(cache, &cache->small, slot);
-    forget_from(cache, &cache->main, slot);
+    invalidate_in_queue(cache, &cache->small, slot);
+    invalidate_in_queue(cache, &cache->main, slot);
 }
 
 uint64_t cache_bytes(const struct cache *cache)

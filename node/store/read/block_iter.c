@@ -1,101 +1,107 @@
-/* walk.c: finds the blocks of a segment by their heads (walk.h). */
+/* block_iter.c: finds the blocks of a segment by their headers (see block_iter.h). */
 #include "node/store/read/block_iter.h"
 
-void walk_init(struct walk *walk, struct depot *depot)
+void block_iter_init(struct block_iter *iter, struct store_state *shared)
 {
-    *walk = (struct walk){.depot = depot};
-    window_init(&walk->window, depot);
+    *iter = (struct block_iter){.shared = shared};
+    read_window_init(&iter->read_window, shared);
 }
 
-void walk_fini(struct walk *walk)
+void block_iter_fini(struct block_iter *iter)
 {
-    if (walk->depot != NULL)
-        window_fini(&walk->window);
-    walk->depot = NULL;
+    if (iter->shared != NULL)
+        read_window_fini(&iter->read_window);
+    iter->shared = NULL;
 }
 
-void walk_open(struct walk *walk, uint32_t slot)
+void block_iter_open(struct block_iter *iter, uint32_t slot)
 {
-    const struct segment *segment = manifest_segment(&walk->depot->manifest, slot);
-    KHO_ASSERT(!walk->waits);
-    window_open(&walk->window, segment->file, segment->size);
-    walk->slot = slot;
-    walk->segment = segment->id;
-    walk->position = segment_start(segment->alignment);
-    walk->end = segment->sealed ? segment->end : segment->landed;
-    walk->passed = 0;
-    walk->failed = false;
+    const struct segment *segment = manifest_segment(&iter->shared->manifest, slot);
+    KHO_ASSERT(!iter->waits);
+    read_window_open(&iter->read_window, segment->file, segment->size);
+    iter->slot = slot;
+    iter->segment = segment->id;
+    iter->position = segment_start(segment->alignment);
+    iter->end = segment->sealed ? segment->end : segment->written_end;
+    iter->passed = 0;
+    iter->failed = false;
 }
 
-void walk_close(struct walk *walk)
+void block_iter_close(struct block_iter *iter)
 {
-    KHO_ASSERT(!walk->waits);
-    window_fini(&walk->window);
-    window_init(&walk->window, walk->depot);
+    KHO_ASSERT(!iter->waits);
+    read_window_fini(&iter->read_window);
+    read_window_init(&iter->read_window, iter->shared);
 }
 
-static void pass(struct walk *walk, uint64_t bytes, uint64_t *budget)
+static void pass(struct block_iter *iter, uint64_t bytes, uint64_t *budget)
 {
-    walk->position += bytes;
-    walk->passed += bytes;
+    iter->position += bytes;
+    iter->passed += bytes;
     *budget -= kho_min(*budget, bytes);
 }
 
-/* The bytes at the position: WALK_BLOCK with *ret_bytes, or why not. */
-static enum walk_found need(struct walk *walk, size_t length, const uint8_t **ret_bytes)
+/* Requests `length` bytes at the current position. Returns BLOCK_ITER_FOUND and sets `*ret_bytes`,
+ * or returns the reason why they are not available. */
+static enum block_iter_status need(struct block_iter *iter, size_t length,
+                                   const uint8_t **ret_bytes)
 {
-    int there = window_need(&walk->window, walk->position, length, ret_bytes);
+    int there = read_window_need(&iter->read_window, iter->position, length, ret_bytes);
     if (there < 0)
-        return WALK_NO_ROOM;
-    walk->waits = there == 0;
-    return there == 1 ? WALK_BLOCK : WALK_WAITS;
+        return BLOCK_ITER_NO_MEMORY;
+    iter->waits = there == 0;
+    return there == 1 ? BLOCK_ITER_FOUND : BLOCK_ITER_WAITING;
 }
 
-/* A head at the position that names this place, of a block that lies in the segment. */
-static bool head_at(const struct walk *walk, const uint8_t *bytes, struct block_head *ret_head)
+/* Returns true if `bytes` is a valid header for the current position, and its block ends inside the
+ * segment. */
+static bool header_at(const struct block_iter *iter, const uint8_t *bytes,
+                      struct block_header *ret_header)
 {
-    return block_head_decode(bytes, &walk->depot->manifest.identity, ret_head) == 0 &&
-           ret_head->segment == walk->segment && ret_head->offset == walk->position &&
-           walk->position + BLOCK_HEAD + ret_head->stored_len <= walk->end;
+    return block_header_decode(bytes, &iter->shared->manifest.identity, ret_header) == 0 &&
+           ret_header->segment == iter->segment && ret_header->offset == iter->position &&
+           iter->position + BLOCK_HEADER + ret_header->stored_len <= iter->end;
 }
 
-enum walk_found walk_look(struct walk *walk, uint64_t *budget, struct walk_block *ret_block)
+enum block_iter_status block_iter_peek(struct block_iter *iter, uint64_t *budget,
+                                       struct block_iter_item *ret_block)
 {
     const uint8_t *bytes;
-    enum walk_found found;
-    if (walk->waits)
-        return WALK_WAITS;
-    if (walk->failed)
-        return WALK_FAILED;
-    for (; walk->position + BLOCK_HEAD < walk->end; pass(walk, BLOCK_ALIGN, budget)) {
+    enum block_iter_status found;
+    if (iter->waits)
+        return BLOCK_ITER_WAITING;
+    if (iter->failed)
+        return BLOCK_ITER_FAILED;
+    for (; iter->position + BLOCK_HEADER < iter->end; pass(iter, BLOCK_ALIGN, budget)) {
         if (*budget == 0)
-            return WALK_PAUSES;
-        found = need(walk, BLOCK_HEAD, &bytes);
-        if (found != WALK_BLOCK)
+            return BLOCK_ITER_PAUSED;
+        found = need(iter, BLOCK_HEADER, &bytes);
+        if (found != BLOCK_ITER_FOUND)
             return found;
-        if (!head_at(walk, bytes, &ret_block->head))
+        if (!header_at(iter, bytes, &ret_block->header))
             continue;
-        found = need(walk, BLOCK_HEAD + (size_t)ret_block->head.stored_len, &bytes);
-        if (found != WALK_BLOCK)
+        found = need(iter, BLOCK_HEADER + (size_t)ret_block->header.stored_len, &bytes);
+        if (found != BLOCK_ITER_FOUND)
             return found;
-        ret_block->body = bytes + BLOCK_HEAD;
-        ret_block->whole = block_body_matches(&ret_block->head, ret_block->body);
-        return WALK_BLOCK;
+        ret_block->body = bytes + BLOCK_HEADER;
+        ret_block->intact = block_body_matches(&ret_block->header, ret_block->body);
+        return BLOCK_ITER_FOUND;
     }
-    return WALK_END;
+    return BLOCK_ITER_END;
 }
 
-void walk_pass(struct walk *walk, const struct walk_block *block, uint64_t *budget)
+void block_iter_advance(struct block_iter *iter, const struct block_iter_item *block,
+                        uint64_t *budget)
 {
-    KHO_ASSERT(block->head.offset == walk->position);
-    pass(walk, block_span(block->head.stored_len), budget);
+    KHO_ASSERT(block->header.offset == iter->position);
+    pass(iter, block_span(block->header.stored_len), budget);
 }
 
-void walk_completed(struct walk *walk, struct op *op)
+void block_iter_completed(struct block_iter *iter, struct op *op)
 {
-    KHO_ASSERT(walk->waits);
-    /* What isn't the disk's word on these bytes is no damage. */
+    KHO_ASSERT(iter->waits);
+    /* Only EIO indicates damage. Other errors say nothing about the data. */
     if (op->result < 0 && op->result != -EIO)
-        walk->failed = true;
-    walk->waits = !walk->failed && !window_completed(&walk->window, op);
+        iter->failed = true;
+    iter->waits = !iter->failed && !read_window_completed(&iter->read_window, op);
 }

@@ -1,58 +1,60 @@
-/* walk.h: the blocks of a segment, one after the other, as they lie on the disk: of one that is
- * written to, those that had landed when the walk began.
+/* block_iter.h: iterates over the blocks of a segment in disk order. In an unsealed segment, it
+ * covers the blocks that had been applied when the iterator was opened.
  *
- * A block tells by its head that it is one of this segment at this offset, so the walk needs
- * neither the heads of commits nor footers: what isn't a block's head is passed over in steps of 64
- * bytes, and so is damage. Reads are of bounded size, one under way; bytes that can't be read count
- * as damage (window.h).
+ * A block header names its own segment and offset, so the iterator needs neither commit headers nor
+ * footers. It skips everything else, including corrupt bytes, in steps of 64 bytes. One read of
+ * bounded size is in flight at a time. Unreadable bytes are treated as corrupt (read_window.h).
  *
- *     walk_open(&walk, slot);
- *     while ((found = walk_look(&walk, &budget, &block)) == WALK_BLOCK)
- *         …; walk_pass(&walk, &block, &budget);
- *     WALK_WAITS: come back when walk_completed() says so; WALK_PAUSES: next turn */
-#ifndef KHO_NODE_WALK_H
-#define KHO_NODE_WALK_H
+ *      block_iter_open(&iter, slot);
+ *      while (block_iter_peek(&iter, &budget, &block) == BLOCK_ITER_FOUND) {
+ *          ...
+ *          block_iter_advance(&iter, &block, &budget);
+ *      } */
+#ifndef KHO_NODE_STORE_READ_BLOCK_ITER_H
+#define KHO_NODE_STORE_READ_BLOCK_ITER_H
 
 #include "node/store/format/block.h"
 #include "node/store/read/read_window.h"
 
-enum walk_found {
-    WALK_END,
-    WALK_BLOCK,
-    WALK_WAITS,   /* a read is under way */
-    WALK_PAUSES,  /* the budget is used up */
-    WALK_NO_ROOM, /* no memory for a large block now */
-    WALK_FAILED   /* a read failed for a reason that passes: begin again later */
+enum block_iter_status {
+    BLOCK_ITER_END,
+    BLOCK_ITER_FOUND,
+    BLOCK_ITER_WAITING,   /* a read is in flight; retry after block_iter_completed() */
+    BLOCK_ITER_PAUSED,    /* the budget is used up; retry in the next step */
+    BLOCK_ITER_NO_MEMORY, /* there is no memory for the read buffer at the moment */
+    BLOCK_ITER_FAILED     /* a read failed with a transient error; reopen the iterator later */
 };
 
-struct walk {
-    struct depot *depot;
-    struct window window;
+struct block_iter {
+    struct store_state *shared;
+    struct read_window read_window;
     uint32_t slot;
-    uint64_t segment; /* its id */
+    uint64_t segment; /* segment id */
     uint64_t position, end;
-    uint64_t passed; /* bytes, since walk_open() */
+    uint64_t passed; /* bytes advanced since block_iter_open() */
     bool waits, failed;
 };
 
-struct walk_block {
-    struct block_head head;
-    const uint8_t *body; /* as stored; good until the next call */
-    bool whole;          /* the body's hash holds */
+struct block_iter_item {
+    struct block_header header;
+    const uint8_t *body; /* as stored on disk; valid until the next call */
+    bool intact;         /* the body matches its hash */
 };
 
-void walk_init(struct walk *walk, struct depot *depot);
-void walk_fini(struct walk *walk);
-/* Begins with a segment; no read of the last one is under way. */
-void walk_open(struct walk *walk, uint32_t slot);
-/* Gives the memory back; as walk_open(). */
-void walk_close(struct walk *walk);
-/* The block at the position, or the next one behind it. *budget: bytes that may be passed in this
- * turn; what was passed is taken off. */
-enum walk_found walk_look(struct walk *walk, uint64_t *budget, struct walk_block *ret_block);
-/* Goes on behind the block that was found. */
-void walk_pass(struct walk *walk, const struct walk_block *block, uint64_t *budget);
-/* A read of this walk ended. */
-void walk_completed(struct walk *walk, struct op *op);
+void block_iter_init(struct block_iter *iter, struct store_state *shared);
+void block_iter_fini(struct block_iter *iter);
+/* Starts iterating over the segment in `slot`. No read may be in flight. */
+void block_iter_open(struct block_iter *iter, uint32_t slot);
+/* Releases the read buffer. No read may be in flight. */
+void block_iter_close(struct block_iter *iter);
+/* Finds the first block at or after the current position. `*budget` is the number of bytes that may
+ * still be traversed in this step; skipped bytes are subtracted from it. */
+enum block_iter_status block_iter_peek(struct block_iter *iter, uint64_t *budget,
+                                       struct block_iter_item *ret_block);
+/* Moves past the block that block_iter_peek() returned, and subtracts its size from `*budget`. */
+void block_iter_advance(struct block_iter *iter, const struct block_iter_item *block,
+                        uint64_t *budget);
+/* Handles the completion of the iterator's read. */
+void block_iter_completed(struct block_iter *iter, struct op *op);
 
 #endif

@@ -1,30 +1,30 @@
-/* directory.c: the places of the records in an unpacked block (layout: directory.h).
+/* block_lookup.c: finds records in a decompressed block (block_lookup.h describes the format).
  *
- * Happy path: one walk over the records' heads, reading lengths and versions, fills the slots; a
- * search walks the slots from the version's own on and decodes those records whose hash agrees. A
- * record is decoded, and so checked, when it is found, not before. */
+ * One pass over the record headers, which reads only lengths and versions, fills the slots. A
+ * search probes from the version's first slot and decodes the records whose hash bits match. A
+ * record is validated only when a search decodes it. */
 #include "node/store/read/block_lookup.h"
 
 #include <assert.h>
 
-static_assert(BLOCK_RAW_MAX < 0xFFFF, "an offset fits 16 bits and is never all ones");
+static_assert(BLOCK_RAW_MAX < 0xFFFF, "an offset must fit in 16 bits and not be all ones");
 
-static inline struct version version_at(const uint8_t *head)
+static inline struct version version_at(const uint8_t *header)
 {
-    return (struct version){.counter = version_counter_stored(kho_load64(head + 8)),
-                            .writer = kho_load32(head + 16)};
+    return (struct version){.counter = version_counter_stored(kho_load64(header + 8)),
+                            .writer = kho_load32(header + 16)};
 }
 
 static inline uint64_t version_hash(struct version version)
 {
     return (version.counter ^ (uint64_t)version.writer << 32) * 0x9E3779B97F4A7C15u;
 }
-/* Slot and mark are different bits of it. */
-static inline uint32_t slot_of(const struct directory *directory, uint64_t hash)
+/* The slot number and the check bits come from different bits of the hash. */
+static inline uint32_t slot_of(const struct block_lookup *lookup, uint64_t hash)
 {
-    return (uint32_t)(hash >> 48) & directory->mask;
+    return (uint32_t)(hash >> 48) & lookup->mask;
 }
-static inline uint32_t mark_of(uint64_t hash)
+static inline uint32_t check_bits_of(uint64_t hash)
 {
     return (uint32_t)(hash >> 32) & 0xFFFF;
 }
@@ -34,35 +34,35 @@ static uint32_t slots_for(uint32_t records)
     return records < 2 ? 4 : 2u << (32 - (uint32_t)__builtin_clz(records - 1));
 }
 
-size_t directory_bytes(uint32_t records, uint32_t raw_len)
+size_t block_lookup_bytes(uint32_t records, uint32_t raw_len)
 {
-    KHO_ASSERT(records >= 1 && records <= raw_len / (KHO_RECORD_HEAD + 1));
+    KHO_ASSERT(records >= 1 && records <= raw_len / (KHO_RECORD_HEADER + 1));
     KHO_ASSERT(raw_len <= BLOCK_RAW_MAX);
-    return sizeof(struct directory) + slots_for(records) * sizeof(uint32_t) + raw_len;
+    return sizeof(struct block_lookup) + slots_for(records) * sizeof(uint32_t) + raw_len;
 }
 
-struct directory *directory_init(void *memory, uint32_t records, uint32_t raw_len)
+struct block_lookup *block_lookup_init(void *memory, uint32_t records, uint32_t raw_len)
 {
-    struct directory *directory = memory;
-    directory->raw_len = raw_len;
-    directory->records = records;
-    directory->mask = slots_for(records) - 1;
-    memset(directory->slots, 0xFF, ((size_t)directory->mask + 1) * sizeof(uint32_t));
-    return directory;
+    struct block_lookup *lookup = memory;
+    lookup->raw_len = raw_len;
+    lookup->records = records;
+    lookup->mask = slots_for(records) - 1;
+    memset(lookup->slots, 0xFF, ((size_t)lookup->mask + 1) * sizeof(uint32_t));
+    return lookup;
 }
 
-void directory_fill(struct directory *directory)
+void block_lookup_fill(struct block_lookup *lookup)
 {
-    const uint8_t *raw = directory_raw(directory);
-    uint32_t offset = 0, rest = directory->raw_len, mask = directory->mask;
-    for (uint32_t i = 0; i < directory->records && rest >= KHO_RECORD_HEAD; i++) {
+    const uint8_t *raw = block_lookup_raw(lookup);
+    uint32_t offset = 0, rest = lookup->raw_len, mask = lookup->mask;
+    for (uint32_t i = 0; i < lookup->records && rest >= KHO_RECORD_HEADER; i++) {
         const uint8_t *p = raw + offset;
         uint64_t hash = version_hash(version_at(p));
-        uint32_t slot = slot_of(directory, hash);
-        while (directory->slots[slot] != DIRECTORY_UNUSED)
+        uint32_t slot = slot_of(lookup, hash);
+        while (lookup->slots[slot] != BLOCK_LOOKUP_UNUSED)
             slot = (slot + 1) & mask;
-        directory->slots[slot] = mark_of(hash) << 16 | offset;
-        uint64_t size = (uint64_t)KHO_RECORD_HEAD + kho_load16(p + 4) + kho_load32(p + 24);
+        lookup->slots[slot] = check_bits_of(hash) << 16 | offset;
+        uint64_t size = (uint64_t)KHO_RECORD_HEADER + kho_load16(p + 4) + kho_load32(p + 24);
         if (size > rest)
             return;
         offset += (uint32_t)size;
@@ -70,55 +70,55 @@ void directory_fill(struct directory *directory)
     }
 }
 
-struct directory_search directory_search(const struct directory *directory, uint32_t collection,
-                                         struct version version)
+struct block_lookup_search block_lookup_search(const struct block_lookup *lookup,
+                                               uint32_t collection, struct version version)
 {
     uint64_t hash = version_hash(version);
-    return (struct directory_search){.collection = collection,
-                                     .version = version,
-                                     .at = slot_of(directory, hash),
-                                     .left = directory->mask + 1,
-                                     .mark = mark_of(hash)};
+    return (struct block_lookup_search){.collection = collection,
+                                        .version = version,
+                                        .at = slot_of(lookup, hash),
+                                        .left = lookup->mask + 1,
+                                        .mark = check_bits_of(hash)};
 }
 
-bool directory_next(const struct directory *directory, struct directory_search *search,
-                    struct record *ret_record)
+bool block_lookup_next(const struct block_lookup *lookup, struct block_lookup_search *search,
+                       struct record *ret_record)
 {
-    const uint8_t *raw = directory_raw(directory);
+    const uint8_t *raw = block_lookup_raw(lookup);
     while (search->left > 0) {
-        uint32_t slot = directory->slots[search->at];
-        if (slot == DIRECTORY_UNUSED)
+        uint32_t slot = lookup->slots[search->at];
+        if (slot == BLOCK_LOOKUP_UNUSED)
             return false;
-        search->at = (search->at + 1) & directory->mask;
+        search->at = (search->at + 1) & lookup->mask;
         search->left--;
         uint32_t offset = slot & 0xFFFF;
         if (slot >> 16 != search->mark)
             continue;
-        const uint8_t *head = raw + offset; /* whole: directory_fill() saw to it */
-        if (kho_load32(head) == search->collection &&
-            version_compare(version_at(head), search->version) == 0 &&
-            block_record_decode(head, directory->raw_len - offset, ret_record) > 0)
+        const uint8_t *header = raw + offset; /* block_lookup_fill() checked that the header fits */
+        if (kho_load32(header) == search->collection &&
+            version_compare(version_at(header), search->version) == 0 &&
+            block_record_decode(header, lookup->raw_len - offset, ret_record) > 0)
             return true;
     }
     return false;
 }
 
-void directory_prefetch_slot(const struct directory *directory, struct version version)
+void block_lookup_prefetch_slot(const struct block_lookup *lookup, struct version version)
 {
-    kho_prefetch(&directory->slots[slot_of(directory, version_hash(version))]);
+    kho_prefetch(&lookup->slots[slot_of(lookup, version_hash(version))]);
 }
 
-void directory_prefetch_record(const struct directory *directory, struct version version,
-                               uint32_t bytes)
+void block_lookup_prefetch_record(const struct block_lookup *lookup, struct version version,
+                                  uint32_t bytes)
 {
-    enum { LINE = 64, BYTES_MAX = 512 }; /* from there on a processor fetches ahead by itself */
+    enum { LINE = 64, BYTES_MAX = 512 }; /* beyond BYTES_MAX, the hardware prefetcher takes over */
     uint64_t hash = version_hash(version);
-    uint32_t slot = slot_of(directory, hash), mask = directory->mask;
-    const uint8_t *raw = directory_raw(directory);
-    for (uint32_t i = 0; i <= mask && directory->slots[slot] != DIRECTORY_UNUSED; i++) {
-        if (directory->slots[slot] >> 16 == mark_of(hash)) {
+    uint32_t slot = slot_of(lookup, hash), mask = lookup->mask;
+    const uint8_t *raw = block_lookup_raw(lookup);
+    for (uint32_t i = 0; i <= mask && lookup->slots[slot] != BLOCK_LOOKUP_UNUSED; i++) {
+        if (lookup->slots[slot] >> 16 == check_bits_of(hash)) {
             for (uint32_t at = 0; at < kho_min(bytes, BYTES_MAX) + LINE; at += LINE)
-                kho_prefetch(raw + (directory->slots[slot] & 0xFFFF) + at);
+                kho_prefetch(raw + (lookup->slots[slot] & 0xFFFF) + at);
             return;
         }
         slot = (slot + 1) & mask;

@@ -1,56 +1,59 @@
-/* directory.h: an unpacked block in memory, with the places of its records by version.
+/* block_lookup.h: a decompressed block together with a hash table that finds its records by
+ * version. A lookup neither decodes the preceding records nor hashes a key.
  *
- * Layout, in one piece of memory that the caller holds: this struct, `mask` + 1 slots of 4 bytes,
- * the block's records as they were packed. A slot is the record's offset (16 bits) below 16 bits of
- * the version's hash; an unused one is all ones, which no offset is. A record lies at its hash's
- * slot or behind it, before the next unused one; twice as many slots as records keep the way short.
- * So a record is found without decoding those before it, and without hashing a key. */
-#ifndef KHO_NODE_DIRECTORY_H
-#define KHO_NODE_DIRECTORY_H
+ * The caller provides one contiguous buffer. It holds this struct, then `mask` + 1 slots of 4
+ * bytes, then the block's records. A slot has 16 bits of the version's hash in its upper half and
+ * the record's offset in its lower half. An unused slot is all ones, which is not a valid offset.
+ * The table uses linear probing, with at least twice as many slots as records. */
+#ifndef KHO_NODE_STORE_READ_BLOCK_LOOKUP_H
+#define KHO_NODE_STORE_READ_BLOCK_LOOKUP_H
 
 #include "node/store/format/block.h"
 
-struct directory {
+struct block_lookup {
     uint32_t raw_len;
-    uint32_t records; /* as the block's head has it */
-    uint32_t mask;    /* slots less one */
+    uint32_t records; /* record count from the block header */
+    uint32_t mask;    /* number of slots minus one */
     uint32_t slots[];
 };
-#define DIRECTORY_UNUSED UINT32_MAX
+#define BLOCK_LOOKUP_UNUSED UINT32_MAX
 
-/* Bytes of memory for a block; both numbers are within the bounds of block.h. */
-size_t directory_bytes(uint32_t records, uint32_t raw_len);
-/* Lays it out in that much memory. The records are to be unpacked to directory_raw(). */
-struct directory *directory_init(void *memory, uint32_t records, uint32_t raw_len);
-static inline uint8_t *directory_raw(const struct directory *directory)
+/* Returns the buffer size needed for a block. Both arguments must be within the limits of
+ * block.h. */
+size_t block_lookup_bytes(uint32_t records, uint32_t raw_len);
+/* Initialises an empty table in `memory`. The caller then decompresses the records into
+ * block_lookup_raw(). */
+struct block_lookup *block_lookup_init(void *memory, uint32_t records, uint32_t raw_len);
+static inline uint8_t *block_lookup_raw(const struct block_lookup *lookup)
 {
-    /* The caller's memory, const or not as the caller has it. */
+    /* The buffer belongs to the caller, so casting away const is safe. */
     union {
         const void *view;
         uint8_t *own;
-    } end = {.view = directory->slots + directory->mask + 1};
+    } end = {.view = lookup->slots + lookup->mask + 1};
     return end.own;
 }
-/* Notes the places, once the records are there. What lies behind a record that can't be decoded, or
- * behind as many as the head said, isn't found. */
-void directory_fill(struct directory *directory);
+/* Indexes the decompressed records. Records after one that cannot be decoded, or beyond the
+ * header's count, are not indexed. */
+void block_lookup_fill(struct block_lookup *lookup);
 
-/* What is looked for in a directory. */
-struct directory_search {
+/* The state of a search for one collection and version. */
+struct block_lookup_search {
     uint32_t collection;
     struct version version;
     uint32_t at, left, mark;
 };
-struct directory_search directory_search(const struct directory *directory, uint32_t collection,
-                                         struct version version);
-/* The next record of that collection and version: those of other keys may have the same. */
-bool directory_next(const struct directory *directory, struct directory_search *search,
-                    struct record *ret_record);
+struct block_lookup_search block_lookup_search(const struct block_lookup *lookup,
+                                               uint32_t collection, struct version version);
+/* Finds the next record with the collection and version, or returns false. Records with different
+ * keys can have the same version. */
+bool block_lookup_next(const struct block_lookup *lookup, struct block_lookup_search *search,
+                       struct record *ret_record);
 
-/* Fetch towards the processor's cache what a search of that version will read: its slot; then, when
- * that has arrived, the first record that it will decode, which has about so many bytes. */
-void directory_prefetch_slot(const struct directory *directory, struct version version);
-void directory_prefetch_record(const struct directory *directory, struct version version,
-                               uint32_t bytes);
+/* These functions prefetch what a search for `version` will read. Prefetch the slot first. Once it
+ * has arrived, prefetch the first candidate record, whose approximate size is `bytes`. */
+void block_lookup_prefetch_slot(const struct block_lookup *lookup, struct version version);
+void block_lookup_prefetch_record(const struct block_lookup *lookup, struct version version,
+                                  uint32_t bytes);
 
 #endif

@@ -1,43 +1,45 @@
-/* resident.c: records of a block and their entries in the index (resident.h). */
+/* liveness.c: matches the records of a block with their index entries (see liveness.h). */
 #include "node/store/read/liveness.h"
 
 #include "node/store/format/block.h"
 
-static void fill(const struct depot *depot, struct resident *found)
+static void fill(const struct store_state *shared, struct record_liveness *found)
 {
     const struct record *record = &found->record;
     struct key_hash hash =
-        key_hash(record->collection, record->key, record->key_len, depot->map.seed);
-    found->copy = (struct log_copy){.partition = depot_partition(depot, record, hash),
-                                    .tag = key_tag(hash),
+        key_hash(record->collection, record->key, record->key_len, shared->map.seed);
+    found->copy = (struct log_copy){.partition = state_partition(shared, record, hash),
+                                    .fingerprint = key_fingerprint(hash),
                                     .version = record->version,
                                     .value_bytes = record->raw_len,
                                     .tombstone = record_is_tombstone(record)};
 }
 
-uint32_t residents_read(const struct depot *depot, const uint8_t *raw, uint32_t raw_len,
-                        uint32_t offset, struct resident *ret_found)
+uint32_t liveness_decode(const struct store_state *shared, const uint8_t *raw, uint32_t raw_len,
+                         uint32_t offset, struct record_liveness *ret_found)
 {
     uint32_t count = 0;
-    while (count < RESIDENTS_MAX &&
+    while (count < LIVENESS_BATCH_MAX &&
            block_next(raw, raw_len, &offset, &ret_found[count].record) == 1) {
-        fill(depot, &ret_found[count]);
+        fill(shared, &ret_found[count]);
         ret_found[count++].end = offset;
     }
     return count;
 }
 
-void residents_look(const struct depot *depot, struct resident *found, uint32_t count)
+void liveness_lookup(const struct store_state *shared, struct record_liveness *found,
+                     uint32_t count)
 {
-    struct index_key keys[RESIDENTS_MAX];
-    struct index_entry entries[RESIDENTS_MAX];
+    struct index_key keys[LIVENESS_BATCH_MAX];
+    struct index_entry entries[LIVENESS_BATCH_MAX];
+    KHO_ASSERT(count <= LIVENESS_BATCH_MAX);
     for (uint32_t i = 0; i < count; i++)
         keys[i] = (struct index_key){found[i].record.collection, found[i].copy.partition,
-                                     found[i].copy.tag};
-    uint32_t there = count > 0 ? index_get_group(depot->index, keys, count, entries) : 0;
+                                     found[i].copy.fingerprint};
+    uint32_t there = count > 0 ? index_get_group(shared->index, keys, count, entries) : 0;
     for (uint32_t i = 0; i < count; i++) {
-        found[i].named = (there >> i & 1) != 0 &&
-                         version_compare(entries[i].version, found[i].copy.version) == 0;
-        found[i].copy.from = found[i].named ? entries[i].place : PLACE_UNKNOWN;
+        found[i].current = (there >> i & 1) != 0 &&
+                           version_compare(entries[i].version, found[i].copy.version) == 0;
+        found[i].copy.from = found[i].current ? entries[i].location : LOCATION_UNKNOWN;
     }
 }

@@ -1,37 +1,42 @@
-/* resident.h: which records of a block the index names there. The others were overwritten, dropped
- * or copied elsewhere since the block was written.
+/* liveness.h: determines which records of a block are live, which means that the index points to
+ * them. The others have been overwritten, purged or copied elsewhere since the block was written.
  *
- *     while ((count = residents_read(…, offset, found)) > 0) {
- *         residents_look(…, found, count);
- *         …: resident_at(&found[i], slot, block's offset)
- *         offset = found[count - 1].end; } */
-#ifndef KHO_NODE_RESIDENT_H
-#define KHO_NODE_RESIDENT_H
+ *      while ((count = liveness_decode(..., offset, found)) > 0) {
+ *          liveness_lookup(..., found, count);
+ *          ... liveness_is_at(&found[i], slot, block_offset) ...
+ *          offset = found[count - 1].end;
+ *      } */
+#ifndef KHO_NODE_STORE_READ_LIVENESS_H
+#define KHO_NODE_STORE_READ_LIVENESS_H
 
 #include "node/store/format/location.h"
 #include "node/store/log/log.h"
 #include "node/store/state/state.h"
 
-enum { RESIDENTS_MAX = INDEX_GROUP }; /* looked up at once */
+enum { LIVENESS_BATCH_MAX = INDEX_GROUP }; /* records per index lookup */
 
-struct resident {
-    struct record record; /* lent by the block */
-    struct log_copy copy; /* the key's place in the index; `from` is told by residents_look() */
-    uint32_t end;         /* of its bytes in the block */
-    bool named;           /* the index has that very version of the key */
+struct record_liveness {
+    struct record record; /* points into the block */
+    struct log_copy copy; /* identifies the index entry; liveness_lookup() sets `from` */
+    uint32_t end;         /* offset of the record's end in the block */
+    bool current;         /* the index has exactly this version of the key */
 };
 
-/* The next records of an unpacked block from `offset` on, at most RESIDENTS_MAX. 0: none. */
-uint32_t residents_read(const struct depot *depot, const uint8_t *raw, uint32_t raw_len,
-                        uint32_t offset, struct resident *ret_found);
-/* Looks them up together, and sets `named` and copy.from: where, or PLACE_UNKNOWN. */
-void residents_look(const struct depot *depot, struct resident *found, uint32_t count);
+/* Decodes up to LIVENESS_BATCH_MAX records of a decompressed block, starting at `offset`. Returns
+ * their number, which is 0 at the end. */
+uint32_t liveness_decode(const struct store_state *shared, const uint8_t *raw, uint32_t raw_len,
+                         uint32_t offset, struct record_liveness *ret_found);
+/* Looks up the records in the index and sets `current`. Sets copy.from to the indexed location of a
+ * current record, and to LOCATION_UNKNOWN for the others. */
+void liveness_lookup(const struct store_state *shared, struct record_liveness *found,
+                     uint32_t count);
 
-/* It is named in the block at that offset of the segment. */
-static inline bool resident_at(const struct resident *found, uint32_t slot, uint64_t offset)
+/* Returns true if the index points to the block at `offset` of the segment in `slot`. */
+static inline bool liveness_is_at(const struct record_liveness *found, uint32_t slot,
+                                  uint64_t offset)
 {
-    return found->copy.from != PLACE_UNKNOWN && place_slot(found->copy.from) == slot &&
-           place_offset(found->copy.from) == offset;
+    return found->copy.from != LOCATION_UNKNOWN && location_slot(found->copy.from) == slot &&
+           location_offset(found->copy.from) == offset;
 }
 
 #endif

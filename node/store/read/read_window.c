@@ -1,20 +1,20 @@
-/* window.c: bounded reads of a file for walks and the scrub (window.h). */
+/* read_window.c: bounded sequential reads for block iterators and the scrub (see read_window.h). */
 #include "node/store/read/read_window.h"
 
-void window_init(struct window *window, struct depot *depot)
+void read_window_init(struct read_window *window, struct store_state *shared)
 {
-    *window = (struct window){.depot = depot, .file = -1};
+    *window = (struct read_window){.shared = shared, .file = -1};
 }
 
-void window_fini(struct window *window)
+void read_window_fini(struct read_window *window)
 {
-    if (window->depot != NULL)
-        world_release(window->depot->world, window->buffer, window->room);
+    if (window->shared != NULL)
+        env_release(window->shared->env, window->buffer, window->capacity);
     window->buffer = NULL;
-    window->room = 0;
+    window->capacity = 0;
 }
 
-void window_open(struct window *window, int32_t file, uint64_t size)
+void read_window_open(struct read_window *window, int32_t file, uint64_t size)
 {
     window->file = file;
     window->size = size;
@@ -24,47 +24,48 @@ void window_open(struct window *window, int32_t file, uint64_t size)
     window->careful = false;
 }
 
-static int room_make(struct window *window, size_t needed)
+static int buffer_reserve(struct read_window *window, size_t needed)
 {
-    struct shard_world *world = window->depot->world;
-    if (needed <= window->room)
+    struct shard_env *env = window->shared->env;
+    if (needed <= window->capacity)
         return 0;
-    needed = needed < WINDOW_READ ? WINDOW_READ : needed;
-    uint8_t *buffer = world_allocate(world, needed, depot_page(window->depot));
+    needed = needed < READ_WINDOW_BYTES ? READ_WINDOW_BYTES : needed;
+    uint8_t *buffer = env_allocate(env, needed, state_buffer_alignment(window->shared));
     if (buffer == NULL)
         return -ENOMEM;
     if (window->length > 0)
         memcpy(buffer, window->buffer, window->length);
-    world_release(world, window->buffer, window->room);
+    env_release(env, window->buffer, window->capacity);
     window->buffer = buffer;
-    window->room = needed;
+    window->capacity = needed;
     return 0;
 }
 
-static void push(struct window *window)
+static void push(struct read_window *window)
 {
     size_t len = window->wanted - window->length;
     if (window->careful)
-        len = kho_min(len, window->depot->options.alignment);
+        len = kho_min(len, window->shared->options.alignment);
     window->op = (struct op){.file = window->file,
                              .conn = -1,
                              .offset = window->offset + window->length,
                              .data = window->buffer + window->length,
                              .len = (uint32_t)len};
-    depot_push(window->depot, &window->op, OP_READ, PURPOSE_WINDOW, window);
+    state_push(window->shared, &window->op, OP_READ, PURPOSE_WINDOW, window);
 }
 
-int window_need(struct window *window, uint64_t offset, size_t length, const uint8_t **ret_bytes)
+int read_window_need(struct read_window *window, uint64_t offset, size_t length,
+                     const uint8_t **ret_bytes)
 {
-    uint64_t alignment = window->depot->options.alignment, end = offset + length;
+    uint64_t alignment = window->shared->options.alignment, end = offset + length;
     KHO_ASSERT(end <= window->size);
     if (offset >= window->offset && end <= window->offset + window->length) {
         *ret_bytes = window->buffer + (offset - window->offset);
         return 1;
     }
-    /* The start moves to the bytes asked for; what is behind them already is kept. */
+    /* Slide the window to the requested offset, and keep any buffered bytes from there on. */
     uint64_t start = offset & ~(alignment - 1);
-    uint64_t stop = kho_max(kho_round_up(end, alignment), start + WINDOW_READ);
+    uint64_t stop = kho_max(kho_round_up(end, alignment), start + READ_WINDOW_BYTES);
     stop = kho_min(stop, kho_round_up(window->size, alignment));
     if (start >= window->offset && start < window->offset + window->length) {
         size_t kept = (size_t)(window->offset + window->length - start);
@@ -74,7 +75,7 @@ int window_need(struct window *window, uint64_t offset, size_t length, const uin
         window->length = 0;
     }
     window->offset = start;
-    int error = room_make(window, (size_t)(stop - start));
+    int error = buffer_reserve(window, (size_t)(stop - start));
     if (error != 0)
         return error;
     window->wanted = (size_t)(stop - start);
@@ -83,17 +84,17 @@ int window_need(struct window *window, uint64_t offset, size_t length, const uin
     return 0;
 }
 
-bool window_completed(struct window *window, struct op *op)
+bool read_window_completed(struct read_window *window, struct op *op)
 {
     KHO_ASSERT(op == &window->op);
-    if (op->result < 0 && op->len > window->depot->options.alignment) {
+    if (op->result < 0 && op->len > window->shared->options.alignment) {
         window->careful = true;
         push(window);
         return false;
     }
     size_t got = op->result < 0 ? 0 : (size_t)op->result;
     if (got < op->len) {
-        memset(op->data + got, WINDOW_HOLE, op->len - got);
+        memset(op->data + got, READ_WINDOW_HOLE, op->len - got);
         window->holes = true;
     }
     window->bytes_read += op->len;

@@ -1,39 +1,44 @@
-/* window.h: a stretch of a file in memory, for a walk: reads of bounded size, one under way.
+/* read_window.h: buffers a range of a file for sequential reading. One read of bounded size is in
+ * flight at a time.
  *
- * window_need() says whether bytes are there; if not, it starts reading them and more behind them,
- * and the caller comes back when window_completed() says so. What can't be read (EIO, or behind the
- * end of a file that was cut) is filled with WINDOW_HOLE bytes, which no layout takes for its own:
- * a failed read is repeated in units of the alignment, so that a hole is as small as it can be. */
-#ifndef KHO_NODE_WINDOW_H
-#define KHO_NODE_WINDOW_H
+ * read_window_need() returns the requested bytes if they are buffered. Otherwise it starts reading
+ * them and the bytes that follow, and the caller retries once read_window_completed() returns true.
+ *
+ * Unreadable bytes (EIO, or past the end of a truncated file) are filled with READ_WINDOW_HOLE,
+ * which is invalid in every on-disk format. A failed read is retried one alignment unit at a time,
+ * to keep such holes as small as possible. */
+#ifndef KHO_NODE_STORE_READ_READ_WINDOW_H
+#define KHO_NODE_STORE_READ_READ_WINDOW_H
 
 #include "node/store/state/state.h"
 
-enum { WINDOW_READ = 1 << 20, WINDOW_HOLE = 0xA5 };
+enum { READ_WINDOW_BYTES = 1 << 20, READ_WINDOW_HOLE = 0xA5 };
 
-struct window {
-    struct depot *depot;
+struct read_window {
+    struct store_state *shared;
     uint8_t *buffer;
-    size_t room;
+    size_t capacity;
     int32_t file;
-    uint64_t size;   /* of the file as it should be */
-    uint64_t offset; /* of buffer[0]: aligned */
-    size_t length;   /* valid bytes in it */
-    size_t wanted;   /* being read: up to here */
-    bool careful;    /* unit by unit, after an error */
-    bool holes;      /* some were filled in, since window_open() */
+    uint64_t size;   /* expected size of the file */
+    uint64_t offset; /* aligned file offset of buffer[0] */
+    size_t length;   /* valid bytes in the buffer */
+    size_t wanted;   /* value of `length` once the current read is complete */
+    bool careful;    /* after an error: read one alignment unit at a time */
+    bool holes;      /* a hole was filled since read_window_open() */
     uint64_t bytes_read;
     struct op op;
 };
 
-void window_init(struct window *window, struct depot *depot);
-void window_fini(struct window *window);
-/* Begins with another file. */
-void window_open(struct window *window, int32_t file, uint64_t size);
-/* The bytes [offset, offset + length) of the file, which lie within its size: 1 with *ret_bytes
- * (good until the next call); 0: being read; -ENOMEM. */
-int window_need(struct window *window, uint64_t offset, size_t length, const uint8_t **ret_bytes);
-/* True: the bytes are there now, ask again. */
-bool window_completed(struct window *window, struct op *op);
+void read_window_init(struct read_window *window, struct store_state *shared);
+void read_window_fini(struct read_window *window);
+/* Switches to another file and discards the buffered bytes. */
+void read_window_open(struct read_window *window, int32_t file, uint64_t size);
+/* Requests the bytes [offset, offset + length), which must lie within the file's size. Returns 1
+ * and sets `*ret_bytes` (valid until the next call), 0 if a read was started, or -ENOMEM. */
+int read_window_need(struct read_window *window, uint64_t offset, size_t length,
+                     const uint8_t **ret_bytes);
+/* Handles a completed read. Returns true if the caller should call read_window_need() again, or
+ * false if another read was started. */
+bool read_window_completed(struct read_window *window, struct op *op);
 
 #endif

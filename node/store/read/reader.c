@@ -1,23 +1,23 @@
-/* reader.c: reads and their answers: index, cache, and the way to a fetch (reader.h).
+/* reader.c: resolves reads through the index and the cache, and queues the misses (see reader.h).
  *
- * The happy path: the index names the block, the cache has it or a fetch brings it, the record with
- * the version that the index named is found in it and its key compared. The read answers with what
- * was visible when it began. Many reads at once go through the steps together, so that what each
- * step touches is on its way from memory while the others take theirs.
+ * The index gives the location and the version. The block comes from the cache or from a fetch. The
+ * record with that version is then found in the block, and its key is compared. A read returns the
+ * version that was visible when it started. A group of reads passes through each stage together, so
+ * that their memory accesses overlap.
  *
- * Failure: a whole block that lacks the record, or has it under another key of the same hash, is
- * told, and the answer is unknown; damaged blocks are fetch.c's. */
+ * Failure: if an intact block lacks the record, or holds a different key with the same hash, an
+ * error is logged and the value is reported as unknown. block_fetch.c handles corrupt blocks. */
 #include "node/store/read/reader.h"
 
 #include "node/store/format/location.h"
 #include "node/store/read/block_fetch.h"
 #include "node/store/read/block_lookup.h"
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Setup and teardown ----------------------------------------------------------------------- */
 
-int reader_init(struct reader *reader, struct depot *depot, struct queue *done)
+int reader_init(struct reader *reader, struct store_state *shared, struct queue *done)
 {
-    *reader = (struct reader){.depot = depot, .done = done};
+    *reader = (struct reader){.shared = shared, .done = done};
     struct queue *heads[] = {&reader->free,  &reader->free_wide, &reader->active,
                              &reader->fresh, &reader->waiting,   &reader->pages};
     for (size_t i = 0; i < KHO_COUNT_OF(heads); i++)
@@ -25,32 +25,33 @@ int reader_init(struct reader *reader, struct depot *depot, struct queue *done)
     int error = fetches_init(reader);
     if (error != 0)
         return error;
-    uint64_t most = depot->options.memory_max - depot->options.memory_max / 4;
-    return cache_create(depot->world, most, &reader->cache);
+    uint64_t most = shared->options.memory_max - shared->options.memory_max / 4;
+    return cache_create(shared->env, most, &reader->cache);
 }
 
 void reader_fini(struct reader *reader)
 {
-    if (reader->depot == NULL)
+    if (reader->shared == NULL)
         return;
     fetches_fini(reader);
     cache_destroy(reader->cache);
-    reader->depot = NULL;
+    reader->shared = NULL;
 }
 
-/* --- Answers ---------------------------------------------------------------------------------- */
+/* --- Results ---------------------------------------------------------------------------------- */
 
-static bool tag_matches(const struct reader *reader, const struct record *r, struct key_tag tag)
+static bool fingerprint_matches(const struct reader *reader, const struct record *r,
+                                struct key_fingerprint fingerprint)
 {
     struct key_hash hash = key_hash(r->collection, r->key, r->key_len, reader->seed);
-    return key_tag_compare(key_tag(hash), tag) == 0;
+    return key_fingerprint_compare(key_fingerprint(hash), fingerprint) == 0;
 }
 
 static bool key_matches(const struct reader *reader, const struct store_read *read,
                         const struct record *r)
 {
     if (read->key_len == 0)
-        return tag_matches(reader, r, key_tag(read->hash));
+        return fingerprint_matches(reader, r, key_fingerprint(read->hash));
     return r->key_len == read->key_len && memcmp(r->key, read->key, r->key_len) == 0;
 }
 
@@ -61,45 +62,46 @@ static void read_found(struct store_read *read, const struct record *r)
     read->record = *r;
 }
 
-/* The block lacks the read's record; `collides`: but it has one with the same version and hash. */
+/* Fails a read whose record is not in its block. `collides` means that the block has another key
+ * with the same version and fingerprint. */
 static void read_lost(struct reader *reader, struct store_read *read, bool collides)
 {
-    struct depot *depot = reader->depot;
-    unsigned long long id = manifest_segment(&depot->manifest, place_slot(read->place))->id;
-    unsigned long long offset = place_offset(read->place);
+    struct store_state *shared = reader->shared;
+    unsigned long long id = manifest_segment(&shared->manifest, location_slot(read->location))->id;
+    unsigned long long offset = location_offset(read->location);
     if (collides)
-        world_event(depot->world, EVENT_ERROR,
-                    "segment-%016llx offset %llu: two keys of collection %u share the hash "
-                    "%016llx: the value of one is unknown; report it",
-                    id, offset, read->collection, (unsigned long long)read->hash.high);
+        env_log(shared->env, EVENT_ERROR,
+                "segment-%016llx offset %llu: two keys of collection %u share the hash "
+                "%016llx, so the value of one of them is unknown; please report this",
+                id, offset, read->collection, (unsigned long long)read->hash.high);
     else
-        world_event(depot->world, EVENT_ERROR,
-                    "segment-%016llx offset %llu: the block is whole but lacks the record that the "
-                    "index has there; the value is unknown",
-                    id, offset);
+        env_log(shared->env, EVENT_ERROR,
+                "segment-%016llx offset %llu: the block is intact but lacks a record that the "
+                "index points to; its value is reported as unknown",
+                id, offset);
     read->status = collides ? KHO_ECOLLISION : KHO_EUNKNOWN;
     read->state = WIRE_VALUE_UNKNOWN;
 }
 
-void read_answer_packed(struct reader *reader, struct store_read *read,
-                        const struct directory *directory)
+void read_resolve_packed(struct reader *reader, struct store_read *read,
+                         const struct block_lookup *lookup)
 {
-    struct directory_search search =
-        directory_search(directory, read->collection, read->record.version);
+    struct block_lookup_search search =
+        block_lookup_search(lookup, read->collection, read->record.version);
     bool collides = false;
     struct record r;
-    while (directory_next(directory, &search, &r)) {
+    while (block_lookup_next(lookup, &search, &r)) {
         if (key_matches(reader, read, &r)) {
             read_found(read, &r);
             return;
         }
-        collides = collides || tag_matches(reader, &r, key_tag(read->hash));
+        collides = collides || fingerprint_matches(reader, &r, key_fingerprint(read->hash));
     }
     read_lost(reader, read, collides);
 }
 
-void read_answer_large(struct reader *reader, struct store_read *read, const uint8_t *raw,
-                       uint32_t raw_len)
+void read_resolve_large(struct reader *reader, struct store_read *read, const uint8_t *raw,
+                        uint32_t raw_len)
 {
     struct record r;
     bool collides = false;
@@ -109,7 +111,7 @@ void read_answer_large(struct reader *reader, struct store_read *read, const uin
             read_found(read, &r);
             return;
         }
-        collides = tag_matches(reader, &r, key_tag(read->hash));
+        collides = fingerprint_matches(reader, &r, key_fingerprint(read->hash));
     }
     read_lost(reader, read, collides);
 }
@@ -122,40 +124,41 @@ void read_finish(struct reader *reader, struct store_read *read)
     queue_push(reader->done, &read->link);
 }
 
-static const struct directory *directory_of(const struct cache_block *block)
+static const struct block_lookup *block_lookup_of(const struct cache_block *block)
 {
-    return (const struct directory *)(const void *)block->data;
+    return (const struct block_lookup *)(const void *)block->data;
 }
 
-static bool queue_names(const struct queue *reads, uint32_t slot)
+static bool queue_uses_segment(const struct queue *reads, uint32_t slot)
 {
     QUEUE_FOREACH (link, reads)
-        if (place_slot(KHO_CONTAINER_OF(link, struct store_read, link)->place) == slot)
+        if (location_slot(KHO_CONTAINER_OF(link, struct store_read, link)->location) == slot)
             return true;
     return false;
 }
 
-bool reader_names(const struct reader *reader, uint32_t slot)
+bool reader_uses_segment(const struct reader *reader, uint32_t slot)
 {
     QUEUE_FOREACH (link, &reader->active)
         if (KHO_CONTAINER_OF(link, struct fetch, link)->slot == slot)
             return true;
-    return queue_names(&reader->fresh, slot) || queue_names(&reader->waiting, slot);
+    return queue_uses_segment(&reader->fresh, slot) || queue_uses_segment(&reader->waiting, slot);
 }
 
-bool reader_cached_hash(struct reader *reader, uint64_t place, struct key_tag tag,
-                        const struct record *record, struct kho_id *ret_hash)
+bool reader_cached_hash(struct reader *reader, uint64_t location,
+                        struct key_fingerprint fingerprint, const struct record *record,
+                        struct kho_id *ret_hash)
 {
-    struct cache_block *block = cache_get(reader->cache, place_block(place), true);
+    struct cache_block *block = cache_get(reader->cache, location_block(location), true);
     bool found = false;
     if (block == NULL)
         return false;
-    const struct directory *directory = directory_of(block);
-    struct directory_search search =
-        directory_search(directory, record->collection, record->version);
+    const struct block_lookup *lookup = block_lookup_of(block);
+    struct block_lookup_search search =
+        block_lookup_search(lookup, record->collection, record->version);
     struct record r;
-    while (!found && directory_next(directory, &search, &r))
-        found = tag_matches(reader, &r, tag);
+    while (!found && block_lookup_next(lookup, &search, &r))
+        found = fingerprint_matches(reader, &r, fingerprint);
     if (found)
         *ret_hash = r.hash;
     cache_unpin(reader->cache, block);
@@ -164,10 +167,10 @@ bool reader_cached_hash(struct reader *reader, uint64_t place, struct key_tag ta
 
 /* --- Reads ------------------------------------------------------------------------------------ */
 
-/* Pins the read's block: false where the cache doesn't have it. */
+/* Pins the read's block. Returns false if it is not cached. */
 static bool read_pin(struct reader *reader, struct store_read *read)
 {
-    read->pin = cache_get(reader->cache, place_block(read->place), read->sweep);
+    read->pin = cache_get(reader->cache, location_block(read->location), read->sequential);
     return read->pin != NULL;
 }
 
@@ -176,7 +179,7 @@ bool read_cached(struct reader *reader, struct store_read *read)
     if (!read_pin(reader, read))
         return false;
     reader->cache_hits++;
-    read_answer_packed(reader, read, directory_of(read->pin));
+    read_resolve_packed(reader, read, block_lookup_of(read->pin));
     return true;
 }
 
@@ -187,23 +190,23 @@ static void read_unknown(struct store_read *read, uint8_t state, struct version 
     read->record.version = version;
 }
 
-/* The most that the stored block of an entry can be: what is too large to be packed with others is
- * a block alone, so the value's length tells it more closely than the place's class. */
+/* Returns an upper bound for the stored size of an entry's block. A large record has a block of its
+ * own, so its value length gives a tighter bound than the location's size class. */
 static uint32_t read_bytes(const struct index_entry *entry)
 {
-    uint32_t bytes = place_bytes(entry->place);
+    uint32_t bytes = location_bytes(entry->location);
     if (entry->value_bytes < BLOCK_RAW_MAX)
         return bytes;
-    /* The length of exactly 16 MiB counts as one less in the index; and the key may be another than
-     * was asked for, of the same tag. */
-    uint32_t alone = BLOCK_HEAD + KHO_RECORD_HEAD + KHO_KEY_MAX + entry->value_bytes + 1;
+    /* Add 1 because the index stores a length of exactly 16 MiB as one less. Allow for the longest
+     * key, because the stored key may be a different one with the same fingerprint. */
+    uint32_t alone = BLOCK_HEADER + KHO_RECORD_HEADER + KHO_KEY_MAX + entry->value_bytes + 1;
     return (uint32_t)kho_min(bytes, alone);
 }
 
-/* Leaves record_len 0 where the key's entry, or that it has none (NULL), is the whole answer; else
- * the place is known. */
-static void read_look(struct reader *reader, struct store_read *read,
-                      const struct index_entry *entry)
+/* Initialises a read from its index entry, which is NULL for an absent key. Leaves record_len at 0
+ * if the result is already final. Otherwise sets the location of the block to read. */
+static void read_apply_entry(struct reader *reader, struct store_read *read,
+                             const struct index_entry *entry)
 {
     read->status = 0;
     read->state = WIRE_ABSENT;
@@ -212,60 +215,61 @@ static void read_look(struct reader *reader, struct store_read *read,
     read->pin = NULL;
     read->paged = false;
     read->part = FETCH_SHARED;
-    bool hidden = manifest_hides(&reader->depot->manifest, read->partition) != 0 &&
-                  !KHO_PLANTED(hidden_partition_votes);
-    /* A partition that may have lost versions says nothing of a key. But who repairs asks by the
-     * tag for a version that he knows of, and nobody else may have its value. */
-    if (hidden && (read->key_len > 0 || entry == NULL || entry->place == PLACE_UNKNOWN)) {
+    bool damaged = manifest_unknown_marker(&reader->shared->manifest, read->partition) != 0 &&
+                   !KHO_MUTATION(damaged_partition_votes);
+    /* A damaged partition may have lost versions, so reads by key return unknown. Reads by
+     * fingerprint are allowed: repair uses them to fetch a known version, and no other replica may
+     * have its value. */
+    if (damaged && (read->key_len > 0 || entry == NULL || entry->location == LOCATION_UNKNOWN)) {
         read_unknown(read, WIRE_UNKNOWN, (struct version){0});
         return;
     }
     if (entry == NULL)
         return;
-    if (entry->place == PLACE_UNKNOWN) {
+    if (entry->location == LOCATION_UNKNOWN) {
         read_unknown(read, WIRE_VALUE_UNKNOWN, entry->version);
         return;
     }
     read->record.version = entry->version;
-    read->place = entry->place;
+    read->location = entry->location;
     read->bytes = read_bytes(entry);
     read->record_len = index_record_len(entry);
 }
 
-/* Returns those that want their block: bit i for reads[i]. */
-static uint32_t reads_look(struct reader *reader, struct store_read *reads, uint32_t count)
+/* Looks up reads in the index. Returns a mask in which bit i is set if reads[i] needs its block. */
+static uint32_t reads_lookup(struct reader *reader, struct store_read *reads, uint32_t count)
 {
     struct index_key keys[STORE_GROUP];
     struct index_entry entries[STORE_GROUP];
     uint32_t found = 0, wanted = 0;
     KHO_ASSERT(count <= STORE_GROUP);
     for (uint32_t i = 0; i < count; i++)
-        keys[i] =
-            (struct index_key){reads[i].collection, reads[i].partition, key_tag(reads[i].hash)};
+        keys[i] = (struct index_key){reads[i].collection, reads[i].partition,
+                                     key_fingerprint(reads[i].hash)};
     if (reader->index != NULL && count > 0)
         found = index_get_group(reader->index, keys, count, entries);
     for (uint32_t i = 0; i < count; i++) {
-        read_look(reader, &reads[i], (found >> i & 1) != 0 ? &entries[i] : NULL);
+        read_apply_entry(reader, &reads[i], (found >> i & 1) != 0 ? &entries[i] : NULL);
         if (reads[i].record_len == 0)
             continue;
         wanted |= 1u << i;
-        cache_prefetch(reader->cache, place_block(reads[i].place), 0);
+        cache_prefetch(reader->cache, location_block(reads[i].location), 0);
     }
     return wanted;
 }
 
-void reader_look(struct reader *reader, struct store_read *reads, uint32_t count)
+void reader_lookup(struct reader *reader, struct store_read *reads, uint32_t count)
 {
-    reads_look(reader, reads, count);
+    reads_lookup(reader, reads, count);
     for (uint32_t i = 0; i < count; i++)
-        reads[i].looked = true;
+        reads[i].looked_up = true;
 }
 
 bool reader_read(struct reader *reader, struct store_read *read)
 {
-    if (!read->looked)
-        reads_look(reader, read, 1);
-    read->looked = false;
+    if (!read->looked_up)
+        reads_lookup(reader, read, 1);
+    read->looked_up = false;
     reader->reads++;
     queue_init(&read->link);
     if (read->record_len == 0 || read_cached(reader, read))
@@ -275,37 +279,37 @@ bool reader_read(struct reader *reader, struct store_read *read)
     return false;
 }
 
-/* The reads that wait for a block which the cache has, of `wanted`: their blocks are pinned, and
- * what will be read of them is on its way from memory. */
+/* Pins the cached blocks of the reads in the mask `wanted`, and prefetches their records. Returns
+ * the mask of the reads that were pinned. */
 static uint32_t reads_pin(struct reader *reader, struct store_read *reads, uint32_t wanted)
 {
     uint32_t pinned = 0;
     for (uint32_t rest = wanted; rest != 0; rest &= rest - 1) {
         uint32_t i = (uint32_t)__builtin_ctz(rest);
-        cache_prefetch(reader->cache, place_block(reads[i].place), 1);
+        cache_prefetch(reader->cache, location_block(reads[i].location), 1);
     }
     for (uint32_t rest = wanted; rest != 0; rest &= rest - 1) {
         uint32_t i = (uint32_t)__builtin_ctz(rest);
         if (!read_pin(reader, &reads[i]))
             continue;
         pinned |= 1u << i;
-        directory_prefetch_slot(directory_of(reads[i].pin), reads[i].record.version);
+        block_lookup_prefetch_slot(block_lookup_of(reads[i].pin), reads[i].record.version);
     }
     for (uint32_t rest = pinned; rest != 0; rest &= rest - 1) {
         uint32_t i = (uint32_t)__builtin_ctz(rest);
-        directory_prefetch_record(directory_of(reads[i].pin), reads[i].record.version,
-                                  reads[i].key_len + reads[i].record_len);
+        block_lookup_prefetch_record(block_lookup_of(reads[i].pin), reads[i].record.version,
+                                     reads[i].key_len + reads[i].record_len);
     }
     return pinned;
 }
 
 uint32_t reader_read_cached(struct reader *reader, struct store_read *reads, uint32_t count)
 {
-    uint32_t wanted = reads_look(reader, reads, count);
+    uint32_t wanted = reads_lookup(reader, reads, count);
     uint32_t pinned = reads_pin(reader, reads, wanted);
     for (uint32_t rest = pinned; rest != 0; rest &= rest - 1) {
         struct store_read *read = &reads[__builtin_ctz(rest)];
-        read_answer_packed(reader, read, directory_of(read->pin));
+        read_resolve_packed(reader, read, block_lookup_of(read->pin));
     }
     reader->cache_hits += (uint32_t)__builtin_popcount(pinned);
     uint32_t done = ((uint32_t)((UINT64_C(1) << count) - 1) & ~wanted) | pinned;
@@ -324,11 +328,11 @@ void reader_end(struct reader *reader, struct store_read *read)
     read->pin = NULL;
 }
 
-void *reader_keep(struct reader *reader, const struct store_read *read)
+void *reader_retain_page(struct reader *reader, const struct store_read *read)
 {
     struct page *page = read->pin;
     KHO_ASSERT(read->paged && page != NULL);
-    /* A peer that takes its time would hold up all reads that need this one. */
+    /* A slow client would block all other reads that need the reserved page. */
     if (page == &reader->page)
         return NULL;
     page->refs++;

@@ -1,107 +1,112 @@
-/* reader.h: reads of records: index, cache, disk.
+/* reader.h: reads records through the index, the block cache and the disk.
  *
- * A read that misses the cache waits for the end of the turn. Then all that wait are sorted by
- * place, and fetches start: each is one aligned read of a stretch of a segment that holds the
- * blocks of one or more reads (fetch.c). Packed blocks are unpacked into the cache; a large record
- * stays in the buffer it was read into, a *page*, that its readers share and give back.
+ * A read that misses the cache waits for the end of the step. All waiting reads are then sorted by
+ * location and grouped into fetches. A fetch is one aligned disk read that covers the blocks of one
+ * or more reads (block_fetch.c). Blocks of small records are decompressed into the cache. A large
+ * record stays in the buffer that it was read into. That buffer is called a page, and is reference
+ * counted.
  *
- * Memory: fetches and their buffers are made at the start. Where the memory's bound leaves nothing
- * for a page or a cache block, one reserved page is used, by one fetch at a time: so reads go on,
- * slowly, at the limit. */
-#ifndef KHO_NODE_READER_H
-#define KHO_NODE_READER_H
+ * The fetches and their buffers are allocated at startup. If the memory limit leaves nothing for a
+ * page or a cache block, one fetch at a time uses a reserved page. Reads therefore continue,
+ * slowly, when memory is full. */
+#ifndef KHO_NODE_STORE_READ_READER_H
+#define KHO_NODE_STORE_READ_READER_H
 
 #include "node/store/read/block_cache.h"
 #include "node/store/state/damage.h"
 
 enum {
-    READER_FETCHES = 64,          /* of single blocks */
-    READER_WIDE = 16,             /* of neighbours, too */
-    READER_WIDE_BYTES = 128 << 10 /* of one of those */
+    READER_FETCHES = 64,          /* fetches whose buffer holds one block */
+    READER_WIDE = 16,             /* wide fetches, which hold several nearby blocks */
+    READER_WIDE_BYTES = 128 << 10 /* buffer size of a wide fetch */
 };
 
-/* Memory of a large block, shared by its readers. */
+/* A buffer for one large block, shared by the reads of that block. */
 struct page {
-    struct queue link; /* among the reader's `pages`, unless it is the reserved one */
+    struct queue link; /* in reader.pages, unless this is the reserved page */
     uint32_t refs;
     size_t bytes;
     uint8_t *memory;
-    bool reserved; /* the reader's own, not to be freed */
+    bool reserved; /* this is reader.page, which page_release() does not free */
 };
 
-/* How closely a block is read: with its neighbours, and where the disk fails that, with less and
- * less around it, so that a bad sector costs no more than what lies in it. */
+/* How much is read around a block. A block is first read together with its neighbours. Each I/O
+ * error narrows the range, so that a bad sector affects only the data in it. */
 enum fetch_part {
     FETCH_SHARED,
-    FETCH_ALONE, /* the block, and what its index entry can't tell from it */
-    FETCH_HEAD,  /* its head, which says how long it is */
+    FETCH_ALONE,  /* only this block, up to the size bound from its index entry */
+    FETCH_HEADER, /* only its header, which gives the exact length */
     FETCH_EXACT
 };
 
 struct fetch {
-    struct queue link; /* free, or active */
+    struct queue link; /* in a free list or in reader.active */
     uint8_t part;
-    uint32_t slot;  /* of the segment */
-    uint64_t first; /* offset of the first block that was asked for, … */
-    uint64_t last;  /* … and of the last one: what lies behind it may have been written later */
-    struct queue reads; /* of store_read.link */
-    uint8_t *buffer;    /* for packed blocks */
+    uint32_t slot;      /* the segment's slot */
+    uint64_t first;     /* offset of the first requested block */
+    uint64_t last;      /* offset of the last one; later bytes may be written after the read */
+    struct queue reads; /* linked by store_read.link */
+    uint8_t *buffer;    /* for blocks of small records */
     bool wide;
-    struct page *page; /* for others */
+    struct page *page; /* for a large block; otherwise NULL */
     struct op op;
 };
 
 struct reader {
-    struct depot *depot;
-    struct index *index; /* set once there is a map */
+    struct store_state *shared;
+    struct index *index; /* NULL until there is a map */
     struct cache *cache;
-    uint64_t seed; /* of the key hash */
+    uint64_t seed; /* seed of the key hash */
     struct fetch *fetches;
-    size_t small_bytes;           /* of a buffer that isn't wide */
-    struct page page;             /* the reserved one */
-    struct queue pages;           /* the others, from the heap */
-    bool page_taken, starved;     /* starved: waits for the reserved page, */
-    uint64_t starved_bytes;       /* or for less memory to be taken than this */
-    struct queue free, free_wide; /* fetches */
-    struct queue active;          /* fetches under way */
-    struct queue fresh;           /* reads begun in this turn, without a fetch */
-    struct queue waiting;         /* those begun before */
-    struct queue *done;           /* where finished reads go */
-    struct damage_list damaged;   /* what the fetches of this turn found */
+    size_t small_bytes; /* buffer size of a fetch that is not wide */
+    struct page page;   /* the reserved page */
+    struct queue pages; /* pages allocated from the heap */
+    /* starved: reads are waiting for the reserved page or for memory. */
+    bool page_taken, starved;
+    uint64_t starved_bytes;       /* starvation also ends when memory use falls below this */
+    struct queue free, free_wide; /* idle fetches */
+    struct queue active;          /* fetches in flight */
+    struct queue fresh;           /* reads started in this step that have no fetch yet */
+    struct queue waiting;         /* reads from earlier steps that have no fetch yet */
+    struct queue *done;           /* receives the completed reads */
+    struct damage_list damaged;   /* damage found by the fetches of this step */
     uint32_t pending;
     uint64_t reads, disk_reads, cache_hits;
 };
 
-int reader_init(struct reader *reader, struct depot *depot, struct queue *done);
+int reader_init(struct reader *reader, struct store_state *shared, struct queue *done);
 void reader_fini(struct reader *reader);
-/* See store_look(). */
-void reader_look(struct reader *reader, struct store_read *reads, uint32_t count);
-/* True: done at once. */
+/* Looks up the reads in the index without reading blocks. See store.h. */
+void reader_lookup(struct reader *reader, struct store_read *reads, uint32_t count);
+/* Starts a read. Returns true if it completed immediately; otherwise it appears in `done` later. */
 bool reader_read(struct reader *reader, struct store_read *read);
-/* Of at most STORE_GROUP reads, which are done at once: bit i for reads[i]. */
+/* Completes those of at most STORE_GROUP reads that need no disk access. Returns a mask in which
+ * bit i is set if reads[i] has completed. */
 uint32_t reader_read_cached(struct reader *reader, struct store_read *reads, uint32_t count);
 void reader_end(struct reader *reader, struct store_read *read);
-/* See store_read_keep(): another reference to the read's page. */
-void *reader_keep(struct reader *reader, const struct store_read *read);
-/* True if a read that hasn't ended names a block of that segment slot. */
-bool reader_names(const struct reader *reader, uint32_t slot);
-/* The content hash of a record that the cache holds, for R6. False: not at hand. */
-bool reader_cached_hash(struct reader *reader, uint64_t place, struct key_tag tag,
-                        const struct record *record, struct kho_id *ret_hash);
+/* Returns an additional reference to the read's page, or NULL if that is the reserved page. */
+void *reader_retain_page(struct reader *reader, const struct store_read *read);
+/* Returns true if a pending read refers to a block of the segment in `slot`. */
+bool reader_uses_segment(const struct reader *reader, uint32_t slot);
+/* Gets the content hash of a stored record, to check that a version names only one value (R6).
+ * Returns false if the record is not in the cache. */
+bool reader_cached_hash(struct reader *reader, uint64_t location,
+                        struct key_fingerprint fingerprint, const struct record *record,
+                        struct kho_id *ret_hash);
 
 /* --- For block_fetch.c ------------------------------------------------------------------------ */
 
-struct directory;
+struct block_lookup;
 
-/* Answers a read from the cache, which pins the block: false where it isn't there. */
+/* Resolves a read from the cache and pins its block. Returns false on a miss. */
 bool read_cached(struct reader *reader, struct store_read *read);
-/* Fill the read's result from an unpacked block, or from a large record as it was stored; the
- * caller sees to the pin. */
-void read_answer_packed(struct reader *reader, struct store_read *read,
-                        const struct directory *directory);
-void read_answer_large(struct reader *reader, struct store_read *read, const uint8_t *raw,
-                       uint32_t raw_len);
-/* A read that was pending is done. */
+/* These functions fill in the read's result from a decompressed block or from a stored large
+ * record. The caller is responsible for the pin. */
+void read_resolve_packed(struct reader *reader, struct store_read *read,
+                         const struct block_lookup *lookup);
+void read_resolve_large(struct reader *reader, struct store_read *read, const uint8_t *raw,
+                        uint32_t raw_len);
+/* Moves a pending read to the `done` queue. */
 void read_finish(struct reader *reader, struct store_read *read);
 
 #endif

@@ -1,11 +1,12 @@
-/* pull.c: one pass over the log, for those who fill a replica or scan (pull.h).
+/* stream.c: one pass over the log, for a backfill or a scan (see stream.h).
  *
- * The happy path: the walk gives one block after the other; its records are looked up together; a
- * block all of whose records are wanted is handed on as the window has it, still compressed, else
- * the wanted ones are gathered, and packed when there is a block's worth, and at the end of a page.
+ * The iterator returns one block at a time, and its records are looked up in the index together. If
+ * all are wanted, the block is forwarded straight from the read buffer. Otherwise the wanted
+ * records are staged. Staged records are compressed when they fill a block, and at the end of a
+ * page.
  *
- * How it fails: a segment that compaction gives up meanwhile is left for the next one; a read that
- * fails for want of memory or the like ends the page, to be asked for again. */
+ * Failure: if compaction reclaims the current segment, the stream moves on to the next one. A
+ * transient read error, such as lack of memory, ends the page, and the client requests it again. */
 #include "node/store/read/stream.h"
 
 #include "node/store/read/liveness.h"
@@ -13,167 +14,170 @@
 #include <proto/block_codec.h>
 
 enum {
-    WHOLE_MIN = BLOCK_RAW_MAX / 2, /* smaller blocks are packed with others */
-    UNOPENED_UNITS = 4, /* a block that isn't unpacked costs as much as so many records */
-    GATHERED_MAX = 2 * BLOCK_RAW_MAX,
+    FORWARD_MIN = BLOCK_RAW_MAX / 2, /* smaller blocks are repacked with others */
+    UNOPENED_UNITS = 4,              /* cost of a block that is not decompressed, in records */
+    STAGED_MAX = 2 * BLOCK_RAW_MAX,
     PACKED_MAX = LZ4_COMPRESSBOUND(BLOCK_RAW_MAX),
-    MEMORY = BLOCK_RAW_MAX + GATHERED_MAX + PACKED_MAX
+    MEMORY = BLOCK_RAW_MAX + STAGED_MAX + PACKED_MAX
 };
-static const uint64_t REST_NS = 1000000000ull;
+static const uint64_t IDLE_NS = 1000000000ull;
 
-void pull_init(struct pull *pull, struct depot *depot)
+void stream_init(struct stream *stream, struct store_state *shared)
 {
-    *pull = (struct pull){.depot = depot};
-    walk_init(&pull->walk, depot);
+    *stream = (struct stream){.shared = shared};
+    block_iter_init(&stream->block_iter, shared);
 }
 
-void pull_fini(struct pull *pull)
+void stream_fini(struct stream *stream)
 {
-    if (pull->depot == NULL)
+    if (stream->shared == NULL)
         return;
-    world_release(pull->depot->world, pull->memory, MEMORY);
-    walk_fini(&pull->walk);
-    pull->memory = NULL;
-    pull->depot = NULL;
+    env_release(stream->shared->env, stream->memory, MEMORY);
+    block_iter_fini(&stream->block_iter);
+    stream->memory = NULL;
+    stream->shared = NULL;
 }
 
-static uint8_t *unpacked(const struct pull *pull)
+static uint8_t *unpacked(const struct stream *stream)
 {
-    return pull->memory;
+    return stream->memory;
 }
-static uint8_t *gathered(const struct pull *pull)
+static uint8_t *staged(const struct stream *stream)
 {
-    return pull->memory + BLOCK_RAW_MAX;
+    return stream->memory + BLOCK_RAW_MAX;
 }
-static uint8_t *packed(const struct pull *pull)
+static uint8_t *packed(const struct stream *stream)
 {
-    return pull->memory + BLOCK_RAW_MAX + GATHERED_MAX;
+    return stream->memory + BLOCK_RAW_MAX + STAGED_MAX;
 }
 
 /* --- Pages ------------------------------------------------------------------------------------ */
 
-int pull_begin(struct pull *pull, void *owner, const uint8_t *wanted,
-               const struct wire_pull_ask *ask)
+int stream_begin(struct stream *stream, void *owner, const uint8_t *wanted,
+                 const struct wire_stream_request *request)
 {
-    if (pull->owner != NULL || pull->walk.waits)
+    if (stream->owner != NULL || stream->block_iter.waits)
         return KHO_EBUSY;
-    if (pull->memory == NULL)
-        pull->memory = world_allocate(pull->depot->world, MEMORY, 0);
-    if (pull->memory == NULL)
+    if (stream->memory == NULL)
+        stream->memory = env_allocate(stream->shared->env, MEMORY, 0);
+    if (stream->memory == NULL)
         return -ENOMEM;
-    /* Where the page before ended, the window may still have what comes next. */
-    if (ask->from.segment != pull->at.segment || ask->from.offset != pull->at.offset)
-        pull->open = false;
-    pull->at = ask->from;
-    pull->owner = owner;
-    pull->wanted = wanted;
-    pull->collection = ask->collection;
-    pull->everywhere = ask->everywhere;
-    pull->limit = ask->limit;
-    pull->looked = pull->used = 0;
-    pull->woke = pull->done = pull->failed = false;
+    /* If this page continues the previous one, the read buffer may still hold the next blocks. */
+    if (request->from.segment != stream->at.segment || request->from.offset != stream->at.offset)
+        stream->open = false;
+    stream->at = request->from;
+    stream->owner = owner;
+    stream->wanted = wanted;
+    stream->collection = request->collection;
+    stream->everywhere = request->all_partitions;
+    stream->limit = request->limit;
+    stream->looked = stream->used = 0;
+    stream->woke = stream->done = stream->failed = false;
     return 0;
 }
 
-void pull_end(struct pull *pull, const void *owner, struct kho_now now)
+void stream_end(struct stream *stream, const void *owner, struct kho_now now)
 {
-    if (pull->owner == NULL || pull->owner != owner)
+    if (stream->owner == NULL || stream->owner != owner)
         return;
-    pull->owner = NULL;
-    pull->wanted = NULL;
-    pull->rest_ns = now.mono_ns;
+    stream->owner = NULL;
+    stream->wanted = NULL;
+    stream->idle_since_ns = now.mono_ns;
 }
 
-void pull_place(const struct pull *pull, struct wire_pull_head *ret)
+void stream_get_position(const struct stream *stream, struct wire_stream_header *ret)
 {
-    *ret = (struct wire_pull_head){.next = pull->at,
-                                   .looked = (uint32_t)kho_min(pull->looked, UINT32_MAX),
-                                   .done = pull->done};
+    *ret = (struct wire_stream_header){.next = stream->at,
+                                       .scanned = (uint32_t)kho_min(stream->looked, UINT32_MAX),
+                                       .done = stream->done};
 }
 
-void *pull_woke(struct pull *pull)
+void *stream_take_woken(struct stream *stream)
 {
-    void *owner = pull->woke ? pull->owner : NULL;
-    pull->woke = false;
+    void *owner = stream->woke ? stream->owner : NULL;
+    stream->woke = false;
     return owner;
 }
 
-void pull_completed(struct pull *pull, struct op *op)
+void stream_completed(struct stream *stream, struct op *op)
 {
-    walk_completed(&pull->walk, op);
-    if (pull->walk.waits)
+    block_iter_completed(&stream->block_iter, op);
+    if (stream->block_iter.waits)
         return;
-    manifest_segment(&pull->depot->manifest, pull->slot)->users--;
-    pull->woke = true;
+    manifest_segment(&stream->shared->manifest, stream->slot)->readers--;
+    stream->woke = true;
 }
 
-void pull_turn(struct pull *pull, struct kho_now now)
+void stream_step(struct stream *stream, struct kho_now now)
 {
-    if (now.mono_ns < pull_deadline(pull))
+    if (now.mono_ns < stream_deadline(stream))
         return;
-    world_release(pull->depot->world, pull->memory, MEMORY);
-    pull->memory = NULL;
-    pull->open = false;
-    walk_close(&pull->walk);
+    env_release(stream->shared->env, stream->memory, MEMORY);
+    stream->memory = NULL;
+    stream->open = false;
+    block_iter_close(&stream->block_iter);
 }
 
-uint64_t pull_deadline(const struct pull *pull)
+uint64_t stream_deadline(const struct stream *stream)
 {
-    if (pull->memory == NULL || pull->owner != NULL || pull->walk.waits)
+    if (stream->memory == NULL || stream->owner != NULL || stream->block_iter.waits)
         return UINT64_MAX;
-    return pull->rest_ns + REST_NS;
+    return stream->idle_since_ns + IDLE_NS;
 }
 
 /* --- Segments --------------------------------------------------------------------------------- */
 
-/* Opens the first segment from `at.segment` on. False: there is none. */
-static bool segment_open(struct pull *pull)
+/* Opens the first readable segment whose id is at least `at.segment`. Returns false if there is
+ * none. */
+static bool segment_open(struct stream *stream)
 {
-    const struct manifest *manifest = &pull->depot->manifest;
+    const struct manifest *manifest = &stream->shared->manifest;
     const struct segment *s;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
-        if (s->id < pull->at.segment || !s->open)
+        if (s->id < stream->at.segment || !s->open)
             continue;
         uint64_t start = segment_start(s->alignment);
-        walk_open(&pull->walk, i);
-        /* Whatever a peer asks for. */
-        bool inside = s->id == pull->at.segment && pull->at.offset > start &&
-                      pull->at.offset <= pull->walk.end && pull->at.offset % BLOCK_ALIGN == 0;
-        pull->walk.position = inside ? pull->at.offset : start;
-        pull->at.segment = s->id;
-        pull->at.offset = pull->walk.position;
-        pull->slot = i;
-        pull->open = true;
+        block_iter_open(&stream->block_iter, i);
+        /* The offset comes from the client, so it must be validated. */
+        bool inside = s->id == stream->at.segment && stream->at.offset > start &&
+                      stream->at.offset <= stream->block_iter.end &&
+                      stream->at.offset % BLOCK_ALIGN == 0;
+        stream->block_iter.position = inside ? stream->at.offset : start;
+        stream->at.segment = s->id;
+        stream->at.offset = stream->block_iter.position;
+        stream->slot = i;
+        stream->open = true;
         return true;
     }
     return false;
 }
 
-static void segment_leave(struct pull *pull)
+static void segment_leave(struct stream *stream)
 {
-    pull->open = false;
-    pull->at.segment++;
-    pull->at.offset = 0;
+    stream->open = false;
+    stream->at.segment++;
+    stream->at.offset = 0;
 }
 
-/* The walk is in a segment that is still there, or in the next one. False: all have been. */
-static bool segment_at_hand(struct pull *pull)
+/* Ensures that the iterator is open on a segment that still exists, and moves to the next segment
+ * if necessary. Returns false at the end of the log. */
+static bool segment_ready(struct stream *stream)
 {
     const struct segment *s;
-    if (pull->open) {
-        s = manifest_segment(&pull->depot->manifest, pull->slot);
-        if (s->state == SEGMENT_LISTED && s->id == pull->at.segment && s->open)
+    if (stream->open) {
+        s = manifest_segment(&stream->shared->manifest, stream->slot);
+        if (s->state == SEGMENT_LISTED && s->id == stream->at.segment && s->open)
             return true;
-        segment_leave(pull);
+        segment_leave(stream);
     }
-    return segment_open(pull);
+    return segment_open(stream);
 }
 
 /* --- Blocks ----------------------------------------------------------------------------------- */
 
-/* How many copies the collection has; 0: it is no more. */
-static uint32_t copies_of(const struct map *map, uint32_t collection)
+/* Returns the replication factor of a collection, or 0 if it has been dropped. */
+static uint32_t replicas_of(const struct map *map, uint32_t collection)
 {
     struct map_collection c;
     int at = map_collection_by_id(map, collection);
@@ -183,156 +187,166 @@ static uint32_t copies_of(const struct map *map, uint32_t collection)
     return c.replicas;
 }
 
-/* `collection` 0: of a block that has several. */
-static bool may_want(const struct pull *pull, uint32_t collection)
+/* `collection` is 0 for a block that holds several collections. */
+static bool may_want(const struct stream *stream, uint32_t collection)
 {
-    return pull->collection == 0 || collection == 0 || collection == pull->collection;
+    return stream->collection == 0 || collection == 0 || collection == stream->collection;
 }
 
-/* Leaves of the records those that who pulls wants, as far as their keys tell. */
-static uint32_t sift(const struct pull *pull, struct resident *found, uint32_t count)
+/* Keeps in `found` only the records that the requester selected, without consulting the index.
+ * Returns their number. */
+static uint32_t keep_wanted(const struct stream *stream, struct record_liveness *found,
+                            uint32_t count)
 {
-    const struct map *map = &pull->depot->map;
-    uint32_t left = 0, collection = 0, copies = 0;
+    const struct map *map = &stream->shared->map;
+    uint32_t left = 0, collection = 0, replicas = 0;
     for (uint32_t i = 0; i < count; i++) {
         const struct record *record = &found[i].record;
         if (record->collection != collection) {
             collection = record->collection;
-            copies = may_want(pull, collection) ? copies_of(map, collection) : 0;
+            replicas = may_want(stream, collection) ? replicas_of(map, collection) : 0;
         }
-        if (record->codec == KHO_CODEC_NONE && pull->wanted[found[i].copy.partition] < copies)
+        if (record->codec == KHO_CODEC_NONE && stream->wanted[found[i].copy.partition] < replicas)
             found[left++] = found[i];
     }
     return left;
 }
 
-/* Gathers the wanted records of an unpacked block behind those that are there. Returns how many
- * they are. */
-static uint32_t gather(struct pull *pull, const struct block_head *head, const uint8_t *raw)
+/* Appends the wanted records of a decompressed block to the staging buffer. Returns their
+ * number. */
+static uint32_t stage_wanted(struct stream *stream, const struct block_header *header,
+                             const uint8_t *raw)
 {
-    struct resident found[RESIDENTS_MAX];
+    struct record_liveness found[LIVENESS_BATCH_MAX];
     uint32_t count, wanted = 0, offset = 0;
-    while ((count = residents_read(pull->depot, raw, head->raw_len, offset, found)) > 0) {
+    while ((count = liveness_decode(stream->shared, raw, header->raw_len, offset, found)) > 0) {
         offset = found[count - 1].end;
-        count = sift(pull, found, count);
-        residents_look(pull->depot, found, count);
+        count = keep_wanted(stream, found, count);
+        liveness_lookup(stream->shared, found, count);
         for (uint32_t i = 0; i < count; i++) {
-            if (!resident_at(&found[i], pull->slot, head->offset))
+            if (!liveness_is_at(&found[i], stream->slot, header->offset))
                 continue;
             uint32_t size = (uint32_t)record_size(&found[i].record);
-            memcpy(gathered(pull) + pull->used, raw + found[i].end - size, size);
-            pull->used += size;
+            memcpy(staged(stream) + stream->used, raw + found[i].end - size, size);
+            stream->used += size;
             wanted++;
         }
     }
     return wanted;
 }
 
-/* True if all records of a block are wanted, whichever they are: a scan wants all partitions of
- * their collection, and nothing in the segment was overwritten, as is the rule with events. */
-static bool wanted_unopened(const struct pull *pull, const struct block_head *head)
+/* Returns true if all records of a block are wanted, without opening it. This holds if a scan wants
+ * all partitions of the block's collection and nothing in the segment was overwritten, which is
+ * usual for append-only events. */
+static bool wanted_unopened(const struct stream *stream, const struct block_header *header)
 {
-    const struct segment *segment = manifest_segment(&pull->depot->manifest, pull->slot);
-    return pull->everywhere && pull->collection != 0 && head->collection == pull->collection &&
-           segment->live_weight == segment->weight;
+    const struct segment *segment = manifest_segment(&stream->shared->manifest, stream->slot);
+    return stream->everywhere && stream->collection != 0 &&
+           header->collection == stream->collection &&
+           segment->live_logical_bytes == segment->logical_bytes;
 }
 
-/* Looks at a block. True: it goes as it is stored. *ret_units: what that cost. */
-static bool look(struct pull *pull, const struct walk_block *block, uint32_t *ret_units)
+/* Returns true if the block can be forwarded as stored. Otherwise stages its wanted records. Stores
+ * the cost in `*ret_units`. */
+static bool process_block(struct stream *stream, const struct block_iter_item *block,
+                          uint32_t *ret_units)
 {
-    const struct block_head *head = &block->head;
+    const struct block_header *header = &block->header;
     const uint8_t *raw = block->body;
-    uint32_t before = pull->used;
+    uint32_t before = stream->used;
     *ret_units = UNOPENED_UNITS;
-    if (!block->whole || head->raw_len > BLOCK_RAW_MAX || !may_want(pull, head->collection))
+    if (!block->intact || header->raw_len > BLOCK_RAW_MAX || !may_want(stream, header->collection))
         return false;
-    if (head->codec == KHO_CODEC_LZ4 && wanted_unopened(pull, head))
+    if (header->codec == KHO_CODEC_LZ4 && wanted_unopened(stream, header))
         return true;
-    *ret_units = head->records;
-    if (head->codec != KHO_CODEC_NONE) {
-        if (block_unpack(head, block->body, unpacked(pull)) != 0)
+    *ret_units = header->records;
+    if (header->codec != KHO_CODEC_NONE) {
+        if (block_unpack(header, block->body, unpacked(stream)) != 0)
             return false;
-        raw = unpacked(pull);
+        raw = unpacked(stream);
     }
-    if (gather(pull, head, raw) < head->records || head->codec != KHO_CODEC_LZ4 ||
-        head->raw_len < WHOLE_MIN)
+    if (stage_wanted(stream, header, raw) < header->records || header->codec != KHO_CODEC_LZ4 ||
+        header->raw_len < FORWARD_MIN)
         return false;
-    pull->used = before;
+    stream->used = before;
     return true;
 }
 
-/* Packs the first of the gathered records, a block's worth. False: they don't compress, and are
- * left out. */
-static bool pack(struct pull *pull, struct store_pulled_block *ret)
+/* Compresses up to one block of staged records. Returns false if they do not compress, in which
+ * case the stream omits them. */
+static bool pack(struct stream *stream, struct store_stream_block *ret)
 {
     struct record record;
     uint32_t offset = 0, end = 0, records = 0;
-    while (block_next(gathered(pull), pull->used, &offset, &record) == 1 &&
+    while (block_next(staged(stream), stream->used, &offset, &record) == 1 &&
            offset <= BLOCK_RAW_MAX) {
         end = offset;
         records++;
     }
     KHO_ASSERT(records > 0);
-    uint32_t n = compress_block(gathered(pull), end, packed(pull), PACKED_MAX);
-    pull->used -= end;
-    memmove(gathered(pull), gathered(pull) + end, pull->used);
+    uint32_t n = compress_block(staged(stream), end, packed(stream), PACKED_MAX);
+    KHO_ASSERT(end <= stream->used);
+    stream->used -= end;
+    memmove(staged(stream), staged(stream) + end, stream->used);
     if (n == 0 || n >= end)
         return false;
-    *ret = (struct store_pulled_block){
-        .stored = packed(pull), .stored_len = n, .raw_len = end, .records = records};
+    *ret = (struct store_stream_block){
+        .stored = packed(stream), .stored_len = n, .raw_len = end, .records = records};
     return true;
 }
 
-/* The next block of the log, as far as it is wanted. */
-static enum store_pulled step(struct pull *pull, uint32_t *units, struct store_pulled_block *ret)
+/* Processes the next block of the log. */
+static enum store_stream_result next_block(struct stream *stream, uint32_t *units,
+                                           struct store_stream_block *ret)
 {
-    struct walk_block block;
-    uint64_t budget = UINT64_MAX, before = pull->walk.passed;
-    enum walk_found found = walk_look(&pull->walk, &budget, &block);
-    bool whole = false;
-    /* Sequences rise through the log: nothing behind it belongs to the pull, either. */
-    pull->done = found == WALK_BLOCK && block.head.sequence > pull->at.until;
-    if (found == WALK_BLOCK && !pull->done) {
+    struct block_iter_item block;
+    uint64_t budget = UINT64_MAX, before = stream->block_iter.passed;
+    enum block_iter_status found = block_iter_peek(&stream->block_iter, &budget, &block);
+    bool intact = false;
+    /* Sequences increase along the log, so all later blocks are beyond `until` too. */
+    stream->done = found == BLOCK_ITER_FOUND && block.header.sequence > stream->at.until;
+    if (found == BLOCK_ITER_FOUND && !stream->done) {
         uint32_t cost;
-        whole = look(pull, &block, &cost);
-        if (whole)
-            *ret = (struct store_pulled_block){.stored = block.body,
-                                               .stored_len = block.head.stored_len,
-                                               .raw_len = block.head.raw_len,
-                                               .records = block.head.records};
-        walk_pass(&pull->walk, &block, &budget);
+        intact = process_block(stream, &block, &cost);
+        if (intact)
+            *ret = (struct store_stream_block){.stored = block.body,
+                                               .stored_len = block.header.stored_len,
+                                               .raw_len = block.header.raw_len,
+                                               .records = block.header.records};
+        block_iter_advance(&stream->block_iter, &block, &budget);
         *units -= (uint32_t)kho_min(*units, cost);
-        pull->depot->scanned += pull->collection != 0 ? block.head.records : 0;
+        stream->shared->scanned += stream->collection != 0 ? block.header.records : 0;
     }
-    pull->looked += pull->walk.passed - before;
-    pull->at.offset = pull->walk.position;
-    if (found == WALK_END)
-        segment_leave(pull);
-    if (found == WALK_WAITS)
-        manifest_segment(&pull->depot->manifest, pull->slot)->users++;
-    if (found == WALK_WAITS)
-        return STORE_PULLED_WAITS;
-    if (found == WALK_NO_ROOM || found == WALK_FAILED)
-        return STORE_PULLED_FAILED;
-    return whole ? STORE_PULLED_BLOCK : STORE_PULLED_PAUSES;
+    stream->looked += stream->block_iter.passed - before;
+    stream->at.offset = stream->block_iter.position;
+    if (found == BLOCK_ITER_END)
+        segment_leave(stream);
+    if (found == BLOCK_ITER_WAITING)
+        manifest_segment(&stream->shared->manifest, stream->slot)->readers++;
+    if (found == BLOCK_ITER_WAITING)
+        return STORE_STREAM_WAIT;
+    if (found == BLOCK_ITER_NO_MEMORY || found == BLOCK_ITER_FAILED)
+        return STORE_STREAM_FAILED;
+    return intact ? STORE_STREAM_BLOCK : STORE_STREAM_YIELD;
 }
 
-enum store_pulled pull_next(struct pull *pull, uint32_t *units, struct store_pulled_block *ret)
+enum store_stream_result stream_next(struct stream *stream, uint32_t *units,
+                                     struct store_stream_block *ret)
 {
-    if (pull->walk.waits)
-        return STORE_PULLED_WAITS;
+    if (stream->block_iter.waits)
+        return STORE_STREAM_WAIT;
     for (;;) {
-        pull->done = pull->done || !segment_at_hand(pull);
-        bool over = pull->done || pull->looked >= pull->limit;
-        while (pull->used > (over ? 0 : BLOCK_RAW_MAX))
-            if (pack(pull, ret))
-                return STORE_PULLED_BLOCK;
+        stream->done = stream->done || !segment_ready(stream);
+        bool over = stream->done || stream->looked >= stream->limit;
+        while (stream->used > (over ? 0 : BLOCK_RAW_MAX))
+            if (pack(stream, ret))
+                return STORE_STREAM_BLOCK;
         if (over)
-            return STORE_PULLED_END;
+            return STORE_STREAM_END;
         if (*units == 0)
-            return STORE_PULLED_PAUSES;
-        enum store_pulled pulled = step(pull, units, ret);
-        if (pulled != STORE_PULLED_PAUSES)
-            return pulled;
+            return STORE_STREAM_YIELD;
+        enum store_stream_result result = next_block(stream, units, ret);
+        if (result != STORE_STREAM_YIELD)
+            return result;
     }
 }

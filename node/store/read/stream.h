@@ -1,68 +1,73 @@
-/* pull.h: the small records of many partitions, block by block in the order in which they lie on
- * the disk: what a replica that lacks most of them is filled with, and what a scan reads.
+/* stream.h: streams the small records of many partitions, block by block, in disk order. Clients
+ * use streams to backfill a replica that lacks most records, and for scans.
  *
- * To look up one record after the other costs a read of a block each, or a walk over the index; a
- * pass over the log reads every block once, in large pieces. A block that holds nothing else goes
- * as it is stored, still compressed; of others the wanted records are packed anew. A record is
- * wanted if the index names it at this very place, and who pulls wants its partition and
- * collection.
+ * Reading records one by one costs a block read per record, or a traversal of the index. A stream
+ * reads every block once, with large reads. A record is wanted if the index points to it and the
+ * requester selected its partition and collection. A block whose records are all wanted is
+ * forwarded as stored, still compressed. The wanted records of other blocks are packed into new
+ * blocks.
  *
- * Left out, to be listed and read one by one: records too large to share a block, values that their
- * writers compressed (a scan may get some), what doesn't compress, and what can't be read. Only
- * what was durable when it began belongs to a pull, or what compaction moves behind it would come
- * twice; what is moved before it has come there is left out, too. None of these is an error.
+ * A stream omits the following records without an error, and the client must list and read them
+ * individually:
+ * - records too large to share a block
+ * - values compressed by their writer (a scan may receive some)
+ * - records that do not compress or cannot be read
+ * - records that became durable after the stream began, because records copied by compaction would
+ *   otherwise arrive twice
+ * - records that compaction moved before the stream reached them
  *
- * A scan doesn't mind a record twice, and goes on to the log's end. It gets blocks unopened where
- * their segment's counts (live.h) say that the index names all that is in it.
+ * A scan tolerates duplicates, and continues to the end of the log. It receives blocks without
+ * decompression if the segment's counters (usage.h) show that all its records are live.
  *
- * One pull at a time. Where it rests between two pages, its window over the log is kept for a
- * while.
- *
- *     pull_begin(); while (pull_next(&pull, &units, &block) == STORE_PULLED_BLOCK) …;
- *     what else it says stands in store.h; then pull_place(), pull_end() */
-#ifndef KHO_NODE_PULL_H
-#define KHO_NODE_PULL_H
+ * A shard serves one page (one response) of one stream at a time. The read buffer is kept for a
+ * short time between pages. To serve a page, call stream_begin(), then stream_next() for as long as
+ * it returns blocks (store.h describes the other results), then stream_get_position() and
+ * stream_end(). */
+#ifndef KHO_NODE_STORE_READ_STREAM_H
+#define KHO_NODE_STORE_READ_STREAM_H
 
 #include "node/store/read/block_iter.h"
 #include "node/store/state/types.h"
 
-struct pull {
-    struct depot *depot;
-    struct walk walk;
-    void *owner;           /* who pulls; NULL: nobody does */
-    const uint8_t *wanted; /* a byte a partition (wire.h), lent until pull_end() */
-    uint32_t collection;   /* that alone is wanted; 0: all are */
-    bool everywhere;       /* all partitions are */
+struct stream {
+    struct store_state *shared;
+    struct block_iter block_iter;
+    void *owner;           /* the requester; NULL if no page is being served */
+    const uint8_t *wanted; /* one byte per partition (wire.h); borrowed until stream_end() */
+    uint32_t collection;   /* the only wanted collection; 0 for all */
+    bool everywhere;       /* all partitions are wanted */
     uint64_t limit, looked;
-    struct wire_pull_place at;
-    bool open; /* the walk is in the segment `at.segment`, */
+    struct wire_stream_position at;
+    bool open; /* the iterator is open on the segment `at.segment` */
     uint32_t slot;
-    bool woke; /* a read that somebody waited for has ended */
+    bool woke; /* a read that the owner was waiting for has completed */
     bool done, failed;
-    uint8_t *memory;  /* NULL: none is taken. A block unpacked, records gathered, a block packed */
-    uint32_t used;    /* bytes of those gathered */
-    uint64_t rest_ns; /* since when nobody pulls */
+    /* Three buffers: a decompressed block, staged records and a compressed block; or NULL. */
+    uint8_t *memory;
+    uint32_t used;          /* bytes of staged records */
+    uint64_t idle_since_ns; /* when the last page ended */
 };
 
-void pull_init(struct pull *pull, struct depot *depot);
-void pull_fini(struct pull *pull);
-/* Goes on at ask->from (segment 0: at the begin), up to its `until`, for about ask->limit
- * bytes of the log. 0; KHO_EBUSY: another's pull is under way, or a read of one that ended;
- * -ENOMEM. */
-int pull_begin(struct pull *pull, void *owner, const uint8_t *wanted,
-               const struct wire_pull_ask *ask);
-/* The next block, lent until the next call. *units: records that may be looked at in this turn;
- * those that were are taken off. */
-enum store_pulled pull_next(struct pull *pull, uint32_t *units, struct store_pulled_block *ret);
-/* Where it has come to. */
-void pull_place(const struct pull *pull, struct wire_pull_head *ret);
-/* Whether it is that owner's or not: takes his hands off it. */
-void pull_end(struct pull *pull, const void *owner, struct kho_now now);
-/* The owner whose read has ended since the last call, or NULL. */
-void *pull_woke(struct pull *pull);
-void pull_completed(struct pull *pull, struct op *op);
-/* Gives back the memory that nobody has used for a while. */
-void pull_turn(struct pull *pull, struct kho_now now);
-uint64_t pull_deadline(const struct pull *pull);
+void stream_init(struct stream *stream, struct store_state *shared);
+void stream_fini(struct stream *stream);
+/* Starts a page at request->from (segment 0 means the start of the log). The page covers about
+ * request->limit bytes of the log, and no commit after the position's `until`. Returns 0, -ENOMEM,
+ * or KHO_EBUSY if another page, or a read left over from one, is in flight. */
+int stream_begin(struct stream *stream, void *owner, const uint8_t *wanted,
+                 const struct wire_stream_request *request);
+/* Produces the next block, which is valid until the next call. `*units` is the number of records
+ * that may still be examined in this step; the work done is subtracted from it. */
+enum store_stream_result stream_next(struct stream *stream, uint32_t *units,
+                                     struct store_stream_block *ret);
+/* Fills in the response header with the position that the stream has reached. */
+void stream_get_position(const struct stream *stream, struct wire_stream_header *ret);
+/* Ends the current page if it belongs to `owner`. Otherwise does nothing. */
+void stream_end(struct stream *stream, const void *owner, struct kho_now now);
+/* Returns the owner if its read has completed since the last call, else NULL. */
+void *stream_take_woken(struct stream *stream);
+void stream_completed(struct stream *stream, struct op *op);
+/* Releases the buffers if they have been idle for a second. */
+void stream_step(struct stream *stream, struct kho_now now);
+uint64_t stream_deadline(const struct stream *stream);
 
 #endif

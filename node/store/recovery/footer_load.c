@@ -1,13 +1,13 @@
-/* restore.c: reads the footers of a segment, many at once, and merges them into the index
- * (restore.h).
+/* footer_load.c: reads the footers of a segment and merges them into the index (see footer_load.h).
+ * There are two phases:
  *
- *     list    the last footer alone: it says where the others are
- *     loads   all of them, in order, as far as memory allows; once half of that is there, it enters
- *             the index and makes room for more
+ * - List: read the last footer, which gives the offsets of the others.
+ * - Loads: read all footers in order, as many at once as memory allows. When half of that amount
+ *   has arrived, merge it into the index, which frees memory for more reads.
  *
- * The merge looks for the lowest table that any footer at hand has entries of, and takes them from
- * all of these. What is more than can be gathered at once is taken by ranges of tags: as many as
- * leave half of that to each, on average. */
+ * The merge finds the lowest index table for which any loaded footer has entries, and takes that
+ * table's entries from all of them. If they do not fit in the merge buffer, they are split by
+ * fingerprint prefix so that each part fills at most half of the buffer on average. */
 #include "node/store/recovery/footer_load.h"
 
 #include "node/store/state/usage.h"
@@ -15,162 +15,166 @@
 enum { PHASE_LIST, PHASE_LOADS, PHASE_DONE };
 enum { LOAD_READING, LOAD_READY };
 
-int restore_init(struct restore *restore, struct depot *depot, struct enter *enter)
+int footer_load_init(struct footer_load *loader, struct store_state *shared,
+                     struct index_load *index_load)
 {
-    *restore = (struct restore){.depot = depot, .enter = enter, .phase = PHASE_DONE};
-    restore->marks = world_allocate(depot->world, FOOTERS_MAX * sizeof *restore->marks, 0);
-    int error = gather_init(&restore->gather, depot->world);
-    return restore->marks != NULL ? error : -ENOMEM;
+    *loader = (struct footer_load){.shared = shared, .index_load = index_load, .phase = PHASE_DONE};
+    loader->ranges = env_allocate(shared->env, FOOTERS_MAX * sizeof *loader->ranges, 0);
+    int error = footer_merge_init(&loader->footer_merge, shared->env);
+    return loader->ranges != NULL ? error : -ENOMEM;
 }
 
-static struct restore_load *load_at(struct restore *restore, uint32_t i)
+static struct footer_read *load_at(struct footer_load *loader, uint32_t i)
 {
-    return &restore->loads[(restore->first_load + i) % RESTORE_LOADS];
+    return &loader->loads[(loader->first_load + i) % FOOTER_LOAD_READS];
 }
 
-static void load_release(struct restore *restore)
+static void load_release(struct footer_load *loader)
 {
-    struct restore_load *load = load_at(restore, 0);
-    world_release(restore->depot->world, load->buffer, load->bytes);
-    restore->held -= load->bytes;
+    struct footer_read *load = load_at(loader, 0);
+    env_release(loader->shared->env, load->buffer, load->bytes);
+    KHO_ASSERT(loader->load_count > 0 && loader->held >= load->bytes);
+    loader->held -= load->bytes;
     load->buffer = NULL;
-    restore->first_load = (restore->first_load + 1) % RESTORE_LOADS;
-    restore->load_count--;
+    loader->first_load = (loader->first_load + 1) % FOOTER_LOAD_READS;
+    loader->load_count--;
 }
 
-void restore_fini(struct restore *restore)
+void footer_load_fini(struct footer_load *loader)
 {
-    if (restore->depot == NULL)
+    if (loader->shared == NULL)
         return;
-    while (restore->load_count > 0)
-        load_release(restore);
-    gather_fini(&restore->gather);
-    world_release(restore->depot->world, restore->marks, FOOTERS_MAX * sizeof *restore->marks);
-    restore->depot = NULL;
+    while (loader->load_count > 0)
+        load_release(loader);
+    footer_merge_fini(&loader->footer_merge);
+    env_release(loader->shared->env, loader->ranges, FOOTERS_MAX * sizeof *loader->ranges);
+    loader->shared = NULL;
 }
 
-static const struct segment *segment_of(const struct restore *restore)
+static const struct segment *segment_of(const struct footer_load *loader)
 {
-    return manifest_segment(&restore->depot->manifest, restore->slot);
+    return manifest_segment(&loader->shared->manifest, loader->slot);
 }
 
-void restore_start(struct restore *restore, uint32_t slot, uint32_t offset, uint32_t length,
-                   uint64_t limit)
+void footer_load_start(struct footer_load *loader, uint32_t slot, uint32_t offset, uint32_t length,
+                       uint64_t limit)
 {
-    KHO_ASSERT(restore->load_count == 0 && restore->reading == 0);
-    restore->slot = slot;
-    restore->limit = limit;
-    restore->phase = length > 0 ? PHASE_LIST : PHASE_DONE;
-    restore->mark_count = length > 0;
-    restore->next = 0;
-    restore->marks[0] = (struct restore_mark){.offset = offset, .end = offset + (uint64_t)length};
+    KHO_ASSERT(loader->load_count == 0 && loader->reading == 0);
+    loader->slot = slot;
+    loader->limit = limit;
+    loader->phase = length > 0 ? PHASE_LIST : PHASE_DONE;
+    loader->range_count = length > 0;
+    loader->next = 0;
+    loader->ranges[0] = (struct footer_range){.offset = offset, .end = offset + (uint64_t)length};
 }
 
 /* --- Reading ---------------------------------------------------------------------------------- */
 
-/* Starts the read of one more footer. False: no memory. */
-static bool load_start(struct restore *restore)
+/* Starts reading the next footer. Returns false if there is no memory. */
+static bool load_start(struct footer_load *loader)
 {
-    const struct depot *depot = restore->depot;
-    const struct restore_mark *mark = &restore->marks[restore->next];
-    uint32_t alignment = depot->options.alignment;
-    uint64_t from = mark->offset & ~(alignment - 1ull);
-    uint64_t to = kho_round_up(mark->end, alignment);
-    struct restore_load *load = load_at(restore, restore->load_count);
-    uint8_t *buffer = world_allocate(depot->world, to - from, depot_page(depot));
+    const struct store_state *shared = loader->shared;
+    const struct footer_range *range = &loader->ranges[loader->next];
+    uint32_t alignment = shared->options.alignment;
+    uint64_t from = range->offset & ~(alignment - 1ull);
+    uint64_t to = kho_round_up(range->end, alignment);
+    KHO_ASSERT(loader->next < loader->range_count && loader->load_count < FOOTER_LOAD_READS);
+    struct footer_read *load = load_at(loader, loader->load_count);
+    uint8_t *buffer = env_allocate(shared->env, to - from, state_buffer_alignment(shared));
     if (buffer == NULL)
         return false;
-    *load = (struct restore_load){.mark = restore->next++,
-                                  .state = LOAD_READING,
-                                  .buffer = buffer,
-                                  .bytes = (uint32_t)(to - from)};
-    restore->load_count++;
-    restore->held += load->bytes;
-    restore->reading++;
-    load->op = (struct op){.file = segment_of(restore)->file,
+    *load = (struct footer_read){.range = loader->next++,
+                                 .state = LOAD_READING,
+                                 .buffer = buffer,
+                                 .bytes = (uint32_t)(to - from)};
+    loader->load_count++;
+    loader->held += load->bytes;
+    loader->reading++;
+    load->op = (struct op){.file = segment_of(loader)->file,
                            .conn = -1,
                            .offset = from,
                            .data = load->buffer,
                            .len = load->bytes};
-    depot_push(restore->depot, &load->op, OP_READ, PURPOSE_RESTORE, restore);
+    state_push(loader->shared, &load->op, OP_READ, PURPOSE_FOOTER_LOAD, loader);
     return true;
 }
 
-/* -ENOMEM: there isn't room for one. */
-static int loads_start(struct restore *restore)
+/* Starts as many reads as the limits allow. Returns -ENOMEM if there is no memory for even one. */
+static int loads_start(struct footer_load *loader)
 {
-    while (restore->next < restore->mark_count && restore->load_count < RESTORE_LOADS) {
-        const struct restore_mark *mark = &restore->marks[restore->next];
-        if (restore->load_count > 0 && restore->held + (mark->end - mark->offset) > RESTORE_BYTES)
+    while (loader->next < loader->range_count && loader->load_count < FOOTER_LOAD_READS) {
+        const struct footer_range *range = &loader->ranges[loader->next];
+        if (loader->load_count > 0 &&
+            loader->held + (range->end - range->offset) > FOOTER_LOAD_BYTES)
             break;
-        if (!load_start(restore))
-            return restore->load_count > 0 ? 0 : -ENOMEM;
+        if (!load_start(loader))
+            return loader->load_count > 0 ? 0 : -ENOMEM;
     }
     return 0;
 }
 
-void restore_completed(struct restore *restore, struct op *op)
+void footer_load_completed(struct footer_load *loader, struct op *op)
 {
-    struct restore_load *load = KHO_CONTAINER_OF(op, struct restore_load, op);
-    KHO_ASSERT(load->state == LOAD_READING && restore->reading > 0);
-    restore->reading--;
-    restore->bytes_read += op->len;
+    struct footer_read *load = KHO_CONTAINER_OF(op, struct footer_read, op);
+    KHO_ASSERT(load->state == LOAD_READING && loader->reading > 0);
+    loader->reading--;
+    loader->bytes_read += op->len;
     load->state = LOAD_READY;
 }
 
 /* --- Checking --------------------------------------------------------------------------------- */
 
-/* True if all entries are of partitions that the map has. */
-static bool partitions_valid(const struct depot *depot, const struct footer *footer)
+/* Returns true if all entries belong to partitions that exist in the map. */
+static bool partitions_valid(const struct store_state *shared, const struct footer *footer)
 {
     struct footer_cursor cursor;
     footer_begin(&cursor, footer);
     while (footer_run(&cursor))
-        if (cursor.partition >= depot->map.partitions)
+        if (cursor.partition >= shared->map.partitions)
             return false;
     return true;
 }
 
-/* Checks what was read where a footer should be, and opens it. */
-static bool load_open(const struct restore *restore, struct restore_load *load)
+/* Verifies and opens the footer that was read. Returns false if it is invalid. */
+static bool load_open(const struct footer_load *loader, struct footer_read *load)
 {
-    const struct depot *depot = restore->depot;
-    const struct restore_mark *mark = &restore->marks[load->mark];
-    const uint8_t *bytes = load->buffer + (mark->offset - load->op.offset);
-    struct footer_head head;
-    /* The manifest, the survey or the last footer has checked where it lies. */
-    KHO_ASSERT(mark->end - mark->offset >= FOOTER_HEAD && mark->end <= restore->limit);
+    const struct store_state *shared = loader->shared;
+    const struct footer_range *range = &loader->ranges[load->range];
+    const uint8_t *bytes = load->buffer + (range->offset - load->op.offset);
+    struct footer_header header;
+    /* The range was already validated by the manifest, the prescan or the last footer. */
+    KHO_ASSERT(range->end - range->offset >= FOOTER_HEADER && range->end <= loader->limit);
     if (load->op.result < 0 || (uint32_t)load->op.result < load->bytes)
         return false;
-    if (footer_head_decode(bytes, &depot->manifest.identity, &head) != 0 ||
-        head.segment != segment_of(restore)->id || head.offset != mark->offset ||
-        head.length != mark->end - mark->offset || footer_open(bytes, &head, &load->footer) != 0 ||
-        !partitions_valid(depot, &load->footer))
+    if (footer_header_decode(bytes, &shared->manifest.identity, &header) != 0 ||
+        header.segment != segment_of(loader)->id || header.offset != range->offset ||
+        header.length != range->end - range->offset ||
+        footer_open(bytes, &header, &load->footer) != 0 || !partitions_valid(shared, &load->footer))
         return false;
-    restore->enter->epoch = kho_max(restore->enter->epoch, head.epoch);
+    loader->index_load->epoch = kho_max(loader->index_load->epoch, header.epoch);
     return true;
 }
 
-/* The last footer is there: fills the marks. */
-static void list_take(struct restore *restore)
+/* Fills `ranges` from the last footer, once it has been read. */
+static void list_take(struct footer_load *loader)
 {
-    struct restore_load *load = load_at(restore, 0);
-    restore->next = 0;
-    restore->mark_count = 0;
-    if (load_open(restore, load)) {
-        uint32_t footers = load->footer.head.footers;
+    struct footer_read *load = load_at(loader, 0);
+    loader->next = 0;
+    loader->range_count = 0;
+    if (load_open(loader, load)) {
+        uint32_t footers = load->footer.header.footers;
         for (uint32_t i = 0; i <= footers; i++) {
-            struct footer_ref ref = {.offset = (uint32_t)load->footer.head.offset,
-                                     .length = load->footer.head.length,
-                                     .from = (uint32_t)load->footer.head.from};
+            struct footer_ref ref = {.offset = (uint32_t)load->footer.header.offset,
+                                     .length = load->footer.header.length,
+                                     .from = (uint32_t)load->footer.header.from};
             if (i < footers)
                 ref = footer_ref_at(&load->footer, i);
-            restore->marks[i] = (struct restore_mark){
+            loader->ranges[i] = (struct footer_range){
                 .from = ref.from, .offset = ref.offset, .end = (uint64_t)ref.offset + ref.length};
         }
-        restore->mark_count = footers + 1;
+        loader->range_count = footers + 1;
     }
-    load_release(restore);
+    load_release(loader);
 }
 
 /* --- Merging ---------------------------------------------------------------------------------- */
@@ -180,12 +184,13 @@ static uint64_t table_of(const struct footer_cursor *cursor)
     return (uint64_t)cursor->partition << 32 | cursor->collection;
 }
 
-/* The lowest table that the first `count` loads have entries of, and how many. UINT64_MAX: none. */
-static uint64_t table_lowest(struct restore *restore, uint32_t count, uint32_t *ret_entries)
+/* Returns the lowest table for which the first `count` loads have entries, and stores the number of
+ * those entries. Returns UINT64_MAX if there is none. */
+static uint64_t table_lowest(struct footer_load *loader, uint32_t count, uint32_t *ret_entries)
 {
     uint64_t lowest = UINT64_MAX;
     for (uint32_t i = 0; i < count; i++) {
-        const struct footer_cursor *cursor = &load_at(restore, i)->cursor;
+        const struct footer_cursor *cursor = &load_at(loader, i)->cursor;
         if (cursor->footer == NULL || table_of(cursor) > lowest)
             continue;
         if (table_of(cursor) < lowest)
@@ -196,150 +201,156 @@ static uint64_t table_lowest(struct restore *restore, uint32_t count, uint32_t *
     return lowest;
 }
 
-/* Puts what was gathered, whose tags share their first bits. */
-static int gathered_put(struct restore *restore, uint64_t table, uint32_t shared)
+/* Sorts the buffered entries and inserts them into the index. Their fingerprints have the first
+ * `shared` bits in common. */
+static int merged_put(struct footer_load *loader, uint64_t table, uint32_t shared)
 {
     uint32_t count;
-    if (restore->gather.count == 0)
+    if (loader->footer_merge.count == 0)
         return 0;
-    const struct index_entry *entries = gather_sort(&restore->gather, shared, &count);
-    return enter_table(restore->enter, (uint32_t)table, (uint32_t)(table >> 32), entries, count);
+    const struct index_entry *entries = footer_merge_sort(&loader->footer_merge, shared, &count);
+    return index_load_table(loader->index_load, (uint32_t)table, (uint32_t)(table >> 32), entries,
+                            count);
 }
 
-/* Takes a footer's next entry, and gathers it if it counts. */
-static void gathered_add(struct restore *restore, struct footer_cursor *cursor)
+/* Takes a footer's next entry, and buffers it unless it must be discarded (see index_load.h). */
+static void merged_add(struct footer_load *loader, struct footer_cursor *cursor)
 {
     struct footer_entry e;
     footer_take(cursor, &e);
-    uint64_t place = place_in_slot(restore->slot, e.place);
-    live_found(&restore->depot->manifest, place, e.value_bytes);
-    restore->enter->records++;
-    if (!enter_counts(restore->enter, e.collection, e.partition, cursor->footer->head.epoch) ||
-        (KHO_PLANTED(deletes_not_restored) && e.tombstone))
+    uint64_t location = location_in_slot(loader->slot, e.location);
+    usage_found(&loader->shared->manifest, location, e.value_bytes);
+    loader->index_load->records++;
+    if (!index_load_accepts(loader->index_load, e.collection, e.partition,
+                            cursor->footer->header.epoch) ||
+        (KHO_MUTATION(deletes_not_restored) && e.tombstone))
         return;
-    bool damaged = enter_damaged(restore->enter, place_offset(place));
-    *gather_next(&restore->gather) = (struct index_entry){.tag = e.tag,
-                                                          .version = e.version,
-                                                          .tombstone = e.tombstone,
-                                                          .place = damaged ? PLACE_UNKNOWN : place,
-                                                          .value_bytes = e.value_bytes};
+    bool damaged = index_load_damaged(loader->index_load, location_offset(location));
+    *footer_merge_next(&loader->footer_merge) =
+        (struct index_entry){.fingerprint = e.fingerprint,
+                             .version = e.version,
+                             .tombstone = e.tombstone,
+                             .location = damaged ? LOCATION_UNKNOWN : location,
+                             .value_bytes = e.value_bytes};
 }
 
-/* A range of tags, by their first bits. */
-struct range {
+/* The fingerprints whose first `bits` bits equal `value`. */
+struct prefix_range {
     uint32_t bits;
     uint64_t value;
 };
 
-static bool range_has(const struct range *range, const struct footer_cursor *cursor)
+static bool range_has(const struct prefix_range *prefix, const struct footer_cursor *cursor)
 {
-    struct key_tag tag;
-    return footer_peek(cursor, 0, &tag) &&
-           (range->bits == 0 || tag.high >> (64 - range->bits) == range->value);
+    struct key_fingerprint fingerprint;
+    return footer_peek(cursor, 0, &fingerprint) &&
+           (prefix->bits == 0 || fingerprint.high >> (64 - prefix->bits) == prefix->value);
 }
 
-/* Enters what the first `count` loads have of a range of a table. */
-static int range_merge(struct restore *restore, uint32_t count, uint64_t table,
-                       const struct range *range)
+/* Inserts the entries of one table and one fingerprint prefix from the first `count` loads. */
+static int range_merge(struct footer_load *loader, uint32_t count, uint64_t table,
+                       const struct prefix_range *prefix)
 {
     for (uint32_t i = 0; i < count; i++) {
-        struct footer_cursor *cursor = &load_at(restore, i)->cursor;
+        struct footer_cursor *cursor = &load_at(loader, i)->cursor;
         if (cursor->footer == NULL || table_of(cursor) != table)
             continue;
-        while (range_has(range, cursor)) {
-            gathered_add(restore, cursor);
-            if (restore->gather.count < GATHER_ENTRIES)
+        while (range_has(prefix, cursor)) {
+            merged_add(loader, cursor);
+            if (loader->footer_merge.count < FOOTER_MERGE_ENTRIES)
                 continue;
-            int error = gathered_put(restore, table, range->bits);
+            int error = merged_put(loader, table, prefix->bits);
             if (error != 0)
                 return error;
         }
     }
-    return gathered_put(restore, table, range->bits);
+    return merged_put(loader, table, prefix->bits);
 }
 
-/* Enters what the first `count` loads have of the lowest table. 1: done; 0: no more; or an
- * error. */
-static int table_merge(struct restore *restore, uint32_t count)
+/* Inserts the entries of the lowest table from the first `count` loads. Returns 1, 0 if no table is
+ * left, or an error. */
+static int table_merge(struct footer_load *loader, uint32_t count)
 {
     uint32_t entries = 0;
-    uint64_t table = table_lowest(restore, count, &entries);
-    struct range range = {0};
+    uint64_t table = table_lowest(loader, count, &entries);
+    struct prefix_range prefix = {0};
     if (table == UINT64_MAX)
         return 0;
-    if (entries > GATHER_ENTRIES)
-        while (entries >> range.bits > GATHER_ENTRIES / 2)
-            range.bits++;
-    for (; range.value < 1u << range.bits; range.value++) {
-        int error = range_merge(restore, count, table, &range);
+    if (entries > FOOTER_MERGE_ENTRIES)
+        while (entries >> prefix.bits > FOOTER_MERGE_ENTRIES / 2)
+            prefix.bits++;
+    for (; prefix.value < 1u << prefix.bits; prefix.value++) {
+        int error = range_merge(loader, count, table, &prefix);
         if (error != 0)
             return error;
     }
     for (uint32_t i = 0; i < count; i++) {
-        struct footer_cursor *cursor = &load_at(restore, i)->cursor;
+        struct footer_cursor *cursor = &load_at(loader, i)->cursor;
         if (cursor->footer != NULL && table_of(cursor) == table && !footer_run(cursor))
             cursor->footer = NULL;
     }
     return 1;
 }
 
-/* Enters the first `count` loads into the index. */
-static int loads_merge(struct restore *restore, uint32_t count)
+/* Inserts the first `count` loads into the index and releases them. */
+static int loads_merge(struct footer_load *loader, uint32_t count)
 {
-    struct segment *segment = manifest_segment(&restore->depot->manifest, restore->slot);
+    struct segment *segment = manifest_segment(&loader->shared->manifest, loader->slot);
     for (uint32_t i = 0; i < count; i++) {
-        struct restore_load *load = load_at(restore, i);
-        struct restore_mark *mark = &restore->marks[load->mark];
-        const struct footer_head *head = &load->footer.head;
-        mark->good = load_open(restore, load) && head->from == mark->from;
+        struct footer_read *load = load_at(loader, i);
+        struct footer_range *range = &loader->ranges[load->range];
+        const struct footer_header *header = &load->footer.header;
+        range->good = load_open(loader, load) && header->from == range->from;
         load->cursor.footer = NULL;
-        if (!mark->good)
+        if (!range->good)
             continue;
-        mark->first = head->first;
-        mark->last = head->last;
-        mark->predecessor = head->predecessor;
+        range->first = header->first;
+        range->last = header->last;
+        range->predecessor = header->predecessor;
         if (!segment->sealed)
-            segment->stored +=
-                head->stored != 0 || head->entries == 0 ? head->stored : mark->offset - mark->from;
-        mark->entries = head->entries;
+            segment->stored += header->stored != 0 || header->entries == 0
+                                   ? header->stored
+                                   : range->offset - range->from;
+        range->entries = header->entries;
         footer_begin(&load->cursor, &load->footer);
         if (!footer_run(&load->cursor))
             load->cursor.footer = NULL;
     }
     int state = 1;
     while (state == 1)
-        state = table_merge(restore, count);
+        state = table_merge(loader, count);
     for (uint32_t i = 0; i < count; i++)
-        load_release(restore);
+        load_release(loader);
     return state;
 }
 
-/* How many of the first loads are there: as many as are worth a merge, or 0: wait. */
-static uint32_t loads_there(struct restore *restore)
+/* Returns how many loads at the front of the ring are ready, or 0 if they are too few to be worth a
+ * merge yet. */
+static uint32_t loads_ready(struct footer_load *loader)
 {
     uint64_t bytes = 0;
     uint32_t i = 0;
-    while (i < restore->load_count && load_at(restore, i)->state == LOAD_READY)
-        bytes += load_at(restore, i++)->bytes;
-    bool enough = bytes >= RESTORE_BYTES / 2 || i >= RESTORE_LOADS / 2;
-    return enough || i == restore->load_count ? i : 0;
+    while (i < loader->load_count && load_at(loader, i)->state == LOAD_READY)
+        bytes += load_at(loader, i++)->bytes;
+    bool enough = bytes >= FOOTER_LOAD_BYTES / 2 || i >= FOOTER_LOAD_READS / 2;
+    return enough || i == loader->load_count ? i : 0;
 }
 
-int restore_run(struct restore *restore)
+int footer_load_run(struct footer_load *loader)
 {
-    while (restore->phase != PHASE_DONE) {
-        int error = loads_start(restore);
+    while (loader->phase != PHASE_DONE) {
+        int error = loads_start(loader);
         if (error != 0)
             return error;
-        uint32_t count = loads_there(restore);
-        if (restore->load_count == 0) {
-            restore->phase = PHASE_DONE;
+        uint32_t count = loads_ready(loader);
+        if (loader->load_count == 0) {
+            loader->phase = PHASE_DONE;
         } else if (count == 0) {
             return 1;
-        } else if (restore->phase == PHASE_LIST) {
-            list_take(restore);
-            restore->phase = PHASE_LOADS;
-        } else if ((error = loads_merge(restore, count)) != 0) {
+        } else if (loader->phase == PHASE_LIST) {
+            list_take(loader);
+            loader->phase = PHASE_LOADS;
+        } else if ((error = loads_merge(loader, count)) != 0) {
             return error;
         }
     }

@@ -1,33 +1,33 @@
-/* restore.h: the footers of one segment, read into the index at a start.
+/* footer_load.h: loads the footers of one segment into the index at startup.
  *
- * The last footer lists those before it. They are read many at once, and those that are there enter
- * the index table by table across all of them, the entries of one table at once and in the order of
- * their tags (gather.h), while the next footers are being read.
+ * The last footer lists the earlier ones. Many footers are read concurrently. Those that have
+ * arrived are merged into the index while the next ones are being read. The merge handles one index
+ * table at a time, in fingerprint order (footer_merge.h).
  *
- * A footer that can't be read or doesn't hold is left out: its stretch is read block by block then,
- * as the caller learns from the marks. */
-#ifndef KHO_NODE_RESTORE_H
-#define KHO_NODE_RESTORE_H
+ * An unreadable or corrupt footer is skipped. The caller sees this in `ranges`, and reads the
+ * affected range block by block. */
+#ifndef KHO_NODE_STORE_RECOVERY_FOOTER_LOAD_H
+#define KHO_NODE_STORE_RECOVERY_FOOTER_LOAD_H
 
 #include "node/store/recovery/footer_merge.h"
 #include "node/store/recovery/index_load.h"
 
 enum {
-    RESTORE_LOADS = 256,
-    RESTORE_BYTES = 48 << 20 /* held at once, where there is so much */
+    FOOTER_LOAD_READS = 256,
+    FOOTER_LOAD_BYTES = 48 << 20 /* limit for the read buffers held at once */
 };
 
-/* A stretch of the segment, and what its footer says of it. */
-struct restore_mark {
-    uint64_t from, offset, end; /* the commits, their footer, what is behind it */
-    uint64_t first, last;       /* sequences */
-    struct kho_id predecessor;  /* what the commit behind it names */
+/* A range of commits in the segment, and what its footer says about them. */
+struct footer_range {
+    uint64_t from, offset, end; /* start of the commits; start and end of their footer */
+    uint64_t first, last;       /* sequences of the first and the last commit */
+    struct kho_id predecessor;  /* predecessor hash that the next commit must have */
     uint32_t entries;
-    bool good; /* its entries are in the index */
+    bool good; /* the footer is valid, and its entries are in the index */
 };
 
-struct restore_load {
-    uint32_t mark;
+struct footer_read {
+    uint32_t range;
     uint8_t state;
     uint8_t *buffer;
     uint32_t bytes;
@@ -36,37 +36,38 @@ struct restore_load {
     struct op op;
 };
 
-struct restore {
-    struct depot *depot;
-    struct enter *enter;
+struct footer_load {
+    struct store_state *shared;
+    struct index_load *index_load;
     uint32_t slot;
-    uint64_t limit; /* no footer counts that reaches beyond it */
+    uint64_t limit; /* footers must end at or before this offset */
     uint8_t phase;
-    struct restore_mark *marks; /* FOOTERS_MAX, by rising offset */
-    uint32_t mark_count;
-    uint32_t next;                            /* mark to be read */
-    struct restore_load loads[RESTORE_LOADS]; /* a ring */
+    struct footer_range *ranges; /* up to FOOTERS_MAX, sorted by offset */
+    uint32_t range_count;
+    uint32_t next;                               /* next range whose footer is to be read */
+    struct footer_read loads[FOOTER_LOAD_READS]; /* ring buffer */
     uint32_t first_load, load_count, reading;
-    uint64_t held; /* bytes of buffers */
+    uint64_t held; /* bytes of read buffers allocated */
     uint64_t bytes_read;
-    struct gather gather;
+    struct footer_merge footer_merge;
 };
 
-/* -ENOMEM (fini it in any case). */
-int restore_init(struct restore *restore, struct depot *depot, struct enter *enter);
-void restore_fini(struct restore *restore);
-/* Begins a segment whose last footer is at [offset, offset + length) (length 0: none is known), and
- * whose log ends at `limit`. */
-void restore_start(struct restore *restore, uint32_t slot, uint32_t offset, uint32_t length,
-                   uint64_t limit);
-/* Goes on until it waits for reads (1), is finished (0: the marks tell), or has to give up
- * (-ENOMEM, KHO_EFULL). */
-int restore_run(struct restore *restore);
-void restore_completed(struct restore *restore, struct op *op);
-/* Nothing is being read: its memory may go. */
-static inline bool restore_idle(const struct restore *restore)
+/* Returns 0 or -ENOMEM. Call footer_load_fini() in either case. */
+int footer_load_init(struct footer_load *loader, struct store_state *shared,
+                     struct index_load *index_load);
+void footer_load_fini(struct footer_load *loader);
+/* Starts on a segment whose last footer is at [offset, offset + length) and whose log ends at
+ * `limit`. `length` is 0 if no footer is known. */
+void footer_load_start(struct footer_load *loader, uint32_t slot, uint32_t offset, uint32_t length,
+                       uint64_t limit);
+/* Makes progress. Returns 1 if it is waiting for reads, 0 when finished (`ranges` has the result),
+ * or the fatal errors -ENOMEM and KHO_EFULL. */
+int footer_load_run(struct footer_load *loader);
+void footer_load_completed(struct footer_load *loader, struct op *op);
+/* Returns true if no read is in flight, so that the memory can be freed. */
+static inline bool footer_load_idle(const struct footer_load *loader)
 {
-    return restore->reading == 0;
+    return loader->reading == 0;
 }
 
 #endif

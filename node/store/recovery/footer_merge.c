@@ -1,5 +1,6 @@
-/* gather.c: a sort by the first bits that differ, in as many groups as there are entries, about;
- * what shares these bits is sorted by insertion, or by the library where it is much (gather.h). */
+/* footer_merge.c: a bucket sort on the first fingerprint bits that differ, with about as many
+ * buckets (groups) as entries. Each group is then sorted by insertion, or by qsort() if it is
+ * large. */
 #include "node/store/recovery/footer_merge.h"
 
 #include "node/base/env.h"
@@ -7,89 +8,92 @@
 #include <assert.h>
 #include <errno.h>
 
-enum { GROUPS_MAX = 1 << GATHER_BITS_MAX, INSERTED_MAX = 16 };
-static_assert(GATHER_ENTRIES <= UINT16_MAX, "ends of groups");
+enum { GROUPS_MAX = 1 << FOOTER_MERGE_BITS_MAX, INSERTED_MAX = 16 };
+static_assert(FOOTER_MERGE_ENTRIES <= UINT16_MAX, "group ends are stored in 16 bits");
 
-int gather_init(struct gather *gather, struct shard_world *world)
+int footer_merge_init(struct footer_merge *merge, struct shard_env *env)
 {
-    *gather = (struct gather){.world = world};
-    gather->entries = world_allocate(world, GATHER_ENTRIES * sizeof *gather->entries, 0);
-    gather->sorted = world_allocate(world, GATHER_ENTRIES * sizeof *gather->sorted, 0);
-    gather->ends = world_allocate(world, GROUPS_MAX * sizeof *gather->ends, 0);
-    bool ok = gather->entries != NULL && gather->sorted != NULL && gather->ends != NULL;
+    *merge = (struct footer_merge){.env = env};
+    merge->entries = env_allocate(env, FOOTER_MERGE_ENTRIES * sizeof *merge->entries, 0);
+    merge->sorted = env_allocate(env, FOOTER_MERGE_ENTRIES * sizeof *merge->sorted, 0);
+    merge->ends = env_allocate(env, GROUPS_MAX * sizeof *merge->ends, 0);
+    bool ok = merge->entries != NULL && merge->sorted != NULL && merge->ends != NULL;
     return ok ? 0 : -ENOMEM;
 }
 
-void gather_fini(struct gather *gather)
+void footer_merge_fini(struct footer_merge *merge)
 {
-    struct shard_world *world = gather->world;
-    if (world == NULL)
+    struct shard_env *env = merge->env;
+    if (env == NULL)
         return;
-    world_release(world, gather->entries, GATHER_ENTRIES * sizeof *gather->entries);
-    world_release(world, gather->sorted, GATHER_ENTRIES * sizeof *gather->sorted);
-    world_release(world, gather->ends, GROUPS_MAX * sizeof *gather->ends);
-    gather->world = NULL;
+    env_release(env, merge->entries, FOOTER_MERGE_ENTRIES * sizeof *merge->entries);
+    env_release(env, merge->sorted, FOOTER_MERGE_ENTRIES * sizeof *merge->sorted);
+    env_release(env, merge->ends, GROUPS_MAX * sizeof *merge->ends);
+    merge->env = NULL;
 }
 
 /* --- Sorting ---------------------------------------------------------------------------------- */
 
-/* How many bits tell groups of one or two entries apart. */
+/* Returns the number of bits that yields groups of one or two entries. */
 static uint32_t group_bits(uint32_t count)
 {
     uint32_t bits = 1;
-    while (bits < GATHER_BITS_MAX && 1u << bits < count)
+    while (bits < FOOTER_MERGE_BITS_MAX && 1u << bits < count)
         bits++;
     return bits;
 }
 
 static inline uint32_t group_of(const struct index_entry *entry, uint32_t shared, uint32_t bits)
 {
-    return (uint32_t)(entry->tag.high << shared >> (64 - bits));
+    return (uint32_t)(entry->fingerprint.high << shared >> (64 - bits));
 }
 
-/* Brings the entries into the order of their groups, within a group as they came. On return
- * ends[group] is where it ends in `sorted`. */
-static void groups_sort(struct gather *gather, uint32_t shared, uint32_t bits)
+/* Distributes the entries into `sorted` by group, keeping their order within a group. Afterwards,
+ * ends[group] is the end of that group in `sorted`. */
+static void groups_sort(struct footer_merge *merge, uint32_t shared, uint32_t bits)
 {
-    uint16_t *ends = gather->ends;
+    uint16_t *ends = merge->ends;
     uint32_t at = 0;
     memset(ends, 0, (sizeof *ends) << bits);
-    for (uint32_t i = 0; i < gather->count; i++)
-        ends[group_of(&gather->entries[i], shared, bits)]++;
+    for (uint32_t i = 0; i < merge->count; i++)
+        ends[group_of(&merge->entries[i], shared, bits)]++;
     for (uint32_t group = 0; group < 1u << bits; group++) {
         uint32_t count = ends[group];
         ends[group] = (uint16_t)at;
         at += count;
     }
-    for (uint32_t i = 0; i < gather->count; i++)
-        gather->sorted[ends[group_of(&gather->entries[i], shared, bits)]++] = gather->entries[i];
+    for (uint32_t i = 0; i < merge->count; i++)
+        merge->sorted[ends[group_of(&merge->entries[i], shared, bits)]++] = merge->entries[i];
 }
 
 static void insertion_sort(struct index_entry *entries, uint32_t count)
 {
     for (uint32_t i = 1; i < count; i++) {
-        if (entries[i - 1].tag.high < entries[i].tag.high)
+        if (entries[i - 1].fingerprint.high < entries[i].fingerprint.high)
             continue;
         struct index_entry entry = entries[i];
         uint32_t at = i;
-        for (; at > 0 && key_tag_compare(entries[at - 1].tag, entry.tag) > 0; at--)
+        for (;
+             at > 0 && key_fingerprint_compare(entries[at - 1].fingerprint, entry.fingerprint) > 0;
+             at--)
             entries[at] = entries[at - 1];
         entries[at] = entry;
     }
 }
 
-static int tag_order(const void *a, const void *b)
+static int fingerprint_order(const void *a, const void *b)
 {
     const struct index_entry *x = a, *y = b;
-    return key_tag_compare(x->tag, y->tag);
+    return key_fingerprint_compare(x->fingerprint, y->fingerprint);
 }
 
-/* Leaves one entry of each key. Returns how many these are. */
+/* Keeps one entry per key. Returns the number of entries kept. */
 static uint32_t keys_once(struct index_entry *entries, uint32_t count)
 {
     uint32_t kept = 0;
     for (uint32_t i = 0; i < count; i++) {
-        if (kept == 0 || key_tag_compare(entries[kept - 1].tag, entries[i].tag) != 0)
+        if (kept == 0 ||
+            key_fingerprint_compare(entries[kept - 1].fingerprint, entries[i].fingerprint) != 0)
             entries[kept++] = entries[i];
         else if (index_replaces(&entries[i], &entries[kept - 1]))
             entries[kept - 1] = entries[i];
@@ -97,20 +101,21 @@ static uint32_t keys_once(struct index_entry *entries, uint32_t count)
     return kept;
 }
 
-const struct index_entry *gather_sort(struct gather *gather, uint32_t shared, uint32_t *ret_count)
+const struct index_entry *footer_merge_sort(struct footer_merge *merge, uint32_t shared,
+                                            uint32_t *ret_count)
 {
-    uint32_t bits = group_bits(gather->count), from = 0;
+    uint32_t bits = group_bits(merge->count), from = 0;
     KHO_ASSERT(shared < 64);
-    groups_sort(gather, shared, bits);
+    groups_sort(merge, shared, bits);
     for (uint32_t group = 0; group < 1u << bits; group++) {
-        uint32_t end = gather->ends[group];
+        uint32_t end = merge->ends[group];
         if (end - from > INSERTED_MAX)
-            qsort(gather->sorted + from, end - from, sizeof *gather->sorted, tag_order);
+            qsort(merge->sorted + from, end - from, sizeof *merge->sorted, fingerprint_order);
         from = end;
     }
-    /* No entry leaves its group: one pass over all spares a guess at the length of each. */
-    insertion_sort(gather->sorted, gather->count);
-    *ret_count = keys_once(gather->sorted, gather->count);
-    gather->count = 0;
-    return gather->sorted;
+    /* No entry moves out of its group. A single pass avoids a mispredicted branch per group. */
+    insertion_sort(merge->sorted, merge->count);
+    *ret_count = keys_once(merge->sorted, merge->count);
+    merge->count = 0;
+    return merge->sorted;
 }

@@ -1,34 +1,36 @@
-/* gather.h: entries of one table out of many footers, brought into the order of their tags, each
- * key once: what index_put_all() takes.
+/* footer_merge.h: collects the entries of one index table from many footers, sorts them by
+ * fingerprint and removes duplicates, as index_put_all() requires.
  *
- * Of a key's entries the highest version stays, and of equal ones one that has a place. */
-#ifndef KHO_NODE_GATHER_H
-#define KHO_NODE_GATHER_H
+ * For each key, the entry with the highest version is kept. Among equal versions, one with a known
+ * location is preferred. */
+#ifndef KHO_NODE_STORE_RECOVERY_FOOTER_MERGE_H
+#define KHO_NODE_STORE_RECOVERY_FOOTER_MERGE_H
 
 #include "node/store/index/index.h"
 
-enum { GATHER_ENTRIES = 4096, GATHER_BITS_MAX = 11 };
+enum { FOOTER_MERGE_ENTRIES = 4096, FOOTER_MERGE_BITS_MAX = 11 };
 
-struct gather {
-    struct shard_world *world;
-    struct index_entry *entries; /* GATHER_ENTRIES, as they came */
+struct footer_merge {
+    struct shard_env *env;
+    struct index_entry *entries; /* up to FOOTER_MERGE_ENTRIES, in arrival order */
     struct index_entry *sorted;
-    uint16_t *ends; /* of the groups with the same bits, while they are sorted */
+    uint16_t *ends; /* end offset of each bucket during the sort */
     uint32_t count;
 };
 
-/* -ENOMEM (fini it in any case). */
-int gather_init(struct gather *gather, struct shard_world *world);
-void gather_fini(struct gather *gather);
-/* Where the next entry goes; there is room for one. */
-static inline struct index_entry *gather_next(struct gather *gather)
+/* Returns 0 or -ENOMEM. Call footer_merge_fini() in either case. */
+int footer_merge_init(struct footer_merge *merge, struct shard_env *env);
+void footer_merge_fini(struct footer_merge *merge);
+/* Appends an entry for the caller to fill in. The buffer must not be full. */
+static inline struct index_entry *footer_merge_next(struct footer_merge *merge)
 {
-    KHO_ASSERT(gather->count < GATHER_ENTRIES);
-    return &gather->entries[gather->count++];
+    KHO_ASSERT(merge->count < FOOTER_MERGE_ENTRIES);
+    return &merge->entries[merge->count++];
 }
-/* Sorts what was gathered, and begins anew. All tags have the same first `shared` bits, below 64.
- * What it returns stays until the next call. Linear time, unless tags were made to fall together.
- */
-const struct index_entry *gather_sort(struct gather *gather, uint32_t shared, uint32_t *ret_count);
+/* Sorts the buffered entries and empties the buffer. All fingerprints must have the same first
+ * `shared` bits, with `shared` below 64. The result is valid until the next call. The sort takes
+ * linear time unless the fingerprints were crafted to cluster. */
+const struct index_entry *footer_merge_sort(struct footer_merge *merge, uint32_t shared,
+                                            uint32_t *ret_count);
 
 #endif

@@ -1,52 +1,56 @@
-/* enter.h: what a start puts into the index, wherever it was read: in a block or in a footer.
+/* index_load.h: the rules for inserting records into the index at startup, from blocks or from
+ * footers.
  *
- * The highest version of a key counts, and of equal ones one that can be read. What was accepted
- * before this node became a replica of the partition for the last time is discarded, and all where
- * it is none any more (R5), and all of a collection that was dropped. A record whose block is known
- * to be damaged has a version and no value (R2). */
-#ifndef KHO_NODE_ENTER_H
-#define KHO_NODE_ENTER_H
+ * The highest version of a key wins. Among equal versions, a readable one wins. A record in a block
+ * that is known to be damaged gets a version but no value (R2). A record is discarded if:
+ * - it was accepted before this node last became a replica of its partition (R5)
+ * - this node is no longer a replica of its partition (R5)
+ * - its collection has been dropped */
+#ifndef KHO_NODE_STORE_RECOVERY_INDEX_LOAD_H
+#define KHO_NODE_STORE_RECOVERY_INDEX_LOAD_H
 
 #include "node/store/state/state.h"
 
-struct enter {
-    struct depot *depot;
-    uint64_t *since;              /* of each partition: depot_since() */
-    uint32_t collection;          /* the last one that was asked for; 0: none was */
-    bool named;                   /* the map has it */
-    struct enter_damage *damages; /* known in the segment, by rising offset */
-    uint32_t damage_count, damage_room;
-    uint64_t records; /* seen */
-    uint64_t epoch;   /* the highest under which any of them was accepted */
+struct index_load {
+    struct store_state *shared;
+    uint64_t *since;        /* per partition: the epoch since which this node is a replica */
+    uint32_t collection;    /* the collection last looked up in the map, or 0 */
+    bool collection_exists; /* the result of that lookup */
+    struct index_load_damage *damages; /* known damage in the segment, sorted by offset */
+    uint32_t damage_count, damage_capacity;
+    uint64_t records; /* number of records seen */
+    uint64_t epoch;   /* highest epoch under which any record was accepted */
 };
 
-/* -ENOMEM (fini it in any case). */
-int enter_init(struct enter *enter, struct depot *depot);
-void enter_fini(struct enter *enter);
-/* The map is known. */
-void enter_start(struct enter *enter);
-/* What follows lies in this segment. -ENOMEM. */
-int enter_segment(struct enter *enter, const struct segment *segment);
-/* True if the block that begins at `offset` of the segment is known to be damaged. */
-bool enter_damaged(const struct enter *enter, uint64_t offset);
-/* True if all of it, from its start up to `end`, is known to be damaged. */
-bool enter_damaged_up_to(const struct enter *enter, uint64_t end);
-/* One record, accepted under `epoch`; its partition is below the map's. 0; KHO_EFULL. */
-int enter_record(struct enter *enter, uint32_t collection, uint32_t partition,
-                 const struct index_entry *entry, uint64_t epoch);
-/* True if what was accepted under `epoch` counts there. Records come table by table, or nearly, so
- * that the map is rarely asked. */
-static inline bool enter_counts(struct enter *enter, uint32_t collection, uint32_t partition,
-                                uint64_t epoch)
+/* Returns 0 or -ENOMEM. Call index_load_fini() in either case. */
+int index_load_init(struct index_load *loader, struct store_state *shared);
+void index_load_fini(struct index_load *loader);
+/* Computes `since`. Call it once the map has been loaded. */
+void index_load_start(struct index_load *loader);
+/* Selects the segment that the following records come from. Returns 0 or -ENOMEM. */
+int index_load_segment(struct index_load *loader, const struct segment *segment);
+/* Returns true if the block at `offset` of the segment is known to be damaged. */
+bool index_load_damaged(const struct index_load *loader, uint64_t offset);
+/* Returns true if the whole range from the start of the segment to `end` is known to be damaged. */
+bool index_load_damaged_up_to(const struct index_load *loader, uint64_t end);
+/* Inserts one record that was accepted under `epoch`. Its partition must exist in the map. Returns
+ * 0 or KHO_EFULL. */
+int index_load_record(struct index_load *loader, uint32_t collection, uint32_t partition,
+                      const struct index_entry *entry, uint64_t epoch);
+/* Returns true if a record accepted under `epoch` belongs in the index. Records arrive mostly
+ * grouped by table, so caching the last collection avoids most map lookups. */
+static inline bool index_load_accepts(struct index_load *loader, uint32_t collection,
+                                      uint32_t partition, uint64_t epoch)
 {
-    if (collection != enter->collection) {
-        enter->collection = collection;
-        enter->named = map_collection_by_id(&enter->depot->map, collection) >= 0;
+    if (collection != loader->collection) {
+        loader->collection = collection;
+        loader->collection_exists = map_collection_by_id(&loader->shared->map, collection) >= 0;
     }
-    return enter->named && epoch >= enter->since[partition];
+    return loader->collection_exists && epoch >= loader->since[partition];
 }
-/* Records of one table that count there, rising by tag. 0; KHO_EFULL. */
-int enter_table(struct enter *enter, uint32_t collection, uint32_t partition,
-                const struct index_entry *entries, uint32_t count);
+/* Inserts records of one table. They must have passed index_load_accepts() and be sorted by
+ * fingerprint. Returns 0 or KHO_EFULL. */
+int index_load_table(struct index_load *loader, uint32_t collection, uint32_t partition,
+                     const struct index_entry *entries, uint32_t count);
 
 #endif

@@ -1,180 +1,186 @@
-/* ahead.c: reads of a file ahead of its reader (ahead.h). */
+/* readahead.c: sequential reads through a ring buffer (see readahead.h). */
 #include "node/store/recovery/readahead.h"
 
-enum { PIECE_FREE, PIECE_READING, PIECE_READY };
-enum { RING_BYTES = AHEAD_PIECES * AHEAD_READ };
+enum { CHUNK_FREE, CHUNK_READING, CHUNK_READY };
+enum { RING_BYTES = READAHEAD_CHUNKS * READAHEAD_CHUNK_BYTES };
 
-void ahead_init(struct ahead *ahead, struct depot *depot)
+void readahead_init(struct readahead *readahead, struct store_state *shared)
 {
-    *ahead = (struct ahead){.depot = depot, .file = -1};
+    *readahead = (struct readahead){.shared = shared, .file = -1};
 }
 
-void ahead_fini(struct ahead *ahead)
+void readahead_fini(struct readahead *readahead)
 {
-    if (ahead->depot == NULL)
+    if (readahead->shared == NULL)
         return;
-    world_release(ahead->depot->world, ahead->ring, RING_BYTES);
-    world_release(ahead->depot->world, ahead->joined, ahead->joined_room);
-    ahead->depot = NULL;
+    env_release(readahead->shared->env, readahead->ring, RING_BYTES);
+    env_release(readahead->shared->env, readahead->joined, readahead->joined_capacity);
+    readahead->shared = NULL;
 }
 
-void ahead_open(struct ahead *ahead, int32_t file, uint64_t begin, uint64_t end)
+void readahead_open(struct readahead *readahead, int32_t file, uint64_t begin, uint64_t end)
 {
-    for (int i = 0; i < AHEAD_PIECES; i++) {
-        struct ahead_piece *p = &ahead->pieces[i];
-        p->stale = p->state == PIECE_READING;
-        if (p->state == PIECE_READY)
-            p->state = PIECE_FREE;
+    for (int i = 0; i < READAHEAD_CHUNKS; i++) {
+        struct readahead_chunk *p = &readahead->chunks[i];
+        p->stale = p->state == CHUNK_READING;
+        if (p->state == CHUNK_READY)
+            p->state = CHUNK_FREE;
     }
-    ahead->file = file;
-    ahead->begin = begin - begin % ahead->depot->options.alignment;
-    ahead->end = end;
-    ahead->from = 0;
-    ahead->next = 0;
-    ahead->joined_length = 0;
+    readahead->file = file;
+    readahead->begin = begin - begin % readahead->shared->options.alignment;
+    readahead->end = end;
+    readahead->from = 0;
+    readahead->next = 0;
+    readahead->joined_length = 0;
 }
 
-static struct ahead_piece *piece_of(struct ahead *ahead, uint64_t offset)
+static struct readahead_chunk *chunk_of(struct readahead *readahead, uint64_t offset)
 {
-    return &ahead->pieces[offset / AHEAD_READ % AHEAD_PIECES];
+    return &readahead->chunks[offset / READAHEAD_CHUNK_BYTES % READAHEAD_CHUNKS];
 }
 
-static void push(struct ahead *ahead, struct ahead_piece *piece)
+static void push(struct readahead *readahead, struct readahead_chunk *chunk)
 {
-    uint32_t len = piece->length - piece->reached;
-    if (piece->careful)
-        len = (uint32_t)kho_min(len, ahead->depot->options.alignment);
-    piece->op = (struct op){
-        .file = ahead->file,
+    KHO_ASSERT(chunk->state == CHUNK_READING);
+    uint32_t len = chunk->length - chunk->reached;
+    if (chunk->careful)
+        len = (uint32_t)kho_min(len, readahead->shared->options.alignment);
+    chunk->op = (struct op){
+        .file = readahead->file,
         .conn = -1,
-        .offset = piece->offset + piece->reached,
-        .data = ahead->ring + piece->offset % RING_BYTES + piece->reached,
+        .offset = chunk->offset + chunk->reached,
+        .data = readahead->ring + chunk->offset % RING_BYTES + chunk->reached,
         .len = len,
     };
-    depot_push(ahead->depot, &piece->op, OP_READ, PURPOSE_AHEAD, ahead);
+    state_push(readahead->shared, &chunk->op, OP_READ, PURPOSE_READAHEAD, readahead);
 }
 
-/* Starts the reads that have room: those of the pieces from the one that `offset` is in. */
-static void read_ahead(struct ahead *ahead, uint64_t offset)
+/* Frees the chunks before the one that contains `offset`, and starts reads for all free chunks. */
+static void start_reads(struct readahead *readahead, uint64_t offset)
 {
-    uint64_t alignment = ahead->depot->options.alignment;
-    uint64_t end = kho_round_up(ahead->end, alignment), from = offset & ~(AHEAD_READ - 1ull);
-    for (uint64_t at = ahead->from; at < from && at < ahead->next; at += AHEAD_READ)
-        if (piece_of(ahead, at)->state == PIECE_READY)
-            piece_of(ahead, at)->state = PIECE_FREE;
-    ahead->from = from;
-    ahead->next = kho_max(ahead->next, from);
-    while (ahead->next < end && ahead->next < from + RING_BYTES) {
-        struct ahead_piece *p = piece_of(ahead, ahead->next);
-        if (p->state != PIECE_FREE)
+    uint64_t alignment = readahead->shared->options.alignment;
+    uint64_t end = kho_round_up(readahead->end, alignment),
+             from = offset & ~(READAHEAD_CHUNK_BYTES - 1ull);
+    for (uint64_t at = readahead->from; at < from && at < readahead->next;
+         at += READAHEAD_CHUNK_BYTES)
+        if (chunk_of(readahead, at)->state == CHUNK_READY)
+            chunk_of(readahead, at)->state = CHUNK_FREE;
+    readahead->from = from;
+    readahead->next = kho_max(readahead->next, from);
+    while (readahead->next < end && readahead->next < from + RING_BYTES) {
+        struct readahead_chunk *p = chunk_of(readahead, readahead->next);
+        if (p->state != CHUNK_FREE)
             return;
-        *p = (struct ahead_piece){.offset = ahead->next,
-                                  .length = (uint32_t)kho_min(AHEAD_READ, end - ahead->next),
-                                  .reached =
-                                      (uint32_t)(kho_max(ahead->begin, ahead->next) - ahead->next),
-                                  .state = PIECE_READING};
-        ahead->next += AHEAD_READ;
-        ahead->reading++;
-        push(ahead, p);
+        *p = (struct readahead_chunk){
+            .offset = readahead->next,
+            .length = (uint32_t)kho_min(READAHEAD_CHUNK_BYTES, end - readahead->next),
+            .reached = (uint32_t)(kho_max(readahead->begin, readahead->next) - readahead->next),
+            .state = CHUNK_READING};
+        readahead->next += READAHEAD_CHUNK_BYTES;
+        readahead->reading++;
+        push(readahead, p);
     }
 }
 
-/* How many of the `length` bytes from `offset` on are in the ring. */
-static size_t there_from(struct ahead *ahead, uint64_t offset, size_t length)
+/* Returns how many of the `length` bytes from `offset` are ready in the ring. */
+static size_t ready_bytes_from(struct readahead *readahead, uint64_t offset, size_t length)
 {
     uint64_t at = offset;
     while (at < offset + length) {
-        const struct ahead_piece *p = piece_of(ahead, at);
-        if (p->state != PIECE_READY)
+        const struct readahead_chunk *p = chunk_of(readahead, at);
+        if (p->state != CHUNK_READY)
             break;
-        KHO_ASSERT(p->offset == (at & ~(AHEAD_READ - 1ull))); /* those before are free again */
-        at = p->offset + AHEAD_READ;
+        /* Earlier chunks were freed. */
+        KHO_ASSERT(p->offset == (at & ~(READAHEAD_CHUNK_BYTES - 1ull)));
+        at = p->offset + READAHEAD_CHUNK_BYTES;
     }
     return at > offset ? (size_t)kho_min(at - offset, length) : 0;
 }
 
-/* Begins to put bytes together. */
-static int join_begin(struct ahead *ahead, uint64_t offset, size_t length)
+/* Starts joining a range in the separate buffer. Returns 0 or -ENOMEM. */
+static int join_begin(struct readahead *readahead, uint64_t offset, size_t length)
 {
-    struct shard_world *world = ahead->depot->world;
-    if (length > ahead->joined_room) {
-        world_release(world, ahead->joined, ahead->joined_room);
-        ahead->joined_room = 0;
-        ahead->joined_length = 0;
-        ahead->joined = world_allocate(world, length, 0);
-        if (ahead->joined == NULL)
+    struct shard_env *env = readahead->shared->env;
+    if (length > readahead->joined_capacity) {
+        env_release(env, readahead->joined, readahead->joined_capacity);
+        readahead->joined_capacity = 0;
+        readahead->joined_length = 0;
+        readahead->joined = env_allocate(env, length, 0);
+        if (readahead->joined == NULL)
             return -ENOMEM;
-        ahead->joined_room = length;
+        readahead->joined_capacity = length;
     }
-    ahead->joined_offset = offset;
-    ahead->joined_length = length;
-    ahead->joined_have = 0;
+    readahead->joined_offset = offset;
+    readahead->joined_length = length;
+    readahead->joined_have = 0;
     return 0;
 }
 
-/* Adds what has come since. */
-static void join_more(struct ahead *ahead)
+/* Copies newly arrived bytes into the joined buffer. */
+static void join_more(struct readahead *readahead)
 {
     for (;;) {
-        uint64_t at = ahead->joined_offset + ahead->joined_have;
-        size_t rest = ahead->joined_length - ahead->joined_have;
-        /* Up to the end of its piece: the next one may lie elsewhere. */
-        size_t n = (size_t)kho_min(rest, AHEAD_READ - at % AHEAD_READ);
-        read_ahead(ahead, at);
-        if (rest == 0 || there_from(ahead, at, n) < n)
+        uint64_t at = readahead->joined_offset + readahead->joined_have;
+        size_t rest = readahead->joined_length - readahead->joined_have;
+        /* Copy only up to the end of the chunk, because the next chunk may wrap around. */
+        size_t n = (size_t)kho_min(rest, READAHEAD_CHUNK_BYTES - at % READAHEAD_CHUNK_BYTES);
+        start_reads(readahead, at);
+        if (rest == 0 || ready_bytes_from(readahead, at, n) < n)
             return;
-        memcpy(ahead->joined + ahead->joined_have, ahead->ring + at % RING_BYTES, n);
-        ahead->joined_have += n;
+        memcpy(readahead->joined + readahead->joined_have, readahead->ring + at % RING_BYTES, n);
+        readahead->joined_have += n;
     }
 }
 
-int ahead_need(struct ahead *ahead, uint64_t offset, size_t length, const uint8_t **ret_bytes)
+int readahead_need(struct readahead *readahead, uint64_t offset, size_t length,
+                   const uint8_t **ret_bytes)
 {
-    KHO_ASSERT(length > 0 && offset + length <= kho_round_up(ahead->end, SECTOR));
-    KHO_ASSERT(offset >= ahead->begin);
-    if (ahead->error != 0)
-        return ahead->error;
-    if (ahead->ring == NULL) {
-        ahead->ring = world_allocate(ahead->depot->world, RING_BYTES, depot_page(ahead->depot));
-        if (ahead->ring == NULL)
+    KHO_ASSERT(length > 0 && offset + length <= kho_round_up(readahead->end, SECTOR));
+    KHO_ASSERT(offset >= readahead->begin);
+    if (readahead->error != 0)
+        return readahead->error;
+    if (readahead->ring == NULL) {
+        readahead->ring = env_allocate(readahead->shared->env, RING_BYTES,
+                                       state_buffer_alignment(readahead->shared));
+        if (readahead->ring == NULL)
             return -ENOMEM;
     }
-    bool joined = ahead->joined_length > 0 && offset == ahead->joined_offset;
-    KHO_ASSERT(!joined || length <= ahead->joined_length);
+    bool joined = readahead->joined_length > 0 && offset == readahead->joined_offset;
+    KHO_ASSERT(!joined || length <= readahead->joined_length);
     if (!joined && offset % RING_BYTES + length <= RING_BYTES) {
-        ahead->joined_length = 0;
-        read_ahead(ahead, offset);
-        *ret_bytes = ahead->ring + offset % RING_BYTES;
-        return there_from(ahead, offset, length) == length;
+        readahead->joined_length = 0;
+        start_reads(readahead, offset);
+        *ret_bytes = readahead->ring + offset % RING_BYTES;
+        return ready_bytes_from(readahead, offset, length) == length;
     }
-    if (!joined && join_begin(ahead, offset, length) != 0)
+    if (!joined && join_begin(readahead, offset, length) != 0)
         return -ENOMEM;
-    if (ahead->joined_have < length)
-        join_more(ahead);
-    *ret_bytes = ahead->joined;
-    return ahead->joined_have >= length;
+    if (readahead->joined_have < length)
+        join_more(readahead);
+    *ret_bytes = readahead->joined;
+    return readahead->joined_have >= length;
 }
 
-void ahead_completed(struct ahead *ahead, struct op *op)
+void readahead_completed(struct readahead *readahead, struct op *op)
 {
-    struct ahead_piece *p = KHO_CONTAINER_OF(op, struct ahead_piece, op);
-    KHO_ASSERT(p->state == PIECE_READING && ahead->reading > 0);
+    struct readahead_chunk *p = KHO_CONTAINER_OF(op, struct readahead_chunk, op);
+    KHO_ASSERT(p->state == CHUNK_READING && readahead->reading > 0);
     if (!p->stale && op->result < 0 && !p->careful) {
         p->careful = true;
-        push(ahead, p);
+        push(readahead, p);
         return;
     }
     if (!p->stale && op->result < 0 && op->result != -EIO)
-        ahead->error = op->result;
+        readahead->error = op->result;
     size_t got = op->result < 0 ? 0 : (size_t)op->result;
     if (got < op->len)
-        memset(op->data + got, AHEAD_HOLE, op->len - got);
-    ahead->bytes_read += op->len;
+        memset(op->data + got, READAHEAD_HOLE, op->len - got);
+    readahead->bytes_read += op->len;
     p->reached += op->len;
     if (!p->stale && p->reached < p->length) {
-        push(ahead, p);
+        push(readahead, p);
         return;
     }
-    ahead->reading--;
-    p->state = p->stale || p->offset < ahead->from ? PIECE_FREE : PIECE_READY;
+    readahead->reading--;
+    p->state = p->stale || p->offset < readahead->from ? CHUNK_FREE : CHUNK_READY;
 }

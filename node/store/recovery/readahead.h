@@ -1,62 +1,63 @@
-/* ahead.h: a file read from its start to its end, for recovery: several reads ahead of the reader,
- * so that the disk works while what came is looked at.
+/* readahead.h: reads a file sequentially during recovery. Several reads are in flight, so that the
+ * disk works while earlier data is processed.
  *
- * The file comes in pieces, each read whole into its place in a ring. ahead_need() says whether
- * bytes are there; if not, the caller comes back when ahead_completed() was told of another piece.
- * Bytes that lie together in the ring are used where they are; those that don't, or are longer than
- * it, are put together in a buffer of their own.
+ * The file is read in chunks into a ring buffer. If readahead_need() cannot return the requested
+ * bytes yet, the caller retries after the next readahead_completed(). Bytes that are contiguous in
+ * the ring are used in place. A range that wraps around, or is longer than the ring, is joined in a
+ * separate buffer.
  *
- * What can't be read (EIO, or behind the end of a file that was cut) is filled with AHEAD_HOLE
- * bytes, which no layout takes for its own: a failed read is repeated in units of the alignment, so
- * that a hole is as small as it can be. */
-#ifndef KHO_NODE_AHEAD_H
-#define KHO_NODE_AHEAD_H
+ * Unreadable bytes (EIO, or past the end of a truncated file) are filled with READAHEAD_HOLE, which
+ * is invalid in every on-disk format. A failed read is retried one alignment unit at a time, to
+ * keep such holes as small as possible. */
+#ifndef KHO_NODE_STORE_RECOVERY_READAHEAD_H
+#define KHO_NODE_STORE_RECOVERY_READAHEAD_H
 
 #include "node/store/state/state.h"
 
-enum { AHEAD_READ = 1 << 20, AHEAD_PIECES = 8, AHEAD_HOLE = 0xA5 };
+enum { READAHEAD_CHUNK_BYTES = 1 << 20, READAHEAD_CHUNKS = 8, READAHEAD_HOLE = 0xA5 };
 
-struct ahead_piece {
-    uint64_t offset; /* in the file */
+struct readahead_chunk {
+    uint64_t offset; /* file offset */
     uint32_t length, reached;
     uint8_t state;
-    bool careful; /* unit by unit, after an error */
-    bool stale;   /* of a file before */
+    bool careful; /* after an error: read one alignment unit at a time */
+    bool stale;   /* the read was started before the last readahead_open() */
     struct op op;
 };
 
-struct ahead {
-    struct depot *depot;
-    uint8_t *ring; /* AHEAD_PIECES of AHEAD_READ bytes, the place of offset o is o modulo that */
-    struct ahead_piece pieces[AHEAD_PIECES];
+struct readahead {
+    struct store_state *shared;
+    uint8_t *ring; /* READAHEAD_CHUNKS chunks, indexed by file offset modulo the ring's size */
+    struct readahead_chunk chunks[READAHEAD_CHUNKS];
     int32_t file;
-    uint64_t begin; /* aligned; nothing before it is read */
-    uint64_t end;   /* nor behind it */
-    uint64_t from;  /* of the first piece that is kept */
-    uint64_t next;  /* of the next piece to be read */
+    uint64_t begin; /* aligned start of the range to read */
+    uint64_t end;   /* end of the range to read */
+    uint64_t from;  /* offset of the first chunk that is kept */
+    uint64_t next;  /* offset of the next chunk to read */
     uint32_t reading;
-    uint8_t *joined; /* bytes that don't lie together in the ring */
-    size_t joined_room, joined_length, joined_have;
+    uint8_t *joined; /* buffer for a range that is not contiguous in the ring */
+    size_t joined_capacity, joined_length, joined_have;
     uint64_t joined_offset;
     uint64_t bytes_read;
-    int error; /* of a read, that isn't the disk's word on its bytes */
+    int error; /* a read error other than EIO, which says nothing about the data */
 };
 
-void ahead_init(struct ahead *ahead, struct depot *depot);
-void ahead_fini(struct ahead *ahead);
-/* Begins with the bytes [begin, end) of a file. Only the units of the alignment that hold them are
- * read: each try of a bad sector beside them may take a disk seconds. */
-void ahead_open(struct ahead *ahead, int32_t file, uint64_t begin, uint64_t end);
-/* The bytes [offset, offset + length) of the file, which lie within those; offsets don't fall,
- * and what had to be put together isn't asked for with more behind it. 1 with *ret_bytes (good
- * until the next call); 0: being read; -ENOMEM, or why a read failed that says nothing of the
- * bytes. */
-int ahead_need(struct ahead *ahead, uint64_t offset, size_t length, const uint8_t **ret_bytes);
-void ahead_completed(struct ahead *ahead, struct op *op);
-/* Nothing is being read: its memory may go. */
-static inline bool ahead_idle(const struct ahead *ahead)
+void readahead_init(struct readahead *readahead, struct store_state *shared);
+void readahead_fini(struct readahead *readahead);
+/* Starts on the bytes [begin, end) of a file. Only the alignment units that hold them are read,
+ * because each attempt to read a bad sector nearby can take seconds. */
+void readahead_open(struct readahead *readahead, int32_t file, uint64_t begin, uint64_t end);
+/* Requests the bytes [offset, offset + length), which must lie within the opened range. Offsets
+ * must not decrease, and a joined range must not be requested again with a greater length. Returns
+ * 1 and sets `*ret_bytes` (valid until the next call), 0 if the bytes are being read, -ENOMEM, or a
+ * read error other than EIO. */
+int readahead_need(struct readahead *readahead, uint64_t offset, size_t length,
+                   const uint8_t **ret_bytes);
+void readahead_completed(struct readahead *readahead, struct op *op);
+/* Returns true if no read is in flight, so that the memory can be freed. */
+static inline bool readahead_idle(const struct readahead *readahead)
 {
-    return ahead->reading == 0;
+    return readahead->reading == 0;
 }
 
 #endif

@@ -1,36 +1,39 @@
-/* recover.h: from the files of a folder to a shard that knows what it has.
+/* recovery.h: rebuilds a shard's state from the files in its directory at startup.
  *
- * Removes temporary files, reads manifest and map, opens the segments, syncs those that weren't
- * sealed and the folder (what was read must not vanish after it counted, R1), scans the log. One op
- * at a time, but for the scan's reads. */
-#ifndef KHO_NODE_RECOVER_H
-#define KHO_NODE_RECOVER_H
+ * Recovery removes temporary files, reads the manifest and the map, opens the segments and replays
+ * the log. Before the replay it syncs the unsealed segments and the directory, because data that
+ * the shard has served must not vanish later (R1). Only one op is in flight at a time, except
+ * during the replay. */
+#ifndef KHO_NODE_STORE_RECOVERY_RECOVERY_H
+#define KHO_NODE_STORE_RECOVERY_RECOVERY_H
 
 #include "node/store/recovery/replay.h"
 
-struct recover {
-    struct depot *depot;
-    struct scan scan;
+struct recovery {
+    struct store_state *shared;
+    struct replay replay;
     uint8_t phase;
     struct file_found *files;
     size_t file_count, at;
     uint8_t step;
     uint8_t *buffer;
     size_t buffer_bytes;
-    bool fresh; /* nothing was there */
+    bool fresh; /* the directory was empty */
     bool unlinked;
     bool unlisted;      /* a segment that is not in the manifest holds data */
-    bool unlink_failed; /* a file that isn't wanted is still there */
+    bool unlink_failed; /* an obsolete file could not be removed */
     struct op op;
 };
 
-int recover_init(struct recover *recover, struct depot *depot);
-void recover_fini(struct recover *recover);
-/* Copies the list. 1: under way; 0: done; or the error that ends it (an event says why). */
-int recover_start(struct recover *recover, const struct file_found *files, size_t count,
-                  struct kho_now now);
-/* A completion of PURPOSE_RECOVER, PURPOSE_AHEAD or PURPOSE_RESTORE; as recover_start. */
-int recover_completed(struct recover *recover, struct op *op, struct kho_now now);
-void recover_progress(const struct recover *recover, uint64_t *ret_done, uint64_t *ret_total);
+int recovery_init(struct recovery *recovery, struct store_state *shared);
+void recovery_fini(struct recovery *recovery);
+/* Starts recovery with a copy of the list `files`. Returns 1 if it is in progress, 0 if it is
+ * complete, or a fatal error, whose cause has been logged. */
+int recovery_start(struct recovery *recovery, const struct file_found *files, size_t count,
+                   struct kho_now now);
+/* Handles the completion of any op of recovery, including those of readahead and footer loading.
+ * Returns the same values as recovery_start(). */
+int recovery_completed(struct recovery *recovery, struct op *op, struct kho_now now);
+void recovery_progress(const struct recovery *recovery, uint64_t *ret_done, uint64_t *ret_total);
 
 #endif

@@ -1,449 +1,471 @@
-/* scan.c: the survey and the scan of the log at a start (scan.h).
+/* replay.c: the prescan and the replay of the log at startup (see replay.h).
  *
- * Both walk a segment commit by commit; where none begins, they go on in steps of the alignment
- * until the next valid head of this segment, and remember the gap and whether it was all zeros. Of
- * a commit that counts, all blocks are checked; in one that is damaged the good blocks count, and
- * heads behind a broken one are searched in steps of 64 bytes.
+ * Both passes read a segment commit by commit. If no commit starts at the current offset, they
+ * advance one alignment unit at a time until the next valid header of this segment. The replay
+ * remembers that gap, and whether it held only zeros. All blocks of an accepted commit are
+ * verified. The intact blocks of a damaged commit are still used: after a corrupt block header, the
+ * next one is searched for in steps of 64 bytes.
  *
- * It gives up where it would have to guess: no memory for the index or for an episode. */
+ * Failure: recovery stops instead of guessing if there is no memory for the index or for a damage
+ * marker. */
 #include "node/store/recovery/replay.h"
 
 #include "node/store/state/usage.h"
 
 #define NO_GAP UINT64_MAX
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Setup and helpers ------------------------------------------------------------------------ */
 
-int scan_init(struct scan *scan, struct depot *depot)
+int replay_init(struct replay *replay, struct store_state *shared)
 {
-    *scan = (struct scan){.depot = depot, .gap = NO_GAP, .tail = MANIFEST_NO_SLOT};
-    ahead_init(&scan->ahead, depot);
-    scan->scratch = world_allocate(depot->world, BLOCK_RAW_MAX, 0);
-    int error = enter_init(&scan->enter, depot);
+    *replay = (struct replay){.shared = shared, .gap = NO_GAP, .tail = MANIFEST_NO_SLOT};
+    readahead_init(&replay->readahead, shared);
+    replay->scratch = env_allocate(shared->env, BLOCK_RAW_MAX, 0);
+    int error = index_load_init(&replay->index_load, shared);
     if (error == 0)
-        error = restore_init(&scan->restore, depot, &scan->enter);
-    return scan->scratch != NULL ? error : -ENOMEM;
+        error = footer_load_init(&replay->footer_load, shared, &replay->index_load);
+    return replay->scratch != NULL ? error : -ENOMEM;
 }
 
-void scan_fini(struct scan *scan)
+void replay_fini(struct replay *replay)
 {
-    if (scan->depot == NULL)
+    if (replay->shared == NULL)
         return;
-    ahead_fini(&scan->ahead);
-    restore_fini(&scan->restore);
-    enter_fini(&scan->enter);
-    world_release(scan->depot->world, scan->scratch, BLOCK_RAW_MAX);
-    scan->depot = NULL;
+    readahead_fini(&replay->readahead);
+    footer_load_fini(&replay->footer_load);
+    index_load_fini(&replay->index_load);
+    env_release(replay->shared->env, replay->scratch, BLOCK_RAW_MAX);
+    replay->shared = NULL;
 }
 
-static struct segment *slot_segment(const struct scan *scan, uint32_t slot)
+static struct segment *slot_segment(const struct replay *replay, uint32_t slot)
 {
-    return manifest_segment(&scan->depot->manifest, slot);
+    return manifest_segment(&replay->shared->manifest, slot);
 }
-static uint32_t slot_count(const struct scan *scan)
+static uint32_t slot_count(const struct replay *replay)
 {
-    return scan->depot->manifest.segments.count;
+    return replay->shared->manifest.segments.count;
 }
 
-void scan_start(struct scan *scan, struct kho_now now)
+void replay_start(struct replay *replay, struct kho_now now)
 {
-    scan->now = now;
-    scan->surveying = true;
-    scan->durable = kho_max(scan->depot->manifest.durable, scan->depot->manifest.base);
-    scan->durable = kho_max(scan->durable, scan->depot->manifest.checkpoint.durable);
-    if (KHO_PLANTED(checkpoint_ignored))
-        scan->durable = kho_max(scan->depot->manifest.durable, scan->depot->manifest.base);
-    for (uint32_t i = 0; i < slot_count(scan); i++) {
-        const struct segment *s = slot_segment(scan, i);
+    replay->now = now;
+    replay->prescanning = true;
+    replay->durable = kho_max(replay->shared->manifest.durable, replay->shared->manifest.base);
+    replay->durable = kho_max(replay->durable, replay->shared->manifest.checkpoint.durable);
+    if (KHO_MUTATION(checkpoint_ignored))
+        replay->durable = kho_max(replay->shared->manifest.durable, replay->shared->manifest.base);
+    for (uint32_t i = 0; i < slot_count(replay); i++) {
+        const struct segment *s = slot_segment(replay, i);
         if (s->sealed)
-            scan->durable = kho_max(scan->durable, s->last);
-        /* Footers are mostly less than an eighth of what they cover. */
-        scan->total_bytes += !s->sealed ? s->size : s->footer != 0 ? s->end / 8 : s->end;
+            replay->durable = kho_max(replay->durable, s->last);
+        /* Footers usually take less than an eighth of the range that they cover. */
+        replay->total_bytes += !s->sealed ? s->size : s->footer != 0 ? s->end / 8 : s->end;
     }
-    scan->highest = scan->durable;
-    enter_start(&scan->enter);
+    replay->highest = replay->durable;
+    index_load_start(&replay->index_load);
 }
 
-/* What is done with a slot: first its head is looked at, then its footers are read, then the blocks
- * that no footer covers. */
-enum { SLOT_NEW, SLOT_HEAD, SLOT_FOOTERS, SLOT_BLOCKS };
+/* The steps for one segment: check its header, load its footers, then read the blocks that no
+ * footer covers. */
+enum { SLOT_NEW, SLOT_HEADER, SLOT_FOOTERS, SLOT_BLOCKS };
 
-/* What a step ends with where ahead_need() didn't give the bytes: a read is under way, or it has no
- * memory. */
+/* Converts an unsuccessful result of readahead_need() into the result of a step: 1 if a read is in
+ * flight, or the error. */
 static int waits(int there)
 {
     return there == 0 ? 1 : there;
 }
 
-static void gap_close(struct scan *scan)
+static void gap_close(struct replay *replay)
 {
-    scan->gap = NO_GAP;
-    scan->gap_dirty = false;
-    scan->gap_footer = false;
+    replay->gap = NO_GAP;
+    replay->gap_dirty = false;
+    replay->gap_footer = false;
 }
 
-/* Blocks from `position` up to `limit` of the slot are read. */
-static void range_begin(struct scan *scan, uint64_t position, uint64_t limit)
+/* Starts reading the range [position, limit) of the current segment. */
+static void range_begin(struct replay *replay, uint64_t position, uint64_t limit)
 {
-    ahead_open(&scan->ahead, slot_segment(scan, scan->slot)->file, position, limit);
-    scan->position = position;
-    scan->limit = limit;
-    gap_close(scan);
+    readahead_open(&replay->readahead, slot_segment(replay, replay->slot)->file, position, limit);
+    replay->position = position;
+    replay->limit = limit;
+    gap_close(replay);
 }
 
-static void slot_next(struct scan *scan)
+static void slot_next(struct replay *replay)
 {
-    scan->slot++;
-    scan->step = SLOT_NEW;
+    KHO_ASSERT(replay->slot < slot_count(replay));
+    replay->slot++;
+    replay->step = SLOT_NEW;
 }
 
-/* A valid head of this segment at the position. */
-static bool head_at(const struct scan *scan, const uint8_t *bytes, struct commit_head *ret_head,
-                    struct kho_id *ret_checksum)
+/* Returns true if `bytes` is a valid commit header for the current segment and position. */
+static bool header_at(const struct replay *replay, const uint8_t *bytes,
+                      struct commit_header *ret_header, struct kho_id *ret_checksum)
 {
-    const struct segment *s = slot_segment(scan, scan->slot);
-    if (commit_head_decode(bytes, &scan->depot->manifest.identity, ret_head, ret_checksum) != 0)
+    const struct segment *s = slot_segment(replay, replay->slot);
+    if (commit_header_decode(bytes, &replay->shared->manifest.identity, ret_header, ret_checksum) !=
+        0)
         return false;
-    return ret_head->segment == s->id && ret_head->offset == scan->position &&
-           ret_head->length % s->alignment == 0 && scan->position + ret_head->length <= scan->limit;
+    return ret_header->segment == s->id && ret_header->offset == replay->position &&
+           ret_header->length % s->alignment == 0 &&
+           replay->position + ret_header->length <= replay->limit;
 }
 
-/* A valid head of a footer of this segment at the position. */
-static bool footer_at(const struct scan *scan, const uint8_t *bytes, struct footer_head *ret_head)
+/* Returns true if `bytes` is a valid footer header for the current segment and position. */
+static bool footer_at(const struct replay *replay, const uint8_t *bytes,
+                      struct footer_header *ret_header)
 {
-    const struct segment *s = slot_segment(scan, scan->slot);
-    if (footer_head_decode(bytes, &scan->depot->manifest.identity, ret_head) != 0)
+    const struct segment *s = slot_segment(replay, replay->slot);
+    if (footer_header_decode(bytes, &replay->shared->manifest.identity, ret_header) != 0)
         return false;
-    return ret_head->segment == s->id && ret_head->offset == scan->position &&
-           ret_head->length % s->alignment == 0 && scan->position + ret_head->length <= scan->limit;
+    return ret_header->segment == s->id && ret_header->offset == replay->position &&
+           ret_header->length % s->alignment == 0 &&
+           replay->position + ret_header->length <= replay->limit;
 }
 
-/* --- Survey ----------------------------------------------------------------------------------- */
+/* --- Prescan ---------------------------------------------------------------------------------- */
 
-/* A footer is known to be good for a start once all that it covers is known to be durable. */
-static void seen_confirm(const struct scan *scan, struct segment *s)
+/* Accepts the last footer that the prescan saw, but only if all commits that it covers are known to
+ * be durable. */
+static void seen_confirm(const struct replay *replay, struct segment *s)
 {
-    if (s->seen.length == 0 || (s->seen.last > scan->durable && !KHO_PLANTED(footer_trusted)))
+    if (s->seen.length == 0 || (s->seen.last > replay->durable && !KHO_MUTATION(footer_trusted)))
         return;
     s->footer = s->seen.offset;
     s->footer_bytes = s->seen.length;
 }
 
-/* One step; 1: a read is under way, 0: go on. */
-static int survey_step(struct scan *scan)
+/* Performs one step of the prescan. Returns 0 to continue, 1 if a read is in flight, or an
+ * error. */
+static int prescan_step(struct replay *replay)
 {
-    struct commit_head head;
-    struct footer_head footer;
+    struct commit_header header;
+    struct footer_header footer;
     struct kho_id checksum;
     const uint8_t *bytes;
-    struct segment *s = slot_segment(scan, scan->slot);
-    if (s->sealed || !s->open || (scan->step != SLOT_NEW && scan->position >= scan->limit)) {
-        slot_next(scan);
+    struct segment *s = slot_segment(replay, replay->slot);
+    if (s->sealed || !s->open || (replay->step != SLOT_NEW && replay->position >= replay->limit)) {
+        slot_next(replay);
         return 0;
     }
-    if (scan->step == SLOT_NEW) {
+    if (replay->step == SLOT_NEW) {
         s->used = segment_start(s->alignment);
-        range_begin(scan, s->used, s->size);
-        scan->step = SLOT_BLOCKS;
+        range_begin(replay, s->used, s->size);
+        replay->step = SLOT_BLOCKS;
     }
-    int there = ahead_need(&scan->ahead, scan->position, s->alignment, &bytes);
+    int there = readahead_need(&replay->readahead, replay->position, s->alignment, &bytes);
     if (there != 1)
         return waits(there);
     uint64_t length = 0;
-    if (head_at(scan, bytes, &head, &checksum)) {
-        scan->durable = kho_max(scan->durable, head.durable);
-        scan->highest = kho_max(scan->highest, head.sequence);
-        if (scan->position == segment_start(s->alignment))
-            s->first = (struct survey_first){head.sequence, head.predecessor};
-        length = head.length;
-    } else if (footer_at(scan, bytes, &footer)) {
-        seen_confirm(scan, s);
-        s->seen = (struct survey_footer){
+    if (header_at(replay, bytes, &header, &checksum)) {
+        replay->durable = kho_max(replay->durable, header.durable);
+        replay->highest = kho_max(replay->highest, header.sequence);
+        if (replay->position == segment_start(s->alignment))
+            s->first = (struct first_commit_info){header.sequence, header.predecessor};
+        length = header.length;
+    } else if (footer_at(replay, bytes, &footer)) {
+        seen_confirm(replay, s);
+        s->seen = (struct last_footer_info){
             .last = footer.last, .offset = (uint32_t)footer.offset, .length = footer.length};
         length = footer.length;
     } else if (!all_zero(bytes, s->alignment)) {
         length = s->alignment;
     }
     if (length > 0)
-        s->used = scan->position + length;
+        s->used = replay->position + length;
     s->touched = s->touched || length > 0;
-    scan->position += length > 0 ? length : s->alignment;
+    replay->position += length > 0 ? length : s->alignment;
     return 0;
 }
 
-/* --- What the next footer will say -------------------------------------------------------------
- */
+/* --- The pending footer ----------------------------------------------------------------------- */
 
-/* depot.tail is of the slot at hand. */
-static struct footer_maker *tail_of(struct scan *scan)
+/* Returns the pending footer, after resetting it if it belongs to an earlier segment. */
+static struct footer_builder *tail_of(struct replay *replay)
 {
-    if (scan->tail != scan->slot)
-        footer_maker_reset(&scan->depot->tail);
-    scan->tail = scan->slot;
-    return &scan->depot->tail;
+    if (replay->tail != replay->slot)
+        footer_builder_reset(&replay->shared->tail);
+    replay->tail = replay->slot;
+    return &replay->shared->tail;
 }
 
-/* Notes a commit for the next footer, if nothing in it is damaged. */
-static void commit_note(struct scan *scan, const struct commit_head *head, bool whole)
+/* Adds a commit to the pending footer, unless the commit is damaged. */
+static void commit_note(struct replay *replay, const struct commit_header *header, bool whole)
 {
-    struct footer_maker *tail = tail_of(scan);
-    if (!whole || !footer_maker_takes(tail, head->epoch, head->records))
-        footer_maker_skip(tail);
-    scan->noting = whole;
-    if (scan->noting)
-        footer_maker_commit(tail, head->offset, head->sequence, head->epoch);
+    struct footer_builder *tail = tail_of(replay);
+    if (!whole || !footer_builder_accepts(tail, header->epoch, header->records))
+        footer_builder_skip(tail);
+    replay->noting = whole;
+    if (replay->noting)
+        footer_builder_commit(tail, header->offset, header->sequence, header->epoch);
 }
 
-/* What is noted of the commit at hand isn't all that it says, or more. */
-static void note_fails(struct scan *scan)
+/* Discards the entries of the pending footer, because they do not match the log exactly. */
+static void abandon_pending_footer(struct replay *replay)
 {
-    scan->noting = false;
-    footer_maker_skip(&scan->depot->tail);
+    replay->noting = false;
+    footer_builder_skip(&replay->shared->tail);
 }
 
-static void record_note(struct scan *scan, uint32_t partition, const struct index_entry *entry,
+static void record_note(struct replay *replay, uint32_t partition, const struct index_entry *entry,
                         uint32_t collection)
 {
-    struct footer_maker *tail = &scan->depot->tail;
-    if (!scan->noting)
+    struct footer_builder *tail = &replay->shared->tail;
+    if (!replay->noting)
         return;
     if (tail->count == FOOTER_ENTRIES_MAX) {
-        note_fails(scan);
+        abandon_pending_footer(replay);
         return;
     }
     const struct footer_entry noted = {.collection = collection,
                                        .partition = partition,
-                                       .tag = entry->tag,
+                                       .fingerprint = entry->fingerprint,
                                        .version = entry->version,
                                        .value_bytes = entry->value_bytes,
-                                       .place = place_in_segment(entry->place),
+                                       .location = location_in_segment(entry->location),
                                        .tombstone = entry->tombstone};
-    footer_maker_add(tail, &noted);
+    footer_builder_add(tail, &noted);
 }
 
-/* A whole footer covers what was noted. */
-static void footer_note(struct scan *scan, const struct footer_head *head)
+/* Records an existing valid footer. It already covers the pending entries, so they are
+ * discarded. */
+static void footer_note(struct replay *replay, const struct footer_header *header)
 {
-    struct footer_maker *tail = tail_of(scan);
-    struct footer_ref ref = {.offset = (uint32_t)head->offset,
-                             .length = head->length,
-                             .from = (uint32_t)head->from,
-                             .entries = head->entries};
-    footer_maker_ref(tail, &ref);
-    footer_maker_skip(tail);
+    struct footer_builder *tail = tail_of(replay);
+    struct footer_ref ref = {.offset = (uint32_t)header->offset,
+                             .length = header->length,
+                             .from = (uint32_t)header->from,
+                             .entries = header->entries};
+    footer_builder_ref(tail, &ref);
+    footer_builder_skip(tail);
 }
 
-/* The slot's last footer that is known, where the next start looks for it. */
-static void footer_keep(const struct scan *scan, struct segment *s)
+/* Stores the offset of the segment's last known footer, which the next start will read first. */
+static void footer_keep(const struct replay *replay, struct segment *s)
 {
-    const struct footer_maker *tail = &scan->depot->tail;
-    bool some = scan->tail == scan->slot && tail->ref_count > 0;
+    const struct footer_builder *tail = &replay->shared->tail;
+    bool some = replay->tail == replay->slot && tail->ref_count > 0;
     s->footer = some ? tail->refs[tail->ref_count - 1].offset : 0;
     s->footer_bytes = some ? tail->refs[tail->ref_count - 1].length : 0;
 }
 
 /* --- Damage ----------------------------------------------------------------------------------- */
 
-/* Notes that durable records may be lost, and opens an episode in all partitions of the shard. */
-static int note_loss(struct scan *scan, uint64_t segment, uint64_t offset, uint64_t length,
+/* Records that durable records may be lost, and sets a damage marker on all partitions of the
+ * shard. */
+static int note_loss(struct replay *replay, uint64_t segment, uint64_t offset, uint64_t length,
                      const char *what)
 {
-    struct depot *depot = scan->depot;
-    uint64_t episode;
-    if (KHO_PLANTED(rot_forgotten))
+    struct store_state *shared = replay->shared;
+    uint64_t marker;
+    if (KHO_MUTATION(corruption_ignored))
         return 0;
-    int error = depot_open_everywhere(depot, &depot->map, WIRE_EPISODE_ROT, scan->now, &episode);
+    int error = state_mark_all_partitions(shared, &shared->map, WIRE_MARKER_CORRUPTION, replay->now,
+                                          &marker);
     if (error != 0)
         return error;
     struct damage damage = {.segment = segment,
                             .offset = offset,
                             .length = length,
-                            .episode = episode,
-                            .found_ms = scan->now.wall_ms};
-    manifest_add_damage(&depot->manifest, &damage);
-    /* A line for each of thousands would hide the rest of the log. */
-    if (scan->damages++ < 16)
-        world_event(depot->world, EVENT_ERROR,
-                    "segment-%016llx offset %llu: %s that was durable is damaged; all partitions "
-                    "answer unknown until 'kho repair' closes the episode",
-                    (unsigned long long)segment, (unsigned long long)offset, what);
+                            .marker = marker,
+                            .found_ms = replay->now.wall_ms};
+    manifest_add_damage(&shared->manifest, &damage);
+    /* Log only the first few, because thousands of lines would bury all other messages. */
+    if (replay->damages++ < 16)
+        env_log(shared->env, EVENT_ERROR,
+                "segment-%016llx offset %llu: %s that was durable is damaged; all partitions of "
+                "the shard report unknown until 'kho repair' clears the damage marker",
+                (unsigned long long)segment, (unsigned long long)offset, what);
     return 0;
 }
 
-/* Rot: noted, with an episode of the whole shard, unless it is known. A block is known by its
- * start, anything else by all of its extent: it may have grown. */
-static int rot(struct scan *scan, uint64_t offset, uint64_t length, const char *what)
+/* Records corruption and sets a damage marker on the whole shard, unless the manifest already
+ * covers the entire range. Known damage may have grown, so a partial match is not enough. For a
+ * single block, note_corrupt_block() compares only the start. */
+static int note_corruption(struct replay *replay, uint64_t offset, uint64_t length,
+                           const char *what)
 {
-    struct segment *s = slot_segment(scan, scan->slot);
+    struct segment *s = slot_segment(replay, replay->slot);
     s->unread = true;
-    if (manifest_damage_known(&scan->depot->manifest, s->id, offset, length))
+    if (manifest_damage_known(&replay->shared->manifest, s->id, offset, length))
         return 0;
-    return note_loss(scan, s->id, offset, length, what);
+    return note_loss(replay, s->id, offset, length, what);
 }
 
-int scan_unlisted(struct scan *scan, uint64_t segment, struct kho_now now)
+int replay_unlisted(struct replay *replay, uint64_t segment, struct kho_now now)
 {
-    if (scan->depot->map.bytes == NULL || manifest_has_damage(&scan->depot->manifest, segment))
+    if (replay->shared->map.bytes == NULL ||
+        manifest_has_damage(&replay->shared->manifest, segment))
         return 0;
-    scan->now = now;
-    scan->endless = true;
-    return note_loss(scan, segment, 0, DAMAGE_TO_END, "the manifest's entry for a segment");
+    replay->now = now;
+    replay->end_unknown = true;
+    return note_loss(replay, segment, 0, DAMAGE_TO_END, "the manifest's entry for a segment");
 }
 
-static void note_offset(struct scan *scan, uint64_t offset, uint64_t length)
+static void note_offset(struct replay *replay, uint64_t offset, uint64_t length)
 {
-    struct damage damage = {.segment = slot_segment(scan, scan->slot)->id,
+    struct damage damage = {.segment = slot_segment(replay, replay->slot)->id,
                             .offset = offset,
                             .length = length,
-                            .found_ms = scan->now.wall_ms};
-    manifest_add_damage(&scan->depot->manifest, &damage);
-    scan->depot->manifest_dirty = true;
+                            .found_ms = replay->now.wall_ms};
+    manifest_add_damage(&replay->shared->manifest, &damage);
+    replay->shared->manifest_dirty = true;
 }
 
 /* Handles damage that shows no lost record. The disk has changed durable bytes, so the shard
- * becomes suspect, unless the damage is known. Only one byte is noted, so that the note covers no
- * block. */
-static void metadata_damaged(struct scan *scan, uint64_t offset, const char *what)
+ * becomes suspect, unless the damage is already known. Only one byte is recorded, so that the
+ * recorded range covers no block. */
+static void metadata_damaged(struct replay *replay, uint64_t offset, const char *what)
 {
-    uint64_t segment = slot_segment(scan, scan->slot)->id;
-    if (manifest_damage_known(&scan->depot->manifest, segment, offset, 1))
+    uint64_t segment = slot_segment(replay, replay->slot)->id;
+    if (manifest_damage_known(&replay->shared->manifest, segment, offset, 1))
         return;
-    note_offset(scan, offset, 1);
-    scan->suspect = true;
-    world_event(scan->depot->world, EVENT_WARNING,
-                "segment-%016llx offset %llu: %s is damaged; the shard does not vote until 'kho "
-                "repair' has run",
-                (unsigned long long)segment, (unsigned long long)offset, what);
+    note_offset(replay, offset, 1);
+    replay->suspect = true;
+    env_log(replay->shared->env, EVENT_WARNING,
+            "segment-%016llx offset %llu: %s is damaged; the shard does not vote until 'kho "
+            "repair' has run",
+            (unsigned long long)segment, (unsigned long long)offset, what);
 }
 
-static int block_rot(struct scan *scan, uint64_t offset, uint64_t length)
+static int note_corrupt_block(struct replay *replay, uint64_t offset, uint64_t length)
 {
-    note_fails(scan);
-    struct segment *s = slot_segment(scan, scan->slot);
+    abandon_pending_footer(replay);
+    struct segment *s = slot_segment(replay, replay->slot);
     s->unread = true;
-    if (manifest_damage_known(&scan->depot->manifest, s->id, offset, kho_min(length, BLOCK_HEAD)))
+    if (manifest_damage_known(&replay->shared->manifest, s->id, offset,
+                              kho_min(length, BLOCK_HEADER)))
         return 0;
-    return rot(scan, offset, length, "a block");
+    return note_corruption(replay, offset, length, "a block");
 }
 
-/* The footer after the last accepted commit is not valid. That is damage only if the checkpoint
- * says that its write had completed. Otherwise it is noted as interrupted, because a later
+/* Handles an invalid footer after the last accepted commit. That is damage only if the checkpoint
+ * says that its write had completed. Otherwise it is recorded as interrupted, because a later
  * checkpoint will cover it. */
-static void footer_invalid(struct scan *scan, uint64_t offset)
+static void footer_invalid(struct replay *replay, uint64_t offset)
 {
-    const struct manifest *manifest = &scan->depot->manifest;
-    const struct segment *s = slot_segment(scan, scan->slot);
+    const struct manifest *manifest = &replay->shared->manifest;
+    const struct segment *s = slot_segment(replay, replay->slot);
     if (manifest_damage_known(manifest, s->id, offset, 0))
         return;
-    if (scan->expected <= manifest->checkpoint.footers) {
-        metadata_damaged(scan, offset, "a footer");
+    if (replay->expected <= manifest->checkpoint.footers) {
+        metadata_damaged(replay, offset, "a footer");
         return;
     }
-    note_offset(scan, offset, 0);
-    world_event(scan->depot->world, EVENT_INFO,
-                "segment-%016llx offset %llu: a footer was not completely written; its records are "
-                "read from the blocks",
-                (unsigned long long)s->id, (unsigned long long)offset);
+    note_offset(replay, offset, 0);
+    env_log(replay->shared->env, EVENT_INFO,
+            "segment-%016llx offset %llu: a footer was not completely written; its records are "
+            "read from the blocks",
+            (unsigned long long)s->id, (unsigned long long)offset);
 }
 
-/* The same, where the next footer must not cover the invalid bytes. */
-static void footer_tell(struct scan *scan, uint64_t offset)
+/* Like footer_invalid(), but also keeps the next footer from covering the invalid bytes. */
+static void footer_invalid_skip(struct replay *replay, uint64_t offset)
 {
-    note_fails(scan);
-    footer_invalid(scan, offset);
+    abandon_pending_footer(replay);
+    footer_invalid(replay, offset);
 }
 
-/* What was known to be damaged here was read whole: it can be lost again, and that must be news. */
-static void hale(struct scan *scan, uint64_t offset, uint64_t length)
+/* Removes a range that was read intact from the recorded damage, so that corruption there is
+ * reported again if it recurs. */
+static void clear_stale_damage(struct replay *replay, uint64_t offset, uint64_t length)
 {
-    struct depot *depot = scan->depot;
-    if (scan->enter.damage_count > 0 &&
-        manifest_cut_damage(&depot->manifest, slot_segment(scan, scan->slot)->id, offset, length))
-        depot->manifest_dirty = true;
+    struct store_state *shared = replay->shared;
+    if (replay->index_load.damage_count > 0 &&
+        manifest_cut_damage(&shared->manifest, slot_segment(replay, replay->slot)->id, offset,
+                            length))
+        shared->manifest_dirty = true;
 }
 
-/* Ends the log here: the segment is sealed behind its last whole commit, and what follows is
- * dropped. */
-static int cut(struct scan *scan, uint64_t position, bool torn)
+/* Ends the log at `position`. The segment is sealed after its last complete commit, and everything
+ * later is dropped. Unless the write was clearly `torn`, the shard becomes suspect. */
+static int truncate_log(struct replay *replay, uint64_t position, bool torn)
 {
-    uint64_t episode;
-    struct depot *depot = scan->depot;
-    struct segment *s = slot_segment(scan, scan->slot);
-    scan->cut = true;
-    scan->endless |= !torn;
-    s->sealed = !KHO_PLANTED(unsealed_after_cut);
+    uint64_t marker;
+    struct store_state *shared = replay->shared;
+    struct segment *s = slot_segment(replay, replay->slot);
+    KHO_ASSERT(!replay->prescanning && !replay->truncated);
+    replay->truncated = true;
+    replay->end_unknown |= !torn;
+    s->sealed = !KHO_MUTATION(unsealed_after_cut);
     s->end = position;
-    s->last = scan->highest;
-    s->last_checksum = scan->predecessor;
-    footer_keep(scan, s);
-    depot->manifest_dirty = true;
-    world_event(depot->world, torn ? EVENT_INFO : EVENT_WARNING,
-                torn ? "segment-%016llx offset %llu: a commit that was never finished is dropped"
-                     : "segment-%016llx offset %llu: the log ends with bytes that are neither a "
-                       "whole commit nor a plainly torn one; the shard is suspect until 'kho "
-                       "repair' closes the episode",
-                (unsigned long long)s->id, (unsigned long long)position);
-    slot_next(scan);
+    s->last = replay->highest;
+    s->last_checksum = replay->predecessor;
+    footer_keep(replay, s);
+    shared->manifest_dirty = true;
+    env_log(shared->env, torn ? EVENT_INFO : EVENT_WARNING,
+            torn ? "segment-%016llx offset %llu: dropped a commit that was not completely written"
+                 : "segment-%016llx offset %llu: the log ends with bytes that are neither a "
+                   "complete commit nor clearly a torn write; the shard does not vote until 'kho "
+                   "repair' clears the damage marker",
+            (unsigned long long)s->id, (unsigned long long)position);
+    slot_next(replay);
     return torn ? 0
-                : depot_open_everywhere(depot, &depot->map, WIRE_EPISODE_SUSPECT, scan->now,
-                                        &episode);
+                : state_mark_all_partitions(shared, &shared->map, WIRE_MARKER_SUSPECT, replay->now,
+                                            &marker);
 }
 
 /* --- Records ---------------------------------------------------------------------------------- */
 
-static int record_enter(struct scan *scan, const struct record *r, uint64_t epoch, uint64_t place)
+static int record_load(struct replay *replay, const struct record *r, uint64_t epoch,
+                       uint64_t location)
 {
-    struct depot *depot = scan->depot;
-    struct key_hash hash = key_hash(r->collection, r->key, r->key_len, depot->map.seed);
-    uint32_t partition = depot_partition(depot, r, hash);
-    struct index_entry entry = {.tag = key_tag(hash),
+    struct store_state *shared = replay->shared;
+    struct key_hash hash = key_hash(r->collection, r->key, r->key_len, shared->map.seed);
+    uint32_t partition = state_partition(shared, r, hash);
+    struct index_entry entry = {.fingerprint = key_fingerprint(hash),
                                 .version = r->version,
                                 .tombstone = record_is_tombstone(r),
-                                .place = place,
+                                .location = location,
                                 .value_bytes = r->raw_len};
-    live_found(&depot->manifest, place, r->raw_len);
-    record_note(scan, partition, &entry, r->collection);
-    return enter_record(&scan->enter, r->collection, partition, &entry, epoch);
+    usage_found(&shared->manifest, location, r->raw_len);
+    record_note(replay, partition, &entry, r->collection);
+    return index_load_record(&replay->index_load, r->collection, partition, &entry, epoch);
 }
 
-static int block_enter(struct scan *scan, const struct commit_head *commit,
-                       const struct block_head *block, const uint8_t *body)
+static int block_load(struct replay *replay, const struct commit_header *commit,
+                      const struct block_header *block, const uint8_t *body)
 {
     const uint8_t *raw = body;
-    uint64_t place = place_encode(scan->slot, block->offset, BLOCK_HEAD + block->stored_len);
+    uint64_t location =
+        location_encode(replay->slot, block->offset, BLOCK_HEADER + block->stored_len);
     uint32_t offset = 0, count = 0;
     struct record r;
     int more = 1;
-    struct segment *segment = slot_segment(scan, scan->slot);
+    struct segment *segment = slot_segment(replay, replay->slot);
     if (!segment->sealed)
         segment->stored += block_span(block->stored_len);
-    if (scan->noting)
-        footer_maker_stored(&scan->depot->tail, (uint32_t)block_span(block->stored_len));
+    if (replay->noting)
+        footer_builder_stored(&replay->shared->tail, (uint32_t)block_span(block->stored_len));
     if (block->codec != KHO_CODEC_NONE) {
-        if (block_unpack(block, body, scan->scratch) != 0)
-            return block_rot(scan, block->offset, BLOCK_HEAD + block->stored_len);
-        raw = scan->scratch;
+        if (block_unpack(block, body, replay->scratch) != 0)
+            return note_corrupt_block(replay, block->offset, BLOCK_HEADER + block->stored_len);
+        raw = replay->scratch;
     }
     while ((more = block_next(raw, block->raw_len, &offset, &r)) == 1) {
-        int error = record_enter(scan, &r, commit->epoch, place);
+        int error = record_load(replay, &r, commit->epoch, location);
         if (error != 0)
             return error;
         count++;
     }
     if (more < 0 || count != block->records)
-        return block_rot(scan, block->offset, BLOCK_HEAD + block->stored_len);
+        return note_corrupt_block(replay, block->offset, BLOCK_HEADER + block->stored_len);
     return 0;
 }
 
-/* The next block head from *offset on, in steps of 64. False: none. */
-static bool block_search(const struct scan *scan, const uint8_t *bytes,
-                         const struct commit_head *commit, uint32_t *offset)
+/* Searches for the next block header after `*offset`, in steps of 64 bytes. Returns false if there
+ * is none. */
+static bool block_search(const struct replay *replay, const uint8_t *bytes,
+                         const struct commit_header *commit, uint32_t *offset)
 {
-    for (uint32_t at = *offset + BLOCK_ALIGN; at + BLOCK_HEAD <= commit->length;
+    for (uint32_t at = *offset + BLOCK_ALIGN; at + BLOCK_HEADER <= commit->length;
          at += BLOCK_ALIGN) {
-        struct block_head block;
+        struct block_header block;
         uint32_t next = at;
-        if (commit_next_block(bytes, commit, &scan->depot->manifest.identity, &next, &block) == 1) {
+        if (commit_next_block(bytes, commit, &replay->shared->manifest.identity, &next, &block) ==
+            1) {
             *offset = at;
             return true;
         }
@@ -451,16 +473,18 @@ static bool block_search(const struct scan *scan, const uint8_t *bytes,
     return false;
 }
 
-/* True if no stretch without a block's head can hold more than one block. */
-static bool gaps_are_single(const struct scan *scan, const uint8_t *bytes,
-                            const struct commit_head *commit)
+/* Returns true if the commit's block count proves that each gap between valid block headers holds
+ * only one block. */
+static bool gaps_are_single(const struct replay *replay, const uint8_t *bytes,
+                            const struct commit_header *commit)
 {
-    uint32_t offset = COMMIT_HEAD, good = 0, gaps = 0;
-    struct block_head block;
+    uint32_t offset = COMMIT_HEADER, good = 0, gaps = 0;
+    struct block_header block;
     for (;;) {
-        if (commit_next_block(bytes, commit, &scan->depot->manifest.identity, &offset, &block) == 1)
+        if (commit_next_block(bytes, commit, &replay->shared->manifest.identity, &offset, &block) ==
+            1)
             good++;
-        else if (block_search(scan, bytes, commit, &offset))
+        else if (block_search(replay, bytes, commit, &offset))
             gaps++;
         else
             break;
@@ -468,426 +492,448 @@ static bool gaps_are_single(const struct scan *scan, const uint8_t *bytes,
     return good + gaps == commit->blocks || (gaps == 0 && good + 1 == commit->blocks);
 }
 
-/* Enters the good blocks of a commit; in one that counts though it is damaged, the bad ones are
- * noted. */
-static int commit_enter(struct scan *scan, const uint8_t *bytes, const struct commit_head *commit)
+/* Inserts the records of a commit's intact blocks into the index, and records the corrupt
+ * blocks. */
+static int commit_load(struct replay *replay, const uint8_t *bytes,
+                       const struct commit_header *commit)
 {
-    uint32_t offset = COMMIT_HEAD, at, found = 0;
+    uint32_t offset = COMMIT_HEADER, at, found = 0;
     int error = 0;
-    scan->enter.epoch = kho_max(scan->enter.epoch, commit->epoch);
+    replay->index_load.epoch = kho_max(replay->index_load.epoch, commit->epoch);
     while (error == 0 && found < commit->blocks) {
-        struct block_head block;
+        struct block_header block;
         at = offset;
-        if (commit_next_block(bytes, commit, &scan->depot->manifest.identity, &offset, &block) !=
+        if (commit_next_block(bytes, commit, &replay->shared->manifest.identity, &offset, &block) !=
             1) {
-            bool single = gaps_are_single(scan, bytes, commit);
-            bool more = block_search(scan, bytes, commit, &offset);
+            bool single = gaps_are_single(replay, bytes, commit);
+            bool more = block_search(replay, bytes, commit, &offset);
             uint32_t end = more ? offset : commit->length;
-            /* A known block at its start may have lost a neighbour since: then all counts. */
-            error = single ? block_rot(scan, commit->offset + at, end - at)
-                           : rot(scan, commit->offset + at, end - at, "a row of blocks");
+            /* If the gap may hold several blocks, compare its whole range with the known damage: a
+             * neighbour of a known bad block may have been lost since. */
+            error = single ? note_corrupt_block(replay, commit->offset + at, end - at)
+                           : note_corruption(replay, commit->offset + at, end - at,
+                                             "a range of blocks");
             if (error != 0 || !more)
                 return error;
-            /* At least one block is gone with the gap. */
+            /* The gap accounts for at least one block. */
             found++;
             continue;
         }
-        const uint8_t *body = bytes + at + BLOCK_HEAD;
+        const uint8_t *body = bytes + at + BLOCK_HEADER;
         found++;
         if (block_body_matches(&block, body)) {
-            hale(scan, block.offset, block_span(block.stored_len));
-            error = block_enter(scan, commit, &block, body);
+            clear_stale_damage(replay, block.offset, block_span(block.stored_len));
+            error = block_load(replay, commit, &block, body);
         } else {
-            error = block_rot(scan, block.offset, BLOCK_HEAD + block.stored_len);
+            error = note_corrupt_block(replay, block.offset, BLOCK_HEADER + block.stored_len);
         }
     }
     return error;
 }
 
-/* --- Scan ------------------------------------------------------------------------------------- */
+/* --- Replay ----------------------------------------------------------------------------------- */
 
-/* The log goes up to here. The survey may have found less: what it couldn't read may be read now,
- * and no sequence is given twice. */
-static void reach(struct scan *scan, uint64_t sequence)
+/* Records that the log reaches `sequence`. The prescan may have missed it because of a transient
+ * read error, and a sequence must never be reused. */
+static void advance_sequence(struct replay *replay, uint64_t sequence)
 {
-    scan->expected = sequence + 1;
-    scan->highest = kho_max(scan->highest, sequence);
+    replay->expected = sequence + 1;
+    replay->highest = kho_max(replay->highest, sequence);
 }
 
-static void accept(struct scan *scan, const struct commit_head *head, struct kho_id checksum)
+static void accept(struct replay *replay, const struct commit_header *header,
+                   struct kho_id checksum)
 {
-    reach(scan, head->sequence);
-    scan->predecessor = checksum;
-    scan->last_empty = head->blocks == 0;
-    scan->position += head->length;
-    gap_close(scan);
+    advance_sequence(replay, header->sequence);
+    replay->predecessor = checksum;
+    replay->last_empty = header->blocks == 0;
+    replay->position += header->length;
+    gap_close(replay);
 }
 
-/* A valid head was found at the position: does it continue what is before it? 1: yes, or after rot;
- * 0: the log was cut; or an error. */
-static int continues(struct scan *scan, const struct commit_head *head)
+/* Checks whether the valid commit header at the current position continues the log. Returns 1 if it
+ * does (possibly after corruption, which is recorded), 0 if the log was truncated, or an error. */
+static int continues(struct replay *replay, const struct commit_header *header)
 {
-    uint64_t from = scan->gap != NO_GAP ? scan->gap : scan->position;
-    bool chained =
-        head->sequence == scan->expected && kho_id_equal(&head->predecessor, &scan->predecessor);
-    if (chained && scan->gap == NO_GAP)
+    uint64_t from = replay->gap != NO_GAP ? replay->gap : replay->position;
+    bool chained = header->sequence == replay->expected &&
+                   kho_id_equal(&header->predecessor, &replay->predecessor);
+    if (chained && replay->gap == NO_GAP)
         return 1;
-    if (!chained && (scan->expected > scan->durable || KHO_PLANTED(rot_truncated))) {
-        bool torn =
-            KHO_PLANTED(rot_truncated) || (head->sequence > scan->expected && !scan->gap_dirty);
-        int error = cut(scan, from, torn);
+    if (!chained && (replay->expected > replay->durable || KHO_MUTATION(corruption_truncated))) {
+        bool torn = KHO_MUTATION(corruption_truncated) ||
+                    (header->sequence > replay->expected && !replay->gap_dirty);
+        int error = truncate_log(replay, from, torn);
         return error != 0 ? error : 0;
     }
-    /* Between two commits that follow each other there is a footer, or nothing. */
+    /* Only a footer can lie between two consecutive commits. */
     if (chained) {
-        if (scan->gap_dirty)
-            note_fails(scan);
-        footer_invalid(scan, from);
+        if (replay->gap_dirty)
+            abandon_pending_footer(replay);
+        footer_invalid(replay, from);
         return 1;
     }
-    /* Where only the sequence has a gap, what is noted hides no block of the commit here. */
-    int error = rot(scan, from, kho_max(scan->position - from, COMMIT_HEAD), "a commit");
+    /* If sequences are missing but no bytes are, record only the commit header, so that the range
+     * covers none of this commit's blocks. */
+    int error =
+        note_corruption(replay, from, kho_max(replay->position - from, COMMIT_HEADER), "a commit");
     return error != 0 ? error : 1;
 }
 
-static int commit_scan(struct scan *scan, const struct commit_head *head, struct kho_id checksum)
+static int commit_scan(struct replay *replay, const struct commit_header *header,
+                       struct kho_id checksum)
 {
     struct commit_check check;
     const uint8_t *bytes;
-    int there = ahead_need(&scan->ahead, scan->position, head->length, &bytes);
+    int there = readahead_need(&replay->readahead, replay->position, header->length, &bytes);
     if (there != 1)
         return waits(there);
-    int go_on = continues(scan, head);
+    int go_on = continues(replay, header);
     if (go_on != 1)
         return go_on;
-    commit_check(bytes, head, &scan->depot->manifest.identity, &check);
-    if (!check.whole && (head->sequence > scan->durable || KHO_PLANTED(rot_truncated)) &&
-        !KHO_PLANTED(torn_tail_taken))
-        return cut(scan, scan->gap != NO_GAP ? scan->gap : scan->position,
-                   check.torn || KHO_PLANTED(rot_truncated));
+    commit_check(bytes, header, &replay->shared->manifest.identity, &check);
+    if (!check.intact &&
+        (header->sequence > replay->durable || KHO_MUTATION(corruption_truncated)) &&
+        !KHO_MUTATION(torn_tail_accepted))
+        return truncate_log(replay, replay->gap != NO_GAP ? replay->gap : replay->position,
+                            check.torn || KHO_MUTATION(corruption_truncated));
     if (!check.padding)
-        metadata_damaged(scan, head->offset, "the padding between the blocks of a commit");
-    commit_note(scan, head, check.heads && check.bad_blocks == 0);
-    if (check.whole)
-        hale(scan, head->offset, head->length);
-    int error = commit_enter(scan, bytes, head);
+        metadata_damaged(replay, header->offset, "the padding between the blocks of a commit");
+    commit_note(replay, header, check.headers && check.bad_blocks == 0);
+    if (check.intact)
+        clear_stale_damage(replay, header->offset, header->length);
+    int error = commit_load(replay, bytes, header);
     if (error == 0)
-        accept(scan, head, checksum);
+        accept(replay, header, checksum);
     return error;
 }
 
-/* A footer stands between commits or behind the last one. Damaged, it hurts no record: the blocks
- * say the same. */
-static int footer_scan(struct scan *scan, const struct footer_head *head)
+/* Processes a footer between two commits or after the last one. A corrupt footer loses no record,
+ * because the blocks hold the same information. */
+static int footer_scan(struct replay *replay, const struct footer_header *header)
 {
     struct footer footer;
     const uint8_t *bytes;
-    int there = ahead_need(&scan->ahead, scan->position, head->length, &bytes);
+    int there = readahead_need(&replay->readahead, replay->position, header->length, &bytes);
     if (there != 1)
         return waits(there);
-    bool good = footer_open(bytes, head, &footer) == 0;
-    bool follows = scan->gap == NO_GAP && head->last + 1 == scan->expected &&
-                   kho_id_equal(&head->predecessor, &scan->predecessor);
+    bool good = footer_open(bytes, header, &footer) == 0;
+    bool follows = replay->gap == NO_GAP && header->last + 1 == replay->expected &&
+                   kho_id_equal(&header->predecessor, &replay->predecessor);
     if (!good)
-        footer_tell(scan, scan->position);
+        footer_invalid_skip(replay, replay->position);
     if (good && follows)
-        footer_note(scan, head);
+        footer_note(replay, header);
     else
-        footer_maker_skip(tail_of(scan));
-    scan->gap_footer |= scan->gap != NO_GAP;
-    scan->position += head->length;
+        footer_builder_skip(tail_of(replay));
+    replay->gap_footer |= replay->gap != NO_GAP;
+    replay->position += header->length;
     return 0;
 }
 
-/* The next segment begins with the very commit that follows: whatever lies here behind the last one
- * is no commit, but the last footer, which may have been on its way when the power failed. */
-static bool goes_on(const struct scan *scan)
+/* Returns true if the next segment starts with the expected commit. In that case any remaining
+ * bytes in this segment are not a commit. They are its last footer, whose write a power cut may
+ * have interrupted. */
+static bool next_segment_continues(const struct replay *replay)
 {
-    if (scan->slot + 1 >= slot_count(scan))
+    if (replay->slot + 1 >= slot_count(replay))
         return false;
-    const struct segment *next = slot_segment(scan, scan->slot + 1);
-    return next->open && !next->sealed && next->first.sequence == scan->expected &&
-           kho_id_equal(&next->first.predecessor, &scan->predecessor);
+    const struct segment *next = slot_segment(replay, replay->slot + 1);
+    return next->open && !next->sealed && next->first.sequence == replay->expected &&
+           kho_id_equal(&next->first.predecessor, &replay->predecessor);
 }
 
-/* The end of a segment whose commits were followed. */
-static int segment_end(struct scan *scan)
+/* Finishes a segment whose commits have been replayed. */
+static int segment_end(struct replay *replay)
 {
-    struct segment *s = slot_segment(scan, scan->slot);
-    uint64_t end = scan->gap != NO_GAP ? scan->gap : scan->limit;
-    /* Something is behind the end, where the log must not go on. */
-    bool more = scan->gap != NO_GAP && (scan->gap_dirty || scan->gap_footer);
+    struct segment *s = slot_segment(replay, replay->slot);
+    uint64_t end = replay->gap != NO_GAP ? replay->gap : replay->limit;
+    /* There are stray bytes after the last commit, so the log must not be appended to here. */
+    bool more = replay->gap != NO_GAP && (replay->gap_dirty || replay->gap_footer);
     int error = 0;
     if (s->sealed) {
-        if (end < scan->limit && end == s->footer)
-            footer_tell(scan, end);
-        else if (end < scan->limit)
-            error = rot(scan, end, scan->limit - end, "the end of a segment");
-        scan->expected = s->last + 1;
-        scan->predecessor = s->last_checksum;
-    } else if (more && scan->expected > scan->durable && !goes_on(scan)) {
-        return cut(scan, end, !scan->gap_dirty);
+        if (end < replay->limit && end == s->footer)
+            footer_invalid_skip(replay, end);
+        else if (end < replay->limit)
+            error = note_corruption(replay, end, replay->limit - end, "the end of a segment");
+        replay->expected = s->last + 1;
+        replay->predecessor = s->last_checksum;
+    } else if (more && replay->expected > replay->durable && !next_segment_continues(replay)) {
+        return truncate_log(replay, end, !replay->gap_dirty);
     } else {
         s->end = end;
-        s->last = scan->expected - 1;
-        s->last_checksum = scan->predecessor;
-        if (more && goes_on(scan)) {
-            footer_tell(scan, end);
+        s->last = replay->expected - 1;
+        s->last_checksum = replay->predecessor;
+        if (more && next_segment_continues(replay)) {
+            footer_invalid_skip(replay, end);
             s->sealed = true;
-            scan->depot->manifest_dirty = true;
+            replay->shared->manifest_dirty = true;
         }
-        footer_keep(scan, s);
+        footer_keep(replay, s);
         if (more && !s->sealed) {
-            error = rot(scan, end, scan->limit - end, "the end of the log");
-            scan->endless = true;
+            error = note_corruption(replay, end, replay->limit - end, "the end of the log");
+            replay->end_unknown = true;
             s->sealed = true;
         }
     }
-    slot_next(scan);
+    slot_next(replay);
     return error;
 }
 
-/* A segment whose file is gone or another's. */
-static int segment_missing(struct scan *scan)
+/* Handles a segment whose file is missing or belongs to another shard. */
+static int segment_missing(struct replay *replay)
 {
-    struct segment *s = slot_segment(scan, scan->slot);
-    int error = rot(scan, 0, DAMAGE_TO_END, "a whole segment file");
+    struct segment *s = slot_segment(replay, replay->slot);
+    int error = note_corruption(replay, 0, DAMAGE_TO_END, "a whole segment file");
     if (s->sealed) {
-        scan->expected = s->last + 1;
-        scan->predecessor = s->last_checksum;
+        replay->expected = s->last + 1;
+        replay->predecessor = s->last_checksum;
     } else {
-        scan->missing = true;
+        replay->missing = true;
         s->sealed = true;
         s->end = segment_start(s->alignment);
         s->footer = s->footer_bytes = 0;
-        s->last = scan->expected - 1;
-        s->last_checksum = scan->predecessor;
-        scan->depot->manifest_dirty = true;
+        s->last = replay->expected - 1;
+        s->last_checksum = replay->predecessor;
+        replay->shared->manifest_dirty = true;
     }
-    slot_next(scan);
+    slot_next(replay);
     return error;
 }
 
-/* Blocks are read from `position` up to the next stretch that a footer covered, or to the end. */
-static void blocks_begin(struct scan *scan, uint64_t position)
+/* Starts reading blocks from `position` up to the next range that a valid footer covers, or up to
+ * the end. */
+static void blocks_begin(struct replay *replay, uint64_t position)
 {
-    const struct restore *restore = &scan->restore;
-    while (scan->mark < restore->mark_count && !restore->marks[scan->mark].good)
-        scan->mark++;
-    range_begin(scan, position,
-                scan->mark < restore->mark_count ? restore->marks[scan->mark].from : scan->end);
+    const struct footer_load *footer_load = &replay->footer_load;
+    while (replay->range < footer_load->range_count && !footer_load->ranges[replay->range].good)
+        replay->range++;
+    range_begin(replay, position,
+                replay->range < footer_load->range_count ? footer_load->ranges[replay->range].from
+                                                         : replay->end);
 }
 
-static int footers_begin(struct scan *scan)
+static int footers_begin(struct replay *replay)
 {
-    struct segment *s = slot_segment(scan, scan->slot);
+    struct segment *s = slot_segment(replay, replay->slot);
     if (!s->sealed)
-        seen_confirm(scan, s);
-    scan->end = s->sealed ? s->end : s->used;
-    scan->step = SLOT_FOOTERS;
-    int error = enter_segment(&scan->enter, s);
-    /* An earlier start didn't have the file, and noted all of it. What a footer says would count as
-     * damaged then; whole blocks take the note back. */
-    bool away = error == 0 && enter_damaged_up_to(&scan->enter, scan->end);
-    /* One that was written to has no known end, so nothing in it is read; a repair may want it. */
-    s->unread |= away && s->end <= segment_start(s->alignment);
-    restore_start(&scan->restore, scan->slot, s->footer, away ? 0 : s->footer_bytes, scan->end);
+        seen_confirm(replay, s);
+    replay->end = s->sealed ? s->end : s->used;
+    replay->step = SLOT_FOOTERS;
+    int error = index_load_segment(&replay->index_load, s);
+    /* If the file was missing at an earlier start, all of it was recorded as damaged, and so all
+     * footer entries would count as damaged. Read the blocks instead, because intact blocks clear
+     * the recorded damage. */
+    bool was_missing = error == 0 && index_load_damaged_up_to(&replay->index_load, replay->end);
+    /* If the segment was unsealed when it went missing, its end is unknown and nothing in it is
+     * read. Keep it until a repair has run. */
+    s->unread |= was_missing && s->end <= segment_start(s->alignment);
+    footer_load_start(&replay->footer_load, replay->slot, s->footer,
+                      was_missing ? 0 : s->footer_bytes, replay->end);
     return error;
 }
 
 /* Checks a segment header. Damage makes the shard suspect. Another identity means a foreign file.
  */
-static int segment_begin(struct scan *scan)
+static int segment_begin(struct replay *replay)
 {
-    struct segment_head head;
-    struct depot *depot = scan->depot;
-    struct segment *s = slot_segment(scan, scan->slot);
+    struct segment_header header;
+    struct store_state *shared = replay->shared;
+    struct segment *s = slot_segment(replay, replay->slot);
     const uint8_t *bytes;
-    if (scan->step == SLOT_NEW)
-        range_begin(scan, 0, SEGMENT_HEAD);
-    scan->step = SLOT_HEAD;
-    int there = ahead_need(&scan->ahead, 0, SEGMENT_HEAD, &bytes);
+    if (replay->step == SLOT_NEW)
+        range_begin(replay, 0, SEGMENT_HEADER);
+    replay->step = SLOT_HEADER;
+    int there = readahead_need(&replay->readahead, 0, SEGMENT_HEADER, &bytes);
     if (there != 1)
         return waits(there);
-    int error = segment_head_decode(bytes, &depot->manifest.identity, &head);
+    int error = segment_header_decode(bytes, &shared->manifest.identity, &header);
     if (error == KHO_ECLUSTER || error == KHO_EINCARNATION || error == KHO_ESHARD ||
-        (error == 0 && head.segment != s->id)) {
-        world_event(depot->world, EVENT_ERROR,
-                    "segment-%016llx is another folder's or shard's file: put its own back, or "
-                    "have it repaired",
-                    (unsigned long long)s->id);
+        (error == 0 && header.segment != s->id)) {
+        env_log(shared->env, EVENT_ERROR,
+                "segment-%016llx belongs to another data directory or shard; restore the correct "
+                "file, or run 'kho repair'",
+                (unsigned long long)s->id);
         s->open = false;
         s->foreign = true;
         return 0;
     }
     if (error != 0)
-        metadata_damaged(scan, 0, "the segment header");
-    if (error != 0 && !s->sealed) { /* it may have held more than is left, so the log leaves it */
+        metadata_damaged(replay, 0, "the segment header");
+    if (error != 0 && !s->sealed) { /* it may have lost commits, so stop appending to it */
         s->touched = true;
-        scan->endless = true;
+        replay->end_unknown = true;
     }
-    return footers_begin(scan);
+    return footers_begin(replay);
 }
 
-/* The last footer of the slot is being read, or had none. */
-static int footers_step(struct scan *scan)
+/* Continues loading the segment's footers, and then starts on the blocks that they do not cover. */
+static int footers_step(struct replay *replay)
 {
-    int state = restore_run(&scan->restore);
+    int state = footer_load_run(&replay->footer_load);
     if (state != 0)
         return state;
-    scan->step = SLOT_BLOCKS;
-    scan->mark = 0;
-    blocks_begin(scan, segment_start(slot_segment(scan, scan->slot)->alignment));
+    replay->step = SLOT_BLOCKS;
+    replay->range = 0;
+    blocks_begin(replay, segment_start(slot_segment(replay, replay->slot)->alignment));
     return 0;
 }
 
-/* What lies before a footer that was used was read: the log goes on behind it. */
-static int blocks_end(struct scan *scan)
+/* Finishes the blocks before a range that a valid footer covers, and continues after that
+ * footer. */
+static int blocks_end(struct replay *replay)
 {
-    const struct restore_mark *m = &scan->restore.marks[scan->mark++];
-    uint64_t from = scan->gap != NO_GAP ? scan->gap : scan->position;
+    const struct footer_range *m = &replay->footer_load.ranges[replay->range++];
+    uint64_t from = replay->gap != NO_GAP ? replay->gap : replay->position;
     int error = 0;
-    if (scan->expected < m->first)
-        error = rot(scan, from, kho_max(scan->limit - from, COMMIT_HEAD), "a commit");
-    else if (scan->gap != NO_GAP)
-        footer_tell(scan, from);
+    if (replay->expected < m->first)
+        error =
+            note_corruption(replay, from, kho_max(replay->limit - from, COMMIT_HEADER), "a commit");
+    else if (replay->gap != NO_GAP)
+        footer_invalid_skip(replay, from);
     struct footer_ref ref = {.offset = (uint32_t)m->offset,
                              .length = (uint32_t)(m->end - m->offset),
                              .from = (uint32_t)m->from,
                              .entries = m->entries};
-    footer_maker_skip(tail_of(scan));
-    footer_maker_ref(tail_of(scan), &ref);
-    reach(scan, m->last);
-    scan->predecessor = m->predecessor;
-    scan->last_empty = false;
-    blocks_begin(scan, m->end);
+    footer_builder_skip(tail_of(replay));
+    footer_builder_ref(tail_of(replay), &ref);
+    advance_sequence(replay, m->last);
+    replay->predecessor = m->predecessor;
+    replay->last_empty = false;
+    blocks_begin(replay, m->end);
     return error;
 }
 
-/* What follows a cut: used segments are sealed as they are; untouched ones stay spare. One whose
- * file is gone may have been either: what it held is lost, whatever the cut says (R2). */
-static int segment_skip(struct scan *scan)
+/* Handles a segment after the point of truncation. A used segment is sealed as empty, and an
+ * untouched one stays available. A missing file may have been either, so it counts as data loss
+ * (R2). */
+static int segment_skip(struct replay *replay)
 {
-    struct segment *s = slot_segment(scan, scan->slot);
-    int error = s->open ? 0 : rot(scan, 0, DAMAGE_TO_END, "a whole segment file");
+    struct segment *s = slot_segment(replay, replay->slot);
+    int error = s->open ? 0 : note_corruption(replay, 0, DAMAGE_TO_END, "a whole segment file");
     if (!s->sealed) {
-        scan->missing |= !s->open;
+        replay->missing |= !s->open;
         s->sealed = s->touched || !s->open;
         s->end = segment_start(s->alignment);
         s->footer = s->footer_bytes = 0;
-        s->last = scan->highest;
-        s->last_checksum = scan->predecessor;
+        s->last = replay->highest;
+        s->last_checksum = replay->predecessor;
     }
-    slot_next(scan);
+    slot_next(replay);
     return error;
 }
 
-static int scan_step(struct scan *scan)
+static int replay_step(struct replay *replay)
 {
-    struct commit_head head;
-    struct footer_head footer;
+    struct commit_header header;
+    struct footer_header footer;
     struct kho_id checksum;
     const uint8_t *bytes;
-    const struct segment *s = slot_segment(scan, scan->slot);
-    if (scan->cut)
-        return segment_skip(scan);
+    const struct segment *s = slot_segment(replay, replay->slot);
+    if (replay->truncated)
+        return segment_skip(replay);
     if (!s->open)
-        return segment_missing(scan);
-    if (scan->step <= SLOT_HEAD)
-        return segment_begin(scan);
-    if (scan->step == SLOT_FOOTERS)
-        return footers_step(scan);
-    if (scan->position >= scan->limit)
-        return scan->mark < scan->restore.mark_count ? blocks_end(scan) : segment_end(scan);
-    int there = ahead_need(&scan->ahead, scan->position, s->alignment, &bytes);
+        return segment_missing(replay);
+    if (replay->step <= SLOT_HEADER)
+        return segment_begin(replay);
+    if (replay->step == SLOT_FOOTERS)
+        return footers_step(replay);
+    if (replay->position >= replay->limit)
+        return replay->range < replay->footer_load.range_count ? blocks_end(replay)
+                                                               : segment_end(replay);
+    int there = readahead_need(&replay->readahead, replay->position, s->alignment, &bytes);
     if (there != 1)
         return waits(there);
-    if (head_at(scan, bytes, &head, &checksum) && head.sequence >= scan->expected)
-        return commit_scan(scan, &head, checksum);
-    if (footer_at(scan, bytes, &footer))
-        return footer_scan(scan, &footer);
-    if (scan->gap == NO_GAP)
-        scan->gap = scan->position;
-    scan->gap_dirty = scan->gap_dirty || !all_zero(bytes, s->alignment);
-    scan->position += s->alignment;
+    if (header_at(replay, bytes, &header, &checksum) && header.sequence >= replay->expected)
+        return commit_scan(replay, &header, checksum);
+    if (footer_at(replay, bytes, &footer))
+        return footer_scan(replay, &footer);
+    if (replay->gap == NO_GAP)
+        replay->gap = replay->position;
+    replay->gap_dirty = replay->gap_dirty || !all_zero(bytes, s->alignment);
+    replay->position += s->alignment;
     return 0;
 }
 
-/* The last slot that holds or held something, or UINT32_MAX. */
-static uint32_t tail_slot(const struct scan *scan)
+/* Returns the slot of the last segment that was ever written to. Returns 0 if all are unused, or
+ * UINT32_MAX if there are no segments. */
+static uint32_t tail_slot(const struct replay *replay)
 {
-    uint32_t slot = slot_count(scan);
+    uint32_t slot = slot_count(replay);
     while (slot-- > 0)
-        if (slot_segment(scan, slot)->touched || slot_segment(scan, slot)->sealed)
+        if (slot_segment(replay, slot)->touched || slot_segment(replay, slot)->sealed)
             return slot;
-    return slot_count(scan) > 0 ? 0 : UINT32_MAX;
+    return slot_count(replay) > 0 ? 0 : UINT32_MAX;
 }
 
-/* What was known to be durable and wasn't found anywhere is lost. A sealed tail accounts for all
- * sequences that were ever seen, so that none is given twice. */
-static int scan_finish(struct scan *scan)
+/* Completes the replay. Commits that were known to be durable but were not found are recorded as
+ * lost. If the last segment is sealed, it accounts for all sequences ever seen, so that none is
+ * reused. */
+static int replay_finish(struct replay *replay)
 {
-    uint32_t tail = tail_slot(scan);
+    uint32_t tail = tail_slot(replay);
     int error = 0;
-    scan->finished = true;
+    replay->finished = true;
     if (tail == UINT32_MAX)
         return 0;
-    struct segment *s = slot_segment(scan, tail);
-    struct depot *depot = scan->depot;
-    uint64_t episode;
-    if (depot->manifest.checkpoint_damaged) {
-        world_event(
-            depot->world, EVENT_WARNING,
-            "the checkpoint in the file 'manifest' is damaged, so the end of the log cannot "
-            "be verified; the shard does not vote until 'kho repair' has run");
-        scan->suspect = scan->endless = true;
+    struct segment *s = slot_segment(replay, tail);
+    struct store_state *shared = replay->shared;
+    uint64_t marker;
+    if (shared->manifest.checkpoint_damaged) {
+        env_log(shared->env, EVENT_WARNING,
+                "the checkpoint in the file 'manifest' is damaged, so the end of the log cannot "
+                "be verified; the shard does not vote until 'kho repair' has run");
+        replay->suspect = replay->end_unknown = true;
     }
     /* This loss is new even if the range is known: the missing commits may have been in a later
      * segment that now looks unused. */
-    if (!scan->cut && scan->expected <= scan->durable) {
+    if (!replay->truncated && replay->expected <= replay->durable) {
         s->unread = true;
-        error = note_loss(scan, s->id, s->end, DAMAGE_TO_END - s->end, "the end of the log");
-        scan->endless = true;
+        error = note_loss(replay, s->id, s->end, DAMAGE_TO_END - s->end, "the end of the log");
+        replay->end_unknown = true;
     }
-    if (error == 0 && scan->suspect && scan->damages == 0 && !KHO_PLANTED(damaged_metadata_votes))
-        error =
-            depot_open_everywhere(depot, &depot->map, WIRE_EPISODE_SUSPECT, scan->now, &episode);
-    s->sealed |= scan->endless;
-    /* How far the log went is unknown: skip what it can't have reached. Clients that heard of a
-     * higher sequence would refuse the node once its episode is closed. */
-    if (scan->missing || scan->endless)
-        scan->highest += 1ull << 32;
-    if (scan->missing) {
-        for (uint32_t i = 0; i < slot_count(scan); i++)
-            slot_segment(scan, i)->sealed |= slot_segment(scan, i)->touched;
+    if (error == 0 && replay->suspect && replay->damages == 0 &&
+        !KHO_MUTATION(damaged_metadata_votes))
+        error = state_mark_all_partitions(shared, &shared->map, WIRE_MARKER_SUSPECT, replay->now,
+                                          &marker);
+    s->sealed |= replay->end_unknown;
+    /* The end of the log is unknown, so jump to a sequence that it cannot have reached. Otherwise,
+     * clients that saw a higher sequence would reject the node once its damage marker is
+     * cleared. */
+    if (replay->missing || replay->end_unknown)
+        replay->highest += 1ull << 32;
+    if (replay->missing) {
+        for (uint32_t i = 0; i < slot_count(replay); i++)
+            slot_segment(replay, i)->sealed |= slot_segment(replay, i)->touched;
     }
-    if (s->sealed && s->last < scan->highest) {
-        s->last = scan->highest;
-        scan->depot->manifest_dirty = true;
+    if (s->sealed && s->last < replay->highest) {
+        s->last = replay->highest;
+        replay->shared->manifest_dirty = true;
     }
     return error;
 }
 
-int scan_run(struct scan *scan, struct kho_now now)
+int replay_run(struct replay *replay, struct kho_now now)
 {
-    scan->now = now;
-    while (!scan->finished) {
+    replay->now = now;
+    while (!replay->finished) {
         int state;
-        if (scan->slot < slot_count(scan)) {
-            state = scan->surveying ? survey_step(scan) : scan_step(scan);
-        } else if (scan->surveying) {
-            scan->surveying = false;
-            scan->slot = 0;
-            scan->step = SLOT_NEW;
-            scan->expected = scan->depot->manifest.base + 1;
-            scan->predecessor = scan->depot->manifest.base_checksum;
+        if (replay->slot < slot_count(replay)) {
+            state = replay->prescanning ? prescan_step(replay) : replay_step(replay);
+        } else if (replay->prescanning) {
+            replay->prescanning = false;
+            replay->slot = 0;
+            replay->step = SLOT_NEW;
+            replay->expected = replay->shared->manifest.base + 1;
+            replay->predecessor = replay->shared->manifest.base_checksum;
             state = 0;
         } else {
-            state = scan_finish(scan);
+            state = replay_finish(replay);
         }
         if (state != 0)
             return state;
     }
-    KHO_ASSERT(restore_idle(&scan->restore)); /* each segment waits for its footers */
-    return ahead_idle(&scan->ahead) ? 0 : 1;
+    /* Each segment waits for its footer reads. */
+    KHO_ASSERT(footer_load_idle(&replay->footer_load));
+    return readahead_idle(&replay->readahead) ? 0 : 1;
 }

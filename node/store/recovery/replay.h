@@ -1,61 +1,64 @@
-/* scan.h: reads the log after a start and judges what it finds (R3).
+/* replay.h: reads the log at startup, and distinguishes torn writes from corruption (R3).
  *
- * First a survey of the segments that weren't sealed: the commit heads in them, which say what is
- * known to be durable. Then a scan of all segments in order: what their footers say enters the
- * index, and of what no good footer covers each commit is checked and its records
- * enter the index, and depot.tail what no footer says yet. What is missing or broken at or below
- * the known durable sequence is rot: noted, an episode opened, never cut off. Above it, the first
- * thing that isn't whole ends the log: what is plainly torn is dropped; anything else makes the
- * shard suspect.
+ * First, a prescan reads the commit headers of the unsealed segments to find the highest sequence
+ * that is known to be durable. Then all segments are replayed in order. Valid footers are loaded
+ * into the index. Commits that no valid footer covers are verified, and their records are inserted
+ * into the index and into the pending footer (store_state.tail).
+ *
+ * A missing or invalid commit at or below the durable sequence is corruption. It is recorded in the
+ * manifest and gets a damage marker, and the log is not truncated. Above that sequence, the first
+ * incomplete commit ends the log. If it is clearly a torn write, it is simply dropped. Otherwise
+ * the shard becomes suspect, which means that its responses do not count as votes until a repair.
  *
  * The manifest's checkpoint counts as known to be durable, so a log that ends below it is damaged.
  * Damage that shows no lost record (a segment header, a footer, padding, the checkpoint itself)
- * makes the shard suspect. Each damaged place is noted in the manifest and opens an episode only
- * once. */
-#ifndef KHO_NODE_SCAN_H
-#define KHO_NODE_SCAN_H
+ * makes the shard suspect. Each damaged range is recorded in the manifest and creates a damage
+ * marker only once. */
+#ifndef KHO_NODE_STORE_RECOVERY_REPLAY_H
+#define KHO_NODE_STORE_RECOVERY_REPLAY_H
 
 #include "node/store/recovery/footer_load.h"
 #include "node/store/recovery/readahead.h"
 
-struct scan {
-    struct depot *depot;
-    struct ahead ahead;
-    struct enter enter;
-    struct restore restore;
-    bool surveying, finished;
+struct replay {
+    struct store_state *shared;
+    struct readahead readahead;
+    struct index_load index_load;
+    struct footer_load footer_load;
+    bool prescanning, finished;
     uint32_t slot;
-    uint8_t step;             /* with the slot */
-    uint32_t mark;            /* the footer that the blocks being read lie before */
-    uint64_t end;             /* of what is read of the slot */
-    uint64_t position, limit; /* of the blocks that are read */
-    uint64_t durable;         /* known */
-    uint64_t highest;         /* sequence seen or accounted for */
+    uint8_t step; /* progress within the current segment (SLOT_*) */
+    /* Index of the next footer range, which ends the blocks being read. */
+    uint32_t range;
+    uint64_t end;             /* end of the log in the current segment */
+    uint64_t position, limit; /* current offset and end of the blocks being read */
+    uint64_t durable;         /* highest sequence known to be durable */
+    uint64_t highest;         /* highest sequence seen or accounted for */
     uint64_t expected;
     struct kho_id predecessor;
-    uint64_t gap; /* where what isn't a commit begins, UINT64_MAX: nowhere */
+    uint64_t gap; /* start of the current run of bytes that are not a commit, or UINT64_MAX */
     bool gap_dirty;
-    bool gap_footer;  /* a whole footer lies in it: of commits that aren't there */
-    uint32_t tail;    /* the slot whose records depot.tail has */
-    bool noting;      /* what is in the commit at hand is noted there */
-    bool cut;         /* the log ended: what follows is sealed or unused */
-    bool missing;     /* an unsealed segment is gone: how far it went is unknown */
-    bool endless;     /* its end is damaged: likewise */
+    bool gap_footer;  /* the gap contains a footer, whose commits are therefore missing */
+    uint32_t tail;    /* slot of the segment that the pending footer belongs to */
+    bool noting;      /* the current commit's records are added to the pending footer */
+    bool truncated;   /* the log has ended; later segments are sealed or unused */
+    bool missing;     /* an unsealed segment is missing, so the end of the log is unknown */
+    bool end_unknown; /* the end of the log is damaged, and therefore unknown */
     bool suspect;     /* new damage was found that shows no lost record */
-    bool last_empty;  /* the last commit is a mark */
-    uint8_t *scratch; /* BLOCK_RAW_MAX */
-    uint32_t damages; /* found now */
+    bool last_empty;  /* the last commit is an empty commit */
+    uint8_t *scratch; /* BLOCK_RAW_MAX bytes for decompression */
+    uint32_t damages; /* number of new losses found by this replay */
     uint64_t total_bytes;
     struct kho_now now;
 };
 
-int scan_init(struct scan *scan, struct depot *depot);
-void scan_fini(struct scan *scan);
-void scan_start(struct scan *scan, struct kho_now now);
+int replay_init(struct replay *replay, struct store_state *shared);
+void replay_fini(struct replay *replay);
+void replay_start(struct replay *replay, struct kho_now now);
 /* Reports a segment file that holds data but is not in the manifest, which may therefore be an old
- * copy. Call it before scan_run(). Returns 0, or -ENOMEM if no episode can be opened. */
-int scan_unlisted(struct scan *scan, uint64_t segment, struct kho_now now);
-/* Goes on until it waits for a read (1), is finished (0), or has to give up (an error). */
-int scan_run(struct scan *scan, struct kho_now now);
+ * copy. Call it before replay_run(). Returns 0, or -ENOMEM if no damage marker can be created. */
+int replay_unlisted(struct replay *replay, uint64_t segment, struct kho_now now);
+/* Makes progress. Returns 1 if it is waiting for a read, 0 when finished, or a fatal error. */
+int replay_run(struct replay *replay, struct kho_now now);
 
 #endif

@@ -1,154 +1,155 @@
-/* replace.c: replaces the manifest or the map whole (replace.h).
+/* atomic_file.c: replaces the manifest or the map atomically (atomic_file.h).
  *
- * open FILE.new, write, sync, rename over FILE, close, sync the folder: each step begins when the
- * one before has completed. A failure closes the handle and ends it; what it left behind is removed
- * at the next start. */
+ * The steps run one after another: open FILE.new, write, sync, rename over FILE, close, and sync
+ * the directory. A failure closes the file and ends the attempt. The next start removes any
+ * leftover file. */
 #include "node/store/state/atomic_file.h"
 
-enum { STEP_IDLE, STEP_OPEN, STEP_WRITE, STEP_SYNC, STEP_RENAME, STEP_CLOSE, STEP_FOLDER };
+enum { STEP_IDLE, STEP_OPEN, STEP_WRITE, STEP_SYNC, STEP_RENAME, STEP_CLOSE, STEP_SYNC_DIR };
 
-void replace_init(struct replace *replace, struct depot *depot, enum file_kind kind, int32_t file)
+void atomic_file_init(struct atomic_file *writer, struct store_state *shared, enum file_kind kind,
+                      int32_t file)
 {
-    *replace = (struct replace){
-        .depot = depot, .name = {.kind = (uint8_t)kind, .temporary = true}, .file = file};
+    *writer = (struct atomic_file){
+        .shared = shared, .name = {.kind = (uint8_t)kind, .temporary = true}, .file = file};
 }
 
-void replace_fini(struct replace *replace)
+void atomic_file_fini(struct atomic_file *writer)
 {
-    if (replace->depot == NULL)
+    if (writer->shared == NULL)
         return;
-    world_release(replace->depot->world, replace->buffer, replace->buffer_bytes);
-    replace->buffer = NULL;
-    replace->buffer_bytes = 0;
+    env_release(writer->shared->env, writer->buffer, writer->buffer_bytes);
+    writer->buffer = NULL;
+    writer->buffer_bytes = 0;
 }
 
-uint8_t *replace_prepare(struct replace *replace, size_t length)
+uint8_t *atomic_file_prepare(struct atomic_file *writer, size_t length)
 {
-    struct depot *depot = replace->depot;
-    size_t padded = kho_round_up(length, depot->options.alignment);
-    KHO_ASSERT(!replace_busy(replace));
-    if (padded > replace->buffer_bytes) {
-        uint8_t *buffer = world_allocate(depot->world, padded, depot->options.alignment);
+    struct store_state *shared = writer->shared;
+    size_t padded = kho_round_up(length, shared->options.alignment);
+    KHO_ASSERT(!atomic_file_busy(writer));
+    if (padded > writer->buffer_bytes) {
+        uint8_t *buffer = env_allocate(shared->env, padded, shared->options.alignment);
         if (buffer == NULL)
             return NULL;
-        replace_fini(replace);
-        replace->buffer = buffer;
-        replace->buffer_bytes = padded;
+        atomic_file_fini(writer);
+        writer->buffer = buffer;
+        writer->buffer_bytes = padded;
     }
-    memset(replace->buffer + length, 0, padded - length);
-    replace->length = padded;
-    return replace->buffer;
+    memset(writer->buffer + length, 0, padded - length);
+    writer->length = padded;
+    return writer->buffer;
 }
 
-static void push(struct replace *replace, uint8_t step, enum op_kind kind)
+static void push(struct atomic_file *writer, uint8_t step, enum op_kind kind)
 {
-    struct op *op = &replace->op;
-    *op = (struct op){.file = replace->file, .conn = -1, .name = replace->name};
-    replace->step = step;
-    replace->renaming |= kind == OP_RENAME;
-    op->name.temporary = !replace->in_place;
-    if (kind == OP_OPEN && !replace->in_place)
+    struct op *op = &writer->op;
+    *op = (struct op){.file = writer->file, .conn = -1, .name = writer->name};
+    writer->step = step;
+    writer->renaming |= kind == OP_RENAME;
+    op->name.temporary = !writer->in_place;
+    if (kind == OP_OPEN && !writer->in_place)
         op->flags = OP_OPEN_CREATE;
     if (kind == OP_RENAME) {
-        op->target = replace->name;
+        op->target = writer->name;
         op->target.temporary = false;
     }
     if (kind == OP_WRITE) {
-        op->flags = replace->in_place ? OP_WRITE_DURABLE : 0;
-        op->offset = replace->offset;
-        op->data = replace->buffer;
-        op->len = (uint32_t)replace->length;
+        op->flags = writer->in_place ? OP_WRITE_DURABLE : 0;
+        op->offset = writer->offset;
+        op->data = writer->buffer;
+        op->len = (uint32_t)writer->length;
     }
-    depot_push(replace->depot, op, kind, PURPOSE_REPLACE, replace);
+    state_push(writer->shared, op, kind, PURPOSE_ATOMIC_FILE, writer);
 }
 
-static void start(struct replace *replace, bool in_place, uint64_t offset)
+static void start(struct atomic_file *writer, bool in_place, uint64_t offset)
 {
-    KHO_ASSERT(!replace_busy(replace));
-    replace->error = 0;
-    replace->in_place = in_place;
-    replace->renaming = false;
-    replace->offset = offset;
-    push(replace, STEP_OPEN, OP_OPEN);
+    KHO_ASSERT(writer->buffer != NULL);
+    KHO_ASSERT(!atomic_file_busy(writer));
+    writer->error = 0;
+    writer->in_place = in_place;
+    writer->renaming = false;
+    writer->offset = offset;
+    push(writer, STEP_OPEN, OP_OPEN);
 }
 
-void replace_start(struct replace *replace)
+void atomic_file_start(struct atomic_file *writer)
 {
-    start(replace, false, 0);
+    start(writer, false, 0);
 }
 
-void replace_overwrite(struct replace *replace, uint64_t offset, size_t length)
+void atomic_file_overwrite(struct atomic_file *writer, uint64_t offset, size_t length)
 {
-    KHO_ASSERT(length <= replace->length);
-    replace->length = length;
-    start(replace, true, offset);
+    KHO_ASSERT(length <= writer->length);
+    writer->length = length;
+    start(writer, true, offset);
 }
 
-/* The same error as the callers tell it from others. */
-static int cause(struct replace *replace, int error)
+/* Maps an error to the codes that atomic_file_completed() documents. */
+static int cause(struct atomic_file *writer, int error)
 {
     char text[96];
     if (error == -EDQUOT)
         return -ENOSPC;
-    if (replace->step != STEP_OPEN)
+    if (writer->step != STEP_OPEN)
         return error == -ENOMEM ? -EIO : error;
-    if (!depot_open_passes(error))
+    if (!state_open_error_transient(error))
         return error;
-    if (!replace->told)
-        world_event(replace->depot->world, EVENT_WARNING,
-                    "the file '%s' can't be written before it can be opened: %s",
-                    replace->name.kind == FILE_MAP ? "map" : "manifest",
-                    depot_error_text(error, text, sizeof text));
-    replace->told = true;
+    if (!writer->open_error_logged)
+        env_log(writer->shared->env, EVENT_WARNING, "cannot open the file '%s' for writing: %s",
+                writer->name.kind == FILE_MAP ? "map" : "manifest",
+                state_error_text(error, text, sizeof text));
+    writer->open_error_logged = true;
     return -ENOMEM;
 }
 
-static int fail(struct replace *replace, int error)
+static int fail(struct atomic_file *writer, int error)
 {
-    if (replace->error == 0)
-        replace->error = cause(replace, error);
-    if (replace->step == STEP_OPEN || replace->step == STEP_CLOSE || replace->step == STEP_FOLDER) {
-        replace->step = STEP_IDLE;
-        return replace->error;
+    if (writer->error == 0)
+        writer->error = cause(writer, error);
+    if (writer->step == STEP_OPEN || writer->step == STEP_CLOSE || writer->step == STEP_SYNC_DIR) {
+        writer->step = STEP_IDLE;
+        return writer->error;
     }
-    push(replace, STEP_CLOSE, OP_CLOSE_FILE);
+    push(writer, STEP_CLOSE, OP_CLOSE_FILE);
     return 1;
 }
 
-int replace_completed(struct replace *replace, struct op *op)
+int atomic_file_completed(struct atomic_file *writer, struct op *op)
 {
-    KHO_ASSERT(replace_busy(replace) && op == &replace->op);
-    if (op->result < 0 && !(KHO_PLANTED(failed_sync_ignored) && op->kind == OP_SYNC))
-        return fail(replace, op->result);
+    KHO_ASSERT(atomic_file_busy(writer) && op == &writer->op);
+    if (op->result < 0 && !(KHO_MUTATION(failed_sync_ignored) && op->kind == OP_SYNC))
+        return fail(writer, op->result);
     if (op->kind == OP_WRITE && (uint32_t)op->result != op->len)
-        return fail(replace, -EIO);
-    switch (replace->step) {
+        return fail(writer, -EIO);
+    switch (writer->step) {
     case STEP_OPEN:
-        replace->told = false;
-        push(replace, STEP_WRITE, OP_WRITE);
+        writer->open_error_logged = false;
+        push(writer, STEP_WRITE, OP_WRITE);
         return 1;
     case STEP_WRITE:
-        if (replace->in_place)
-            push(replace, STEP_CLOSE, OP_CLOSE_FILE);
+        if (writer->in_place)
+            push(writer, STEP_CLOSE, OP_CLOSE_FILE);
         else
-            push(replace, STEP_SYNC, OP_SYNC);
+            push(writer, STEP_SYNC, OP_SYNC);
         return 1;
     case STEP_SYNC:
-        push(replace, STEP_RENAME, OP_RENAME);
+        push(writer, STEP_RENAME, OP_RENAME);
         return 1;
     case STEP_RENAME:
-        push(replace, STEP_CLOSE, OP_CLOSE_FILE);
+        push(writer, STEP_CLOSE, OP_CLOSE_FILE);
         return 1;
     case STEP_CLOSE:
-        if (replace->error != 0)
-            return fail(replace, replace->error);
-        if (replace->in_place || KHO_PLANTED(folder_not_synced))
-            return replace->step = STEP_IDLE;
-        push(replace, STEP_FOLDER, OP_SYNC_FOLDER);
+        if (writer->error != 0)
+            return fail(writer, writer->error);
+        if (writer->in_place || KHO_MUTATION(directory_not_synced))
+            return writer->step = STEP_IDLE;
+        push(writer, STEP_SYNC_DIR, OP_SYNC_DIR);
         return 1;
     default:
-        KHO_ASSERT(replace->step == STEP_FOLDER);
-        replace->step = STEP_IDLE;
+        KHO_ASSERT(writer->step == STEP_SYNC_DIR);
+        writer->step = STEP_IDLE;
         return 0;
     }
 }

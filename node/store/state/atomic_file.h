@@ -1,21 +1,23 @@
-/* replace.h: replaces a small file whole: write FILE.new, sync, rename, sync the folder.
+/* atomic_file.h: replaces a small file atomically: write FILE.new, sync, rename, and sync the
+ * directory.
  *
  * It can also overwrite a part of the current file in place: open, write durably, close.
  *
- * One replacement of a file at a time; the bytes are copied when it begins. */
-#ifndef KHO_NODE_REPLACE_H
-#define KHO_NODE_REPLACE_H
+ * Only one write per file can be in flight. The data is held in a buffer that belongs to the
+ * struct. */
+#ifndef KHO_NODE_STORE_STATE_ATOMIC_FILE_H
+#define KHO_NODE_STORE_STATE_ATOMIC_FILE_H
 
 #include "node/store/state/state.h"
 
-struct replace {
-    struct depot *depot;
-    struct file_name name; /* temporary while the new one is written */
+struct atomic_file {
+    struct store_state *shared;
+    struct file_name name; /* the temporary name, under which the new file is written */
     int32_t file;
-    uint8_t step; /* 0: idle */
+    uint8_t step; /* 0 if idle */
     int error;
-    bool told;     /* an event said that there was no handle for it */
-    bool in_place; /* the last write was started by replace_overwrite() */
+    bool open_error_logged; /* a failure to open the file was logged */
+    bool in_place;          /* the last write was started by atomic_file_overwrite() */
     bool renaming; /* the last write got as far as the rename, so the file may be the new one */
     uint64_t offset;
     uint8_t *buffer;
@@ -23,21 +25,23 @@ struct replace {
     struct op op;
 };
 
-void replace_init(struct replace *replace, struct depot *depot, enum file_kind kind, int32_t file);
-void replace_fini(struct replace *replace);
-static inline bool replace_busy(const struct replace *replace)
+void atomic_file_init(struct atomic_file *writer, struct store_state *shared, enum file_kind kind,
+                      int32_t file);
+void atomic_file_fini(struct atomic_file *writer);
+static inline bool atomic_file_busy(const struct atomic_file *writer)
 {
-    return replace->step != 0;
+    return writer->step != 0;
 }
-/* Room for `length` bytes, zeroed behind them up to the alignment; the caller fills it and calls
- * replace_start(). NULL: no memory. */
-uint8_t *replace_prepare(struct replace *replace, size_t length);
-void replace_start(struct replace *replace);
+/* Returns a buffer for `length` bytes, zero-padded to the alignment, or NULL if there is no memory.
+ * The caller fills it and calls atomic_file_start(). */
+uint8_t *atomic_file_prepare(struct atomic_file *writer, size_t length);
+void atomic_file_start(struct atomic_file *writer);
 /* Writes the first `length` prepared bytes at `offset` of the current file. */
-void replace_overwrite(struct replace *replace, uint64_t offset, size_t length);
-/* 1: under way; 0: the new file is durable; else the error that ended it: after one, the old file
- * may or may not have been replaced. Two of them pass: -ENOSPC, no room or quota, and -ENOMEM, no
- * memory or handle to begin with. */
-int replace_completed(struct replace *replace, struct op *op);
+void atomic_file_overwrite(struct atomic_file *writer, uint64_t offset, size_t length);
+/* Handles a completed op. Returns 1 if the write is still in flight, 0 if the new file is durable,
+ * or a negative error. After an error, the old file may or may not have been replaced. Two errors
+ * are transient: -ENOSPC (no disk space or quota) and -ENOMEM (no memory or file descriptor to open
+ * the file). */
+int atomic_file_completed(struct atomic_file *writer, struct op *op);
 
 #endif

@@ -1,5 +1,5 @@
-/* damage.c: notes damage (damage.h): the index is swept for what the bytes held, since only it
- * knows what of that was wanted. */
+/* damage.c: records damage (damage.h). It scans the index, because only the index knows which live
+ * records the damaged bytes held. */
 #include "node/store/state/damage.h"
 
 #include "node/store/state/usage.h"
@@ -7,12 +7,12 @@
 #include <errno.h>
 
 struct sweep {
-    struct depot *depot;
-    struct episode *episode;
+    struct store_state *shared;
+    struct damage_marker *marker;
     struct damage_found *found;
     uint32_t count;
     uint64_t now_ms;
-    bool lost; /* no episode could be opened */
+    bool marker_failed; /* a marker was needed but could not be opened */
 };
 
 static bool found_before(const struct damage_found *found, uint32_t slot, uint64_t offset)
@@ -20,11 +20,11 @@ static bool found_before(const struct damage_found *found, uint32_t slot, uint64
     return found->slot != slot ? found->slot < slot : found->offset < offset;
 }
 
-/* The damage that the block at the place is part of, or NULL. */
-static struct damage_found *found_at(const struct sweep *sweep, uint64_t place)
+/* Returns the damaged range that contains the block at `location`, or NULL. */
+static struct damage_found *found_at(const struct sweep *sweep, uint64_t location)
 {
-    uint32_t slot = place_slot(place), low = 0, high = sweep->count;
-    uint64_t offset = place_offset(place);
+    uint32_t slot = location_slot(location), low = 0, high = sweep->count;
+    uint64_t offset = location_offset(location);
     while (low < high) {
         uint32_t middle = (low + high) / 2;
         if (found_before(&sweep->found[middle], slot, offset + 1))
@@ -41,127 +41,131 @@ static bool sweep_entry(void *arg, uint32_t collection, uint32_t partition,
                         struct index_entry *entry)
 {
     struct sweep *sweep = arg;
-    struct depot *depot = sweep->depot;
+    struct store_state *shared = sweep->shared;
     (void)collection;
     struct damage_found *found =
-        entry->place != PLACE_UNKNOWN ? found_at(sweep, entry->place) : NULL;
+        entry->location != LOCATION_UNKNOWN ? found_at(sweep, entry->location) : NULL;
     if (found == NULL)
         return false;
-    if (sweep->episode == NULL && !sweep->lost && !KHO_PLANTED(damage_without_episode))
-        sweep->episode = manifest_open_episode(&depot->manifest, WIRE_EPISODE_ROT, depot->epoch,
-                                               sweep->now_ms, true);
-    if (sweep->episode != NULL)
-        manifest_episode_set(&depot->manifest, sweep->episode, partition);
+    if (sweep->marker == NULL && !sweep->marker_failed && !KHO_MUTATION(damage_without_marker))
+        sweep->marker = manifest_open_marker(&shared->manifest, WIRE_MARKER_CORRUPTION,
+                                             shared->epoch, sweep->now_ms, true);
+    if (sweep->marker != NULL)
+        manifest_marker_set(&shared->manifest, sweep->marker, partition);
     else
-        sweep->lost = true;
+        sweep->marker_failed = true;
     found->entries++;
-    depot->values_unknown++;
-    live_lose(&depot->manifest, entry->place, entry->value_bytes);
-    entry->place = PLACE_UNKNOWN;
+    shared->damaged_values++;
+    usage_remove(&shared->manifest, entry->location, entry->value_bytes);
+    entry->location = LOCATION_UNKNOWN;
     return true;
 }
 
-struct cover {
-    struct depot *depot;
-    struct episode *episode;
+struct marker_check {
+    struct store_state *shared;
+    struct damage_marker *marker;
     uint64_t now_ms;
     uint32_t partitions;
-    bool lost; /* no episode could be opened */
+    bool marker_failed; /* a marker was needed but could not be opened */
 };
 
-static bool cover_entry(void *arg, uint32_t collection, uint32_t partition,
-                        struct index_entry *entry)
+static bool marker_check_entry(void *arg, uint32_t collection, uint32_t partition,
+                               struct index_entry *entry)
 {
-    struct cover *cover = arg;
-    struct depot *depot = cover->depot;
+    struct marker_check *marker_check = arg;
+    struct store_state *shared = marker_check->shared;
     (void)collection;
-    if (entry->place != PLACE_UNKNOWN || manifest_episode_of(&depot->manifest, partition) != 0)
+    if (entry->location != LOCATION_UNKNOWN ||
+        manifest_marker_of(&shared->manifest, partition) != 0)
         return false;
-    cover->partitions++;
-    if (cover->episode == NULL)
-        cover->episode = manifest_open_episode(&depot->manifest, WIRE_EPISODE_ROT, depot->epoch,
-                                               cover->now_ms, true);
-    if (cover->episode != NULL)
-        manifest_episode_set(&depot->manifest, cover->episode, partition);
-    cover->lost |= cover->episode == NULL;
+    marker_check->partitions++;
+    if (marker_check->marker == NULL)
+        marker_check->marker = manifest_open_marker(&shared->manifest, WIRE_MARKER_CORRUPTION,
+                                                    shared->epoch, marker_check->now_ms, true);
+    if (marker_check->marker != NULL)
+        manifest_marker_set(&shared->manifest, marker_check->marker, partition);
+    marker_check->marker_failed |= marker_check->marker == NULL;
     return false;
 }
 
-int damage_cover(struct depot *depot, struct kho_now now)
+int damage_ensure_markers(struct store_state *shared, struct kho_now now)
 {
-    struct cover cover = {.depot = depot, .now_ms = now.wall_ms};
-    if (depot->values_unknown == 0)
+    struct marker_check marker_check = {.shared = shared, .now_ms = now.wall_ms};
+    if (shared->damaged_values == 0)
         return 0;
-    index_scan(depot->index, KHO_ALL, KHO_ALL, cover_entry, &cover);
-    if (cover.lost)
+    index_scan(shared->index, KHO_ALL, KHO_ALL, marker_check_entry, &marker_check);
+    if (marker_check.marker_failed)
         return -ENOMEM;
-    if (cover.episode == NULL)
+    if (marker_check.marker == NULL)
         return 0;
-    depot->manifest_dirty = true;
-    world_event(depot->world, EVENT_ERROR,
-                "shard %u: in %u partitions records have a version but no value, episode %llu: run "
-                "'kho repair'",
-                depot->options.shard, cover.partitions, (unsigned long long)cover.episode->id);
+    shared->manifest_dirty = true;
+    env_log(shared->env, EVENT_ERROR,
+            "shard %u: %u partitions have records with damaged values (damage marker %llu); run "
+            "'kho repair'",
+            shared->options.shard, marker_check.partitions,
+            (unsigned long long)marker_check.marker->id);
     return 0;
 }
 
-/* `lost`: its episode couldn't be opened. */
-static void found_tell(struct depot *depot, const struct damage_found *found, uint64_t episode,
-                       bool lost, uint64_t now_ms)
+/* Logs a damaged range, and adds it to the manifest unless its marker could not be opened. */
+static void found_report(struct store_state *shared, const struct damage_found *found,
+                         uint64_t marker, bool marker_failed, uint64_t now_ms)
 {
     char text[96];
-    struct segment *segment = manifest_segment(&depot->manifest, found->slot);
+    struct segment *segment = manifest_segment(&shared->manifest, found->slot);
     struct damage damage = {.segment = segment->id,
                             .offset = found->offset,
                             .length = found->length,
-                            .episode = found->entries > 0 ? episode : 0,
+                            .marker = found->entries > 0 ? marker : 0,
                             .found_ms = now_ms};
-    if (!lost && segment->state == SEGMENT_LISTED &&
-        !manifest_damage_known(&depot->manifest, damage.segment, damage.offset, damage.length))
-        manifest_add_damage(&depot->manifest, &damage);
-    /* No list has it any more, and its file must not become another segment. */
-    if (segment->state == SEGMENT_RETIRED)
+    if (!marker_failed && segment->state == SEGMENT_LISTED &&
+        !manifest_damage_known(&shared->manifest, damage.segment, damage.offset, damage.length))
+        manifest_add_damage(&shared->manifest, &damage);
+    /* The segment is no longer listed, but its file must not be reused. */
+    if (segment->state == SEGMENT_RECLAIMED)
         segment->rewrite = true;
-    world_event(depot->world, EVENT_ERROR,
-                "segment-%016llx offset %llu: damaged block: %s; %u records have lost their value "
-                "here, episode %llu: run 'kho repair'",
-                (unsigned long long)damage.segment, (unsigned long long)damage.offset,
-                depot_error_text(found->error, text, sizeof text), found->entries,
-                (unsigned long long)damage.episode);
+    env_log(shared->env, EVENT_ERROR,
+            "segment-%016llx offset %llu: damaged block: %s; %u records have lost their value on "
+            "this node (damage marker %llu); run 'kho repair'",
+            (unsigned long long)damage.segment, (unsigned long long)damage.offset,
+            state_error_text(found->error, text, sizeof text), found->entries,
+            (unsigned long long)damage.marker);
 }
 
-/* `found` rises by place, without overlaps. */
-static bool found_note(struct depot *depot, struct damage_found *found, uint32_t count,
-                       struct kho_now now)
+/* `found` is sorted by location, and its ranges do not overlap. */
+static bool found_record(struct store_state *shared, struct damage_found *found, uint32_t count,
+                         struct kho_now now)
 {
-    struct sweep sweep = {.depot = depot, .found = found, .count = count, .now_ms = now.wall_ms};
-    index_scan(depot->index, KHO_ALL, KHO_ALL, sweep_entry, &sweep);
-    uint64_t episode = sweep.episode != NULL ? sweep.episode->id : 0;
+    struct sweep sweep = {.shared = shared, .found = found, .count = count, .now_ms = now.wall_ms};
+    index_scan(shared->index, KHO_ALL, KHO_ALL, sweep_entry, &sweep);
+    uint64_t marker = sweep.marker != NULL ? sweep.marker->id : 0;
     for (uint32_t i = 0; i < count; i++)
-        found_tell(depot, &found[i], episode, sweep.lost && found[i].entries > 0, now.wall_ms);
-    depot->manifest_dirty = true;
-    return !sweep.lost;
+        found_report(shared, &found[i], marker, sweep.marker_failed && found[i].entries > 0,
+                     now.wall_ms);
+    shared->manifest_dirty = true;
+    return !sweep.marker_failed;
 }
 
-bool damage_note(struct depot *depot, uint32_t slot, uint64_t offset, uint64_t length, int error,
-                 struct kho_now now)
+bool damage_record(struct store_state *shared, uint32_t slot, uint64_t offset, uint64_t length,
+                   int error, struct kho_now now)
 {
     struct damage_found found = {.slot = slot, .offset = offset, .length = length, .error = error};
-    return found_note(depot, &found, 1, now);
+    return found_record(shared, &found, 1, now);
 }
 
-void damage_note_list(struct depot *depot, struct damage_list *list)
+void damage_record_list(struct store_state *shared, struct damage_list *list)
 {
     if (list->count > 0)
-        found_note(depot, list->found, list->count, list->now);
+        found_record(shared, list->found, list->count, list->now);
     list->count = 0;
 }
 
-void damage_add(struct depot *depot, struct damage_list *list, uint32_t slot, uint64_t offset,
-                int error, struct kho_now now)
+void damage_add(struct store_state *shared, struct damage_list *list, uint32_t slot,
+                uint64_t offset, int error, struct kho_now now)
 {
+    KHO_ASSERT(list->count <= DAMAGE_FOUND_MAX);
     if (list->count == DAMAGE_FOUND_MAX)
-        damage_note_list(depot, list);
+        damage_record_list(shared, list);
     list->now = now;
     uint32_t at = 0;
     while (at < list->count && found_before(&list->found[at], slot, offset))
@@ -170,6 +174,6 @@ void damage_add(struct depot *depot, struct damage_list *list, uint32_t slot, ui
     if (at < list->count && found->slot == slot && found->offset == offset)
         return;
     memmove(found + 1, found, (list->count++ - at) * sizeof *found);
-    *found =
-        (struct damage_found){.slot = slot, .offset = offset, .length = BLOCK_HEAD, .error = error};
+    *found = (struct damage_found){
+        .slot = slot, .offset = offset, .length = BLOCK_HEADER, .error = error};
 }

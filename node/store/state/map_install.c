@@ -1,128 +1,131 @@
-/* mapset.c: the way of a map into force (mapset.h).
+/* map_install.c: validates and persists a new cluster map (map_install.h).
  *
- * A map is checked against this folder and the one in force, copied, then persisted in two steps:
- * the manifest where it has to change, and the file "map". A failure leaves the old map in force;
- * which one a restart finds is then open, as both were decided. */
+ * The map is copied and checked against this data directory and the current map. It is then
+ * persisted in two steps: the manifest, if that has to change, and then the file "map". After a
+ * failure, the old map stays current. A restart may then find either map, which is safe because
+ * both were committed. */
 #include "node/store/state/map_install.h"
 
-void mapset_init(struct mapset *mapset, struct depot *depot)
+void map_install_init(struct map_install *map_install, struct store_state *shared)
 {
-    *mapset = (struct mapset){.depot = depot};
-    replace_init(&mapset->file, depot, FILE_MAP, DEPOT_FILE_MAP);
+    *map_install = (struct map_install){.shared = shared};
+    atomic_file_init(&map_install->file, shared, FILE_MAP, STORE_FILE_MAP);
 }
 
-void mapset_fini(struct mapset *mapset)
+void map_install_fini(struct map_install *map_install)
 {
-    if (mapset->depot == NULL)
+    if (map_install->shared == NULL)
         return;
-    replace_fini(&mapset->file);
-    depot_map_release(mapset->depot, &mapset->map);
-    mapset->depot = NULL;
+    atomic_file_fini(&map_install->file);
+    state_map_release(map_install->shared, &map_install->map);
+    map_install->shared = NULL;
 }
 
-static int map_check(const struct depot *depot, const struct map *map, bool *ret_same)
+static int map_check(const struct store_state *shared, const struct map *map, bool *ret_same)
 {
-    const struct map *now = &depot->map;
-    const struct kho_id *cluster = &depot->manifest.identity.cluster;
+    const struct map *now = &shared->map;
+    const struct kho_id *cluster = &shared->manifest.identity.cluster;
     struct map_node node;
-    int self = map_node_by_incarnation(map, &depot->options.incarnation);
+    int self = map_node_by_incarnation(map, &shared->options.incarnation);
     *ret_same = false;
     if (!kho_id_is_zero(cluster) && !kho_id_equal(cluster, &map->cluster))
         return KHO_ECLUSTER;
     if (self < 0)
         return KHO_EINCARNATION;
     map_node(map, (uint32_t)self, &node);
-    if (node.shards != depot->options.shard_count ||
-        (depot->manifest.partitions != 0 && map->partitions != depot->manifest.partitions))
+    if (node.shards != shared->options.shard_count ||
+        (shared->manifest.partitions != 0 && map->partitions != shared->manifest.partitions))
         return KHO_EMAP;
     if (now->bytes == NULL)
         return 0;
     if (map->seed != now->seed)
         return KHO_EMAP;
     if (map->epoch < now->epoch)
-        return KHO_PLANTED(older_map_taken) ? 0 : KHO_EEPOCHOLD;
+        return KHO_MUTATION(older_map_accepted) ? 0 : KHO_EEPOCHOLD;
     if (map->epoch > now->epoch)
         return 0;
     *ret_same = map->length == now->length && memcmp(map->bytes, now->bytes, map->length) == 0;
     return *ret_same ? 0 : KHO_EMAP;
 }
 
-static void map_drop(struct mapset *mapset)
+static void map_drop(struct map_install *map_install)
 {
-    depot_map_release(mapset->depot, &mapset->map);
-    mapset->map = (struct map){0};
+    state_map_release(map_install->shared, &map_install->map);
+    map_install->map = (struct map){0};
 }
 
-int mapset_start(struct mapset *mapset, const uint8_t *bytes, size_t length, struct kho_now now,
-                 bool *ret_done)
+int map_install_start(struct map_install *map_install, const uint8_t *bytes, size_t length,
+                      struct kho_now now, bool *ret_done)
 {
-    struct depot *depot = mapset->depot;
+    struct store_state *shared = map_install->shared;
     *ret_done = false;
-    if (mapset->busy)
+    if (map_install->busy)
         return KHO_EBUSY;
-    int error = depot_map_copy(depot, bytes, length, &mapset->map);
+    int error = state_map_copy(shared, bytes, length, &map_install->map);
     if (error != 0) {
-        mapset->map = (struct map){0};
+        map_install->map = (struct map){0};
         return error == -ENOMEM || error == KHO_EVERSION ? error : KHO_EMAP;
     }
-    if (depot->map.bytes == NULL && !manifest_has_segments(&depot->manifest))
-        depot_map_undo(depot);
-    error = map_check(depot, &mapset->map, ret_done);
+    if (shared->map.bytes == NULL && !manifest_has_segments(&shared->manifest))
+        state_map_undo(shared);
+    error = map_check(shared, &map_install->map, ret_done);
     uint8_t *copy = NULL;
     if (error == 0 && !*ret_done) {
-        if (depot->folder_failed)
+        if (shared->metadata_failed)
             error = KHO_EREADONLY;
-        else if ((copy = replace_prepare(&mapset->file, length)) == NULL)
+        else if ((copy = atomic_file_prepare(&map_install->file, length)) == NULL)
             error = -ENOMEM;
     }
-    bool first = depot->index == NULL;
+    bool first = shared->index == NULL;
     if (error == 0 && !*ret_done && first) {
-        error = depot_map_first(depot, &mapset->map);
-        depot->manifest_dirty = true;
+        error = state_map_first(shared, &map_install->map);
+        shared->manifest_dirty = true;
     }
-    if (error == 0 && !*ret_done && !depot_readmitted(depot, &mapset->map, now, &error) && first &&
-        error == 0 && depot_emptied(depot, &mapset->map, now, &error))
-        world_event(
-            depot->world, EVENT_WARNING,
-            "this folder is empty, but the map of epoch %llu names it as a replica since before: "
-            "until 'kho repair' it answers as unknown what it may have held",
-            (unsigned long long)mapset->map.epoch);
+    if (error == 0 && !*ret_done &&
+        !state_handle_readmission(shared, &map_install->map, now, &error) && first && error == 0 &&
+        state_handle_empty_directory(shared, &map_install->map, now, &error))
+        env_log(shared->env, EVENT_WARNING,
+                "the data directory is empty, but the map of epoch %llu shows that this node was "
+                "already a replica: its partitions respond 'unknown' until you run 'kho repair'",
+                (unsigned long long)map_install->map.epoch);
     if (error != 0 || *ret_done) {
-        map_drop(mapset);
+        map_drop(map_install);
         return error;
     }
     memcpy(copy, bytes, length);
-    mapset->busy = true;
-    mapset->manifest_first = depot->manifest_dirty;
-    mapset->generation = depot->manifest.generation + 1;
-    if (!mapset->manifest_first)
-        replace_start(&mapset->file);
+    map_install->busy = true;
+    map_install->manifest_first = shared->manifest_dirty;
+    map_install->generation = shared->manifest.generation + 1;
+    if (!map_install->manifest_first)
+        atomic_file_start(&map_install->file);
     return 0;
 }
 
-static bool ended(struct mapset *mapset, int status, int *ret_status)
+static bool ended(struct map_install *map_install, int status, int *ret_status)
 {
-    mapset->busy = false;
+    KHO_ASSERT(map_install->busy);
+    map_install->busy = false;
     *ret_status = status == -ENOSPC ? KHO_ENOSPACE : status;
     if (status != 0)
-        map_drop(mapset);
+        map_drop(map_install);
     return true;
 }
 
-bool mapset_manifest(struct mapset *mapset, uint64_t generation, int status, int *ret_status)
+bool map_install_manifest_written(struct map_install *map_install, uint64_t generation, int status,
+                                  int *ret_status)
 {
-    if (!mapset->busy || !mapset->manifest_first || generation < mapset->generation)
+    if (!map_install->busy || !map_install->manifest_first || generation < map_install->generation)
         return false;
-    mapset->manifest_first = false;
+    map_install->manifest_first = false;
     if (status != 0)
-        return ended(mapset, status, ret_status);
-    replace_start(&mapset->file);
+        return ended(map_install, status, ret_status);
+    atomic_file_start(&map_install->file);
     return false;
 }
 
-bool mapset_completed(struct mapset *mapset, struct op *op, int *ret_status)
+bool map_install_completed(struct map_install *map_install, struct op *op, int *ret_status)
 {
-    int state = replace_completed(&mapset->file, op);
-    KHO_ASSERT(mapset->busy);
-    return state > 0 ? false : ended(mapset, state, ret_status);
+    int state = atomic_file_completed(&map_install->file, op);
+    KHO_ASSERT(map_install->busy);
+    return state > 0 ? false : ended(map_install, state, ret_status);
 }

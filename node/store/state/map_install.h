@@ -1,27 +1,31 @@
-/* mapset.h: puts a decided map in force (R5): what it means for this folder is persisted first (a
- * readmission's WIPED episode, the cluster's id), then the map, then it counts. */
-#ifndef KHO_NODE_MAPSET_H
-#define KHO_NODE_MAPSET_H
+/* map_install.h: makes a committed cluster map the current one (R5). First the map's effects on the
+ * manifest are persisted (the cluster id, and the damage marker of a readmission), then the map
+ * itself. Only then does the map take effect. */
+#ifndef KHO_NODE_STORE_STATE_MAP_INSTALL_H
+#define KHO_NODE_STORE_STATE_MAP_INSTALL_H
 
 #include "node/store/state/atomic_file.h"
 
-struct mapset {
-    struct depot *depot;
-    struct replace file;
+struct map_install {
+    struct store_state *shared;
+    struct atomic_file file;
     bool busy;
-    bool manifest_first; /* waits for the manifest of `generation` */
+    bool manifest_first; /* waiting for manifest `generation` to be durable */
     uint64_t generation;
-    struct map map; /* the new one, copied */
+    struct map map; /* a copy of the new map */
 };
 
-void mapset_init(struct mapset *mapset, struct depot *depot);
-void mapset_fini(struct mapset *mapset);
-/* As store_map_set(). */
-int mapset_start(struct mapset *mapset, const uint8_t *bytes, size_t length, struct kho_now now,
-                 bool *ret_done);
-/* The manifest was written (0) or couldn't be. True: the change has ended, with *ret_status. */
-bool mapset_manifest(struct mapset *mapset, uint64_t generation, int status, int *ret_status);
-/* An op of `file` completed. True: ended; with status 0, mapset->map is durable: adopt it. */
-bool mapset_completed(struct mapset *mapset, struct op *op, int *ret_status);
+void map_install_init(struct map_install *map_install, struct store_state *shared);
+void map_install_fini(struct map_install *map_install);
+/* Starts an installation. Returns the same codes as store_map_set(). */
+int map_install_start(struct map_install *map_install, const uint8_t *bytes, size_t length,
+                      struct kho_now now, bool *ret_done);
+/* Reports that a manifest was written (status 0) or could not be. Returns true if that ends the
+ * installation; *ret_status is then its result. */
+bool map_install_manifest_written(struct map_install *map_install, uint64_t generation, int status,
+                                  int *ret_status);
+/* Handles a completed op of `file`. Returns true if the installation has ended. If *ret_status is
+ * 0, the field `map` is durable and the caller must adopt it. */
+bool map_install_completed(struct map_install *map_install, struct op *op, int *ret_status);
 
 #endif

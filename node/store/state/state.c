@@ -1,167 +1,170 @@
-/* depot.c: the store's common ground: the map in force, what it makes this shard hold, episodes of
- * the whole shard, and going read-only (R4). */
+/* state.c: manages the current map and the partitions that it assigns to this shard, opens
+ * shard-wide damage markers, and makes the shard read-only after a failure (R4). */
 #include "node/store/state/state.h"
 
 /* --- The map ---------------------------------------------------------------------------------- */
 
-int depot_map_copy(struct depot *depot, const uint8_t *bytes, size_t length, struct map *ret_map)
+int state_map_copy(struct store_state *shared, const uint8_t *bytes, size_t length,
+                   struct map *ret_map)
 {
-    uint8_t *copy = world_allocate(depot->world, length, 0);
+    uint8_t *copy = env_allocate(shared->env, length, 0);
     if (copy == NULL)
         return -ENOMEM;
     memcpy(copy, bytes, length);
     int error = map_decode(copy, length, ret_map);
     if (error != 0)
-        world_release(depot->world, copy, length);
+        env_release(shared->env, copy, length);
     return error;
 }
 
-void depot_map_release(struct depot *depot, const struct map *map)
+void state_map_release(struct store_state *shared, const struct map *map)
 {
-    /* The bytes are const for the readers of the view only. */
+    /* The bytes are const only for users of the decoded map. This module owns them. */
     union {
         const uint8_t *view;
         uint8_t *own;
     } bytes = {.view = map->bytes};
-    world_release(depot->world, bytes.own, map->length);
+    env_release(shared->env, bytes.own, map->length);
 }
 
-int depot_map_first(struct depot *depot, const struct map *map)
+int state_map_first(struct store_state *shared, const struct map *map)
 {
     struct index *index = NULL;
     int error = 0;
-    if (depot->index == NULL)
-        error = index_create(depot->world, map->partitions, map->seed, &index);
-    if (error == 0 && depot->manifest.partitions == 0)
-        error = manifest_set_partitions(&depot->manifest, map->partitions);
+    if (shared->index == NULL)
+        error = index_create(shared->env, map->partitions, map->seed, &index);
+    if (error == 0 && shared->manifest.partitions == 0)
+        error = manifest_set_partitions(&shared->manifest, map->partitions);
     if (error != 0) {
-        index_destroy(index); /* both or neither: an index says that there are partitions */
+        index_destroy(index); /* if an index exists, the manifest must have partitions */
         return error;
     }
     if (index != NULL)
-        depot->index = index;
-    depot->manifest.identity.cluster = map->cluster;
+        shared->index = index;
+    shared->manifest.identity.cluster = map->cluster;
     return 0;
 }
 
-void depot_map_undo(struct depot *depot)
+void state_map_undo(struct store_state *shared)
 {
-    struct manifest *manifest = &depot->manifest;
-    KHO_ASSERT(depot->map.bytes == NULL && !manifest_has_segments(manifest));
-    index_destroy(depot->index);
-    depot->index = NULL;
+    struct manifest *manifest = &shared->manifest;
+    KHO_ASSERT(shared->map.bytes == NULL && !manifest_has_segments(manifest));
+    index_destroy(shared->index);
+    shared->index = NULL;
     manifest_unset_partitions(manifest);
     manifest->readmitted = 0;
     manifest->identity.cluster = (struct kho_id){{0}};
 }
 
-void depot_map_adopt(struct depot *depot, const struct map *map)
+void state_map_adopt(struct store_state *shared, const struct map *map)
 {
-    KHO_ASSERT(depot->index != NULL);
-    depot_map_release(depot, &depot->map);
-    depot->map = *map;
-    depot->epoch = map->epoch;
-    depot->self = map_node_by_incarnation(map, &depot->options.incarnation);
-    depot->floor_fell = false;
-    for (uint32_t p = 0; p < depot->manifest.partitions; p++)
-        depot->floor_fell |= depot->manifest.floors[p].floor > map->floor;
+    KHO_ASSERT(shared->index != NULL);
+    state_map_release(shared, &shared->map);
+    shared->map = *map;
+    shared->epoch = map->epoch;
+    shared->self = map_node_by_incarnation(map, &shared->options.incarnation);
+    shared->watermark_regressed = false;
+    for (uint32_t p = 0; p < shared->manifest.partitions; p++)
+        shared->watermark_regressed |= shared->manifest.watermarks[p].counter > map->watermark;
 }
 
-uint64_t depot_since(const struct depot *depot, const struct map *map, uint32_t partition)
+uint64_t state_replica_since(const struct store_state *shared, const struct map *map,
+                             uint32_t partition)
 {
-    int self = map_node_by_incarnation(map, &depot->options.incarnation);
+    int self = map_node_by_incarnation(map, &shared->options.incarnation);
     if (self < 0)
         return 0;
     return map_is_listed(map, partition, map->width, (uint32_t)self)
                ? map_listed_since(map, partition, (uint32_t)self)
-               : DEPOT_NEVER;
+               : STATE_NOT_REPLICA;
 }
 
-bool depot_holds(const struct depot *depot, const struct map *map, uint32_t partition)
+bool state_holds(const struct store_state *shared, const struct map *map, uint32_t partition)
 {
-    int self = map_node_by_incarnation(map, &depot->options.incarnation);
-    if (partition % depot->options.shard_count != depot->options.shard)
+    int self = map_node_by_incarnation(map, &shared->options.incarnation);
+    if (partition % shared->options.shard_count != shared->options.shard)
         return false;
     return self < 0 || map_is_listed(map, partition, map->width, (uint32_t)self);
 }
 
-bool depot_readmitted(struct depot *depot, const struct map *map, struct kho_now now,
-                      int *ret_error)
+bool state_handle_readmission(struct store_state *shared, const struct map *map, struct kho_now now,
+                              int *ret_error)
 {
     struct map_node node;
-    uint64_t episode;
-    int self = map_node_by_incarnation(map, &depot->options.incarnation);
+    uint64_t marker;
+    int self = map_node_by_incarnation(map, &shared->options.incarnation);
     *ret_error = 0;
     if (self < 0)
         return false;
     map_node(map, (uint32_t)self, &node);
-    if (node.readmitted <= depot->manifest.readmitted)
+    if (node.readmitted <= shared->manifest.readmitted)
         return false;
-    if (!KHO_PLANTED(readmitted_without_episode))
-        *ret_error = depot_open_everywhere(depot, map, WIRE_EPISODE_WIPED, now, &episode);
+    if (!KHO_MUTATION(readmitted_without_marker))
+        *ret_error = state_mark_all_partitions(shared, map, WIRE_MARKER_WIPED, now, &marker);
     if (*ret_error != 0)
         return false;
-    depot->manifest.readmitted = node.readmitted;
-    depot->manifest_dirty = true;
+    shared->manifest.readmitted = node.readmitted;
+    shared->manifest_dirty = true;
     return true;
 }
 
-bool depot_emptied(struct depot *depot, const struct map *map, struct kho_now now, int *ret_error)
+bool state_handle_empty_directory(struct store_state *shared, const struct map *map,
+                                  struct kho_now now, int *ret_error)
 {
-    struct episode *episode = NULL;
+    struct damage_marker *marker = NULL;
     *ret_error = 0;
     for (uint32_t p = 0; p < map->partitions; p++) {
-        uint64_t since = depot_since(depot, map, p);
-        if (!depot_holds(depot, map, p) || since == 0 || since >= map->epoch)
+        uint64_t since = state_replica_since(shared, map, p);
+        if (!state_holds(shared, map, p) || since == 0 || since >= map->epoch)
             continue;
-        if (episode == NULL)
-            episode = manifest_open_episode(&depot->manifest, WIRE_EPISODE_WIPED, map->epoch,
-                                            now.wall_ms, false);
-        if (episode == NULL) {
+        if (marker == NULL)
+            marker = manifest_open_marker(&shared->manifest, WIRE_MARKER_WIPED, map->epoch,
+                                          now.wall_ms, false);
+        if (marker == NULL) {
             *ret_error = -ENOMEM;
             return false;
         }
-        manifest_episode_set(&depot->manifest, episode, p);
-        depot->manifest_dirty = true;
+        manifest_marker_set(&shared->manifest, marker, p);
+        shared->manifest_dirty = true;
     }
-    return episode != NULL;
+    return marker != NULL;
 }
 
-uint32_t depot_partition(const struct depot *depot, const struct record *record,
+uint32_t state_partition(const struct store_state *shared, const struct record *record,
                          struct key_hash hash)
 {
     uint16_t separator = KHO_NO_SEPARATOR;
-    int at = map_collection_by_id(&depot->map, record->collection);
+    int at = map_collection_by_id(&shared->map, record->collection);
     if (at >= 0)
-        separator = kho_load16(depot->map.collections + (size_t)at * KHO_MAP_COLLECTION + 70);
-    return key_partition(record->collection, record->key, record->key_len, depot->map.seed,
-                         separator, depot->map.partitions, hash);
+        separator = kho_load16(shared->map.collections + (size_t)at * KHO_MAP_COLLECTION + 70);
+    return key_partition(record->collection, record->key, record->key_len, shared->map.seed,
+                         separator, shared->map.partitions, hash);
 }
 
-/* --- Episodes --------------------------------------------------------------------------------- */
+/* --- Damage markers --------------------------------------------------------------------------- */
 
-int depot_open_everywhere(struct depot *depot, const struct map *map, uint8_t kind,
-                          struct kho_now now, uint64_t *ret_id)
+int state_mark_all_partitions(struct store_state *shared, const struct map *map, uint8_t kind,
+                              struct kho_now now, uint64_t *ret_id)
 {
-    struct episode *episode = NULL;
+    struct damage_marker *marker = NULL;
     for (uint32_t p = 0; p < map->partitions; p++) {
-        if (!depot_holds(depot, map, p))
+        if (!state_holds(shared, map, p))
             continue;
-        if (episode == NULL)
-            episode =
-                manifest_open_episode(&depot->manifest, kind, depot->epoch, now.wall_ms, false);
-        if (episode == NULL)
+        if (marker == NULL)
+            marker =
+                manifest_open_marker(&shared->manifest, kind, shared->epoch, now.wall_ms, false);
+        if (marker == NULL)
             return -ENOMEM;
-        manifest_episode_set(&depot->manifest, episode, p);
+        manifest_marker_set(&shared->manifest, marker, p);
     }
-    *ret_id = episode != NULL ? episode->id : 0;
-    depot->manifest_dirty = true;
+    *ret_id = marker != NULL ? marker->id : 0;
+    shared->manifest_dirty = true;
     return 0;
 }
 
 /* --- Failure ---------------------------------------------------------------------------------- */
 
-const char *depot_error_text(int error, char *buffer, size_t size)
+const char *state_error_text(int error, char *buffer, size_t size)
 {
     const char *sentence = kho_error_sentence(error);
     if (sentence != NULL)
@@ -171,18 +174,17 @@ const char *depot_error_text(int error, char *buffer, size_t size)
     else if (error == -ENOSPC)
         snprintf(buffer, size, "no space left on the device (ENOSPC)");
     else if (error == -EDQUOT)
-        snprintf(buffer, size, "the disk quota is used up (EDQUOT)");
+        snprintf(buffer, size, "disk quota exceeded (EDQUOT)");
     else if (error == -EMFILE)
-        snprintf(buffer, size, "too many open files: raise their limit, LimitNOFILE (EMFILE)");
+        snprintf(buffer, size, "too many open files: raise LimitNOFILE (EMFILE)");
     else if (error == -ENFILE)
         snprintf(buffer, size, "too many open files in the system (ENFILE)");
     else if (error == -ECANCELED)
-        snprintf(buffer, size,
-                 "the kernel has no thread for it: raise the limit of tasks, TasksMax (ECANCELED)");
+        snprintf(buffer, size, "the kernel cannot start an I/O thread: raise TasksMax (ECANCELED)");
     else if (error == -ENOENT)
         snprintf(buffer, size, "no such file (ENOENT)");
     else if (error == -EACCES || error == -EPERM)
-        snprintf(buffer, size, "the node's user may not open it (EACCES)");
+        snprintf(buffer, size, "permission denied for the node's user (EACCES)");
     else if (error == -ENOMEM)
         snprintf(buffer, size, "no memory left within the node's limit (ENOMEM)");
     else
@@ -190,14 +192,15 @@ const char *depot_error_text(int error, char *buffer, size_t size)
     return buffer;
 }
 
-void depot_fail(struct depot *depot, const char *what, uint64_t segment, uint64_t offset, int error)
+void state_fail(struct store_state *shared, const char *what, uint64_t segment, uint64_t offset,
+                int error)
 {
     char text[96], file[40] = "";
     if (segment != 0)
         snprintf(file, sizeof file, " segment-%016llx", (unsigned long long)segment);
-    world_event(depot->world, EVENT_ERROR,
-                "%s%s at offset %llu failed: %s; the shard takes no more writes until the disk is "
-                "mended and the node restarted, reads go on",
-                what, file, (unsigned long long)offset, depot_error_text(error, text, sizeof text));
-    depot->read_only = !KHO_PLANTED(failed_write_retried);
+    env_log(shared->env, EVENT_ERROR,
+            "%s%s at offset %llu failed: %s; the shard is read-only until you fix the disk and "
+            "restart the node",
+            what, file, (unsigned long long)offset, state_error_text(error, text, sizeof text));
+    shared->read_only = !KHO_MUTATION(failed_write_retried);
 }

@@ -1,10 +1,10 @@
-/* depot.h: what the rooms inside the store share: options, the world, ops under way, the manifest
- * with its segment table, and the rule of R4.
+/* state.h: the state that all modules of the store share: options, environment, manifest and
+ * segment table, map, index, and the failure flags of R4.
  *
- * Every op of the store is pushed through depot_push(), which counts it; store_completed() counts
- * it down and hands it to the room that `op.purpose` names. */
-#ifndef KHO_NODE_DEPOT_H
-#define KHO_NODE_DEPOT_H
+ * Every op of the store is queued with state_push(), which counts it as in flight.
+ * store_completed() uncounts it and passes it to the module that `op.purpose` names. */
+#ifndef KHO_NODE_STORE_STATE_STATE_H
+#define KHO_NODE_STORE_STATE_STATE_H
 
 #include <proto/map.h>
 
@@ -17,126 +17,134 @@
 
 #include <errno.h>
 
-enum depot_purpose {
-    PURPOSE_REPLACE = 1, /* context: struct replace */
-    PURPOSE_MAKE,        /* the next segment */
-    PURPOSE_COMMIT,      /* context: struct commit */
-    PURPOSE_FOOTER,      /* context: struct log */
-    PURPOSE_FETCH,       /* context: struct fetch */
+enum store_purpose {
+    PURPOSE_ATOMIC_FILE = 1, /* context: struct atomic_file */
+    PURPOSE_PREALLOC,        /* context: struct prealloc */
+    PURPOSE_COMMIT,          /* context: struct commit */
+    PURPOSE_FOOTER,          /* context: struct log */
+    PURPOSE_FETCH,           /* a block read for the reader (block_fetch.h) */
     PURPOSE_RECOVER,
-    PURPOSE_WINDOW, /* context: struct window, of a walk */
-    PURPOSE_RETIRE,
-    PURPOSE_AHEAD,   /* context: struct ahead, of recovery */
-    PURPOSE_RESTORE, /* context: struct restore */
+    PURPOSE_WINDOW, /* a sequential read of a segment (read_window.h) */
+    PURPOSE_RECLAIM,
+    PURPOSE_READAHEAD,   /* a read during recovery (readahead.h) */
+    PURPOSE_FOOTER_LOAD, /* a footer read during recovery (footer_load.h) */
     PURPOSE_SPACE,
     PURPOSE_CLOSE
 };
 
-/* File handles: these three, then one a segment slot. */
-enum { DEPOT_FILE_MANIFEST = 0, DEPOT_FILE_MAP = 1, DEPOT_FILE_STRAY = 2, DEPOT_FILE_FIRST = 3 };
-static inline int32_t depot_segment_file(uint32_t slot)
+/* File handles: three fixed ones, then one per segment slot. */
+enum { STORE_FILE_MANIFEST = 0, STORE_FILE_MAP = 1, STORE_FILE_STRAY = 2, STORE_FILE_FIRST = 3 };
+static inline int32_t state_segment_file(uint32_t slot)
 {
-    return (int32_t)(DEPOT_FILE_FIRST + slot);
+    return (int32_t)(STORE_FILE_FIRST + slot);
 }
 
-struct depot {
+struct store_state {
     struct shard_options options;
-    struct shard_world *world;
+    struct shard_env *env;
     struct manifest manifest;
-    struct footer_maker tail; /* of the segment that is written to: what no footer covers yet */
-    uint32_t ops;             /* under way */
-    bool read_only;           /* R4: a write or sync failed, for good */
-    bool folder_failed;       /* so did one of manifest or map: they aren't written again, either */
-    bool manifest_dirty;      /* in memory it differs from what was written or is being written */
-    uint64_t manifest_stable; /* the highest generation that is durable, since the start */
-    uint64_t disk_free;       /* at the last look; UINT64_MAX: not looked yet */
-    struct map map;           /* in force; bytes NULL: none */
-    int self;                 /* this node's index in it, -1: not in it */
-    uint64_t epoch;           /* the map's, 0: none */
-    bool floor_fell;          /* the map's purge watermark is below that of some partition */
-    struct index *index;      /* made with the first map */
-    bool no_space;            /* the next segment found no room */
-    bool space_told;          /* an event said so, since the last segment was made */
-    uint64_t memory_full_ns;  /* when a new key was last refused for want of memory; 0: long ago */
-    uint64_t values_unknown;
-    uint64_t scanned;     /* records that scans have passed: a service's work, as reads are */
-    uint64_t rewriting;   /* the number of the compaction that is under way; 0: none is */
-    uint64_t kept;        /* a retired segment whose file becomes another one; 0: none */
-    bool recycling_fails; /* the file system can't make a file zeros again */
+    struct footer_builder tail; /* records of the current segment that no footer covers yet */
+    uint32_t ops;               /* ops in flight */
+    bool read_only;             /* a write or sync failed; permanent (R4) */
+    bool metadata_failed;       /* writing the manifest or map failed; neither is written again */
+    bool manifest_dirty;        /* the manifest has changes that no write includes yet */
+    uint64_t manifest_stable;   /* the highest generation made durable since startup */
+    uint64_t disk_free;         /* free bytes at the last check; UINT64_MAX before the first */
+    struct map map;             /* the current map; `bytes` is NULL if there is none */
+    int self;                   /* this node's index in the map, or -1 */
+    uint64_t epoch;             /* of the current map, or 0 */
+    bool watermark_regressed;   /* the map's purge watermark is below that of some partition */
+    struct index *index;        /* created with the first map */
+    bool no_space;              /* the disk had no space for the next segment */
+    bool no_space_logged;       /* that was logged; reset when a segment is created */
+    /* When a new key was last refused for lack of memory; 0 if not recently. */
+    uint64_t memory_full_ns;
+    uint64_t damaged_values;
+    uint64_t scanned;     /* records examined by scans, which count as foreground load like reads */
+    uint64_t rewriting;   /* number of the running compaction, or 0 */
+    uint64_t kept;        /* id of a reclaimed segment whose file is kept for reuse, or 0 */
+    bool recycling_fails; /* the file system cannot zero a file in place */
 };
 
-/* User writes are refused, or will be before long. */
-static inline bool depot_short(const struct depot *depot)
+/* Returns true if the disk is so full that user writes are refused, or soon will be. */
+static inline bool state_disk_low(const struct store_state *shared)
 {
-    uint64_t near = depot->options.reserve_bytes + 2 * depot->options.segment_bytes;
-    return depot->no_space || depot->disk_free < near;
+    uint64_t near = shared->options.reserve_bytes + 2 * shared->options.segment_bytes;
+    return shared->no_space || shared->disk_free < near;
 }
 
-/* Buffers for much at once begin with a page: otherwise the kernel cuts their requests within one.
- */
-static inline uint32_t depot_page(const struct depot *depot)
+/* Returns the alignment for large I/O buffers. They start on a page boundary, because otherwise the
+ * kernel splits their requests in the middle of a page. */
+static inline uint32_t state_buffer_alignment(const struct store_state *shared)
 {
-    return (uint32_t)kho_max(depot->options.alignment, SEGMENT_PAGE);
+    return (uint32_t)kho_max(shared->options.alignment, SEGMENT_PAGE);
 }
 
-static inline void depot_push(struct depot *depot, struct op *op, enum op_kind kind,
-                              enum depot_purpose purpose, void *context)
+static inline void state_push(struct store_state *shared, struct op *op, enum op_kind kind,
+                              enum store_purpose purpose, void *context)
 {
     op->kind = (uint8_t)kind;
     op->owner = OP_OWNER_STORE;
     op->purpose = (uint8_t)purpose;
     op->context = context;
     op->result = 0;
-    depot->ops++;
-    world_push(depot->world, op);
+    shared->ops++;
+    env_push_op(shared->env, op);
 }
 
-/* Copies and decodes a map without putting it in force. -ENOMEM; codes of map_decode. The caller
- * adopts *ret_map or releases its bytes. */
-int depot_map_copy(struct depot *depot, const uint8_t *bytes, size_t length, struct map *ret_map);
-void depot_map_release(struct depot *depot, const struct map *map);
-/* Makes the index for a first map, floors and bitmaps of the manifest included, and the cluster's
- * id. -ENOMEM; KHO_EFULL. */
-int depot_map_first(struct depot *depot, const struct map *map);
-/* Nothing is left of a first map that never came into force, since its file couldn't be written
- * behind the manifest: no record was taken under it, and the next one may be of another cluster. */
-void depot_map_undo(struct depot *depot);
-/* Puts a copied map in force; the index is there. */
-void depot_map_adopt(struct depot *depot, const struct map *map);
-/* A readmission that the map tells and that wasn't handled yet opens a WIPED episode in all
- * partitions that the map gives this node. True if so; -ENOMEM through *ret_error. */
-bool depot_readmitted(struct depot *depot, const struct map *map, struct kho_now now,
-                      int *ret_error);
-/* A folder without anything that gets its first map is made anew, or lost its files under an
- * incarnation that the map still names: where that map isn't the one in which it became a replica,
- * it may have held records. So it votes "unknown" until repair has brought them (R2): a WIPED
- * episode that began in the map's epoch. True if one was opened; -ENOMEM through *ret_error. */
-bool depot_emptied(struct depot *depot, const struct map *map, struct kho_now now, int *ret_error);
-/* The partition is this shard's, and this node a replica of it (where the map knows the node). */
-bool depot_holds(const struct depot *depot, const struct map *map, uint32_t partition);
-/* What is no replica's since any epoch. */
-#define DEPOT_NEVER UINT64_MAX
-/* The epoch since which this node is a replica of the partition, in either layout; DEPOT_NEVER: it
- * isn't one, and what it holds there counts for nothing; 0 where the map doesn't know the node. */
-uint64_t depot_since(const struct depot *depot, const struct map *map, uint32_t partition);
-/* The partition of a record, by its collection's placement. */
-uint32_t depot_partition(const struct depot *depot, const struct record *record,
-                         struct key_hash hash);
-/* Opens an episode in all partitions that `map` lets it hold; *ret_id is 0 where there are none. 0;
+/* Copies and decodes a map without making it current. Returns 0, -ENOMEM or an error of
+ * map_decode(). The caller must pass *ret_map to state_map_adopt() or state_map_release(). */
+int state_map_copy(struct store_state *shared, const uint8_t *bytes, size_t length,
+                   struct map *ret_map);
+void state_map_release(struct store_state *shared, const struct map *map);
+/* Prepares the store for its first map: creates the index, sizes the manifest's per-partition data,
+ * and sets the cluster id. Returns 0, -ENOMEM or KHO_EFULL. */
+int state_map_first(struct store_state *shared, const struct map *map);
+/* Undoes state_map_first() if the manifest was written but the map file could not be. No record was
+ * accepted under that map, and the next map may belong to another cluster. */
+void state_map_undo(struct store_state *shared);
+/* Makes a copied map the current one. The index must exist. */
+void state_map_adopt(struct store_state *shared, const struct map *map);
+/* If the map contains a readmission of this node that was not handled yet, opens a marker of the
+ * kind "wiped" in all of the node's partitions, and returns true. *ret_error is 0 or -ENOMEM. */
+bool state_handle_readmission(struct store_state *shared, const struct map *map, struct kho_now now,
+                              int *ret_error);
+/* Called when an empty data directory receives its first map. If the node became a replica in an
+ * earlier epoch, the directory was reinitialised or lost its files, and may have held records. The
+ * shard must then respond "unknown" until repair has restored them (R2), so this function opens a
+ * marker of the kind "wiped" in the map's epoch. Returns true if it opened one. *ret_error is 0 or
  * -ENOMEM. */
-int depot_open_everywhere(struct depot *depot, const struct map *map, uint8_t kind,
-                          struct kho_now now, uint64_t *ret_id);
+bool state_handle_empty_directory(struct store_state *shared, const struct map *map,
+                                  struct kho_now now, int *ret_error);
+/* Returns true if the partition belongs to this shard, and this node is its replica or is not in
+ * the map at all. */
+bool state_holds(const struct store_state *shared, const struct map *map, uint32_t partition);
+/* The result of state_replica_since() for a node that is not a replica. */
+#define STATE_NOT_REPLICA UINT64_MAX
+/* Returns the epoch since which this node has been a replica of the partition, in the old or the
+ * new placement. Returns STATE_NOT_REPLICA if it is not a replica, so that any data it has there is
+ * obsolete. Returns 0 if the node is not in the map. */
+uint64_t state_replica_since(const struct store_state *shared, const struct map *map,
+                             uint32_t partition);
+/* Returns the partition of a record, using its collection's placement key. */
+uint32_t state_partition(const struct store_state *shared, const struct record *record,
+                         struct key_hash hash);
+/* Opens a damage marker in all partitions that the shard holds under `map`. *ret_id is 0 if there
+ * are none. Returns 0 or -ENOMEM. */
+int state_mark_all_partitions(struct store_state *shared, const struct map *map, uint8_t kind,
+                              struct kho_now now, uint64_t *ret_id);
 
-/* R4: no more writes, said once with its cause. */
-void depot_fail(struct depot *depot, const char *what, uint64_t segment, uint64_t offset,
+/* Makes the shard read-only and logs the cause (R4). `what` describes the failed operation. */
+void state_fail(struct store_state *shared, const char *what, uint64_t segment, uint64_t offset,
                 int error);
-/* True if a file that couldn't be opened may be tried again: for want of handles or memory nothing
- * was touched. Of any other op these errors are final like all (R4). */
-static inline bool depot_open_passes(int error)
+/* Returns true if opening a file may be retried after this error, because a lack of file
+ * descriptors or memory changed nothing on disk. For any other op, these errors are final (R4). */
+static inline bool state_open_error_transient(int error)
 {
     return error == -EMFILE || error == -ENFILE || error == -ENOMEM;
 }
-/* What a person reads of a code: "EIO" has no sentence here, so the number is printed. */
-const char *depot_error_text(int error, char *buffer, size_t size);
+/* Writes a readable description of an error code to `buffer`, and returns `buffer`. An unknown code
+ * is printed as a number. */
+const char *state_error_text(int error, char *buffer, size_t size);
 
 #endif

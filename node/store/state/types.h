@@ -1,66 +1,70 @@
 /* types.h: the types that the store's interface shares with the modules below it. Code outside
  * the store gets them through store.h, which describes the functions that use them. */
-#ifndef KHO_NODE_TYPES_H
-#define KHO_NODE_TYPES_H
+#ifndef KHO_NODE_STORE_STATE_TYPES_H
+#define KHO_NODE_STORE_STATE_TYPES_H
 
 #include <proto/wire.h>
 
-/* So many keys are looked up together, so that they wait for memory together (index.h). */
+/* This many keys are looked up together, so that their cache misses overlap (index.h). */
 enum { STORE_GROUP = 32 };
 
-/* A record of a block, with the place of its key. */
+/* A record of a block, with its key's hash and partition. */
 struct store_entry {
     struct record record;
     struct key_hash hash;
     uint32_t partition;
-    int status;       /* not 0: the caller has refused it, and it is in no block */
-    uint64_t drops;   /* the caller's own */
-    uint8_t replicas; /* the caller's own */
-    bool new_key;     /* the store's own */
+    int status; /* non-zero if the caller has refused the record; it is then in no block */
+    uint64_t purge_generation; /* set by the caller; see store_write() */
+    uint8_t replicas;          /* for the caller's use */
+    bool new_key;              /* set by the store */
 };
 
-/* One read. The caller zeroes it and fills the first part, which it keeps in place until the read
- * is done, and `key` (lent: kept in place, too) unless the read is by tag (key_len 0). */
+/* One read. The caller zeroes the struct and fills in the first group of fields. The struct and
+ * `key` must stay valid until the read is done. If key_len is 0, the record is read by fingerprint
+ * and `key` is not used. */
 struct store_read {
     uint32_t collection;
     uint32_t partition;
     struct key_hash hash;
     const uint8_t *key;
     uint16_t key_len;
-    bool sweep;  /* one of many that go through everything: no sign that it will be read again */
-    void *owner; /* the caller's own */
+    bool sequential; /* part of a full scan, so the record is unlikely to be read again soon */
+    void *owner;     /* for the caller's use */
 
-    /* Result. status 0: `state` (ABSENT, PRESENT, TOMBSTONE); for the latter two `record`, whose
-     * key and value point into memory pinned until store_read_end(). KHO_EUNKNOWN (an episode; or
-     * the version is known, the value damaged: state VALUE_UNKNOWN and record.version),
-     * KHO_EDAMAGED (found damaged by this read), KHO_ECOLLISION, -EIO. */
+    /* The result. `status` is one of:
+     * - 0: `state` is ABSENT, PRESENT or TOMBSTONE. For the last two, `record` is set, and its key
+     *   and value stay valid until store_read_end().
+     * - KHO_EUNKNOWN: the partition has a damage marker, or the value is damaged. In the second
+     *   case, `state` is VALUE_UNKNOWN and record.version is set.
+     * - KHO_EDAMAGED (this read found the damage), KHO_ECOLLISION or -EIO. */
     int status;
     uint8_t state;
     struct record record;
 
-    uint32_t record_len; /* by store_look(): of the record without its key; 0: none is read */
+    /* Set by store_lookup(): record length without the key; 0 if nothing will be read. */
+    uint32_t record_len;
 
-    /* The store's own. */
-    bool looked; /* by store_look() */
+    /* Private to the store. */
+    bool looked_up; /* store_lookup() was called */
     struct queue link;
     void *pin;
-    uint64_t place;
-    uint32_t bytes; /* upper bound of the stored block */
-    bool paged;     /* `pin` is a page, else a cached block */
-    uint8_t part;   /* what is read of its block, and with it: enum fetch_part */
+    uint64_t location;
+    uint32_t bytes; /* upper bound on the stored length of the block */
+    bool paged;     /* true if `pin` is a page, false if it is a cached block */
+    uint8_t part;   /* enum fetch_part: which part of the block is read */
 };
 
-/* The result of store_pull_next(). */
-enum store_pulled {
-    STORE_PULLED_BLOCK,
-    STORE_PULLED_WAITS,  /* STORE_DONE_PULL says when to go on */
-    STORE_PULLED_PAUSES, /* no units are left */
-    STORE_PULLED_END,    /* of the page */
-    STORE_PULLED_FAILED  /* no memory, or the disk doesn't answer: begin again later */
+/* The result of store_stream_next(). */
+enum store_stream_result {
+    STORE_STREAM_BLOCK,
+    STORE_STREAM_WAIT,  /* continue after STORE_DONE_STREAM */
+    STORE_STREAM_YIELD, /* the work budget of this step is used up */
+    STORE_STREAM_END,   /* the page is complete */
+    STORE_STREAM_FAILED /* no memory, or a disk read failed; start again later */
 };
 
-struct store_pulled_block {
-    const uint8_t *stored; /* LZ4, lent until the next call */
+struct store_stream_block {
+    const uint8_t *stored; /* LZ4 data, borrowed until the next call */
     uint32_t stored_len, raw_len;
     uint32_t records;
 };

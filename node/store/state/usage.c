@@ -1,31 +1,31 @@
-/* live.c: the counts of all segments at once (live.h). */
+/* usage.c: the usage operations that scan the index, and the estimate of live bytes (usage.h). */
 #include "node/store/state/usage.h"
 
 static bool count_entry(void *arg, uint32_t collection, uint32_t partition,
                         struct index_entry *entry)
 {
-    struct depot *depot = arg;
+    struct store_state *shared = arg;
     (void)collection;
     (void)partition;
-    depot->values_unknown += entry->place == PLACE_UNKNOWN;
-    live_gain(&depot->manifest, entry->place, entry->value_bytes);
+    shared->damaged_values += entry->location == LOCATION_UNKNOWN;
+    usage_add(&shared->manifest, entry->location, entry->value_bytes);
     return false;
 }
 
-void live_count(struct depot *depot)
+void usage_recount(struct store_state *shared)
 {
-    struct manifest *manifest = &depot->manifest;
+    struct manifest *manifest = &shared->manifest;
     for (uint32_t i = 0; i < manifest->segments.count; i++) {
         struct segment *segment = manifest_segment(manifest, i);
-        segment->live_weight = 0;
+        segment->live_logical_bytes = 0;
         segment->live_records = 0;
     }
-    depot->values_unknown = 0;
-    index_scan(depot->index, KHO_ALL, KHO_ALL, count_entry, depot);
+    shared->damaged_values = 0;
+    index_scan(shared->index, KHO_ALL, KHO_ALL, count_entry, shared);
     for (uint32_t i = 0; i < manifest->segments.count; i++) {
         struct segment *segment = manifest_segment(manifest, i);
-        /* What a start read of an unsealed segment may have come without its records' lengths. */
-        segment->weight = kho_max(segment->weight, segment->live_weight);
+        /* Recovery may have loaded records of an unsealed segment without counting their sizes. */
+        segment->logical_bytes = kho_max(segment->logical_bytes, segment->live_logical_bytes);
         if (segment->stored == 0 && segment->live_records > 0)
             segment->stored = segment->end - segment_start(segment->alignment);
     }
@@ -34,24 +34,24 @@ void live_count(struct depot *depot)
 static bool drop_entry(void *arg, uint32_t collection, uint32_t partition,
                        struct index_entry *entry)
 {
-    struct depot *depot = arg;
+    struct store_state *shared = arg;
     (void)collection;
     (void)partition;
-    depot->values_unknown -= entry->place == PLACE_UNKNOWN;
-    live_lose(&depot->manifest, entry->place, entry->value_bytes);
+    shared->damaged_values -= entry->location == LOCATION_UNKNOWN;
+    usage_remove(&shared->manifest, entry->location, entry->value_bytes);
     return false;
 }
 
-void live_drop(struct depot *depot, uint32_t collection, uint32_t partition)
+void usage_drop(struct store_state *shared, uint32_t collection, uint32_t partition)
 {
-    index_scan(depot->index, collection, partition, drop_entry, depot);
+    index_scan(shared->index, collection, partition, drop_entry, shared);
 }
 
-uint64_t live_bytes(const struct segment *segment)
+uint64_t usage_live_bytes(const struct segment *segment)
 {
     if (segment->live_records == 0)
         return 0;
-    KHO_ASSERT(segment->weight > 0);
-    double share = (double)segment->live_weight / (double)segment->weight;
+    KHO_ASSERT(segment->logical_bytes > 0);
+    double share = (double)segment->live_logical_bytes / (double)segment->logical_bytes;
     return (uint64_t)((double)segment->stored * share);
 }

@@ -1,76 +1,78 @@
-/* live.h: how much of each segment is wanted still.
+/* usage.h: tracks how much of each segment is still live, that is, referenced by the index.
  *
- * A record weighs what the index knows of it: its head and its uncompressed value, without the key.
- * A segment counts the weight of all records that were ever put into it and the bytes that their
- * blocks take as stored, and beside them the weight and number of those records that the index
- * names there. The share of the weight that is live tells how many of the stored bytes are, as if
- * all records of the segment compressed alike: where values that compress well lie beside such that
- * don't, less or more of it than that may be dead. Padding, heads of commits and room that a seal
- * left unused are in none of these: dead from birth.
+ * A record's logical size is its header plus its uncompressed value. The key is excluded because
+ * the index does not know it. Each segment counts the logical size of all records ever written to
+ * it, the stored size of their blocks, and the logical size and number of its live records.
  *
- * The counts change where the index does: a record that lands, is repointed or dropped, or loses
- * its value.
- * What was put into a sealed segment stands in the manifest; what the index names is counted anew
- * after a start. */
-#ifndef KHO_NODE_LIVE_H
-#define KHO_NODE_LIVE_H
+ * The live stored bytes are estimated from the live fraction of the logical size, as if all records
+ * compressed equally well. If they do not, the estimate can be too high or too low. Padding, commit
+ * headers and the unused end of a sealed segment count as dead from the start.
+ *
+ * The live counts change whenever the index does: when a record is applied, relocated or dropped,
+ * or loses its value. The totals of a sealed segment are stored in the manifest. The live counts
+ * are recomputed at startup. */
+#ifndef KHO_NODE_STORE_STATE_USAGE_H
+#define KHO_NODE_STORE_STATE_USAGE_H
 
 #include "node/store/format/location.h"
 #include "node/store/state/state.h"
 
-static inline uint64_t live_weight(uint32_t value_bytes)
+static inline uint64_t usage_logical_size(uint32_t value_bytes)
 {
-    /* The length of exactly 16 MiB counts as one less in the index. */
-    return (uint64_t)KHO_RECORD_HEAD + kho_min(value_bytes, KHO_VALUE_MAX - 1);
+    /* The index records a length of exactly 16 MiB as one byte less. */
+    return (uint64_t)KHO_RECORD_HEADER + kho_min(value_bytes, KHO_VALUE_MAX - 1);
 }
-/* The index names a record at that place from now on; PLACE_UNKNOWN: it names none. */
-static inline void live_gain(struct manifest *manifest, uint64_t place, uint32_t value_bytes)
+/* Counts a record at `location` as live. Does nothing for LOCATION_UNKNOWN. */
+static inline void usage_add(struct manifest *manifest, uint64_t location, uint32_t value_bytes)
 {
-    if (place == PLACE_UNKNOWN)
+    if (location == LOCATION_UNKNOWN)
         return;
-    struct segment *segment = manifest_segment(manifest, place_slot(place));
-    segment->live_weight += live_weight(value_bytes);
+    struct segment *segment = manifest_segment(manifest, location_slot(location));
+    segment->live_logical_bytes += usage_logical_size(value_bytes);
     segment->live_records++;
 }
-/* It doesn't any more. */
-static inline void live_lose(struct manifest *manifest, uint64_t place, uint32_t value_bytes)
+/* Counts a record at `location` as no longer live. Does nothing for LOCATION_UNKNOWN. */
+static inline void usage_remove(struct manifest *manifest, uint64_t location, uint32_t value_bytes)
 {
-    if (place == PLACE_UNKNOWN)
+    if (location == LOCATION_UNKNOWN)
         return;
-    struct segment *segment = manifest_segment(manifest, place_slot(place));
+    struct segment *segment = manifest_segment(manifest, location_slot(location));
     KHO_ASSERT(segment->live_records > 0);
-    segment->live_weight -= live_weight(value_bytes);
+    segment->live_logical_bytes -= usage_logical_size(value_bytes);
     segment->live_records--;
 }
-/* A record of an unsealed segment that a start finds, wanted or not. */
-static inline void live_found(struct manifest *manifest, uint64_t place, uint32_t value_bytes)
+/* Adds a record that recovery found, live or not, to the total of an unsealed segment. */
+static inline void usage_found(struct manifest *manifest, uint64_t location, uint32_t value_bytes)
 {
-    struct segment *segment = manifest_segment(manifest, place_slot(place));
+    struct segment *segment = manifest_segment(manifest, location_slot(location));
     if (!segment->sealed)
-        segment->weight += live_weight(value_bytes);
+        segment->logical_bytes += usage_logical_size(value_bytes);
 }
 
-/* Counts what the index names anew, in all segments: after a start. One sweep over the index. */
-void live_count(struct depot *depot);
-/* The index is about to drop a collection (or KHO_ALL) in a partition (or KHO_ALL). */
-void live_drop(struct depot *depot, uint32_t collection, uint32_t partition);
-/* Bytes of a segment's blocks that are wanted, about. */
-uint64_t live_bytes(const struct segment *segment);
-/* What the disk would get back without them: the rest of the file. */
-static inline uint64_t live_dead_bytes(const struct segment *segment)
+/* Recomputes the live counts of all segments after recovery, with one scan of the index. */
+void usage_recount(struct store_state *shared);
+/* Uncounts the records of a collection (or KHO_ALL) in a partition (or KHO_ALL). Call this before
+ * dropping them from the index. */
+void usage_drop(struct store_state *shared, uint32_t collection, uint32_t partition);
+/* Estimates the stored bytes of a segment's live records. */
+uint64_t usage_live_bytes(const struct segment *segment);
+/* Estimates the disk space that compacting the segment would free. */
+static inline uint64_t usage_dead_bytes(const struct segment *segment)
 {
-    uint64_t live = live_bytes(segment);
-    uint64_t all = KHO_PLANTED(padding_alive) ? segment->stored : segment->size;
+    uint64_t live = usage_live_bytes(segment);
+    uint64_t all = KHO_MUTATION(padding_counted_live) ? segment->stored : segment->size;
     return live < all ? all - live : 0;
 }
 
-/* A tombstone of that counter has come, or an older record below it. */
-static inline void sift_came(struct manifest *manifest, uint32_t partition, uint64_t counter)
+/* Tells the purge check that a tombstone with this counter was written, or an older record that it
+ * shadows. */
+static inline void usage_note_tombstone(struct manifest *manifest, uint32_t partition,
+                                        uint64_t counter)
 {
-    struct floor *floor = &manifest->floors[partition];
+    struct watermark *watermark = &manifest->watermarks[partition];
     KHO_ASSERT(counter > 0);
-    floor->clean = kho_min(floor->clean, counter - 1);
-    floor->fresh = kho_min(floor->fresh, counter);
+    watermark->purgeable = kho_min(watermark->purgeable, counter - 1);
+    watermark->lowest_new = kho_min(watermark->lowest_new, counter);
 }
 
 #endif

@@ -1,4 +1,4 @@
-/* failure.c: counts chances, says which fails, notes where, and what went wrong. */
+/* failure.c: counts chances, decides which of them fail, and records call stacks and violations. */
 #include "tests/failure/inject/failure.h"
 #include "tests/failure/inject/heap.h"
 
@@ -13,17 +13,17 @@
 
 static const struct failure_class *class;
 static uint64_t fail_at;
-static bool for_ever, stacks, begun;
+static bool forever, stacks, begun;
 static int owner;
 static struct failure_report *report;
 static struct failure_sites *sites;
 static uint64_t (*split)(uint64_t n);
 static uint64_t split_at;
 
-/* --- The end of a run that went wrong --------------------------------------------------------- */
+/* --- Violations ------------------------------------------------------------------------------- */
 
-/* An assert of the cores or of the harness. The place is all there is; abort() goes on and ends the
- * process by the signal. */
+/* Handles SIGABRT from an assertion in the cores or the harness. It only records the call stack;
+ * abort() then ends the process with the signal. */
 static void aborted(int signal)
 {
     (void)signal;
@@ -39,11 +39,11 @@ void failure_violation(const char *format, ...)
     _exit(1);
 }
 
-void failure_typed(int status, const char *what)
+void failure_check_status(int status, const char *what)
 {
     bool kernel = status < 0 && status > -134;
     if (status == KHO_EINTERNAL || (status != 0 && !kernel && kho_error_name(status) == NULL))
-        failure_violation("%s ended with %d, which no caller understands", what, status);
+        failure_violation("%s returned %d, which is not a valid status for a caller", what, status);
 }
 
 void failure_helper_ended(void)
@@ -58,9 +58,9 @@ bool failure_helper_has_ended(void)
     return ended;
 }
 
-void failure_folder(const char *path)
+void failure_register_dir(const char *path)
 {
-    snprintf(report->folder, sizeof report->folder, "%s", path);
+    snprintf(report->dir, sizeof report->dir, "%s", path);
 }
 
 static int entry_remove(const char *path, const struct stat *stat, int type, struct FTW *walk)
@@ -69,7 +69,7 @@ static int entry_remove(const char *path, const struct stat *stat, int type, str
     return remove(path);
 }
 
-bool failure_folder_remove(const char *path)
+bool failure_remove_dir(const char *path)
 {
     return nftw(path, entry_remove, 16, FTW_DEPTH | FTW_PHYS) == 0;
 }
@@ -79,7 +79,7 @@ void failure_check_heap(void)
     char which[160];
     uint64_t live = heap_live(which, sizeof which);
     if (live > 0)
-        failure_violation("%llu allocations were never released; the first: %s",
+        failure_violation("%llu allocations were never freed; the oldest: %s",
                           (unsigned long long)live, which);
 }
 
@@ -90,7 +90,7 @@ void failure_setup(const struct failure_class *of, uint64_t n, bool ever, bool k
 {
     class = of;
     fail_at = n;
-    for_ever = ever;
+    forever = ever;
     stacks = keep;
     report = to;
     sites = at;
@@ -130,9 +130,9 @@ bool failure_is(enum failure_point point)
     return class != NULL && class->point == point;
 }
 
-bool failure_for_ever(void)
+bool failure_is_forever(void)
 {
-    return for_ever;
+    return forever;
 }
 
 int failure_owner(int of)
@@ -196,7 +196,7 @@ void failure_sites_add(struct failure_sites *to, const struct failure_sites *fro
     to->lost += from->lost;
 }
 
-/* Threads of one process take turns: only one may be the N-th. */
+/* The mutex ensures that only one thread gets the N-th chance. */
 int failure_chance(enum failure_point point, uint8_t kind)
 {
     static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -213,7 +213,7 @@ int failure_chance(enum failure_point point, uint8_t kind)
         uint64_t chance = ++report->chances;
         if (chance == split_at)
             split_at = split(chance);
-        if (fail_at != 0 && (chance == fail_at || (chance > fail_at && for_ever)))
+        if (fail_at != 0 && (chance == fail_at || (chance > fail_at && forever)))
             error = class->error;
     }
     if (error != 0 && heap)

@@ -1,11 +1,12 @@
-/* failure.h: the one failure of a run, and what the run tells of it.
+/* failure.h: injects the failure of one run, and reports the run's result.
  *
- * A run is a story told in a process of its own, with one class of failure (classes.h) and a number
- * N: the N-th chance of that class fails, once, or it and all that follow. Chances are counted from
- * failure_begin() to failure_end(); behind the end all goes well, and the story checks what must
- * hold then. What the run tells lies in memory that the runner shares. */
-#ifndef KHO_FAILURE_FAILURE_H
-#define KHO_FAILURE_FAILURE_H
+ * A run executes a story in its own process, with one class of failure (see classes.h) and a number
+ * N. A chance is an allocation or op of that class. The N-th chance fails, either alone ("once") or
+ * together with all later ones ("forever"). Chances are counted from failure_begin() to
+ * failure_end(). After that nothing fails, and the story checks its invariants. The run writes its
+ * report to memory that it shares with the runner, which is the parent process. */
+#ifndef KHO_TESTS_FAILURE_INJECT_FAILURE_H
+#define KHO_TESTS_FAILURE_INJECT_FAILURE_H
 
 #include <base/base.h>
 
@@ -14,96 +15,101 @@ enum failure_point {
     FAILURE_NONE,
     FAILURE_NODE_HEAP,
     FAILURE_CLIENT_HEAP,
-    FAILURE_DISK,       /* an op of a node's store */
-    FAILURE_LATENESS,   /* such an op ends, but long after all others */
-    FAILURE_NODE_NET,   /* an op of a node's connections */
-    FAILURE_CLIENT_NET, /* an op of a client */
+    FAILURE_DISK,       /* a disk op of a node's store */
+    FAILURE_LATENESS,   /* a disk op succeeds, but long after all others */
+    FAILURE_NODE_NET,   /* a network op of a node */
+    FAILURE_CLIENT_NET, /* a network op of a client */
     FAILURE_POINTS
 };
 
-/* In place of an error: half of it is done; it ends late; all of it is done, and an error told. */
+/* Failures other than a plain error: the op transfers half of its bytes; it completes late; it
+ * takes full effect but reports an error. */
 enum { FAILURE_SHORT = 1, FAILURE_LATE = 2, FAILURE_DONE = 3 };
 
 struct failure_class {
     char name[40];
     enum failure_point point;
-    uint8_t kind; /* of the op; 0 for a heap */
-    int error;    /* -errno, or one of the above */
+    uint8_t kind; /* the kind of op; 0 for allocations */
+    int error;    /* -errno, FAILURE_SHORT, FAILURE_LATE or FAILURE_DONE */
 };
 
 enum { FAILURE_DEPTH = 20, FAILURE_SITES = 4096, FAILURE_KINDS = 256 };
 
 struct failure_site {
-    uint32_t depth; /* 0: free */
-    bool failed;    /* else it was only passed */
+    uint32_t depth; /* 0 if this entry is unused */
+    bool failed;    /* false if the site was reached but never failed */
     uint8_t point;
-    uint64_t first, last; /* its chances in a run without a failure */
+    uint64_t first, last; /* its first and last chance in the baseline run */
     void *stack[FAILURE_DEPTH];
 };
 
-/* What a run tells. */
+/* The result of a run. */
 struct failure_report {
     uint64_t chances, fired;
-    bool ended; /* the story ran through */
+    bool ended; /* the story ran to its end */
     char violation[800];
     uint32_t crash_depth;
     void *crash[FAILURE_DEPTH * 2];
-    bool helper_ended; /* a process of the story's came to its end */
-    char folder[64];   /* to be removed when the run is over */
+    bool helper_ended; /* a child process of the story finished normally */
+    char dir[64];      /* a directory to remove after the run */
 };
 
 struct failure_sites {
     uint32_t count;
-    uint32_t lost;                                   /* for want of room */
-    uint64_t chances[FAILURE_POINTS][FAILURE_KINDS]; /* of a run without a failure */
+    uint32_t lost;                                   /* sites that did not fit in the table */
+    uint64_t chances[FAILURE_POINTS][FAILURE_KINDS]; /* counted in the baseline run */
     struct failure_site sites[FAILURE_SITES];
 };
 
-/* --- The story's side ------------------------------------------------------------------------- */
+/* --- For stories ------------------------------------------------------------------------------ */
 
-/* From here on chances count. */
+/* Starts counting chances. */
 void failure_begin(void);
-/* The failure is over. */
+/* Stops counting chances. Nothing fails after this call. */
 void failure_end(void);
-/* The run's class is of that point: the story may leave out what the failure can't touch. */
+/* Returns true if this run injects failures at `point`. A story may skip what they cannot
+ * affect. */
 bool failure_is(enum failure_point point);
-/* It goes on until its end. */
-bool failure_for_ever(void);
-/* The broken promise; doesn't return. */
+/* Returns true if all chances from the N-th on fail, until failure_end(). */
+bool failure_is_forever(void);
+/* Reports a violated invariant and exits the process. */
 _Noreturn void failure_violation(const char *format, ...) __attribute__((format(printf, 1, 2)));
-/* Codes that a caller may be told: kho's own or the kernel's, but none that says "bug". */
-void failure_typed(int status, const char *what);
-/* A process that the story forked has come to its end. */
+/* Checks that `status` is one that a caller may receive: 0, a negative errno, or one of kho's error
+ * codes other than KHO_EINTERNAL. */
+void failure_check_status(int status, const char *what);
+/* Records that a process forked by the story has finished normally. */
 void failure_helper_ended(void);
 bool failure_helper_has_ended(void);
-/* The runner removes that folder, however the run ends. */
-void failure_folder(const char *path);
-/* With all that is in it. False: something stays behind. */
-bool failure_folder_remove(const char *path);
-/* Cores are gone: nothing of theirs may be left. */
+/* Registers a directory that the runner removes however the run ends. */
+void failure_register_dir(const char *path);
+/* Removes a directory recursively. Returns false if something could not be removed. */
+bool failure_remove_dir(const char *path);
+/* Checks that no allocation is left. Call it after destroying the cores. */
 void failure_check_heap(void);
 
-/* --- The harness's side ----------------------------------------------------------------------- */
+/* --- For the hooks ---------------------------------------------------------------------------- */
 
-/* Whose code runs: only owner 0's chances count. */
+/* Sets the index of the node or client whose code is running, and returns the previous index. Only
+ * the chances of owner 0 count. */
 int failure_owner(int owner);
-/* A chance to fail: 0, or the class's error. */
+/* Counts a chance. Returns the class's error if it must fail, otherwise 0. */
 int failure_chance(enum failure_point point, uint8_t kind);
 
-/* --- The runner's side ------------------------------------------------------------------------ */
+/* --- For the runner --------------------------------------------------------------------------- */
 
-/* Adds the places of a run to those of others. */
+/* Merges the allocation sites of one run into `to`. */
 void failure_sites_add(struct failure_sites *to, const struct failure_sites *from);
-/* `stacks`: each allocation's is kept, not only of those that fail. */
-void failure_setup(const struct failure_class *class, uint64_t n, bool for_ever, bool stacks,
+/* Configures a run. If `stacks` is set, the call stack of every allocation is recorded, not only
+ * those of failed ones. */
+void failure_setup(const struct failure_class *class, uint64_t n, bool forever, bool stacks,
                    struct failure_report *report, struct failure_sites *sites);
 
-/* Such a run goes on from the middle of another, which was set up to fail nowhere: `split` is
- * called at its chance `first`, and at that which it returns then. 0: at none any more. */
+/* Prepares a run without failures, from which other runs are forked. `split` is called at chance
+ * `first`, and returns the chance at which to call it next, or 0 for never. */
 void failure_split(uint64_t first, uint64_t (*split)(uint64_t n));
-/* In the process that was split off there: the N-th chance, which is under way, fails. */
+/* Called in the forked process: makes the current chance, which is the N-th, fail. */
 void failure_become(uint64_t n, struct failure_report *report);
-/* The story was told to its end. */
+/* Records that the story ran to its end. */
 void failure_ended(void);
 
 #endif

@@ -1,7 +1,9 @@
-/* heap.c: what the cores call instead of malloc and its like (CMakeLists.txt renames the calls).
+/* heap.c: the replacements for malloc and related functions. CMakeLists.txt redirects the cores'
+ * calls here.
  *
- * Each allocation asks failure_chance() first. What is live stands in a table by address, so that a
- * leak is seen at once, reachable or not; memory that came from elsewhere is released as usual. */
+ * Each allocation calls failure_chance() first. Live allocations are kept in a hash table by
+ * address, so a leak is detected at once, even if the memory is still reachable. Memory that was
+ * allocated elsewhere is freed as usual. */
 #include "tests/failure/inject/heap.h"
 #include "tests/failure/inject/failure.h"
 
@@ -30,7 +32,7 @@ static struct live **bucket(const void *memory)
     return &table[mixed >> 48];
 }
 
-static void *noted(void *memory, size_t size)
+static void *track(void *memory, size_t size)
 {
     if (memory == NULL)
         return NULL;
@@ -48,7 +50,7 @@ static void *noted(void *memory, size_t size)
     return memory;
 }
 
-static void forgotten(const void *memory)
+static void untrack(const void *memory)
 {
     pthread_mutex_lock(&mutex);
     for (struct live **at = bucket(memory); *at != NULL; at = &(*at)->next) {
@@ -90,7 +92,7 @@ static void *allocate(enum failure_point point, size_t size, size_t alignment, b
         KHO_ASSERT(posix_memalign(&memory, alignment, size) == 0);
     else
         memory = zeros ? calloc(1, size) : malloc(size);
-    return noted(memory, size);
+    return track(memory, size);
 }
 
 static void *reallocate(enum failure_point point, void *memory, size_t size)
@@ -98,43 +100,43 @@ static void *reallocate(enum failure_point point, void *memory, size_t size)
     if (failure_chance(point, 0) != 0)
         return NULL;
     if (memory != NULL)
-        forgotten(memory);
-    return noted(realloc(memory, size), size);
+        untrack(memory);
+    return track(realloc(memory, size), size);
 }
 
-#define HEAP_OF(room, point)                                                                       \
-    void *failing_##room##_malloc(size_t size);                                                    \
-    void *failing_##room##_malloc(size_t size)                                                     \
+#define HEAP_OF(side, point)                                                                       \
+    void *failing_##side##_malloc(size_t size);                                                    \
+    void *failing_##side##_malloc(size_t size)                                                     \
     {                                                                                              \
         return allocate(point, size, 0, false);                                                    \
     }                                                                                              \
-    void *failing_##room##_calloc(size_t count, size_t size);                                      \
-    void *failing_##room##_calloc(size_t count, size_t size)                                       \
+    void *failing_##side##_calloc(size_t count, size_t size);                                      \
+    void *failing_##side##_calloc(size_t count, size_t size)                                       \
     {                                                                                              \
         return allocate(point, count * size, 0, true);                                             \
     }                                                                                              \
-    void *failing_##room##_realloc(void *memory, size_t size);                                     \
-    void *failing_##room##_realloc(void *memory, size_t size)                                      \
+    void *failing_##side##_realloc(void *memory, size_t size);                                     \
+    void *failing_##side##_realloc(void *memory, size_t size)                                      \
     {                                                                                              \
         return reallocate(point, memory, size);                                                    \
     }                                                                                              \
-    void failing_##room##_free(void *memory);                                                      \
-    void failing_##room##_free(void *memory)                                                       \
+    void failing_##side##_free(void *memory);                                                      \
+    void failing_##side##_free(void *memory)                                                       \
     {                                                                                              \
         if (memory != NULL)                                                                        \
-            forgotten(memory);                                                                     \
+            untrack(memory);                                                                       \
         free(memory);                                                                              \
     }                                                                                              \
-    int failing_##room##_posix_memalign(void **ret, size_t alignment, size_t size);                \
-    int failing_##room##_posix_memalign(void **ret, size_t alignment, size_t size)                 \
+    int failing_##side##_posix_memalign(void **ret, size_t alignment, size_t size);                \
+    int failing_##side##_posix_memalign(void **ret, size_t alignment, size_t size)                 \
     {                                                                                              \
         void *memory = allocate(point, size, alignment, false);                                    \
         if (memory != NULL)                                                                        \
             *ret = memory;                                                                         \
         return memory != NULL ? 0 : ENOMEM;                                                        \
     }                                                                                              \
-    char *failing_##room##_strdup(const char *text);                                               \
-    char *failing_##room##_strdup(const char *text)                                                \
+    char *failing_##side##_strdup(const char *text);                                               \
+    char *failing_##side##_strdup(const char *text)                                                \
     {                                                                                              \
         char *copy = allocate(point, strlen(text) + 1, 0, false);                                  \
         return copy != NULL ? strcpy(copy, text) : NULL;                                           \

@@ -1,8 +1,8 @@
-/* rig_world.c: between the rig of a store and its disk in memory: ops that fail.
+/* rig_hooks.c: injects failures between the store rig and its in-memory disk.
  *
- * A file that doesn't close is gone all the same, as close(2) has it. A short read or write was
- * done as far as it says. What is done although it fails: a created file is there, but isn't open.
- * Late ops are held back by the story (rig's hook). */
+ * A failed close still releases the handle, as close(2) does. A short read or write transfers the
+ * bytes that it reports. With FAILURE_DONE, a created file exists but is not open. Late ops are not
+ * handled here: the story delays them through a hook of the rig. */
 #include "tests/failure/inject/failure.h"
 
 #include "tests/lib/node/memory_disk.h"

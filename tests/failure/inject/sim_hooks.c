@@ -1,8 +1,9 @@
-/* sim_world.c: between the simulator and the cores: whose code runs, and ops that fail.
+/* sim_hooks.c: sits between the simulator and the cores, tracks whose code is running, and makes
+ * ops fail.
  *
- * The linker sends the simulator's calls of these names here (--wrap). A node is known by its
- * incarnation, in the order in which they are first seen: the first is owner 0, whose failures
- * count. Of a failing op nothing is carried out, or all of it (FAILURE_DONE). */
+ * The linker redirects the simulator's calls here (--wrap). Nodes are identified by their
+ * incarnation and numbered in order of appearance. The first is owner 0, the only one that gets
+ * failures. A failing op has either no effect or, with FAILURE_DONE, its full effect. */
 #include "tests/failure/inject/failure.h"
 
 #include "node/shard.h"
@@ -24,8 +25,8 @@ static struct disk_owner {
     vdisk_done done;
     void *arg;
 } disks[DISKS];
-static bool refused[VNET_CLIENTS_MAX][VNET_CONNS_MAX]; /* handles whose connect failed here */
-static const struct vnet_world *net_world;
+static bool refused[VNET_CLIENTS_MAX][VNET_CONNS_MAX]; /* handles whose connect was made to fail */
+static const struct vnet_callbacks *net_callbacks;
 static void *net_owner;
 
 static int node_of(const struct kho_id *incarnation)
@@ -43,7 +44,7 @@ static int owner_of(const struct shard *shard)
     for (int i = 0; i < SHARDS; i++)
         if (shards[i].shard == shard)
             return shards[i].owner;
-    KHO_ASSERT(!"a shard that nobody made");
+    KHO_ASSERT(!"the shard was not created by shard_create()");
 }
 
 /* --- Shards ----------------------------------------------------------------------------------- */
@@ -71,9 +72,9 @@ WRAP(shard_received, (struct shard *shard, int32_t conn, const uint8_t *bytes, s
 WRAP(shard_disconnected, (struct shard *shard, int32_t conn, struct kho_now now), (shard, conn, now))
 WRAP(shard_completed, (struct shard *shard, struct op *op, struct kho_now now), (shard, op, now))
 WRAP(shard_tick, (struct shard *shard, struct kho_now now), (shard, now))
-WRAP(shard_turn_end, (struct shard *shard, struct kho_now now), (shard, now))
+WRAP(shard_step_end, (struct shard *shard, struct kho_now now), (shard, now))
 WRAP(shard_stop, (struct shard *shard, struct kho_now now), (shard, now))
-WRAP(shard_map_spread, (struct shard *shard, uint64_t epoch, struct kho_now now), (shard, epoch, now))
+WRAP(shard_map_propagated, (struct shard *shard, uint64_t epoch, struct kho_now now), (shard, epoch, now))
 /* clang-format on */
 
 int __wrap_shard_create(const struct shard_options *options, struct shard **ret_shard)
@@ -118,7 +119,7 @@ struct vdisk *__wrap_vdisk_create(struct sim *sim, const char *name, uint32_t al
 void __real_vdisk_submit(struct vdisk *disk, struct op *op);
 void __wrap_vdisk_submit(struct vdisk *disk, struct op *op);
 
-/* What was carried out has ended; op->driver says that it fails all the same. */
+/* Completes an op that was executed. op->driver says whether it must report an error anyway. */
 static void disk_done(void *arg, struct op *op)
 {
     const struct disk_owner *owner = arg;
@@ -139,20 +140,20 @@ struct vdisk *__wrap_vdisk_create(struct sim *sim, const char *name, uint32_t al
         disks[i].disk = disk;
         return disk;
     }
-    KHO_ASSERT(!"room for that disk");
+    KHO_ASSERT(!"too many disks");
 }
 
 void __wrap_vdisk_submit(struct vdisk *disk, struct op *op)
 {
-    /* The first disk is the first node's. What is late or short, and files that don't close, the
-     * rig's disk does. */
+    /* The first disk belongs to the first node. Late ops, short ops and failed closes are injected
+     * only in the stories that use the store rig. */
     int at = 0;
     while (disks[at].disk != disk)
         at++;
     int before = failure_owner(at);
     int error = op->kind != OP_CLOSE_FILE ? failure_chance(FAILURE_DISK, op->kind) : 0;
     failure_owner(before);
-    /* A file that was created and isn't open: the rig's disk, too. Here there is none. */
+    /* Only the store rig can leave a file that is created but not open. Here it is not created. */
     if (error == FAILURE_DONE && op->kind == OP_OPEN)
         error = -EIO;
     op->driver = error == FAILURE_DONE ? FAILURE_DONE : 0;
@@ -161,7 +162,7 @@ void __wrap_vdisk_submit(struct vdisk *disk, struct op *op)
         return;
     }
     if (op->kind == OP_READ)
-        vdisk_harm(disk);
+        vdisk_mark_damaged(disk);
     op->result = error;
     disks[at].done(disks[at].arg, op);
 }
@@ -169,20 +170,20 @@ void __wrap_vdisk_submit(struct vdisk *disk, struct op *op)
 /* --- Connections ------------------------------------------------------------------------------ */
 
 struct vnet *__real_vnet_create(struct sim *sim, const struct vnet_options *options,
-                                const struct vnet_world *world, void *owner);
+                                const struct vnet_callbacks *callbacks, void *owner);
 struct vnet *__wrap_vnet_create(struct sim *sim, const struct vnet_options *options,
-                                const struct vnet_world *world, void *owner);
+                                const struct vnet_callbacks *callbacks, void *owner);
 void __real_vnet_node_op(struct vnet *net, uint32_t node, struct op *op);
 void __wrap_vnet_node_op(struct vnet *net, uint32_t node, struct op *op);
 void __real_vnet_client_op(struct vnet *net, uint32_t client, struct client_op *op);
 void __wrap_vnet_client_op(struct vnet *net, uint32_t client, struct client_op *op);
 
 struct vnet *__wrap_vnet_create(struct sim *sim, const struct vnet_options *options,
-                                const struct vnet_world *world, void *owner)
+                                const struct vnet_callbacks *callbacks, void *owner)
 {
-    net_world = world;
+    net_callbacks = callbacks;
     net_owner = owner;
-    return __real_vnet_create(sim, options, world, owner);
+    return __real_vnet_create(sim, options, callbacks, owner);
 }
 
 void __wrap_vnet_node_op(struct vnet *net, uint32_t node, struct op *op)
@@ -195,7 +196,7 @@ void __wrap_vnet_node_op(struct vnet *net, uint32_t node, struct op *op)
         return;
     }
     op->result = error;
-    net_world->node_completed(net_owner, node, op);
+    net_callbacks->node_completed(net_owner, node, op);
 }
 
 void __wrap_vnet_client_op(struct vnet *net, uint32_t client, struct client_op *op)
@@ -210,9 +211,9 @@ void __wrap_vnet_client_op(struct vnet *net, uint32_t client, struct client_op *
         __real_vnet_client_op(net, client, op);
         return;
     }
-    /* The net doesn't know that handle; its close ends well all the same. */
+    /* The simulated network does not know this handle, but closing it must succeed. */
     bool closes = error == 0 && op->kind == CLIENT_OP_CLOSE;
     op->result = error != 0 ? error : closes ? 0 : -EPIPE;
     *never = op->kind == CLIENT_OP_CONNECT || (*never && !closes);
-    net_world->client_completed(net_owner, client, op);
+    net_callbacks->client_completed(net_owner, client, op);
 }

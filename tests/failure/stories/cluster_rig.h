@@ -1,12 +1,13 @@
-/* tale.h: nodes and a client, all from the cores that ship, and what was told of their records.
+/* cluster_rig.h: a simulated cluster and client built from the production cores, with a history of
+ * all reads and writes.
  *
- * The failures are the client's or the first node's alone, so that a majority could always answer.
- * Nothing is demanded of a call while they go on but that it ends in time and typed. Then they end,
- * and all is demanded: nodes start, a repair comes through, replicas are equal, one history
- * explains all reads (a write told as not applied is read nowhere, one acknowledged is there), and
- * no allocation is left. */
-#ifndef KHO_FAILURE_TALE_H
-#define KHO_FAILURE_TALE_H
+ * Failures hit only the client or the first node, so a majority can always respond. While failures
+ * are injected, a call only has to finish in time with a valid status. After they end, everything
+ * is checked: the nodes start, a repair succeeds, the replicas are equal, no allocation is left,
+ * and one history explains all reads (a write reported as not applied is never read, and an
+ * acknowledged write is present). */
+#ifndef KHO_TESTS_FAILURE_STORIES_CLUSTER_RIG_H
+#define KHO_TESTS_FAILURE_STORIES_CLUSTER_RIG_H
 
 #include "tests/sim/check/history.h"
 #include "tests/sim/cluster/call_result.h"
@@ -14,56 +15,57 @@
 
 enum { KEYS = 64, VALUES = 512, BATCH = 40 };
 
-struct tale {
+struct cluster_rig {
     struct sim sim;
     struct cluster *cluster;
-    struct client_end *client;
+    struct sim_client *client;
     struct history history;
     struct {
         uint8_t bytes[32];
         size_t len;
         bool event;
-        bool known; /* an append tells its key at its end only */
+        bool known; /* false until an append has returned the key */
     } keys[KEYS];
     uint32_t key_count;
-    uint32_t lens[VALUES]; /* by the value's id */
+    uint32_t lens[VALUES]; /* indexed by value id */
     uint64_t value_count;
 };
 
-/* Calls end with the status that the caller is told. `must`: all is well, it has to succeed. */
+/* The functions that return int return the status of the call. If `must` is set, no failure is
+ * being injected and the call must succeed. */
 
-/* `given` may be NULL: three nodes. */
-struct tale *tale_begin(const struct cluster_options *given);
-/* The failure ends, and all that is demanded then. */
-void tale_end(struct tale *t);
-/* What the simulation failed by is the story's end. */
-void tale_look(struct tale *t);
-uint32_t tale_key_new(struct tale *t, const char *name, bool event);
-uint8_t *tale_value_bytes(uint64_t id, uint32_t len);
-/* Writes `count` keys from `first` on in one call; len 0: deletes them. */
-void tale_write_many(struct tale *t, enum client_verb verb, uint32_t first, uint32_t count,
-                     uint32_t len);
-uint32_t tale_put(struct tale *t, const char *name, uint32_t len);
-/* `must`: no failure is left to excuse it. */
-void tale_read_one(struct tale *t, uint32_t key, bool must);
-/* All pages; with `must`, all known keys of "records" that are there are listed once. */
-void tale_list(struct tale *t, bool must);
-/* One call to its end; `rc` is what asking for it told, `what` its name. */
-int tale_simple(struct tale *t, struct answer *a, int rc, const char *what);
-int tale_flush(struct tale *t);
-int tale_compare(struct tale *t, enum client_verb verb);
-int tale_repair(struct tale *t);
-int tale_push(struct tale *t);
-int tale_create(struct tale *t, const char *name);
-int tale_readmit(struct tale *t, unsigned node);
-int tale_status(struct tale *t);
-void tale_opened(struct tale *t);
-/* A write that the first node has to refuse: its collection isn't in the map. */
-void tale_refused(struct tale *t);
-/* It stops, by itself or killed, and is started until it serves (or can't, while it fails). */
-void tale_node_again(struct tale *t, unsigned index, bool kill, bool must);
-/* Until it has one. */
-bool tale_client_there(struct tale *t, bool must);
-void tale_client_closes(struct tale *t);
+/* Creates the cluster. If `given` is NULL, it has three nodes. */
+struct cluster_rig *cluster_rig_begin(const struct cluster_options *given);
+/* Ends the failure, runs all final checks, and destroys the rig. */
+void cluster_rig_end(struct cluster_rig *t);
+/* Reports a violation if the simulator has detected one. */
+void cluster_rig_check(struct cluster_rig *t);
+uint32_t cluster_rig_key_new(struct cluster_rig *t, const char *name, bool event);
+uint8_t *cluster_rig_value_bytes(uint64_t id, uint32_t len);
+/* Writes `count` keys, starting at `first`, in one call. With CLIENT_DEL, deletes them. */
+void cluster_rig_write_many(struct cluster_rig *t, enum client_verb verb, uint32_t first,
+                            uint32_t count, uint32_t len);
+uint32_t cluster_rig_put(struct cluster_rig *t, const char *name, uint32_t len);
+/* Reads one key and records the result in the history. */
+void cluster_rig_read_one(struct cluster_rig *t, uint32_t key, bool must);
+/* Lists all pages of the collection "records" and checks the values. */
+void cluster_rig_list(struct cluster_rig *t, bool must);
+/* Waits for one call to finish. `rc` is the result of submitting it, and `what` is its name. */
+int cluster_rig_wait(struct cluster_rig *t, struct call_result *a, int rc, const char *what);
+int cluster_rig_flush(struct cluster_rig *t);
+int cluster_rig_compare(struct cluster_rig *t, enum client_verb verb);
+int cluster_rig_repair(struct cluster_rig *t);
+int cluster_rig_push(struct cluster_rig *t);
+int cluster_rig_create(struct cluster_rig *t, const char *name);
+int cluster_rig_readmit(struct cluster_rig *t, unsigned node);
+int cluster_rig_status(struct cluster_rig *t);
+void cluster_rig_opened(struct cluster_rig *t);
+/* Sends the first node a write that it must reject, because the collection is not in the map. */
+void cluster_rig_write_rejected(struct cluster_rig *t);
+/* Stops or kills a node and starts it again. Without `must`, the start is allowed to fail. */
+void cluster_rig_restart_node(struct cluster_rig *t, unsigned index, bool kill, bool must);
+/* Creates a client if there is none. Returns true if one exists afterwards. */
+bool cluster_rig_ensure_client(struct cluster_rig *t, bool must);
+void cluster_rig_close_client(struct cluster_rig *t);
 
 #endif

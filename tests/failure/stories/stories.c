@@ -1,4 +1,4 @@
-/* stories.c: the list of them. */
+/* stories.c: the table of all stories. */
 #include "tests/failure/stories/stories.h"
 
 enum {
@@ -11,7 +11,7 @@ enum {
     ALL = NODE_HEAP | CLIENT_HEAP | DISK | NODE_NET | CLIENT_NET
 };
 
-static const struct told told[] = {
+static const struct story story[] = {
     {"records", story_cluster_records, ALL, false, true},
     {"admin", story_cluster_admin, ALL, false, true},
     {"damage", story_cluster_damage, NODE_HEAP | CLIENT_HEAP | NODE_NET | CLIENT_NET, false, true},
@@ -19,14 +19,14 @@ static const struct told told[] = {
      true},
     {"starts", story_store_starts, NODE_HEAP | DISK | LATENESS, false, true},
     {"compacts", story_store_compacts, NODE_HEAP | DISK | LATENESS, false, true},
-    {"rots", story_store_rots, NODE_HEAP | DISK | LATENESS, false, true},
+    {"corruption", story_store_corruption, NODE_HEAP | DISK | LATENESS, false, true},
     {"init", story_init, CLIENT_HEAP | CLIENT_NET, false, false},
     {"formats", story_formats, CLIENT_HEAP, false, false},
     {"real", story_real, NODE_HEAP | CLIENT_HEAP, true, false},
 };
 
-uint32_t stories_all(const struct told **ret_stories)
+uint32_t stories_all(const struct story **ret_stories)
 {
-    *ret_stories = told;
-    return KHO_COUNT_OF(told);
+    *ret_stories = story;
+    return KHO_COUNT_OF(story);
 }

@@ -1,20 +1,20 @@
-/* stories.h: what is told again and again, each time with another failure. */
-#ifndef KHO_FAILURE_STORIES_H
-#define KHO_FAILURE_STORIES_H
+/* stories.h: the workloads that are run repeatedly, each time with a different failure. */
+#ifndef KHO_TESTS_FAILURE_STORIES_STORIES_H
+#define KHO_TESTS_FAILURE_STORIES_STORIES_H
 
 #include "tests/failure/inject/failure.h"
 
-struct told {
+struct story {
     const char *name;
-    void (*tell)(void);
-    uint32_t points; /* bit set of enum failure_point: where the story gives it chances */
-    bool threads;    /* of real time: how many chances there are differs from run to run */
-    bool whole; /* all of it is in the memory of one process, which can be split at any moment */
+    void (*body)(void);
+    uint32_t points; /* bit set of the failure points that the story exercises */
+    bool threads;    /* uses real threads, so the number of chances varies between runs */
+    bool forkable;   /* lives entirely in one process's memory, so it can be forked at any point */
 };
 
 enum { STORIES_MAX = 16 };
 
-uint32_t stories_all(const struct told **ret_stories);
+uint32_t stories_all(const struct story **ret_stories);
 
 void story_cluster_records(void);
 void story_cluster_admin(void);
@@ -22,7 +22,7 @@ void story_cluster_damage(void);
 void story_cluster_members(void);
 void story_store_starts(void);
 void story_store_compacts(void);
-void story_store_rots(void);
+void story_store_corruption(void);
 void story_init(void);
 void story_formats(void);
 void story_real(void);

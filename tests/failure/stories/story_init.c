@@ -1,6 +1,6 @@
-/* story_init.c: a cluster is made from three nodes that the story plays; files are split into
- * records. A failure ends either with a code and, of the cluster, a sentence; tried again, all is
- * well. */
+/* story_init.c: two stories. One creates a cluster of three fake nodes, and the other splits files
+ * into records. A failure must produce an error code and, for the cluster, a message. A retry
+ * without failures must succeed. */
 #include "tests/failure/stories/stories.h"
 
 #include "client/admin/bootstrap_spec.h"
@@ -11,16 +11,16 @@
 #include <proto/map.h>
 #include <proto/wire_codec.h>
 
-/* --- A cluster is made ------------------------------------------------------------------------ */
+/* --- Creating a cluster ----------------------------------------------------------------------- */
 
 enum { NODES = 3 };
 
 struct scene {
     struct client *client;
     struct kho_now now;
-    bool greeted[NODES];
+    bool handshake_done[NODES];
     bool open[NODES];
-    bool made[NODES]; /* has a map */
+    bool made[NODES]; /* the node has received a map */
 };
 
 static const struct kho_cluster_plan plan_of_three = {
@@ -31,26 +31,26 @@ static const struct kho_cluster_plan plan_of_three = {
     .partitions = 64,
 };
 
-static void answer(struct scene *s, const struct client_op *op)
+static void respond(struct scene *s, const struct client_op *op)
 {
-    uint8_t bytes[KHO_HELLO_NODE_SIZE > KHO_FRAME_HEAD ? KHO_HELLO_NODE_SIZE : KHO_FRAME_HEAD];
+    uint8_t bytes[KHO_HELLO_NODE_SIZE > KHO_FRAME_HEADER ? KHO_HELLO_NODE_SIZE : KHO_FRAME_HEADER];
     int32_t conn = op->conn;
-    if (!s->greeted[conn]) {
+    if (!s->handshake_done[conn]) {
         struct wire_hello_node hello = {.protocol = KHO_PROTOCOL, .shard_count = 1};
         memset(hello.incarnation.bytes, 0x10 + conn, 16);
         wire_hello_node_encode(&hello, bytes);
-        s->greeted[conn] = true;
+        s->handshake_done[conn] = true;
         client_received(s->client, conn, bytes, KHO_HELLO_NODE_SIZE, s->now);
         return;
     }
-    struct wire_head head = {0};
-    if (wire_frame_decode(op->data, &head) != 0 || head.type != WIRE_MAP_PUSH)
-        failure_violation("a node was sent something else than a map");
-    struct wire_head told = {
-        .length = KHO_FRAME_HEAD, .type = WIRE_MAP_PUSH, .request = head.request};
-    wire_frame_seal(bytes, &told, true);
+    struct wire_header header = {0};
+    if (wire_frame_decode(op->data, &header) != 0 || header.type != WIRE_MAP_PUSH)
+        failure_violation("a node received a request other than a map push");
+    struct wire_header reported = {
+        .length = KHO_FRAME_HEADER, .type = WIRE_MAP_PUSH, .request = header.request};
+    wire_frame_seal(bytes, &reported, true);
     s->made[conn] = true;
-    client_received(s->client, conn, bytes, KHO_FRAME_HEAD, s->now);
+    client_received(s->client, conn, bytes, KHO_FRAME_HEADER, s->now);
 }
 
 static struct client_op *next_op(struct scene *s)
@@ -73,11 +73,11 @@ static void play(struct scene *s)
             s->open[op->conn] = false;
         client_completed(s->client, op, s->now);
         if (copy.kind == CLIENT_OP_SEND && error == 0 && s->open[copy.conn])
-            answer(s, &copy);
+            respond(s, &copy);
     }
 }
 
-/* Returns the status it ended with. */
+/* Creates a cluster and returns the status of the call. */
 static int make(void)
 {
     struct scene s = {.now = {.mono_ns = 5000000000u, .wall_ms = 1700000000000u}};
@@ -87,7 +87,7 @@ static int make(void)
     int rc = client_create_unseeded(&options, 42, s.now, &s.client);
     if (rc == 0)
         rc = client_cluster_init(s.client, &plan_of_three, 3000, NULL, s.now, NULL);
-    failure_typed(rc, "client_cluster_init");
+    failure_check_status(rc, "client_cluster_init");
     if (rc != 0) {
         client_destroy(s.client);
         return rc;
@@ -96,7 +96,7 @@ static int make(void)
     for (int i = 0; !client_next_done(s.client, &done); i++) {
         uint64_t at = client_deadline(s.client);
         if (at == UINT64_MAX || i == 1000) {
-            failure_violation("the making of a cluster never ends");
+            failure_violation("cluster creation did not complete");
             break;
         }
         s.now.mono_ns = kho_max(at, s.now.mono_ns);
@@ -107,15 +107,15 @@ static int make(void)
     const char *message = done.init.message;
     const uint8_t *map_bytes = done.init.map;
     size_t map_len = done.init.map_len;
-    failure_typed(status, "the making of a cluster");
+    failure_check_status(status, "cluster creation");
     if (status != 0 && (message == NULL || message[0] == '\0'))
-        failure_violation("it ended with %d and no sentence", status);
+        failure_violation("cluster creation failed with %d but gave no message", status);
     if (status == 0 && (map_bytes == NULL || map_decode(map_bytes, map_len, &map) != 0 ||
                         map.node_count != NODES || !s.made[0]))
-        failure_violation("it succeeded without a map");
+        failure_violation("cluster creation succeeded without a map");
     for (int i = 0; i < NODES; i++)
         if (s.open[i])
-            failure_violation("connection %d stays open", i);
+            failure_violation("connection %d was left open", i);
     client_destroy(s.client);
     return status;
 }
@@ -127,21 +127,21 @@ void story_init(void)
     failure_end();
     failure_check_heap();
     if (make() != 0)
-        failure_violation("no cluster can be made when all is well");
+        failure_violation("cannot create a cluster after the failure ended");
     failure_check_heap();
 }
 
-/* --- Files are split -------------------------------------------------------------------------- */
+/* --- Splitting files -------------------------------------------------------------------------- */
 
-/* The files are well formed: a record may be refused for want of memory only. */
-static void told(const struct splitter *s, int rc, int *records)
+/* Counts a record. The files are well formed, so the only allowed error is -ENOMEM. */
+static void reported(const struct splitter *s, int rc, int *records)
 {
     *records += rc == 1;
     if (rc < 0 && rc != -ENOMEM)
-        failure_violation("a good record is refused: %.300s", s->message);
+        failure_violation("a valid record was rejected: %.300s", s->message);
 }
 
-/* Returns the records found, or -ENOMEM. */
+/* Returns the number of records found, or -ENOMEM. */
 static int split(const struct format *format, const char *text, size_t repeats)
 {
     struct splitter_options options = {.format = format, .source = "file"};
@@ -150,25 +150,25 @@ static int split(const struct format *format, const char *text, size_t repeats)
     int records = 0, rc;
     splitter_init(&s, &options);
     for (size_t i = 0; i < repeats; i++) {
-        size_t room, len = strlen(text);
-        uint8_t *to = splitter_room(&s, &room);
+        size_t capacity, len = strlen(text);
+        uint8_t *to = splitter_reserve(&s, &capacity);
         if (to == NULL) {
-            /* The caller may give up here, or go on when there is memory: nothing is lost. */
-            to = splitter_room(&s, &room);
+            /* The caller may give up here, or retry when memory is available. No data is lost. */
+            to = splitter_reserve(&s, &capacity);
             if (to == NULL) {
                 splitter_fini(&s);
                 return -ENOMEM;
             }
         }
-        KHO_ASSERT(room >= len);
+        KHO_ASSERT(capacity >= len);
         memcpy(to, text, len);
         splitter_filled(&s, len);
         while ((rc = splitter_next(&s, &record)) != 0)
-            told(&s, rc, &records);
+            reported(&s, rc, &records);
     }
     splitter_end(&s);
     while ((rc = splitter_next(&s, &record)) != 0)
-        told(&s, rc, &records);
+        reported(&s, rc, &records);
     splitter_fini(&s);
     return records;
 }
@@ -186,7 +186,7 @@ void story_formats(void)
         {&format_csv, "id,name\na,b\n", 5, 5}, /* repeated headers are skipped */
         {&format_lines, "one\n", 5, 5},
         {&format_records, "3 5 e84582f5c8fe2c1351ad8f295ea71283\nkeyvalue\nend 1\n", 1, 1},
-        /* One record of many pieces: the buffer grows. */
+        /* One record that arrives in many parts makes the buffer grow. */
         {&format_lines, "no end of this line in sight, it goes on and on, ", 20000, 1},
     };
     for (int pass = 0; pass < 2; pass++) {
@@ -198,8 +198,8 @@ void story_formats(void)
             int records = split(files[i].format, files[i].text, files[i].repeats);
             bool excused = pass == 0 && failure_is(FAILURE_CLIENT_HEAP);
             if (records != files[i].records && !excused)
-                failure_violation("%s: %d records of %d", files[i].format->name, records,
-                                  files[i].records);
+                failure_violation("%s: found %d records, expected %d", files[i].format->name,
+                                  records, files[i].records);
             if (records > files[i].records)
                 failure_violation("%s: too many records", files[i].format->name);
         }

@@ -1,21 +1,22 @@
-/* story_members.c: machines join and leave while the client, or the first node, fails (tale.h). A
- * change that was broken off is gone on with by the same call. */
+/* story_members.c: nodes join and leave while the client or the first node fails (see
+ * cluster_rig.h). Repeating the call resumes an interrupted change. */
 #include "tests/failure/inject/failure.h"
 #include "tests/failure/stories/cluster_rig.h"
 #include "tests/failure/stories/stories.h"
 
 #include <errno.h>
 
-enum { JOINS = 4, LEAVES = 1, NEXT_HOME = 2 };
+enum { JOINS = 4, LEAVES = 1, NEXT_AUTHORITY = 2 };
 
-static int change(struct tale *t, struct kho_node_change change)
+static int change(struct cluster_rig *t, struct kho_node_change change)
 {
-    struct answer a = {0};
+    struct call_result a = {0};
     change.struct_size = sizeof change;
-    return tale_simple(t, &a, answer_member(&a, t->client, &change, 20000), "a change of nodes");
+    return cluster_rig_wait(t, &a, submit_node_change(&a, t->client, &change, 20000),
+                            "a membership change");
 }
 
-static int joins(struct tale *t, bool plan)
+static int joins(struct cluster_rig *t, bool plan)
 {
     char address[32];
     const char *name = t->cluster->nodes[JOINS].name;
@@ -24,52 +25,52 @@ static int joins(struct tale *t, bool plan)
                          .verb = KHO_NODE_ADD, .name = name, .address = address, .plan = plan});
 }
 
-static int leaves(struct tale *t, enum kho_node_verb verb)
+static int leaves(struct cluster_rig *t, enum kho_node_verb verb)
 {
     return change(t,
                   (struct kho_node_change){.verb = verb, .name = t->cluster->nodes[LEAVES].name});
 }
 
-/* The home is lost for good as far as the admin knows. */
-static int home_moves(struct tale *t)
+/* Forces a new map authority, as an admin would if the old one seemed permanently lost. */
+static int move_authority(struct cluster_rig *t)
 {
-    return change(t, (struct kho_node_change){.verb = KHO_NODE_HOME,
-                                              .name = t->cluster->nodes[NEXT_HOME].name,
+    return change(t, (struct kho_node_change){.verb = KHO_NODE_SET_AUTHORITY,
+                                              .name = t->cluster->nodes[NEXT_AUTHORITY].name,
                                               .force = 1});
 }
 
-/* All is well: each step is done until it has come through. */
-static void finish(struct tale *t)
+/* Repeats each change until it succeeds, now that no failure is injected. */
+static void finish(struct cluster_rig *t)
 {
-    int rc = KHO_EMOVING;
-    tale_client_there(t, true);
-    tale_node_again(t, 0, true, true);
+    int rc = KHO_EREBALANCING;
+    cluster_rig_ensure_client(t, true);
+    cluster_rig_restart_node(t, 0, true, true);
     cluster_run(t->cluster, 5 * SIM_S);
     for (int tries = 0; tries < 20 && rc != 0; tries++) {
-        tale_repair(t);
-        rc = home_moves(t);
+        cluster_rig_repair(t);
+        rc = move_authority(t);
         cluster_run(t->cluster, SIM_S);
     }
     if (rc != 0)
-        failure_violation("the home can't be moved when all is well: %d", rc);
-    rc = KHO_EMOVING;
+        failure_violation("cannot change the map authority after the failure ended: %d", rc);
+    rc = KHO_EREBALANCING;
     for (int tries = 0; tries < 20 && rc != 0; tries++) {
-        tale_repair(t);
+        cluster_rig_repair(t);
         rc = joins(t, false);
         cluster_run(t->cluster, SIM_S);
     }
     if (rc != 0)
-        failure_violation("a node can't be added when all is well: %d", rc);
-    rc = KHO_EMOVING;
+        failure_violation("cannot add a node after the failure ended: %d", rc);
+    rc = KHO_EREBALANCING;
     for (int tries = 0; tries < 20 && rc != 0 && rc != -ENOENT; tries++) {
-        tale_repair(t);
+        cluster_rig_repair(t);
         leaves(t, KHO_NODE_DRAIN);
-        tale_repair(t);
+        cluster_rig_repair(t);
         rc = leaves(t, KHO_NODE_REMOVE);
         cluster_run(t->cluster, SIM_S);
     }
     if (rc != 0 && rc != -ENOENT)
-        failure_violation("a node can't be removed when all is well: %d", rc);
+        failure_violation("cannot remove a node after the failure ended: %d", rc);
 }
 
 void story_cluster_members(void)
@@ -77,32 +78,32 @@ void story_cluster_members(void)
     struct cluster_options options;
     cluster_options_init(&options);
     options.nodes = 5;
-    options.spares = 1;
-    struct tale *t = tale_begin(&options);
+    options.standbys = 1;
+    struct cluster_rig *t = cluster_rig_begin(&options);
     uint32_t many = t->key_count;
     for (uint32_t i = 0; i < 20; i++) {
         char name[16];
         snprintf(name, sizeof name, "many-%u", i);
-        tale_key_new(t, name, false);
+        cluster_rig_key_new(t, name, false);
     }
-    tale_write_many(t, CLIENT_PUT, many, 20, 200);
-    tale_flush(t);
+    cluster_rig_write_many(t, CLIENT_PUT, many, 20, 200);
+    cluster_rig_flush(t);
     failure_begin();
     joins(t, true);
     joins(t, false);
-    tale_write_many(t, CLIENT_PUT, many, 5, 100);
-    tale_repair(t);
+    cluster_rig_write_many(t, CLIENT_PUT, many, 5, 100);
+    cluster_rig_repair(t);
     leaves(t, KHO_NODE_DRAIN);
-    tale_write_many(t, CLIENT_PUT, many + 5, 5, 100);
-    tale_read_one(t, many, false);
-    tale_repair(t);
+    cluster_rig_write_many(t, CLIENT_PUT, many + 5, 5, 100);
+    cluster_rig_read_one(t, many, false);
+    cluster_rig_repair(t);
     leaves(t, KHO_NODE_REMOVE);
     node_kill(&t->cluster->nodes[0]);
-    home_moves(t);
-    tale_node_again(t, 0, true, false);
-    tale_write_many(t, CLIENT_PUT, many, 5, 100);
-    tale_read_one(t, many, false);
+    move_authority(t);
+    cluster_rig_restart_node(t, 0, true, false);
+    cluster_rig_write_many(t, CLIENT_PUT, many, 5, 100);
+    cluster_rig_read_one(t, many, false);
     failure_end();
     finish(t);
-    tale_end(t);
+    cluster_rig_end(t);
 }

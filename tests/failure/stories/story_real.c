@@ -1,9 +1,9 @@
-/* story_real.c: kho-node as it ships, with its ring, threads and folder, in a process of the
- * story's, and libkho as services link it.
+/* story_real.c: runs the real kho-node, with its io_uring, threads and data directory, in a child
+ * process, and uses libkho as a service would.
  *
- * Either side's allocations fail. The node ends in an orderly way or serves; calls end typed; and a
- * node started anew has what was acknowledged. Threads race, so the N-th allocation isn't quite the
- * same from run to run. */
+ * Allocations fail on either side. The node must serve or exit cleanly, calls must return a valid
+ * status, and a restarted node must have every acknowledged record. Threads race, so the N-th
+ * allocation differs slightly between runs. */
 #include "tests/failure/stories/stories.h"
 
 #include <arpa/inet.h>
@@ -18,16 +18,16 @@
 #include <unistd.h>
 #include <uv.h>
 
-enum { RECORDS = 4, VALUE = 300, LARGE = 400000, DEADLINE_MS = 1000, WELL_MS = 20000 };
+enum { RECORDS = 4, VALUE = 300, LARGE = 400000, DEADLINE_MS = 1000, HEALTHY_DEADLINE_MS = 20000 };
 
 struct real {
-    char folder[64];
+    char dir[64];
     char address[32];
     pid_t node;
     bool acked[RECORDS];
 };
 
-/* node/main.c's main(), renamed by the build. */
+/* The main() of node/daemon/main.c, renamed by the build. */
 int kho_node_main(int argc, char **argv);
 
 /* --- The node --------------------------------------------------------------------------------- */
@@ -44,12 +44,12 @@ static int node_call(const char *const *words, int count)
     return code;
 }
 
-/* `fails`: its chances count. */
+/* Starts the node in a child process. If `fails` is set, failures are injected into it. */
 static void node_start(struct real *r, bool fails)
 {
-    const char *run[] = {
-        "kho-node",      "run", r->folder,   "--listen", r->address,  "--memory", "128M",
-        "--connections", "16",  "--reserve", "0",        "--commits", "2"};
+    const char *run[] = {"kho-node", "run",           r->dir, "--listen",  r->address, "--memory",
+                         "128M",     "--connections", "16",   "--reserve", "0",        "--commits",
+                         "2"};
     r->node = fork();
     KHO_ASSERT(r->node >= 0);
     if (r->node > 0)
@@ -66,26 +66,26 @@ static void node_start(struct real *r, bool fails)
     _exit(code);
 }
 
-/* SIGTERM, and its end, which is its own. */
+/* Sends SIGTERM, and checks that the node exits cleanly. */
 static void node_stop(struct real *r, bool must)
 {
     int state = 0;
     kill(r->node, SIGTERM);
     while (waitpid(r->node, &state, 0) < 0 && errno == EINTR)
         ;
-    /* Before it has set up its signals, SIGTERM is its end. */
+    /* SIGTERM kills a node that has not yet set up its signal handling. */
     if (!must && WIFSIGNALED(state) && WTERMSIG(state) == SIGTERM)
         return;
     if (WIFSIGNALED(state))
-        failure_violation("the node was ended by signal %d", WTERMSIG(state));
+        failure_violation("the node was killed by signal %d", WTERMSIG(state));
     if (!failure_helper_has_ended())
-        failure_violation("the node didn't come to its end, but exited with %d",
-                          WEXITSTATUS(state));
+        failure_violation("the node exited prematurely with code %d", WEXITSTATUS(state));
     if (must && WEXITSTATUS(state) != 0)
-        failure_violation("the node exited with %d though all is well", WEXITSTATUS(state));
+        failure_violation("the node exited with %d although no failure was injected",
+                          WEXITSTATUS(state));
 }
 
-/* A port that is free now. */
+/* Chooses a port that is currently free. */
 static void address_choose(struct real *r)
 {
     struct sockaddr_in in = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
@@ -101,7 +101,7 @@ static void address_choose(struct real *r)
 
 struct made {
     int status;
-    bool told;
+    bool reported;
 };
 
 static void made(int status, const char *message, const void *map, size_t map_len, void *arg)
@@ -109,9 +109,9 @@ static void made(int status, const char *message, const void *map, size_t map_le
     struct made *m = arg;
     (void)map, (void)map_len;
     m->status = status;
-    m->told = true;
+    m->reported = true;
     if (status != 0 && message == NULL)
-        failure_violation("the making of a cluster fails without a sentence");
+        failure_violation("cluster creation failed without a message");
 }
 
 static int cluster_make(const struct real *r, uint32_t deadline_ms)
@@ -121,19 +121,19 @@ static int cluster_make(const struct real *r, uint32_t deadline_ms)
     struct made m = {0};
     uv_loop_t loop;
     if (uv_loop_init(&loop) != 0)
-        failure_violation("no loop");
+        failure_violation("cannot create the event loop");
     int rc = kho_cluster_init(&loop, &plan, deadline_ms, made, &m);
     uv_run(&loop, UV_RUN_DEFAULT);
     if (uv_loop_close(&loop) != 0)
-        failure_violation("a handle stays on the loop");
-    if (rc == 0 && !m.told)
-        failure_violation("the making of a cluster never ends");
-    failure_typed(rc, "kho_cluster_init");
-    failure_typed(m.status, "the making of a cluster");
+        failure_violation("a handle was left open on the event loop");
+    if (rc == 0 && !m.reported)
+        failure_violation("cluster creation did not complete");
+    failure_check_status(rc, "kho_cluster_init");
+    failure_check_status(m.status, "cluster creation");
     return rc != 0 ? rc : m.status;
 }
 
-/* A node that has just been started takes connections a moment later. */
+/* Retries the creation, because a node accepts connections only a moment after its start. */
 static int cluster_make_soon(const struct real *r, uint32_t deadline_ms, int tries)
 {
     int rc = -ECONNREFUSED;
@@ -166,10 +166,10 @@ static void put(struct real *r, struct kho_blocking *client, int i, uint32_t dea
     struct kho_item item = {
         .key = key, .key_len = strlen(key), .value = value, .value_len = value_len(i)};
     int rc = kho_blocking_put(client, "real", &item, 1, deadline_ms, &results);
-    failure_typed(rc, "kho_blocking_put");
+    failure_check_status(rc, "kho_blocking_put");
     if (rc != 0)
         return;
-    failure_typed(results->records[0].status, "a put");
+    failure_check_status(results->records[0].status, "a put");
     if ((results->records[0].status == 0) != (results->records[0].outcome == KHO_APPLIED))
         failure_violation("a put ended with %d and outcome %d", results->records[0].status,
                           (int)results->records[0].outcome);
@@ -187,13 +187,13 @@ static void get(const struct real *r, struct kho_blocking *client, int i, uint32
     value_fill(value, value_len(i), i);
     struct kho_item item = {.key = key, .key_len = strlen(key)};
     int rc = kho_blocking_get(client, "real", &item, 1, deadline_ms, &results);
-    failure_typed(rc, "kho_blocking_get");
+    failure_check_status(rc, "kho_blocking_get");
     int status = rc != 0 ? rc : results->records[0].status;
-    failure_typed(status, "a get");
+    failure_check_status(status, "a get");
     if (status == KHO_ENOTFOUND && r->acked[i])
-        failure_violation("record %d isn't found, though it was acknowledged", i);
+        failure_violation("record %d was not found, although it was acknowledged", i);
     if (must && status != 0 && status != KHO_ENOTFOUND)
-        failure_violation("record %d can't be read when all is well: %d", i, status);
+        failure_violation("record %d cannot be read after the failure ended: %d", i, status);
     if (status == 0 && (results->records[0].value_len != value_len(i) ||
                         memcmp(results->records[0].value, value, value_len(i)) != 0))
         failure_violation("record %d: wrong bytes", i);
@@ -212,64 +212,64 @@ static void use(struct real *r, uint32_t deadline_ms, bool must)
     options.deadline_ms = deadline_ms;
     options.unavailable_after_ms = deadline_ms;
     int rc = kho_blocking_open(&options, &client);
-    failure_typed(rc, "kho_blocking_open");
+    failure_check_status(rc, "kho_blocking_open");
     if (rc != 0 && must)
-        failure_violation("no client can be opened when all is well: %d", rc);
+        failure_violation("cannot open a client after the failure ended: %d", rc);
     if (rc != 0)
         return;
     rc = kho_blocking_collection_create(client, "real", -1, 0, deadline_ms);
-    failure_typed(rc, "a creation");
+    failure_check_status(rc, "a collection create");
     if (rc != 0 && rc != KHO_ECOLLECTIONEXISTS && must)
-        failure_violation("no collection can be made when all is well: %d", rc);
+        failure_violation("cannot create a collection after the failure ended: %d", rc);
     for (int i = 0; i < RECORDS; i++) {
         if (must)
             get(r, client, i, deadline_ms, true);
         put(r, client, i, deadline_ms);
         if (must && !r->acked[i])
-            failure_violation("record %d can't be put when all is well", i);
+            failure_violation("record %d cannot be written after the failure ended", i);
         if (!r->acked[i])
-            break; /* the others would wait as long */
+            break; /* the other puts would time out as well */
     }
     for (int i = 0; i < RECORDS && (must || r->acked[i]); i++)
         get(r, client, i, deadline_ms, must);
     rc = kho_blocking_list(client, "real", &from, 100, KHO_LIST_WITH_VALUES, deadline_ms, &results);
-    failure_typed(rc, "a list");
+    failure_check_status(rc, "a list");
     if (rc == 0)
         kho_results_free(results);
-    failure_typed(kho_blocking_flush(client, deadline_ms), "a flush");
+    failure_check_status(kho_blocking_flush(client, deadline_ms), "a flush");
     kho_blocking_close(client);
 }
 
 /* --- The story -------------------------------------------------------------------------------- */
 
-static void folder_make(const struct real *r)
+static void dir_init(const struct real *r)
 {
-    const char *init[] = {"kho-node", "init", r->folder, "--segment-size", "32M", "--json"};
+    const char *init[] = {"kho-node", "init", r->dir, "--segment-size", "32M", "--json"};
     if (node_call(init, KHO_COUNT_OF(init)) != 0)
-        failure_violation("a folder can't be made");
+        failure_violation("cannot initialise the data directory");
 }
 
-/* The making of a cluster that failed half-way leaves a folder that belongs to that cluster but has
- * no map of it; nothing can be in it. It is made anew, as an admin would. */
-static void folder_make_anew(struct real *r)
+/* Reinitialises the data directory, as an admin would. A cluster creation that fails halfway leaves
+ * a directory that belongs to the cluster but has no map, so it cannot hold records. */
+static void dir_reinit(struct real *r)
 {
     for (int i = 0; i < RECORDS; i++)
         if (r->acked[i])
-            failure_violation("a folder with records has lost its map");
+            failure_violation("a data directory with records has lost its map");
     node_stop(r, true);
-    if (!failure_folder_remove(r->folder))
-        failure_violation("a folder can't be removed");
-    folder_make(r);
+    if (!failure_remove_dir(r->dir))
+        failure_violation("cannot remove the data directory");
+    dir_init(r);
     node_start(r, false);
 }
 
 void story_real(void)
 {
-    struct real r = {.folder = "/var/tmp/kho-failures.XXXXXX"};
-    if (mkdtemp(r.folder) == NULL || freopen("/dev/null", "w", stdout) == NULL)
-        failure_violation("no folder: %s", strerror(errno));
-    failure_folder(r.folder);
-    folder_make(&r);
+    struct real r = {.dir = "/var/tmp/kho-failures.XXXXXX"};
+    if (mkdtemp(r.dir) == NULL || freopen("/dev/null", "w", stdout) == NULL)
+        failure_violation("cannot create a temporary directory: %s", strerror(errno));
+    failure_register_dir(r.dir);
+    dir_init(&r);
     address_choose(&r);
     node_start(&r, true);
     failure_begin();
@@ -278,14 +278,14 @@ void story_real(void)
     failure_end();
     node_stop(&r, false);
     node_start(&r, false);
-    int rc = cluster_make_soon(&r, WELL_MS, 500);
+    int rc = cluster_make_soon(&r, HEALTHY_DEADLINE_MS, 500);
     if (rc == KHO_ECLUSTER) {
-        folder_make_anew(&r);
-        rc = cluster_make_soon(&r, WELL_MS, 500);
+        dir_reinit(&r);
+        rc = cluster_make_soon(&r, HEALTHY_DEADLINE_MS, 500);
     }
     if (rc != 0 && rc != -EEXIST)
-        failure_violation("no cluster can be made when all is well: %d", rc);
-    use(&r, WELL_MS, true);
+        failure_violation("cannot create a cluster after the failure ended: %d", rc);
+    use(&r, HEALTHY_DEADLINE_MS, true);
     node_stop(&r, true);
     failure_check_heap();
 }

@@ -1,11 +1,11 @@
-/* story_store.c: the store of a shard over a disk in memory: made, filled, compacted, recycled,
- * scrubbed, stopped, killed, cut from its power, and started again.
+/* story_store.c: stories of one shard's store on an in-memory disk. The store is created, filled,
+ * compacted, recycled, scrubbed, stopped, killed, hit by power cuts, and restarted.
  *
- * What was written is known by its counter: refused, taken, or acknowledged. A read may fail while
- * failures go on, but it never tells a refused write, one older than an acknowledged one, or other
- * bytes. Once the failure is over and the store was started anew, all that was acknowledged is
- * there. Where the disk failed to read, the store may say that it doesn't know (R2), if it says so
- * of itself, too; where memory failed, it may not. */
+ * Each write is identified by its version counter, and is refused, accepted or acknowledged. While
+ * failures are injected, a read may fail, but it must never return a refused write, a version older
+ * than an acknowledged one, or wrong bytes. After the failure has ended and the store has
+ * restarted, every acknowledged write must be present. After disk failures, the store may respond
+ * "unknown" (R2) if it also reports itself as damaged. After allocation failures, it may not. */
 #include "tests/failure/stories/stories.h"
 
 #include "tests/lib/node/store_rig.h"
@@ -14,20 +14,20 @@
 
 enum { KEYS = 24, WRITES = 24 };
 
-enum written { WRITE_REFUSED, WRITE_TAKEN, WRITE_ACKED };
+enum written { WRITE_REFUSED, WRITE_ACCEPTED, WRITE_ACKED };
 
 struct write {
     uint32_t len;
     enum written end;
     uint64_t sequence;
-    uint64_t life;
+    uint64_t start_count;
 };
 
-struct den {
+struct fixture {
     struct rig rig;
-    uint64_t life; /* counts the starts */
-    bool over;     /* the failure is */
-    bool rotten;   /* so is the disk */
+    uint64_t start_count; /* number of starts so far */
+    bool over;            /* failure injection has ended */
+    bool corrupt;         /* the story has corrupted the disk */
     uint64_t epoch;
     struct write writes[2][KEYS][WRITES];
     uint32_t counts[2][KEYS];
@@ -42,8 +42,8 @@ static bool late(const struct op *op)
     return failure_chance(FAILURE_LATENESS, op->kind) != 0;
 }
 
-/* What is late comes now, and what that leads to. */
-static void catch_up(struct den *d)
+/* Completes the delayed ops, and all ops that follow from them. */
+static void catch_up(struct fixture *d)
 {
     rig_run(&d->rig);
     for (int i = 0; i < 10000 && d->rig.held_count > 0; i++) {
@@ -51,51 +51,52 @@ static void catch_up(struct den *d)
         rig_run(&d->rig);
     }
     if (d->rig.held_count > 0)
-        failure_violation("late ops never end");
+        failure_violation("the delayed ops did not complete");
 }
 
-/* Notes which writes are durable now. */
-static void look(struct den *d)
+/* Marks the writes that are now durable as acknowledged. */
+static void note_durable(struct fixture *d)
 {
     uint64_t durable = store_durable(d->rig.store);
     for (uint32_t i = 0; i < 2 * KEYS; i++)
         for (uint32_t k = 0; k < d->counts[i % 2][i / 2]; k++) {
             struct write *w = &d->writes[i % 2][i / 2][k];
-            if (w->end == WRITE_TAKEN && w->life == d->life && w->sequence <= durable)
+            if (w->end == WRITE_ACCEPTED && w->start_count == d->start_count &&
+                w->sequence <= durable)
                 w->end = WRITE_ACKED;
         }
 }
 
-static void run(struct den *d)
+static void run(struct fixture *d)
 {
     rig_run(&d->rig);
-    look(d);
+    note_durable(d);
 }
 
-static void pass(struct den *d, uint32_t times)
+static void pass(struct fixture *d, uint32_t times)
 {
     for (uint32_t i = 0; i < times; i++) {
         rig_pass(&d->rig, 20);
-        look(d);
+        note_durable(d);
     }
 }
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Starting and stopping -------------------------------------------------------------------- */
 
-static void drop(struct den *d)
+static void drop(struct fixture *d)
 {
     struct rig *rig = &d->rig;
     store_destroy(rig->store);
     rig->store = NULL;
     rig->held_count = 0;
-    if (rig->world.memory_bytes != 0)
-        failure_violation("%llu bytes are in use after the end",
-                          (unsigned long long)rig->world.memory_bytes);
+    if (rig->env.memory_bytes != 0)
+        failure_violation("%llu bytes are still allocated after store_destroy()",
+                          (unsigned long long)rig->env.memory_bytes);
     failure_check_heap();
 }
 
-/* One start; true: it serves. */
-static bool start(struct den *d, bool power)
+/* Starts the store, after a power cut if `power` is set. Returns true if it is serving. */
+static bool start(struct fixture *d, bool power)
 {
     struct rig *rig = &d->rig;
     struct file_found files[MEMORY_FILES];
@@ -105,11 +106,11 @@ static bool start(struct den *d, bool power)
     else
         memset(rig->disk.handles, 0, sizeof rig->disk.handles);
     size_t count = memory_disk_list(&rig->disk, files, MEMORY_FILES);
-    world_init(&rig->world, rig->options.memory_max, rig->options.seed);
-    d->life++;
-    int error = store_create(&rig->options, &rig->world, &rig->store);
+    env_init(&rig->env, rig->options.memory_max, rig->options.seed);
+    d->start_count++;
+    int error = store_create(&rig->options, &rig->env, &rig->store);
     if (error != 0) {
-        failure_typed(error, "store_create");
+        failure_check_status(error, "store_create");
         rig->store = NULL;
         drop(d);
         return false;
@@ -120,17 +121,17 @@ static bool start(struct den *d, bool power)
         pass(d, 100); /* it may have to wait for memory */
     catch_up(d);
     if (store_phase(rig->store) == STORE_STARTING)
-        failure_violation("a start never ends");
+        failure_violation("recovery did not finish");
     return store_phase(rig->store) == STORE_READY;
 }
 
-static bool has_map(struct den *d)
+static bool has_map(struct fixture *d)
 {
     return store_map(d->rig.store) != NULL && store_map_self(d->rig.store) >= 0;
 }
 
-/* A map in force: the first try may fail. */
-static void bring_map(struct den *d)
+/* Installs a map, with retries because the first attempt may fail. */
+static void install_map(struct fixture *d)
 {
     for (int tries = 0; tries < 4 && !has_map(d); tries++) {
         struct store_done done;
@@ -138,22 +139,22 @@ static void bring_map(struct den *d)
         rig_map_build(&d->rig, d->epoch, 0, 1);
         int status =
             store_map_set(d->rig.store, d->rig.map, d->rig.map_bytes, d, 0, d->rig.now, &ended);
-        failure_typed(status, "store_map_set");
+        failure_check_status(status, "store_map_set");
         catch_up(d);
-        bool told = status != 0 || ended;
+        bool reported = status != 0 || ended;
         for (int i = 0; i < 5; i++) {
             while (store_next_done(d->rig.store, &done)) {
-                failure_typed(done.status, "a map");
-                told |= done.kind == STORE_DONE_MAP;
+                failure_check_status(done.status, "a map installation");
+                reported |= done.kind == STORE_DONE_MAP;
             }
             pass(d, 60);
         }
-        if (!told)
-            failure_violation("who brought a map is never answered");
+        if (!reported)
+            failure_violation("store_map_set() never reported its result");
     }
 }
 
-static void end_failure(struct den *d)
+static void end_failure(struct fixture *d)
 {
     failure_end();
     d->over = true;
@@ -161,34 +162,35 @@ static void end_failure(struct den *d)
         catch_up(d);
 }
 
-/* Serves, with a map: by force, if the failure doesn't let it. */
-static void again(struct den *d, bool power)
+/* Restarts the store until it is serving and has a map. If the injected failure prevents that, it
+ * ends the injection early. */
+static void restart(struct fixture *d, bool power)
 {
-    bool well = start(d, power);
-    for (int tries = 0; tries < 2 && !well; tries++)
-        well = start(d, false);
-    if (well)
-        bring_map(d);
-    if (well && has_map(d))
+    bool ok = start(d, power);
+    for (int tries = 0; tries < 2 && !ok; tries++)
+        ok = start(d, false);
+    if (ok)
+        install_map(d);
+    if (ok && has_map(d))
         return;
     end_failure(d);
     if (!start(d, false))
-        failure_violation("a start fails when all is well: %s", d->rig.last_event);
-    bring_map(d);
+        failure_violation("the store did not start after the failure ended: %s", d->rig.last_event);
+    install_map(d);
     if (!has_map(d))
-        failure_violation("no map can be brought when all is well");
+        failure_violation("cannot install a map after the failure ended");
 }
 
-static void stop(struct den *d)
+static void stop(struct fixture *d)
 {
     store_stop(d->rig.store, d->rig.now);
     run(d);
     if (d->rig.held_count > 0 && store_phase(d->rig.store) == STORE_STOPPED)
-        failure_violation("stopped with ops under way");
+        failure_violation("the store stopped with ops in flight");
     catch_up(d);
-    look(d);
+    note_durable(d);
     if (store_phase(d->rig.store) != STORE_STOPPED)
-        failure_violation("a store never stops");
+        failure_violation("the store did not stop");
 }
 
 /* --- Records ---------------------------------------------------------------------------------- */
@@ -198,21 +200,22 @@ static uint64_t seed_of(uint32_t collection, uint32_t number, uint32_t version)
     return (uint64_t)collection << 40 | (uint64_t)number << 20 | version;
 }
 
-static void put(struct den *d, uint32_t collection, uint32_t number, uint32_t len)
+static void put(struct fixture *d, uint32_t collection, uint32_t number, uint32_t len)
 {
     struct rig_key key = rig_key(collection, number);
     uint32_t *count = &d->counts[collection - 1][number];
     KHO_ASSERT(*count < WRITES);
     struct write *w = &d->writes[collection - 1][number][*count];
     uint32_t version = (*count)++;
-    *w = (struct write){.len = len, .life = d->life};
+    *w = (struct write){.len = len, .start_count = d->start_count};
     int status = rig_put(&d->rig, &key, T0 + version, seed_of(collection, number, version), len,
                          false, &w->sequence);
-    failure_typed(status, "store_write");
-    w->end = status == 0 ? WRITE_TAKEN : WRITE_REFUSED;
+    failure_check_status(status, "store_write");
+    w->end = status == 0 ? WRITE_ACCEPTED : WRITE_REFUSED;
 }
 
-/* The value that `read` holds is that of the write; as in rig_check(), which can't fail. */
+/* Returns true if `read` holds the value of the given write. Unlike rig_check(), it does not abort
+ * on a mismatch. */
 static bool holds(const struct store_read *read, const struct rig_key *key, uint64_t seed,
                   uint32_t len)
 {
@@ -233,8 +236,8 @@ static bool holds(const struct store_read *read, const struct rig_key *key, uint
     return true;
 }
 
-/* What is told of a key agrees with what was written; with `must`, something is told. */
-static void check(struct den *d, uint32_t collection, uint32_t number, bool must)
+/* Checks that a read of the key agrees with the writes. With `must`, the read must succeed. */
+static void check(struct fixture *d, uint32_t collection, uint32_t number, bool must)
 {
     struct rig_key key = rig_key(collection, number);
     const struct write *writes = d->writes[collection - 1][number];
@@ -252,15 +255,16 @@ static void check(struct den *d, uint32_t collection, uint32_t number, bool must
     if (!store_read(store, &read, d->rig.now)) {
         catch_up(d);
         if (!store_next_done(store, &done) || done.read != &read)
-            failure_violation("a read never ends");
+            failure_violation("a read did not complete");
     }
-    failure_typed(read.status, "a read");
-    bool unsure = store_episodes(store, NULL, 0) > 0 || store_suspect(store);
-    bool excused = !must || d->rotten || (failure_is(FAILURE_DISK) && unsure);
+    failure_check_status(read.status, "a read");
+    bool unsure = store_markers(store, NULL, 0) > 0 || store_suspect(store);
+    bool excused = !must || d->corrupt || (failure_is(FAILURE_DISK) && unsure);
     if (read.status != 0 && !excused)
-        failure_violation("key %u.%u can't be read when all is well: %d", collection, number,
-                          read.status);
-    /* What a suspect shard tells is no vote (R3): it may have forgotten, if it says so. */
+        failure_violation("key %u.%u cannot be read after the failure ended: %d", collection,
+                          number, read.status);
+    /* The responses of a shard with a suspect tail are not votes (R3), so it may have lost
+     * writes. */
     if (store_suspect(store))
         least = 0;
     if (read.status == 0 && read.state == WIRE_ABSENT && least > 0)
@@ -281,13 +285,13 @@ static void check(struct den *d, uint32_t collection, uint32_t number, bool must
     store_read_end(store, &read);
 }
 
-static void check_all(struct den *d, bool must)
+static void check_all(struct fixture *d, bool must)
 {
     for (uint32_t i = 0; i < 2 * KEYS; i++)
         check(d, 1 + i % 2, i / 2, must);
 }
 
-static void fill(struct den *d, uint32_t rounds, uint32_t bytes)
+static void fill(struct fixture *d, uint32_t rounds, uint32_t bytes)
 {
     for (uint32_t round = 0; round < rounds; round++)
         for (uint32_t i = 0; i < KEYS; i++) {
@@ -303,9 +307,9 @@ static void fill(struct den *d, uint32_t rounds, uint32_t bytes)
 
 /* --- Stories ---------------------------------------------------------------------------------- */
 
-static struct den *begin(void)
+static struct fixture *begin(void)
 {
-    struct den *d = calloc(1, sizeof *d);
+    struct fixture *d = calloc(1, sizeof *d);
     KHO_ASSERT(d != NULL);
     rig_init(&d->rig);
     d->rig.options.segment_bytes = 1u << 20;
@@ -318,25 +322,26 @@ static struct den *begin(void)
     return d;
 }
 
-static void end(struct den *d)
+static void end(struct fixture *d)
 {
     end_failure(d);
     check_all(d, false);
     if (failure_is(FAILURE_NODE_HEAP) && store_failed(d->rig.store) != 0)
-        failure_violation("memory is back, and the shard takes no writes");
+        failure_violation("the shard still rejects writes although memory is available again");
     for (int power = 0; power < 2; power++) {
         if (!start(d, power))
-            failure_violation("a start fails when all is well: %s", d->rig.last_event);
-        bring_map(d);
+            failure_violation("the store did not start after the failure ended: %s",
+                              d->rig.last_event);
+        install_map(d);
         check_all(d, true);
-        if (failure_is(FAILURE_NODE_HEAP) && !d->rotten &&
-            (store_episodes(d->rig.store, NULL, 0) > 0 || store_suspect(d->rig.store)))
-            failure_violation("for want of memory, records were taken for damaged");
+        if (failure_is(FAILURE_NODE_HEAP) && !d->corrupt &&
+            (store_markers(d->rig.store, NULL, 0) > 0 || store_suspect(d->rig.store)))
+            failure_violation("an allocation failure was mistaken for corruption");
         fill(d, 1, 2000);
         pass(d, 20);
         check_all(d, true);
         if (store_failed(d->rig.store) != 0)
-            failure_violation("writes fail when all is well: %s", d->rig.last_event);
+            failure_violation("writes fail after the failure ended: %s", d->rig.last_event);
     }
     stop(d);
     drop(d);
@@ -344,16 +349,16 @@ static void end(struct den *d)
     free(d);
 }
 
-/* Made, filled, stopped, killed, cut from power, each time started on what is there. */
+/* Creates and fills a store, and restarts it after a power cut, a clean stop and a kill. */
 void story_store_starts(void)
 {
-    struct den *d = begin();
+    struct fixture *d = begin();
     failure_begin();
-    again(d, false);
+    restart(d, false);
     fill(d, 2, 500);
     pass(d, 10);
     check_all(d, false);
-    again(d, true);
+    restart(d, true);
     check_all(d, false);
     put(d, 1, 3, 400000);
     run(d);
@@ -361,24 +366,25 @@ void story_store_starts(void)
     fill(d, 2, 3000);
     pass(d, 10);
     stop(d);
-    again(d, false);
+    restart(d, false);
     fill(d, 1, 100);
-    again(d, false);
+    restart(d, false);
     check_all(d, false);
     end(d);
 }
 
-/* Overwritten until compaction retires segments and their files are used again; scrubbed. */
+/* Overwrites records until compaction reclaims segments and their files are reused, while the scrub
+ * runs. */
 void story_store_compacts(void)
 {
-    struct den *d = begin();
-    again(d, false);
+    struct fixture *d = begin();
+    restart(d, false);
     fill(d, 8, 16000);
     stop(d);
     d->rig.options.compact_rate = 1ull << 30;
     d->rig.options.scrub_ms = 100;
     failure_begin();
-    again(d, false);
+    restart(d, false);
     pass(d, 30);
     fill(d, 6, 12000);
     pass(d, 30);
@@ -386,7 +392,7 @@ void story_store_compacts(void)
     fill(d, 5, 9000);
     pass(d, 30);
     check_all(d, false);
-    /* The disk is short for a while: what was kept for later use goes. */
+    /* Disk space is low for a while, so the store deletes the files that it kept for reuse. */
     d->rig.disk.free_bytes = 2u << 20;
     pass(d, 80);
     fill(d, 1, 9000);
@@ -396,26 +402,28 @@ void story_store_compacts(void)
     end(d);
 }
 
-/* An episode was closed, and no repair came before: what it hid may be gone for good. */
-static void acknowledged_forget(struct den *d)
+/* Stops expecting the acknowledged writes. A damage marker was cleared without a repair, so the
+ * records that it stood for may be permanently lost. */
+static void acknowledged_forget(struct fixture *d)
 {
     for (uint32_t i = 0; i < 2 * KEYS; i++)
         for (uint32_t k = 0; k < d->counts[i % 2][i / 2]; k++) {
             struct write *w = &d->writes[i % 2][i / 2][k];
             if (w->end == WRITE_ACKED)
-                *w = (struct write){.len = w->len, .end = WRITE_TAKEN, .life = UINT64_MAX};
+                *w =
+                    (struct write){.len = w->len, .end = WRITE_ACCEPTED, .start_count = UINT64_MAX};
         }
 }
 
-/* Bits flip in what is sealed and in what isn't: found by reads, by a start, by compaction, by the
- * scrub; episodes open and are closed. */
-void story_store_rots(void)
+/* Flips bits in sealed and unsealed segments. Reads, recovery, compaction and the scrub find the
+ * corruption; damage markers are created and cleared. */
+void story_store_corruption(void)
 {
-    struct den *d = begin();
-    again(d, false);
+    struct fixture *d = begin();
+    restart(d, false);
     fill(d, 8, 16000);
     stop(d);
-    d->rotten = true;
+    d->corrupt = true;
     for (uint64_t id = 1; id <= 4; id++) {
         struct memory_file *file = memory_disk_file(&d->rig.disk, FILE_SEGMENT, id);
         for (uint64_t at = 70000; file != NULL && at < file->used; at += 130000)
@@ -424,10 +432,10 @@ void story_store_rots(void)
     d->rig.options.compact_rate = 1ull << 30;
     d->rig.options.scrub_ms = 100;
     failure_begin();
-    again(d, false);
+    restart(d, false);
     check_all(d, false);
     pass(d, 30);
-    again(d, true);
+    restart(d, true);
     fill(d, 2, 12000);
     pass(d, 60);
     check_all(d, false);
@@ -435,19 +443,20 @@ void story_store_rots(void)
     rig_map_build(&d->rig, d->epoch, 0, 1);
     bool ended;
     struct store_done done;
-    failure_typed(
+    failure_check_status(
         store_map_set(d->rig.store, d->rig.map, d->rig.map_bytes, d, 0, d->rig.now, &ended),
         "store_map_set");
     catch_up(d);
-    struct wire_episode episode;
-    for (int i = 0; i < 40 && store_episodes(d->rig.store, &episode, 1) > 0; i++) {
-        failure_typed(store_episode_close(d->rig.store, episode.id, episode.first_partition, d, 0),
-                      "store_episode_close");
+    struct wire_marker marker;
+    for (int i = 0; i < 40 && store_markers(d->rig.store, &marker, 1) > 0; i++) {
+        failure_check_status(
+            store_marker_clear(d->rig.store, marker.id, marker.first_partition, d, 0),
+            "store_marker_clear");
         acknowledged_forget(d);
         catch_up(d);
     }
     while (store_next_done(d->rig.store, &done))
-        failure_typed(done.status, "an episode's end");
+        failure_check_status(done.status, "clearing a damage marker");
     check_all(d, false);
     end(d);
 }

@@ -1,19 +1,21 @@
-/* fuzz.h: what a fuzz target gives. Built twice: with libFuzzer (KHO_FUZZ, clang; seeds.c), and
- * with replay.c, which feeds the target its seeds, the files it is given, and a bounded number of
- * mutations of both, so that every test run exercises the parsers under the sanitizers. */
-#ifndef KHO_TESTS_FUZZ_H
-#define KHO_TESTS_FUZZ_H
+/* fuzz.h: the interface of a fuzz target. A target is linked either with libFuzzer and seeds.c
+ * (KHO_FUZZ, clang) or with replay.c. The latter feeds it its seeds, the given files, and a bounded
+ * number of mutations of both, so that every test run exercises the parsers under the
+ * sanitizers. */
+#ifndef KHO_TESTS_FUZZ_LIB_FUZZ_H
+#define KHO_TESTS_FUZZ_LIB_FUZZ_H
 
 #include <base/base.h>
 
 enum { FUZZ_INPUT_MAX = 1 << 17 };
 
-/* One input; returns 0. A defect aborts or is found by a sanitizer. */
+/* Tests one input and returns 0. A defect aborts or is found by a sanitizer. */
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len);
-/* Writes the n-th valid input to `to` (room for `max` bytes); returns its length, 0: no more. */
+/* Writes the n-th valid input to `to`, which holds `max` bytes. Returns its length, or 0 if there
+ * are no more seeds. */
 size_t fuzz_seed(unsigned n, uint8_t *to, size_t max);
 
-/* An input taken apart from its beginning; behind its end come zeros. */
+/* An input that is consumed from the front. Reading past its end yields zeros. */
 struct fuzz_input {
     const uint8_t *bytes;
     size_t len;
@@ -29,7 +31,7 @@ static inline uint64_t fuzz_take(struct fuzz_input *in, size_t bytes)
     in->len -= n;
     return number;
 }
-/* At most `want` of the bytes that are left; *ret_len says how many. */
+/* Consumes up to `want` bytes and returns them. *ret_len receives their number. */
 static inline const uint8_t *fuzz_take_bytes(struct fuzz_input *in, size_t want, size_t *ret_len)
 {
     const uint8_t *at = in->bytes;
@@ -39,7 +41,8 @@ static inline const uint8_t *fuzz_take_bytes(struct fuzz_input *in, size_t want,
     return at;
 }
 
-/* A copy of exactly that size, so that a sanitizer sees a read past its end; to be free()d. */
+/* Returns a copy of exactly `len` bytes, so that a sanitizer detects a read past its end. The
+ * caller frees it. */
 static inline uint8_t *fuzz_copy(const uint8_t *bytes, size_t len)
 {
     uint8_t *copy = malloc(len + (len == 0));

@@ -1,6 +1,7 @@
-/* replay.c: runs a fuzz target without libFuzzer: its seeds, the given files (of folders: all), and
- * mutations of them.
- *   fuzz_NAME [MUTATIONS [FILE|FOLDER…]] */
+/* replay.c: runs a fuzz target without libFuzzer on its seeds, on the given files and directories,
+ * and on mutations of all these.
+ *
+ *   fuzz_NAME [MUTATIONS [FILE|DIRECTORY...]] */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <dirent.h>
@@ -24,33 +25,33 @@ static void feed(const uint8_t *bytes, size_t len)
     free(exact);
     g_inputs++;
 }
-static void mutate_and_feed(const struct input *start, uint8_t *room)
+static void mutate_and_feed(const struct input *start, uint8_t *buffer)
 {
     size_t len = start->len;
-    memcpy(room, start->bytes, len);
+    memcpy(buffer, start->bytes, len);
     for (uint64_t n = 1 + kho_random_below(&g_random, 4); n > 0 && len > 0; n--) {
         size_t at = (size_t)kho_random_below(&g_random, len);
         switch (kho_random_below(&g_random, 5)) {
         case 0:
-            room[at] ^= (uint8_t)(1u << kho_random_below(&g_random, 8));
+            buffer[at] ^= (uint8_t)(1u << kho_random_below(&g_random, 8));
             break;
         case 1:
-            room[at] = (uint8_t)kho_random_next(&g_random);
+            buffer[at] = (uint8_t)kho_random_next(&g_random);
             break;
         case 2:
             len = at;
             break;
         case 3:
-            memset(room + at, kho_random_below(&g_random, 2) ? 0xFF : 0,
+            memset(buffer + at, kho_random_below(&g_random, 2) ? 0xFF : 0,
                    len - at < 4 ? len - at : 4);
             break;
         default:
-            memmove(room + at, room + len / 2,
+            memmove(buffer + at, buffer + len / 2,
                     (len - len / 2) < (len - at) ? len - len / 2 : len - at);
             break;
         }
     }
-    feed(room, len);
+    feed(buffer, len);
 }
 
 static void start_add(const uint8_t *bytes, size_t len)
@@ -90,25 +91,25 @@ static bool path_add(const char *path)
 int main(int argc, char **argv)
 {
     unsigned long mutations = argc > 1 ? strtoul(argv[1], NULL, 10) : MUTATIONS_DEFAULT;
-    static uint8_t room[FUZZ_INPUT_MAX];
+    static uint8_t buffer[FUZZ_INPUT_MAX];
     size_t len;
     kho_random_init(&g_random, 1);
-    while ((len = fuzz_seed(g_start_count, room, sizeof room)) > 0)
-        start_add(room, len);
+    while ((len = fuzz_seed(g_start_count, buffer, sizeof buffer)) > 0)
+        start_add(buffer, len);
     unsigned seeds = g_start_count;
     for (int i = 2; i < argc; i++)
         if (!path_add(argv[i])) {
-            fprintf(stderr, "%s: can't be read\n", argv[i]);
+            fprintf(stderr, "cannot read %s\n", argv[i]);
             return 1;
         }
     if (g_start_count == 0) {
-        fprintf(stderr, "nothing to begin with\n");
+        fprintf(stderr, "the target has no seeds, and no input files were given\n");
         return 1;
     }
     for (unsigned i = 0; i < g_start_count; i++)
         feed(g_starts[i].bytes, g_starts[i].len);
     for (unsigned long i = 0; i < mutations; i++)
-        mutate_and_feed(&g_starts[i % g_start_count], room);
+        mutate_and_feed(&g_starts[i % g_start_count], buffer);
     printf("%lu inputs: %u seeds, %u files and %lu mutations of them\n", g_inputs, seeds,
            g_start_count - seeds, mutations);
     for (unsigned i = 0; i < g_start_count; i++)

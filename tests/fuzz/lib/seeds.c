@@ -1,16 +1,16 @@
-/* seeds.c: gives libFuzzer what a target knows to be valid:
- *   fuzz_NAME --seeds=FOLDER writes the target's seeds there and ends. */
+/* seeds.c: exports a target's seeds for libFuzzer. `fuzz_NAME --seeds=DIRECTORY` writes them to the
+ * directory and exits. */
 #include "tests/fuzz/lib/fuzz.h"
 
 int LLVMFuzzerInitialize(int *argc, char ***argv);
 
-static void seed_write(const char *folder, unsigned n, const uint8_t *bytes, size_t len)
+static void seed_write(const char *dir, unsigned n, const uint8_t *bytes, size_t len)
 {
     char path[4096];
-    snprintf(path, sizeof path, "%s/seed-%u", folder, n);
+    snprintf(path, sizeof path, "%s/seed-%u", dir, n);
     FILE *file = fopen(path, "wb");
     if (file == NULL || fwrite(bytes, 1, len, file) != len || fclose(file) != 0) {
-        fprintf(stderr, "%s: can't be written\n", path);
+        fprintf(stderr, "cannot write %s\n", path);
         exit(1);
     }
 }

@@ -130,7 +130,7 @@ struct fake_cluster {
     uint64_t features; /* features that the nodes advertise */
     /* If not NULL, this handles digest and stream requests. */
     void (*source)(struct fake_cluster *cluster, struct fake_conn *conn,
-                   const struct wire_head *header);
+                   const struct wire_header *header);
 };
 
 /* --- Map -------------------------------------------------------------------------------------- */
@@ -173,7 +173,7 @@ static uint8_t *fake_map(uint64_t epoch, const struct fake_cluster *cluster, siz
         .write_quorum = 2,
         .read_quorum = 2,
         .width = 3,
-        .home = cluster->authority,
+        .authority = cluster->authority,
         .etcd_id = cluster->etcd_id,
         .etcd_since = cluster->etcd_since,
         .node_count = FAKE_NODES,
@@ -208,13 +208,13 @@ static void fake_out(struct fake_conn *conn, const void *bytes, size_t len)
 }
 
 static void fake_respond(struct fake_cluster *cluster, struct fake_conn *conn,
-                         const struct wire_head *request, uint8_t type, uint8_t flags,
+                         const struct wire_header *request, uint8_t type, uint8_t flags,
                          uint16_t count, int status, const uint8_t *body, size_t len)
 {
     struct fake_node *node = &cluster->nodes[conn->node];
-    uint8_t *frame = (uint8_t *)malloc(KHO_FRAME_HEAD + len);
-    struct wire_head header = {
-        .length = (uint32_t)(KHO_FRAME_HEAD + len),
+    uint8_t *frame = (uint8_t *)malloc(KHO_FRAME_HEADER + len);
+    struct wire_header header = {
+        .length = (uint32_t)(KHO_FRAME_HEADER + len),
         .type = type,
         .flags = (uint8_t)(flags | (node->suspect ? KHO_FRAME_SUSPECT : 0)),
         .count = count,
@@ -230,7 +230,7 @@ static void fake_respond(struct fake_cluster *cluster, struct fake_conn *conn,
         header.map_hash = kho_load64(node->map + 32);
     }
     if (len > 0)
-        memcpy(frame + KHO_FRAME_HEAD, body, len);
+        memcpy(frame + KHO_FRAME_HEADER, body, len);
     wire_frame_seal(frame, &header, true);
     fake_out(conn, frame, header.length);
     free(frame);
@@ -273,7 +273,7 @@ static int fake_store(struct fake_node *node, const struct record *record, bool 
         return node->write_status;
     if (!copy && node->stale_below && at == NULL && record->version.counter <= node->watermark)
         return KHO_ESTALE;
-    static uint8_t chunk[KHO_PIECE_MAX];
+    static uint8_t chunk[KHO_CHUNK_MAX];
     if (!value_matches(record, chunk))
         return KHO_ECHECKSUM;
     if (at != NULL && version_compare(record->version, at->version) == 0 &&
@@ -322,15 +322,15 @@ static struct record fake_record_of(const struct fake_record *from)
 }
 
 static void fake_probe(struct fake_cluster *cluster, struct fake_conn *conn,
-                       const struct wire_head *header, const uint8_t *body)
+                       const struct wire_header *header, const uint8_t *body)
 {
     struct fake_node *node = &cluster->nodes[conn->node];
-    uint8_t *responses = (uint8_t *)malloc((size_t)header->count * WIRE_PROBE_ANSWER);
+    uint8_t *responses = (uint8_t *)malloc((size_t)header->count * WIRE_PROBE_RESPONSE);
     node->probes += header->count;
     for (uint32_t i = 0; i < header->count; i++) {
-        struct wire_probe_ask request;
-        wire_probe_ask_decode(body + (size_t)i * WIRE_PROBE_ASK, &request);
-        struct wire_probe_answer response = {.state = WIRE_ABSENT, .floor = node->watermark};
+        struct wire_probe_request request;
+        wire_probe_request_decode(body + (size_t)i * WIRE_PROBE_REQUEST, &request);
+        struct wire_probe_response response = {.state = WIRE_ABSENT, .watermark = node->watermark};
         struct fake_record *record = fake_find_hash(node, request.collection, request.hash);
         if (record != NULL) {
             response.version = record->version;
@@ -340,25 +340,25 @@ static void fake_probe(struct fake_cluster *cluster, struct fake_conn *conn,
             response.state = WIRE_VALUE_UNKNOWN;
         if (node->unknown)
             response.state = WIRE_UNKNOWN;
-        wire_probe_answer_encode(&response, responses + (size_t)i * WIRE_PROBE_ANSWER);
+        wire_probe_response_encode(&response, responses + (size_t)i * WIRE_PROBE_RESPONSE);
     }
     fake_respond(cluster, conn, header, header->type, 0, header->count, 0, responses,
-                 (size_t)header->count * WIRE_PROBE_ANSWER);
+                 (size_t)header->count * WIRE_PROBE_RESPONSE);
     free(responses);
 }
 
 static void fake_write(struct fake_cluster *cluster, struct fake_conn *conn,
-                       const struct wire_head *header, const uint8_t *body, size_t len)
+                       const struct wire_header *header, const uint8_t *body, size_t len)
 {
     struct fake_node *node = &cluster->nodes[conn->node];
     bool copy = (header->flags & KHO_FRAME_COPY) != 0;
-    uint8_t *responses = (uint8_t *)calloc(header->count, WIRE_STATUS_ANSWER);
+    uint8_t *responses = (uint8_t *)calloc(header->count, WIRE_STATUS_RESPONSE);
     uint64_t values = 0;
     for (uint32_t i = 0; i < header->count; i++) {
         struct record record;
         if (copy) {
-            body += WIRE_DROPS;
-            len -= WIRE_DROPS;
+            body += WIRE_PURGE_GENERATION;
+            len -= WIRE_PURGE_GENERATION;
             node->copies++;
         } else {
             node->writes++;
@@ -369,33 +369,34 @@ static void fake_write(struct fake_cluster *cluster, struct fake_conn *conn,
         len -= (size_t)used;
         values += record.raw_len;
         int status = node->ignore ? 0 : fake_store(node, &record, copy);
-        kho_store32(responses + (size_t)i * WIRE_STATUS_ANSWER, (uint32_t)status);
+        kho_store32(responses + (size_t)i * WIRE_STATUS_RESPONSE, (uint32_t)status);
     }
     assert_int_equal(len, 0);
     assert_true(values <= KHO_FRAME_VALUES_MAX);
     if (!node->lose_acks && !node->ignore)
         fake_respond(cluster, conn, header, header->type, 0, header->count, 0, responses,
-                     (size_t)header->count * WIRE_STATUS_ANSWER);
+                     (size_t)header->count * WIRE_STATUS_RESPONSE);
     free(responses);
 }
 
 /* Decompresses all blocks and handles their records like an ordinary write request. */
 static void fake_write_blocks(struct fake_cluster *cluster, struct fake_conn *conn,
-                              const struct wire_head *header, const uint8_t *body, size_t len)
+                              const struct wire_header *header, const uint8_t *body, size_t len)
 {
     uint8_t *raw = (uint8_t *)malloc(KHO_FRAME_RAW_MAX);
     uint32_t used = 0, records = 0;
     for (size_t at = 0; at < len;) {
-        struct wire_block_head block = {0};
-        int n = wire_block_head_decode(body + at, len - at, &block);
+        struct wire_block_header block = {0};
+        int n = wire_block_header_decode(body + at, len - at, &block);
         assert_true(n > 0);
         assert_true(used + block.raw_len <= KHO_FRAME_RAW_MAX);
-        int got = LZ4_decompress_safe((const char *)body + at + WIRE_BLOCK_HEAD, (char *)raw + used,
-                                      (int)block.stored_len, (int)block.raw_len);
+        int got =
+            LZ4_decompress_safe((const char *)body + at + WIRE_BLOCK_HEADER, (char *)raw + used,
+                                (int)block.stored_len, (int)block.raw_len);
         assert_int_equal(got, block.raw_len);
         struct fake_node *node = &cluster->nodes[conn->node];
         struct kho_id both[2] = {node->packed,
-                                 content_hash(body + at + WIRE_BLOCK_HEAD, block.stored_len)};
+                                 content_hash(body + at + WIRE_BLOCK_HEADER, block.stored_len)};
         node->packed = content_hash(both, sizeof both);
         node->blocks++;
         used += block.raw_len;
@@ -408,14 +409,15 @@ static void fake_write_blocks(struct fake_cluster *cluster, struct fake_conn *co
 }
 
 static void fake_read_large(struct fake_cluster *cluster, struct fake_conn *conn,
-                            const struct wire_head *header, const struct wire_read_answer *response,
-                            const struct record *record, bool more)
+                            const struct wire_header *header,
+                            const struct wire_read_response *response, const struct record *record,
+                            bool more)
 {
-    uint8_t begin[WIRE_READ_ANSWER + KHO_RECORD_HEAD + KHO_KEY_MAX];
+    uint8_t begin[WIRE_READ_RESPONSE + KHO_RECORD_HEADER + KHO_KEY_MAX];
     uint32_t at = 0;
-    wire_read_answer_encode(response, begin);
-    size_t len = WIRE_READ_ANSWER + record_encode_head(record, begin + WIRE_READ_ANSWER);
-    begin[WIRE_READ_ANSWER + KHO_RECORD_HEAD] ^= cluster->nodes[conn->node].wrong_key;
+    wire_read_response_encode(response, begin);
+    size_t len = WIRE_READ_RESPONSE + record_encode_header(record, begin + WIRE_READ_RESPONSE);
+    begin[WIRE_READ_RESPONSE + KHO_RECORD_HEADER] ^= cluster->nodes[conn->node].wrong_key;
     fake_respond(cluster, conn, header, WIRE_READ, KHO_FRAME_LARGE | KHO_FRAME_MORE, 1, 0, begin,
                  len);
     while (at < record->stored_len) {
@@ -431,22 +433,22 @@ static void fake_read_large(struct fake_cluster *cluster, struct fake_conn *conn
 
 /* Sends each entry in its own frame, in reverse order, because the protocol allows any order. */
 static void fake_read(struct fake_cluster *cluster, struct fake_conn *conn,
-                      const struct wire_head *header, const uint8_t *body, size_t len)
+                      const struct wire_header *header, const uint8_t *body, size_t len)
 {
     struct fake_node *node = &cluster->nodes[conn->node];
-    struct wire_read_ask *requests =
-        (struct wire_read_ask *)calloc(header->count, sizeof(struct wire_read_ask));
+    struct wire_read_request *requests =
+        (struct wire_read_request *)calloc(header->count, sizeof(struct wire_read_request));
     node->reads += header->count;
     for (uint32_t i = 0; i < header->count; i++) {
-        int used = wire_read_ask_decode(body, len, &requests[i]);
+        int used = wire_read_request_decode(body, len, &requests[i]);
         assert_true(used > 0);
         body += used;
         len -= (size_t)used;
     }
     for (uint32_t i = header->count; i-- > 0;) {
         uint8_t flags = i > 0 ? KHO_FRAME_MORE : 0;
-        struct wire_read_answer response = {
-            .index = i, .state = WIRE_ABSENT, .floor = node->watermark};
+        struct wire_read_response response = {
+            .index = i, .state = WIRE_ABSENT, .watermark = node->watermark};
         struct fake_record *found =
             requests[i].key_len > 0
                 ? fake_find(node, requests[i].collection, requests[i].key, requests[i].key_len)
@@ -456,8 +458,8 @@ static void fake_read(struct fake_cluster *cluster, struct fake_conn *conn,
         if (response.status != 0)
             response.state = WIRE_UNKNOWN;
         if (response.status != 0 || found == NULL) {
-            uint8_t bytes[WIRE_READ_ANSWER];
-            wire_read_answer_encode(&response, bytes);
+            uint8_t bytes[WIRE_READ_RESPONSE];
+            wire_read_response_encode(&response, bytes);
             fake_respond(cluster, conn, header, WIRE_READ, flags, 1, 0, bytes, sizeof bytes);
             continue;
         }
@@ -465,20 +467,20 @@ static void fake_read(struct fake_cluster *cluster, struct fake_conn *conn,
         if (node->corrupt)
             record.hash.bytes[3] ^= 1;
         response.state = found->state;
-        bool value = requests[i].ask == KHO_READ_RECORD;
+        bool value = requests[i].mode == KHO_READ_RECORD;
         response.record_len = (uint32_t)record_size(&record) - (value ? 0 : record.stored_len);
         if (value && record.stored_len > 200000) {
             fake_read_large(cluster, conn, header, &response, &record, i > 0);
             continue;
         }
-        uint8_t *bytes = (uint8_t *)malloc(WIRE_READ_ANSWER + record_size(&record));
-        wire_read_answer_encode(&response, bytes);
+        uint8_t *bytes = (uint8_t *)malloc(WIRE_READ_RESPONSE + record_size(&record));
+        wire_read_response_encode(&response, bytes);
         if (value)
-            record_encode(&record, bytes + WIRE_READ_ANSWER);
+            record_encode(&record, bytes + WIRE_READ_RESPONSE);
         else
-            record_encode_head(&record, bytes + WIRE_READ_ANSWER);
+            record_encode_header(&record, bytes + WIRE_READ_RESPONSE);
         fake_respond(cluster, conn, header, WIRE_READ, flags, 1, 0, bytes,
-                     WIRE_READ_ANSWER + response.record_len);
+                     WIRE_READ_RESPONSE + response.record_len);
         free(bytes);
     }
     free(requests);
@@ -497,15 +499,15 @@ static int fake_listed_compare(const void *left, const void *right)
     const struct wire_list_entry *b = &((const struct fake_listed *)right)->entry;
     if (a->partition != b->partition)
         return a->partition < b->partition ? -1 : 1;
-    return key_tag_compare(a->tag, b->tag);
+    return key_fingerprint_compare(a->fingerprint, b->fingerprint);
 }
 
 /* Stores all records of the requested range in `ret`, sorted, and returns their number. */
-static uint32_t fake_range(const struct fake_node *node, const struct wire_list_ask *request,
+static uint32_t fake_range(const struct fake_node *node, const struct wire_list_request *request,
                            struct fake_listed *ret)
 {
-    const struct fake_listed from = {{.partition = request->partition_from, .tag = request->tag},
-                                     NULL};
+    const struct fake_listed from = {
+        {.partition = request->partition_from, .fingerprint = request->fingerprint}, NULL};
     uint32_t count = 0;
     for (int i = 0; i < FAKE_RECORDS; i++) {
         const struct fake_record *record = &node->records[i];
@@ -516,7 +518,7 @@ static uint32_t fake_range(const struct fake_node *node, const struct wire_list_
         ret[count].entry = (struct wire_list_entry){
             .partition = (uint32_t)hash.low & (FAKE_PARTITIONS - 1),
             .version = record->version,
-            .tag = key_tag(hash),
+            .fingerprint = key_fingerprint(hash),
             .state = node->values_lost && record->state == WIRE_PRESENT ? WIRE_VALUE_UNKNOWN
                                                                         : record->state,
         };
@@ -529,23 +531,23 @@ static uint32_t fake_range(const struct fake_node *node, const struct wire_list_
 
 /* Responds with one page, which fits in one frame. */
 static void fake_list(struct fake_cluster *cluster, struct fake_conn *conn,
-                      const struct wire_head *header, const uint8_t *body)
+                      const struct wire_header *header, const uint8_t *body)
 {
     struct fake_node *node = &cluster->nodes[conn->node];
     struct fake_listed *range =
         (struct fake_listed *)malloc((FAKE_RECORDS + 1) * sizeof(struct fake_listed));
     uint8_t *page = (uint8_t *)malloc(KHO_FRAME_MAX);
-    struct wire_list_ask request;
-    size_t len = WIRE_LIST_HEAD;
+    struct wire_list_request request;
+    size_t len = WIRE_LIST_HEADER;
     uint16_t count = 0;
-    wire_list_ask_decode(body, &request);
+    wire_list_request_decode(body, &request);
     uint32_t all = fake_range(node, &request, range);
     bool unknown = node->unknown && request.partition_to > node->unknown_from;
     node->lists++;
     for (; count < all && count < request.limit && len < KHO_FRAME_MAX / 4; count++) {
         struct wire_list_entry *entry = &range[count].entry;
         struct record record = fake_record_of(range[count].record);
-        if (request.ask == KHO_LIST_RECORDS && entry->state != WIRE_VALUE_UNKNOWN &&
+        if (request.mode == KHO_LIST_RECORDS && entry->state != WIRE_VALUE_UNKNOWN &&
             (record_size(&record) <= KHO_LIST_RECORD_MAX || node->lists_large_records))
             entry->record_len = (uint32_t)record_size(&record);
         wire_list_entry_encode(entry, page + len);
@@ -556,32 +558,32 @@ static void fake_list(struct fake_cluster *cluster, struct fake_conn *conn,
             node->forge(page + len);
         len += entry->record_len;
     }
-    struct wire_list_head next = {.done = count == all};
+    struct wire_list_header next = {.done = count == all};
     if (count < all) {
         next.next_partition = range[count].entry.partition;
-        next.next_tag = range[count].entry.tag;
+        next.next_fingerprint = range[count].entry.fingerprint;
     }
-    wire_list_head_encode(&next, page);
-    fake_respond(cluster, conn, header, WIRE_LIST, unknown ? KHO_FRAME_EPISODE : 0, count, 0, page,
+    wire_list_header_encode(&next, page);
+    fake_respond(cluster, conn, header, WIRE_LIST, unknown ? KHO_FRAME_DAMAGED : 0, count, 0, page,
                  len);
     free(page);
     free(range);
 }
 
 static void fake_large(struct fake_cluster *cluster, struct fake_conn *conn,
-                       const struct wire_head *header, const uint8_t *body, size_t len)
+                       const struct wire_header *header, const uint8_t *body, size_t len)
 {
     struct fake_node *node = &cluster->nodes[conn->node];
     if (header->type == WIRE_WRITE_LARGE) {
         conn->large_copy = (header->flags & KHO_FRAME_COPY) != 0;
-        size_t skip = conn->large_copy ? WIRE_DROPS : 0;
-        assert_true(record_decode_head(body + skip, len - skip, &conn->large) > 0);
+        size_t skip = conn->large_copy ? WIRE_PURGE_GENERATION : 0;
+        assert_true(record_decode_header(body + skip, len - skip, &conn->large) > 0);
         memcpy(conn->large_key, conn->large.key, conn->large.key_len);
         conn->large.key = conn->large_key;
         conn->large_id = header->request;
         conn->large_got = 0;
         if (node->write_status != 0) {
-            uint8_t refusal[WIRE_STATUS_ANSWER] = {0};
+            uint8_t refusal[WIRE_STATUS_RESPONSE] = {0};
             kho_store32(refusal, (uint32_t)node->write_status);
             fake_respond(cluster, conn, header, WIRE_WRITE_LARGE, 0, 1, 0, refusal, sizeof refusal);
             conn->refused_id = header->request;
@@ -601,8 +603,8 @@ static void fake_large(struct fake_cluster *cluster, struct fake_conn *conn,
     assert_int_equal(last, conn->large_got == conn->large.stored_len);
     if (!last)
         return;
-    uint8_t response[WIRE_STATUS_ANSWER] = {0};
-    struct wire_head request = *header;
+    uint8_t response[WIRE_STATUS_RESPONSE] = {0};
+    struct wire_header request = *header;
     conn->large.value = conn->large_value;
     node->writes++;
     kho_store32(response, (uint32_t)fake_store(node, &conn->large, conn->large_copy));
@@ -612,7 +614,7 @@ static void fake_large(struct fake_cluster *cluster, struct fake_conn *conn,
 }
 
 static void fake_status(struct fake_cluster *cluster, struct fake_conn *conn,
-                        const struct wire_head *request)
+                        const struct wire_header *request)
 {
     const uint64_t *stats = cluster->nodes[conn->node].stats[conn->shard];
     uint8_t response[STAT_COUNT * WIRE_STAT_VALUE];
@@ -624,21 +626,21 @@ static void fake_status(struct fake_cluster *cluster, struct fake_conn *conn,
 /* Handles a map push. The map is either already committed, or this node must commit it as the map
  * authority. */
 static void fake_push(struct fake_cluster *cluster, struct fake_conn *conn,
-                      const struct wire_head *request, const uint8_t *body, size_t len)
+                      const struct wire_header *request, const uint8_t *body, size_t len)
 {
     struct fake_node *node = &cluster->nodes[conn->node];
     struct map now, next;
     int status = 0;
     assert_int_equal(map_decode(node->map, node->map_len, &now), 0);
-    assert_int_equal(map_decode(body + WIRE_MAP_PUSH_HEAD, len - WIRE_MAP_PUSH_HEAD, &next), 0);
+    assert_int_equal(map_decode(body + WIRE_MAP_PUSH_HEADER, len - WIRE_MAP_PUSH_HEADER, &next), 0);
     bool same = now.epoch == next.epoch && now.hash == next.hash;
     if (cluster->busy_pushes > 0) {
         cluster->busy_pushes--;
         fake_respond(cluster, conn, request, WIRE_MAP_PUSH, 0, 0, KHO_EBUSY, NULL, 0);
         return;
     }
-    if (body[16] == 1 && now.home != conn->node)
-        status = KHO_ENOTHOME;
+    if (body[16] == 1 && now.authority != conn->node)
+        status = KHO_ENOTAUTHORITY;
     else if (!same &&
              (next.epoch <= now.epoch || (body[16] == 1 && (kho_load64(body) != now.epoch ||
                                                             kho_load64(body + 8) != now.hash))))
@@ -659,10 +661,10 @@ static void fake_push(struct fake_cluster *cluster, struct fake_conn *conn,
 static void fake_frame(struct fake_cluster *cluster, struct fake_conn *conn, const uint8_t *frame)
 {
     struct fake_node *node = &cluster->nodes[conn->node];
-    struct wire_head header;
+    struct wire_header header;
     assert_int_equal(wire_frame_decode(frame, &header), 0);
-    const uint8_t *body = frame + KHO_FRAME_HEAD;
-    size_t len = header.length - KHO_FRAME_HEAD;
+    const uint8_t *body = frame + KHO_FRAME_HEADER;
+    size_t len = header.length - KHO_FRAME_HEADER;
     if (header.type == WIRE_MAP) {
         fake_respond(cluster, conn, &header, WIRE_MAP, 0, node->map != NULL, 0, node->map,
                      node->map != NULL ? node->map_len : 0);
@@ -690,7 +692,7 @@ static void fake_frame(struct fake_cluster *cluster, struct fake_conn *conn, con
         fake_list(cluster, conn, &header, body);
     else if (header.type == WIRE_WRITE_LARGE || header.type == WIRE_DATA)
         fake_large(cluster, conn, &header, body, len);
-    else if ((header.type == WIRE_DIGEST || header.type == WIRE_PULL) && cluster->source != NULL)
+    else if ((header.type == WIRE_DIGEST || header.type == WIRE_STREAM) && cluster->source != NULL)
         cluster->source(cluster, conn, &header);
     else if (header.type == WIRE_DIGEST)
         fake_respond(cluster, conn, &header, header.type, 0, 0, 0, NULL, 0);

@@ -23,7 +23,7 @@ static struct kho_now now = {.mono_ns = 1000000000u};
 static struct session near_session;
 static uint32_t no_memory; /* requests to nodes below this index fail with -ENOMEM */
 
-uint32_t route_shard(const struct client *client, uint32_t node, uint32_t partition)
+uint32_t routing_shard(const struct client *client, uint32_t node, uint32_t partition)
 {
     (void)client;
     (void)node;
@@ -31,8 +31,8 @@ uint32_t route_shard(const struct client *client, uint32_t node, uint32_t partit
     return 0;
 }
 
-struct session *route_session(struct client *client, uint32_t node, uint32_t shard,
-                              struct kho_now at)
+struct session *routing_session(struct client *client, uint32_t node, uint32_t shard,
+                                struct kho_now at)
 {
     (void)client;
     (void)shard;
@@ -79,7 +79,7 @@ static void end_request(struct client *client, uint32_t node, int status)
 static void send_frame(struct client *client, uint32_t node, uint8_t type, uint8_t flags,
                        uint16_t count, const uint8_t *body, size_t len)
 {
-    struct wire_head header = {.type = type, .flags = flags, .count = count};
+    struct wire_header header = {.type = type, .flags = flags, .count = count};
     /* The copy has the exact length, so that the sanitizer detects a read past its end. */
     uint8_t *copy = malloc(len > 0 ? len : 1);
     assert_non_null(copy);

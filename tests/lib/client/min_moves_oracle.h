@@ -20,7 +20,7 @@
 
 #include "client/placement/targets.h"
 
-static inline int oracle_row_has(const struct shares *targets, const uint16_t *row, uint32_t node)
+static inline int oracle_row_has(const struct targets *targets, const uint16_t *row, uint32_t node)
 {
     int has = 0;
     for (uint32_t k = 0; k < targets->width; k++)
@@ -29,7 +29,7 @@ static inline int oracle_row_has(const struct shares *targets, const uint16_t *r
 }
 
 /* Returns true if the node may join the row, ignoring the row's entry at index `but`. */
-static inline bool oracle_may_join(const struct shares *targets, const uint16_t *row, uint32_t but,
+static inline bool oracle_may_join(const struct targets *targets, const uint16_t *row, uint32_t but,
                                    uint32_t node)
 {
     uint32_t zone = targets->zone[node], same = 0;
@@ -40,7 +40,7 @@ static inline bool oracle_may_join(const struct shares *targets, const uint16_t 
 
 /* For each row of `next` that would prefer another node, lowers the price of the node that it has.
  * Returns true if any price changed. */
-static inline bool oracle_lower_prices(const struct shares *targets, const uint16_t *now,
+static inline bool oracle_lower_prices(const struct targets *targets, const uint16_t *now,
                                        const uint16_t *next, int64_t *price)
 {
     bool lower = false;
@@ -63,14 +63,14 @@ static inline bool oracle_lower_prices(const struct shares *targets, const uint1
 
 /* Returns the node's target number of replicas, rounded down, and sets `ret_more` if it may hold
  * one more. */
-static inline int64_t oracle_target(const struct shares *targets, uint32_t node, bool *ret_more)
+static inline int64_t oracle_target(const struct targets *targets, uint32_t node, bool *ret_more)
 {
-    *ret_more = targets->node_parts[node] % SHARES_ONE > 0;
-    return (int64_t)(targets->node_parts[node] / SHARES_ONE);
+    *ret_more = targets->node_parts[node] % TARGETS_ONE > 0;
+    return (int64_t)(targets->node_parts[node] / TARGETS_ONE);
 }
 
 /* Computes the prices of all nodes from the table `next`. */
-static inline void oracle_find_prices(const struct shares *targets, const uint16_t *now,
+static inline void oracle_find_prices(const struct targets *targets, const uint16_t *now,
                                       const uint16_t *next, int64_t *price)
 {
     uint32_t count = targets->node_count;
@@ -98,7 +98,7 @@ static inline void oracle_find_prices(const struct shares *targets, const uint16
 }
 
 /* Returns the highest profit that a row can make by choosing its nodes independently. */
-static inline int64_t oracle_best_profit(const struct shares *targets, const uint16_t *old_row,
+static inline int64_t oracle_best_profit(const struct targets *targets, const uint16_t *old_row,
                                          const int64_t *price)
 {
     uint16_t chosen[KHO_MAP_REPLICAS_MAX];
@@ -122,7 +122,7 @@ static inline int64_t oracle_best_profit(const struct shares *targets, const uin
 
 /* Returns a lower bound on the number of entries that differ from `now` in any table that gives
  * each node its target, rounded up or down. `next` is the table that is believed to be optimal. */
-static inline uint64_t oracle_min_moves(const struct shares *targets, const uint16_t *now,
+static inline uint64_t oracle_min_moves(const struct targets *targets, const uint16_t *now,
                                         const uint16_t *next)
 {
     int64_t *price = calloc(targets->node_count, sizeof *price), kept = 0;

@@ -23,14 +23,14 @@ struct fake_record {
 };
 
 struct store {
-    struct shard_world *world;
+    struct shard_env *env;
     enum store_phase phase;
     struct fake_record records[FAKE_RECORDS_MAX];
     uint32_t count;
     uint64_t durable, taken;
     bool gathered;
     bool hold_commits; /* If set, `durable` does not advance. */
-    bool no_room;
+    bool no_capacity;
     int failed;
     bool suspect;
     int write_status; /* The error that store_write() returns, or 0. */
@@ -39,11 +39,11 @@ struct store {
     uint32_t copied_blocks; /* Number of blocks that were offered as copies. */
     void *stream_owner;
     const uint8_t *stream_wanted;
-    struct wire_pull_ask stream_request;
-    struct store_pulled_block stream_block; /* The block that a stream returns each time. */
+    struct wire_stream_request stream_request;
+    struct store_stream_block stream_block; /* The block that a stream returns each time. */
     uint32_t stream_blocks;                 /* Number of blocks left in the stream. */
     /* If not 0, the stream returns this status (waiting or failed) instead of a block. */
-    enum store_pulled stream_stop;
+    enum store_stream_result stream_stop;
     bool hold_reads, last_read_first;
     struct store_read *reads[FAKE_READS_MAX];
     uint32_t read_count, reads_most;
@@ -55,7 +55,7 @@ struct store {
     uint8_t *map_bytes, *map_next;
     size_t map_length;
     struct map map;
-    uint64_t episode; /* ID of the damage marker of partition 3, or 0. */
+    uint64_t marker; /* ID of the damage marker of partition 3, or 0. */
     struct store_done dones[FAKE_DONES_MAX];
     uint32_t done_count, done_taken;
     uint32_t steps;
@@ -81,11 +81,12 @@ static inline void fake_commit(void)
 static void fake_read_fill(struct store_read *read)
 {
     const struct fake_record *found = NULL;
-    struct key_tag tag = key_tag(read->hash);
+    struct key_fingerprint fingerprint = key_fingerprint(read->hash);
     for (uint32_t i = 0; i < fake->count; i++) {
         const struct fake_record *r = &fake->records[i];
         if (r->sequence <= fake->durable && r->record.collection == read->collection &&
-            r->partition == read->partition && key_tag_compare(key_tag(r->hash), tag) == 0)
+            r->partition == read->partition &&
+            key_fingerprint_compare(key_fingerprint(r->hash), fingerprint) == 0)
             found = r;
     }
     read->status = 0;
@@ -93,7 +94,7 @@ static void fake_read_fill(struct store_read *read)
     read->pin = fake;
     fake->pinned++;
     read->record = (struct record){.collection = read->collection};
-    if (fake->episode != 0 && read->partition == 3) {
+    if (fake->marker != 0 && read->partition == 3) {
         read->status = KHO_EUNKNOWN;
         read->state = WIRE_UNKNOWN;
     } else if (found != NULL) {
@@ -138,13 +139,13 @@ static inline void fake_map_end(int status)
 
 /* --- Implementation of store.h ---------------------------------------------------------------- */
 
-int store_create(const struct shard_options *options, struct shard_world *world,
+int store_create(const struct shard_options *options, struct shard_env *env,
                  struct store **ret_store)
 {
     (void)options;
     fake = calloc(1, sizeof *fake);
     KHO_ASSERT(fake != NULL);
-    fake->world = world;
+    fake->env = env;
     *ret_store = fake;
     return 0;
 }
@@ -188,7 +189,7 @@ void store_tick(struct store *store, struct kho_now now)
 {
     (void)store, (void)now;
 }
-void store_turn_end(struct store *store, struct kho_now now)
+void store_step_end(struct store *store, struct kho_now now)
 {
     (void)now;
     store->steps++;
@@ -200,7 +201,7 @@ void store_stop(struct store *store, struct kho_now now)
     (void)now;
     store->phase = STORE_STOPPED;
 }
-void store_hurry(struct store *store, struct kho_now now)
+void store_stop_timeout(struct store *store, struct kho_now now)
 {
     (void)store, (void)now;
 }
@@ -220,20 +221,20 @@ void store_health_stats(const struct store *store, uint64_t *stats)
     stats[STAT_suspect] += store_suspect(store);
     stats[STAT_readonly] += store_failed(store) != 0;
 }
-bool store_room(const struct store *store, uint64_t bytes, uint32_t records)
+bool store_has_capacity(const struct store *store, uint64_t bytes, uint32_t records)
 {
     (void)bytes;
-    return !store->no_room && store->count + records <= FAKE_RECORDS_MAX;
+    return !store->no_capacity && store->count + records <= FAKE_RECORDS_MAX;
 }
-void store_room_awaited(struct store *store, struct kho_now now)
+void store_capacity_awaited(struct store *store, struct kho_now now)
 {
     (void)store, (void)now;
 }
 int store_write(struct store *store, uint32_t partition, struct key_hash hash,
-                const struct record *record, bool copy, uint64_t drops, struct kho_now now,
-                uint64_t *ret_sequence)
+                const struct record *record, bool copy, uint64_t purge_generation,
+                struct kho_now now, uint64_t *ret_sequence)
 {
-    (void)copy, (void)drops, (void)now;
+    (void)copy, (void)purge_generation, (void)now;
     if (store->failed)
         return store->failed;
     if (store->write_status != 0)
@@ -269,8 +270,8 @@ bool store_write_block(struct store *store, struct store_entry *entries, uint32_
     store->blocks++;
     return true;
 }
-int store_pull(struct store *store, void *owner, const struct wire_pull_ask *request,
-               const uint8_t *wanted)
+int store_stream_begin(struct store *store, void *owner, const struct wire_stream_request *request,
+                       const uint8_t *wanted)
 {
     if (store->stream_owner != NULL)
         return KHO_EBUSY;
@@ -279,34 +280,34 @@ int store_pull(struct store *store, void *owner, const struct wire_pull_ask *req
     store->stream_wanted = wanted;
     return 0;
 }
-enum store_pulled store_pull_next(struct store *store, uint32_t *units,
-                                  struct store_pulled_block *ret_block)
+enum store_stream_result store_stream_next(struct store *store, uint32_t *units,
+                                           struct store_stream_block *ret_block)
 {
     if (store->stream_stop != 0)
         return store->stream_stop;
     if (store->stream_blocks == 0)
-        return STORE_PULLED_END;
+        return STORE_STREAM_END;
     if (*units == 0)
-        return STORE_PULLED_PAUSES;
+        return STORE_STREAM_YIELD;
     *units -= (uint32_t)kho_min(*units, store->stream_block.records);
     store->stream_blocks--;
     *ret_block = store->stream_block;
-    return STORE_PULLED_BLOCK;
+    return STORE_STREAM_BLOCK;
 }
-void store_pull_place(const struct store *store, struct wire_pull_head *ret_header)
+void store_stream_position(const struct store *store, struct wire_stream_header *ret_header)
 {
-    *ret_header = (struct wire_pull_head){
+    *ret_header = (struct wire_stream_header){
         .next = {.segment = store->stream_request.from.segment + 1, .offset = 64, .until = 9},
-        .looked = 12345,
+        .scanned = 12345,
         .done = true};
 }
-void store_pull_end(struct store *store, const void *owner, struct kho_now now)
+void store_stream_end(struct store *store, const void *owner, struct kho_now now)
 {
     (void)now;
     if (store->stream_owner == owner)
         store->stream_owner = NULL;
 }
-uint64_t store_sequence_taken(const struct store *store)
+uint64_t store_sequence_accepted(const struct store *store)
 {
     return store->taken;
 }
@@ -332,8 +333,8 @@ void store_prefetch_writes(const struct store *store, const struct store_entry *
     KHO_ASSERT(count <= STORE_GROUP);
 }
 
-void store_floor(const struct store *store, uint32_t partition, uint64_t *ret_watermark,
-                 uint64_t *ret_purge_generation)
+void store_watermark(const struct store *store, uint32_t partition, uint64_t *ret_watermark,
+                     uint64_t *ret_purge_generation)
 {
     (void)store;
     *ret_watermark = 5;
@@ -341,22 +342,23 @@ void store_floor(const struct store *store, uint32_t partition, uint64_t *ret_wa
 }
 
 static void fake_probe(const struct store *store, uint32_t collection, uint32_t partition,
-                       struct key_hash hash, struct wire_probe_answer *ret_response)
+                       struct key_hash hash, struct wire_probe_response *ret_response)
 {
     memset(ret_response, 0, sizeof *ret_response);
-    ret_response->floor = 5;
-    ret_response->drops = partition;
+    ret_response->watermark = 5;
+    ret_response->purge_generation = partition;
     for (uint32_t i = 0; i < store->count; i++) {
         const struct fake_record *r = &store->records[i];
         if (r->sequence > store->durable || r->record.collection != collection ||
-            r->partition != partition || key_tag_compare(key_tag(r->hash), key_tag(hash)) != 0)
+            r->partition != partition ||
+            key_fingerprint_compare(key_fingerprint(r->hash), key_fingerprint(hash)) != 0)
             continue;
         ret_response->version = r->record.version;
         ret_response->state = record_is_tombstone(&r->record) ? WIRE_TOMBSTONE : WIRE_PRESENT;
     }
 }
-void store_probe(const struct store *store, const struct wire_probe_ask *requests, uint32_t count,
-                 struct wire_probe_answer *ret_responses)
+void store_probe(const struct store *store, const struct wire_probe_request *requests,
+                 uint32_t count, struct wire_probe_response *ret_responses)
 {
     KHO_ASSERT(count >= 1 && count <= STORE_GROUP);
     for (uint32_t i = 0; i < count; i++)
@@ -414,50 +416,53 @@ uint32_t store_reads_pending(const struct store *store)
 {
     return store->read_count;
 }
-void store_look(struct store *store, struct store_read *reads, uint32_t count)
+void store_lookup(struct store *store, struct store_read *reads, uint32_t count)
 {
     KHO_ASSERT(count <= STORE_GROUP);
     for (uint32_t i = 0; i < count; i++) {
         struct wire_list_entry entry;
-        struct key_tag tag = key_tag(reads[i].hash);
-        bool there = store_next(store, reads[i].collection, reads[i].partition, tag, &entry) &&
-                     key_tag_compare(entry.tag, tag) == 0;
+        struct key_fingerprint fingerprint = key_fingerprint(reads[i].hash);
+        bool there =
+            store_next(store, reads[i].collection, reads[i].partition, fingerprint, &entry) &&
+            key_fingerprint_compare(entry.fingerprint, fingerprint) == 0;
         reads[i].record_len = there ? entry.record_len : 0;
     }
 }
 bool store_next(const struct store *store, uint32_t collection, uint32_t partition,
-                struct key_tag from, struct wire_list_entry *ret_entry)
+                struct key_fingerprint from, struct wire_list_entry *ret_entry)
 {
     const struct fake_record *best = NULL;
     for (uint32_t i = 0; i < store->count; i++) {
         const struct fake_record *r = &store->records[i];
         if (r->sequence > store->durable || r->record.collection != collection ||
-            r->partition != partition || key_tag_compare(key_tag(r->hash), from) < 0)
+            r->partition != partition ||
+            key_fingerprint_compare(key_fingerprint(r->hash), from) < 0)
             continue;
-        if (best == NULL || key_tag_compare(key_tag(r->hash), key_tag(best->hash)) <= 0)
+        if (best == NULL ||
+            key_fingerprint_compare(key_fingerprint(r->hash), key_fingerprint(best->hash)) <= 0)
             best = r;
     }
     if (best == NULL)
         return false;
     memset(ret_entry, 0, sizeof *ret_entry);
     ret_entry->partition = partition;
-    ret_entry->tag = key_tag(best->hash);
+    ret_entry->fingerprint = key_fingerprint(best->hash);
     ret_entry->version = best->record.version;
     ret_entry->state = record_is_tombstone(&best->record) ? WIRE_TOMBSTONE : WIRE_PRESENT;
-    ret_entry->record_len = KHO_RECORD_HEAD + best->record.raw_len;
+    ret_entry->record_len = KHO_RECORD_HEADER + best->record.raw_len;
     return true;
 }
 bool store_digest(const struct store *store, uint32_t collection, uint32_t partition,
                   struct wire_digest_entry *ret_digest)
 {
     struct wire_list_entry entry;
-    struct key_tag from = {0};
+    struct key_fingerprint from = {0};
     memset(ret_digest, 0, sizeof *ret_digest);
-    ret_digest->floor = 5;
-    ret_digest->episode = partition == 3 ? store->episode : 0;
+    ret_digest->watermark = 5;
+    ret_digest->marker = partition == 3 ? store->marker : 0;
     while (store_next(store, collection, partition, from, &entry)) {
         ret_digest->count++;
-        from = entry.tag;
+        from = entry.fingerprint;
         if (++from.low == 0)
             from.high++;
     }
@@ -472,32 +477,34 @@ uint32_t store_collections(const struct store *store, uint32_t partition, uint32
         ret_ids[0] = 1;
     return 1;
 }
-uint64_t store_episode_of(const struct store *store, uint32_t partition)
+uint64_t store_unknown_marker(const struct store *store, uint32_t partition)
 {
-    return partition == 3 ? store->episode : 0;
+    return partition == 3 ? store->marker : 0;
 }
 bool store_suspect(const struct store *store)
 {
     return store->suspect;
 }
-uint32_t store_episodes(const struct store *store, struct wire_episode *ret, uint32_t max)
+uint32_t store_markers(const struct store *store, struct wire_marker *ret, uint32_t max)
 {
-    if (store->episode != 0 && max > 0)
-        ret[0] = (struct wire_episode){
-            .id = store->episode, .kind = WIRE_EPISODE_ROT, .partitions = 1, .first_partition = 3};
-    return store->episode != 0;
+    if (store->marker != 0 && max > 0)
+        ret[0] = (struct wire_marker){.id = store->marker,
+                                      .kind = WIRE_MARKER_CORRUPTION,
+                                      .partitions = 1,
+                                      .first_partition = 3};
+    return store->marker != 0;
 }
-int store_episode_close(struct store *store, uint64_t id, uint32_t partition, void *owner,
-                        uint64_t context)
+int store_marker_clear(struct store *store, uint64_t id, uint32_t partition, void *owner,
+                       uint64_t context)
 {
-    if (id != store->episode || partition != 3)
+    if (id != store->marker || partition != 3)
         return -ENOENT;
-    store->episode = 0;
-    fake_done((struct store_done){.kind = STORE_DONE_EPISODE, .owner = owner, .context = context});
+    store->marker = 0;
+    fake_done((struct store_done){.kind = STORE_DONE_MARKER, .owner = owner, .context = context});
     return 0;
 }
-int store_forget(struct store *store, uint32_t collection, uint32_t partition, struct key_hash hash,
-                 struct version version, struct kho_now now)
+int store_discard(struct store *store, uint32_t collection, uint32_t partition,
+                  struct key_hash hash, struct version version, struct kho_now now)
 {
     (void)store;
     (void)now;
@@ -506,14 +513,17 @@ int store_forget(struct store *store, uint32_t collection, uint32_t partition, s
 }
 void store_tombstones(const struct store *store, uint32_t collection, uint32_t partition,
                       uint64_t counter, struct kho_now now,
-                      struct wire_tombstones_answer *ret_response)
+                      struct wire_tombstones_response *ret_response)
 {
     (void)store;
     (void)now;
-    *ret_response = (struct wire_tombstones_answer){
-        .count = counter, .sum_low = 1, .sum_high = 2, .floor = collection, .clean = partition};
+    *ret_response = (struct wire_tombstones_response){.count = counter,
+                                                      .sum_low = 1,
+                                                      .sum_high = 2,
+                                                      .watermark = collection,
+                                                      .purgeable = partition};
 }
-int store_drop(struct store *store, uint32_t partition, uint64_t counter, struct kho_now now)
+int store_purge(struct store *store, uint32_t partition, uint64_t counter, struct kho_now now)
 {
     (void)now;
     (void)store;

@@ -24,12 +24,12 @@ static inline void file_make_durable(struct memory_file *file)
 /* Finds up to `max` commits in the file and stores their offsets and headers in order. Returns how
  * many it found. */
 static inline uint32_t commits_find(const struct memory_file *file, uint64_t *ret_offsets,
-                                    struct commit_head *ret_headers, uint32_t max)
+                                    struct commit_header *ret_headers, uint32_t max)
 {
     uint32_t count = 0;
-    for (uint64_t at = SEGMENT_HEAD; at + SECTOR <= file->used && count < max; at += SECTOR) {
+    for (uint64_t at = SEGMENT_HEADER; at + SECTOR <= file->used && count < max; at += SECTOR) {
         struct kho_id checksum;
-        if (commit_head_decode(file->data + at, &OURS, &ret_headers[count], &checksum) == 0)
+        if (commit_header_decode(file->data + at, &OURS, &ret_headers[count], &checksum) == 0)
             ret_offsets[count++] = at;
     }
     return count;
@@ -37,12 +37,12 @@ static inline uint32_t commits_find(const struct memory_file *file, uint64_t *re
 
 /* Finds up to `max` footers in the file and stores their headers in order. Returns how many it
  * found. */
-static inline uint32_t footers_find(const struct memory_file *file, struct footer_head *ret_headers,
-                                    uint32_t max)
+static inline uint32_t footers_find(const struct memory_file *file,
+                                    struct footer_header *ret_headers, uint32_t max)
 {
     uint32_t count = 0;
-    for (uint64_t at = SEGMENT_HEAD; at + SECTOR <= file->used && count < max; at += SECTOR)
-        count += footer_head_decode(file->data + at, &OURS, &ret_headers[count]) == 0;
+    for (uint64_t at = SEGMENT_HEADER; at + SECTOR <= file->used && count < max; at += SECTOR)
+        count += footer_header_decode(file->data + at, &OURS, &ret_headers[count]) == 0;
     return count;
 }
 
@@ -54,7 +54,7 @@ enum { FORGE_BODY_HASH = 160, FORGE_CHECKSUM = 176 };
 static inline void footer_reseal(struct memory_file *file, uint64_t at)
 {
     uint8_t *bytes = file->data + at;
-    struct kho_id hash = hash128(bytes + FOOTER_HEAD, kho_load32(bytes + 108));
+    struct kho_id hash = hash128(bytes + FOOTER_HEADER, kho_load32(bytes + 108));
     memcpy(bytes + FORGE_BODY_HASH, hash.bytes, 16);
     hash = hash128(bytes, FORGE_CHECKSUM);
     memcpy(bytes + FORGE_CHECKSUM, hash.bytes, 16);
@@ -63,10 +63,10 @@ static inline void footer_reseal(struct memory_file *file, uint64_t at)
 
 /* Replaces the header of the commit at offset `at`. The rest of the commit is unchanged. */
 static inline void commit_reseal(struct memory_file *file, uint64_t at,
-                                 const struct commit_head *header)
+                                 const struct commit_header *header)
 {
     struct kho_id checksum;
-    commit_head_encode(header, &OURS, file->data + at, &checksum);
+    commit_header_encode(header, &OURS, file->data + at, &checksum);
     file_make_durable(file);
 }
 

@@ -28,7 +28,7 @@ static inline uint64_t large_begin(struct serving *s, int32_t conn, const char *
                             .hash = content_hash(large_value, len),
                             .key = (const uint8_t *)key};
     frame_begin(&frame);
-    record_encode_head(&record, frame_add(&frame, KHO_RECORD_HEAD + record.key_len));
+    record_encode_header(&record, frame_add(&frame, KHO_RECORD_HEADER + record.key_len));
     return serving_send(s, conn, &frame, WIRE_WRITE_LARGE, len % 2 == 0 ? KHO_FRAME_MORE : 0);
 }
 
@@ -48,13 +48,13 @@ static inline void large_data(struct serving *s, int32_t conn, uint64_t request,
 static inline void large_end(struct serving *s, int32_t conn, uint64_t request, uint32_t from,
                              uint32_t len)
 {
-    struct wire_head header;
+    struct wire_header header;
     for (uint32_t at = from; at < len;) {
-        uint32_t bytes = (uint32_t)kho_min(len - at, KHO_FRAME_MAX - KHO_FRAME_HEAD);
+        uint32_t bytes = (uint32_t)kho_min(len - at, KHO_FRAME_MAX - KHO_FRAME_HEADER);
         large_data(s, conn, request, at, bytes, at + bytes == len);
         at += bytes;
     }
-    serving_turn(s);
+    serving_step(s);
     assert_int_equal(status_at(serving_expect(s, conn, request, 0, &header), 0), 0);
 }
 

@@ -41,7 +41,7 @@ static int file_find(const struct memory_disk *disk, const struct file_name *nam
 
 static void file_reserve(struct memory_file *file, uint64_t size)
 {
-    if (size <= file->room)
+    if (size <= file->capacity)
         return;
     uint8_t *data = calloc(1, size), *stable = calloc(1, size);
     KHO_ASSERT(data != NULL && stable != NULL);
@@ -53,7 +53,7 @@ static void file_reserve(struct memory_file *file, uint64_t size)
     free(file->stable);
     file->data = data;
     file->stable = stable;
-    file->room = size;
+    file->capacity = size;
 }
 
 static struct memory_file *file_of(struct memory_disk *disk, int32_t handle)
@@ -180,7 +180,7 @@ static int execute(struct memory_disk *disk, struct op *op)
         return 0;
     case OP_RENAME:
         return file_rename(disk, op);
-    case OP_SYNC_FOLDER:
+    case OP_SYNC_DIR:
         for (int i = 0; i < MEMORY_FILES; i++) {
             disk->files[i].stable_named = disk->files[i].named;
             disk->files[i].stable_name = disk->files[i].name;

@@ -14,7 +14,7 @@ struct memory_file {
     bool named, stable_named; /* Whether the file exists now, and after a crash. */
     struct file_name name, stable_name;
     uint8_t *data, *stable;
-    uint64_t size, used, stable_used, room;
+    uint64_t size, used, stable_used, capacity;
 };
 
 struct memory_disk {

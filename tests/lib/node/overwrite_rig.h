@@ -59,7 +59,7 @@ static inline void check_all(struct rig *rig, const struct model *model)
 {
     for (uint32_t i = 0; i < 2 * KEYS; i++)
         assert_int_equal(check(rig, model, 1 + i % 2, i / 2), 0);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
 }
 
 /* Writes `rounds` rounds of records of various sizes. Later rounds overwrite most earlier
@@ -89,7 +89,7 @@ static inline void digests(const struct rig *rig, struct wire_digest_entry *ret)
 static inline void enable_compaction(struct rig *rig)
 {
     rig->options.compact_rate = 1ull << 30;
-    rig->store->depot.options.compact_rate = rig->options.compact_rate;
+    rig->store->shared.options.compact_rate = rig->options.compact_rate;
 }
 
 /* Advances time until compaction has had enough of it to finish all its work. */

@@ -36,7 +36,7 @@ struct serving {
 /* Returns an encoded map, which the caller frees. The map has four nodes and R = 3, and most
  * partitions are on the first three nodes. The node under test (incarnation 11) has index `self`.
  * Collection 1 has no separator, and collection 2 has the separator '/'. */
-static inline uint8_t *serving_map(uint64_t epoch, uint64_t salt, uint16_t home, uint16_t self,
+static inline uint8_t *serving_map(uint64_t epoch, uint64_t salt, uint16_t authority, uint16_t self,
                                    size_t *ret_length)
 {
     struct map_node nodes[SERVING_NODES] = {0};
@@ -74,7 +74,7 @@ static inline uint8_t *serving_map(uint64_t epoch, uint64_t salt, uint16_t home,
                               .write_quorum = 2,
                               .read_quorum = 2,
                               .width = 3,
-                              .home = home,
+                              .authority = authority,
                               .node_count = SERVING_NODES,
                               .collection_count = 2,
                               .nodes = nodes,
@@ -136,12 +136,12 @@ static inline void serving_op(struct serving *s, struct op *op)
 }
 
 /* Runs event-loop steps until the shard has nothing left to do at the current time. */
-static inline void serving_turn(struct serving *s)
+static inline void serving_step(struct serving *s)
 {
     bool again = true;
     while (again) {
         uint64_t durable = fake->durable;
-        shard_turn_end(s->shard, s->now);
+        shard_step_end(s->shard, s->now);
         /* A real commit would complete and trigger another step. */
         again = fake->durable != durable;
         struct op *op;
@@ -167,13 +167,13 @@ static inline void serving_turn(struct serving *s)
 static inline void serving_sleep(struct serving *s, uint64_t ms)
 {
     uint64_t end = s->now.mono_ns + ms * 1000000u;
-    serving_turn(s);
+    serving_step(s);
     while (shard_deadline(s->shard) <= end) {
         uint64_t at = kho_max(shard_deadline(s->shard), s->now.mono_ns);
         s->now.wall_ms += (at - s->now.mono_ns) / 1000000u;
         s->now.mono_ns = at;
         shard_tick(s->shard, s->now);
-        serving_turn(s);
+        serving_step(s);
     }
     s->now.mono_ns = end;
 }
@@ -189,7 +189,7 @@ static inline void serving_release_send(struct serving *s, int32_t conn)
         op->result = 0;
         shard_completed(s->shard, op, s->now);
     }
-    serving_turn(s);
+    serving_step(s);
 }
 
 /* --- Setup and teardown ----------------------------------------------------------------------- */
@@ -205,7 +205,7 @@ static inline void serving_hello(struct serving *s, int32_t conn, const struct k
     free(c->sent);
     *c = (struct serving_conn){.open = true};
     shard_accepted(s->shard, conn, &hello, s->now);
-    serving_turn(s);
+    serving_step(s);
     assert_true(c->sent_len >= KHO_HELLO_NODE_SIZE);
     assert_int_equal(wire_hello_node_decode(c->sent, ret), 0);
     c->taken = KHO_HELLO_NODE_SIZE;
@@ -261,7 +261,7 @@ struct serving_frame {
 
 static inline void frame_begin(struct serving_frame *f)
 {
-    f->len = KHO_FRAME_HEAD;
+    f->len = KHO_FRAME_HEADER;
     f->count = 0;
 }
 static inline uint8_t *frame_add(struct serving_frame *f, uint32_t bytes)
@@ -275,14 +275,14 @@ static inline uint8_t *frame_add(struct serving_frame *f, uint32_t bytes)
 static inline uint64_t frame_seal(struct serving *s, struct serving_frame *f, uint8_t type,
                                   uint8_t flags)
 {
-    struct wire_head header = {.length = f->len,
-                               .type = type,
-                               .flags = flags,
-                               .count = (uint16_t)f->count,
-                               .request = s->next_request++,
-                               .epoch = s->map.epoch,
-                               .map_hash = s->map.hash,
-                               .cluster = s->map.cluster};
+    struct wire_header header = {.length = f->len,
+                                 .type = type,
+                                 .flags = flags,
+                                 .count = (uint16_t)f->count,
+                                 .request = s->next_request++,
+                                 .epoch = s->map.epoch,
+                                 .map_hash = s->map.hash,
+                                 .cluster = s->map.cluster};
     wire_frame_seal(f->bytes, &header, false);
     return header.request;
 }
@@ -305,7 +305,7 @@ static inline uint64_t serving_send(struct serving *s, int32_t conn, struct serv
 
 /* Decodes the next response. Returns false if there is none. `*ret_body` is valid until the
  * connection is used again. */
-static inline bool serving_response(struct serving *s, int32_t conn, struct wire_head *ret,
+static inline bool serving_response(struct serving *s, int32_t conn, struct wire_header *ret,
                                     const uint8_t **ret_body)
 {
     struct serving_conn *c = &s->conns[conn];
@@ -315,14 +315,14 @@ static inline bool serving_response(struct serving *s, int32_t conn, struct wire
     int len = wire_frame_length(c->sent + c->taken, rest);
     assert_true(len > 0 && (size_t)len <= rest);
     assert_int_equal(wire_frame_decode(c->sent + c->taken, ret), 0);
-    *ret_body = c->sent + c->taken + KHO_FRAME_HEAD;
+    *ret_body = c->sent + c->taken + KHO_FRAME_HEADER;
     c->taken += (size_t)len;
     return true;
 }
 /* Asserts that the next response belongs to `request`, has `status` and fits in one frame. Returns
  * its body. */
 static inline const uint8_t *serving_expect(struct serving *s, int32_t conn, uint64_t request,
-                                            int status, struct wire_head *ret)
+                                            int status, struct wire_header *ret)
 {
     const uint8_t *body = NULL;
     assert_true(serving_response(s, conn, ret, &body));
@@ -343,12 +343,12 @@ static inline uint64_t serving_push_map(struct serving *s, int32_t conn, const u
 {
     static struct serving_frame f;
     frame_begin(&f);
-    uint8_t *at = frame_add(&f, WIRE_MAP_PUSH_HEAD + (uint32_t)length);
-    memset(at, 0, WIRE_MAP_PUSH_HEAD);
+    uint8_t *at = frame_add(&f, WIRE_MAP_PUSH_HEADER + (uint32_t)length);
+    memset(at, 0, WIRE_MAP_PUSH_HEADER);
     kho_store64(at, epoch);
     kho_store64(at + 8, hash);
     at[16] = commit;
-    memcpy(at + WIRE_MAP_PUSH_HEAD, bytes, length);
+    memcpy(at + WIRE_MAP_PUSH_HEADER, bytes, length);
     return serving_send(s, conn, &f, WIRE_MAP_PUSH, 0);
 }
 
@@ -356,14 +356,14 @@ static inline uint64_t serving_push_map(struct serving *s, int32_t conn, const u
 static inline void serving_use_map(struct serving *s, int32_t conn, uint64_t epoch)
 {
     size_t length;
-    struct wire_head header = {0};
+    struct wire_header header = {0};
     free(s->map_bytes);
     s->map_bytes = serving_map(epoch, 0, 0, 0, &length);
     uint64_t request = serving_push_map(s, conn, s->map_bytes, length, false, 0, 0);
-    serving_turn(s);
+    serving_step(s);
     /* The node's other shards receive the map immediately. */
-    shard_map_spread(s->shard, epoch, s->now);
-    serving_turn(s);
+    shard_map_propagated(s->shard, epoch, s->now);
+    serving_step(s);
     serving_expect(s, conn, request, 0, &header);
     assert_int_equal(map_decode(s->map_bytes, length, &s->map), 0);
 }
@@ -412,29 +412,29 @@ static inline void frame_add_record(struct serving_frame *f, uint32_t collection
     record_encode(&record, frame_add(f, (uint32_t)record_size(&record)));
 }
 static inline void frame_add_read(struct serving_frame *f, const struct serving *s,
-                                  uint32_t collection, const char *key, uint16_t ask,
+                                  uint32_t collection, const char *key, uint16_t mode,
                                   bool by_fingerprint)
 {
     uint32_t partition;
     struct key_hash hash = serving_hash(s, collection, key, &partition);
-    struct wire_read_ask entry = {.collection = collection,
-                                  .key_len = by_fingerprint ? 0 : (uint16_t)strlen(key),
-                                  .ask = ask,
-                                  .partition = partition,
-                                  .hash = hash,
-                                  .key = (const uint8_t *)key};
-    wire_read_ask_encode(&entry, frame_add(f, WIRE_READ_ASK + entry.key_len));
+    struct wire_read_request entry = {.collection = collection,
+                                      .key_len = by_fingerprint ? 0 : (uint16_t)strlen(key),
+                                      .mode = mode,
+                                      .partition = partition,
+                                      .hash = hash,
+                                      .key = (const uint8_t *)key};
+    wire_read_request_encode(&entry, frame_add(f, WIRE_READ_REQUEST + entry.key_len));
 }
 /* Writes one record and asserts that it is acknowledged. */
 static inline void serving_put(struct serving *s, int32_t conn, const char *key, uint64_t counter,
                                const void *value, uint32_t len)
 {
     static struct serving_frame f;
-    struct wire_head header;
+    struct wire_header header;
     frame_begin(&f);
     frame_add_record(&f, 1, key, counter, value, len);
     uint64_t request = serving_send(s, conn, &f, WIRE_WRITE, 0);
-    serving_turn(s);
+    serving_step(s);
     const uint8_t *body = serving_expect(s, conn, request, 0, &header);
     assert_int_equal(header.count, 1);
     assert_int_equal((int32_t)kho_load32(body), 0);
@@ -443,7 +443,7 @@ static inline void serving_put(struct serving *s, int32_t conn, const char *key,
 /* Returns the status of record i in a WRITE response. */
 static inline int32_t status_at(const uint8_t *body, uint32_t i)
 {
-    return (int32_t)kho_load32(body + (size_t)i * WIRE_STATUS_ANSWER);
+    return (int32_t)kho_load32(body + (size_t)i * WIRE_STATUS_RESPONSE);
 }
 
 #endif

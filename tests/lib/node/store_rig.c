@@ -26,7 +26,7 @@ void rig_init(struct rig *rig)
         .connections_max = 1,
         .commits_max = 4,
         .footer_entries = FOOTER_ENTRIES,
-        .idle_mark_ms = 50,
+        .empty_commit_ms = 50,
         .reserve_bytes = 1u << 20,
     };
     rig->now = (struct kho_now){.mono_ns = 1000000000, .wall_ms = 1700000000000};
@@ -39,8 +39,8 @@ static void rig_destroy_store(struct rig *rig)
     rig->store = NULL;
     rig->held_count = 0;
     rig->crashed = false;
-    if (rig->world.memory_max != 0)
-        KHO_ASSERT(rig->world.memory_bytes == 0);
+    if (rig->env.memory_max != 0)
+        KHO_ASSERT(rig->env.memory_bytes == 0);
 }
 
 void rig_fini(struct rig *rig)
@@ -51,16 +51,16 @@ void rig_fini(struct rig *rig)
 
 static void rig_events(struct rig *rig)
 {
-    struct shard_world *world = &rig->world;
-    while (world->event_count > 0) {
-        const struct event *event = &world->events[world->event_head];
+    struct shard_env *env = &rig->env;
+    while (env->event_count > 0) {
+        const struct event *event = &env->events[env->event_head];
         if (event->level >= EVENT_WARNING)
             memcpy(rig->last_event, event->text, sizeof rig->last_event);
 #ifdef KHO_RIG_EVENTS
         fprintf(stderr, "  [%d] %s\n", event->level, event->text);
 #endif
-        world->event_head = (world->event_head + 1) % KHO_COUNT_OF(world->events);
-        world->event_count--;
+        env->event_head = (env->event_head + 1) % KHO_COUNT_OF(env->events);
+        env->event_count--;
     }
 }
 
@@ -70,8 +70,8 @@ static bool rig_step(struct rig *rig)
     struct op *ops[RIG_OPS];
     uint32_t count = 0;
     struct queue *link;
-    store_turn_end(rig->store, rig->now);
-    while ((link = queue_pop(&rig->world.outbox)) != NULL) {
+    store_step_end(rig->store, rig->now);
+    while ((link = queue_pop(&rig->env.outbox)) != NULL) {
         struct op *op = KHO_CONTAINER_OF(link, struct op, link);
         KHO_ASSERT(count < RIG_OPS);
         bool commit = op->kind == OP_WRITE && (op->flags & OP_WRITE_DURABLE) != 0;
@@ -101,7 +101,7 @@ static bool rig_step(struct rig *rig)
 void rig_run(struct rig *rig)
 {
     for (uint32_t i = 0; i < 100000 && !rig->crashed; i++)
-        if (!rig_step(rig) && queue_empty(&rig->world.outbox))
+        if (!rig_step(rig) && queue_empty(&rig->env.outbox))
             return;
     KHO_ASSERT(rig->crashed);
 }
@@ -129,8 +129,8 @@ void rig_start(struct rig *rig)
 {
     struct file_found files[MEMORY_FILES];
     size_t count = memory_disk_list(&rig->disk, files, MEMORY_FILES);
-    world_init(&rig->world, rig->options.memory_max, rig->options.seed);
-    int error = store_create(&rig->options, &rig->world, &rig->store);
+    env_init(&rig->env, rig->options.memory_max, rig->options.seed);
+    int error = store_create(&rig->options, &rig->env, &rig->store);
     KHO_ASSERT(error == 0);
     store_start(rig->store, files, count, rig->now);
     rig_run(rig);
@@ -178,7 +178,7 @@ void rig_map_build(struct rig *rig, uint64_t epoch, uint64_t readmitted, uint32_
         sinces[i] = i % 2 == 1 && rig->odd_since != 0 ? rig->odd_since : since;
     struct map_parts parts = {.cluster = RIG_CLUSTER,
                               .epoch = epoch,
-                              .floor = rig->watermark,
+                              .watermark = rig->watermark,
                               .seed = RIG_SEED,
                               .partitions = RIG_PARTITIONS,
                               .replicas = 1,
@@ -210,23 +210,23 @@ static int rig_done(struct rig *rig, enum store_done_kind kind)
  * map has just discarded records. */
 static void check_live(struct store *store)
 {
-    struct depot *depot = &store->depot;
+    struct store_state *shared = &store->shared;
     struct {
-        uint64_t weight, records;
+        uint64_t logical_bytes, records;
     } before[RIG_SEGMENTS];
-    uint64_t unknown = depot->values_unknown;
-    uint32_t count = depot->manifest.segments.count;
+    uint64_t unknown = shared->damaged_values;
+    uint32_t count = shared->manifest.segments.count;
     KHO_ASSERT(count <= RIG_SEGMENTS);
     for (uint32_t i = 0; i < count; i++) {
-        const struct segment *segment = manifest_segment(&depot->manifest, i);
-        before[i].weight = segment->live_weight;
+        const struct segment *segment = manifest_segment(&shared->manifest, i);
+        before[i].logical_bytes = segment->live_logical_bytes;
         before[i].records = segment->live_records;
     }
-    live_count(depot);
-    KHO_ASSERT(depot->values_unknown == unknown);
+    usage_recount(shared);
+    KHO_ASSERT(shared->damaged_values == unknown);
     for (uint32_t i = 0; i < count; i++) {
-        const struct segment *segment = manifest_segment(&depot->manifest, i);
-        KHO_ASSERT(before[i].weight == segment->live_weight);
+        const struct segment *segment = manifest_segment(&shared->manifest, i);
+        KHO_ASSERT(before[i].logical_bytes == segment->live_logical_bytes);
         KHO_ASSERT(before[i].records == segment->live_records);
     }
 }
@@ -353,8 +353,9 @@ int rig_check(struct rig *rig, const struct rig_key *key, uint64_t counter, uint
 
 uint8_t rig_probe(struct rig *rig, const struct rig_key *key, struct version *ret_version)
 {
-    struct wire_probe_answer response;
-    store_probe(rig->store, &(struct wire_probe_ask){key->collection, key->partition, key->hash}, 1,
+    struct wire_probe_response response;
+    store_probe(rig->store,
+                &(struct wire_probe_request){key->collection, key->partition, key->hash}, 1,
                 &response);
     if (ret_version != NULL)
         *ret_version = response.version;
@@ -363,14 +364,14 @@ uint8_t rig_probe(struct rig *rig, const struct rig_key *key, struct version *re
 
 int rig_clear_markers(struct rig *rig)
 {
-    struct wire_episode episode;
-    while (store_episodes(rig->store, &episode, 1) > 0) {
-        int status = store_episode_close(rig->store, episode.id, episode.first_partition, rig, 0);
+    struct wire_marker marker;
+    while (store_markers(rig->store, &marker, 1) > 0) {
+        int status = store_marker_clear(rig->store, marker.id, marker.first_partition, rig, 0);
         if (status != 0)
             return status;
     }
     rig_run(rig);
-    return rig_done(rig, STORE_DONE_EPISODE);
+    return rig_done(rig, STORE_DONE_MARKER);
 }
 
 uint64_t rig_stat(const struct rig *rig, enum wire_stat stat)

@@ -10,7 +10,7 @@ enum { RIG_PARTITIONS = 16, RIG_OPS = 256, RIG_SEED = 77 };
 struct rig {
     struct memory_disk disk;
     struct shard_options options;
-    struct shard_world world;
+    struct shard_env env;
     struct store *store;
     struct kho_now now;
     bool reversed;     /* Complete the operations of a step in reverse order. */

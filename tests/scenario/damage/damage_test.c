@@ -1,12 +1,13 @@
-/* damage_test.c: what is rotten, torn or lost is told apart, and heals. */
+/* damage_test.c: nodes distinguish corrupt, torn and lost data, and the cluster recovers from
+ * each. */
 #include "tests/scenario/lib/story.h"
 
 #include <errno.h>
 
-/* A rotten block that no footer stands for: the next start finds it, its node says that the value
- * is unknown, readers get it from the others, repair makes it whole, and then the two others may
- * go. */
-static void test_rotten_block(void **state)
+/* A block that no footer covers is corrupted. The next start finds it, and the node reports the
+ * value as unknown. Readers get it from the other nodes. A repair restores it, after which another
+ * node may fail. */
+static void test_corrupt_block(void **state)
 {
     (void)state;
     struct cluster_options options;
@@ -18,15 +19,15 @@ static void test_rotten_block(void **state)
     story_flush(s);
     story_run_ms(s, 200);
     story_fill_value("r", 17, value);
-    assert_true(damage_rot(&s->sim, s->nodes[1].disk, value, sizeof value));
+    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[1].disk, value, sizeof value));
     node_kill(&s->nodes[1]);
     story_start(s, 1);
-    struct wire_probe_answer probe = story_probe(s, 1, "r17");
+    struct wire_probe_response probe = story_probe(s, 1, "r17");
     assert_true(probe.state == WIRE_VALUE_UNKNOWN || probe.state == WIRE_UNKNOWN);
     story_expect_filled(s, s->client, "r", 40);
     struct kho_repair_result repaired;
     assert_int_equal(story_repair(s, &repaired), 0);
-    assert_true(repaired.episodes_closed > 0 || repaired.records_copied > 0);
+    assert_true(repaired.markers_cleared > 0 || repaired.records_copied > 0);
     story_expect_verified(s);
     assert_int_equal(story_probe(s, 1, "r17").state, WIRE_PRESENT);
     node_kill(&s->nodes[0]);
@@ -34,9 +35,10 @@ static void test_rotten_block(void **state)
     story_end(s);
 }
 
-/* A rotten block under a footer: its node starts without reading it and knows key and version; a
- * read finds the damage, gets the record from another node, and repair makes it whole. */
-static void test_rotten_block_under_a_footer(void **state)
+/* A block that a footer covers is corrupted. The node starts without reading the block, and knows
+ * the key and version. A read finds the damage and gets the record from another node. A repair
+ * restores it. */
+static void test_corrupt_block_with_footer(void **state)
 {
     (void)state;
     struct cluster_options options;
@@ -48,27 +50,27 @@ static void test_rotten_block_under_a_footer(void **state)
     story_flush(s);
     story_run_ms(s, 200);
     story_fill_value("r", 17, value);
-    assert_true(damage_rot(&s->sim, s->nodes[1].disk, value, sizeof value));
+    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[1].disk, value, sizeof value));
     node_kill(&s->nodes[1]);
     story_start(s, 1);
-    struct wire_probe_answer before = story_probe(s, 1, "r17"), probe = before;
+    struct wire_probe_response before = story_probe(s, 1, "r17"), probe = before;
     assert_int_equal(before.state, WIRE_PRESENT);
-    assert_int_equal(node_stat(&s->nodes[1], STAT_episodes), 0);
+    assert_int_equal(node_stat(&s->nodes[1], STAT_damage_markers), 0);
     for (unsigned round = 0; round < 50 && probe.state == WIRE_PRESENT; round++) {
         story_expect_filled(s, s->client, "r", 40);
         probe = story_probe(s, 1, "r17");
     }
     assert_int_equal(probe.state, WIRE_VALUE_UNKNOWN);
     assert_int_equal(version_compare(probe.version, before.version), 0);
-    /* Those of its block that were asked of this node, too; which depends on the order of readers.
-     */
+    /* Other records of the block are also marked if they were read from this node, which depends on
+     * the order in which readers try the replicas. */
     unsigned unknown = 0;
     for (unsigned i = 0; i < 40; i++) {
         char key[8];
         snprintf(key, sizeof key, "r%u", i);
         unknown += story_probe(s, 1, key).state == WIRE_VALUE_UNKNOWN;
     }
-    assert_int_equal(node_stat(&s->nodes[1], STAT_values_unknown), unknown);
+    assert_int_equal(node_stat(&s->nodes[1], STAT_damaged_values), unknown);
     assert_int_equal(story_repair(s, NULL), 0);
     story_expect_verified(s);
     assert_int_equal(story_probe(s, 1, "r17").state, WIRE_PRESENT);
@@ -77,9 +79,9 @@ static void test_rotten_block_under_a_footer(void **state)
     story_end(s);
 }
 
-/* Rot that nobody reads: the scrub finds it, the node stops voting for what it held there, its
- * numbers say so; a repair restores it, and it votes again. */
-static void test_rot_found_by_the_scrub(void **state)
+/* The scrub finds corruption in data that nobody reads. The node stops voting for the affected
+ * records and shows that in its statistics. After a repair it votes again. */
+static void test_corruption_found_by_scrub(void **state)
 {
     (void)state;
     struct cluster_options options;
@@ -90,37 +92,37 @@ static void test_rot_found_by_the_scrub(void **state)
     story_fill(s, "r", 40);
     story_flush(s);
     story_run_ms(s, 5000);
-    assert_int_equal(node_stat(&s->nodes[1], STAT_episodes), 0);
+    assert_int_equal(node_stat(&s->nodes[1], STAT_damage_markers), 0);
     story_fill_value("r", 17, value);
-    assert_true(damage_rot(&s->sim, s->nodes[1].disk, value, sizeof value));
+    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[1].disk, value, sizeof value));
     story_run_ms(s, 5000);
-    assert_int_equal(node_stat(&s->nodes[1], STAT_episodes), 1);
-    uint8_t told = story_probe(s, 1, "r17").state;
-    assert_true(told == WIRE_VALUE_UNKNOWN || told == WIRE_UNKNOWN);
+    assert_int_equal(node_stat(&s->nodes[1], STAT_damage_markers), 1);
+    uint8_t probed = story_probe(s, 1, "r17").state;
+    assert_true(probed == WIRE_VALUE_UNKNOWN || probed == WIRE_UNKNOWN);
     story_expect_filled(s, s->client, "r", 40);
     assert_int_equal(story_repair(s, NULL), 0);
-    assert_int_equal(node_stat(&s->nodes[1], STAT_episodes), 0);
+    assert_int_equal(node_stat(&s->nodes[1], STAT_damage_markers), 0);
     assert_int_equal(story_probe(s, 1, "r17").state, WIRE_PRESENT);
-    node_kill(&s->nodes[0]); /* its vote is needed now */
+    node_kill(&s->nodes[0]); /* node 1's vote is needed now */
     story_expect_filled(s, s->client, "r", 40);
     story_end(s);
 }
 
-/* Rot that a read finds while the node is up: the reader gets the right bytes from another. */
-static void test_rot_found_by_a_read(void **state)
+/* A read finds corruption on a running node, and gets the correct bytes from another node. */
+static void test_corruption_found_by_read(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 2);
     uint8_t value[64];
     story_fill(s, "r", 40);
     story_flush(s);
-    /* A start empties the caches; then the disks rot, one after the other, at different places. */
+    /* Restart the nodes to empty their caches, then corrupt one disk. */
     for (unsigned i = 0; i < 3; i++) {
         node_kill(&s->nodes[i]);
         story_start(s, i);
     }
     story_fill_value("r", 9, value);
-    assert_true(damage_rot(&s->sim, s->nodes[0].disk, value, sizeof value));
+    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[0].disk, value, sizeof value));
     for (unsigned round = 0; round < 6; round++)
         story_expect_filled(s, s->client, "r", 40);
     assert_int_equal(story_repair(s, NULL), 0);
@@ -129,8 +131,8 @@ static void test_rot_found_by_a_read(void **state)
     story_end(s);
 }
 
-/* A tail that is plainly torn is dropped: the node comes up with all it acknowledged, unsuspected.
- */
+/* Recovery discards a tail that is clearly torn. The node keeps all acknowledged writes and is not
+ * suspect. */
 static void test_torn_tail(void **state)
 {
     (void)state;
@@ -138,20 +140,20 @@ static void test_torn_tail(void **state)
         struct story *s = story_begin(NULL, seed);
         story_fill(s, "r", 10);
         story_flush(s);
-        /* A write is under way on one node when the power goes. */
-        struct answer a = {0};
+        /* The power of one node fails while a write is in flight. */
+        struct call_result a = {0};
         uint8_t big[30000];
         for (size_t i = 0; i < sizeof big; i++)
-            big[i] = (uint8_t)dice_below(&s->sim.dice, 256);
+            big[i] = (uint8_t)rng_below(&s->sim.rng, 256);
         struct kho_item item = {.key = "t", .key_len = 1, .value = big, .value_len = sizeof big};
         vdisk_faults(s->nodes[1].disk)->write_ns = SIM_S;
-        assert_int_equal(answer_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 0), 0);
+        assert_int_equal(submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 0), 0);
         story_run_ms(s, 20);
         node_power_cut(&s->nodes[1]);
         vdisk_faults(s->nodes[1].disk)->write_ns = 200 * SIM_US;
-        assert_true(answer_wait(&a, s->client, 30 * SIM_S));
+        assert_true(call_result_wait(&a, s->client, 30 * SIM_S));
         assert_int_equal(a.results[0].status, 0);
-        answer_fini(&a);
+        call_result_fini(&a);
         story_start(s, 1);
         for (unsigned i = 0; i < 10; i++) {
             char key[8];
@@ -165,8 +167,9 @@ static void test_torn_tail(void **state)
     }
 }
 
-/* Garbage behind the end makes a shard suspect: alone it costs nothing but votes, while reads with
- * one node dead need all that are left; repair clears it. */
+/* Garbage after the end of the log makes a shard suspect, so that it does not vote. That is
+ * harmless on its own, but reads fail if another node is down as well. A repair clears the
+ * suspicion. */
 static void test_garbage_tail(void **state)
 {
     (void)state;
@@ -179,7 +182,8 @@ static void test_garbage_tail(void **state)
     story_start(s, 1);
     assert_int_equal(node_stat(&s->nodes[1], STAT_suspect), 1);
     story_expect_filled(s, s->client, "r", 10);
-    /* Suspect and dead: no majority of unsuspected nodes, not all either. */
+    /* With one node suspect and one down, a read has neither an unsuspected majority nor all
+     * replicas. */
     node_kill(&s->nodes[2]);
     struct outcome o = story_read(s, s->client, CLIENT_GET, "r3", 6000);
     assert_true(o.status == KHO_EUNAVAILABLE || o.status == KHO_EDEADLINE);
@@ -194,8 +198,8 @@ static void test_garbage_tail(void **state)
     story_end(s);
 }
 
-/* The power of the whole site goes under load, again and again: all that was acknowledged is there,
- * and nobody has to help. */
+/* The whole site repeatedly loses power under load. All acknowledged writes survive without the
+ * help of an admin. */
 static void test_site_power_cut(void **state)
 {
     (void)state;
@@ -203,20 +207,20 @@ static void test_site_power_cut(void **state)
         struct story *s = story_begin(NULL, seed);
         for (unsigned round = 0; round < 3; round++) {
             char prefix[16];
-            struct answer a = {0};
+            struct call_result a = {0};
             struct kho_item item = {.key = "t", .key_len = 1, .value = "x", .value_len = 1};
             snprintf(prefix, sizeof prefix, "r%u-", round);
             story_fill(s, prefix, 8);
-            assert_int_equal(answer_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 0), 0);
-            cluster_run(s->cluster, dice_below(&s->sim.dice, 2 * SIM_MS));
+            assert_int_equal(submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 0), 0);
+            cluster_run(s->cluster, rng_below(&s->sim.rng, 2 * SIM_MS));
             for (unsigned i = 0; i < 3; i++)
                 node_power_cut(&s->nodes[i]);
             story_run_ms(s, 50);
             for (unsigned i = 0; i < 3; i++)
                 story_start(s, i);
-            assert_true(answer_wait(&a, s->client, 60 * SIM_S));
-            answer_fini(&a);
-            story_run_ms(s, 8000); /* a client gives a silent connection up after 5 s */
+            assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+            call_result_fini(&a);
+            story_run_ms(s, 8000); /* a client abandons a silent connection after 5 s */
             for (unsigned before = 0; before <= round; before++) {
                 snprintf(prefix, sizeof prefix, "r%u-", before);
                 story_expect_filled(s, s->client, prefix, 8);
@@ -226,8 +230,7 @@ static void test_site_power_cut(void **state)
     }
 }
 
-/* A folder that was wiped and made anew is refused, until an admin lets it in and repair fills it.
- */
+/* A reinitialised node is refused until an admin readmits it. A repair then restores its data. */
 static void test_wiped_node(void **state)
 {
     (void)state;
@@ -240,12 +243,12 @@ static void test_wiped_node(void **state)
     assert_int_equal(raw_map_push(&s->nodes[2], s->cluster->map, s->cluster->map_len),
                      KHO_EINCARNATION);
     story_expect_filled(s, s->client, "r", 30);
-    struct answer a = {0};
-    assert_int_equal(answer_readmit(&a, s->client, "n2", 20000), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    struct call_result a = {0};
+    assert_int_equal(submit_readmit(&a, s->client, "n2", 20000), 0);
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.status, 0);
-    answer_fini(&a);
-    struct wire_probe_answer probe = story_probe(s, 2, "r5");
+    call_result_fini(&a);
+    struct wire_probe_response probe = story_probe(s, 2, "r5");
     assert_int_equal(probe.state, WIRE_UNKNOWN);
     story_expect_filled(s, s->client, "r", 30);
     assert_int_equal(story_repair(s, NULL), 0);
@@ -256,12 +259,12 @@ static void test_wiped_node(void **state)
     story_end(s);
 }
 
-/* A manifest or a map that is damaged, in whatever way, ends the start, with the file's name; with
- * the map of another node in its place all is there again. */
+/* Any kind of damage to the manifest or the map prevents the start, and the error names the file.
+ * Copying the map from another node fully restores a node with a damaged map. */
 static void test_damaged_small_files(void **state)
 {
     (void)state;
-    for (unsigned i = 0; i < 2 * DAMAGE_WAYS; i++) {
+    for (unsigned i = 0; i < 2 * DAMAGE_KINDS; i++) {
         enum file_kind kind = i % 2 == 0 ? FILE_MANIFEST : FILE_MAP;
         struct story *s = story_begin(NULL, 30 + i);
         struct node *node = &s->nodes[1];
@@ -269,7 +272,7 @@ static void test_damaged_small_files(void **state)
         story_flush(s);
         story_run_ms(s, 200);
         node_kill(node);
-        assert_true(damage_file(&s->sim, &s->sim.dice, node->disk, kind, (enum damage_way)(i / 2)));
+        assert_true(damage_file(&s->sim, &s->sim.rng, node->disk, kind, (enum damage_kind)(i / 2)));
         node_start(node);
         assert_false(node_wait_serving(node, 60 * SIM_S));
         assert_non_null(strstr(node->failure, kind == FILE_MAP ? "'map'" : "'manifest'"));
@@ -288,10 +291,10 @@ static void test_damaged_small_files(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_rotten_block),
-        cmocka_unit_test(test_rotten_block_under_a_footer),
-        cmocka_unit_test(test_rot_found_by_the_scrub),
-        cmocka_unit_test(test_rot_found_by_a_read),
+        cmocka_unit_test(test_corrupt_block),
+        cmocka_unit_test(test_corrupt_block_with_footer),
+        cmocka_unit_test(test_corruption_found_by_scrub),
+        cmocka_unit_test(test_corruption_found_by_read),
         cmocka_unit_test(test_torn_tail),
         cmocka_unit_test(test_garbage_tail),
         cmocka_unit_test(test_site_power_cut),

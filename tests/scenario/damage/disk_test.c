@@ -1,8 +1,8 @@
-/* disk_test.c: a disk that is full or fails, on one node. */
+/* disk_test.c: disks that are full or return errors. */
 #include "tests/scenario/lib/story.h"
 
-/* A full disk refuses before it acknowledges; the others carry on; with room it takes writes anew.
- */
+/* A node with a full disk refuses writes before acknowledging them, while the others continue. It
+ * accepts writes again once it has space. */
 static void test_full_disk(void **state)
 {
     (void)state;
@@ -32,8 +32,9 @@ static uint64_t used(const struct vdisk *disk)
     return bytes;
 }
 
-/* Disks full to their reserve on two nodes: a put is refused as what it is and certainly not there;
- * reads, and deletes out of the reserve, go on. */
+/* Disks are full up to their reserve. With two full disks a put is in doubt. With three it fails
+ * with KHO_ENOSPACE and is not applied. Reads continue, and so do deletes, which use the
+ * reserve. */
 static void test_two_full_disks(void **state)
 {
     (void)state;
@@ -44,11 +45,11 @@ static void test_two_full_disks(void **state)
     uint64_t reserve = s->cluster->options.reserve_bytes;
     for (unsigned i = 0; i < 2; i++)
         vdisk_faults(s->nodes[i].disk)->space_max = used(s->nodes[i].disk) + reserve * 3 / 4;
-    /* The next look at the free space is only seconds away. */
+    /* The nodes check their free space every few seconds. */
     story_run_ms(s, 30000);
     struct outcome o = story_write(s, s->client, CLIENT_PUT, "a", "2", NULL, 6000);
     assert_int_not_equal(o.status, 0);
-    assert_int_equal(o.outcome, KHO_IN_DOUBT); /* the third node took it */
+    assert_int_equal(o.outcome, KHO_IN_DOUBT); /* the third node has stored it */
     struct outcome read = story_read(s, s->client, CLIENT_GET, "a", 0);
     assert_int_equal(read.status, 0);
     vdisk_faults(s->nodes[2].disk)->space_max = used(s->nodes[2].disk) + reserve * 3 / 4;
@@ -62,8 +63,8 @@ static void test_two_full_disks(void **state)
     story_end(s);
 }
 
-/* A write error makes a shard read-only for good: it says so and goes on serving reads; a start on
- * a disk that works takes writes again. */
+/* A write error makes a shard read-only until it restarts. It reports that and keeps serving reads.
+ * After a restart with a working disk, it accepts writes again. */
 static void test_write_error(void **state)
 {
     (void)state;
@@ -78,7 +79,7 @@ static void test_write_error(void **state)
     assert_int_equal(node_stat(&s->nodes[2], STAT_readonly), 1);
     story_fill(s, "c", 5);
     node_kill(&s->nodes[0]);
-    /* Reads need the read-only one now. */
+    /* Reads now need the read-only node. */
     story_expect_filled(s, s->client, "a", 5);
     story_start(s, 0);
     node_kill(&s->nodes[2]);
@@ -90,7 +91,8 @@ static void test_write_error(void **state)
     story_end(s);
 }
 
-/* Each shard has a log of its own: where one can't write any more, the others of its node can. */
+/* Each shard has its own log, so a write error in one shard does not affect the node's other
+ * shards. */
 static void test_write_error_of_one_shard(void **state)
 {
     (void)state;
@@ -106,10 +108,10 @@ static void test_write_error_of_one_shard(void **state)
     story_run_ms(s, 1000);
     assert_int_equal(shard_stat(node->shards[1].shard, STAT_readonly), 1);
     assert_int_equal(node_stat(node, STAT_readonly), 1);
-    uint64_t durable = shard_stat(node->shards[0].shard, STAT_durable);
+    uint64_t durable = shard_stat(node->shards[0].shard, STAT_durable_sequence);
     story_fill(s, "c", 20);
     story_run_ms(s, 1000);
-    assert_true(shard_stat(node->shards[0].shard, STAT_durable) > durable);
+    assert_true(shard_stat(node->shards[0].shard, STAT_durable_sequence) > durable);
     node_kill(&s->nodes[0]);
     story_expect_filled(s, s->client, "a", 20);
     story_start(s, 0);
@@ -124,7 +126,7 @@ static void test_write_error_of_one_shard(void **state)
     story_end(s);
 }
 
-/* A read error is no answer: the record comes from another node. */
+/* If a read fails with an I/O error on one node, the record comes from another node. */
 static void test_read_error(void **state)
 {
     (void)state;
@@ -144,7 +146,7 @@ static void test_read_error(void **state)
     story_end(s);
 }
 
-/* The first write to new nodes doesn't wait until slow disks have zeroed the first segment. */
+/* The first write to new nodes does not wait until slow disks have zeroed the first segment. */
 static void test_first_write(void **state)
 {
     (void)state;
@@ -158,7 +160,7 @@ static void test_first_write(void **state)
     }
     struct outcome o = story_write(s, s->client, CLIENT_PUT, "a", "1", NULL, 10000);
     assert_int_equal(o.status, 0);
-    assert_true(o.took_ms < 2000); /* or the nodes would have been given up meanwhile */
+    assert_true(o.took_ms < 2000); /* or the client would have given up on the nodes */
     story_expect(s, "a", "1");
     story_end(s);
 }

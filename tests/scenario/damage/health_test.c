@@ -35,13 +35,13 @@ static struct story *begin(uint64_t seed)
 /* Returns one statistic of one node, as a status call of the first client reports it. */
 static uint64_t reported(struct story *s, unsigned node, enum wire_stat stat)
 {
-    struct answer a = {0};
-    assert_int_equal(answer_status(&a, s->client, 5000), 0);
-    assert_true(answer_wait(&a, s->client, 10 * SIM_S));
+    struct call_result a = {0};
+    assert_int_equal(submit_status(&a, s->client, 5000), 0);
+    assert_true(call_result_wait(&a, s->client, 10 * SIM_S));
     assert_int_equal(a.status, 0);
     assert_int_equal(a.nodes[node].status, 0);
     uint64_t value = a.nodes[node].stats[stat];
-    answer_fini(&a);
+    call_result_fini(&a);
     story_run_ms(s, 10);
     return value;
 }
@@ -53,11 +53,11 @@ static uint64_t seconds(uint64_t ms)
 
 static void collection_create(struct story *s, const char *name)
 {
-    struct answer a = {0};
-    assert_int_equal(answer_collection_create(&a, s->client, name, 5000), 0);
-    assert_true(answer_wait(&a, s->client, 10 * SIM_S));
+    struct call_result a = {0};
+    assert_int_equal(submit_collection_create(&a, s->client, name, 5000), 0);
+    assert_true(call_result_wait(&a, s->client, 10 * SIM_S));
     assert_int_equal(a.status, 0);
-    answer_fini(&a);
+    call_result_fini(&a);
 }
 
 /* A disk that is slow for 9 s is not stalled. One that hangs is, from 10 s until it responds. */
@@ -137,7 +137,8 @@ static void test_clock_jumps(void **state)
     story_end(s);
 }
 
-/* A client with a wrong clock accuses no node. A correct one outweighs two wrong nodes of three. */
+/* A client with a wrong clock makes no node report a clock problem. A client with a correct clock
+ * prevails over two wrong nodes out of three. */
 static void test_clock_of_client(void **state)
 {
     (void)state;
@@ -215,7 +216,7 @@ static void test_disk_full_and_failed(void **state)
     assert_int_equal(logged("1: the disk is full: "), 1);
     faults->space_max = 1ull << 40;
     story_run_ms(s, 10000);
-    assert_int_equal(logged("1: the disk has room again"), 1);
+    assert_int_equal(logged("1: the disk has free space again"), 1);
     assert_int_equal(logged("1: the disk is no longer full"), 1);
     assert_int_equal(logged("\n"), 4);
     faults->write_error = 1000000;
@@ -231,15 +232,15 @@ static void test_damage(void **state)
 {
     (void)state;
     struct story *s = begin(8);
-    struct answer a = {0};
+    struct call_result a = {0};
     node_kill(&s->nodes[2]);
     node_wipe(&s->nodes[2]);
     story_start(s, 2);
     story_run_ms(s, 5000);
-    assert_int_equal(answer_readmit(&a, s->client, s->nodes[2].name, 10000), 0);
-    assert_true(answer_wait(&a, s->client, 20 * SIM_S));
+    assert_int_equal(submit_readmit(&a, s->client, s->nodes[2].name, 10000), 0);
+    assert_true(call_result_wait(&a, s->client, 20 * SIM_S));
     assert_int_equal(a.status, 0);
-    answer_fini(&a);
+    call_result_fini(&a);
     story_run_ms(s, 3000);
     assert_int_equal(logged("2: this replica has unrepaired damage"), 1);
     assert_int_equal(story_repair(s, NULL), 0);

@@ -1,42 +1,42 @@
-/* repair_test.c: what repair makes equal, what it can't, and how the map changes. */
+/* repair_test.c: what a repair restores, what it cannot restore, and the related map changes. */
 #include "client/base/context.h"
 #include "tests/scenario/lib/story.h"
 
 #include <errno.h>
 #include <proto/key.h>
 
-static int wait_status(struct story *s, struct answer *a, int rc)
+static int wait_status(struct story *s, struct call_result *a, int rc)
 {
     if (rc != 0)
         return rc;
-    assert_true(answer_wait(a, s->client, 600 * SIM_S));
+    assert_true(call_result_wait(a, s->client, 600 * SIM_S));
     int status = a->status;
-    answer_fini(a);
+    call_result_fini(a);
     return status;
 }
 
 static int readmit(struct story *s, const char *name)
 {
-    struct answer a = {0};
-    return wait_status(s, &a, answer_readmit(&a, s->client, name, 20000));
+    struct call_result a = {0};
+    return wait_status(s, &a, submit_readmit(&a, s->client, name, 20000));
 }
 
 static int create(struct story *s, const char *name, uint32_t deadline_ms)
 {
-    struct answer a = {0};
-    return wait_status(s, &a, answer_collection_create(&a, s->client, name, deadline_ms));
+    struct call_result a = {0};
+    return wait_status(s, &a, submit_collection_create(&a, s->client, name, deadline_ms));
 }
 
 static void wipe(struct story *s, unsigned node)
 {
     node_kill(&s->nodes[node]);
-    story_run_ms(s, 1000); /* what its disk was doing has ended */
+    story_run_ms(s, 1000); /* let the disk's operations in flight finish */
     node_wipe(&s->nodes[node]);
     story_start(s, node);
 }
 
-/* A node that was away gets all that it missed: new values, large ones, deletes. */
-static void test_node_that_was_away(void **state)
+/* A node that was down gets everything that it missed: new values, large values and deletes. */
+static void test_node_that_was_down(void **state)
 {
     (void)state;
     static const size_t sizes[] = {100000, 262000, 700000};
@@ -44,7 +44,7 @@ static void test_node_that_was_away(void **state)
     uint8_t *value = malloc(700000);
     assert_non_null(value);
     for (size_t i = 0; i < 700000; i++)
-        value[i] = (uint8_t)dice_below(&s->sim.dice, 256);
+        value[i] = (uint8_t)rng_below(&s->sim.rng, 256);
     story_fill(s, "r", 60);
     story_flush(s); /* all three have them, not just a majority */
     node_kill(&s->nodes[2]);
@@ -58,20 +58,20 @@ static void test_node_that_was_away(void **state)
     }
     story_fill(s, "q", 200);
     for (size_t i = 0; i < KHO_COUNT_OF(sizes); i++) {
-        struct answer a = {0};
+        struct call_result a = {0};
         char key[8];
         snprintf(key, sizeof key, "big%zu", i);
         struct kho_item item = {
             .key = key, .key_len = strlen(key), .value = value, .value_len = sizes[i]};
-        assert_int_equal(answer_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 30000), 0);
-        assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+        assert_int_equal(submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 30000), 0);
+        assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
         assert_int_equal(a.results[0].status, 0);
-        answer_fini(&a);
+        call_result_fini(&a);
     }
     free(value);
-    /* Another client repairs: this one would bring what it held back. */
-    client_end_crash(s->client);
-    client_end_start(s->client);
+    /* Restart the client, because it would otherwise deliver the writes that it retained. */
+    sim_client_crash(s->client);
+    sim_client_start(s->client);
     story_start(s, 2);
     struct kho_repair_result repaired;
     assert_int_equal(story_repair(s, &repaired), 0);
@@ -89,7 +89,7 @@ static void test_node_that_was_away(void **state)
     story_end(s);
 }
 
-/* Where nothing differs, nothing is done, whatever is deleted. */
+/* A repair does nothing if the replicas are equal, even if there are tombstones. */
 static void test_nothing_to_do(void **state)
 {
     (void)state;
@@ -103,19 +103,20 @@ static void test_nothing_to_do(void **state)
     assert_int_equal(repaired.partitions, 0);
     assert_int_equal(repaired.records_copied, 0);
     assert_int_equal(repaired.epoch, epoch);
-    struct answer a = {0};
-    assert_int_equal(wait_status(s, &a, answer_repair(&a, s->client, "absent")), KHO_ENOCOLLECTION);
+    struct call_result a = {0};
+    assert_int_equal(wait_status(s, &a, submit_repair(&a, s->client, "absent")), KHO_ENOCOLLECTION);
     story_end(s);
 }
 
-/* A put of r2, one version above node 0's, that reached only these nodes before its client died,
- * and whose value rots on the first `rotten` of them. */
-static struct version half_put(struct story *s, unsigned nodes, unsigned rotten)
+/* Simulates a put of r2 that reaches only the first `nodes` nodes before its client dies. Its
+ * version is one above that of node 0. The value is then corrupted on the first `corrupted`
+ * nodes. */
+static struct version partial_put(struct story *s, unsigned nodes, unsigned corrupted)
 {
     uint8_t value[64], body[256];
     struct raw raw;
-    struct wire_head head;
-    const uint8_t *answer;
+    struct wire_header header;
+    const uint8_t *response;
     story_fill_value("lost", 1, value);
     struct record record = {.collection = 1,
                             .key_len = 2,
@@ -130,41 +131,42 @@ static struct version half_put(struct story *s, unsigned nodes, unsigned rotten)
     for (unsigned i = 0; i < nodes; i++) {
         assert_int_equal(raw_open(&raw, &s->nodes[i], &s->cluster->id, 0), 0);
         raw_send(&raw, WIRE_WRITE, 0, 1, raw.hello.epoch, raw.hello.map_hash, body, len);
-        assert_int_equal(raw_receive(&raw, &head, &answer), 0);
-        assert_int_equal((int32_t)kho_load32(answer), 0);
+        assert_int_equal(raw_receive(&raw, &header, &response), 0);
+        assert_int_equal((int32_t)kho_load32(response), 0);
         raw_close(&raw);
     }
     story_run_ms(s, 300);
-    for (unsigned i = 0; i < rotten; i++)
-        assert_true(damage_rot(&s->sim, s->nodes[i].disk, value, sizeof value));
+    for (unsigned i = 0; i < corrupted; i++)
+        assert_true(damage_corrupt_bytes(&s->sim, s->nodes[i].disk, value, sizeof value));
     return record.version;
 }
 
-static struct version rotten_put(struct story *s, unsigned nodes)
+static struct version corrupted_put(struct story *s, unsigned nodes)
 {
-    return half_put(s, nodes, nodes);
+    return partial_put(s, nodes, nodes);
 }
 
-/* The newest value is rotten on the only replica that has it. It was never acknowledged, so the
- * version before it stands on all of them, whether the damaged one knows its versions still or,
- * after a start, hides them, from blocks or with a footer that names the version. */
-static void test_value_of_nobody(void **state)
+/* The newest value is corrupt on the only replica that has it. It was never acknowledged, so a
+ * repair restores the previous version everywhere. This holds if the damaged replica still knows
+ * its versions, and also if it reports them as unknown after a restart, with or without a footer
+ * that names the version. */
+static void test_unacknowledged_value_lost(void **state)
 {
     (void)state;
-    enum { KNOWN, HIDDEN, HIDDEN_NAMED, KINDS };
+    enum { KNOWN, UNKNOWN, UNKNOWN_WITH_FOOTER, KINDS };
     for (unsigned kind = 0; kind < KINDS; kind++) {
         struct cluster_options options;
         cluster_options_init(&options);
-        options.footer_entries = kind == HIDDEN_NAMED ? 5 : 1000;
+        options.footer_entries = kind == UNKNOWN_WITH_FOOTER ? 5 : 1000;
         struct story *s = story_begin(&options, 3 + kind);
         struct kho_repair_result repaired;
         story_fill(s, "r", 5);
         story_flush(s);
         story_run_ms(s, 300);
-        struct version version = rotten_put(s, 1);
+        struct version version = corrupted_put(s, 1);
         struct version before = story_probe(s, 1, "r2").version;
         assert_int_equal(before.counter + 1, version.counter);
-        /* A read that has to ask node 0 finds the damage: the record is nowhere else. */
+        /* A read that depends on node 0 finds the damage, and no other node has that value. */
         node_kill(&s->nodes[2]);
         assert_int_equal(story_read(s, s->client, CLIENT_GET, "r2", 5000).status, KHO_EDAMAGED);
         story_start(s, 2);
@@ -180,39 +182,40 @@ static void test_value_of_nobody(void **state)
         }
         assert_int_equal(story_repair(s, &repaired), 0);
         assert_int_equal(repaired.records_lost, 0);
-        assert_int_equal(repaired.records_dropped, kind != HIDDEN);
+        assert_int_equal(repaired.records_discarded, kind != UNKNOWN);
         for (unsigned i = 0; i < 3; i++) {
-            struct wire_probe_answer probe = story_probe(s, i, "r2");
+            struct wire_probe_response probe = story_probe(s, i, "r2");
             assert_int_equal(probe.state, WIRE_PRESENT);
             assert_int_equal(probe.version.counter, before.counter);
         }
         story_expect_filled(s, s->client, "r", 5);
         story_expect_verified(s);
-        assert_int_equal(node_stat(&s->nodes[0], STAT_episodes), 0);
-        /* A write that goes on is newer. */
+        assert_int_equal(node_stat(&s->nodes[0], STAT_damage_markers), 0);
+        /* A later write gets a newer version. */
         story_put(s, "r2", "after");
         story_expect(s, "r2", "after");
         story_end(s);
     }
 }
 
-/* A repair, with or without an admin's word for what is lost; the first loss, if any. */
+/* Runs a repair that accepts losses if `accepts` is set. Returns its status, its result and the
+ * first loss. */
 static int accept(struct story *s, bool accepts, struct kho_repair_result *ret_result,
                   struct kho_loss *ret_loss)
 {
     const struct kho_repair_options options = {.accept_loss = accepts};
-    struct answer a = {0};
-    assert_int_equal(answer_repair_with(&a, s->client, &options), 0);
-    assert_true(answer_wait(&a, s->client, 600 * SIM_S));
+    struct call_result a = {0};
+    assert_int_equal(submit_repair_with(&a, s->client, &options), 0);
+    assert_true(call_result_wait(&a, s->client, 600 * SIM_S));
     int status = a.status;
     *ret_result = a.repair;
     *ret_loss = a.loss;
-    answer_fini(&a);
+    call_result_fini(&a);
     return status;
 }
 
-/* The newest value is rotten on both replicas that acknowledged it: it is counted as lost, and
- * neither deleted nor replaced by the older one. */
+/* The newest value is corrupt on both replicas that acknowledged it. A repair counts it as lost,
+ * and neither deletes it nor replaces it with the older value. */
 static void test_lost_record(void **state)
 {
     (void)state;
@@ -221,21 +224,21 @@ static void test_lost_record(void **state)
     story_fill(s, "r", 5);
     story_flush(s);
     story_run_ms(s, 300);
-    struct version version = rotten_put(s, 2);
+    struct version version = corrupted_put(s, 2);
     assert_int_equal(story_read(s, s->client, CLIENT_GET, "r2", 5000).status, KHO_EDAMAGED);
     for (unsigned pass = 0; pass < 2; pass++) {
         assert_int_equal(story_repair(s, &repaired), KHO_EDAMAGED);
         assert_int_equal(repaired.records_lost, 1);
-        assert_int_equal(repaired.records_dropped, 0);
+        assert_int_equal(repaired.records_discarded, 0);
         for (unsigned i = 0; i < 2; i++) {
-            struct wire_probe_answer probe = story_probe(s, i, "r2");
+            struct wire_probe_response probe = story_probe(s, i, "r2");
             assert_int_equal(probe.state, WIRE_VALUE_UNKNOWN);
             assert_int_equal(probe.version.counter, version.counter);
         }
     }
     assert_int_equal(story_read(s, s->client, CLIENT_GET, "r2", 5000).status, KHO_EDAMAGED);
     story_expect(s, "absent", NULL);
-    /* An admin goes on without it: the value before it is there again, on all. */
+    /* Once an admin accepts the loss, all replicas have the previous value. */
     struct kho_loss loss;
     assert_int_equal(accept(s, false, &repaired, &loss), KHO_EDAMAGED);
     assert_int_equal(repaired.loss_count, 1);
@@ -246,9 +249,9 @@ static void test_lost_record(void **state)
     assert_int_equal(loss.lost_first.counter, version.counter);
     assert_int_equal(loss.lost_last.writer, version.writer);
     assert_int_equal(accept(s, true, &repaired, &loss), 0);
-    assert_int_equal(repaired.records_accepted, 2); /* on each of the two */
-    assert_true(repaired.episodes_accepted >= 2);
-    assert_int_equal(repaired.episodes_closed, repaired.episodes_accepted);
+    assert_int_equal(repaired.records_accepted, 2); /* one per damaged replica */
+    assert_true(repaired.markers_accepted >= 2);
+    assert_int_equal(repaired.markers_cleared, repaired.markers_accepted);
     assert_int_equal(repaired.loss_count, 0);
     story_expect_filled(s, s->client, "r", 5);
     story_expect_verified(s);
@@ -257,8 +260,9 @@ static void test_lost_record(void **state)
     story_end(s);
 }
 
-/* One replica has lost the value of an older version, and a block besides, so that it tells nothing
- * of the key; the others lost the newest value. Both versions are given up, one after the other. */
+/* One replica has lost the value of an older version, and also another block, so that it reports
+ * the key as unknown. The other replicas have lost the newest value. A repair discards both
+ * versions, one after the other. */
 static void test_two_lost_versions(void **state)
 {
     (void)state;
@@ -274,16 +278,16 @@ static void test_two_lost_versions(void **state)
     story_flush(s);
     story_run_ms(s, 300);
     story_fill_value("r", 2, value);
-    assert_true(damage_rot(&s->sim, s->nodes[2].disk, value, sizeof value));
+    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[2].disk, value, sizeof value));
     story_fill(s, "q", 1);
     story_flush(s);
-    story_run_ms(s, 120000); /* the scrub finds it */
+    story_run_ms(s, 120000); /* the scrub finds the corruption */
     assert_int_equal(story_probe(s, 2, "r2").state, WIRE_VALUE_UNKNOWN);
     story_fill_value("q", 0, value);
-    assert_true(damage_rot(&s->sim, s->nodes[2].disk, value, sizeof value));
+    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[2].disk, value, sizeof value));
     node_kill(&s->nodes[2]);
     story_start(s, 2);
-    (void)rotten_put(s, 2);
+    (void)corrupted_put(s, 2);
     story_run_ms(s, 120000);
     assert_int_equal(story_probe(s, 2, "r2").state, WIRE_UNKNOWN);
     assert_int_equal(accept(s, true, &repaired, &loss), 0);
@@ -292,9 +296,10 @@ static void test_two_lost_versions(void **state)
     story_end(s);
 }
 
-/* The newest value is rotten on one of its two replicas; the other has it, but also lost a block
- * since a start can't tell which versions, and so votes for nothing. Repair gets it from there. */
-static void test_hidden_holder(void **state)
+/* The newest value is corrupt on one of its two replicas. The other has the value but does not
+ * vote, because it has lost a block and recovery cannot tell which versions were in it. A repair
+ * still copies the value from there. */
+static void test_source_has_damage_marker(void **state)
 {
     (void)state;
     struct cluster_options options;
@@ -307,9 +312,9 @@ static void test_hidden_holder(void **state)
     story_fill(s, "r", 5);
     story_flush(s);
     story_run_ms(s, 300);
-    struct version version = half_put(s, 2, 1);
+    struct version version = partial_put(s, 2, 1);
     story_fill_value("r", 4, other);
-    assert_true(damage_rot(&s->sim, s->nodes[1].disk, other, sizeof other));
+    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[1].disk, other, sizeof other));
     for (unsigned i = 0; i < 2; i++) {
         node_kill(&s->nodes[i]);
         story_start(s, i);
@@ -329,9 +334,9 @@ static void test_hidden_holder(void **state)
     story_end(s);
 }
 
-/* Two of three replicas wiped at once: what the third has is copied, but nobody can say that
- * nothing was lost, so the episodes stay and an admin must decide. */
-static void test_overlapping_episodes(void **state)
+/* Two of three replicas are wiped at once. A repair copies what the third has, but cannot prove
+ * that nothing was lost. So the damage markers remain until an admin accepts the loss. */
+static void test_overlapping_damage_markers(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 4);
@@ -343,63 +348,65 @@ static void test_overlapping_episodes(void **state)
     wipe(s, 2);
     assert_int_equal(readmit(s, "n2"), 0);
     assert_int_equal(story_repair(s, &repaired), KHO_EOVERLAP);
-    assert_int_equal(repaired.episodes_closed, 0);
-    assert_true(repaired.episodes_found > 0);
+    assert_int_equal(repaired.markers_cleared, 0);
+    assert_true(repaired.markers_found > 0);
     assert_int_equal(repaired.records_copied, 60);
-    /* All is there, and still no vote. */
-    struct answer a = {0};
-    assert_int_equal(answer_compare(&a, s->client, CLIENT_VERIFY, "records", 30000), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    /* All records have been copied, but the wiped replicas still do not vote. */
+    struct call_result a = {0};
+    assert_int_equal(submit_verify(&a, s->client, CLIENT_VERIFY, "records", 30000), 0);
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.status, 0);
     assert_int_equal(a.verify[0].partitions_differing, 0);
     assert_int_equal(a.verify[0].partitions_damaged, s->cluster->options.partitions);
-    answer_fini(&a);
+    call_result_fini(&a);
     assert_int_equal(story_probe(s, 1, "r5").state, WIRE_UNKNOWN);
-    /* Not while some replica is away: it may be the one that has what is missing. */
+    /* A loss cannot be accepted while a replica is down, because that replica may have the missing
+     * data. */
     struct kho_loss loss;
     node_kill(&s->nodes[0]);
     assert_int_equal(accept(s, true, &repaired, &loss), KHO_EUNAVAILABLE);
-    assert_int_equal(repaired.episodes_accepted, 0);
+    assert_int_equal(repaired.markers_accepted, 0);
     story_start(s, 0);
     story_run_ms(s, 3000);
     assert_int_equal(accept(s, false, &repaired, &loss), KHO_EOVERLAP);
-    assert_int_equal(repaired.loss_count, 2 * s->cluster->options.partitions); /* collections */
+    assert_int_equal(repaired.loss_count, 2 * s->cluster->options.partitions); /* 2 collections */
     assert_int_equal(loss.replicas_damaged, 2);
     assert_int_equal(loss.records_lost, 0);
     assert_int_equal(accept(s, true, &repaired, &loss), 0);
-    assert_int_equal(repaired.episodes_accepted, 2 * s->cluster->options.partitions);
-    assert_int_equal(repaired.episodes_closed, repaired.episodes_accepted);
+    assert_int_equal(repaired.markers_accepted, 2 * s->cluster->options.partitions);
+    assert_int_equal(repaired.markers_cleared, repaired.markers_accepted);
     story_expect_verified(s);
     node_kill(&s->nodes[0]);
     story_expect_filled(s, s->client, "r", 30);
     story_end(s);
 }
 
-/* The home node itself loses its folder: another becomes the home, the wiped one is let in and
- * filled, and changes can be decided again. */
-static void test_wiped_home(void **state)
+/* The map authority loses its data directory. Another node becomes the authority, the wiped node is
+ * readmitted and repaired, and the map can be changed again. */
+static void test_wiped_authority(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 5);
     story_fill(s, "r", 30);
     story_flush(s);
-    unsigned home = client_map(s->client->client)->home;
+    unsigned authority = client_map(s->client->client)->authority;
     struct map_node node;
-    map_node(client_map(s->client->client), home, &node);
-    wipe(s, home);
+    map_node(client_map(s->client->client), authority, &node);
+    wipe(s, authority);
     assert_int_not_equal(create(s, "more", 5000), 0);
     assert_int_equal(readmit(s, node.name), 0);
-    assert_int_not_equal(client_map(s->client->client)->home, home);
+    assert_int_not_equal(client_map(s->client->client)->authority, authority);
     assert_int_equal(create(s, "more", 5000), 0);
     assert_int_equal(story_repair(s, NULL), 0);
     story_expect_verified(s);
-    node_kill(&s->nodes[(home + 1) % 3]);
+    node_kill(&s->nodes[(authority + 1) % 3]);
     story_expect_filled(s, s->client, "r", 30);
     story_end(s);
 }
 
-/* A node that comes back empty is filled block by block; what doesn't come so comes by itself. */
-static void test_filled(void **state)
+/* A node that returns empty is backfilled block by block. Records that the backfill misses are
+ * copied individually. */
+static void test_backfill(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 15);
@@ -410,13 +417,13 @@ static void test_filled(void **state)
     assert_int_equal(readmit(s, "n1"), 0);
     assert_int_equal(story_repair(s, &result), 0);
     assert_in_range(result.records_copied, 2000, 2100);
-    assert_in_range(result.records_filled, 1000, result.records_copied);
+    assert_in_range(result.records_backfilled, 1000, result.records_copied);
     story_expect_verified(s);
     story_end(s);
 }
 
-/* An empty replica and one that is away: nothing can be proved, so collections without records
- * aren't listed in vain, however many there are. */
+/* One replica is empty and another is down, so no damage marker can be cleared. The repair
+ * therefore does not list empty collections, however many there are. */
 static void test_nothing_to_prove(void **state)
 {
     (void)state;
@@ -433,7 +440,7 @@ static void test_nothing_to_prove(void **state)
     uint64_t before = s->sim.steps;
     assert_int_equal(story_repair(s, &result), KHO_EUNAVAILABLE);
     assert_int_equal(result.records_copied, 30);
-    assert_int_equal(result.episodes_closed, 0);
+    assert_int_equal(result.markers_cleared, 0);
     assert_true(s->sim.steps - before < (uint64_t)options.ballast * options.partitions);
     story_start(s, 2);
     story_run_ms(s, 3000);
@@ -442,7 +449,7 @@ static void test_nothing_to_prove(void **state)
     story_end(s);
 }
 
-/* Readmit says why it did nothing. */
+/* A readmission that does nothing reports the reason. */
 static void test_readmit_refusals(void **state)
 {
     (void)state;
@@ -457,7 +464,8 @@ static void test_readmit_refusals(void **state)
     story_end(s);
 }
 
-/* Collections get ids in order, once a name; a change needs the home, and says so in time. */
+/* Collections get ascending ids and unique names. A change needs the map authority, and fails in
+ * time without it. */
 static void test_collections(void **state)
 {
     (void)state;
@@ -472,37 +480,37 @@ static void test_collections(void **state)
     map = client_map(s->client->client);
     assert_int_equal(map->epoch, epoch + 1);
     assert_int_equal(map->collection_count, before + 1);
-    node_kill(&s->nodes[(map->home + 1) % 3]);
+    node_kill(&s->nodes[(map->authority + 1) % 3]);
     assert_int_equal(create(s, "dossiers", 5000), 0);
-    story_start(s, (map->home + 1) % 3);
+    story_start(s, (map->authority + 1) % 3);
     map = client_map(s->client->client);
-    node_kill(&s->nodes[map->home]);
+    node_kill(&s->nodes[map->authority]);
     uint64_t begun = s->sim.now_ns;
     int status = create(s, "scans", 5000);
-    assert_true(status == KHO_EHOMEAWAY || status == KHO_EDEADLINE);
+    assert_true(status == KHO_EAUTHORITYUNREACHABLE || status == KHO_EDEADLINE);
     assert_true(s->sim.now_ns - begun <= 5 * SIM_S + 10 * SIM_MS);
     story_end(s);
 }
 
-/* Two admins at once: both changes are made, one after the other. */
+/* Concurrent changes by two admins are both committed, one after the other. */
 static void test_two_admins(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 8);
     uint32_t other = cluster_client_add(s->cluster);
-    struct client_end *second = &s->cluster->clients[other];
+    struct sim_client *second = &s->cluster->clients[other];
     story_put(s, "a", "1");
     assert_int_equal(story_write(s, second, CLIENT_PUT, "b", "2", NULL, 0).status, 0);
-    struct answer a = {0}, b = {0};
+    struct call_result a = {0}, b = {0};
     uint32_t before = client_map(s->client->client)->collection_count;
-    assert_int_equal(answer_collection_create(&a, s->client, "one", 10000), 0);
-    assert_int_equal(answer_collection_create(&b, second, "two", 10000), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
-    assert_true(answer_wait(&b, second, 60 * SIM_S));
+    assert_int_equal(submit_collection_create(&a, s->client, "one", 10000), 0);
+    assert_int_equal(submit_collection_create(&b, second, "two", 10000), 0);
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    assert_true(call_result_wait(&b, second, 60 * SIM_S));
     assert_int_equal(a.status, 0);
     assert_int_equal(b.status, 0);
-    answer_fini(&a);
-    answer_fini(&b);
+    call_result_fini(&a);
+    call_result_fini(&b);
     story_run_ms(s, 2000);
     story_put(s, "a", "2");
     const struct map *map = client_map(s->client->client);
@@ -511,8 +519,8 @@ static void test_two_admins(void **state)
     story_end(s);
 }
 
-/* Repair while records are written and another admin raises the epoch: it ends, and once the
- * writes have ended another one finds all equal. */
+/* A repair finishes while records are written and an admin raises the epoch. After the writes have
+ * ended, a second repair leaves all replicas equal. */
 static void test_repair_under_load(void **state)
 {
     (void)state;
@@ -522,14 +530,14 @@ static void test_repair_under_load(void **state)
         node_kill(&s->nodes[1]);
         story_fill(s, "q", 40);
         story_start(s, 1);
-        struct answer a = {0};
-        assert_int_equal(answer_repair(&a, s->client, NULL), 0);
+        struct call_result a = {0};
+        assert_int_equal(submit_repair(&a, s->client, NULL), 0);
         story_fill(s, "w", 10);
         assert_int_equal(create(s, "while", 20000), 0);
         story_fill(s, "x", 10);
-        assert_true(answer_wait(&a, s->client, 600 * SIM_S));
+        assert_true(call_result_wait(&a, s->client, 600 * SIM_S));
         assert_int_equal(a.status, 0);
-        answer_fini(&a);
+        call_result_fini(&a);
         story_flush(s);
         assert_int_equal(story_repair(s, NULL), 0);
         story_expect_verified(s);
@@ -537,60 +545,61 @@ static void test_repair_under_load(void **state)
     }
 }
 
-/* Partitions that a repair works on while records are written and no replica lacks any for long. */
-static uint32_t worked_on(uint64_t seed, uint32_t settle_ms)
+/* Returns how many partitions repairs work on while records are being written and no replica lags
+ * for long. */
+static uint32_t partitions_repaired(uint64_t seed, uint32_t settle_ms)
 {
     const struct kho_repair_options repair = {.settle_ms = settle_ms};
     struct story *s = story_begin(NULL, seed);
     uint32_t partitions = 0;
     story_fill(s, "r", 10);
     for (int i = 0; i < 10; i++) {
-        struct answer a = {0};
+        struct call_result a = {0};
         char prefix[4];
         snprintf(prefix, sizeof prefix, "w%d", i);
-        assert_int_equal(answer_repair_with(&a, s->client, &repair), 0);
+        assert_int_equal(submit_repair_with(&a, s->client, &repair), 0);
         while (!a.done)
             story_fill(s, prefix, 5);
         assert_int_equal(a.status, 0);
         partitions += a.repair.partitions;
-        answer_fini(&a);
+        call_result_fini(&a);
     }
     story_end(s);
     return partitions;
 }
 
-/* Who repairs all the time passes over what is on its way to the last replica, and finds what stays
- * away. */
+/* With settle_ms, a continuous repair skips writes that are still in flight to the last replica,
+ * but finds records that remain missing. */
 static void test_settled(void **state)
 {
     (void)state;
     uint32_t at_once = 0, settled = 0;
     for (uint64_t seed = 50; seed < 55; seed++) {
-        at_once += worked_on(seed, 0);
-        settled += worked_on(seed, 20);
+        at_once += partitions_repaired(seed, 0);
+        settled += partitions_repaired(seed, 20);
     }
-    print_message("%u partitions at once, %u after some looks\n", at_once, settled);
+    print_message("%u partitions repaired without settle_ms, %u with it\n", at_once, settled);
     assert_true(at_once > 5);
     assert_true(settled * 5 < at_once);
     struct story *s = story_begin(NULL, 56);
-    struct answer a = {0};
+    struct call_result a = {0};
     const struct kho_repair_options repair = {.settle_ms = 20};
     story_fill(s, "r", 10);
     node_kill(&s->nodes[1]);
     story_fill(s, "q", 30);
-    client_end_crash(s->client); /* with what it held back */
-    client_end_start(s->client);
+    sim_client_crash(s->client); /* its retained writes are lost */
+    sim_client_start(s->client);
     story_start(s, 1);
-    assert_int_equal(answer_repair_with(&a, s->client, &repair), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    assert_int_equal(submit_repair_with(&a, s->client, &repair), 0);
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.status, 0);
     assert_int_equal(a.repair.records_copied, 30);
-    answer_fini(&a);
+    call_result_fini(&a);
     story_expect_verified(s);
     story_end(s);
 }
 
-/* A cancelled repair ends at once, and leaves nothing behind that hinders the next. */
+/* A cancelled repair ends at once, and leaves nothing that hinders the next one. */
 static void test_cancel(void **state)
 {
     (void)state;
@@ -600,35 +609,35 @@ static void test_cancel(void **state)
     story_fill(s, "q", 40);
     story_start(s, 1);
     for (uint64_t after_us = 0; after_us < 20000; after_us += 2500) {
-        struct answer a = {0};
-        assert_int_equal(answer_repair(&a, s->client, NULL), 0);
+        struct call_result a = {0};
+        assert_int_equal(submit_repair(&a, s->client, NULL), 0);
         cluster_run(s->cluster, after_us * SIM_US);
         if (!a.done) {
-            client_cancel(s->client->client, a.call, client_end_now(s->client));
-            client_end_turn_soon(s->client);
+            client_cancel(s->client->client, a.call, sim_client_now(s->client));
+            sim_client_step_soon(s->client);
         }
-        assert_true(answer_wait(&a, s->client, SIM_S));
+        assert_true(call_result_wait(&a, s->client, SIM_S));
         assert_true(a.status == KHO_ECANCELED || a.status == 0);
-        answer_fini(&a);
+        call_result_fini(&a);
     }
     assert_int_equal(story_repair(s, NULL), 0);
     story_expect_verified(s);
     story_end(s);
 }
 
-/* Out of memory at any allocation: the repair ends, with -ENOMEM or done, and the next one heals.
- */
-static unsigned scarce_left;
+/* If any allocation fails, the repair succeeds or ends with an error, and the next repair restores
+ * everything. */
+static unsigned failing_left;
 
-static void *scarce_allocate(size_t size, void *arg)
+static void *failing_allocate(size_t size, void *arg)
 {
     (void)arg;
-    if (scarce_left > 0 && --scarce_left == 0)
+    if (failing_left > 0 && --failing_left == 0)
         return NULL;
     return malloc(size);
 }
 
-static void scarce_release(void *memory, void *arg)
+static void failing_release(void *memory, void *arg)
 {
     (void)arg;
     free(memory);
@@ -641,28 +650,28 @@ static void test_out_of_memory(void **state)
     struct story *s = story_begin(NULL, 31);
     story_fill(s, "r", 20);
     struct kho_heap *heap = &s->client->client->heap;
-    heap->allocate = scarce_allocate;
-    heap->release = scarce_release;
+    heap->allocate = failing_allocate;
+    heap->release = failing_release;
     for (unsigned n = 1; n < 120; n += 1 + n / 30) {
         if (n % 10 == 1) {
-            scarce_left = 0;
+            failing_left = 0;
             wipe(s, 1);
             assert_int_equal(readmit(s, "n1"), 0);
         }
-        struct answer a = {0};
-        scarce_left = n;
-        int rc = answer_repair(&a, s->client, NULL);
+        struct call_result a = {0};
+        failing_left = n;
+        int rc = submit_repair(&a, s->client, NULL);
         if (rc == 0) {
-            assert_true(answer_wait(&a, s->client, 120 * SIM_S));
+            assert_true(call_result_wait(&a, s->client, 120 * SIM_S));
             assert_true(a.status == 0 || a.status == -ENOMEM || a.status == KHO_EUNAVAILABLE ||
-                        a.status == KHO_EEPISODE);
+                        a.status == KHO_EDAMAGEMARKER);
             failed += a.status == -ENOMEM;
-            answer_fini(&a);
+            call_result_fini(&a);
         } else {
             assert_int_equal(rc, -ENOMEM);
             failed++;
         }
-        scarce_left = 0;
+        failing_left = 0;
     }
     assert_true(failed > 5);
     story_run_ms(s, 5000);
@@ -675,15 +684,15 @@ static void test_out_of_memory(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_node_that_was_away),
+        cmocka_unit_test(test_node_that_was_down),
         cmocka_unit_test(test_nothing_to_do),
-        cmocka_unit_test(test_value_of_nobody),
+        cmocka_unit_test(test_unacknowledged_value_lost),
         cmocka_unit_test(test_lost_record),
         cmocka_unit_test(test_two_lost_versions),
-        cmocka_unit_test(test_hidden_holder),
-        cmocka_unit_test(test_overlapping_episodes),
-        cmocka_unit_test(test_wiped_home),
-        cmocka_unit_test(test_filled),
+        cmocka_unit_test(test_source_has_damage_marker),
+        cmocka_unit_test(test_overlapping_damage_markers),
+        cmocka_unit_test(test_wiped_authority),
+        cmocka_unit_test(test_backfill),
         cmocka_unit_test(test_nothing_to_prove),
         cmocka_unit_test(test_readmit_refusals),
         cmocka_unit_test(test_collections),

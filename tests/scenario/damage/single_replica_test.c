@@ -1,5 +1,5 @@
-/* single_test.c: collections of one replica: nobody else can say what a damaged one has lost, so a
- * person has to go on with what is left; then all is as after any other repair. */
+/* single_replica_test.c: collections with one replica. No other replica can restore lost data, so
+ * an admin must accept the loss. Afterwards the cluster is as healthy as after any other repair. */
 #include "tests/scenario/lib/story.h"
 
 enum { RECORDS = 40 };
@@ -14,31 +14,32 @@ static struct story *begin(uint32_t nodes, uint64_t seed)
     return story_begin(&options, seed);
 }
 
-/* A repair, with or without an admin's word for what is lost; the first loss, if any. */
+/* Runs a repair that accepts losses if `accepts` is set. Returns its status, its result and the
+ * first loss. */
 static int repair(struct story *s, bool accepts, struct kho_repair_result *ret_result,
                   struct kho_loss *ret_loss)
 {
     const struct kho_repair_options options = {.accept_loss = accepts};
-    struct answer a = {0};
-    assert_int_equal(answer_repair_with(&a, s->client, &options), 0);
-    assert_true(answer_wait(&a, s->client, 600 * SIM_S));
+    struct call_result a = {0};
+    assert_int_equal(submit_repair_with(&a, s->client, &options), 0);
+    assert_true(call_result_wait(&a, s->client, 600 * SIM_S));
     int status = a.status;
     *ret_result = a.repair;
     *ret_loss = a.loss;
-    answer_fini(&a);
+    call_result_fini(&a);
     return status;
 }
 
-static uint64_t episodes(const struct story *s)
+static uint64_t damage_markers(const struct story *s)
 {
     uint64_t count = 0;
     for (uint32_t i = 0; i < s->cluster->options.nodes; i++)
-        count += node_stat(&s->nodes[i], STAT_episodes);
+        count += node_stat(&s->nodes[i], STAT_damage_markers);
     return count;
 }
 
-/* How many of the records are there; the others are told as absent. */
-static unsigned left(struct story *s)
+/* Returns how many of the records exist. The others must be reported as not found. */
+static unsigned records_left(struct story *s)
 {
     unsigned count = 0;
     for (unsigned i = 0; i < RECORDS; i++) {
@@ -51,21 +52,21 @@ static unsigned left(struct story *s)
     return count;
 }
 
-/* The second node gets a new folder, and is let in with it. */
+/* Reinitialises and readmits the second node. */
 static void wipe(struct story *s)
 {
-    struct answer a = {0};
+    struct call_result a = {0};
     node_kill(&s->nodes[1]);
     node_wipe(&s->nodes[1]);
     story_start(s, 1);
-    assert_int_equal(answer_readmit(&a, s->client, "n1", 20000), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    assert_int_equal(submit_readmit(&a, s->client, "n1", 20000), 0);
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.status, 0);
-    answer_fini(&a);
+    call_result_fini(&a);
 }
 
-/* One of three nodes gets a new folder. Whether it had records or not, each of its partitions is
- * told as a loss, again and again, until that is accepted. */
+/* One of three nodes is reinitialised. Whether or not it had records, every repair reports its
+ * partitions as losses until an admin accepts them. */
 static void test_wiped(void **state)
 {
     (void)state;
@@ -81,23 +82,23 @@ static void test_wiped(void **state)
             assert_true(repaired.loss_count > 0);
             assert_int_equal(loss.replicas, 1);
             assert_int_equal(loss.replicas_damaged, 1);
-            assert_int_equal(repaired.episodes_closed, 0);
+            assert_int_equal(repaired.markers_cleared, 0);
         }
         assert_int_equal(repair(s, true, &repaired, &loss), 0);
-        assert_true(repaired.episodes_accepted > 0);
-        assert_int_equal(repaired.episodes_closed, repaired.episodes_accepted);
-        assert_int_equal(episodes(s), 0);
+        assert_true(repaired.markers_accepted > 0);
+        assert_int_equal(repaired.markers_cleared, repaired.markers_accepted);
+        assert_int_equal(damage_markers(s), 0);
         assert_int_equal(repair(s, false, &repaired, &loss), 0);
         story_expect_verified(s);
-        unsigned there = left(s);
-        assert_true(filled != 0 ? there > 0 && there < RECORDS : there == 0);
+        unsigned present = records_left(s);
+        assert_true(filled != 0 ? present > 0 && present < RECORDS : present == 0);
         story_fill(s, "r", RECORDS);
         story_expect_filled(s, s->client, "r", RECORDS);
         story_end(s);
     }
 }
 
-/* A damaged node gives its partitions away: the layout's change ends once the loss is accepted. */
+/* A damaged node is drained. The rebalance finishes once the loss is accepted. */
 static void test_drained(void **state)
 {
     (void)state;
@@ -106,25 +107,25 @@ static void test_drained(void **state)
         .struct_size = sizeof drain, .verb = KHO_NODE_DRAIN, .name = "n1"};
     struct kho_repair_result repaired;
     struct kho_loss loss;
-    struct answer a = {0};
+    struct call_result a = {0};
     story_fill(s, "r", RECORDS);
     wipe(s);
-    assert_int_equal(answer_member(&a, s->client, &drain, 20000), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    assert_int_equal(submit_node_change(&a, s->client, &drain, 20000), 0);
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.status, 0);
-    answer_fini(&a);
+    call_result_fini(&a);
     assert_int_equal(repair(s, false, &repaired, &loss), KHO_EOVERLAP);
     assert_true(client_map(s->client->client)->previous_count > 0);
     assert_int_equal(repair(s, true, &repaired, &loss), 0);
     assert_int_equal(client_map(s->client->client)->previous_count, 0);
-    assert_int_equal(episodes(s), 0);
-    unsigned there = left(s);
-    assert_true(there > 0 && there < RECORDS);
+    assert_int_equal(damage_markers(s), 0);
+    unsigned present = records_left(s);
+    assert_true(present > 0 && present < RECORDS);
     story_end(s);
 }
 
-/* A node alone has a rotten block: what was in it is lost, the rest stays. */
-static void test_rotten(void **state)
+/* The only node has a corrupt block. The records in that block are lost, and the others remain. */
+static void test_corrupt_block(void **state)
 {
     (void)state;
     struct story *s = begin(1, 82);
@@ -134,18 +135,18 @@ static void test_rotten(void **state)
     story_fill(s, "r", RECORDS);
     story_run_ms(s, 200);
     story_fill_value("r", 17, value);
-    assert_true(damage_rot(&s->sim, s->nodes[0].disk, value, sizeof value));
+    assert_true(damage_corrupt_bytes(&s->sim, s->nodes[0].disk, value, sizeof value));
     node_kill(&s->nodes[0]);
     story_start(s, 0);
     int status = repair(s, false, &repaired, &loss);
     assert_true(status == KHO_EDAMAGED || status == KHO_EOVERLAP);
     assert_true(repaired.loss_count > 0);
     assert_int_equal(repair(s, true, &repaired, &loss), 0);
-    assert_int_equal(episodes(s), 0);
+    assert_int_equal(damage_markers(s), 0);
     assert_int_equal(repair(s, false, &repaired, &loss), 0);
     story_expect(s, "r17", NULL);
-    unsigned there = left(s);
-    assert_true(there > 0 && there < RECORDS);
+    unsigned present = records_left(s);
+    assert_true(present > 0 && present < RECORDS);
     story_end(s);
 }
 
@@ -154,7 +155,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_wiped),
         cmocka_unit_test(test_drained),
-        cmocka_unit_test(test_rotten),
+        cmocka_unit_test(test_corrupt_block),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -22,7 +22,7 @@ static void test_no_stale_read(void **state)
         story_flush(s);
         node_kill(&s->nodes[2]);
         story_put(s, "k", "new");
-        client_end_crash(s->client); /* it would deliver the update to node 2 later */
+        sim_client_crash(s->client); /* it would deliver the update to node 2 later */
         if (clean)
             node_stop(&s->nodes[0]);
         story_run_ms(s, clean ? 100 : 1200);
@@ -31,7 +31,7 @@ static void test_no_stale_read(void **state)
         zero_log(s, 0);
         story_start(s, 0);
         story_start(s, 2);
-        client_end_start(s->client);
+        sim_client_start(s->client);
         assert_int_equal(story_probe(s, 0, "k").state, WIRE_UNKNOWN);
         assert_int_equal(s->cluster->window_hits, 0);
         story_expect(s, "k", "new");

@@ -1,4 +1,5 @@
-/* story.c: waits, compares, and says in the test's words what went wrong. */
+/* story.c: submits calls, waits for them, compares the results and reports failures through
+ * cmocka. */
 #include "tests/scenario/lib/story.h"
 
 #include <proto/key.h>
@@ -30,11 +31,12 @@ void story_end(struct story *s)
     free(s);
 }
 
-static struct outcome wait_one(struct story *s, struct client_end *end, struct answer *a, int rc)
+static struct outcome wait_one(struct story *s, struct sim_client *sim_client,
+                               struct call_result *a, int rc)
 {
     struct outcome o = {0};
     assert_int_equal(rc, 0);
-    bool ended = answer_wait(a, end, wait_ns);
+    bool ended = call_result_wait(a, sim_client, wait_ns);
     if (s->sim.failed)
         fail_msg("%s", s->sim.failure);
     assert_true(ended);
@@ -48,31 +50,31 @@ static struct outcome wait_one(struct story *s, struct client_end *end, struct a
     o.took_ms = (a->ended_ns - a->begun_ns) / SIM_MS;
     if (r->value != NULL && r->value_len > 0)
         memcpy(o.value, r->value, kho_min(r->value_len, sizeof o.value));
-    answer_fini(a);
+    call_result_fini(a);
     return o;
 }
 
-struct outcome story_write(struct story *s, struct client_end *end, enum client_verb verb,
+struct outcome story_write(struct story *s, struct sim_client *sim_client, enum client_verb verb,
                            const char *key, const char *value, const struct kho_token *token,
                            uint32_t deadline_ms)
 {
-    struct answer a = {0};
+    struct call_result a = {0};
     struct kho_item item = {.key = key,
                             .key_len = strlen(key),
                             .value = value,
                             .value_len = value != NULL ? strlen(value) : 0,
                             .token = token};
-    int rc = answer_records(&a, end, verb, "records", &item, 1, deadline_ms);
-    return wait_one(s, end, &a, rc);
+    int rc = submit_records(&a, sim_client, verb, "records", &item, 1, deadline_ms);
+    return wait_one(s, sim_client, &a, rc);
 }
 
-struct outcome story_read(struct story *s, struct client_end *end, enum client_verb verb,
+struct outcome story_read(struct story *s, struct sim_client *sim_client, enum client_verb verb,
                           const char *key, uint32_t deadline_ms)
 {
-    struct answer a = {0};
+    struct call_result a = {0};
     struct kho_item item = {.key = key, .key_len = strlen(key)};
-    int rc = answer_records(&a, end, verb, "records", &item, 1, deadline_ms);
-    return wait_one(s, end, &a, rc);
+    int rc = submit_records(&a, sim_client, verb, "records", &item, 1, deadline_ms);
+    return wait_one(s, sim_client, &a, rc);
 }
 
 void story_put(struct story *s, const char *key, const char *value)
@@ -108,19 +110,19 @@ void story_fill(struct story *s, const char *prefix, unsigned count)
     for (unsigned i = 0; i < count; i++) {
         char key[64];
         uint8_t value[FILL_BYTES];
-        struct answer a = {0};
+        struct call_result a = {0};
         snprintf(key, sizeof key, "%s%u", prefix, i);
         story_fill_value(prefix, i, value);
         struct kho_item item = {
             .key = key, .key_len = strlen(key), .value = value, .value_len = sizeof value};
-        int rc = answer_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 0);
+        int rc = submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 0);
         struct outcome o = wait_one(s, s->client, &a, rc);
         if (o.status != 0)
             fail_msg("put of %s: %d %s", key, o.status, kho_error_name(o.status));
     }
 }
 
-void story_expect_filled(struct story *s, struct client_end *end, const char *prefix,
+void story_expect_filled(struct story *s, struct sim_client *sim_client, const char *prefix,
                          unsigned count)
 {
     for (unsigned i = 0; i < count; i++) {
@@ -128,7 +130,7 @@ void story_expect_filled(struct story *s, struct client_end *end, const char *pr
         uint8_t value[FILL_BYTES];
         snprintf(key, sizeof key, "%s%u", prefix, i);
         story_fill_value(prefix, i, value);
-        struct outcome o = story_read(s, end, CLIENT_GET, key, 0);
+        struct outcome o = story_read(s, sim_client, CLIENT_GET, key, 0);
         if (o.status != 0)
             fail_msg("get of %s: %d %s", key, o.status, kho_error_name(o.status));
         assert_int_equal(o.value_len, sizeof value);
@@ -136,10 +138,10 @@ void story_expect_filled(struct story *s, struct client_end *end, const char *pr
     }
 }
 
-static void wait_call(struct story *s, struct answer *a, int rc)
+static void wait_call(struct story *s, struct call_result *a, int rc)
 {
     assert_int_equal(rc, 0);
-    bool ended = answer_wait(a, s->client, 600 * SIM_S);
+    bool ended = call_result_wait(a, s->client, 600 * SIM_S);
     if (s->sim.failed)
         fail_msg("%s", s->sim.failure);
     assert_true(ended);
@@ -147,29 +149,29 @@ static void wait_call(struct story *s, struct answer *a, int rc)
 
 void story_flush(struct story *s)
 {
-    struct answer a = {0};
-    int rc = answer_flush(&a, s->client, 30000);
+    struct call_result a = {0};
+    int rc = submit_flush(&a, s->client, 30000);
     wait_call(s, &a, rc);
     assert_int_equal(a.status, 0);
-    answer_fini(&a);
+    call_result_fini(&a);
 }
 
 int story_repair(struct story *s, struct kho_repair_result *ret_result)
 {
-    struct answer a = {0};
-    int rc = answer_repair(&a, s->client, NULL);
+    struct call_result a = {0};
+    int rc = submit_repair(&a, s->client, NULL);
     wait_call(s, &a, rc);
     int status = a.status;
     if (ret_result != NULL)
         *ret_result = a.repair;
-    answer_fini(&a);
+    call_result_fini(&a);
     return status;
 }
 
 void story_expect_verified(struct story *s)
 {
-    struct answer a = {0};
-    int rc = answer_compare(&a, s->client, CLIENT_VERIFY, NULL, 30000);
+    struct call_result a = {0};
+    int rc = submit_verify(&a, s->client, CLIENT_VERIFY, NULL, 30000);
     wait_call(s, &a, rc);
     assert_int_equal(a.status, 0);
     for (size_t i = 0; i < a.count; i++) {
@@ -177,28 +179,28 @@ void story_expect_verified(struct story *s)
         assert_int_equal(a.verify[i].partitions_unreached, 0);
         assert_int_equal(a.verify[i].partitions_damaged, 0);
     }
-    answer_fini(&a);
+    call_result_fini(&a);
 }
 
-struct wire_probe_answer story_probe(struct story *s, unsigned node, const char *key)
+struct wire_probe_response story_probe(struct story *s, unsigned node, const char *key)
 {
     struct raw raw;
-    struct wire_head head;
-    const uint8_t *answer;
-    uint8_t body[WIRE_PROBE_ASK];
-    struct wire_probe_answer got;
+    struct wire_header header;
+    const uint8_t *response;
+    uint8_t body[WIRE_PROBE_REQUEST];
+    struct wire_probe_response got;
     struct key_hash hash = key_hash(1, key, strlen(key), s->cluster->map_seed);
-    struct wire_probe_ask ask = {.collection = 1,
-                                 .partition =
-                                     (uint32_t)(hash.low & (s->cluster->options.partitions - 1)),
-                                 .hash = hash};
+    struct wire_probe_request request = {
+        .collection = 1,
+        .partition = (uint32_t)(hash.low & (s->cluster->options.partitions - 1)),
+        .hash = hash};
     assert_int_equal(raw_open(&raw, &s->nodes[node], &s->cluster->id, 0), 0);
     assert_int_equal(raw.hello.status, 0);
-    wire_probe_ask_encode(&ask, body);
+    wire_probe_request_encode(&request, body);
     raw_send(&raw, WIRE_PROBE, 0, 1, raw.hello.epoch, raw.hello.map_hash, body, sizeof body);
-    assert_int_equal(raw_receive(&raw, &head, &answer), 0);
-    assert_int_equal(head.status, 0);
-    wire_probe_answer_decode(answer, &got);
+    assert_int_equal(raw_receive(&raw, &header, &response), 0);
+    assert_int_equal(header.status, 0);
+    wire_probe_response_decode(response, &got);
     raw_close(&raw);
     return got;
 }
@@ -207,7 +209,7 @@ void story_start(struct story *s, unsigned node)
 {
     node_start(&s->nodes[node]);
     if (!node_wait_serving(&s->nodes[node], 60 * SIM_S))
-        fail_msg("node %u doesn't come up: %s %s", node, s->nodes[node].failure, s->sim.failure);
+        fail_msg("node %u does not start: %s %s", node, s->nodes[node].failure, s->sim.failure);
 }
 
 void story_run_ms(struct story *s, uint64_t ms)

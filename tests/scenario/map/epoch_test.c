@@ -1,9 +1,11 @@
-/* epoch_test.c: maps, epochs, and what belongs to another cluster; one version, one value. */
+/* epoch_test.c: epochs of the map, requests for another cluster, and the rule of one value per
+ * version. */
 #include "tests/scenario/lib/story.h"
 
 #include <proto/map.h>
 
-/* A map of a higher epoch comes while clients work: their operations start again under it. */
+/* A map with a higher epoch arrives while a client works. Its operations restart in the new
+ * epoch. */
 static void test_raised_epoch(void **state)
 {
     (void)state;
@@ -11,18 +13,18 @@ static void test_raised_epoch(void **state)
     story_put(s, "a", "1");
     size_t len;
     uint8_t *map = cluster_map_make(s->cluster, 2, &len);
-    struct answer a = {0};
+    struct call_result a = {0};
     struct kho_item item = {.key = "b", .key_len = 1, .value = "2", .value_len = 1};
-    assert_int_equal(answer_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 0), 0);
+    assert_int_equal(submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 0), 0);
     for (unsigned i = 0; i < 3; i++)
         assert_int_equal(raw_map_push(&s->nodes[i], map, len), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.results[0].status, 0);
-    answer_fini(&a);
+    call_result_fini(&a);
     story_expect(s, "a", "1");
     story_expect(s, "b", "2");
     assert_int_equal(client_map(s->client->client)->epoch, 2);
-    /* The old map is refused from now on, after a start, too. */
+    /* The old map is refused from now on, even after a restart. */
     assert_int_equal(raw_map_push(&s->nodes[0], s->cluster->map, s->cluster->map_len),
                      KHO_EEPOCHOLD);
     node_kill(&s->nodes[0]);
@@ -33,42 +35,42 @@ static void test_raised_epoch(void **state)
     story_end(s);
 }
 
-/* A write under way when the epoch rises is sent again with the version that it had. */
+/* A write that is in flight when the epoch rises is sent again with the same version. */
 static void test_same_version_after_restart(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 2);
     size_t len;
     uint8_t *map = cluster_map_make(s->cluster, 2, &len);
-    struct answer a = {0};
+    struct call_result a = {0};
     struct kho_item item = {.key = "a", .key_len = 1, .value = "1", .value_len = 1};
     story_put(s, "before", "0");
     story_flush(s);
     story_run_ms(s, 1000);
-    /* One node is fast and two are slow: the first has the record before the epoch rises. */
+    /* One node is fast and two are slow, so only the first has the record when the epoch rises. */
     vdisk_faults(s->nodes[1].disk)->write_ns = 300 * SIM_MS;
     vdisk_faults(s->nodes[2].disk)->write_ns = 300 * SIM_MS;
-    assert_int_equal(answer_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 0), 0);
+    assert_int_equal(submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 0), 0);
     story_run_ms(s, 60);
     assert_false(a.done);
-    struct wire_probe_answer first = story_probe(s, 0, "a");
+    struct wire_probe_response first = story_probe(s, 0, "a");
     assert_int_equal(first.state, WIRE_PRESENT);
     vdisk_faults(s->nodes[1].disk)->write_ns = 200 * SIM_US;
     vdisk_faults(s->nodes[2].disk)->write_ns = 200 * SIM_US;
     for (unsigned i = 0; i < 3; i++)
         assert_int_equal(raw_map_push(&s->nodes[i], map, len), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.results[0].status, 0);
     assert_int_equal(a.results[0].version.counter, first.version.counter);
     assert_int_equal(a.results[0].version.writer, first.version.writer);
-    answer_fini(&a);
+    call_result_fini(&a);
     story_expect(s, "a", "1");
     free(map);
     story_end(s);
 }
 
-/* One node alone has the next map, and nothing shows that it is committed:
- * services go on in the older epoch without it. They follow once more nodes have it. */
+/* Only one node has the next map, and nothing shows that it is committed. Clients continue in the
+ * older epoch without that node. They adopt the map once more nodes have it. */
 static void test_one_node_ahead(void **state)
 {
     (void)state;
@@ -76,31 +78,31 @@ static void test_one_node_ahead(void **state)
     story_fill(s, "a", 20);
     size_t len;
     uint8_t *map = cluster_map_make(s->cluster, 2, &len);
-    static uint8_t large[100000]; /* doesn't compress: a listing reads it for itself */
+    static uint8_t large[100000]; /* incompressible, so a listing reads it separately */
     for (uint64_t i = 0, noise = 1; i < sizeof large; i += 8)
         kho_store64(large + i, kho_splitmix(&noise));
-    struct answer put = {0};
+    struct call_result put = {0};
     struct kho_item item = {
         .key = "large", .key_len = 5, .value = large, .value_len = sizeof large};
-    assert_int_equal(answer_records(&put, s->client, CLIENT_PUT, "records", &item, 1, 0), 0);
-    assert_true(answer_wait(&put, s->client, 60 * SIM_S));
+    assert_int_equal(submit_records(&put, s->client, CLIENT_PUT, "records", &item, 1, 0), 0);
+    assert_true(call_result_wait(&put, s->client, 60 * SIM_S));
     assert_int_equal(put.status, 0);
-    answer_fini(&put);
+    call_result_fini(&put);
     assert_int_equal(raw_map_push(&s->nodes[2], map, len), 0);
     for (unsigned round = 0; round < 10; round++) {
         story_fill(s, "b", 20);
         story_expect_filled(s, s->client, "a", 20);
         story_expect_filled(s, s->client, "b", 20);
         story_run_ms(s, 1000);
-        struct answer a = {0};
-        assert_int_equal(answer_list(&a, s->client, "records", NULL, 100, 0, 0), 0);
-        assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+        struct call_result a = {0};
+        assert_int_equal(submit_list(&a, s->client, "records", NULL, 100, 0, 0), 0);
+        assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
         assert_int_equal(a.status, 0);
         assert_int_equal(a.count, 41);
-        answer_fini(&a);
+        call_result_fini(&a);
         assert_int_equal(client_map(s->client->client)->epoch, 1);
     }
-    /* Nobody asks for records now: it finds out by itself. */
+    /* The client is idle now, and still discovers the new map. */
     assert_int_equal(raw_map_push(&s->nodes[1], map, len), 0);
     story_run_ms(s, 1100);
     assert_int_equal(client_map(s->client->client)->epoch, 2);
@@ -119,13 +121,13 @@ static void test_node_behind(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 7);
-    struct answer a = {0};
+    struct call_result a = {0};
     story_fill(s, "a", 3);
     node_kill(&s->nodes[2]);
-    assert_int_equal(answer_collection_create(&a, s->client, "more", 10000), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    assert_int_equal(submit_collection_create(&a, s->client, "more", 10000), 0);
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.status, 0);
-    answer_fini(&a);
+    call_result_fini(&a);
     story_start(s, 2);
     for (unsigned round = 0; round < 10; round++) {
         story_fill(s, "b", 3);
@@ -138,20 +140,20 @@ static void test_node_behind(void **state)
     story_end(s);
 }
 
-/* A node whose disk is slow gets a new map later than the majority that the change waits for: who
- * compares the replicas right after it waits for that node. */
-static void test_verify_while_a_map_is_on_its_way(void **state)
+/* A node with a slow disk gets a new map later than the majority for which the change waits. A
+ * verify directly after the change waits for that node. */
+static void test_verify_during_map_push(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 8);
-    struct answer a = {0};
+    struct call_result a = {0};
     story_fill(s, "a", 20);
     story_flush(s);
     vdisk_faults(s->nodes[2].disk)->write_ns = 50 * SIM_MS;
-    assert_int_equal(answer_collection_create(&a, s->client, "more", 10000), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    assert_int_equal(submit_collection_create(&a, s->client, "more", 10000), 0);
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.status, 0);
-    answer_fini(&a);
+    call_result_fini(&a);
     assert_int_equal(node_stat(&s->nodes[2], STAT_epoch), 1);
     story_expect_verified(s);
     assert_int_equal(node_stat(&s->nodes[2], STAT_epoch), 2);
@@ -164,7 +166,7 @@ static void test_other_map_of_the_same_epoch(void **state)
     (void)state;
     struct story *s = story_begin(NULL, 3);
     size_t len;
-    s->cluster->wall_ms++; /* enters the map as the time of its change */
+    s->cluster->wall_ms++; /* the map records this as the time of the change */
     uint8_t *map = cluster_map_make(s->cluster, 1, &len);
     s->cluster->wall_ms--;
     assert_int_not_equal(raw_map_push(&s->nodes[0], map, len), 0);
@@ -175,7 +177,7 @@ static void test_other_map_of_the_same_epoch(void **state)
     story_end(s);
 }
 
-/* Who names another cluster gets no service, whatever he asks. */
+/* A node refuses every request that names another cluster. */
 static void test_wrong_cluster(void **state)
 {
     (void)state;
@@ -186,43 +188,44 @@ static void test_wrong_cluster(void **state)
     assert_int_equal(raw_open(&raw, &s->nodes[0], &other, 1), 0);
     assert_int_equal(raw.hello.status, KHO_ECLUSTER);
     raw_close(&raw);
-    /* A request of another cluster on a connection that didn't name it. */
-    struct wire_head head;
+    /* Send a request for another cluster on a connection whose HELLO named no cluster. */
+    struct wire_header header;
     const uint8_t *body;
-    uint8_t ask[WIRE_PROBE_ASK] = {1};
+    uint8_t request[WIRE_PROBE_REQUEST] = {1};
     struct kho_id own = s->cluster->id;
     assert_int_equal(raw_open(&raw, &s->nodes[0], NULL, 0), 0);
     assert_int_equal(raw.hello.status, 0);
     s->cluster->id = other;
-    raw_send(&raw, WIRE_PROBE, 0, 1, raw.hello.epoch, raw.hello.map_hash, ask, sizeof ask);
+    raw_send(&raw, WIRE_PROBE, 0, 1, raw.hello.epoch, raw.hello.map_hash, request, sizeof request);
     s->cluster->id = own;
-    assert_int_equal(raw_receive(&raw, &head, &body), 0);
-    assert_int_equal(head.status, KHO_ECLUSTER);
+    assert_int_equal(raw_receive(&raw, &header, &body), 0);
+    assert_int_equal(header.status, KHO_ECLUSTER);
     raw_close(&raw);
     story_put(s, "a", "1");
     story_end(s);
 }
 
-/* Writes a record by hand; the status of its entry, or of the whole request. */
+/* Writes a record over a raw connection. Returns the status of the request if it failed, otherwise
+ * that of its entry. */
 static int write_raw(struct story *s, unsigned node, const struct record *record)
 {
     struct raw raw;
-    struct wire_head head;
+    struct wire_header header;
     const uint8_t *body;
     uint8_t bytes[512];
     size_t len = record_encode(record, bytes);
     assert_int_equal(raw_open(&raw, &s->nodes[node], &s->cluster->id, 0), 0);
     assert_int_equal(raw.hello.status, 0);
     raw_send(&raw, WIRE_WRITE, 0, 1, raw.hello.epoch, raw.hello.map_hash, bytes, len);
-    assert_int_equal(raw_receive(&raw, &head, &body), 0);
-    int status = head.status != 0 ? head.status : (int32_t)kho_load32(body);
+    assert_int_equal(raw_receive(&raw, &header, &body), 0);
+    int status = header.status != 0 ? header.status : (int32_t)kho_load32(body);
     raw_close(&raw);
     return status;
 }
 
-/* One version names one value: the same record twice is the same as once, another value under its
- * version is refused; so are records whose bytes don't match their hash and versions of a far
- * future. */
+/* A version has only one value. Writing the same record twice is the same as writing it once, and
+ * another value with that version is refused. Records with a wrong content hash or a far-future
+ * version are refused too. */
 static void test_one_version_one_value(void **state)
 {
     (void)state;
@@ -242,7 +245,7 @@ static void test_one_version_one_value(void **state)
     record.value = (const uint8_t *)"two";
     assert_int_equal(write_raw(s, 0, &record), KHO_ECHECKSUM);
     for (int i = 0; i < 8; i++)
-        story_expect(s, "k", "one"); /* from now on the first node has the hash at hand */
+        story_expect(s, "k", "one"); /* afterwards the first node has the hash cached */
     record.hash = content_hash("two", 3);
     assert_int_equal(write_raw(s, 0, &record), KHO_ECONFLICT);
     record.version.counter = version_counter_at(1700000000000ull + 2 * KHO_COUNTER_AHEAD_MS);
@@ -251,7 +254,7 @@ static void test_one_version_one_value(void **state)
     story_end(s);
 }
 
-/* Random bytes, and frames cut or changed, end their connection and nobody else's. */
+/* Random bytes and malformed frames end their own connection and affect no other. */
 static void test_malformed_input(void **state)
 {
     (void)state;
@@ -260,8 +263,8 @@ static void test_malformed_input(void **state)
         uint8_t bytes[700];
         struct raw raw;
         for (size_t at = 0; at < sizeof bytes; at++)
-            bytes[at] = (uint8_t)dice_below(&s->sim.dice, 256);
-        if (i % 3 == 0) { /* not even HELLO */
+            bytes[at] = (uint8_t)rng_below(&s->sim.rng, 256);
+        if (i % 3 == 0) { /* an invalid HELLO */
             struct vconn *conn = vnet_raw_connect(s->cluster->net, 0);
             vnet_raw_send(s->cluster->net, conn, bytes, sizeof bytes);
             story_run_ms(s, 20);
@@ -271,11 +274,11 @@ static void test_malformed_input(void **state)
         assert_int_equal(raw_open(&raw, &s->nodes[0], &s->cluster->id, 0), 0);
         if (i % 3 == 1) {
             vnet_raw_send(s->cluster->net, raw.conn, bytes, sizeof bytes);
-        } else { /* a right frame around a body that isn't */
-            uint8_t type = (uint8_t)(1 + dice_below(&s->sim.dice, WIRE_TYPE_END - 1));
-            raw_send(&raw, type, (uint8_t)dice_below(&s->sim.dice, 32),
-                     (uint16_t)dice_below(&s->sim.dice, 40), raw.hello.epoch, raw.hello.map_hash,
-                     bytes, dice_below(&s->sim.dice, sizeof bytes));
+        } else { /* a valid frame with an invalid body */
+            uint8_t type = (uint8_t)(1 + rng_below(&s->sim.rng, WIRE_TYPE_END - 1));
+            raw_send(&raw, type, (uint8_t)rng_below(&s->sim.rng, 32),
+                     (uint16_t)rng_below(&s->sim.rng, 40), raw.hello.epoch, raw.hello.map_hash,
+                     bytes, rng_below(&s->sim.rng, sizeof bytes));
         }
         story_run_ms(s, 20);
         raw_close(&raw);
@@ -288,61 +291,61 @@ static void test_malformed_input(void **state)
     story_end(s);
 }
 
-/* A node is let in again while another is down, and hears of it after the next admin's change: it
- * is in, and that is what its admin is told. */
-static void test_let_in_by_a_newer_map(void **state)
+/* A node is readmitted while another is down, and first learns of it from the map of a later
+ * change. The readmission has taken effect, and its admin sees success. */
+static void test_readmitted_by_newer_map(void **state)
 {
     (void)state;
     struct cluster_options options;
     cluster_options_init(&options);
     options.nodes = 5;
     struct story *s = story_begin(&options, 9);
-    struct client_end *other = &s->cluster->clients[cluster_client_add(s->cluster)];
-    struct answer a = {0}, b = {0};
+    struct sim_client *other = &s->cluster->clients[cluster_client_add(s->cluster)];
+    struct call_result a = {0}, b = {0};
     story_fill(s, "a", 3);
     node_kill(&s->nodes[2]);
     node_kill(&s->nodes[1]);
     node_wipe(&s->nodes[1]);
     story_start(s, 1);
     story_run_ms(s, 3000);
-    assert_int_equal(answer_readmit(&a, s->client, "n1", 20000), 0);
+    assert_int_equal(submit_readmit(&a, s->client, "n1", 20000), 0);
     while (node_stat(&s->nodes[0], STAT_epoch) == 1)
         assert_true(sim_step(&s->sim));
     vnet_block(s->cluster->net, s->client->index, 1, true, true);
-    assert_int_equal(answer_collection_create(&b, other, "more", 10000), 0);
-    assert_true(answer_wait(&b, other, 60 * SIM_S));
+    assert_int_equal(submit_collection_create(&b, other, "more", 10000), 0);
+    assert_true(call_result_wait(&b, other, 60 * SIM_S));
     assert_int_equal(b.status, 0);
     assert_false(a.done);
     assert_int_equal(node_stat(&s->nodes[1], STAT_epoch), 3);
     vnet_block(s->cluster->net, s->client->index, 1, true, false);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.status, 0);
-    answer_fini(&a);
-    answer_fini(&b);
+    call_result_fini(&a);
+    call_result_fini(&b);
     story_end(s);
 }
 
-/* An admin wants what was so in the map that his client has, and another has changed since: it is
- * changed back, not told as done. */
-static void test_done_in_an_old_map(void **state)
+/* An admin requests a state that matches the client's outdated map, but another admin has changed
+ * it since. The change must be made, not reported as already done. */
+static void test_change_with_outdated_map(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 10);
-    struct client_end *other = &s->cluster->clients[cluster_client_add(s->cluster)];
-    struct client_end *ends[] = {other, s->client};
+    struct sim_client *other = &s->cluster->clients[cluster_client_add(s->cluster)];
+    struct sim_client *ends[] = {other, s->client};
     story_fill(s, "a", 3);
     for (unsigned i = 0; i < 2; i++) {
-        struct answer a = {0};
+        struct call_result a = {0};
         struct kho_node_change change = {
             .struct_size = sizeof change, .verb = KHO_NODE_SET, .name = "n1", .weight = 2 - i};
         struct map_node node;
         assert_int_equal(client_map(s->client->client)->epoch, 1);
-        assert_int_equal(answer_member(&a, ends[i], &change, 10000), 0);
-        assert_true(answer_wait(&a, ends[i], 60 * SIM_S));
+        assert_int_equal(submit_node_change(&a, ends[i], &change, 10000), 0);
+        assert_true(call_result_wait(&a, ends[i], 60 * SIM_S));
         assert_int_equal(a.status, 0);
         map_node(client_map(ends[i]->client), 1, &node);
         assert_int_equal(node.weight, 2 - i);
-        answer_fini(&a);
+        call_result_fini(&a);
     }
     story_end(s);
 }
@@ -354,13 +357,13 @@ int main(void)
         cmocka_unit_test(test_same_version_after_restart),
         cmocka_unit_test(test_one_node_ahead),
         cmocka_unit_test(test_node_behind),
-        cmocka_unit_test(test_verify_while_a_map_is_on_its_way),
+        cmocka_unit_test(test_verify_during_map_push),
         cmocka_unit_test(test_other_map_of_the_same_epoch),
         cmocka_unit_test(test_wrong_cluster),
         cmocka_unit_test(test_one_version_one_value),
         cmocka_unit_test(test_malformed_input),
-        cmocka_unit_test(test_let_in_by_a_newer_map),
-        cmocka_unit_test(test_done_in_an_old_map),
+        cmocka_unit_test(test_readmitted_by_newer_map),
+        cmocka_unit_test(test_change_with_outdated_map),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

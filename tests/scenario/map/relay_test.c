@@ -16,12 +16,12 @@ static struct story *begin(unsigned nodes, bool etcd)
     return s;
 }
 
-static int ended(struct story *s, struct answer *a, int rc)
+static int wait_status(struct story *s, struct call_result *a, int rc)
 {
     assert_int_equal(rc, 0);
-    assert_true(answer_wait(a, s->client, 60 * SIM_S));
+    assert_true(call_result_wait(a, s->client, 60 * SIM_S));
     int status = a->status;
-    answer_fini(a);
+    call_result_fini(a);
     return status;
 }
 
@@ -32,9 +32,9 @@ static uint64_t epoch_of(struct story *s, unsigned node)
 
 static void client_restart(struct story *s)
 {
-    client_end_crash(s->client);
+    sim_client_crash(s->client);
     story_run_ms(s, 1000);
-    client_end_start(s->client);
+    sim_client_start(s->client);
 }
 
 /* A new client reads the old records and writes new ones. */
@@ -47,34 +47,35 @@ static void expect_service(struct story *s)
 
 static void move_to_etcd(struct story *s)
 {
-    struct answer a = {0};
-    assert_int_equal(ended(s, &a, answer_move(&a, s->client, NULL, 10000)), 0);
+    struct call_result a = {0};
+    assert_int_equal(wait_status(s, &a, submit_set_authority(&a, s->client, NULL, 10000)), 0);
 }
 
 /* Only `node` receives the next change, and the admin is killed as soon as it has it. */
 static void create_reaches_only(struct story *s, unsigned node)
 {
-    struct answer a = {0};
+    struct call_result a = {0};
     uint64_t epoch = epoch_of(s, node);
     for (unsigned i = 0; i < s->cluster->options.nodes; i++)
         if (i != node)
             node_kill(&s->nodes[i]);
-    assert_int_equal(answer_collection_create(&a, s->client, "more", 10000), 0);
+    assert_int_equal(submit_collection_create(&a, s->client, "more", 10000), 0);
     while (epoch_of(s, node) == epoch)
         assert_true(sim_step(&s->sim));
-    client_end_crash(s->client);
-    answer_fini(&a);
+    sim_client_crash(s->client);
+    call_result_fini(&a);
     for (unsigned i = 0; i < s->cluster->options.nodes; i++)
         if (i != node)
             story_start(s, i);
 }
 
-/* Gives one node the next map with this term and home node, as an interrupted admin would. */
-static void plant_map(struct story *s, unsigned node, uint64_t epoch, uint32_t term, uint16_t home)
+/* Gives one node a map with this epoch, term and authority, as an interrupted admin would. */
+static void inject_map(struct story *s, unsigned node, uint64_t epoch, uint32_t term,
+                       uint16_t authority)
 {
     size_t len;
     uint8_t *map = cluster_map_make(s->cluster, epoch, &len);
-    kho_store16(map + 68, home);
+    kho_store16(map + 68, authority);
     kho_store32(map + 124, term);
     memcpy(map + 32, map_hash(map, len).bytes, 16);
     assert_int_equal(raw_map_push(&s->nodes[node], map, len), 0);
@@ -88,12 +89,13 @@ static void test_missed_change(void **state)
     for (unsigned run = 0; run < 4; run++) {
         bool etcd = run >= 2;
         struct story *s = begin(3, etcd);
-        struct answer a = {0};
+        struct call_result a = {0};
         if (etcd)
             move_to_etcd(s);
         node_kill(&s->nodes[2]);
-        assert_int_equal(ended(s, &a, answer_collection_create(&a, s->client, "more", 10000)), 0);
-        client_end_crash(s->client);
+        assert_int_equal(wait_status(s, &a, submit_collection_create(&a, s->client, "more", 10000)),
+                         0);
+        sim_client_crash(s->client);
         story_start(s, 2);
         assert_int_equal(epoch_of(s, 2), etcd ? 2 : 1);
         node_kill(&s->nodes[run % 2]);
@@ -141,7 +143,7 @@ static void test_uncommitted_map(void **state)
     (void)state;
     for (unsigned dead = 0; dead < 2; dead++) {
         struct story *s = begin(3, false);
-        plant_map(s, 2, 2, 2, 1);
+        inject_map(s, 2, 2, 2, 1);
         expect_service(s);
         story_run_ms(s, 10000);
         assert_int_equal(epoch_of(s, 0), 1);
@@ -155,17 +157,17 @@ static void test_uncommitted_map(void **state)
 
 /* An admin was interrupted while forcing n1, and most nodes are down, where another forced map may
  * be. Neither a client nor an admin tool gives n1 the map until it completes a majority. */
-static void test_new_home_is_last(void **state)
+static void test_new_authority_is_last(void **state)
 {
     (void)state;
     struct story *s = begin(5, false);
-    struct answer a = {0}, b = {0};
-    plant_map(s, 3, 2, 2, 1);
+    struct call_result a = {0}, b = {0};
+    inject_map(s, 3, 2, 2, 1);
     for (unsigned i = 0; i < 5; i += 2)
         node_kill(&s->nodes[i]);
-    assert_int_equal(ended(s, &a, answer_map_refresh(&a, s->client, 10000)), 0);
+    assert_int_equal(wait_status(s, &a, submit_map_refresh(&a, s->client, 10000)), 0);
     assert_int_equal(client_map(s->client->client)->epoch, 2);
-    assert_int_equal(ended(s, &b, answer_map_push(&b, s->client, 10000)), KHO_EUNAVAILABLE);
+    assert_int_equal(wait_status(s, &b, submit_map_push(&b, s->client, 10000)), KHO_EUNAVAILABLE);
     story_run_ms(s, 5000);
     assert_int_equal(epoch_of(s, 1), 1);
     story_start(s, 4);
@@ -175,36 +177,36 @@ static void test_new_home_is_last(void **state)
     story_end(s);
 }
 
-/* The home node commits a map that nobody else gets, and is replaced by force. When it returns, it
- * is brought the new home node's map and counts again. */
-static void test_old_home_returns(void **state)
+/* The map authority commits a map that no other node gets, and is replaced by force. When it
+ * returns, it receives the new authority's map and votes again. */
+static void test_old_authority_returns(void **state)
 {
     (void)state;
     struct story *s = begin(3, false);
-    struct answer a = {0};
+    struct call_result a = {0};
     struct kho_node_change change = {
-        .struct_size = sizeof change, .verb = KHO_NODE_HOME, .name = "n1", .force = 1};
+        .struct_size = sizeof change, .verb = KHO_NODE_SET_AUTHORITY, .name = "n1", .force = 1};
     create_reaches_only(s, 0);
     node_kill(&s->nodes[0]);
     client_restart(s);
-    assert_int_equal(ended(s, &a, answer_member(&a, s->client, &change, 20000)), 0);
-    client_end_crash(s->client);
+    assert_int_equal(wait_status(s, &a, submit_node_change(&a, s->client, &change, 20000)), 0);
+    sim_client_crash(s->client);
     story_start(s, 0);
     node_kill(&s->nodes[1]);
     expect_service(s);
     assert_int_equal(epoch_of(s, 0), 3);
-    assert_int_equal(shard_map(s->nodes[0].shards[0].shard)->home, 1);
+    assert_int_equal(shard_map(s->nodes[0].shards[0].shard)->authority, 1);
     story_end(s);
 }
 
-/* A replaced home node that went on committing maps is not reinstated by a relay. */
-static void test_old_home_is_not_reinstated(void **state)
+/* A replaced authority that continued to commit maps is not reinstated by a relay. */
+static void test_old_authority_is_not_reinstated(void **state)
 {
     (void)state;
     struct story *s = begin(3, false);
-    plant_map(s, 1, 3, 2, 1);
-    plant_map(s, 2, 3, 2, 1);
-    plant_map(s, 0, 4, 1, 0);
+    inject_map(s, 1, 3, 2, 1);
+    inject_map(s, 2, 3, 2, 1);
+    inject_map(s, 0, 4, 1, 0);
     expect_service(s);
     story_run_ms(s, 10000);
     assert_int_equal(epoch_of(s, 1), 3);
@@ -212,28 +214,29 @@ static void test_old_home_is_not_reinstated(void **state)
     story_end(s);
 }
 
-/* A refresh finds a map that only the authority has, and says so if the authority is away. */
+/* A refresh finds a map that only the authority has, and fails if the authority is unreachable. */
 static void test_refresh(void **state)
 {
     (void)state;
     struct story *s = begin(3, true);
-    struct answer a = {0}, b = {0}, c = {0}, d = {0};
-    plant_map(s, 0, 2, 1, 0);
-    assert_int_equal(ended(s, &a, answer_map_refresh(&a, s->client, 10000)), 0);
+    struct call_result a = {0}, b = {0}, c = {0}, d = {0};
+    inject_map(s, 0, 2, 1, 0);
+    assert_int_equal(wait_status(s, &a, submit_map_refresh(&a, s->client, 10000)), 0);
     assert_int_equal(client_map(s->client->client)->epoch, 2);
     node_kill(&s->nodes[0]);
-    assert_int_equal(ended(s, &b, answer_map_refresh(&b, s->client, 10000)), KHO_EHOMEAWAY);
+    assert_int_equal(wait_status(s, &b, submit_map_refresh(&b, s->client, 10000)),
+                     KHO_EAUTHORITYUNREACHABLE);
     story_start(s, 0);
     story_run_ms(s, 3000);
     move_to_etcd(s);
 
-    assert_int_equal(answer_collection_create(&c, s->client, "more", 10000), 0);
+    assert_int_equal(submit_collection_create(&c, s->client, "more", 10000), 0);
     while (!vetcd_swapping(s->cluster->etcd))
         assert_true(sim_step(&s->sim));
     client_restart(s);
-    answer_fini(&c);
+    call_result_fini(&c);
     assert_int_equal(epoch_of(s, 0), 3);
-    assert_int_equal(ended(s, &d, answer_map_refresh(&d, s->client, 10000)), 0);
+    assert_int_equal(wait_status(s, &d, submit_map_refresh(&d, s->client, 10000)), 0);
     assert_int_equal(client_map(s->client->client)->epoch, 4);
     story_end(s);
 }
@@ -247,9 +250,9 @@ static void test_read_outlives_its_source(void **state)
     unsigned restarted = 0;
     for (unsigned steps = 0; steps < 60; steps++) {
         struct story *s = story_begin(NULL, 1);
-        struct answer a = {0};
+        struct call_result a = {0};
         struct raw raw;
-        struct wire_head head;
+        struct wire_header header;
         const uint8_t *body;
         uint8_t bytes[512];
         struct outcome put = story_write(s, s->client, CLIENT_PUT, "k", "old", NULL, 0);
@@ -265,19 +268,19 @@ static void test_read_outlives_its_source(void **state)
         assert_int_equal(raw_open(&raw, &s->nodes[0], &s->cluster->id, 0), 0);
         raw_send(&raw, WIRE_WRITE, 0, 1, raw.hello.epoch, raw.hello.map_hash, bytes,
                  record_encode(&record, bytes));
-        assert_int_equal(raw_receive(&raw, &head, &body), 0);
+        assert_int_equal(raw_receive(&raw, &header, &body), 0);
         raw_close(&raw);
-        node_sleep(&s->nodes[2], 500 * SIM_MS); /* so that the read depends on n0 */
-        assert_int_equal(answer_records(&a, s->client, CLIENT_GET, "records", &item, 1, 0), 0);
+        node_pause(&s->nodes[2], 500 * SIM_MS); /* so that the read depends on n0 */
+        assert_int_equal(submit_records(&a, s->client, CLIENT_GET, "records", &item, 1, 0), 0);
         for (unsigned i = 0; i < steps && !a.done; i++)
             assert_true(sim_step(&s->sim));
         node_kill(&s->nodes[0]);
         node_wipe(&s->nodes[0]);
         node_start(&s->nodes[0]);
-        assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+        assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
         assert_int_equal(a.results[0].status, 0);
         restarted += a.results[0].version.counter == put.version.counter;
-        answer_fini(&a);
+        call_result_fini(&a);
         story_end(s);
     }
     assert_in_range(restarted, 1, 59);
@@ -290,9 +293,9 @@ int main(void)
         cmocka_unit_test(test_interrupted_change),
         cmocka_unit_test(test_interrupted_change_of_five),
         cmocka_unit_test(test_uncommitted_map),
-        cmocka_unit_test(test_new_home_is_last),
-        cmocka_unit_test(test_old_home_returns),
-        cmocka_unit_test(test_old_home_is_not_reinstated),
+        cmocka_unit_test(test_new_authority_is_last),
+        cmocka_unit_test(test_old_authority_returns),
+        cmocka_unit_test(test_old_authority_is_not_reinstated),
         cmocka_unit_test(test_refresh),
         cmocka_unit_test(test_read_outlives_its_source),
     };

@@ -1,27 +1,27 @@
-/* collection_test.c: a collection that is dropped is gone for good: for who still writes to it, on
- * a node that slept through it, after a start, and under a name that is used again. */
+/* collection_test.c: a dropped collection is permanently gone. This holds for clients that still
+ * write to it, on a node that missed the drop, after a restart, and if its name is reused. */
 #include "tests/scenario/lib/story.h"
 
 enum { FILLED = 40 };
 
-static int create(struct story *s, struct client_end *end, const char *name)
+static int create(struct story *s, struct sim_client *sim_client, const char *name)
 {
-    struct answer a = {0};
-    assert_int_equal(answer_collection_create(&a, end, name, 10000), 0);
-    assert_true(answer_wait(&a, end, 60 * SIM_S));
+    struct call_result a = {0};
+    assert_int_equal(submit_collection_create(&a, sim_client, name, 10000), 0);
+    assert_true(call_result_wait(&a, sim_client, 60 * SIM_S));
     int status = a.status;
-    answer_fini(&a);
+    call_result_fini(&a);
     assert_false(s->sim.failed);
     return status;
 }
 
-static int drop(struct story *s, struct client_end *end, const char *name)
+static int drop(struct story *s, struct sim_client *sim_client, const char *name)
 {
-    struct answer a = {0};
-    assert_int_equal(answer_collection_drop(&a, end, name, 10000), 0);
-    assert_true(answer_wait(&a, end, 60 * SIM_S));
+    struct call_result a = {0};
+    assert_int_equal(submit_collection_drop(&a, sim_client, name, 10000), 0);
+    assert_true(call_result_wait(&a, sim_client, 60 * SIM_S));
     int status = a.status;
-    answer_fini(&a);
+    call_result_fini(&a);
     assert_false(s->sim.failed);
     return status;
 }
@@ -42,7 +42,7 @@ static void expect_records(struct story *s, uint64_t count)
         assert_int_equal(node_stat(&s->nodes[i], STAT_records), count);
 }
 
-/* The records go, and nobody finds them under the name again: not after a start, either. */
+/* The records are removed and do not reappear under the same name, even after a restart. */
 static void test_gone(void **state)
 {
     (void)state;
@@ -60,25 +60,25 @@ static void test_gone(void **state)
     assert_int_equal(create(s, s->client, "records"), 0);
     assert_true(id_of(s, "records") > id);
     story_expect(s, "a1", NULL);
-    story_put(s, "a1", "anew");
+    story_put(s, "a1", "new!");
     story_flush(s);
     for (unsigned i = 0; i < 3; i++) {
         node_kill(&s->nodes[i]);
         story_start(s, i);
     }
     expect_records(s, 1);
-    story_expect(s, "a1", "anew");
+    story_expect(s, "a1", "new!");
     story_expect(s, "a2", NULL);
     story_expect_verified(s);
     story_end(s);
 }
 
-/* An id is never given again, though the collection with the highest one went. */
+/* A collection id is never reused, even if the collection with the highest id was dropped. */
 static void test_ids(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 2);
-    story_put(s, "a", "1"); /* the client has a map then */
+    story_put(s, "a", "1"); /* makes the client fetch a map */
     uint32_t highest = id_of(s, "events");
     for (unsigned i = 0; i < 5; i++) {
         assert_int_equal(create(s, s->client, "again"), 0);
@@ -89,9 +89,9 @@ static void test_ids(void **state)
     story_end(s);
 }
 
-/* A node that was away while it happened has the old records on its disk, and discards them when it
- * gets the map: whatever name they had, and though the others are away when it is asked. */
-static void test_slept(void **state)
+/* A node that was down during the drop still has the old records. It discards them when it gets the
+ * map, although the name has been reused. Reads that depend on this node do not return them. */
+static void test_node_missed_drop(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 3);
@@ -100,60 +100,61 @@ static void test_slept(void **state)
     node_kill(&s->nodes[2]);
     assert_int_equal(drop(s, s->client, "records"), 0);
     assert_int_equal(create(s, s->client, "records"), 0);
-    story_put(s, "a0", "anew");
+    story_put(s, "a0", "new!");
     story_start(s, 2);
     assert_int_equal(node_stat(&s->nodes[2], STAT_records), FILLED);
     assert_int_equal(story_repair(s, NULL), 0);
     expect_records(s, 1);
     story_expect_verified(s);
     node_kill(&s->nodes[0]);
-    story_expect(s, "a0", "anew");
+    story_expect(s, "a0", "new!");
     story_expect(s, "a1", NULL);
     story_end(s);
 }
 
-/* Writes under way end with a plain answer, and what of them reached a node goes, too. */
-static void test_under_way(void **state)
+/* Writes in flight during a drop end with a clear status, and any of their data that reached a node
+ * is removed too. */
+static void test_writes_in_flight(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 4);
-    struct answer a = {0};
+    struct call_result a = {0};
     struct kho_item item = {.key = "k", .key_len = 1, .value = "v", .value_len = 1};
     story_put(s, "before", "v");
     for (unsigned i = 0; i < 3; i++)
         vdisk_faults(s->nodes[i].disk)->write_ns = 100 * SIM_MS;
-    assert_int_equal(answer_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 20000), 0);
+    assert_int_equal(submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 20000), 0);
     uint32_t other = cluster_client_add(s->cluster);
     story_run_ms(s, 5);
     assert_int_equal(drop(s, &s->cluster->clients[other], "records"), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     if (a.results[0].status != 0) {
         assert_true(a.results[0].status == KHO_ENOCOLLECTION ||
                     a.results[0].status == KHO_EINDOUBT);
     }
-    answer_fini(&a);
+    call_result_fini(&a);
     story_run_ms(s, 3000);
     expect_records(s, 0);
     story_end(s);
 }
 
-/* Two admins drop it at once: both are told that it is gone. One whose map is old finds what was
- * made since, and what is made under the name later stays. */
+/* Two admins drop a collection at once, and both succeed. An admin with an outdated map can drop a
+ * collection that was created since, and a second drop reports that it does not exist. */
 static void test_two_admins(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 5);
-    struct client_end *second = &s->cluster->clients[cluster_client_add(s->cluster)];
-    struct answer a = {0}, b = {0};
+    struct sim_client *second = &s->cluster->clients[cluster_client_add(s->cluster)];
+    struct call_result a = {0}, b = {0};
     story_run_ms(s, 100);
-    assert_int_equal(answer_collection_drop(&a, s->client, "events", 10000), 0);
-    assert_int_equal(answer_collection_drop(&b, second, "events", 10000), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
-    assert_true(answer_wait(&b, second, 60 * SIM_S));
+    assert_int_equal(submit_collection_drop(&a, s->client, "events", 10000), 0);
+    assert_int_equal(submit_collection_drop(&b, second, "events", 10000), 0);
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    assert_true(call_result_wait(&b, second, 60 * SIM_S));
     assert_int_equal(a.status, 0);
     assert_int_equal(b.status, 0);
-    answer_fini(&a);
-    answer_fini(&b);
+    call_result_fini(&a);
+    call_result_fini(&b);
     assert_int_equal(create(s, s->client, "young"), 0);
     assert_int_equal(drop(s, second, "young"), 0);
     assert_int_equal(drop(s, second, "young"), KHO_ENOCOLLECTION);
@@ -163,22 +164,22 @@ static void test_two_admins(void **state)
 
 static int name_collection(struct story *s, const char *name, const char *to, bool take_over)
 {
-    struct answer a = {0};
-    assert_int_equal(answer_collection_rename(&a, s->client, name, to, take_over, 10000), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    struct call_result a = {0};
+    assert_int_equal(submit_collection_rename(&a, s->client, name, to, take_over, 10000), 0);
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     int status = a.status;
-    answer_fini(&a);
+    call_result_fini(&a);
     return status;
 }
 
-/* A new collection takes the name of one that is in use: reads find the one or the other, a listing
- * doesn't mix them, and what was being written, one behind the other, ends. */
+/* A new collection takes over the name of one that is in use. Reads find one or the other, a
+ * listing does not mix them, and queued writes to one key all complete. */
 static void test_name_taken_over(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 6);
-    struct client_end *service = &s->cluster->clients[cluster_client_add(s->cluster)];
-    struct answer puts[3] = {0}, get = {0}, page = {0}, next = {0};
+    struct sim_client *service = &s->cluster->clients[cluster_client_add(s->cluster)];
+    struct call_result puts[3] = {0}, get = {0}, page = {0}, next = {0};
     struct kho_item item = {.key = "k", .key_len = 1, .value = "late", .value_len = 4};
     char old[32];
     story_put(s, "k", "old");
@@ -186,38 +187,38 @@ static void test_name_taken_over(void **state)
     assert_int_equal(create(s, s->client, "fresh"), 0);
     item.value = "new";
     item.value_len = 3;
-    assert_int_equal(answer_records(&puts[0], s->client, CLIENT_PUT, "fresh", &item, 1, 0), 0);
-    assert_true(answer_wait(&puts[0], s->client, 60 * SIM_S));
-    answer_fini(&puts[0]);
+    assert_int_equal(submit_records(&puts[0], s->client, CLIENT_PUT, "fresh", &item, 1, 0), 0);
+    assert_true(call_result_wait(&puts[0], s->client, 60 * SIM_S));
+    call_result_fini(&puts[0]);
     assert_int_equal(name_collection(s, "fresh", "records", false), KHO_ECOLLECTIONEXISTS);
     assert_int_equal(name_collection(s, "absent", "records", true), KHO_ENOCOLLECTION);
-    assert_int_equal(answer_list(&page, service, "records", NULL, 5, 0, 10000), 0);
-    assert_true(answer_wait(&page, service, 60 * SIM_S));
+    assert_int_equal(submit_list(&page, service, "records", NULL, 5, 0, 10000), 0);
+    assert_true(call_result_wait(&page, service, 60 * SIM_S));
     assert_false(page.list_done);
     snprintf(old, sizeof old, "records.%u", id_of(s, "records"));
 
-    /* Slow disks, so that the writes are under way when the name changes hands. */
+    /* Slow disks keep the writes in flight while the name is taken over. */
     for (unsigned i = 0; i < 3; i++)
         vdisk_faults(s->nodes[i].disk)->write_ns = 100 * SIM_MS;
     for (unsigned i = 0; i < KHO_COUNT_OF(puts); i++)
-        assert_int_equal(answer_records(&puts[i], service, CLIENT_PUT, "records", &item, 1, 30000),
+        assert_int_equal(submit_records(&puts[i], service, CLIENT_PUT, "records", &item, 1, 30000),
                          0);
     assert_int_equal(name_collection(s, "fresh", "records", true), 0);
-    assert_int_equal(answer_records(&get, service, CLIENT_GET, "records", &item, 1, 30000), 0);
+    assert_int_equal(submit_records(&get, service, CLIENT_GET, "records", &item, 1, 30000), 0);
     for (unsigned i = 0; i < KHO_COUNT_OF(puts); i++) {
-        assert_true(answer_wait(&puts[i], service, 60 * SIM_S));
+        assert_true(call_result_wait(&puts[i], service, 60 * SIM_S));
         int status = puts[i].results[0].status;
         assert_true(status == 0 || status == KHO_ECOLLECTIONGONE || status == KHO_EINDOUBT);
-        answer_fini(&puts[i]);
+        call_result_fini(&puts[i]);
     }
-    assert_true(answer_wait(&get, service, 60 * SIM_S));
+    assert_true(call_result_wait(&get, service, 60 * SIM_S));
     assert_int_equal(get.results[0].status, 0);
-    answer_fini(&get);
-    assert_int_equal(answer_list(&next, service, "records", &page.next, 5, 0, 10000), 0);
-    assert_true(answer_wait(&next, service, 60 * SIM_S));
+    call_result_fini(&get);
+    assert_int_equal(submit_list(&next, service, "records", &page.next, 5, 0, 10000), 0);
+    assert_true(call_result_wait(&next, service, 60 * SIM_S));
     assert_int_equal(next.status, KHO_ECOLLECTIONGONE);
-    answer_fini(&page);
-    answer_fini(&next);
+    call_result_fini(&page);
+    call_result_fini(&next);
     story_expect(s, "k", "new");
     story_expect(s, "r3", NULL);
     assert_int_equal(drop(s, s->client, old), 0);
@@ -229,9 +230,12 @@ static void test_name_taken_over(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_gone),       cmocka_unit_test(test_ids),
-        cmocka_unit_test(test_slept),      cmocka_unit_test(test_under_way),
-        cmocka_unit_test(test_two_admins), cmocka_unit_test(test_name_taken_over),
+        cmocka_unit_test(test_gone),
+        cmocka_unit_test(test_ids),
+        cmocka_unit_test(test_node_missed_drop),
+        cmocka_unit_test(test_writes_in_flight),
+        cmocka_unit_test(test_two_admins),
+        cmocka_unit_test(test_name_taken_over),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -15,9 +15,9 @@ static const struct map *map_of(struct story *s, unsigned node)
     return shard_map(s->nodes[node].shards[0].shard);
 }
 
-static int push(struct story *s, unsigned node, uint64_t epoch, uint64_t floor)
+static int push(struct story *s, unsigned node, uint64_t epoch, uint64_t watermark)
 {
-    uint8_t *bytes = raw_map_forge(map_of(s, node), epoch, floor);
+    uint8_t *bytes = raw_map_forge(map_of(s, node), epoch, watermark);
     int status = raw_map_push(&s->nodes[node], bytes, map_of(s, node)->length);
     free(bytes);
     return status;
@@ -33,11 +33,11 @@ static void put_and_delete(struct story *s, const char *key)
 
 static void create_collection(struct story *s, const char *name)
 {
-    struct answer a = {0};
-    assert_int_equal(answer_collection_create(&a, s->client, name, 10000), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    struct call_result a = {0};
+    assert_int_equal(submit_collection_create(&a, s->client, name, 10000), 0);
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.status, 0);
-    answer_fini(&a);
+    call_result_fini(&a);
 }
 
 static void test_highest_counter_is_refused(void **state)
@@ -61,9 +61,9 @@ static void test_version_at_the_limit(void **state)
         uint64_t limit = ahead(s, CENTURY_MS);
         assert_int_equal(raw_write(&s->nodes[0], "k", "bad", limit, true), 0);
         put_and_delete(s, "k");
-        client_end_crash(s->client); /* it does not deliver the writes later */
+        sim_client_crash(s->client); /* it does not deliver the writes later */
         story_start(s, 2);
-        client_end_start(s->client);
+        sim_client_start(s->client);
         assert_int_equal(story_probe(s, 2, "k").state, WIRE_ABSENT);
         if (by_read) {
             node_kill(&s->nodes[0]);
@@ -94,7 +94,7 @@ static void test_ratchet_stops(void **state)
     story_end(s);
 }
 
-/* A value that needs frames of its own follows a far version, too. */
+/* A value that needs several frames can also overwrite a far-future version. */
 static void test_large_value_follows_far_version(void **state)
 {
     (void)state;
@@ -147,22 +147,22 @@ static void test_lagging_node_catches_up(void **state)
     story_end(s);
 }
 
-/* Two replicas have a fresh tombstone and the third has the record. A raised watermark does not let
- * a DROP purge the tombstone. */
+/* Two replicas have a fresh tombstone and the third has the record. Even with a raised watermark, a
+ * PURGE request does not remove the tombstone. */
 static void test_fresh_tombstone_stays(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 6);
     story_put(s, "k", "old");
     story_flush(s);
-    uint64_t deleted = ahead(s, 1), floor = ahead(s, CENTURY_MS / 2);
+    uint64_t deleted = ahead(s, 1), watermark = ahead(s, CENTURY_MS / 2);
     for (unsigned n = 0; n < 2; n++)
         assert_int_equal(raw_write(&s->nodes[n], "k", NULL, deleted, false), 0);
     for (unsigned n = 0; n < 3; n++) {
         assert_int_equal(push(s, n, 2, KHO_COUNTER_MAX), KHO_EMAPLIMIT);
-        assert_int_equal(push(s, n, 2, floor), 0);
-        assert_int_equal(raw_drop(&s->nodes[n], "k", deleted), KHO_ENOTPURGEABLE);
-        assert_int_equal(raw_drop(&s->nodes[n], "k", floor), KHO_ENOTPURGEABLE);
+        assert_int_equal(push(s, n, 2, watermark), 0);
+        assert_int_equal(raw_purge(&s->nodes[n], "k", deleted), KHO_ENOTPURGEABLE);
+        assert_int_equal(raw_purge(&s->nodes[n], "k", watermark), KHO_ENOTPURGEABLE);
     }
     assert_int_equal(story_repair(s, NULL), 0);
     story_expect(s, "k", NULL);
@@ -175,17 +175,18 @@ static void test_long_lease_is_shortened(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 7);
-    uint8_t body[WIRE_LEASE_ASK];
-    wire_lease_ask_encode(&(struct wire_lease_ask){.holder = {{1}}, .ttl_ms = UINT32_MAX}, body);
+    uint8_t body[WIRE_LEASE_REQUEST];
+    wire_lease_request_encode(&(struct wire_lease_request){.holder = {{1}}, .ttl_ms = UINT32_MAX},
+                              body);
     assert_int_equal(raw_request(&s->nodes[0], 0, WIRE_LEASE, 0, body, sizeof body), 0);
     for (int expired = 0; expired < 2; expired++) {
-        struct answer a = {0};
+        struct call_result a = {0};
         story_run_ms(s, expired ? 1000 : 59000);
-        assert_int_equal(answer_lease(&a, s->client, "daemon", 15000, 10000), 0);
-        assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+        assert_int_equal(submit_lease(&a, s->client, "daemon", 15000, 10000), 0);
+        assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
         assert_int_equal(a.status, 0);
         assert_int_equal(a.lease.held, expired);
-        answer_fini(&a);
+        call_result_fini(&a);
     }
     story_end(s);
 }

@@ -1,4 +1,4 @@
-/* list_test.c: a listing tells every record exactly once, as a get would tell it. */
+/* list_test.c: a listing returns every record exactly once, with the same result as a get. */
 #include "tests/scenario/lib/story.h"
 
 #include "client/base/context.h"
@@ -6,7 +6,7 @@
 #include <errno.h>
 #include <proto/key.h>
 
-/* What a walk over all pages told. */
+/* The combined results of all pages of a listing. */
 struct walk {
     int status;
     unsigned pages;
@@ -16,18 +16,18 @@ struct walk {
     size_t value_bytes;
 };
 
-/* Lists `collection` page by page; keys are "<prefix><i>" with the values of story_fill, or of
- * whatever kind if `prefix` is NULL. */
+/* Lists the collection "records" page by page. Unless `prefix` is NULL, the records must be those
+ * that story_fill() writes for that prefix. */
 static struct walk walk_all(struct story *s, const char *prefix, size_t limit, unsigned flags,
                             uint32_t deadline_ms)
 {
     struct walk walk = {0};
     struct kho_cursor cursor = {0};
     for (bool done = false; !done;) {
-        struct answer a = {0};
-        assert_int_equal(answer_list(&a, s->client, "records", &cursor, limit, flags, deadline_ms),
+        struct call_result a = {0};
+        assert_int_equal(submit_list(&a, s->client, "records", &cursor, limit, flags, deadline_ms),
                          0);
-        assert_true(answer_wait(&a, s->client, 120 * SIM_S));
+        assert_true(call_result_wait(&a, s->client, 120 * SIM_S));
         walk.status = a.status;
         walk.pages++;
         assert_true(a.count <= limit);
@@ -59,7 +59,7 @@ static struct walk walk_all(struct story *s, const char *prefix, size_t limit, u
         }
         done = a.list_done != 0 || a.status != 0;
         cursor = a.next;
-        answer_fini(&a);
+        call_result_fini(&a);
     }
     return walk;
 }
@@ -72,7 +72,8 @@ static void expect_each_once(const struct walk *walk, unsigned from, unsigned to
         assert_int_equal(walk->seen[i], 1);
 }
 
-/* Pages of any size bring the same records, deleted ones left out; an empty collection has none. */
+/* Every page size returns the same records, without the deleted ones. An empty collection returns
+ * none. */
 static void test_pages(void **state)
 {
     (void)state;
@@ -97,29 +98,29 @@ static void test_pages(void **state)
     story_end(s);
 }
 
-/* What can't be asked is refused at once. */
+/* Invalid arguments are refused at once. */
 static void test_refusals(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 2);
-    struct answer a = {0};
+    struct call_result a = {0};
     struct kho_cursor cursor = {{0}};
-    assert_int_equal(answer_list(&a, s->client, "records", NULL, 0, 0, 0), -EINVAL);
-    assert_int_equal(answer_list(&a, s->client, "records", NULL, 65537, 0, 0), -EINVAL);
-    assert_int_equal(answer_list(&a, s->client, "records", NULL, 10, 2, 0), -EINVAL);
-    assert_int_equal(answer_list(&a, s->client, "Records", NULL, 10, 0, 0), KHO_ECOLLECTIONNAME);
+    assert_int_equal(submit_list(&a, s->client, "records", NULL, 0, 0, 0), -EINVAL);
+    assert_int_equal(submit_list(&a, s->client, "records", NULL, 65537, 0, 0), -EINVAL);
+    assert_int_equal(submit_list(&a, s->client, "records", NULL, 10, 2, 0), -EINVAL);
+    assert_int_equal(submit_list(&a, s->client, "Records", NULL, 10, 0, 0), KHO_ECOLLECTIONNAME);
     cursor.bytes[15] = 1;
-    assert_int_equal(answer_list(&a, s->client, "records", &cursor, 10, 0, 0), -EINVAL);
-    assert_int_equal(answer_list(&a, s->client, "absent", NULL, 10, 0, 0), 0);
-    assert_true(answer_wait(&a, s->client, 30 * SIM_S));
+    assert_int_equal(submit_list(&a, s->client, "records", &cursor, 10, 0, 0), -EINVAL);
+    assert_int_equal(submit_list(&a, s->client, "absent", NULL, 10, 0, 0), 0);
+    assert_true(call_result_wait(&a, s->client, 30 * SIM_S));
     assert_int_equal(a.status, KHO_ENOCOLLECTION);
-    answer_fini(&a);
+    call_result_fini(&a);
     story_end(s);
 }
 
-/* One node dead, or one that missed writes, costs no record; with two dead the listing ends as
+/* A listing is complete if one node is down or has missed writes. With two nodes down, it fails as
  * unavailable before its deadline. */
-static void test_nodes_away(void **state)
+static void test_nodes_down(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 3);
@@ -131,7 +132,7 @@ static void test_nodes_away(void **state)
         story_start(s, dead);
         story_run_ms(s, 3000);
     }
-    node_sleep(&s->nodes[1], 60 * SIM_S);
+    node_pause(&s->nodes[1], 60 * SIM_S);
     struct walk walk = walk_all(s, "r", 15, KHO_LIST_WITH_VALUES, 0);
     expect_each_once(&walk, 0, 40);
     story_run_ms(s, 61000);
@@ -144,7 +145,7 @@ static void test_nodes_away(void **state)
     story_end(s);
 }
 
-/* Values from nothing to several MiB come whole, those over a frame too. */
+/* Values from 0 bytes to several MiB are returned intact, including those larger than a frame. */
 static void test_large_values(void **state)
 {
     (void)state;
@@ -154,17 +155,17 @@ static void test_large_values(void **state)
     uint8_t *value = malloc(3000000);
     assert_non_null(value);
     for (size_t i = 0; i < 3000000; i++)
-        value[i] = (uint8_t)dice_below(&s->sim.dice, 256);
+        value[i] = (uint8_t)rng_below(&s->sim.rng, 256);
     for (size_t i = 0; i < KHO_COUNT_OF(sizes); i++) {
-        struct answer a = {0};
+        struct call_result a = {0};
         char key[16];
         snprintf(key, sizeof key, "large%zu", i);
         struct kho_item item = {
             .key = key, .key_len = strlen(key), .value = value, .value_len = sizes[i]};
-        assert_int_equal(answer_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 30000), 0);
-        assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+        assert_int_equal(submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 30000), 0);
+        assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
         assert_int_equal(a.results[0].status, 0);
-        answer_fini(&a);
+        call_result_fini(&a);
         total += sizes[i];
     }
     free(value);
@@ -174,17 +175,17 @@ static void test_large_values(void **state)
     assert_int_equal(walk.value_bytes, total);
     walk = walk_all(s, NULL, 100, 0, 30000);
     assert_int_equal(walk.count, KHO_COUNT_OF(sizes));
-    assert_int_equal(walk.value_bytes, total); /* lengths, without the values */
+    assert_int_equal(walk.value_bytes, total); /* lengths are reported without the values */
     story_end(s);
 }
 
-/* A first-hand write straight to one node: newer than all that the others have. */
+/* Sends a direct write to one node, with a version newer than any on the other nodes. */
 static void write_to_one(struct story *s, unsigned node, const char *key, const char *value,
                          uint64_t above)
 {
     struct raw raw;
-    struct wire_head head;
-    const uint8_t *answer;
+    struct wire_header header;
+    const uint8_t *response;
     uint8_t body[512];
     struct record record = {
         .collection = 1,
@@ -202,9 +203,9 @@ static void write_to_one(struct story *s, unsigned node, const char *key, const 
     size_t len = record_encode(&record, body);
     assert_int_equal(raw_open(&raw, &s->nodes[node], &s->cluster->id, 0), 0);
     raw_send(&raw, WIRE_WRITE, 0, 1, raw.hello.epoch, raw.hello.map_hash, body, len);
-    assert_int_equal(raw_receive(&raw, &head, &answer), 0);
-    assert_int_equal(head.status, 0);
-    assert_int_equal((int32_t)kho_load32(answer), 0);
+    assert_int_equal(raw_receive(&raw, &header, &response), 0);
+    assert_int_equal(header.status, 0);
+    assert_int_equal((int32_t)kho_load32(response), 0);
     raw_close(&raw);
 }
 
@@ -216,13 +217,13 @@ static unsigned holders(struct story *s, const char *key, uint64_t counter)
     return count;
 }
 
-/* A version that only one replica has is either not told, or a majority has it by then: a listing
- * writes it back, a delete too. */
+/* If a listing returns a version that only one replica had, it first writes that version back to a
+ * majority. The same holds for deletes. */
 static void test_writes_back(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 5);
-    unsigned new_told = 0, deleted_told = 0;
+    unsigned new_listed = 0, deletes_seen = 0;
     for (unsigned node = 0; node < 3; node++) {
         char put[8], del[8];
         snprintf(put, sizeof put, "a%u", node);
@@ -234,37 +235,37 @@ static void test_writes_back(void **state)
         uint64_t del_counter = story_probe(s, 0, del).version.counter;
         write_to_one(s, node, put, "new", put_counter);
         write_to_one(s, node, del, NULL, del_counter);
-        struct answer a = {0};
-        bool told_del = false, told_put = false;
+        struct call_result a = {0};
+        bool listed_del = false, listed_put = false;
         assert_int_equal(
-            answer_list(&a, s->client, "records", NULL, 10, KHO_LIST_WITH_VALUES, 10000), 0);
-        assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+            submit_list(&a, s->client, "records", NULL, 10, KHO_LIST_WITH_VALUES, 10000), 0);
+        assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
         assert_int_equal(a.status, 0);
         for (size_t i = 0; i < a.count; i++) {
             const struct kho_result *r = &a.results[i];
-            told_del |= memcmp(r->key, del, 2) == 0;
+            listed_del |= memcmp(r->key, del, 2) == 0;
             if (memcmp(r->key, put, 2) != 0)
                 continue;
-            told_put = true;
+            listed_put = true;
             bool is_new = r->version.counter == put_counter + 1;
             assert_memory_equal(r->value, is_new ? "new" : "old", 3);
             if (is_new)
                 assert_true(holders(s, put, put_counter + 1) >= 2);
-            new_told += is_new;
+            new_listed += is_new;
         }
-        assert_true(told_put);
-        if (!told_del)
+        assert_true(listed_put);
+        if (!listed_del)
             assert_true(holders(s, del, del_counter + 1) >= 2);
-        deleted_told += !told_del;
-        answer_fini(&a);
+        deletes_seen += !listed_del;
+        call_result_fini(&a);
     }
-    /* With three replicas and two asked, it is met at least once. */
-    assert_true(new_told > 0 && deleted_told > 0);
+    /* A listing queries two of the three replicas, so it sees the new version at least once. */
+    assert_true(new_listed > 0 && deletes_seen > 0);
     story_end(s);
 }
 
-/* A record whose newest value is rotten wherever it is isn't skipped: it is told as damaged. */
-static void test_damage_is_told(void **state)
+/* A record whose newest value is corrupt on all replicas is reported as damaged, not skipped. */
+static void test_damage_is_reported(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 6);
@@ -274,7 +275,7 @@ static void test_damage_is_told(void **state)
     story_run_ms(s, 500);
     story_fill_value("r", 4, value);
     for (unsigned i = 0; i < 3; i++) {
-        assert_true(damage_rot(&s->sim, s->nodes[i].disk, value, sizeof value));
+        assert_true(damage_corrupt_bytes(&s->sim, s->nodes[i].disk, value, sizeof value));
         node_kill(&s->nodes[i]);
     }
     for (unsigned i = 0; i < 3; i++)
@@ -282,19 +283,21 @@ static void test_damage_is_told(void **state)
     story_run_ms(s, 8000);
     struct walk walk = walk_all(s, "r", 100, KHO_LIST_WITH_VALUES, 20000);
     if (walk.status == 0) {
-        /* Versions were known: the record itself, and whatever shares its block, is damaged. */
+        /* The versions are known, so the record and any others in its block are reported as
+         * damaged. */
         assert_int_equal(walk.count, 10);
         assert_true(walk.damaged >= 1);
         assert_int_equal(walk.seen[4], 0);
     } else {
-        /* Nobody knows what the damage hides: then nothing may be told as complete. */
+        /* No replica knows which records are affected, so the listing must not claim to be
+         * complete. */
         assert_int_equal(walk.status, KHO_EUNKNOWN);
     }
     story_end(s);
 }
 
-/* A value that rots on every disk while the index knows the record: it is told as damaged, under
- * its version; the others are told as they are. */
+/* A value is corrupted on every disk while the index still has the record. The listing reports it
+ * as damaged with its version, and returns the other records normally. */
 static void test_lost_value(void **state)
 {
     (void)state;
@@ -306,8 +309,8 @@ static void test_lost_value(void **state)
     story_run_ms(s, 500);
     story_fill_value("r", 4, value);
     for (unsigned i = 0; i < 3; i++)
-        assert_true(damage_rot(&s->sim, s->nodes[i].disk, value, sizeof value));
-    /* Each node finds the rot when it reads, which a few listings see to. */
+        assert_true(damage_corrupt_bytes(&s->sim, s->nodes[i].disk, value, sizeof value));
+    /* Each node finds the corruption when it reads the block, which takes a few listings. */
     for (unsigned i = 0; i < 20 && walk.damaged == 0; i++)
         walk = walk_all(s, "r", 100, KHO_LIST_WITH_VALUES, 20000);
     assert_int_equal(walk.status, 0);
@@ -317,12 +320,13 @@ static void test_lost_value(void **state)
     story_end(s);
 }
 
-/* While a layout changes the votes of both count, and no record is told twice or left out. */
-static void test_layout_changes(void **state)
+/* During rebalancing, the votes of both placements count, and no record is duplicated or
+ * omitted. */
+static void test_rebalancing(void **state)
 {
     (void)state;
     struct cluster_options options;
-    struct answer a = {0};
+    struct call_result a = {0};
     struct kho_node_change change = {
         .struct_size = sizeof change, .verb = KHO_NODE_DRAIN, .name = "n3"};
     cluster_options_init(&options);
@@ -330,10 +334,10 @@ static void test_layout_changes(void **state)
     options.partitions = 16;
     struct story *s = story_begin(&options, 9);
     story_fill(s, "r", 40);
-    assert_int_equal(answer_member(&a, s->client, &change, 10000), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    assert_int_equal(submit_node_change(&a, s->client, &change, 10000), 0);
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.status, 0);
-    answer_fini(&a);
+    call_result_fini(&a);
     assert_true(client_map(s->client->client)->previous_count > 0);
     struct walk walk = walk_all(s, "r", 15, KHO_LIST_WITH_VALUES, 0);
     expect_each_once(&walk, 0, 40);
@@ -344,20 +348,20 @@ static void test_layout_changes(void **state)
     story_end(s);
 }
 
-/* Out of memory at any allocation: the listing ends with -ENOMEM or whole, and never hangs. */
+/* If any allocation fails, the listing is complete or ends with an error. It never hangs. */
 static struct {
     unsigned left;
-} scarce;
+} failing;
 
-static void *scarce_allocate(size_t size, void *arg)
+static void *failing_allocate(size_t size, void *arg)
 {
     (void)arg;
-    if (scarce.left > 0 && --scarce.left == 0)
+    if (failing.left > 0 && --failing.left == 0)
         return NULL;
     return malloc(size);
 }
 
-static void scarce_release(void *memory, void *arg)
+static void failing_release(void *memory, void *arg)
 {
     (void)arg;
     free(memory);
@@ -373,23 +377,23 @@ static void test_out_of_memory(void **state)
         story_put(s, "late", "1");
         write_to_one(s, n % 3, "late", "2", story_probe(s, 0, "late").version.counter);
         struct kho_heap *heap = &s->client->client->heap;
-        heap->allocate = scarce_allocate;
-        heap->release = scarce_release;
-        scarce.left = n;
-        struct answer a = {0};
-        int rc = answer_list(&a, s->client, "records", NULL, 100, KHO_LIST_WITH_VALUES, 10000);
+        heap->allocate = failing_allocate;
+        heap->release = failing_release;
+        failing.left = n;
+        struct call_result a = {0};
+        int rc = submit_list(&a, s->client, "records", NULL, 100, KHO_LIST_WITH_VALUES, 10000);
         if (rc == 0) {
-            assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+            assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
             assert_true(a.status == 0 || a.status == -ENOMEM || a.status == KHO_EUNAVAILABLE);
             if (a.status == 0)
                 assert_true(a.list_done == 0 || a.count == 13);
             failed += a.status == -ENOMEM;
-            answer_fini(&a);
+            call_result_fini(&a);
         } else {
             assert_int_equal(rc, -ENOMEM);
             failed++;
         }
-        scarce.left = 0;
+        failing.left = 0;
         story_end(s);
     }
     assert_true(failed > 0);
@@ -399,9 +403,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_pages),         cmocka_unit_test(test_refusals),
-        cmocka_unit_test(test_nodes_away),    cmocka_unit_test(test_large_values),
-        cmocka_unit_test(test_writes_back),   cmocka_unit_test(test_damage_is_told),
-        cmocka_unit_test(test_lost_value),    cmocka_unit_test(test_layout_changes),
+        cmocka_unit_test(test_nodes_down),    cmocka_unit_test(test_large_values),
+        cmocka_unit_test(test_writes_back),   cmocka_unit_test(test_damage_is_reported),
+        cmocka_unit_test(test_lost_value),    cmocka_unit_test(test_rebalancing),
         cmocka_unit_test(test_out_of_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -24,18 +24,18 @@ static void set_disk_times(struct story *s, uint64_t ns)
 static void burst(struct story *s, uint32_t clients, enum client_verb verb, const uint8_t *value,
                   size_t len)
 {
-    struct answer answers[CLIENTS] = {0};
+    struct call_result calls[CLIENTS] = {0};
     for (uint32_t i = 0; i < clients; i++) {
         struct kho_item item = {.key = &i, .key_len = sizeof i, .value = value, .value_len = len};
         assert_int_equal(
-            answer_records(&answers[i], &s->cluster->clients[i], verb, "records", &item, 1, 120000),
+            submit_records(&calls[i], &s->cluster->clients[i], verb, "records", &item, 1, 120000),
             0);
     }
-    assert_true(answers_over(s->cluster, 121 * SIM_S));
+    assert_true(call_results_wait_all(s->cluster, 121 * SIM_S));
     for (uint32_t i = 0; i < clients; i++) {
-        assert_int_equal(answers[i].results[0].status, 0);
-        assert_int_equal(answers[i].results[0].value_len, len);
-        answer_fini(&answers[i]);
+        assert_int_equal(calls[i].results[0].status, 0);
+        assert_int_equal(calls[i].results[0].value_len, len);
+        call_result_fini(&calls[i]);
     }
 }
 
@@ -59,7 +59,7 @@ static void test_slow_disks(void **state)
     struct story *s = begin(0, 1);
     story_put(s, "k", "old");
     story_flush(s);
-    const struct session *session = s->client->client->remotes[0]->sessions[0];
+    const struct session *session = s->client->client->endpoints[0]->sessions[0];
     uint64_t connected_ns = session->since_ns;
     set_disk_times(s, 10 * SIM_S);
     struct outcome put = story_write(s, s->client, CLIENT_PUT, "k", "new", NULL, 100000);
@@ -90,8 +90,8 @@ static void test_large_values(void **state)
     story_end(s);
 }
 
-/* Twelve clients share three connections per node. All are served, and those that were evicted stay
- * away until they have work again. */
+/* Twelve clients share three connections per node. All are served, and evicted clients do not
+ * reconnect until they have work again. */
 static void test_more_clients_than_connections(void **state)
 {
     (void)state;
@@ -99,13 +99,13 @@ static void test_more_clients_than_connections(void **state)
     for (int round = 0; round < 2; round++) {
         burst(s, CLIENTS, CLIENT_PUT, (const uint8_t *)"value", 5);
         story_run_ms(s, 20000);
-        uint64_t refused = node_stat(&s->nodes[0], STAT_refused);
+        uint64_t refused = node_stat(&s->nodes[0], STAT_requests_refused);
         for (int second = 0; second < 30; second++) {
             story_run_ms(s, 1000);
             assert_int_equal(sessions(s, false), 3 * 3);
             assert_int_equal(sessions(s, true), (CLIENTS - 3) * 3);
         }
-        assert_int_equal(node_stat(&s->nodes[0], STAT_refused), refused);
+        assert_int_equal(node_stat(&s->nodes[0], STAT_requests_refused), refused);
     }
     burst(s, CLIENTS, CLIENT_GET, NULL, 5);
     story_end(s);
@@ -118,7 +118,7 @@ static void test_connections_taken(void **state)
     (void)state;
     struct story *s = begin(1, 4);
     struct raw holders[3];
-    struct answer status = {0};
+    struct call_result status = {0};
     story_run_ms(s, 2000);
     for (int i = 0; i < 3; i++) {
         assert_int_equal(raw_open(&holders[i], &s->nodes[i], NULL, 0), 0);
@@ -130,12 +130,12 @@ static void test_connections_taken(void **state)
     assert_int_equal(put.outcome, KHO_NOT_APPLIED);
     assert_int_equal(put.took_ms, 8000);
 
-    assert_int_equal(answer_status(&status, &s->cluster->clients[1], 1000), 0);
-    assert_true(answer_wait(&status, &s->cluster->clients[1], 100 * SIM_MS));
+    assert_int_equal(submit_status(&status, &s->cluster->clients[1], 1000), 0);
+    assert_true(call_result_wait(&status, &s->cluster->clients[1], 100 * SIM_MS));
     assert_int_equal(status.count, 3);
     for (int i = 0; i < 3; i++)
         assert_int_equal(status.nodes[i].status, 0);
-    answer_fini(&status);
+    call_result_fini(&status);
     story_end(s);
 }
 

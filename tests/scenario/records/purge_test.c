@@ -1,5 +1,5 @@
-/* drop_test.c: old deletes are forgotten by all replicas, and what they deleted stays away: from a
- * node that slept, in late messages, with a former replica, when a tombstone rots. */
+/* purge_test.c: all replicas purge old tombstones, and the deleted records never return: not from a
+ * node that was down, from late messages, from a former replica, or if a tombstone is corrupted. */
 #include "tests/scenario/lib/story.h"
 
 static struct story *begin(uint32_t nodes, uint64_t seed)
@@ -22,15 +22,15 @@ static void delete (struct story *s, const char *key)
     assert_int_equal(story_write(s, s->client, CLIENT_DEL, key, NULL, NULL, 0).status, 0);
 }
 
-/* The scrub looks at all, compaction rewrites what lies below tombstones; then a repair has them
- * dropped. Returns how many. */
-static uint64_t forget(struct story *s)
+/* Lets the scrub check all data and compaction remove the versions that tombstones shadow. Then
+ * runs a repair, and returns the number of tombstones that it purged. */
+static uint64_t purge_tombstones(struct story *s)
 {
     struct kho_repair_result repaired;
     story_run_ms(s, 20000);
     assert_int_equal(story_repair(s, &repaired), 0);
     story_expect_verified(s);
-    return repaired.deletes_dropped;
+    return repaired.tombstones_purged;
 }
 
 static void expect_gone(struct story *s, uint32_t nodes)
@@ -38,50 +38,50 @@ static void expect_gone(struct story *s, uint32_t nodes)
     uint32_t absent = 0;
     for (uint32_t n = 0; n < nodes; n++)
         absent += story_probe(s, n, "a").state == WIRE_ABSENT;
-    assert_int_equal(absent, 3); /* a fourth one is no replica */
+    assert_int_equal(absent, 3); /* a fourth node is not a replica */
     story_expect(s, "a", NULL);
     story_expect_filled(s, s->client, "r", 40);
 }
 
-/* Nothing is dropped while a replica is away that has the record still. */
-static void test_sleeper(void **state)
+/* No tombstone is purged while a replica that still has the record is down. */
+static void test_replica_down(void **state)
 {
     (void)state;
     struct story *s = begin(3, 21);
     struct kho_repair_result repaired;
     node_kill(&s->nodes[2]);
     delete (s, "a");
-    client_end_crash(s->client); /* it won't bring the delete later */
-    client_end_start(s->client);
+    sim_client_crash(s->client); /* so that it does not deliver the delete later */
+    sim_client_start(s->client);
     story_run_ms(s, 20000);
     assert_int_equal(story_repair(s, &repaired), KHO_EUNAVAILABLE);
-    assert_int_equal(repaired.deletes_dropped, 0);
+    assert_int_equal(repaired.tombstones_purged, 0);
     story_start(s, 2);
     assert_int_equal(story_probe(s, 2, "a").state, WIRE_PRESENT);
-    story_run_ms(s, 3000); /* the client has found it again */
+    story_run_ms(s, 3000); /* the client reconnects to the node */
     assert_int_equal(story_repair(s, &repaired), 0);
     assert_int_equal(repaired.records_copied, 1);
-    assert_int_equal(forget(s), 1);
+    assert_int_equal(purge_tombstones(s), 1);
     expect_gone(s, 3);
     for (unsigned n = 0; n < 3; n++) {
         node_kill(&s->nodes[n]);
         story_start(s, n);
     }
     expect_gone(s, 3);
-    assert_int_equal(forget(s), 0);
+    assert_int_equal(purge_tombstones(s), 0);
     story_put(s, "a", "new");
     story_expect(s, "a", "new");
     story_end(s);
 }
 
-/* A put of "a" as it was made once, sent to a node under the epoch that it says it has, or an
- * earlier one; returns its answer. */
+/* Replays the old put of "a" to a node, in the node's epoch or, if `late` is set, in the previous
+ * one. Returns the status of the response. */
 static int replay(struct story *s, unsigned node, struct version version, bool copy, bool late)
 {
     uint8_t body[256];
     struct raw raw;
-    struct wire_head head;
-    const uint8_t *answer;
+    struct wire_header header;
+    const uint8_t *response;
     struct record record = {.collection = 1,
                             .key_len = 1,
                             .key = (const uint8_t *)"a",
@@ -90,19 +90,19 @@ static int replay(struct story *s, unsigned node, struct version version, bool c
                             .stored_len = 3,
                             .value = (const uint8_t *)"old",
                             .hash = content_hash("old", 3)};
-    size_t head_len = copy ? WIRE_DROPS : 0;
+    size_t header_len = copy ? WIRE_PURGE_GENERATION : 0;
     kho_store64(body, 0);
-    size_t len = head_len + record_encode(&record, body + head_len);
+    size_t len = header_len + record_encode(&record, body + header_len);
     assert_int_equal(raw_open(&raw, &s->nodes[node], &s->cluster->id, 0), 0);
     raw_send(&raw, WIRE_WRITE, copy ? KHO_FRAME_COPY : 0, 1, raw.hello.epoch - late,
              raw.hello.map_hash, body, len);
-    assert_int_equal(raw_receive(&raw, &head, &answer), 0);
-    int status = head.status != 0 ? head.status : (int32_t)kho_load32(answer);
+    assert_int_equal(raw_receive(&raw, &header, &response), 0);
+    int status = header.status != 0 ? header.status : (int32_t)kho_load32(response);
     raw_close(&raw);
     return status;
 }
 
-/* What was on its way when the record was there is refused, whoever sends it. */
+/* A delayed write from before the delete is refused, whether it is a direct write or a copy. */
 static void test_late_messages(void **state)
 {
     (void)state;
@@ -110,11 +110,11 @@ static void test_late_messages(void **state)
     struct version version = story_probe(s, 0, "a").version;
     delete (s, "a");
     story_flush(s);
-    assert_int_equal(forget(s), 1);
+    assert_int_equal(purge_tombstones(s), 1);
     for (unsigned n = 0; n < 3; n++) {
         assert_int_equal(replay(s, n, version, false, false), KHO_ESTALE);
         assert_int_equal(replay(s, n, version, true, true), KHO_EEPOCHOLD);
-        assert_int_equal(replay(s, n, version, true, false), KHO_EDROPPED);
+        assert_int_equal(replay(s, n, version, true, false), KHO_EPURGED);
     }
     expect_gone(s, 3);
     story_end(s);
@@ -122,17 +122,17 @@ static void test_late_messages(void **state)
 
 static void change(struct story *s, enum kho_node_verb verb, const char *name)
 {
-    struct answer a = {0};
+    struct call_result a = {0};
     struct kho_node_change change = {.struct_size = sizeof change, .verb = verb, .name = name};
-    assert_int_equal(answer_member(&a, s->client, &change, 10000), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    assert_int_equal(submit_node_change(&a, s->client, &change, 10000), 0);
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.status, 0);
-    answer_fini(&a);
+    call_result_fini(&a);
     assert_int_equal(story_repair(s, NULL), 0);
 }
 
-/* A node that held the record gives all away, sleeps through the delete and its end, and takes its
- * share again. */
+/* A node that had the record is drained, is down during the delete, and becomes a replica again
+ * after the purge. */
 static void test_former_replica(void **state)
 {
     (void)state;
@@ -148,17 +148,17 @@ static void test_former_replica(void **state)
     story_flush(s);
     story_run_ms(s, 20000);
     story_start(s, former);
-    assert_int_equal(forget(s), 1);
+    assert_int_equal(purge_tombstones(s), 1);
     node_kill(&s->nodes[former]);
     story_start(s, former);
     change(s, KHO_NODE_UNDRAIN, name);
-    assert_int_equal(forget(s), 0);
+    assert_int_equal(purge_tombstones(s), 0);
     expect_gone(s, 4);
     story_end(s);
 }
 
-/* Tombstones rot on one replica, before they are dropped or after. */
-static void test_rotten_tombstone(void **state)
+/* A tombstone is corrupted on one replica, before or after it is purged. */
+static void test_corrupt_tombstone(void **state)
 {
     (void)state;
     for (int after = 0; after < 2; after++) {
@@ -171,12 +171,12 @@ static void test_rotten_tombstone(void **state)
         story_flush(s);
         story_run_ms(s, 300);
         if (after)
-            assert_int_equal(forget(s), 1);
-        assert_true(damage_rot(&s->sim, s->nodes[0].disk, bytes, sizeof bytes) || after);
+            assert_int_equal(purge_tombstones(s), 1);
+        assert_true(damage_corrupt_bytes(&s->sim, s->nodes[0].disk, bytes, sizeof bytes) || after);
         node_kill(&s->nodes[0]);
         story_start(s, 0);
         assert_int_equal(story_repair(s, NULL), 0);
-        assert_int_equal(forget(s), !after);
+        assert_int_equal(purge_tombstones(s), !after);
         expect_gone(s, 3);
         story_end(s);
     }
@@ -185,10 +185,10 @@ static void test_rotten_tombstone(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_sleeper),
+        cmocka_unit_test(test_replica_down),
         cmocka_unit_test(test_late_messages),
         cmocka_unit_test(test_former_replica),
-        cmocka_unit_test(test_rotten_tombstone),
+        cmocka_unit_test(test_corrupt_tombstone),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

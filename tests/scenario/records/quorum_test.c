@@ -1,7 +1,7 @@
-/* quorum_test.c: what a majority can do and a minority can't. */
+/* quorum_test.c: what a majority of the replicas can do, and a minority cannot. */
 #include "tests/scenario/lib/story.h"
 
-/* Records are put, read, overwritten and deleted on three whole nodes. */
+/* Records are put, read, overwritten and deleted on three healthy nodes. */
 static void test_put_get_del(void **state)
 {
     (void)state;
@@ -21,7 +21,7 @@ static void test_put_get_del(void **state)
     story_end(s);
 }
 
-/* One node dead, whichever: nothing fails, and it catches up by repair when it is back. */
+/* No call fails if any one node is down. When the node returns, a repair brings it up to date. */
 static void test_one_node_dead(void **state)
 {
     (void)state;
@@ -36,15 +36,15 @@ static void test_one_node_dead(void **state)
         story_expect_filled(s, s->client, "r", 20);
         assert_int_equal(story_repair(s, NULL), 0);
         story_expect_verified(s);
-        /* What repair brought is read when another node is dead. */
+        /* With another node down, reads depend on the repaired records. */
         node_kill(&s->nodes[(dead + 1) % 3]);
         story_expect_filled(s, s->client, "r", 20);
         story_end(s);
     }
 }
 
-/* Two dead: reads and writes end as unavailable before their deadline; after a node is back, all
- * goes on. */
+/* With two nodes down, reads and writes fail as unavailable before their deadline. They succeed
+ * again once one node is back. */
 static void test_two_nodes_dead(void **state)
 {
     (void)state;
@@ -68,29 +68,30 @@ static void test_two_nodes_dead(void **state)
     story_end(s);
 }
 
-/* A write that was sent before the majority went is in doubt, and its token brings it to an end. */
+/* A write that was sent before the majority was lost is in doubt. A retry with its token completes
+ * it. */
 static void test_sent_write_is_in_doubt(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 6);
     story_put(s, "a", "1");
-    struct answer a = {0};
+    struct call_result a = {0};
     struct kho_item item = {.key = "a", .key_len = 1, .value = "2", .value_len = 1};
-    /* Two disks stand still: the write reaches the nodes and isn't acknowledged. */
+    /* Two disks hang, so the write reaches the nodes but is not acknowledged. */
     vdisk_faults(s->nodes[0].disk)->write_ns = 3600 * SIM_S;
     vdisk_faults(s->nodes[1].disk)->write_ns = 3600 * SIM_S;
-    assert_int_equal(answer_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 6000), 0);
+    assert_int_equal(submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 6000), 0);
     story_run_ms(s, 100);
     assert_false(a.done);
     node_kill(&s->nodes[0]);
     node_kill(&s->nodes[1]);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.results[0].status, KHO_EINDOUBT);
     assert_int_equal(a.results[0].outcome, KHO_IN_DOUBT);
     assert_true(a.ended_ns - a.begun_ns <= 6020 * SIM_MS);
     struct kho_token token = a.results[0].token;
     struct kho_version version = a.results[0].version;
-    answer_fini(&a);
+    call_result_fini(&a);
     for (unsigned i = 0; i < 2; i++) {
         vdisk_faults(s->nodes[i].disk)->write_ns = 200 * SIM_US;
         story_start(s, i);
@@ -101,14 +102,14 @@ static void test_sent_write_is_in_doubt(void **state)
     assert_int_equal(o.version.counter, version.counter);
     assert_int_equal(o.version.writer, version.writer);
     story_expect(s, "a", "2");
-    /* A token of another value is refused at once. */
+    /* The token is refused at once if it is used with another value. */
     item.value = "3";
     item.token = &token;
-    assert_int_equal(answer_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 0), KHO_ETOKEN);
+    assert_int_equal(submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 0), KHO_ETOKEN);
     story_end(s);
 }
 
-/* A node that lagged is brought up to date by the read that notices it. */
+/* A read that notices a lagging replica repairs it. */
 static void test_read_writes_back(void **state)
 {
     (void)state;
@@ -117,26 +118,26 @@ static void test_read_writes_back(void **state)
     story_flush(s);
     node_kill(&s->nodes[2]);
     story_put(s, "a", "2");
-    struct wire_probe_answer newest = story_probe(s, 0, "a");
-    /* The writer is gone, so that only the read can help the node that was away. */
-    client_end_crash(s->client);
+    struct wire_probe_response newest = story_probe(s, 0, "a");
+    /* Crash the writer, so that only the read can update the node that was down. */
+    sim_client_crash(s->client);
     story_start(s, 2);
     assert_true(version_compare(story_probe(s, 2, "a").version, newest.version) < 0);
     node_kill(&s->nodes[1]);
-    client_end_start(s->client);
+    sim_client_start(s->client);
     story_expect(s, "a", "2");
     story_run_ms(s, 100);
     assert_int_equal(version_compare(story_probe(s, 2, "a").version, newest.version), 0);
     story_end(s);
 }
 
-/* A stopped process slows calls down, but fails none. */
+/* A suspended node slows calls down, but fails none. */
 static void test_stopped_node(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 8);
     story_fill(s, "x", 3);
-    node_sleep(&s->nodes[1], 20 * SIM_S);
+    node_pause(&s->nodes[1], 20 * SIM_S);
     story_fill(s, "y", 10);
     story_expect_filled(s, s->client, "x", 3);
     story_expect_filled(s, s->client, "y", 10);
@@ -146,23 +147,23 @@ static void test_stopped_node(void **state)
     story_end(s);
 }
 
-/* A node whose disk is slow: reads that it leaves waiting are asked of another one as soon as they
- * are later than the others' usually are, long before hedge_ms. */
+/* One node has a slow disk. A read that waits for it is hedged to another node as soon as it takes
+ * longer than the other nodes usually do, long before hedge_ms. */
 static void test_slow_disk(void **state)
 {
     (void)state;
     struct cluster_options options;
     cluster_options_init(&options);
     options.hedge_ms = 1500;
-    options.footer_entries = 5; /* so that a start doesn't read, and keep, the blocks */
+    options.footer_entries = 5; /* so that recovery does not read and cache the blocks */
     struct story *s = story_begin(&options, 11);
     story_fill(s, "x", 200);
     story_flush(s);
     story_expect_filled(s, s->client, "x", 200);
-    /* A start empties its cache. */
+    /* A restart empties the node's cache. */
     node_kill(&s->nodes[1]);
     story_start(s, 1);
-    story_run_ms(s, 3000); /* the client has found it again */
+    story_run_ms(s, 3000); /* the client reconnects to the node */
     vdisk_faults(s->nodes[1].disk)->read_ns = SIM_S;
     uint64_t reads = node_stat(&s->nodes[1], STAT_disk_reads);
     for (unsigned i = 0; i < 200; i++) {
@@ -176,7 +177,8 @@ static void test_slow_disk(void **state)
     story_end(s);
 }
 
-/* A node that was only started anew is found again before it is given up, whoever else is away. */
+/* The client reconnects to a restarted node before it declares the node unavailable, even while
+ * another node is down. */
 static void test_back_in_time(void **state)
 {
     (void)state;

@@ -1,11 +1,12 @@
-/* scan_test.c: a scan tells every record exactly once, and reads next to none by itself. */
+/* scan_test.c: a scan returns every record exactly once, and reads almost none of them
+ * individually. */
 #include "tests/scenario/lib/story.h"
 
 #include "client/scan/scan_internal.h"
 
 enum { KEYS = 2000, BATCH = 250, SMALL = 200 };
 
-/* A key is its number; a value is one letter, many times. */
+/* The state of a scan. Each key is a number, and each value is one letter, repeated. */
 struct scanning {
     struct story *story;
     struct kho_scan *scan;
@@ -14,7 +15,7 @@ struct scanning {
     size_t page_bytes_max;
 };
 
-/* Letter 0: they are deleted. */
+/* Writes the keys in [from, to), or deletes them if `letter` is 0. */
 static void write_keys(struct story *s, const char *collection, uint32_t from, uint32_t to,
                        char letter, size_t len)
 {
@@ -24,19 +25,19 @@ static void write_keys(struct story *s, const char *collection, uint32_t from, u
     assert_non_null(value);
     memset(value, letter, len);
     for (; from < to; from += BATCH) {
-        struct answer a = {0};
+        struct call_result a = {0};
         uint32_t count = (uint32_t)kho_min(BATCH, to - from);
         for (uint32_t i = 0; i < count; i++) {
             keys[i] = from + i;
             items[i] = (struct kho_item){&keys[i], sizeof keys[i], value, len, NULL};
         }
-        assert_int_equal(answer_records(&a, s->client, letter != 0 ? CLIENT_PUT : CLIENT_DEL,
+        assert_int_equal(submit_records(&a, s->client, letter != 0 ? CLIENT_PUT : CLIENT_DEL,
                                         collection, items, count, 30000),
                          0);
-        assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+        assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
         for (uint32_t i = 0; i < count; i++)
             assert_int_equal(a.results[i].status, 0);
-        answer_fini(&a);
+        call_result_fini(&a);
     }
     free(value);
     story_flush(s);
@@ -51,10 +52,10 @@ static struct scanning scan_open(struct story *s, size_t memory)
 
 static int page(struct scanning *scanning)
 {
-    struct answer a = {0};
+    struct call_result a = {0};
     size_t bytes = 0;
-    assert_int_equal(answer_scan(&a, scanning->story->client, scanning->scan, 0), 0);
-    assert_true(answer_wait(&a, scanning->story->client, 60 * SIM_S));
+    assert_int_equal(submit_scan(&a, scanning->story->client, scanning->scan, 0), 0);
+    assert_true(call_result_wait(&a, scanning->story->client, 60 * SIM_S));
     for (size_t i = 0; i < a.count; i++) {
         const struct kho_result *r = &a.results[i];
         uint32_t key;
@@ -68,19 +69,19 @@ static int page(struct scanning *scanning)
     scanning->page_bytes_max = kho_max(scanning->page_bytes_max, bytes);
     scanning->done = a.list_done != 0;
     int status = a.status;
-    answer_fini(&a);
+    call_result_fini(&a);
     return status;
 }
 
-/* Until the rosters are filled, and nothing was pulled yet. */
+/* Advances the scan until its pending sets are filled and no record has been streamed yet. */
 static void scan_enter(struct scanning *scanning)
 {
     while (scanning->scan->part.at.partition < scanning->story->cluster->options.partitions)
         assert_int_equal(page(scanning), 0);
-    assert_int_equal(scanning->scan->phase, SCAN_ENTER);
+    assert_int_equal(scanning->scan->phase, SCAN_INDEX);
 }
 
-/* Ends the scan; these keys came with that letter. */
+/* Finishes the scan, and checks that the keys in [from, to) were returned with this letter. */
 static void expect(struct scanning *scanning, uint32_t from, uint32_t to, char letter)
 {
     while (!scanning->done)
@@ -97,8 +98,9 @@ static uint64_t reads(const struct story *s)
     return sum;
 }
 
-/* Of three nodes or five with several shards, in one pass or in many, beside another collection:
- * all comes from the logs. Without memory for a roster it is listed. */
+/* All records are streamed from the logs: with three nodes or with five of several shards, in one
+ * pass or in many, and next to another collection. Without memory for a pending set, the scan falls
+ * back to a listing. */
 static void test_passes(void **state)
 {
     (void)state;
@@ -130,8 +132,8 @@ static void test_passes(void **state)
     }
 }
 
-/* What is overwritten before the sweep has come to it is read by itself. Where that has become
- * large, no page holds it all. */
+/* A record that is overwritten before the stream reaches it is read individually. If such records
+ * have become large, they are spread over several pages. */
 static void test_overwritten(void **state)
 {
     (void)state;
@@ -150,9 +152,9 @@ static void test_overwritten(void **state)
     story_end(s);
 }
 
-/* The source dies, or stops answering, once the rosters are filled, and is away for the next scan.
- */
-static void test_source_goes(void **state)
+/* The source node dies or stops responding once the pending sets are filled. It is still
+ * unavailable for the next scan. */
+static void test_source_lost(void **state)
 {
     (void)state;
     for (int sleeps = 0; sleeps < 2; sleeps++) {
@@ -163,7 +165,7 @@ static void test_source_goes(void **state)
         int source = map_node_by_incarnation(client_map(s->client->client),
                                              &scanning.scan->source.incarnation);
         if (sleeps)
-            node_sleep(&s->nodes[source], 600 * SIM_S);
+            node_pause(&s->nodes[source], 600 * SIM_S);
         else
             node_kill(&s->nodes[source]);
         expect(&scanning, 0, KEYS, 'a');
@@ -173,7 +175,8 @@ static void test_source_goes(void **state)
     }
 }
 
-/* Scans of four clients at once, so that two have one source: none has to read by itself. */
+/* Four clients scan at once, so that two share a source node. None has to read records
+ * individually. */
 static void test_at_once(void **state)
 {
     (void)state;
@@ -184,28 +187,28 @@ static void test_at_once(void **state)
     cluster_options_init(&options);
     options.clients = SCANS;
     struct story *s = story_begin(&options, 5);
-    struct client_end *ends = s->cluster->clients;
+    struct sim_client *ends = s->cluster->clients;
     write_keys(s, "records", 0, KEYS, 'a', SMALL);
     for (int i = 0; i < SCANS; i++)
         assert_int_equal(client_scan_open(ends[i].client, "records", 0, &scans[i]), 0);
     uint64_t began_ns = s->sim.now_ns;
     for (int done = 0; done < SCANS;) {
-        struct answer pages[SCANS] = {0};
+        struct call_result pages[SCANS] = {0};
         done = 0;
         for (int i = 0; i < SCANS; i++)
-            assert_int_equal(answer_scan(&pages[i], &ends[i], scans[i], 0), 0);
-        assert_true(answers_over(s->cluster, 60 * SIM_S));
+            assert_int_equal(submit_scan(&pages[i], &ends[i], scans[i], 0), 0);
+        assert_true(call_results_wait_all(s->cluster, 60 * SIM_S));
         for (int i = 0; i < SCANS; i++) {
             assert_int_equal(pages[i].status, 0);
             records += pages[i].count;
             done += pages[i].list_done;
-            answer_fini(&pages[i]);
+            call_result_fini(&pages[i]);
         }
     }
     assert_int_equal(records, SCANS * KEYS);
-    assert_true(reads(s) < KEYS / 20 && s->sim.now_ns - began_ns < SCAN_ASK_NS);
+    assert_true(reads(s) < KEYS / 20 && s->sim.now_ns - began_ns < SCAN_TIMEOUT_NS);
     for (int i = 0; i < 3; i++)
-        assert_int_equal(node_stat(&s->nodes[i], STAT_refused), 0);
+        assert_int_equal(node_stat(&s->nodes[i], STAT_requests_refused), 0);
     story_end(s);
 }
 
@@ -222,27 +225,27 @@ static void test_slow_link(void **state)
     vnet_options(s->cluster->net)->chunk_bytes_max = 16;
     vnet_options(s->cluster->net)->delay_ns = 8 * SIM_MS;
     expect(&scanning, 0, KEYS, 'a');
-    assert_true(s->sim.now_ns - began_ns > SCAN_ASK_NS);
+    assert_true(s->sim.now_ns - began_ns > SCAN_TIMEOUT_NS);
     assert_int_equal(reads(s), 0);
     story_end(s);
 }
 
-/* A scan whose collection is dropped and made anew doesn't end as if it were whole. */
-static void test_collection_goes(void **state)
+/* If its collection is dropped and created again, a scan fails instead of appearing complete. */
+static void test_collection_dropped(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 4);
-    struct answer a = {0};
+    struct call_result a = {0};
     int status = 0;
     write_keys(s, "records", 0, 100, 'a', SMALL);
     struct scanning scanning = scan_open(s, 0);
     scan_enter(&scanning);
-    assert_int_equal(answer_collection_drop(&a, s->client, "records", 0), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
-    answer_fini(&a);
-    assert_int_equal(answer_collection_create(&a, s->client, "records", 0), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
-    answer_fini(&a);
+    assert_int_equal(submit_collection_drop(&a, s->client, "records", 0), 0);
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    call_result_fini(&a);
+    assert_int_equal(submit_collection_create(&a, s->client, "records", 0), 0);
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    call_result_fini(&a);
     while (status == 0 && !scanning.done)
         status = page(&scanning);
     assert_int_equal(status, KHO_ECOLLECTIONGONE);
@@ -252,9 +255,12 @@ static void test_collection_goes(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_passes),          cmocka_unit_test(test_overwritten),
-        cmocka_unit_test(test_source_goes),     cmocka_unit_test(test_at_once),
-        cmocka_unit_test(test_collection_goes), cmocka_unit_test(test_slow_link),
+        cmocka_unit_test(test_passes),
+        cmocka_unit_test(test_overwritten),
+        cmocka_unit_test(test_source_lost),
+        cmocka_unit_test(test_at_once),
+        cmocka_unit_test(test_collection_dropped),
+        cmocka_unit_test(test_slow_link),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
-/* lent_test.c: does the simulator tell when a core breaks a rule of ops, buffers or calls? What is
- * handed to its net and its answers here is what a core with such a fault would hand over. */
+/* borrowed_test.c: the simulator detects a core that breaks the rules for operations, buffers or
+ * calls. The tests give the simulated network and client what such a faulty core would produce. */
 #include "tests/sim/cluster/call_result.h"
 #include "tests/sim/net/net.h"
 
@@ -15,7 +15,7 @@ struct ends {
     unsigned ended;
 };
 
-static uint64_t never_asleep(void *owner, uint32_t node)
+static uint64_t never_paused(void *owner, uint32_t node)
 {
     (void)owner;
     (void)node;
@@ -27,14 +27,14 @@ static int listens(void *owner, uint32_t node)
     (void)node;
     return 1;
 }
-static void client_ended(void *owner, uint32_t client, struct client_op *op)
+static void on_completed(void *owner, uint32_t client, struct client_op *op)
 {
     struct ends *ends = owner;
     (void)client;
     (void)op;
     ends->ended++;
 }
-static void client_over(void *owner, uint32_t client, int32_t conn, int error)
+static void on_disconnected(void *owner, uint32_t client, int32_t conn, int error)
 {
     (void)owner;
     (void)client;
@@ -42,18 +42,18 @@ static void client_over(void *owner, uint32_t client, int32_t conn, int error)
     (void)error;
 }
 
-/* A client whose connection is there, and whose send is under way: the window has no room. */
+/* Connects a client and starts a send, which stays in flight because the window is 0. */
 static void ends_begin(struct ends *ends)
 {
-    static const struct vnet_world world = {.node_asleep = never_asleep,
-                                            .node_listening = listens,
-                                            .client_completed = client_ended,
-                                            .client_disconnected = client_over};
+    static const struct vnet_callbacks callbacks = {.node_paused_until = never_paused,
+                                                    .node_listening = listens,
+                                                    .client_completed = on_completed,
+                                                    .client_disconnected = on_disconnected};
     struct vnet_options options = {.delay_ns = SIM_MS, .connections_max = 4, .window_bytes = 0};
     *ends = (struct ends){.connect = {.kind = CLIENT_OP_CONNECT, .host = "n0", .port = VNET_PORT},
                           .send = {.kind = CLIENT_OP_SEND, .len = sizeof ends->bytes}};
     sim_init(&ends->sim, 1, false);
-    ends->net = vnet_create(&ends->sim, &options, &world, ends);
+    ends->net = vnet_create(&ends->sim, &options, &callbacks, ends);
     vnet_client_op(ends->net, 0, &ends->connect);
     sim_run(&ends->sim, ends->sim.now_ns + SIM_S, NULL);
     assert_int_equal(ends->ended, 1);
@@ -62,7 +62,8 @@ static void ends_begin(struct ends *ends)
     vnet_client_op(ends->net, 0, &ends->send);
 }
 
-/* It ends with its connection. */
+/* Closes the connection, which ends the send, and checks the failure message. NULL expects no
+ * failure. */
 static void ends_finish(struct ends *ends, const char *failure)
 {
     struct client_op close = {.kind = CLIENT_OP_CLOSE};
@@ -79,7 +80,8 @@ static void ends_finish(struct ends *ends, const char *failure)
     sim_fini(&ends->sim);
 }
 
-/* A buffer that is left alone; one that changes; an op that names another; one asked for twice. */
+/* An untouched buffer passes. A changed buffer, a changed operation and a send that is submitted
+ * twice are detected. */
 static void test_sends(void **state)
 {
     (void)state;
@@ -88,26 +90,26 @@ static void test_sends(void **state)
     ends_finish(&ends, NULL);
     ends_begin(&ends);
     ends.bytes[999] ^= 1;
-    ends_finish(&ends, "changed under way");
+    ends_finish(&ends, "changed a send while it was in flight");
     ends_begin(&ends);
     ends.send.len--;
-    ends_finish(&ends, "changed under way");
+    ends_finish(&ends, "changed a send while it was in flight");
     ends_begin(&ends);
     vnet_client_op(ends.net, 0, &ends.send);
-    ends_finish(&ends, "asked for anew");
+    ends_finish(&ends, "submitted again");
 }
 
 /* --- Calls ------------------------------------------------------------------------------------ */
 
-/* The end of a call is told once, to the call that it belongs to. */
-static void test_ends_of_calls(void **state)
+/* A completion must be delivered only once, and only to its own call. */
+static void test_call_completions(void **state)
 {
     (void)state;
     for (int how = 0; how < 4; how++) {
         struct story *s = story_begin(NULL, 1);
         struct kho_item item = {.key = "k", .key_len = 1, .value = "v", .value_len = 1};
-        struct answer a = {0};
-        assert_int_equal(answer_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 5000), 0);
+        struct call_result a = {0};
+        assert_int_equal(submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 5000), 0);
         struct client_done done = {
             .verb = CLIENT_PUT, .call = a.call, .context = &a, .last = true, .status = 0};
         if (how == 0)
@@ -115,30 +117,30 @@ static void test_ends_of_calls(void **state)
         if (how == 1)
             done.verb = CLIENT_GET;
         if (how >= 2)
-            assert_true(answer_wait(&a, s->client, 60 * SIM_S));
-        done.last = how != 3; /* progress of what has ended */
+            assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+        done.last = how != 3; /* a progress report for a completed call */
         assert_false(s->sim.failed);
-        answer_take(s->client, &done);
+        call_result_deliver(s->client, &done);
         assert_true(s->sim.failed);
-        assert_non_null(strstr(s->sim.failure, "isn't under way"));
+        assert_non_null(strstr(s->sim.failure, "is not in flight"));
         s->sim.failed = false;
-        assert_true(a.done || answer_wait(&a, s->client, 60 * SIM_S));
-        answer_fini(&a);
+        assert_true(a.done || call_result_wait(&a, s->client, 60 * SIM_S));
+        call_result_fini(&a);
         story_end(s);
     }
 }
 
-/* A call that never ends is left over; one that ends isn't. */
+/* A call that never completes is detected. */
 static void test_calls_left_over(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 1);
-    struct answer never = {0};
-    assert_true(answers_over(s->cluster, SIM_S));
-    queue_push(&s->client->answers, &never.link);
-    assert_false(answers_over(s->cluster, SIM_S));
+    struct call_result never = {0};
+    assert_true(call_results_wait_all(s->cluster, SIM_S));
+    queue_push(&s->client->calls, &never.link);
+    assert_false(call_results_wait_all(s->cluster, SIM_S));
     queue_remove(&never.link);
-    assert_true(answers_over(s->cluster, SIM_S));
+    assert_true(call_results_wait_all(s->cluster, SIM_S));
     story_end(s);
 }
 
@@ -151,17 +153,17 @@ static void put_large(struct story *s, size_t len)
     for (uint64_t i = 0, state = 1; i < len; i += 8)
         kho_store64(value + i, kho_splitmix(&state));
     struct kho_item item = {.key = "large", .key_len = 5, .value = value, .value_len = len};
-    struct answer a = {0};
-    assert_int_equal(answer_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 10000), 0);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    struct call_result a = {0};
+    assert_int_equal(submit_records(&a, s->client, CLIENT_PUT, "records", &item, 1, 10000), 0);
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.results[0].status, 0);
-    answer_fini(&a);
+    call_result_fini(&a);
     free(value);
 }
 
-/* A node that is killed while a large value is on its way to a reader gives back the memory that
- * the value lies in: the leak sanitizer looks. */
-static void test_large_answers_at_a_crash(void **state)
+/* A node that is killed while it sends a large value frees the value's memory. The leak sanitizer
+ * checks that. */
+static void test_large_response_at_a_crash(void **state)
 {
     enum { LARGE = 3 << 20 };
     (void)state;
@@ -173,7 +175,7 @@ static void test_large_answers_at_a_crash(void **state)
     put_large(s, LARGE);
     story_flush(s);
     for (unsigned i = 0; i < 3; i++) {
-        node_kill(&s->nodes[i]); /* what its cache has is gone */
+        node_kill(&s->nodes[i]); /* empties the node's cache */
         story_start(s, i);
     }
     story_put(s, "small", "v");
@@ -182,8 +184,8 @@ static void test_large_answers_at_a_crash(void **state)
         vnet_block(s->cluster->net, UINT32_MAX, i, false, true);
     }
     struct kho_item item = {.key = "large", .key_len = 5};
-    struct answer a = {0};
-    assert_int_equal(answer_records(&a, s->client, CLIENT_GET, "records", &item, 1, 30000), 0);
+    struct call_result a = {0};
+    assert_int_equal(submit_records(&a, s->client, CLIENT_GET, "records", &item, 1, 30000), 0);
     story_run_ms(s, 500);
     for (unsigned i = 0; i < 3; i++)
         grown += node_stat(&s->nodes[i], STAT_memory_bytes) >= before[i] + LARGE;
@@ -193,10 +195,10 @@ static void test_large_answers_at_a_crash(void **state)
     vnet_open_all(s->cluster->net);
     for (unsigned i = 0; i < 3; i++)
         story_start(s, i);
-    assert_true(answer_wait(&a, s->client, 60 * SIM_S));
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.results[0].status, 0);
     assert_int_equal(a.results[0].value_len, LARGE);
-    answer_fini(&a);
+    call_result_fini(&a);
     story_end(s);
 }
 
@@ -204,9 +206,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_sends),
-        cmocka_unit_test(test_ends_of_calls),
+        cmocka_unit_test(test_call_completions),
         cmocka_unit_test(test_calls_left_over),
-        cmocka_unit_test(test_large_answers_at_a_crash),
+        cmocka_unit_test(test_large_response_at_a_crash),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

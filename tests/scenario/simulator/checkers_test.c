@@ -1,5 +1,5 @@
-/* checkers_test.c: does each check of the simulator fail when it should? A run without faults, in
- * which all checks pass; then damage planted by hand, which each must tell. */
+/* checkers_test.c: each check of the simulator fails when it should. A test starts from a run
+ * without faults, which passes all checks, and then adds damage that a check must report. */
 #include "tests/sim/check/medium_check.h"
 #include "tests/sim/cluster/call_result.h"
 #include "tests/sim/cluster/raw_conn.h"
@@ -18,8 +18,8 @@ struct run {
     struct medium_view view;
 };
 
-/* A record whose newest version on the disk of node 1 is the one that clients were told of, deleted
- * or not; *ret_shard says in which shard. NULL: there is none. */
+/* Returns a value or tombstone that is the newest version of its key on node 1's disk and was
+ * acknowledged. Stores its shard in `*ret_shard`. Returns NULL if there is none. */
 static const struct medium_record *acknowledged(struct run *run, bool tombstone,
                                                 uint32_t *ret_shard)
 {
@@ -38,33 +38,33 @@ static const struct medium_record *acknowledged(struct run *run, bool tombstone,
     return NULL;
 }
 
-/* The first key, told to the history. */
+/* Deletes the first key and records that in the history. */
 static void delete_first(struct run *run)
 {
     struct workload *w = &run->w;
-    struct client_end *end = &w->cluster->clients[0];
-    struct kho_item item = {.key = w->slots[0].bytes, .key_len = w->slots[0].len};
-    struct answer a = {0};
-    size_t op = history_begin(&w->history, w->slots[0].history_key, 0, HISTORY_WRITE, 0);
-    assert_int_equal(answer_records(&a, end, CLIENT_DEL, "records", &item, 1, 10000), 0);
-    assert_true(answer_wait(&a, end, 60 * SIM_S));
+    struct sim_client *sim_client = &w->cluster->clients[0];
+    struct kho_item item = {.key = w->tracked_keys[0].bytes, .key_len = w->tracked_keys[0].len};
+    struct call_result a = {0};
+    size_t op = history_begin(&w->history, w->tracked_keys[0].history_key, 0, HISTORY_WRITE, 0);
+    assert_int_equal(submit_records(&a, sim_client, CLIENT_DEL, "records", &item, 1, 10000), 0);
+    assert_true(call_result_wait(&a, sim_client, 60 * SIM_S));
     assert_int_equal(a.results[0].status, 0);
     history_end(&w->history, op, HISTORY_OK, 0,
                 (struct version){.counter = a.results[0].version.counter,
                                  .writer = a.results[0].version.writer});
-    answer_fini(&a);
+    call_result_fini(&a);
 }
 
-/* The seed draws a cluster of three nodes, and values of which some share a block. */
+/* Returns true if the seed plans three nodes and values small enough to share blocks. */
 static bool seed_fits(struct sim *sim)
 {
     struct plan plan;
     struct cluster_options options;
     plan_draw(sim, &plan, &options);
-    return !plan.beyond && options.nodes == 3 && plan.keys > 1 && plan.value_max < 10000;
+    return !plan.unsurvivable && options.nodes == 3 && plan.keys > 1 && plan.value_max < 10000;
 }
 
-/* A short run without any fault, its last view of the disks taken. */
+/* Makes a short run without faults, and takes a final snapshot of the disks. */
 static struct run *run_begin(void)
 {
     struct limits limits = {.calls_max = 60, .rounds_max = 1, .keep_running = true};
@@ -79,7 +79,7 @@ static struct run *run_begin(void)
             workload_run_limited(&run->w, &run->sim, &limits);
             assert_string_equal(run->sim.failure, "");
             delete_first(run);
-            cluster_run(run->w.cluster, 5 * SIM_S); /* the third replica has it, too */
+            cluster_run(run->w.cluster, 5 * SIM_S); /* the delete also reaches the third replica */
             medium_view_take(&run->w, &run->view);
             medium_check_records(&run->w, &run->view, true);
             assert_string_equal(run->sim.failure, "");
@@ -91,7 +91,7 @@ static struct run *run_begin(void)
         sim_fini(&run->sim);
         free(run);
     }
-    fail_msg("no seed of 200 fits");
+    fail_msg("none of the first 200 seeds has a suitable plan");
     return NULL;
 }
 
@@ -103,7 +103,7 @@ static void run_end(struct run *run)
     free(run);
 }
 
-/* The simulation has failed, and says so; it goes on. */
+/* Checks that the simulation has failed with this text, and clears the failure. */
 static void expect_failed(struct run *run, const char *part)
 {
     if (!run->sim.failed || strstr(run->sim.failure, part) == NULL)
@@ -125,7 +125,7 @@ static uint8_t byte_at(const struct vdisk *disk, uint64_t segment, uint64_t offs
     return byte;
 }
 
-/* One bit of the block's body. */
+/* Flips one bit in the body of the record's block. */
 static void block_damage(struct run *run, uint32_t node, uint32_t shard,
                          const struct medium_record *r)
 {
@@ -143,8 +143,8 @@ static void view_again(struct run *run)
 
 /* --- Records on disks ------------------------------------------------------------------------- */
 
-/* An acknowledged record that isn't whole on one replica any more: after a repair that is told. A
- * sector that can't be read, and a delete, are no different. */
+/* After a repair, the check reports an acknowledged record that is corrupt on one replica. The same
+ * holds for an unreadable sector and for a tombstone. */
 static void test_lost_record(void **state)
 {
     (void)state;
@@ -155,7 +155,8 @@ static void test_lost_record(void **state)
         struct file_name name = {.kind = FILE_SEGMENT, .id = r->segment};
         assert_true(run->w.checked.records > 0 && run->w.checked.keys > 0);
         if (how == 1)
-            assert_true(vdisk_spoil(disk_of(run, 1, shard), name, r->offset & ~511ull, 512));
+            assert_true(
+                vdisk_make_unreadable(disk_of(run, 1, shard), name, r->offset & ~511ull, 512));
         else
             block_damage(run, 1, shard, r);
         view_again(run);
@@ -166,7 +167,7 @@ static void test_lost_record(void **state)
     }
 }
 
-/* Before a repair, one copy beside the weak node's is enough, and none isn't. */
+/* Before a repair, one intact copy besides the weak node's is enough, and none is not. */
 static void test_lost_before_repair(void **state)
 {
     (void)state;
@@ -194,7 +195,8 @@ static void test_lost_before_repair(void **state)
     run_end(run);
 }
 
-/* What nobody wrote, what was said not to be applied, and what was told with another value. */
+/* The check reports a value that was never written, a value whose write was not applied, and a
+ * value with the wrong version. */
 static void test_wrong_values(void **state)
 {
     (void)state;
@@ -206,7 +208,7 @@ static void test_wrong_values(void **state)
         value++;
     run->w.value_hashes[value].bytes[3] ^= 1;
     medium_check_records(&run->w, &run->view, true);
-    expect_failed(run, "nobody wrote");
+    expect_failed(run, "never written");
     run->w.value_hashes[value].bytes[3] ^= 1;
     struct history_op *write = run->w.history.ops;
     while (write->kind != HISTORY_WRITE || write->value != value)
@@ -218,7 +220,7 @@ static void test_wrong_values(void **state)
     write->end = end;
     write->version.writer++;
     medium_check_records(&run->w, &run->view, true);
-    expect_failed(run, "another version");
+    expect_failed(run, "different version");
     write->version.writer--;
     medium_check_records(&run->w, &run->view, true);
     assert_false(run->sim.failed);
@@ -232,8 +234,9 @@ static void seal(uint8_t *hash, const uint8_t *bytes, size_t len)
     memcpy(hash, canonical.digest, 16);
 }
 
-/* A block that is whole and holds a record that isn't: a node wrote what it should have refused. */
-static void test_whole_block_of_a_wrong_record(void **state)
+/* The check reports an invalid record in a block with valid checksums, which means that a node
+ * stored what it should have refused. */
+static void test_valid_block_with_invalid_record(void **state)
 {
     (void)state;
     struct run *run = run_begin();
@@ -242,31 +245,31 @@ static void test_whole_block_of_a_wrong_record(void **state)
         for (size_t i = 0; i < scan->count; i++) {
             struct file_name name = {.kind = FILE_SEGMENT, .id = scan->records[i].segment};
             uint64_t at = scan->records[i].offset;
-            uint8_t head[192];
-            assert_int_equal(vdisk_peek(disk_of(run, 2, s), name, at, head, 192), 192);
-            uint32_t len = kho_load32(head + 76);
-            if (head[84] != 0 || scan->records[i].tombstone)
+            uint8_t header[192];
+            assert_int_equal(vdisk_peek(disk_of(run, 2, s), name, at, header, 192), 192);
+            uint32_t len = kho_load32(header + 76);
+            if (header[84] != 0 || scan->records[i].tombstone)
                 continue;
             uint8_t *body = malloc(len);
             assert_non_null(body);
             assert_int_equal(vdisk_peek(disk_of(run, 2, s), name, at + 192, body, len), len);
-            body[len - 1] ^= 1; /* of the last record's value */
-            seal(head + 96, body, len);
-            seal(head + 176, head, 176);
-            assert_true(vdisk_poke(disk_of(run, 2, s), name, at, head, 192));
+            body[len - 1] ^= 1; /* part of the last record's value */
+            seal(header + 96, body, len);
+            seal(header + 176, header, 176);
+            assert_true(vdisk_poke(disk_of(run, 2, s), name, at, header, 192));
             assert_true(vdisk_poke(disk_of(run, 2, s), name, at + 192, body, len));
             free(body);
             view_again(run);
             break;
         }
     }
-    expect_failed(run, "a record that isn't");
+    expect_failed(run, "holds an invalid record");
     run_end(run);
 }
 
 /* --- Digests and votes ------------------------------------------------------------------------ */
 
-/* A record more, one less, another version or another length: each makes another digest. */
+/* A missing record, another version, another length or a tombstone each changes the digest. */
 static void test_digests(void **state)
 {
     (void)state;
@@ -294,28 +297,30 @@ static void test_digests(void **state)
     }
 }
 
-/* Node 1 is asked for a record. */
+/* Reads a record from node 1. */
 static void read_raw(struct run *run, uint32_t shard, const struct medium_record *r)
 {
     struct cluster *cluster = run->w.cluster;
-    uint8_t body[WIRE_READ_ASK + 32];
-    const uint8_t *key = run->view.scans[1][shard].keys + r->key_at, *answer;
+    uint8_t body[WIRE_READ_REQUEST + 32];
+    const uint8_t *key = run->view.scans[1][shard].keys + r->key_at, *response;
     struct raw raw;
-    struct wire_head head;
-    struct wire_read_ask ask = {.collection = r->collection,
-                                .key_len = (uint16_t)r->key_len,
-                                .hash = key_hash(r->collection, key, r->key_len, cluster->map_seed),
-                                .key = key};
-    ask.partition = (uint32_t)(ask.hash.low % cluster->options.partitions);
-    wire_read_ask_encode(&ask, body);
+    struct wire_header header;
+    struct wire_read_request request = {
+        .collection = r->collection,
+        .key_len = (uint16_t)r->key_len,
+        .hash = key_hash(r->collection, key, r->key_len, cluster->map_seed),
+        .key = key};
+    request.partition = (uint32_t)(request.hash.low % cluster->options.partitions);
+    wire_read_request_encode(&request, body);
     assert_int_equal(raw_open_shard(&raw, &cluster->nodes[1], shard, &cluster->id, 0), 0);
     raw_send(&raw, WIRE_READ, 0, 1, raw.hello.epoch, raw.hello.map_hash, body,
-             WIRE_READ_ASK + r->key_len);
-    assert_int_equal(raw_receive(&raw, &head, &answer), 0);
+             WIRE_READ_REQUEST + r->key_len);
+    assert_int_equal(raw_receive(&raw, &header, &response), 0);
     raw_close(&raw);
 }
 
-/* A durable sequence that went back, an epoch that isn't the newest, an episode. */
+/* The check reports a durable sequence that has decreased, an outdated epoch and a damage
+ * marker. */
 static void test_votes(void **state)
 {
     (void)state;
@@ -332,24 +337,24 @@ static void test_votes(void **state)
     uint32_t shard;
     const struct medium_record *r = acknowledged(run, false, &shard);
     block_damage(run, 1, shard, r);
-    /* A start forgets what the cache has of it. */
+    /* A restart removes the block from the cache. */
     node_kill(&run->w.cluster->nodes[1]);
     node_start(&run->w.cluster->nodes[1]);
     assert_true(node_wait_serving(&run->w.cluster->nodes[1], 60 * SIM_S));
     read_raw(run, shard, r);
     medium_check_votes(&run->w);
-    expect_failed(run, "gives no vote");
+    expect_failed(run, "does not vote");
     run_end(run);
 }
 
 /* --- Listings --------------------------------------------------------------------------------- */
 
-/* A history of three keys: "a" was put before the listing, "b" put and deleted before, "c" put and
- * then deleted by a delete in doubt; what is told of them is the listing's. */
+/* A history of three keys, and a listing of them. Before the listing, "a" was put, "b" was put and
+ * deleted, and "c" was put and then deleted by a delete in doubt. */
 struct listed_story {
     struct sim sim;
     struct workload w;
-    struct slot slots[3];
+    struct tracked_key tracked_keys[3];
     struct listing listing;
 };
 
@@ -367,11 +372,11 @@ static void story_open(struct listed_story *s)
     memset(s, 0, sizeof *s);
     sim_init(&s->sim, 1, false);
     s->w.sim = &s->sim;
-    s->w.slots = s->slots;
-    s->w.slot_count = 3;
+    s->w.tracked_keys = s->tracked_keys;
+    s->w.tracked_count = 3;
     history_init(&s->w.history, &s->sim);
     for (uint32_t i = 0; i < 3; i++)
-        s->slots[i] = (struct slot){
+        s->tracked_keys[i] = (struct tracked_key){
             .bytes = {(uint8_t)('a' + i)}, .len = 1, .history_key = history_key(&s->w.history)};
     story_op(s, 0, 1, 10, HISTORY_OK);
     story_op(s, 1, 2, 10, HISTORY_OK);
@@ -382,16 +387,16 @@ static void story_open(struct listed_story *s)
     s->sim.now_ns += 10;
 }
 
-static void story_told(struct listed_story *s, const char *key, uint64_t counter)
+static void story_listed(struct listed_story *s, const char *key, uint64_t counter)
 {
     struct kho_result r = {.key = key, .key_len = 1, .version = {.counter = counter, .writer = 1}};
     listing_add(&s->listing, &r);
 }
 
-static void story_judged(struct listed_story *s, const char *failure)
+static void story_check(struct listed_story *s, const char *failure)
 {
     if (!s->sim.failed)
-        listing_judge(&s->listing);
+        listing_check(&s->listing);
     if (failure == NULL ? s->sim.failed : strstr(s->sim.failure, failure) == NULL)
         fail_msg("expected '%s', got '%s'", failure != NULL ? failure : "", s->sim.failure);
     listing_fini(&s->listing);
@@ -399,55 +404,56 @@ static void story_judged(struct listed_story *s, const char *failure)
     sim_fini(&s->sim);
 }
 
-/* A listing that is right; then one key missing, twice, older than before, deleted, unknown. */
+/* Correct listings pass. The check reports a key that is missing, duplicated, stale, deleted, or
+ * from another collection. */
 static void test_listings(void **state)
 {
     (void)state;
     struct listed_story s;
     story_open(&s);
-    story_told(&s, "a", 10);
-    story_judged(&s, NULL);
+    story_listed(&s, "a", 10);
+    story_check(&s, NULL);
     story_open(&s);
-    story_told(&s, "a", 10);
-    story_told(&s, "c", 10);
-    story_judged(&s, NULL);
+    story_listed(&s, "a", 10);
+    story_listed(&s, "c", 10);
+    story_check(&s, NULL);
     story_open(&s);
-    story_told(&s, "c", 10);
-    story_judged(&s, "doesn't tell key 0");
+    story_listed(&s, "c", 10);
+    story_check(&s, "does not return key 0");
     story_open(&s);
     s.listing.damaged = 1;
-    story_judged(&s, NULL);
+    story_check(&s, NULL);
     story_open(&s);
-    story_told(&s, "a", 10);
-    story_told(&s, "a", 10);
-    story_judged(&s, "2 times");
+    story_listed(&s, "a", 10);
+    story_listed(&s, "a", 10);
+    story_check(&s, "2 times");
     story_open(&s);
-    story_told(&s, "a", 9);
-    story_judged(&s, "before its page");
+    story_listed(&s, "a", 9);
+    story_check(&s, "before its page");
     story_open(&s);
-    story_told(&s, "a", 10);
-    story_told(&s, "b", 20);
-    story_judged(&s, "deleted");
-    /* Put anew while the listing goes on, it may be there again. */
+    story_listed(&s, "a", 10);
+    story_listed(&s, "b", 20);
+    story_check(&s, "deleted");
+    /* A key that is put again during the listing may appear. */
     story_open(&s);
     story_op(&s, 1, 4, 30, HISTORY_OK);
-    story_told(&s, "a", 10);
-    story_told(&s, "b", 30);
-    story_judged(&s, NULL);
-    /* And a key that is deleted meanwhile may be missing. */
+    story_listed(&s, "a", 10);
+    story_listed(&s, "b", 30);
+    story_check(&s, NULL);
+    /* A key that is deleted during the listing may be missing. */
     story_open(&s);
     story_op(&s, 0, 0, 30, HISTORY_OK);
-    story_judged(&s, NULL);
+    story_check(&s, NULL);
     story_open(&s);
-    s.slots[0].event = true;
-    story_told(&s, "a", 10);
-    story_judged(&s, "another collection");
+    s.tracked_keys[0].event = true;
+    story_listed(&s, "a", 10);
+    story_check(&s, "another collection");
 }
 
 /* --- Histories -------------------------------------------------------------------------------- */
 
-/* A history that one order explains, where the search has to go back on its way: states that it has
- * been in mustn't be taken for others. With one read of an older value, none does. */
+/* This history is linearizable, but the search must backtrack and must not confuse different
+ * states. After one read is changed to an older value, it is no longer linearizable. */
 static void test_order(void **state)
 {
     static const struct {
@@ -491,13 +497,14 @@ static void test_order(void **state)
     assert_int_equal(check_linearizable(ops, KHO_COUNT_OF(rows)), CHECK_VIOLATED);
 }
 
-/* An admin drops a collection, or makes one; what the map says then was done by somebody, or isn't
- * true. Each epoch has one map. */
-static void test_decisions(void **state)
+/* Admins drop or create a collection. The check accepts a map only if some call explains its
+ * contents, and allows only one map per epoch. */
+static void test_map_changes(void **state)
 {
     static const struct {
-        uint32_t value;            /* of the call that was done from 2 to 4 s */
-        uint64_t begun_s, ended_s; /* of another one that wants the contrary; 0: it is in doubt */
+        uint32_t value; /* value set by a successful call from 2 s to 4 s */
+        /* Times of a call that sets the opposite; ended_s is 0 if it is in doubt. */
+        uint64_t begun_s, ended_s;
         bool missing;
     } rows[] = {{0, 3, 5, false}, {0, 3, 0, false}, {0, 5, 0, false},
                 {0, 1, 1, true},  {1, 1, 1, false}, {1, 5, 6, true}};
@@ -507,29 +514,29 @@ static void test_decisions(void **state)
     assert_int_equal(map_decode(run->w.cluster->map, run->w.cluster->map_len, &map), 0);
     for (size_t i = 0; i < KHO_COUNT_OF(rows); i++) {
         struct sim sim;
-        struct decisions d;
+        struct map_changes d;
         sim_init(&sim, 1, false);
-        decisions_init(&d, &sim);
+        map_changes_init(&d, &sim);
         for (uint32_t k = 0; k < 2; k++) {
             sim.now_ns = (k == 0 ? 2 : rows[i].begun_s) * SIM_S;
-            uint64_t call = decisions_begin(&d);
-            decisions_want(&d, DECISION_COLLECTION, "records", rows[i].value ^ k);
+            uint64_t call = map_changes_begin(&d);
+            map_changes_add(&d, MAP_FIELD_COLLECTION, "records", rows[i].value ^ k);
             sim.now_ns = (k == 0 ? 4 : rows[i].ended_s) * SIM_S;
             if (sim.now_ns != 0)
-                decisions_done(&d, call);
+                map_changes_done(&d, call);
         }
-        decisions_map(&d, &map, true);
+        map_changes_check(&d, &map, true);
         assert_int_equal(sim.failed, rows[i].missing);
         sim.failed = false;
         other = map;
         other.epoch++;
-        decisions_map(&d, &other, false);
-        decisions_map(&d, &map, false);
+        map_changes_check(&d, &other, false);
+        map_changes_check(&d, &map, false);
         assert_false(sim.failed);
         other.hash++;
-        decisions_map(&d, &other, false);
+        map_changes_check(&d, &other, false);
         assert_true(sim.failed);
-        decisions_fini(&d);
+        map_changes_fini(&d);
         sim_fini(&sim);
     }
     run_end(run);
@@ -539,10 +546,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_lost_record),  cmocka_unit_test(test_lost_before_repair),
-        cmocka_unit_test(test_wrong_values), cmocka_unit_test(test_whole_block_of_a_wrong_record),
+        cmocka_unit_test(test_wrong_values), cmocka_unit_test(test_valid_block_with_invalid_record),
         cmocka_unit_test(test_digests),      cmocka_unit_test(test_votes),
         cmocka_unit_test(test_listings),     cmocka_unit_test(test_order),
-        cmocka_unit_test(test_decisions),
+        cmocka_unit_test(test_map_changes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

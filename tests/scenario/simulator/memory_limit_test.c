@@ -1,5 +1,5 @@
-/* bound_test.c: does the simulator bring nodes to the bound of their memory, and tell when one
- * passes it, or refuses there what it must take? */
+/* memory_limit_test.c: the simulator drives nodes to their memory limit, and detects a node that
+ * exceeds the limit or refuses a write that it must accept. */
 #include "tests/sim/workload/actions/calls.h"
 #include "tests/sim/workload/workload.h"
 
@@ -8,8 +8,8 @@
 
 #include <cmocka.h>
 
-/* A run of one round without faults whose nodes' memory is used up before it begins: the first
- * seed from *seed on that draws such a plan. */
+/* Runs one round without faults on nodes whose memory is already full. It uses the first seed from
+ * `*seed` on that has such a plan. */
 static void run_begin(struct sim *sim, struct workload *w, uint64_t *seed)
 {
     struct limits limits = {.calls_max = 60, .rounds_max = 1, .keep_running = true};
@@ -35,8 +35,8 @@ static void run_end(struct sim *sim, struct workload *w)
     sim_fini(sim);
 }
 
-/* New keys were refused, in one run of three at least (a run has few), updates and deletes taken,
- * and the memory was looked at all the time. */
+/* New keys are refused in at least one of three runs (each run has only a few). Updates and deletes
+ * are accepted, and the memory is checked throughout. */
 static void test_full(void **state)
 {
     (void)state;
@@ -55,8 +55,8 @@ static void test_full(void **state)
     assert_true(refused > 0);
 }
 
-/* A shard that uses more than its bound is told at its next turn. */
-static void test_bound_passed(void **state)
+/* A shard that exceeds its memory limit is reported at its next step. */
+static void test_limit_exceeded(void **state)
 {
     (void)state;
     struct sim sim;
@@ -72,13 +72,13 @@ static void test_bound_passed(void **state)
     workload_put_all(w, &w->cluster->clients[0]);
     cluster_run(w->cluster, SIM_S);
     assert_true(sim.failed);
-    assert_non_null(strstr(sim.failure, "its bound is"));
+    assert_non_null(strstr(sim.failure, "its limit is"));
     run_end(&sim, w);
     free(w);
 }
 
-/* An update that is refused once all is healed is told: here two nodes are down, and a third node
- * that takes it isn't enough. */
+/* An update that fails after the faults have ended is reported. Here it fails because all nodes but
+ * one are down. */
 static void test_refused_update(void **state)
 {
     (void)state;
@@ -87,11 +87,11 @@ static void test_refused_update(void **state)
     struct workload *w = calloc(1, sizeof *w);
     assert_non_null(w);
     run_begin(&sim, w, &seed);
-    workload_put(w, &w->cluster->clients[0], &w->slots[0], true);
+    workload_put(w, &w->cluster->clients[0], &w->tracked_keys[0], true);
     assert_false(sim.failed);
     for (uint32_t i = 1; i < w->cluster->options.nodes; i++)
         node_kill(&w->cluster->nodes[i]);
-    workload_put(w, &w->cluster->clients[0], &w->slots[0], false);
+    workload_put(w, &w->cluster->clients[0], &w->tracked_keys[0], false);
     assert_true(sim.failed);
     assert_non_null(strstr(sim.failure, "a put of key 0 fails"));
     run_end(&sim, w);
@@ -102,7 +102,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_full),
-        cmocka_unit_test(test_bound_passed),
+        cmocka_unit_test(test_limit_exceeded),
         cmocka_unit_test(test_refused_update),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

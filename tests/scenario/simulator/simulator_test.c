@@ -1,5 +1,5 @@
-/* simulator_test.c: the simulator's own parts: a checker that passes everything, or a disk that
- * loses nothing, would make every other test worthless. */
+/* simulator_test.c: tests the simulator's own parts. A checker that accepts everything, or a disk
+ * that loses nothing, would make every other test worthless. */
 #include "tests/sim/check/history.h"
 #include "tests/sim/disk/damage.h"
 #include "tests/sim/disk/disk.h"
@@ -37,7 +37,7 @@
         assert_int_equal(check_linearizable(ops, KHO_COUNT_OF(ops)), result);                      \
     } while (0)
 
-/* The checker tells histories of a register from others. */
+/* The checker distinguishes linearizable histories from others. */
 static void test_checker(void **state)
 {
     (void)state;
@@ -45,7 +45,7 @@ static void test_checker(void **state)
     EXPECT(CHECK_VIOLATED, W(1, 1, 2), R(0, 3, 4));
     EXPECT(CHECK_OK, W(1, 1, 4), R(0, 2, 3));
     EXPECT(CHECK_OK, W(1, 1, 9), R(0, 2, 3), R(1, 4, 5));
-    EXPECT(CHECK_VIOLATED, W(1, 1, 9), R(1, 2, 3), R(0, 4, 5)); /* new, then old */
+    EXPECT(CHECK_VIOLATED, W(1, 1, 9), R(1, 2, 3), R(0, 4, 5)); /* a new value, then an old one */
     EXPECT(CHECK_VIOLATED, W(1, 1, 2), W(2, 3, 4), R(1, 5, 6));
     EXPECT(CHECK_OK, W(1, 1, 4), W(2, 2, 5), R(1, 6, 7));
     EXPECT(CHECK_VIOLATED, W(1, 1, 4), W(2, 2, 5), R(1, 6, 7), R(2, 8, 9));
@@ -53,14 +53,14 @@ static void test_checker(void **state)
     EXPECT(CHECK_VIOLATED, W(1, 1, 2), D(2, 3), R(2, 4, 5), R(1, 6, 7));
     EXPECT(CHECK_OK, D(2, 1), W(1, 2, 3), R(2, 4, 5)); /* an old write appears late */
     EXPECT(CHECK_VIOLATED, R(2, 1, 2), D(2, 3));       /* read before it was written */
-    EXPECT(CHECK_VIOLATED, N(2, 1, 2), R(2, 3, 4));    /* it was said not to be applied */
+    EXPECT(CHECK_VIOLATED, N(2, 1, 2), R(2, 3, 4));    /* the write was reported as not applied */
     EXPECT(CHECK_OK, W(1, 1, 2), W(0, 3, 4), R(0, 5, 6));
-    EXPECT(CHECK_VIOLATED, W(1, 1, 2), W(0, 3, 4), R(1, 5, 6)); /* a delete undone */
+    EXPECT(CHECK_VIOLATED, W(1, 1, 2), W(0, 3, 4), R(1, 5, 6)); /* a deleted value returns */
     EXPECT(CHECK_OK, W(1, 1, 2), D(0, 3), R(0, 4, 5), R(0, 6, 7));
     EXPECT(CHECK_VIOLATED, W(1, 1, 2), D(0, 3), R(0, 4, 5), R(1, 6, 7));
 }
 
-/* Histories made by a real register at random moments pass; with one read changed they fail. */
+/* Histories of a correct register with random timing pass. They fail once one read is changed. */
 static void test_checker_at_random(void **state)
 {
     (void)state;
@@ -71,7 +71,7 @@ static void test_checker_at_random(void **state)
         uint64_t at[60], value = 0;
         kho_random_init(&random, seed);
         for (unsigned i = 0; i < 60; i++) {
-            /* Effects at rising moments, each within its op's interval. */
+            /* Operations take effect at increasing times, each within its own interval. */
             at[i] = 1000 + i * 10;
             bool write = kho_random_below(&random, 2) == 0;
             ops[i] = (struct history_op){
@@ -91,7 +91,7 @@ static void test_checker_at_random(void **state)
         assert_int_equal(check_linearizable(ops, 60), CHECK_OK);
         for (unsigned i = 30; i < 60; i++)
             if (ops[i].kind == HISTORY_READ && ops[i].value > 20) {
-                ops[i].value = 0; /* long overwritten */
+                ops[i].value = 0; /* this state was overwritten long ago */
                 violated += check_linearizable(ops, 60) == CHECK_VIOLATED;
                 break;
             }
@@ -99,7 +99,7 @@ static void test_checker_at_random(void **state)
     assert_true(violated > 280);
 }
 
-/* Versions that go back, and a version with two values, are told. */
+/* The checker reports a version that decreases, and a version with two values. */
 static void test_versions(void **state)
 {
     (void)state;
@@ -151,7 +151,7 @@ static int32_t carry_out(struct rig *rig, struct op op)
 static const struct file_name segment_new = {.kind = FILE_SEGMENT, .temporary = true, .id = 1};
 static const struct file_name segment = {.kind = FILE_SEGMENT, .id = 1};
 
-/* A file of 8 KiB, synced and named; `bytes` is aligned. */
+/* Creates a disk with one segment file of 8 KiB, whose contents and name are synced. */
 static void rig_begin(struct rig *rig, uint64_t seed)
 {
     sim_init(&rig->sim, seed, false);
@@ -162,7 +162,7 @@ static void rig_begin(struct rig *rig, uint64_t seed)
     assert_int_equal(carry_out(rig, (struct op){.kind = OP_SYNC, .file = 1}), 0);
     assert_int_equal(
         carry_out(rig, (struct op){.kind = OP_RENAME, .name = segment_new, .target = segment}), 0);
-    assert_int_equal(carry_out(rig, (struct op){.kind = OP_SYNC_FOLDER}), 0);
+    assert_int_equal(carry_out(rig, (struct op){.kind = OP_SYNC_DIR}), 0);
 }
 
 static void rig_end(struct rig *rig)
@@ -182,7 +182,7 @@ static int32_t rig_write(struct rig *rig, uint8_t *bytes, uint64_t offset, uint8
                                       .flags = flags});
 }
 
-/* Durable and synced writes survive every power cut; others survive some, in parts, too. */
+/* Durable and synced writes survive every power cut. Other writes are kept, lost or torn. */
 static void test_power_cut(void **state)
 {
     (void)state;
@@ -199,7 +199,7 @@ static void test_power_cut(void **state)
         assert_int_equal(carry_out(&rig, (struct op){.kind = OP_SYNC, .file = 1}), 0);
         memset(bytes, 3, 1024);
         assert_int_equal(rig_write(&rig, bytes, 2048, 0), 1024);
-        vdisk_cut(rig.disk, VDISK_POWER);
+        vdisk_crash(rig.disk, VDISK_POWER);
         assert_int_equal(vdisk_peek(rig.disk, segment, 0, got, 1), 1);
         assert_int_equal(got[0], 1);
         assert_int_equal(vdisk_peek(rig.disk, segment, 1500, got, 1), 1);
@@ -214,7 +214,7 @@ static void test_power_cut(void **state)
     free(bytes);
 }
 
-/* A killed process loses nothing that had completed. */
+/* A killed process loses no completed write. */
 static void test_kill(void **state)
 {
     (void)state;
@@ -224,15 +224,15 @@ static void test_kill(void **state)
     rig_begin(&rig, 1);
     memset(bytes, 7, 1024);
     assert_int_equal(rig_write(&rig, bytes, 0, 0), 1024);
-    vdisk_cut(rig.disk, VDISK_KILL);
+    vdisk_crash(rig.disk, VDISK_KILL);
     assert_int_equal(vdisk_peek(rig.disk, segment, 1023, &got, 1), 1);
     assert_int_equal(got, 7);
     rig_end(&rig);
     free(bytes);
 }
 
-/* What a failed sync was to bring to the disk is still read, and gone with the power, whatever the
- * next sync says; a direct write is no page that was taken for written. */
+/* After a failed sync, the data is still readable but is lost at a power cut, even if the next sync
+ * succeeds. A direct write is not affected, because it bypasses the page cache. */
 static void test_failed_sync(void **state)
 {
     (void)state;
@@ -253,7 +253,7 @@ static void test_failed_sync(void **state)
         assert_int_equal(carry_out(&rig, (struct op){.kind = OP_SYNC, .file = 1}), 0);
         assert_int_equal(vdisk_peek(rig.disk, segment, 1023, &got, 1), 1);
         assert_int_equal(got, 7);
-        vdisk_cut(rig.disk, VDISK_POWER);
+        vdisk_crash(rig.disk, VDISK_POWER);
         assert_int_equal(vdisk_peek(rig.disk, segment, 1023, &got, 1), 1);
         assert_int_equal(got, direct != 0 ? 7 : 0);
         rig_end(&rig);
@@ -273,7 +273,7 @@ static void test_lost_write(void **state)
     kho_store32(bytes, COMMIT_MAGIC);
     vdisk_faults(rig.disk)->lost_write = 1000000;
     assert_int_equal(rig_write(&rig, bytes, 0, OP_WRITE_DURABLE), 1024);
-    vdisk_cut(rig.disk, VDISK_POWER);
+    vdisk_crash(rig.disk, VDISK_POWER);
     assert_int_equal(rig.sim.faults[SIM_FAULT_lost_write], 1);
     assert_int_equal(vdisk_peek(rig.disk, segment, 1023, &got, 1), 1);
     assert_int_equal(got, 0);
@@ -281,7 +281,7 @@ static void test_lost_write(void **state)
     free(bytes);
 }
 
-/* A name that wasn't synced may be gone after a power cut, and may not. */
+/* A file whose directory entry was not synced may or may not survive a power cut. */
 static void test_names(void **state)
 {
     (void)state;
@@ -295,7 +295,7 @@ static void test_names(void **state)
                           .file = 2,
                           .name = {.kind = FILE_MANIFEST, .temporary = true}};
         assert_int_equal(carry_out(&rig, open), 0);
-        vdisk_cut(rig.disk, VDISK_POWER);
+        vdisk_crash(rig.disk, VDISK_POWER);
         size_t count = vdisk_list(rig.disk, files, 4);
         assert_true(count == 1 || count == 2);
         there += count == 2;
@@ -304,8 +304,9 @@ static void test_names(void **state)
     assert_true(there > 10 && there < 90);
 }
 
-/* A full disk refuses to allocate, a missing file to be opened, and rot changes what is read. */
-static void test_refusals_and_rot(void **state)
+/* Allocating on a full disk fails, opening a missing file fails, and corruption changes what is
+ * read. */
+static void test_errors_and_corruption(void **state)
 {
     (void)state;
     uint8_t *bytes = aligned_alloc(512, 1024), got[1024];
@@ -320,7 +321,7 @@ static void test_refusals_and_rot(void **state)
     for (unsigned i = 0; i < 1024; i++)
         bytes[i] = (uint8_t)(i * 37 + 1);
     assert_int_equal(rig_write(&rig, bytes, 0, OP_WRITE_DURABLE), 1024);
-    assert_true(damage_rot(&rig.sim, rig.disk, bytes + 100, 16));
+    assert_true(damage_corrupt_bytes(&rig.sim, rig.disk, bytes + 100, 16));
     assert_int_equal(vdisk_peek(rig.disk, segment, 0, got, 1024), 1024);
     unsigned differing = 0;
     for (unsigned i = 0; i < 1024; i++)
@@ -343,7 +344,7 @@ int main(void)
         cmocka_unit_test(test_failed_sync),
         cmocka_unit_test(test_lost_write),
         cmocka_unit_test(test_names),
-        cmocka_unit_test(test_refusals_and_rot),
+        cmocka_unit_test(test_errors_and_corruption),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

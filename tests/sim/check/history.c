@@ -1,4 +1,4 @@
-/* history.c: a growing list of operations. */
+/* history.c: stores the history as a growing array of operations. */
 #include "tests/sim/check/history.h"
 
 void history_init(struct history *history, struct sim *sim)
@@ -21,9 +21,9 @@ size_t history_begin(struct history *history, uint32_t key, uint32_t client, enu
                      uint64_t value)
 {
     KHO_ASSERT(key < history->keys);
-    if (history->count == history->room) {
-        history->room = history->room * 2 + 256;
-        history->ops = realloc(history->ops, history->room * sizeof *history->ops);
+    if (history->count == history->capacity) {
+        history->capacity = history->capacity * 2 + 256;
+        history->ops = realloc(history->ops, history->capacity * sizeof *history->ops);
         KHO_ASSERT(history->ops != NULL);
     }
     history->ops[history->count] = (struct history_op){.key = key,

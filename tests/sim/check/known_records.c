@@ -1,4 +1,4 @@
-/* known.c: sorted tables, looked up by halves. */
+/* known_records.c: builds the sorted tables and looks entries up by binary search. */
 #include "tests/sim/check/known_records.h"
 
 static int version_order(const void *a, const void *b)
@@ -15,38 +15,40 @@ static int value_order(const void *a, const void *b)
     return memcmp(x->hash.bytes, y->hash.bytes, 16);
 }
 
-int known_slot_compare(uint32_t collection, const void *key, size_t len, const struct slot *slot)
+int known_key_compare(uint32_t collection, const void *key, size_t len,
+                      const struct tracked_key *tracked)
 {
-    uint32_t of = slot->event ? 2 : 1;
+    uint32_t of = tracked->event ? 2 : 1;
     if (collection != of)
         return collection < of ? -1 : 1;
-    int order = memcmp(key, slot->bytes, kho_min(len, slot->len));
-    if (order != 0 || len == slot->len)
+    int order = memcmp(key, tracked->bytes, kho_min(len, tracked->len));
+    if (order != 0 || len == tracked->len)
         return order;
-    return len < slot->len ? -1 : 1;
+    return len < tracked->len ? -1 : 1;
 }
 
-static int slot_order(const void *a, const void *b)
+static int tracked_order(const void *a, const void *b)
 {
-    const struct slot *const *x = a, *const *y = b;
-    return known_slot_compare((*x)->event ? 2 : 1, (*x)->bytes, (*x)->len, *y);
+    const struct tracked_key *const *x = a, *const *y = b;
+    return known_key_compare((*x)->event ? 2 : 1, (*x)->bytes, (*x)->len, *y);
 }
 
-static void *room_for(size_t count, size_t size)
+static void *alloc_array(size_t count, size_t size)
 {
-    void *room = calloc(count + 1, size);
-    KHO_ASSERT(room != NULL);
-    return room;
+    void *array = calloc(count + 1, size);
+    KHO_ASSERT(array != NULL);
+    return array;
 }
 
 void known_init(struct known *known, const struct workload *w)
 {
     const struct history *h = &w->history;
-    *known = (struct known){.versions = room_for(h->count, sizeof *known->versions),
-                            .values = room_for(w->value_count, sizeof *known->values),
-                            .writes = room_for(w->value_count, sizeof *known->writes),
-                            .least = room_for(h->keys, sizeof *known->least),
-                            .slots = room_for(w->slot_count, sizeof *known->slots)};
+    *known =
+        (struct known){.versions = alloc_array(h->count, sizeof *known->versions),
+                       .values = alloc_array(w->value_count, sizeof *known->values),
+                       .writes = alloc_array(w->value_count, sizeof *known->writes),
+                       .least = alloc_array(h->keys, sizeof *known->least),
+                       .tracked_keys = alloc_array(w->tracked_count, sizeof *known->tracked_keys)};
     for (size_t i = 0; i < h->count; i++) {
         const struct history_op *op = &h->ops[i];
         if (op->kind == HISTORY_WRITE && op->value != 0)
@@ -61,11 +63,11 @@ void known_init(struct known *known, const struct workload *w)
     for (uint64_t id = 1; id < w->value_count; id++)
         known->values[known->value_count++] =
             (struct known_value){.hash = w->value_hashes[id], .value = id};
-    for (size_t i = 0; i < w->slot_count; i++)
-        known->slots[known->slot_count++] = &w->slots[i];
+    for (size_t i = 0; i < w->tracked_count; i++)
+        known->tracked_keys[known->tracked_count++] = &w->tracked_keys[i];
     qsort(known->versions, known->version_count, sizeof *known->versions, version_order);
     qsort(known->values, known->value_count, sizeof *known->values, value_order);
-    qsort(known->slots, known->slot_count, sizeof *known->slots, slot_order);
+    qsort(known->tracked_keys, known->tracked_count, sizeof *known->tracked_keys, tracked_order);
 }
 
 void known_fini(struct known *known)
@@ -74,7 +76,7 @@ void known_fini(struct known *known)
     free(known->values);
     free(known->writes);
     free(known->least);
-    free(known->slots);
+    free(known->tracked_keys);
 }
 
 uint64_t known_value(const struct known *known, const struct kho_id *hash)
@@ -85,15 +87,15 @@ uint64_t known_value(const struct known *known, const struct kho_id *hash)
     return found != NULL ? found->value : 0;
 }
 
-const struct slot *known_slot(const struct known *known, uint32_t collection, const void *key,
-                              size_t len)
+const struct tracked_key *known_key(const struct known *known, uint32_t collection, const void *key,
+                                    size_t len)
 {
-    size_t from = 0, to = known->slot_count;
+    size_t from = 0, to = known->tracked_count;
     while (from < to) {
         size_t middle = from + (to - from) / 2;
-        int order = known_slot_compare(collection, key, len, known->slots[middle]);
+        int order = known_key_compare(collection, key, len, known->tracked_keys[middle]);
         if (order == 0)
-            return known->slots[middle];
+            return known->tracked_keys[middle];
         if (order < 0)
             to = middle;
         else
@@ -103,11 +105,11 @@ const struct slot *known_slot(const struct known *known, uint32_t collection, co
 }
 
 uint64_t known_version(const struct known *known, uint32_t key, struct version version,
-                       bool *ret_told)
+                       bool *ret_known)
 {
     struct known_version wanted = {.key = key, .version = version};
     const struct known_version *found = bsearch(&wanted, known->versions, known->version_count,
                                                 sizeof *known->versions, version_order);
-    *ret_told = found != NULL;
+    *ret_known = found != NULL;
     return found != NULL ? found->value : 0;
 }

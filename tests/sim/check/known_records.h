@@ -1,7 +1,7 @@
-/* known.h: what the history and the clients know of writes, laid out to be looked up by key,
- * version and value: what the checks of disks compare with. */
-#ifndef KHO_SIM_KNOWN_H
-#define KHO_SIM_KNOWN_H
+/* known_records.h: what the history and the clients know about writes, indexed by key, version and
+ * value. The disk checks compare the disks with these tables. */
+#ifndef KHO_TESTS_SIM_CHECK_KNOWN_RECORDS_H
+#define KHO_TESTS_SIM_CHECK_KNOWN_RECORDS_H
 
 #include "tests/sim/check/run_state.h"
 
@@ -16,36 +16,38 @@ struct known_value {
     uint64_t value;
 };
 
-/* How the write of a value ended. */
+/* The outcome of the write of one value. */
 struct known_write {
     uint32_t key;
     uint8_t end;
-    struct version version; /* zero: not told */
+    struct version version; /* zero if no client learned it */
 };
 
 struct known {
-    struct known_version *versions; /* by key and version */
+    struct known_version *versions; /* sorted by key and version */
     size_t version_count;
-    struct known_value *values; /* by hash */
+    struct known_value *values; /* sorted by hash */
     size_t value_count;
-    struct known_write *writes; /* by value */
-    struct version *least;      /* by key: acknowledged or read */
-    const struct slot **slots;  /* by collection and key */
-    size_t slot_count;
+    struct known_write *writes;              /* indexed by value id */
+    struct version *least;                   /* per key: the highest version acknowledged or read */
+    const struct tracked_key **tracked_keys; /* sorted by collection and key */
+    size_t tracked_count;
 };
 
-/* As of now: a view that stays as it is while the history goes on. */
+/* Takes a snapshot, which does not change when the history grows. */
 void known_init(struct known *known, const struct workload *workload);
 void known_fini(struct known *known);
-/* The id of the value with that hash; 0: nobody ever wrote it. */
+/* Returns the id of the value with this hash, or 0 if it was never written. */
 uint64_t known_value(const struct known *known, const struct kho_id *hash);
-/* The value that clients were told of under that version, if `*ret_told`. */
+/* Returns the value that clients saw with this version. Sets `*ret_known` to false if they saw
+ * none. */
 uint64_t known_version(const struct known *known, uint32_t key, struct version version,
-                       bool *ret_told);
-/* The slot of a key, or NULL: no client was told of it. */
-const struct slot *known_slot(const struct known *known, uint32_t collection, const void *key,
-                              size_t len);
-/* Compares a key with a slot's, in the order of the table. */
-int known_slot_compare(uint32_t collection, const void *key, size_t len, const struct slot *slot);
+                       bool *ret_known);
+/* Returns the tracked key with these bytes, or NULL if no client knows the key. */
+const struct tracked_key *known_key(const struct known *known, uint32_t collection, const void *key,
+                                    size_t len);
+/* Compares a key with a tracked key, in the sort order of the table. */
+int known_key_compare(uint32_t collection, const void *key, size_t len,
+                      const struct tracked_key *tracked);
 
 #endif

@@ -1,12 +1,13 @@
-/* check.c: linearizability of one key's history, and what versions must show.
+/* linearizability.c: checks that the history of a key is linearizable and its versions consistent.
  *
- * The search places one op after another. An op may come next if it began before every unplaced op
- * that must be placed has ended. A read that may come next and agrees with the register is placed
- * at once: it changes nothing, so any order with it later has one with it now. So only writes
- * branch. What was placed, with the register's value, is remembered where it led nowhere.
+ * The search builds an order by placing one operation after another. An operation may come next if
+ * it began before every unplaced successful operation ended. A read that may come next and matches
+ * the register is placed at once: it changes nothing, so postponing it cannot help. Therefore only
+ * writes cause branching. Each visited state (the placed operations and the register's value) is
+ * remembered, so that a dead end is explored only once.
  *
- * Writes in doubt may stay unplaced; those of a value that no read returned are left out from the
- * start, since an order with them is one without them, too. */
+ * Writes in doubt may stay unplaced. If no read returned the value of such a write, the write is
+ * excluded from the start, because any valid order remains valid without it. */
 #include "tests/sim/check/history.h"
 
 enum { OPS_MAX = 4096, WORDS = OPS_MAX / 64, TRIES_MAX = 2000000, HALVINGS = 4 };
@@ -14,15 +15,15 @@ enum { OPS_MAX = 4096, WORDS = OPS_MAX / 64, TRIES_MAX = 2000000, HALVINGS = 4 }
 struct search {
     struct history_op *ops;
     size_t count;
-    uint64_t placed[WORDS + 1]; /* room for the register's value behind the bits */
+    uint64_t placed[WORDS + 1]; /* a bit per operation, and a word for the register's value */
     size_t must_left;
-    uint64_t *seen; /* hash set of fingerprints; 0: free */
-    size_t seen_count, seen_room;
+    uint64_t *seen; /* hash set of visited states; 0 marks a free entry */
+    size_t seen_count, seen_capacity;
     uint64_t tries, tries_max;
-    size_t *reads; /* placed on the way here, a stack */
+    size_t *reads; /* stack of the reads placed on the current path */
     size_t read_count;
-    size_t *order; /* ops by version: which to try first */
-    size_t *rank;  /* of each op in that order */
+    size_t *order; /* operations sorted by version, the order in which they are tried */
+    size_t *rank;  /* position of each operation in `order` */
 };
 
 static bool placed(const struct search *s, size_t i)
@@ -36,41 +37,42 @@ static void place(struct search *s, size_t i, bool in)
         s->must_left += in ? (size_t)-1 : 1;
 }
 
-/* True if this is the first visit. */
+/* Records the current state. Returns true if this is its first visit. */
 static bool remember(struct search *s, uint64_t value)
 {
-    /* As bytes, not as a seed: of inputs this short a seed is little more than added to them. */
+    /* The value is hashed as data, not used as the seed: for inputs this short, the hash does
+     * little more than add the seed to the data, which causes collisions. */
     size_t words = (s->count + 63) / 64;
     s->placed[words] = value;
-    uint64_t print = XXH3_64bits(s->placed, (words + 1) * sizeof s->placed[0]) | 1;
+    uint64_t fingerprint = XXH3_64bits(s->placed, (words + 1) * sizeof s->placed[0]) | 1;
     s->placed[words] = 0;
-    if ((s->seen_count + 1) * 2 > s->seen_room) {
-        size_t room = s->seen_room == 0 ? 1024 : s->seen_room * 2;
-        uint64_t *seen = calloc(room, sizeof *seen);
+    if ((s->seen_count + 1) * 2 > s->seen_capacity) {
+        size_t capacity = s->seen_capacity == 0 ? 1024 : s->seen_capacity * 2;
+        uint64_t *seen = calloc(capacity, sizeof *seen);
         KHO_ASSERT(seen != NULL);
-        for (size_t i = 0; i < s->seen_room; i++) {
+        for (size_t i = 0; i < s->seen_capacity; i++) {
             if (s->seen[i] == 0)
                 continue;
-            size_t at = s->seen[i] & (room - 1);
+            size_t at = s->seen[i] & (capacity - 1);
             while (seen[at] != 0)
-                at = (at + 1) & (room - 1);
+                at = (at + 1) & (capacity - 1);
             seen[at] = s->seen[i];
         }
         free(s->seen);
         s->seen = seen;
-        s->seen_room = room;
+        s->seen_capacity = capacity;
     }
-    size_t at = print & (s->seen_room - 1);
-    while (s->seen[at] != 0 && s->seen[at] != print)
-        at = (at + 1) & (s->seen_room - 1);
-    if (s->seen[at] == print)
+    size_t at = fingerprint & (s->seen_capacity - 1);
+    while (s->seen[at] != 0 && s->seen[at] != fingerprint)
+        at = (at + 1) & (s->seen_capacity - 1);
+    if (s->seen[at] == fingerprint)
         return false;
-    s->seen[at] = print;
+    s->seen[at] = fingerprint;
     s->seen_count++;
     return true;
 }
 
-/* All ops before it are placed. */
+/* Returns the index of the first unplaced operation. */
 static size_t first_left(const struct search *s)
 {
     size_t word = 0;
@@ -79,8 +81,8 @@ static size_t first_left(const struct search *s)
     return word == WORDS ? OPS_MAX : word * 64 + (size_t)__builtin_ctzll(~s->placed[word]);
 }
 
-/* The moment by which the next op must have begun. Ops lie by their beginnings, and none ends
- * before it has begun. */
+/* Returns the time by which the next operation must have begun. The scan can stop early, because
+ * operations are sorted by start time and none ends before it begins. */
 static uint64_t horizon(const struct search *s, size_t first)
 {
     uint64_t at = UINT64_MAX;
@@ -90,7 +92,8 @@ static uint64_t horizon(const struct search *s, size_t first)
     return at;
 }
 
-/* The write that may come next with the lowest rank from `rank` on; count: none. */
+/* Among the writes that may come next, returns the one with the lowest rank of at least `rank`.
+ * Returns s->count if there is none. */
 static size_t next_write(const struct search *s, size_t first, uint64_t until, size_t rank)
 {
     size_t next = s->count;
@@ -119,7 +122,7 @@ static enum check_result search(struct search *s, uint64_t value)
             }
     }
     if (s->must_left == 0)
-        return CHECK_OK; /* the rest may stay unplaced: nothing is to be taken back */
+        return CHECK_OK; /* the remaining operations may stay unplaced */
     if (++s->tries > s->tries_max) {
         result = CHECK_GAVE_UP;
     } else if (remember(s, value)) {
@@ -155,9 +158,9 @@ static bool was_read(const struct history_op *ops, size_t count, uint64_t value)
     return false;
 }
 
-/* Writes in the order of their versions are tried first. It is a hint and no more: the verdict
- * doesn't depend on it, but a right history is found right without searching. A write in doubt has
- * the version that was read with its value. */
+/* Makes the search try writes in version order. This does not affect the result, but it lets a
+ * correct history pass without backtracking. A write in doubt gets the version with which its value
+ * was read. */
 static void order_by_version(struct search *s)
 {
     for (size_t i = 0; i < s->count; i++) {
@@ -180,7 +183,7 @@ static void order_by_version(struct search *s)
         s->rank[s->order[n]] = n;
 }
 
-static enum check_result judge(const struct history_op *ops, size_t count, uint64_t tries_max)
+static enum check_result check_ops(const struct history_op *ops, size_t count, uint64_t tries_max)
 {
     struct search s = {.tries_max = tries_max,
                        .ops = malloc((count + 1) * sizeof *ops),
@@ -213,7 +216,7 @@ static enum check_result judge(const struct history_op *ops, size_t count, uint6
 
 enum check_result check_linearizable(const struct history_op *ops, size_t count)
 {
-    return judge(ops, count, TRIES_MAX);
+    return check_ops(ops, count, TRIES_MAX);
 }
 
 /* --- Versions --------------------------------------------------------------------------------- */
@@ -251,8 +254,9 @@ static void check_versions(struct history *h, const struct history_op *ops, size
     }
 }
 
-/* A record that was acknowledged or read, and no record at all later, though no delete of a higher
- * version may have come between. (An absence has no version once the delete is forgotten.) */
+/* Fails if a record was acknowledged or read and is later read as absent, although no delete with a
+ * higher version can have come in between. This needs a separate check, because an absent record
+ * has no version once its tombstone is purged. */
 static void check_absence(struct history *h, const struct history_op *ops, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
@@ -282,9 +286,9 @@ static void check_absence(struct history *h, const struct history_op *ops, size_
     }
 }
 
-static void tell(struct history *h, const struct history_op *ops, size_t count)
+static void trace_history(struct history *h, const struct history_op *ops, size_t count)
 {
-    static const char *const ends[] = {"open", "ok", "not", "in doubt"};
+    static const char *const ends[] = {"open", "ok", "not applied", "in doubt"};
     for (size_t i = 0; i < count; i++)
         sim_trace(h->sim, "history: key %u client %u %s %llu version %llu.%u, %.6f to %.6f: %s",
                   ops[i].key, ops[i].client, ops[i].kind == HISTORY_WRITE ? "write" : "read",
@@ -306,19 +310,21 @@ void check_history(struct history *h)
         check_absence(h, ops, count);
         check_versions(h, ops, count);
         if (h->sim->failed) {
-            tell(h, ops, count);
+            trace_history(h, ops, count);
             break;
         }
-        /* A key that was too hard is so in the next round, too, and takes seconds each time. */
-        uint64_t tries = TRIES_MAX >> kho_min(h->unjudged, HALVINGS);
-        enum check_result result = judge(ops, count, tries);
+        /* A key that was too hard will be too hard in the next round as well, and costs seconds
+         * each time. So the budget shrinks with every search that gave up. */
+        uint64_t tries = TRIES_MAX >> kho_min(h->gave_up, HALVINGS);
+        enum check_result result = check_ops(ops, count, tries);
         if (result == CHECK_GAVE_UP) {
-            /* Too many writes in doubt at once; versions and absences were judged all the same. */
+            /* Too many writes were in doubt at once. Versions and absences have still been
+             * checked. */
             sim_trace(h->sim, "the search for an order of key %u gave up", key);
-            h->unjudged++;
+            h->gave_up++;
         } else if (result != CHECK_OK) {
-            tell(h, ops, count);
-            sim_fail(h->sim, "key %u: no order explains its %zu operations", key, count);
+            trace_history(h, ops, count);
+            sim_fail(h->sim, "key %u: its %zu operations are not linearizable", key, count);
         }
     }
     free(ops);

@@ -1,56 +1,58 @@
-/* decisions.h: what admins asked of the map and were told of it, and the maps that were decided:
- * each epoch once, and nothing that an admin was told is done is missing later.
+/* map_changes.h: records the map changes that admins requested, and checks committed maps against
+ * them. Each epoch must be committed only once, and no acknowledged change may be missing later.
  *
- * A map is looked at as a few registers: is there a collection of that name, a node; what weight
- * has it. A call writes one or more of them. It may have been carried out at any moment from its
- * begin to its end, and one that didn't end well at any later one. A decided map reads them all. */
-#ifndef KHO_SIM_DECISIONS_H
-#define KHO_SIM_DECISIONS_H
+ * The check treats a map as a set of registers, called fields: whether a collection exists, whether
+ * a node exists, a node's weight, and so on. An admin call writes one or more fields. It may take
+ * effect at any time between its start and its end, or at any later time if it did not succeed. A
+ * committed map reads all fields. */
+#ifndef KHO_TESTS_SIM_CHECK_MAP_CHANGES_H
+#define KHO_TESTS_SIM_CHECK_MAP_CHANGES_H
 
 #include "tests/sim/sim.h"
 #include <proto/map.h>
 
-enum decision_of {
-    DECISION_COLLECTION, /* by name: 1, it is there */
-    DECISION_NODE,       /* by name: 1, it is there */
-    DECISION_DRAINS,     /* by node: 1, it does */
-    DECISION_WEIGHT,     /* by node */
-    DECISION_ETCD        /* 1: etcd decides; 0: a home */
+enum map_field {
+    MAP_FIELD_COLLECTION, /* 1 if the named collection exists */
+    MAP_FIELD_NODE,       /* 1 if the named node exists */
+    MAP_FIELD_DRAINS,     /* 1 if the named node is draining */
+    MAP_FIELD_WEIGHT,     /* the weight of the named node */
+    MAP_FIELD_ETCD        /* 1 if etcd is the map authority, 0 if a node is */
 };
 
-struct decision {
-    enum decision_of of;
+struct map_change {
+    enum map_field field;
     char name[24];
     uint32_t value;
-    uint64_t call;               /* whose it is */
-    uint64_t begun_ns, ended_ns; /* UINT64_MAX: it may still come */
+    uint64_t call;               /* the call that requested the change */
+    uint64_t begun_ns, ended_ns; /* ended_ns is UINT64_MAX while it may still take effect */
 };
 
-struct decided {
+struct committed_map {
     uint64_t epoch, hash;
 };
 
-struct decisions {
+struct map_changes {
     struct sim *sim;
-    struct decision *list;
-    size_t count, room;
-    struct decided *maps;
-    size_t map_count, map_room;
+    struct map_change *list;
+    size_t count, capacity;
+    struct committed_map *maps;
+    size_t map_count, map_capacity;
     uint64_t calls;
 };
 
-void decisions_init(struct decisions *decisions, struct sim *sim);
-void decisions_fini(struct decisions *decisions);
-/* A call begins; returns what it is known by. */
-uint64_t decisions_begin(struct decisions *decisions);
-/* What it wants; `name` may be NULL. */
-void decisions_want(struct decisions *decisions, enum decision_of of, const char *name,
-                    uint32_t value);
-/* The admin was told that it is done. */
-void decisions_done(struct decisions *decisions, uint64_t call);
-/* Did nobody else want anything for the same places from its begin on, or may still get it? */
-bool decisions_alone(const struct decisions *decisions, uint64_t call);
-/* This map is decided, now or before: whatever was done by now must be in it with `newest`. */
-void decisions_map(struct decisions *decisions, const struct map *map, bool newest);
+void map_changes_init(struct map_changes *map_changes, struct sim *sim);
+void map_changes_fini(struct map_changes *map_changes);
+/* Records that a call begins, and returns its id. */
+uint64_t map_changes_begin(struct map_changes *map_changes);
+/* Records that the latest call sets a field to `value`. `name` may be NULL. */
+void map_changes_add(struct map_changes *map_changes, enum map_field field, const char *name,
+                     uint32_t value);
+/* Records that the call has succeeded. */
+void map_changes_done(struct map_changes *map_changes, uint64_t call);
+/* Returns true if no other call can have written any of this call's fields since it began. */
+bool map_changes_alone(const struct map_changes *map_changes, uint64_t call);
+/* Checks a committed map: no other map may have its epoch. If `newest` is set, the map must also
+ * contain every change that has succeeded so far. */
+void map_changes_check(struct map_changes *map_changes, const struct map *map, bool newest);
 
 #endif

@@ -1,4 +1,4 @@
-/* medium_check.c: the disks against the history, and whether all shards vote. */
+/* medium_check.c: compares the disks with the history, and checks that all shards vote. */
 #include "tests/sim/check/medium_check.h"
 
 #include "tests/sim/check/known_records.h"
@@ -6,8 +6,7 @@
 #include <base/hash.h>
 #include <proto/map.h>
 
-/* --- The disks ---------------------------------------------------------------------------------
- */
+/* --- Scanning the disks ----------------------------------------------------------------------- */
 
 static uint32_t partition_of(const struct workload *w, uint32_t collection, const void *key,
                              size_t len)
@@ -20,10 +19,10 @@ static uint32_t partition_of(const struct workload *w, uint32_t collection, cons
     return (uint32_t)(low % w->cluster->options.partitions);
 }
 
-/* Leaves out what the node took before it was a replica of the partition for the last time: it
- * discarded that, and no start brings it back (R5). */
-static void leave_former(const struct workload *w, const struct node *node,
-                         struct medium_scan *scan)
+/* Removes the records that the node stored before it last became a replica of their partition. The
+ * node has discarded them, and no restart brings them back (R5). */
+static void exclude_discarded(const struct workload *w, const struct node *node,
+                              struct medium_scan *scan)
 {
     const struct map *map = workload_map(w);
     int member = workload_member(w, map, node);
@@ -43,18 +42,18 @@ void medium_view_take(struct workload *w, struct medium_view *ret_view)
     for (uint32_t n = 0; n < w->cluster->options.nodes && !w->sim->failed; n++) {
         const struct node *node = &w->cluster->nodes[n];
         if (workload_member(w, workload_map(w), node) < 0)
-            continue; /* what it may have left behind is nobody's */
+            continue; /* data left on a node outside the map does not count */
         for (uint32_t s = 0; s < node->shard_count && !w->sim->failed; s++) {
             struct medium_owner owner = {
                 .cluster = w->cluster->id, .incarnation = node->incarnation, .shard = s};
             struct medium_scan *scan = &ret_view->scans[n][s];
             if (!medium_scan_disk(scan, node->shards[s].disk, &owner))
-                sim_fail(w->sim, "the disk of %s.%u has no manifest that holds", node->name, s);
-            if (scan->wrong[0] != '\0')
-                sim_fail(w->sim, "the disk of %s.%u, %s", node->name, s, scan->wrong);
+                sim_fail(w->sim, "the disk of %s.%u has no valid manifest", node->name, s);
+            if (scan->error[0] != '\0')
+                sim_fail(w->sim, "the disk of %s.%u, %s", node->name, s, scan->error);
             w->checked.blocks += scan->blocks;
             w->checked.records += scan->copies;
-            leave_former(w, node, scan);
+            exclude_discarded(w, node, scan);
         }
     }
 }
@@ -68,79 +67,82 @@ void medium_view_fini(struct medium_view *view)
 
 /* --- Records ---------------------------------------------------------------------------------- */
 
-/* One version of one key, as it lies on a disk. */
+/* Checks one version of one key that was found on a disk. */
 static void record_check(struct workload *w, const struct known *known, const char *name,
                          const struct medium_scan *scan, const struct medium_record *r)
 {
     if (r->collection > CLUSTER_COLLECTIONS)
-        return; /* ballast (memory.c): no history has it */
-    const struct slot *slot = known_slot(known, r->collection, scan->keys + r->key_at, r->key_len);
+        return; /* filler collections (memory.c) are not in the history */
+    const struct tracked_key *tracked =
+        known_key(known, r->collection, scan->keys + r->key_at, r->key_len);
     uint64_t value = r->tombstone ? 0 : known_value(known, &r->hash);
     const struct known_write *write = &known->writes[value];
     const char *fault = NULL;
     if (!r->tombstone && value == 0)
-        fault = "a value that nobody wrote";
-    else if (value != 0 && slot != NULL && write->key != slot->history_key)
+        fault = "a value that was never written";
+    else if (value != 0 && tracked != NULL && write->key != tracked->history_key)
         fault = "the value of another key";
     else if (value != 0 && write->end == HISTORY_NOT)
         fault = "the value of a write that ended as not applied";
     else if (value != 0 && write->end == HISTORY_OK &&
              version_compare(write->version, r->version) != 0)
-        fault = "a value under another version than its write's";
-    if (slot != NULL && fault == NULL) {
-        bool told;
-        uint64_t expected = known_version(known, slot->history_key, r->version, &told);
-        if (told && expected != value)
-            fault = "another value than the one told to clients";
+        fault = "a value with a different version than its write";
+    if (tracked != NULL && fault == NULL) {
+        bool known_to_clients;
+        uint64_t expected =
+            known_version(known, tracked->history_key, r->version, &known_to_clients);
+        if (known_to_clients && expected != value)
+            fault = "a different value than clients saw";
     }
     if (fault != NULL)
         sim_fail(w->sim, "on the disk of %s, key %d version %llu.%u has %s (%llu)", name,
-                 slot != NULL ? (int)slot->history_key : -1, (unsigned long long)r->version.counter,
-                 r->version.writer, fault, (unsigned long long)value);
+                 tracked != NULL ? (int)tracked->history_key : -1,
+                 (unsigned long long)r->version.counter, r->version.writer, fault,
+                 (unsigned long long)value);
 }
 
-uint32_t medium_partition(const struct workload *w, const struct slot *slot)
+uint32_t medium_partition(const struct workload *w, const struct tracked_key *tracked)
 {
-    return partition_of(w, slot->event ? 2 : 1, slot->bytes, slot->len);
+    return partition_of(w, tracked->event ? 2 : 1, tracked->bytes, tracked->len);
 }
 
-/* On how many disks of these nodes is the key, at that version or newer? Those aside that were
- * harmed in this round, which are the weak node's. */
-static uint32_t slot_count(struct workload *w, const struct medium_view *view,
-                           const struct slot *slot, struct version least, struct node *const *nodes,
-                           bool repaired, uint32_t *ret_weak)
+/* Returns how many of these nodes have the key on disk, at version `least` or newer. Before a
+ * repair, a weak node's disk that was damaged in this round is counted in `*ret_weak` instead. */
+static uint32_t count_copies(struct workload *w, const struct medium_view *view,
+                             const struct tracked_key *tracked, struct version least,
+                             struct node *const *nodes, bool repaired, uint32_t *ret_weak)
 {
     const struct cluster_options *o = &w->cluster->options;
-    uint32_t partition = medium_partition(w, slot), there = 0;
+    uint32_t partition = medium_partition(w, tracked), copies = 0;
     *ret_weak = 0;
     for (uint32_t k = 0; k < o->replicas; k++) {
         const struct node *node = nodes[k];
         const struct medium_record *r =
             medium_scan_newest(&view->scans[node->index][partition % o->shards],
-                               slot->event ? 2 : 1, slot->bytes, slot->len);
-        /* Where a delete was dropped, nothing older may lie bare. */
+                               tracked->event ? 2 : 1, tracked->bytes, tracked->len);
+        /* If a tombstone was purged, no older version may remain. */
         bool has = r != NULL ? version_compare(r->version, least) >= 0
-                             : workload_forgotten(w, slot->history_key, least);
+                             : workload_maybe_purged(w, tracked->history_key, least);
         bool is_weak = !repaired && node_weak(w, node) &&
-                       vdisk_harmed(node->shards[partition % o->shards].disk);
+                       vdisk_recently_damaged(node->shards[partition % o->shards].disk);
         *ret_weak += is_weak;
-        there += has && !is_weak;
+        copies += has && !is_weak;
         if (!has)
             sim_trace(w->sim, "the disk of %s has version %llu.%u of key %u", node->name,
                       (unsigned long long)(r != NULL ? r->version.counter : 0),
-                      r != NULL ? r->version.writer : 0, slot->history_key);
+                      r != NULL ? r->version.writer : 0, tracked->history_key);
     }
-    return there;
+    return copies;
 }
 
-/* In both layouts, while one changes: what was acknowledged before has its majority in the previous
- * one, what is acknowledged since in each. */
-static void slot_check(struct workload *w, const struct known *known,
-                       const struct medium_view *view, const struct slot *slot, bool repaired)
+/* Checks that enough replicas have the key. During rebalancing, the previous placement is checked:
+ * earlier writes have their majority there, and later writes have one in both placements. */
+static void key_check(struct workload *w, const struct known *known, const struct medium_view *view,
+                      const struct tracked_key *tracked, bool repaired)
 {
     const struct cluster_options *o = &w->cluster->options;
-    uint32_t partition = medium_partition(w, slot);
-    struct version least = known->least[slot->history_key];
+    uint32_t partition = medium_partition(w, tracked);
+    struct version least = known->least[tracked->history_key];
     const struct map *map = workload_map(w);
     const uint8_t *row = map != NULL ? map_previous(map, partition) : NULL;
     struct node *nodes[KHO_MAP_REPLICAS_MAX];
@@ -150,17 +152,17 @@ static void slot_check(struct workload *w, const struct known *known,
     for (uint32_t k = 0; k < o->replicas; k++)
         nodes[k] = row != NULL ? workload_machine(w, map, map_row_replica(row, k))
                                : workload_replica(w, partition, k);
-    uint32_t there = slot_count(w, view, slot, least, nodes, repaired, &weak);
+    uint32_t copies = count_copies(w, view, tracked, least, nodes, repaired, &weak);
     uint32_t wanted = repaired ? o->replicas : o->write_quorum - weak;
     w->checked.keys++;
-    if (there < wanted)
+    if (copies < wanted)
         sim_fail(w->sim,
-                 "%s, key %u at version %llu.%u or newer is whole on the disks of %u replicas, "
-                 "where %u must have it",
-                 repaired ? "after repair" : "healed", slot->history_key,
-                 (unsigned long long)least.counter, least.writer, there, wanted);
+                 "%s, key %u at version %llu.%u or newer is intact on the disks of %u replicas, "
+                 "but %u are required",
+                 repaired ? "after repair" : "healed", tracked->history_key,
+                 (unsigned long long)least.counter, least.writer, copies, wanted);
     if (repaired && row != NULL)
-        sim_fail(w->sim, "after repair, partition %u still moves", partition);
+        sim_fail(w->sim, "after repair, partition %u is still being rebalanced", partition);
 }
 
 void medium_check_records(struct workload *w, const struct medium_view *view, bool repaired)
@@ -173,8 +175,8 @@ void medium_check_records(struct workload *w, const struct medium_view *view, bo
             for (size_t i = 0; i < scan->count && !w->sim->failed; i++)
                 record_check(w, &known, w->cluster->nodes[n].name, scan, &scan->records[i]);
         }
-    for (size_t i = 0; i < w->slot_count && !w->sim->failed; i++)
-        slot_check(w, &known, view, &w->slots[i], repaired);
+    for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i++)
+        key_check(w, &known, view, &w->tracked_keys[i], repaired);
     known_fini(&known);
 }
 
@@ -193,12 +195,12 @@ void medium_check_orphans(const struct workload *w, const struct medium_scan *sc
 {
     for (size_t i = 0; i < scan->count; i++) {
         const struct medium_record *r = &scan->records[i];
-        bool told = false;
-        for (size_t k = 0; k < w->slot_count && !told; k++)
-            told = known_slot_compare(r->collection, scan->keys + r->key_at, r->key_len,
-                                      &w->slots[k]) == 0;
-        if (told || !medium_scan_is_newest(scan, i) || r->key_len > sizeof(*keys)->bytes ||
-            keys_have(*keys, *count, scan, r))
+        bool known_to_clients = false;
+        for (size_t k = 0; k < w->tracked_count && !known_to_clients; k++)
+            known_to_clients = known_key_compare(r->collection, scan->keys + r->key_at, r->key_len,
+                                                 &w->tracked_keys[k]) == 0;
+        if (known_to_clients || !medium_scan_is_newest(scan, i) ||
+            r->key_len > sizeof(*keys)->bytes || keys_have(*keys, *count, scan, r))
             continue;
         *keys = realloc(*keys, (*count + 1) * sizeof **keys);
         KHO_ASSERT(*keys != NULL);
@@ -210,8 +212,9 @@ void medium_check_orphans(const struct workload *w, const struct medium_scan *sc
 
 /* --- Space ------------------------------------------------------------------------------------ */
 
-/* Halfway from their limit to all of it, nodes must have seen that much is dead: what is live is
- * weighed as they do it, but from what is on the disk. */
+/* Reports a shard only if its dead fraction is more than halfway between the compaction threshold
+ * and 100 %, so that the node must have noticed. Live bytes are estimated with the node's method,
+ * but from the contents of the disk. */
 const struct node_shard *medium_check_space(struct workload *w, const struct medium_view *view)
 {
     const struct cluster_options *o = &w->cluster->options;
@@ -226,7 +229,7 @@ const struct node_shard *medium_check_space(struct workload *w, const struct med
         const struct node_shard *shard = &node->shards[n % o->shards];
         sim_trace(
             w->sim,
-            "%s.%u: of %llu sealed bytes %llu are dead, the node says %llu; from %u %% on they go",
+            "%s.%u: of %llu sealed bytes, %llu are dead (the node reports %llu); threshold %u %%",
             node->name, shard->number, (unsigned long long)scan->sealed_bytes,
             (unsigned long long)dead, (unsigned long long)shard_stat(shard->shard, STAT_dead_bytes),
             o->compact_dead_percent);
@@ -244,9 +247,10 @@ static void vote_check(struct workload *w, struct node *node, uint32_t shard, ui
     int rc = raw_open_shard(&raw, node, shard, &w->cluster->id, 0);
     const struct wire_hello_node *hello = &raw.hello;
     if (rc != 0 || hello->status != 0)
-        sim_fail(w->sim, "%s.%u says no HELLO: %d, %d", node->name, shard, rc, hello->status);
+        sim_fail(w->sim, "%s.%u does not respond to HELLO: %d, %d", node->name, shard, rc,
+                 hello->status);
     else if (hello->flags != 0)
-        sim_fail(w->sim, "after repair, %s.%u says HELLO with flags %u: it gives no vote",
+        sim_fail(w->sim, "after repair, %s.%u sends HELLO with flags %u, so it does not vote",
                  node->name, shard, hello->flags);
     else if (hello->epoch != epoch)
         sim_fail(w->sim, "%s.%u is in epoch %llu, others are in %llu", node->name, shard,

@@ -1,12 +1,12 @@
-/* medium_check.h: what the bytes on all disks must show, and what each shard says of them: the
- * verdict's part that trusts no node. */
-#ifndef KHO_SIM_MEDIUM_CHECK_H
-#define KHO_SIM_MEDIUM_CHECK_H
+/* medium_check.h: checks the bytes on all disks, and compares them with what each shard reports.
+ * These checks do not trust any node. */
+#ifndef KHO_TESTS_SIM_CHECK_MEDIUM_CHECK_H
+#define KHO_TESTS_SIM_CHECK_MEDIUM_CHECK_H
 
 #include "tests/sim/check/run_state.h"
 #include "tests/sim/disk/medium_scan.h"
 
-/* All disks of a cluster at one moment. */
+/* A snapshot of the records on all disks of a cluster. */
 struct medium_view {
     struct medium_scan scans[VNET_NODES_MAX][NODE_SHARDS_MAX];
 };
@@ -14,31 +14,31 @@ struct medium_view {
 void medium_view_take(struct workload *workload, struct medium_view *ret_view);
 void medium_view_fini(struct medium_view *view);
 
-/* The partition of a key, computed from its bytes. */
-uint32_t medium_partition(const struct workload *workload, const struct slot *slot);
-/* Each key's acknowledged version, or a newer one, is whole on the disks: of all R replicas where
- * `repaired`, else of W, but for the weak one if its disk was harmed in this round. Each version
- * that is there has the value that was written with it, and none is there of a write that ended as
- * not applied.
- */
+/* Returns the partition of a key, computed from its bytes. */
+uint32_t medium_partition(const struct workload *workload, const struct tracked_key *tracked);
+/* Checks that each key's acknowledged version, or a newer one, is intact on enough disks: on all R
+ * replicas if `repaired`, otherwise on W. In the latter case, a weak node whose disk was damaged in
+ * this round is excused. Also checks that each stored version has the value that was written with
+ * it, and that no write that ended as not applied is stored. */
 void medium_check_records(struct workload *workload, const struct medium_view *view, bool repaired);
-/* A key as it is on some disk. */
+/* A key that was found on a disk. */
 struct medium_key {
     uint32_t collection;
     size_t len;
     uint8_t bytes[32];
 };
-/* Adds to `keys` (realloc'ed, `*count` of them) those of a disk that no client was told of. */
+/* Appends the scanned keys that no client knows to `*keys`, which is reallocated and has `*count`
+ * entries. */
 void medium_check_orphans(const struct workload *workload, const struct medium_scan *scan,
                           struct medium_key **keys, size_t *count);
-/* The digests that each shard answers are those of what is on its disk. */
+/* Checks that the digests that each shard reports match the records on its disk. */
 void medium_check_digests(struct workload *workload, const struct medium_view *view);
-/* A shard of whose sealed segments far more is dead than what has compaction give it back; NULL:
- * there is none, or no compaction. */
+/* Returns a shard whose sealed segments hold far more dead bytes than the compaction threshold.
+ * Returns NULL if there is none, or if compaction is disabled. */
 const struct node_shard *medium_check_space(struct workload *workload,
                                             const struct medium_view *view);
-/* Each shard votes: no episode, not suspect, not read-only, in the newest epoch, and its durable
- * sequence hasn't gone back since the last time. */
+/* Checks that each shard votes: it has no damage marker, is neither suspect nor read-only, is in
+ * the newest epoch, and its durable sequence has not decreased since the last check. */
 void medium_check_votes(struct workload *workload);
 
 #endif

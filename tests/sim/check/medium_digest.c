@@ -1,4 +1,5 @@
-/* medium_digest.c: the digests that shards answer, against those of what is on their disks. */
+/* medium_digest.c: compares the digests that shards report with digests computed from their
+ * disks. */
 #include "tests/sim/check/known_records.h"
 #include "tests/sim/check/medium_check.h"
 #include "tests/sim/cluster/raw_conn.h"
@@ -8,12 +9,12 @@
 
 static void *zeros(size_t count, size_t size)
 {
-    void *room = calloc(count + 1, size);
-    KHO_ASSERT(room != NULL);
-    return room;
+    void *array = calloc(count + 1, size);
+    KHO_ASSERT(array != NULL);
+    return array;
 }
 
-/* --- Of a disk -------------------------------------------------------------------------------- */
+/* --- Digests of a disk ------------------------------------------------------------------------ */
 
 enum {
     ENTRY_COLLECTION = 0,
@@ -23,21 +24,22 @@ enum {
     ENTRY_SUM = 24,
     ENTRY_SIZE = 64
 };
-enum { DIGEST_VALUE_MAX = (1 << 24) - 1, DIGEST_RECORD_HEAD = 48 };
+enum { DIGEST_VALUE_MAX = (1 << 24) - 1, DIGEST_RECORD_HEADER = 48 };
 
 struct digest {
     uint64_t count, bytes;
     unsigned __int128 sum;
 };
 
-/* Those whose records are known. The others come and go (admin.c). */
+/* Returns the number of collections whose records are known. Admins create and drop the others
+ * (admin.c). */
 static uint32_t collections(const struct workload *w)
 {
     return CLUSTER_COLLECTIONS + w->cluster->options.ballast;
 }
 
-/* What one record adds: the hash of the upper 72 bits of its key's hash, its version with the top
- * bit of the counter set for a tombstone, seeded with the cluster's seed. */
+/* Adds one record to the digest. The hash is seeded with the cluster's seed. It covers the upper 72
+ * bits of the key hash and the version, with the top bit of the counter set for a tombstone. */
 static void digest_add(struct digest *digest, const struct workload *w,
                        const struct medium_record *r, XXH128_hash_t key)
 {
@@ -48,43 +50,44 @@ static void digest_add(struct digest *digest, const struct workload *w,
     kho_store32(bytes + 17, r->version.writer);
     XXH128_hash_t hash = XXH3_128bits_withSeed(bytes, sizeof bytes, w->cluster->map_seed);
     digest->count++;
-    digest->bytes += DIGEST_RECORD_HEAD + kho_min(r->value_len, DIGEST_VALUE_MAX);
+    digest->bytes += DIGEST_RECORD_HEADER + kho_min(r->value_len, DIGEST_VALUE_MAX);
     digest->sum += (unsigned __int128)hash.high64 << 64 | hash.low64;
 }
 
-/* How far the shard says that it has dropped tombstones, by partition: its disk may still have
- * them. */
-static void floors_ask(struct workload *w, struct node *node, uint32_t shard, uint64_t *ret_floors)
+/* Queries the shard's purge watermark for each partition. Purged tombstones may still be on its
+ * disk. */
+static void query_watermarks(struct workload *w, struct node *node, uint32_t shard,
+                             uint64_t *ret_watermarks)
 {
     struct raw raw;
-    struct wire_head head = {0};
+    struct wire_header header = {0};
     const uint8_t *body;
     int rc = raw_open_shard(&raw, node, shard, &w->cluster->id, 0);
     for (uint32_t p = 0; rc == 0 && p < w->cluster->options.partitions; p++) {
-        struct wire_tombstones_ask ask = {.collection = KHO_ALL, .partition = p};
-        struct wire_tombstones_answer answer;
-        uint8_t bytes[WIRE_TOMBSTONES_ASK];
-        wire_tombstones_ask_encode(&ask, bytes);
+        struct wire_tombstones_request request = {.collection = KHO_ALL, .partition = p};
+        struct wire_tombstones_response response;
+        uint8_t bytes[WIRE_TOMBSTONES_REQUEST];
+        wire_tombstones_request_encode(&request, bytes);
         raw_send(&raw, WIRE_TOMBSTONES, 0, 1, raw.hello.epoch, raw.hello.map_hash, bytes,
                  sizeof bytes);
-        rc = raw_receive(&raw, &head, &body);
-        rc = rc == 0 ? head.status : rc;
+        rc = raw_receive(&raw, &header, &body);
+        rc = rc == 0 ? header.status : rc;
         if (rc != 0)
             break;
-        wire_tombstones_answer_decode(body, &answer);
-        ret_floors[p] = answer.floor;
+        wire_tombstones_response_decode(body, &response);
+        ret_watermarks[p] = response.watermark;
     }
     if (rc != 0)
-        sim_fail(w->sim, "%s.%u doesn't tell its floors: %d", node->name, shard, rc);
+        sim_fail(w->sim, "%s.%u does not report its purge watermarks: %d", node->name, shard, rc);
     raw_close(&raw);
 }
 
-/* The records of one shard's disk that one table holds, or may hold. */
+/* The records on one shard's disk that one index table (a collection and a partition) may hold. */
 struct table {
     const struct medium_scan *scan;
     uint32_t collection, partition;
     const struct known *known;
-    size_t *ends; /* of each key of it: behind its newest version */
+    size_t *ends; /* per key: the index in the scan just after its newest version */
     size_t key_count;
     uint64_t tries;
 };
@@ -99,22 +102,22 @@ static XXH128_hash_t key_hash_of(const struct workload *w, const struct medium_s
     return XXH3_128bits_withSeed(bytes, 4 + r->key_len, w->cluster->map_seed);
 }
 
-/* Of one shard's disk: `ret` has a digest for each collection and partition. */
+/* Computes the digests of one shard's disk. `ret` receives one per collection and partition. */
 static void digests_of(struct workload *w, const char *name, const struct medium_scan *scan,
-                       const uint64_t *floors, struct digest *ret)
+                       const uint64_t *watermarks, struct digest *ret)
 {
     uint32_t partitions = w->cluster->options.partitions;
     for (size_t i = 0; i < scan->count && !w->sim->failed; i++) {
         const struct medium_record *r = &scan->records[i];
         if (r->collection < 1) {
-            sim_fail(w->sim, "%s has a record of no collection", name);
+            sim_fail(w->sim, "%s has a record with collection id 0", name);
             return;
         }
         if (r->collection > collections(w) || !medium_scan_is_newest(scan, i))
             continue;
         XXH128_hash_t key = key_hash_of(w, scan, r);
         uint32_t partition = (uint32_t)(key.low64 % partitions);
-        if (!r->tombstone || r->version.counter > floors[partition])
+        if (!r->tombstone || r->version.counter > watermarks[partition])
             digest_add(&ret[(r->collection - 1) * partitions + partition], w, r, key);
     }
 }
@@ -124,8 +127,9 @@ static bool digest_equal(const struct digest *a, const struct digest *b)
     return a->count == b->count && a->bytes == b->bytes && a->sum == b->sum;
 }
 
-/* True if there is a choice of one version a key, from the k-th on, that makes the digest: none
- * older than what was told to a client, or no record where nothing was. */
+/* Returns true if choosing one version per key, starting with key `k`, can produce the wanted
+ * digest. No choice may be older than a version that a client saw. A key may be omitted if no
+ * client saw any version. */
 static bool choice_exists(struct workload *w, struct table *t, size_t k, struct digest so_far,
                           const struct digest *wanted)
 {
@@ -135,8 +139,9 @@ static bool choice_exists(struct workload *w, struct table *t, size_t k, struct 
         return false;
     const struct medium_record *newest = &t->scan->records[t->ends[k] - 1];
     const uint8_t *key = t->scan->keys + newest->key_at;
-    const struct slot *slot = known_slot(t->known, t->collection, key, newest->key_len);
-    struct version least = slot != NULL ? t->known->least[slot->history_key] : (struct version){0};
+    const struct tracked_key *tracked = known_key(t->known, t->collection, key, newest->key_len);
+    struct version least =
+        tracked != NULL ? t->known->least[tracked->history_key] : (struct version){0};
     XXH128_hash_t hash = key_hash_of(w, t->scan, newest);
     for (size_t i = t->ends[k]; i-- > 0;) {
         const struct medium_record *r = &t->scan->records[i];
@@ -151,14 +156,15 @@ static bool choice_exists(struct workload *w, struct table *t, size_t k, struct 
     return version_is_zero(least) && choice_exists(w, t, k + 1, so_far, wanted);
 }
 
-/* What one block holds of records that no client was told of. */
+/* The digest of the records in one block that no client has seen. */
 struct block_sum {
     uint64_t segment, offset;
-    struct digest untold;
+    struct digest unreported;
 };
 
-/* True if the digest is that of all but the untold records of one block, or of two: a start that
- * couldn't read them (their disk lied just then) doesn't know them, and nobody else has them. */
+/* Returns true if the digest matches once the unreported records of one or two blocks are excluded.
+ * A node does not know such records if its disk returned wrong data during recovery, and no other
+ * replica has them. */
 static bool blocks_missing(struct workload *w, const struct table *t, const struct digest *wanted)
 {
     struct block_sum *blocks = zeros(t->key_count, sizeof *blocks);
@@ -167,22 +173,22 @@ static bool blocks_missing(struct workload *w, const struct table *t, const stru
     bool found = false;
     for (size_t k = 0; k < t->key_count; k++) {
         const struct medium_record *r = &t->scan->records[t->ends[k] - 1];
-        const struct slot *slot =
-            known_slot(t->known, t->collection, t->scan->keys + r->key_at, r->key_len);
+        const struct tracked_key *tracked =
+            known_key(t->known, t->collection, t->scan->keys + r->key_at, r->key_len);
         XXH128_hash_t hash = key_hash_of(w, t->scan, r);
         digest_add(&all, w, r, hash);
-        if (slot != NULL && !version_is_zero(t->known->least[slot->history_key]))
+        if (tracked != NULL && !version_is_zero(t->known->least[tracked->history_key]))
             continue;
         size_t b = 0;
         while (b < count && (blocks[b].segment != r->segment || blocks[b].offset != r->offset))
             b++;
         if (b == count)
             blocks[count++] = (struct block_sum){.segment = r->segment, .offset = r->offset};
-        digest_add(&blocks[b].untold, w, r, hash);
+        digest_add(&blocks[b].unreported, w, r, hash);
     }
     for (size_t a = 0; a < count && !found; a++)
         for (size_t b = a; b < count && !found; b++) {
-            const struct digest *x = &blocks[a].untold, *y = &blocks[b].untold;
+            const struct digest *x = &blocks[a].unreported, *y = &blocks[b].unreported;
             struct digest rest = {all.count - x->count, all.bytes - x->bytes, all.sum - x->sum};
             if (b > a)
                 rest = (struct digest){rest.count - y->count, rest.bytes - y->bytes,
@@ -193,10 +199,11 @@ static bool blocks_missing(struct workload *w, const struct table *t, const stru
     return found;
 }
 
-/* A shard that gave up a version whose value it lost (FORGET) goes back to what others have of the
- * key, while its disk may hold versions in between, of writes in doubt: it counts none of those. */
+/* Returns true if a differing digest has a legitimate cause. A shard that discards a version whose
+ * value is lost falls back to the version that the other replicas have. Its disk may hold versions
+ * in between, from writes in doubt, which it does not count. */
 static bool digest_explained(struct workload *w, const struct medium_scan *scan, size_t at,
-                             const struct digest *told)
+                             const struct digest *reported)
 {
     uint32_t partitions = w->cluster->options.partitions;
     struct known known;
@@ -211,59 +218,60 @@ static bool digest_explained(struct workload *w, const struct medium_scan *scan,
             key_hash_of(w, scan, &scan->records[i]).low64 % partitions == t.partition)
             t.ends[t.key_count++] = i + 1;
     bool explained =
-        blocks_missing(w, &t, told) || choice_exists(w, &t, 0, (struct digest){0}, told);
+        blocks_missing(w, &t, reported) || choice_exists(w, &t, 0, (struct digest){0}, reported);
     known_fini(&known);
     free(t.ends);
     return explained;
 }
 
 static void digest_take(struct workload *w, const char *name, const uint8_t *entry,
-                        struct digest *ret_told)
+                        struct digest *ret_reported)
 {
     uint32_t collection = kho_load32(entry + ENTRY_COLLECTION);
     uint32_t partition = kho_load32(entry + ENTRY_PARTITION);
     if (map_collection_by_id(workload_map(w), collection) < 0 ||
         partition >= w->cluster->options.partitions) {
-        sim_fail(w->sim, "%s answers a digest of collection %u, partition %u", name, collection,
-                 partition);
+        sim_fail(w->sim, "%s reports a digest for the unknown collection %u, partition %u", name,
+                 collection, partition);
         return;
     }
     if (collection > collections(w))
         return;
-    ret_told[(collection - 1) * w->cluster->options.partitions + partition] =
+    ret_reported[(collection - 1) * w->cluster->options.partitions + partition] =
         (struct digest){.count = kho_load64(entry + ENTRY_COUNT),
                         .bytes = kho_load64(entry + ENTRY_BYTES),
                         .sum = (unsigned __int128)kho_load64(entry + ENTRY_SUM + 8) << 64 |
                                kho_load64(entry + ENTRY_SUM)};
 }
 
-/* Asks a shard for all its digests. */
-static void digests_ask(struct workload *w, struct node *node, uint32_t shard,
-                        struct digest *ret_told)
+/* Queries all digests of a shard. */
+static void query_digests(struct workload *w, struct node *node, uint32_t shard,
+                          struct digest *ret_reported)
 {
     struct raw raw;
-    struct wire_head head = {.flags = KHO_FRAME_MORE};
-    uint8_t ask[WIRE_DIGEST_ASK] = {0};
+    struct wire_header header = {.flags = KHO_FRAME_MORE};
+    uint8_t request[WIRE_DIGEST_REQUEST] = {0};
     const uint8_t *body;
     int rc = raw_open_shard(&raw, node, shard, &w->cluster->id, 0);
     if (rc == 0) {
-        kho_store32(ask, KHO_ALL);
-        kho_store32(ask + 8, w->cluster->options.partitions);
-        raw_send(&raw, WIRE_DIGEST, 0, 1, raw.hello.epoch, raw.hello.map_hash, ask, sizeof ask);
+        kho_store32(request, KHO_ALL);
+        kho_store32(request + 8, w->cluster->options.partitions);
+        raw_send(&raw, WIRE_DIGEST, 0, 1, raw.hello.epoch, raw.hello.map_hash, request,
+                 sizeof request);
     }
-    while (rc == 0 && (head.flags & KHO_FRAME_MORE) != 0 && !w->sim->failed) {
-        rc = raw_receive(&raw, &head, &body);
-        rc = rc == 0 ? head.status : rc;
-        for (uint32_t i = 0; rc == 0 && i < head.count && !w->sim->failed; i++)
-            digest_take(w, node->name, body + (size_t)i * ENTRY_SIZE, ret_told);
+    while (rc == 0 && (header.flags & KHO_FRAME_MORE) != 0 && !w->sim->failed) {
+        rc = raw_receive(&raw, &header, &body);
+        rc = rc == 0 ? header.status : rc;
+        for (uint32_t i = 0; rc == 0 && i < header.count && !w->sim->failed; i++)
+            digest_take(w, node->name, body + (size_t)i * ENTRY_SIZE, ret_reported);
     }
     if (rc != 0)
-        sim_fail(w->sim, "%s.%u doesn't answer with its digests: %d", node->name, shard, rc);
+        sim_fail(w->sim, "%s.%u does not report its digests: %d", node->name, shard, rc);
     raw_close(&raw);
 }
 
-/* For the story: what of a shard's disk counts. */
-static void disk_tell(struct workload *w, const char *name, const struct medium_scan *scan)
+/* Writes the records of a shard's disk to the trace. */
+static void trace_disk(struct workload *w, const char *name, const struct medium_scan *scan)
 {
     for (size_t i = 0; i < scan->count; i++) {
         const struct medium_record *r = &scan->records[i];
@@ -288,24 +296,24 @@ static void shard_digests_check(struct workload *w, struct node *node, uint32_t 
     if (self < 0)
         return;
     struct digest *digests = zeros(count, sizeof *digests);
-    struct digest *told = zeros(count, sizeof *told);
-    uint64_t *floors = zeros(w->cluster->options.partitions, sizeof *floors);
-    floors_ask(w, node, shard, floors);
+    struct digest *reported = zeros(count, sizeof *reported);
+    uint64_t *watermarks = zeros(w->cluster->options.partitions, sizeof *watermarks);
+    query_watermarks(w, node, shard, watermarks);
     if (!w->sim->failed)
-        digests_of(w, node->name, scan, floors, digests);
-    free(floors);
+        digests_of(w, node->name, scan, watermarks, digests);
+    free(watermarks);
     if (!w->sim->failed)
-        digests_ask(w, node, shard, told);
+        query_digests(w, node, shard, reported);
     for (size_t i = 0; i < count && !w->sim->failed; i++) {
-        const struct digest *t = &told[i], *d = &digests[i];
+        const struct digest *t = &reported[i], *d = &digests[i];
         w->checked.digests += t->count != 0 || d->count != 0;
         uint32_t partition = (uint32_t)(i % w->cluster->options.partitions);
         uint64_t since = map_listed_since(map, partition, (uint32_t)self);
         bool listed = map_is_listed(map, partition, map->width, (uint32_t)self);
         if (digest_equal(t, d))
             continue;
-        /* What it held before counts for nothing; where it is a replica again, what it held before
-         * that, and nobody was told of, may be newer. */
+        /* Records of a former replica do not count. If the node has become a replica again, its
+         * disk may hold newer versions from its earlier period that no client has seen. */
         if (!listed && t->count == 0)
             continue;
         if (((w->weak_ever >> node->index & 1) != 0 || since > 1) &&
@@ -313,9 +321,9 @@ static void shard_digests_check(struct workload *w, struct node *node, uint32_t 
             w->checked.digests_older++;
             continue;
         }
-        disk_tell(w, node->name, scan);
+        trace_disk(w, node->name, scan);
         sim_fail(w->sim,
-                 "%s.%u answers for collection %zu, partition %zu: %llu records, %llu bytes, sum "
+                 "%s.%u reports for collection %zu, partition %zu: %llu records, %llu bytes, sum "
                  "%016llx...; its disk has %llu, %llu, %016llx...",
                  node->name, shard, i / w->cluster->options.partitions + 1,
                  i % w->cluster->options.partitions, (unsigned long long)t->count,
@@ -324,7 +332,7 @@ static void shard_digests_check(struct workload *w, struct node *node, uint32_t 
                  (unsigned long long)(d->sum >> 64));
     }
     free(digests);
-    free(told);
+    free(reported);
 }
 
 void medium_check_digests(struct workload *w, const struct medium_view *view)

@@ -17,16 +17,16 @@ const struct map *workload_map(const struct workload *w)
     return newest;
 }
 
-bool workload_forgotten(const struct workload *w, uint32_t key, struct version newest)
+bool workload_maybe_purged(const struct workload *w, uint32_t key, struct version newest)
 {
     const struct map *map = workload_map(w);
-    return map != NULL && history_deleted(&w->history, key, newest, map->floor);
+    return map != NULL && history_deleted(&w->history, key, newest, map->watermark);
 }
 
 int workload_member(const struct workload *w, const struct map *map, const struct node *machine)
 {
     if (map == NULL)
-        return machine->index < w->cluster->options.nodes - w->cluster->options.spares
+        return machine->index < w->cluster->options.nodes - w->cluster->options.standbys
                    ? (int)machine->index
                    : -1;
     for (uint32_t i = 0; i < map->node_count; i++) {
@@ -45,7 +45,7 @@ struct node *workload_machine(const struct workload *w, const struct map *map, u
     for (uint32_t n = 0; n < w->cluster->options.nodes; n++)
         if (strcmp(w->cluster->nodes[n].name, node.name) == 0)
             return &w->cluster->nodes[n];
-    sim_fail(w->sim, "the map names a node %s that never was", node.name);
+    sim_fail(w->sim, "the map names the unknown node %s", node.name);
     return &w->cluster->nodes[0];
 }
 
@@ -59,5 +59,5 @@ struct node *workload_replica(const struct workload *w, uint32_t partition, uint
 
 bool node_weak(const struct workload *w, const struct node *node)
 {
-    return (int32_t)node->index == w->weak || (int32_t)node->index == w->weaker;
+    return (int32_t)node->index == w->weak || (int32_t)node->index == w->second_weak;
 }

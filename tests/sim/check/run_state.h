@@ -1,6 +1,6 @@
 /* run_state.h: the state of one seeded run, which the workload updates and the checks read. */
-#ifndef KHO_SIM_RUN_STATE_H
-#define KHO_SIM_RUN_STATE_H
+#ifndef KHO_TESTS_SIM_CHECK_RUN_STATE_H
+#define KHO_TESTS_SIM_CHECK_RUN_STATE_H
 
 #include "tests/sim/check/history.h"
 #include "tests/sim/check/map_changes.h"
@@ -9,10 +9,10 @@
 
 enum { WORKLOAD_BATCH_MAX = 80, WORKLOAD_CLIENTS_MAX = 4 };
 
-/* What a run leaves out, to find the shortest one that still fails. Zeros: nothing. */
+/* Restrictions on a run, used to find the shortest run that still fails. All zeros means none. */
 struct limits {
     bool without[SIM_FAULT_COUNT];
-    uint32_t calls_max; /* of each round; 0: as drawn */
+    uint32_t calls_max; /* per round; 0 keeps the planned number */
     uint32_t rounds_max;
     /* Skips the final check, which kills a node and all clients. For tests that use them later. */
     bool keep_running;
@@ -29,60 +29,63 @@ struct plan {
     uint32_t clients, keys, calls, depth, batch_max;
     uint32_t deadline_ms;
     uint64_t think_ns;
-    uint64_t rest_ns; /* between rounds */
-    uint32_t scale;   /* of the time between faults and calls */
+    uint64_t rest_ns; /* pause between rounds */
+    uint32_t scale;   /* multiplies the intervals between faults and between calls */
     uint64_t value_max;
-    uint32_t read_ppm, delete_ppm, append_ppm, stat_ppm; /* the rest are puts */
-    uint32_t retry_ppm;                                  /* of writes in doubt, by their token */
-    uint32_t list_ppm;                                   /* of calls: listings of many pages */
-    uint32_t admins;                                     /* at once */
-    bool full;                                           /* nodes whose memory is used up */
-    bool churn;  /* large values over and over: segments die and are used again */
-    bool mill;   /* and the power goes whenever one is */
-    bool moving; /* machines join and leave all the time */
-    bool beyond; /* two weak nodes */
+    uint32_t read_ppm, delete_ppm, append_ppm, stat_ppm; /* the other calls are puts */
+    /* Chance that a write in doubt is retried with its token. */
+    uint32_t retry_ppm;
+    /* Chance that a call is a listing of many pages. */
+    uint32_t list_ppm;
+    /* Maximum number of concurrent admin calls. */
+    uint32_t admins;
+    bool full;  /* the nodes reach their memory limit */
+    bool churn; /* large values are overwritten, so segments are reclaimed and reused */
+    bool power_cut_on_reuse; /* power fails whenever a segment is reused */
+    bool rebalancing;        /* nodes join and leave all the time */
+    bool unsurvivable;       /* two nodes are weak, which can exceed what replication survives */
 };
 
-/* A key that is in use. */
-struct slot {
+/* A key that the workload uses and the history tracks. */
+struct tracked_key {
     uint8_t bytes[32];
     size_t len;
     uint32_t history_key;
-    bool event; /* appended */
+    bool event; /* created by an append to the collection "events" */
 };
 
-/* A fault's own part of a run. */
-struct trouble {
+/* The state of one class of fault in a run: whether it is enabled, and when it fires. */
+struct injector {
     struct workload *workload;
     enum sim_fault fault;
-    struct kho_random dice;
+    struct kho_random rng;
     bool on;
-    uint64_t every_ns; /* on average */
-    uint32_t rate_ppm; /* of one that has no moments of its own but chances */
-    uint64_t times;    /* this round */
-    uint64_t before;   /* the round: so many came about */
+    uint64_t every_ns; /* average interval */
+    uint32_t rate_ppm; /* for a fault that has a probability instead of a schedule */
+    uint64_t times;    /* attempts in this round */
+    uint64_t before;   /* occurrences before this round */
 };
 
-/* How much was checked beside the histories: X(name, what it counts). */
+/* Counters of the checks other than the history check: X(name, description). */
 #define WORKLOAD_CHECKED(X)                                                                        \
     X(blocks, "blocks found on disks")                                                             \
     X(records, "records found on disks")                                                           \
-    X(keys, "keys sought on disks")                                                                \
-    X(digests, "digests made from disks")                                                          \
-    X(deletes_dropped, "deletes that all replicas forgot")                                         \
-    X(digests_older, "digests but for given-up ones")                                              \
-    X(sealed, "sealed segments weighed")                                                           \
-    X(accepted, "partitions' losses accepted")                                                     \
-    X(votes, "votes of shards")                                                                    \
-    X(lists, "listings while writes go on")                                                        \
-    X(listed, "records that they told")                                                            \
+    X(keys, "keys checked on disks")                                                               \
+    X(digests, "digests checked on disks")                                                         \
+    X(tombstones_purged, "tombstones purged")                                                      \
+    X(digests_older, "digest differences excused")                                                 \
+    X(sealed, "sealed segments measured")                                                          \
+    X(accepted, "partition losses accepted")                                                       \
+    X(votes, "shard votes checked")                                                                \
+    X(lists, "listings during writes")                                                             \
+    X(listed, "records listed")                                                                    \
     X(refused_full, "new keys refused as full")                                                    \
-    X(updates_full, "updates and deletes at the bound")                                            \
+    X(updates_full, "writes at the memory limit")                                                  \
     X(map_losses, "nodes lost while the nodes' maps differed")                                     \
     X(uncommitted, "uncommitted maps left alone")                                                  \
     X(window_hits, "losses excused after a crash")                                                 \
-    X(excused, "operations excused with them")                                                     \
-    X(memory, "looks at a shard's memory")
+    X(excused, "operations excused")                                                               \
+    X(memory, "memory limit checks")
 
 struct checked {
 #define WORKLOAD_CHECKED_FIELD(name, text) uint64_t name;
@@ -90,7 +93,7 @@ struct checked {
 #undef WORKLOAD_CHECKED_FIELD
 };
 
-/* What a shard said when all was healed last. */
+/* What a shard reported at the end of the previous round. */
 struct remembered {
     struct kho_id incarnation;
     uint64_t durable;
@@ -100,62 +103,62 @@ struct workload {
     struct sim *sim;
     struct cluster *cluster;
     struct history history;
-    struct decisions decisions;
+    struct map_changes map_changes;
     struct limits limits;
     struct plan plan;
-    struct trouble troubles[SIM_FAULT_COUNT];
-    struct kho_random dice[WORKLOAD_CLIENTS_MAX]; /* of what each client does */
-    struct kho_random admin_dice, list_dice;
-    struct slot *slots;
-    size_t slot_count, slot_room;
-    struct kho_id *value_hashes; /* by value id */
-    uint64_t value_count, value_room;
-    uint32_t calls_left, calls_under_way;
+    struct injector injectors[SIM_FAULT_COUNT];
+    struct kho_random rng[WORKLOAD_CLIENTS_MAX]; /* chooses each client's calls */
+    struct kho_random admin_rng, list_rng;
+    struct tracked_key *tracked_keys;
+    size_t tracked_count, tracked_capacity;
+    struct kho_id *value_hashes; /* indexed by value id */
+    uint64_t value_count, value_capacity;
+    uint32_t calls_left, calls_in_flight;
     uint64_t calls_made;
-    uint64_t round;         /* counts from 1 */
-    bool quiet;             /* no more faults */
-    bool idle;              /* all calls have ended */
-    uint32_t admin_calls;   /* of admin.c under way: repairs and the like */
-    uint32_t collections;   /* made so far */
-    uint32_t wiped;         /* times that the weak node's folder was made anew, this round */
-    bool readmit;           /* it waits to be let in */
-    uint8_t rotten;         /* the file_kind for which it refuses to start, 0: none */
-    uint64_t rotten_epoch;  /* the epoch that it was in */
-    int32_t weak;           /* the node whose disks may be damaged */
-    int32_t weaker;         /* another one; -1: none, but in a run beyond */
-    int32_t clock;          /* the node whose clock may be far off */
-    uint64_t trouble_count; /* of nodes, so far */
-    int32_t troubled;       /* the node that is down or worse, -1: none */
-    bool outage; /* it stands for a site or a zone without power: no trouble of its own begins */
-    int32_t swapped[2];    /* nodes with each other's folders, -1: none */
-    int32_t cloned;        /* a node on a copy of another's folder, -1: none */
-    uint64_t asleep_until; /* a round lasts until a long pause is over */
+    uint64_t round;            /* counts from 1 */
+    bool faults_stopped;       /* no more faults are injected in this round */
+    bool idle;                 /* all calls have completed */
+    uint32_t admin_calls;      /* admin calls in flight (admin.c) */
+    uint32_t collections;      /* collection creations and drops so far */
+    uint32_t wiped;            /* wipes and restores of the weak node in this round */
+    bool readmit;              /* the weak node is waiting to be readmitted */
+    uint8_t corrupt_file;      /* the file_kind that keeps the weak node from starting, or 0 */
+    uint64_t corrupt_epoch;    /* the node's epoch when that file was damaged */
+    int32_t weak;              /* the weak node: the one whose disks may be damaged */
+    int32_t second_weak;       /* a second weak node in an unsurvivable run, otherwise -1 */
+    int32_t clock;             /* the node whose clock may be far off */
+    uint64_t node_fault_count; /* node faults so far */
+    int32_t faulty_node;       /* the node that is down, unreachable or failing, or -1 */
+    bool outage;               /* a site or zone has no power, so no other node fault may begin */
+    int32_t swapped[2];        /* the nodes whose data directories are swapped, or -1 */
+    int32_t cloned;            /* the node that runs on a copy of another's directory, or -1 */
+    uint64_t paused_until;     /* the round lasts at least until this long pause ends */
     uint64_t ops_ok, ops_failed, ops_doubtful;
-    uint64_t reads_damaged;       /* that ended with a typed error of damage */
-    uint64_t compacted, recycled; /* segments, since the nodes' last start */
+    uint64_t reads_damaged;       /* reads that failed with KHO_EDAMAGED */
+    uint64_t compacted, recycled; /* segments, since each node's last start */
     struct checked checked;
     struct remembered remembered[VNET_NODES_MAX][NODE_SHARDS_MAX];
-    uint64_t epoch;      /* the newest that a node had when all was healed */
-    uint32_t weak_ever;  /* a bit a node */
-    int32_t joiner;      /* the machine that may be let in this round, -1: none */
-    uint32_t members;    /* those that were in a map with the folder that they have */
-    uint64_t epoch_seen; /* of the newest map that told so */
-    bool taken_back;     /* a round was, and partitions were told as left; or no answer came */
+    uint64_t epoch;      /* the newest epoch of any node at the end of the last round */
+    uint32_t weak_ever;  /* a bit per node that has been the weak node */
+    int32_t joiner;      /* the node that may be added in this round, or -1 */
+    uint32_t members;    /* a bit per node whose current directory has been in a map */
+    uint64_t epoch_seen; /* epoch of the newest map that `members` reflects */
+    bool rolled_back;    /* a rebalance may have been rolled back with partitions left to move */
 };
 
 bool node_weak(const struct workload *workload, const struct node *node);
-/* The newest map that some node holds. NULL: nobody has one. */
+/* Returns the newest map that a running node holds, or NULL if there is none. */
 const struct map *workload_map(const struct workload *workload);
-/* The key may have been deleted by what was told of it last or later, and so long ago that replicas
- * may have dropped the tombstone. */
-bool workload_forgotten(const struct workload *workload, uint32_t key, struct version newest);
-/* Where the machine stands in that map (NULL: in the first one), -1: it isn't in it; and the other
- * way round. */
+/* Returns true if the key may have been deleted at version `newest` or later, and so long ago that
+ * replicas may have purged the tombstone. */
+bool workload_maybe_purged(const struct workload *workload, uint32_t key, struct version newest);
+/* workload_member() returns the index of a node in the map, or -1 if the node is not in it. A NULL
+ * map stands for the first map. workload_machine() is the inverse. */
 int workload_member(const struct workload *workload, const struct map *map,
                     const struct node *machine);
 struct node *workload_machine(const struct workload *workload, const struct map *map,
                               uint32_t index);
-/* The machine that the newest map names as the k-th replica of the partition. */
+/* Returns the node that the newest map names as replica `k` of the partition. */
 struct node *workload_replica(const struct workload *workload, uint32_t partition, uint32_t k);
 
 #endif

@@ -1,4 +1,4 @@
-/* answer.c: submits calls and copies what they end with, since results are lent for a step only. */
+/* call_result.c: submits calls and copies their results, which are valid for only one step. */
 #include "tests/sim/cluster/call_result.h"
 
 static void *copy_of(const void *bytes, size_t len)
@@ -16,45 +16,46 @@ static char *text_of(const char *text)
     return text != NULL ? copy_of(text, strlen(text)) : NULL;
 }
 
-void answer_fini(struct answer *answer)
+void call_result_fini(struct call_result *result)
 {
-    /* A caller that gave up waiting: its frame goes, the call may not find it again. */
-    if (!answer->done && answer->link.next != NULL)
-        queue_remove(&answer->link);
-    for (size_t i = 0; i < answer->count; i++) {
-        if (answer->results != NULL) {
-            free((void *)(uintptr_t)answer->results[i].key);
-            free((void *)(uintptr_t)answer->results[i].value);
+    /* The caller has stopped waiting and its stack frame is about to end, so the call must not find
+     * this result again. */
+    if (!result->done && result->link.next != NULL)
+        queue_remove(&result->link);
+    for (size_t i = 0; i < result->count; i++) {
+        if (result->results != NULL) {
+            free((void *)(uintptr_t)result->results[i].key);
+            free((void *)(uintptr_t)result->results[i].value);
         }
-        if (answer->verify != NULL)
-            free((void *)(uintptr_t)answer->verify[i].collection);
-        if (answer->digests != NULL) {
-            free((void *)(uintptr_t)answer->digests[i].collection);
-            free((void *)(uintptr_t)answer->digests[i].node);
+        if (result->verify != NULL)
+            free((void *)(uintptr_t)result->verify[i].collection);
+        if (result->digests != NULL) {
+            free((void *)(uintptr_t)result->digests[i].collection);
+            free((void *)(uintptr_t)result->digests[i].node);
         }
-        if (answer->nodes != NULL) {
-            free((void *)(uintptr_t)answer->nodes[i].name);
-            free((void *)(uintptr_t)answer->nodes[i].stats);
+        if (result->nodes != NULL) {
+            free((void *)(uintptr_t)result->nodes[i].name);
+            free((void *)(uintptr_t)result->nodes[i].stats);
         }
     }
-    free(answer->results);
-    free(answer->verify);
-    free(answer->digests);
-    free(answer->nodes);
-    memset(answer, 0, sizeof *answer);
+    free(result->results);
+    free(result->verify);
+    free(result->digests);
+    free(result->nodes);
+    memset(result, 0, sizeof *result);
 }
 
-static void *room_for(size_t count, size_t size)
+static void *alloc_array(size_t count, size_t size)
 {
-    void *room = calloc(count > 0 ? count : 1, size);
-    KHO_ASSERT(room != NULL);
-    return room;
+    void *array = calloc(count > 0 ? count : 1, size);
+    KHO_ASSERT(array != NULL);
+    return array;
 }
 
-static void copy_records(struct answer *a, const struct client_done *done)
+static void copy_records(struct call_result *a, const struct client_done *done)
 {
     a->count = done->records.count;
-    a->results = room_for(a->count, sizeof *a->results);
+    a->results = alloc_array(a->count, sizeof *a->results);
     a->next = done->records.next;
     a->list_done = done->records.done;
     for (size_t i = 0; i < a->count; i++) {
@@ -65,7 +66,7 @@ static void copy_records(struct answer *a, const struct client_done *done)
     }
 }
 
-static void copy_done(struct answer *a, const struct client_done *done)
+static void copy_done(struct call_result *a, const struct client_done *done)
 {
     switch (done->verb) {
     case CLIENT_PUT:
@@ -79,7 +80,7 @@ static void copy_done(struct answer *a, const struct client_done *done)
         break;
     case CLIENT_VERIFY:
         a->count = done->verify.count;
-        a->verify = room_for(a->count, sizeof *a->verify);
+        a->verify = alloc_array(a->count, sizeof *a->verify);
         for (size_t i = 0; i < a->count; i++) {
             a->verify[i] = done->verify.results[i];
             a->verify[i].collection = text_of(a->verify[i].collection);
@@ -87,7 +88,7 @@ static void copy_done(struct answer *a, const struct client_done *done)
         break;
     case CLIENT_DIGESTS:
         a->count = done->digests.count;
-        a->digests = room_for(a->count, sizeof *a->digests);
+        a->digests = alloc_array(a->count, sizeof *a->digests);
         for (size_t i = 0; i < a->count; i++) {
             a->digests[i] = done->digests.digests[i];
             a->digests[i].collection = text_of(a->digests[i].collection);
@@ -96,12 +97,13 @@ static void copy_done(struct answer *a, const struct client_done *done)
         break;
     case CLIENT_STATUS:
         a->count = done->node_status.count;
-        a->nodes = room_for(a->count, sizeof *a->nodes);
+        a->nodes = alloc_array(a->count, sizeof *a->nodes);
         for (size_t i = 0; i < a->count; i++) {
-            a->nodes[i] = (struct kho_node_status){.name = text_of(done->node_status.nodes[i].name),
-                                                   .status = done->node_status.nodes[i].status,
-                                                   .epoch = done->node_status.nodes[i].epoch,
-                                                   .forked = done->node_status.nodes[i].forked};
+            a->nodes[i] =
+                (struct kho_node_status){.name = text_of(done->node_status.nodes[i].name),
+                                         .status = done->node_status.nodes[i].status,
+                                         .epoch = done->node_status.nodes[i].epoch,
+                                         .map_conflict = done->node_status.nodes[i].map_conflict};
             a->nodes[i].stats =
                 copy_of(done->node_status.nodes[i].stats, STAT_COUNT * sizeof(uint64_t));
         }
@@ -115,11 +117,11 @@ static void copy_done(struct answer *a, const struct client_done *done)
             a->loss = done->repair.losses[0];
         a->repair.losses = &a->loss;
         break;
-    case CLIENT_MOVING:
-        a->moving = done->moving;
-        if (a->moving.node != NULL)
-            snprintf(a->moving_node, sizeof a->moving_node, "%s", a->moving.node);
-        a->moving.node = a->moving.node != NULL ? a->moving_node : NULL;
+    case CLIENT_REBALANCE_STATUS:
+        a->rebalance = done->rebalance;
+        if (a->rebalance.node != NULL)
+            snprintf(a->rebalance_node, sizeof a->rebalance_node, "%s", a->rebalance.node);
+        a->rebalance.node = a->rebalance.node != NULL ? a->rebalance_node : NULL;
         break;
     case CLIENT_LEASE:
         a->lease = done->lease;
@@ -131,7 +133,7 @@ static void copy_done(struct answer *a, const struct client_done *done)
     }
 }
 
-static void answer_end(struct answer *a, uint64_t now_ns)
+static void call_result_complete(struct call_result *a, uint64_t now_ns)
 {
     queue_remove(&a->link);
     a->ended_ns = now_ns;
@@ -140,27 +142,31 @@ static void answer_end(struct answer *a, uint64_t now_ns)
         a->then(a, a->arg);
 }
 
-/* Found among those under way: what is told of another call must not be looked at. */
-static struct answer *answer_of(struct client_end *end, const struct client_done *done)
+/* Looks the call up among those in flight. The context pointer of an unknown call must not be
+ * dereferenced. */
+static struct call_result *call_result_find(struct sim_client *sim_client,
+                                            const struct client_done *done)
 {
-    for (struct queue *link = end->answers.next; link != &end->answers; link = link->next) {
-        struct answer *a = KHO_CONTAINER_OF(link, struct answer, link);
+    for (struct queue *link = sim_client->calls.next; link != &sim_client->calls;
+         link = link->next) {
+        struct call_result *a = KHO_CONTAINER_OF(link, struct call_result, link);
         if (a == done->context && a->verb == done->verb && a->call == done->call && !a->done)
             return a;
     }
     return NULL;
 }
 
-void answer_take(struct client_end *end, const struct client_done *done)
+void call_result_deliver(struct sim_client *sim_client, const struct client_done *done)
 {
-    struct sim *sim = end->cluster->sim;
-    struct answer *a = answer_of(end, done);
-    if (done->verb == CLIENT_CLOSED && queue_empty(&end->answers))
-        return; /* no call, and none is left over */
+    struct sim *sim = sim_client->cluster->sim;
+    struct call_result *a = call_result_find(sim_client, done);
+    if (done->verb == CLIENT_CLOSED && queue_empty(&sim_client->calls))
+        return; /* not the completion of a call, and no call remains */
     if (done->last)
-        sim_trace(sim, "client %u: verb %d ends: %d", end->index, (int)done->verb, done->status);
+        sim_trace(sim, "client %u: verb %d ends: %d", sim_client->index, (int)done->verb,
+                  done->status);
     if (a == NULL) {
-        sim_fail(sim, "client %u: call %llu ended that isn't under way", end->index,
+        sim_fail(sim, "client %u: call %llu completed but is not in flight", sim_client->index,
                  (unsigned long long)done->call);
         return;
     }
@@ -173,28 +179,28 @@ void answer_take(struct client_end *end, const struct client_done *done)
         sim_mix(sim, (uint32_t)a->results[i].status);
         sim_mix(sim, a->results[i].version.counter ^ XXH3_64bits(a->results[i].hash, 16));
     }
-    answer_end(a, sim->now_ns);
+    call_result_complete(a, sim->now_ns);
 }
 
-void answers_lost(struct client_end *end)
+void call_results_abandon(struct sim_client *sim_client)
 {
     struct queue lost;
     queue_init(&lost);
-    queue_append_all(&lost, &end->answers);
+    queue_append_all(&lost, &sim_client->calls);
     while (!queue_empty(&lost)) {
-        struct answer *a = KHO_CONTAINER_OF(lost.next, struct answer, link);
+        struct call_result *a = KHO_CONTAINER_OF(lost.next, struct call_result, link);
         a->crashed = true;
         a->status = KHO_ECLOSED;
-        answer_end(a, end->cluster->sim->now_ns);
+        call_result_complete(a, sim_client->cluster->sim->now_ns);
     }
 }
 
-bool answers_over(struct cluster *cluster, uint64_t ns)
+bool call_results_wait_all(struct cluster *cluster, uint64_t ns)
 {
     struct sim *sim = cluster->sim;
     uint64_t until = sim->now_ns + ns;
     for (uint32_t i = 0; i < cluster->client_count; i++)
-        while (!queue_empty(&cluster->clients[i].answers)) {
+        while (!queue_empty(&cluster->clients[i].calls)) {
             if (sim->failed || sim->now_ns >= until)
                 return false;
             cluster_run(cluster, SIM_MS);
@@ -204,212 +210,232 @@ bool answers_over(struct cluster *cluster, uint64_t ns)
 
 /* --- Submitting ------------------------------------------------------------------------------- */
 
-static void begin(struct answer *a, struct client_end *end, enum client_verb verb)
+static void begin(struct call_result *a, struct sim_client *sim_client, enum client_verb verb)
 {
-    KHO_ASSERT(end->client != NULL);
-    void (*then)(struct answer * answer, void *arg) = a->then;
+    KHO_ASSERT(sim_client->client != NULL);
+    void (*then)(struct call_result * result, void *arg) = a->then;
     void *arg = a->arg;
     memset(a, 0, sizeof *a);
     a->then = then;
     a->arg = arg;
     a->verb = verb;
-    a->begun_ns = end->cluster->sim->now_ns;
+    a->begun_ns = sim_client->cluster->sim->now_ns;
 }
 
-static int begun(struct answer *a, struct client_end *end, int rc)
+static int submitted(struct call_result *a, struct sim_client *sim_client, int rc)
 {
     if (rc != 0)
         return rc;
-    queue_push(&end->answers, &a->link);
-    client_end_turn_soon(end);
+    queue_push(&sim_client->calls, &a->link);
+    sim_client_step_soon(sim_client);
     return 0;
 }
 
-/* A copy that nobody else has, which is noise and gone as soon as the call that it was handed to
- * returns: the API promises that names, keys, values and items are copied within it. */
-struct lent {
+/* A private copy of an argument. It is overwritten and freed as soon as the submitting function
+ * returns. This checks the API's promise to copy names, keys, values and items before it
+ * returns. */
+struct borrowed {
     void *bytes;
     size_t len;
 };
 
-static void *lend(struct lent *lent, const void *bytes, size_t len)
+static void *borrow(struct borrowed *borrowed, const void *bytes, size_t len)
 {
-    *lent = (struct lent){.len = len};
+    *borrowed = (struct borrowed){.len = len};
     if (bytes == NULL)
         return NULL;
-    lent->bytes = malloc(len > 0 ? len : 1);
-    KHO_ASSERT(lent->bytes != NULL);
+    borrowed->bytes = malloc(len > 0 ? len : 1);
+    KHO_ASSERT(borrowed->bytes != NULL);
     if (len > 0)
-        memcpy(lent->bytes, bytes, len);
-    return lent->bytes;
+        memcpy(borrowed->bytes, bytes, len);
+    return borrowed->bytes;
 }
 
-static void take_back(struct lent *lent)
+static void release(struct borrowed *borrowed)
 {
-    sim_give_back(lent->bytes, lent->len);
+    sim_free_poisoned(borrowed->bytes, borrowed->len);
 }
 
-/* What an item of a batch consists of. */
-enum { LENT_KEY, LENT_VALUE, LENT_TOKEN, LENT_OF_ITEM };
+/* The buffers that one item of a batch refers to. */
+enum { BORROWED_KEY, BORROWED_VALUE, BORROWED_TOKEN, BORROWED_PER_ITEM };
 
-int answer_records(struct answer *a, struct client_end *end, enum client_verb verb,
+int submit_records(struct call_result *a, struct sim_client *sim_client, enum client_verb verb,
                    const char *collection, const struct kho_item *items, size_t count,
                    uint32_t deadline_ms)
 {
-    struct lent name, batch, *lent = room_for(count * LENT_OF_ITEM, sizeof *lent);
-    struct kho_item *copies = lend(&batch, items, count * sizeof *items);
+    struct borrowed name, batch,
+        *borrowed = alloc_array(count * BORROWED_PER_ITEM, sizeof *borrowed);
+    struct kho_item *copies = borrow(&batch, items, count * sizeof *items);
     for (size_t i = 0; i < count; i++) {
-        struct lent *of = &lent[i * LENT_OF_ITEM];
-        copies[i].key = lend(&of[LENT_KEY], items[i].key, items[i].key_len);
-        copies[i].value = lend(&of[LENT_VALUE], items[i].value, items[i].value_len);
-        copies[i].token = lend(&of[LENT_TOKEN], items[i].token, sizeof *items[i].token);
+        struct borrowed *of = &borrowed[i * BORROWED_PER_ITEM];
+        copies[i].key = borrow(&of[BORROWED_KEY], items[i].key, items[i].key_len);
+        copies[i].value = borrow(&of[BORROWED_VALUE], items[i].value, items[i].value_len);
+        copies[i].token = borrow(&of[BORROWED_TOKEN], items[i].token, sizeof *items[i].token);
     }
-    begin(a, end, verb);
-    int rc = client_records(end->client, verb, lend(&name, collection, strlen(collection) + 1),
-                            copies, count, deadline_ms, a, client_end_now(end), &a->call);
-    for (size_t i = 0; i < count * LENT_OF_ITEM; i++)
-        take_back(&lent[i]);
-    take_back(&batch);
-    take_back(&name);
-    free(lent);
-    return begun(a, end, rc);
+    begin(a, sim_client, verb);
+    int rc =
+        client_records(sim_client->client, verb, borrow(&name, collection, strlen(collection) + 1),
+                       copies, count, deadline_ms, a, sim_client_now(sim_client), &a->call);
+    for (size_t i = 0; i < count * BORROWED_PER_ITEM; i++)
+        release(&borrowed[i]);
+    release(&batch);
+    release(&name);
+    free(borrowed);
+    return submitted(a, sim_client, rc);
 }
 
-int answer_list(struct answer *a, struct client_end *end, const char *collection,
+int submit_list(struct call_result *a, struct sim_client *sim_client, const char *collection,
                 const struct kho_cursor *from, size_t limit, unsigned flags, uint32_t deadline_ms)
 {
-    struct lent name, cursor;
-    begin(a, end, CLIENT_LIST);
-    int rc = client_list(end->client, lend(&name, collection, strlen(collection) + 1),
-                         lend(&cursor, from, sizeof *from), limit, flags, deadline_ms, a,
-                         client_end_now(end), &a->call);
-    take_back(&name);
-    take_back(&cursor);
-    return begun(a, end, rc);
+    struct borrowed name, cursor;
+    begin(a, sim_client, CLIENT_LIST);
+    int rc = client_list(sim_client->client, borrow(&name, collection, strlen(collection) + 1),
+                         borrow(&cursor, from, sizeof *from), limit, flags, deadline_ms, a,
+                         sim_client_now(sim_client), &a->call);
+    release(&name);
+    release(&cursor);
+    return submitted(a, sim_client, rc);
 }
 
-int answer_scan(struct answer *a, struct client_end *end, struct kho_scan *scan,
+int submit_scan(struct call_result *a, struct sim_client *sim_client, struct kho_scan *scan,
                 uint32_t deadline_ms)
 {
-    begin(a, end, CLIENT_SCAN);
-    return begun(
-        a, end, client_scan_next(end->client, scan, deadline_ms, a, client_end_now(end), &a->call));
+    begin(a, sim_client, CLIENT_SCAN);
+    return submitted(a, sim_client,
+                     client_scan_next(sim_client->client, scan, deadline_ms, a,
+                                      sim_client_now(sim_client), &a->call));
 }
 
-int answer_compare(struct answer *a, struct client_end *end, enum client_verb verb,
-                   const char *collection, uint32_t deadline_ms)
+int submit_verify(struct call_result *a, struct sim_client *sim_client, enum client_verb verb,
+                  const char *collection, uint32_t deadline_ms)
 {
-    begin(a, end, verb);
-    return begun(a, end,
-                 client_compare(end->client, verb, collection, deadline_ms, a, client_end_now(end),
-                                &a->call));
+    begin(a, sim_client, verb);
+    return submitted(a, sim_client,
+                     client_verify(sim_client->client, verb, collection, deadline_ms, a,
+                                   sim_client_now(sim_client), &a->call));
 }
 
-int answer_status(struct answer *a, struct client_end *end, uint32_t deadline_ms)
+int submit_status(struct call_result *a, struct sim_client *sim_client, uint32_t deadline_ms)
 {
-    begin(a, end, CLIENT_STATUS);
-    return begun(a, end, client_status(end->client, deadline_ms, a, client_end_now(end), &a->call));
+    begin(a, sim_client, CLIENT_STATUS);
+    return submitted(
+        a, sim_client,
+        client_status(sim_client->client, deadline_ms, a, sim_client_now(sim_client), &a->call));
 }
 
-int answer_repair_with(struct answer *a, struct client_end *end,
+int submit_repair_with(struct call_result *a, struct sim_client *sim_client,
                        const struct kho_repair_options *options)
 {
-    begin(a, end, CLIENT_REPAIR);
-    return begun(a, end, client_repair(end->client, options, a, client_end_now(end), &a->call));
+    begin(a, sim_client, CLIENT_REPAIR);
+    return submitted(
+        a, sim_client,
+        client_repair(sim_client->client, options, a, sim_client_now(sim_client), &a->call));
 }
 
-int answer_repair(struct answer *a, struct client_end *end, const char *collection)
+int submit_repair(struct call_result *a, struct sim_client *sim_client, const char *collection)
 {
     const struct kho_repair_options options = {.collection = collection};
-    return answer_repair_with(a, end, &options);
+    return submit_repair_with(a, sim_client, &options);
 }
 
-int answer_flush(struct answer *a, struct client_end *end, uint32_t deadline_ms)
+int submit_flush(struct call_result *a, struct sim_client *sim_client, uint32_t deadline_ms)
 {
-    begin(a, end, CLIENT_FLUSH);
-    return begun(a, end, client_flush(end->client, deadline_ms, a, client_end_now(end), &a->call));
+    begin(a, sim_client, CLIENT_FLUSH);
+    return submitted(
+        a, sim_client,
+        client_flush(sim_client->client, deadline_ms, a, sim_client_now(sim_client), &a->call));
 }
 
-int answer_map_push(struct answer *a, struct client_end *end, uint32_t deadline_ms)
+int submit_map_push(struct call_result *a, struct sim_client *sim_client, uint32_t deadline_ms)
 {
-    begin(a, end, CLIENT_MAP_PUSH);
-    return begun(a, end,
-                 client_map_push(end->client, deadline_ms, a, client_end_now(end), &a->call));
+    begin(a, sim_client, CLIENT_MAP_PUSH);
+    return submitted(
+        a, sim_client,
+        client_map_push(sim_client->client, deadline_ms, a, sim_client_now(sim_client), &a->call));
 }
 
-int answer_map_refresh(struct answer *a, struct client_end *end, uint32_t deadline_ms)
+int submit_map_refresh(struct call_result *a, struct sim_client *sim_client, uint32_t deadline_ms)
 {
-    begin(a, end, CLIENT_MAP_REFRESH);
-    return begun(a, end,
-                 client_map_refresh(end->client, deadline_ms, a, client_end_now(end), &a->call));
+    begin(a, sim_client, CLIENT_MAP_REFRESH);
+    return submitted(a, sim_client,
+                     client_map_refresh(sim_client->client, deadline_ms, a,
+                                        sim_client_now(sim_client), &a->call));
 }
 
-int answer_readmit(struct answer *a, struct client_end *end, const char *node, uint32_t deadline_ms)
+int submit_readmit(struct call_result *a, struct sim_client *sim_client, const char *node,
+                   uint32_t deadline_ms)
 {
-    begin(a, end, CLIENT_READMIT);
-    return begun(a, end,
-                 client_readmit(end->client, node, deadline_ms, a, client_end_now(end), &a->call));
+    begin(a, sim_client, CLIENT_READMIT);
+    return submitted(a, sim_client,
+                     client_readmit(sim_client->client, node, deadline_ms, a,
+                                    sim_client_now(sim_client), &a->call));
 }
 
-int answer_member(struct answer *a, struct client_end *end, const struct kho_node_change *change,
-                  uint32_t deadline_ms)
+int submit_node_change(struct call_result *a, struct sim_client *sim_client,
+                       const struct kho_node_change *change, uint32_t deadline_ms)
 {
-    begin(a, end, CLIENT_MEMBER);
-    return begun(a, end,
-                 client_member(end->client, change, deadline_ms, a, client_end_now(end), &a->call));
+    begin(a, sim_client, CLIENT_MEMBER);
+    return submitted(a, sim_client,
+                     client_change_membership(sim_client->client, change, deadline_ms, a,
+                                              sim_client_now(sim_client), &a->call));
 }
 
-int answer_move(struct answer *a, struct client_end *end, const char *home, uint32_t deadline_ms)
+int submit_set_authority(struct call_result *a, struct sim_client *sim_client,
+                         const char *authority, uint32_t deadline_ms)
 {
-    const struct kho_cluster_move wanted = {.struct_size = sizeof wanted, .home = home};
-    begin(a, end, CLIENT_MOVE);
-    return begun(a, end,
-                 client_move(end->client, &wanted, deadline_ms, a, client_end_now(end), &a->call));
+    const struct kho_set_authority wanted = {.struct_size = sizeof wanted, .node = authority};
+    begin(a, sim_client, CLIENT_SET_AUTHORITY);
+    return submitted(a, sim_client,
+                     client_set_authority(sim_client->client, &wanted, deadline_ms, a,
+                                          sim_client_now(sim_client), &a->call));
 }
 
-int answer_moving(struct answer *a, struct client_end *end, uint32_t deadline_ms)
+int submit_rebalance_status(struct call_result *a, struct sim_client *sim_client,
+                            uint32_t deadline_ms)
 {
-    begin(a, end, CLIENT_MOVING);
-    return begun(a, end, client_moving(end->client, deadline_ms, a, client_end_now(end), &a->call));
+    begin(a, sim_client, CLIENT_REBALANCE_STATUS);
+    return submitted(a, sim_client,
+                     client_rebalance_status(sim_client->client, deadline_ms, a,
+                                             sim_client_now(sim_client), &a->call));
 }
 
-int answer_lease(struct answer *a, struct client_end *end, const char *name, uint32_t ttl_ms,
-                 uint32_t deadline_ms)
+int submit_lease(struct call_result *a, struct sim_client *sim_client, const char *name,
+                 uint32_t ttl_ms, uint32_t deadline_ms)
 {
-    begin(a, end, CLIENT_LEASE);
-    return begun(
-        a, end,
-        client_lease(end->client, name, ttl_ms, deadline_ms, a, client_end_now(end), &a->call));
+    begin(a, sim_client, CLIENT_LEASE);
+    return submitted(a, sim_client,
+                     client_lease(sim_client->client, name, ttl_ms, deadline_ms, a,
+                                  sim_client_now(sim_client), &a->call));
 }
 
-int answer_collection_create(struct answer *a, struct client_end *end, const char *name,
+int submit_collection_create(struct call_result *a, struct sim_client *sim_client, const char *name,
                              uint32_t deadline_ms)
 {
-    begin(a, end, CLIENT_COLLECTION_CREATE);
-    return begun(a, end,
-                 client_collection_create(end->client, name, -1, 0, deadline_ms, a,
-                                          client_end_now(end), &a->call));
+    begin(a, sim_client, CLIENT_COLLECTION_CREATE);
+    return submitted(a, sim_client,
+                     client_collection_create(sim_client->client, name, -1, 0, deadline_ms, a,
+                                              sim_client_now(sim_client), &a->call));
 }
 
-int answer_collection_drop(struct answer *a, struct client_end *end, const char *name,
+int submit_collection_drop(struct call_result *a, struct sim_client *sim_client, const char *name,
                            uint32_t deadline_ms)
 {
-    begin(a, end, CLIENT_COLLECTION_DROP);
-    return begun(
-        a, end,
-        client_collection_drop(end->client, name, deadline_ms, a, client_end_now(end), &a->call));
+    begin(a, sim_client, CLIENT_COLLECTION_DROP);
+    return submitted(a, sim_client,
+                     client_collection_drop(sim_client->client, name, deadline_ms, a,
+                                            sim_client_now(sim_client), &a->call));
 }
 
-int answer_collection_rename(struct answer *a, struct client_end *end, const char *name,
+int submit_collection_rename(struct call_result *a, struct sim_client *sim_client, const char *name,
                              const char *to, bool take_over, uint32_t deadline_ms)
 {
-    begin(a, end, CLIENT_COLLECTION_RENAME);
-    return begun(a, end,
-                 client_collection_rename(end->client, name, to, take_over, deadline_ms, a,
-                                          client_end_now(end), &a->call));
+    begin(a, sim_client, CLIENT_COLLECTION_RENAME);
+    return submitted(a, sim_client,
+                     client_collection_rename(sim_client->client, name, to, take_over, deadline_ms,
+                                              a, sim_client_now(sim_client), &a->call));
 }
 
-bool answer_wait(struct answer *a, struct client_end *end, uint64_t ns)
+bool call_result_wait(struct call_result *a, struct sim_client *sim_client, uint64_t ns)
 {
-    return sim_run(end->cluster->sim, end->cluster->sim->now_ns + ns, &a->done);
+    return sim_run(sim_client->cluster->sim, sim_client->cluster->sim->now_ns + ns, &a->done);
 }

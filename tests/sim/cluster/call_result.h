@@ -1,82 +1,90 @@
-/* answer.h: calls on a simulated client, and copies of what they ended with.
+/* call_result.h: submits calls on a simulated client and keeps copies of their results.
  *
- * An answer is the caller's; it stays in place until `done`, then answer_fini() frees the copies.
- */
-#ifndef KHO_SIM_ANSWER_H
-#define KHO_SIM_ANSWER_H
+ * The caller owns a struct call_result, which must not move until `done` is set. Afterwards,
+ * call_result_fini() frees the copies. */
+#ifndef KHO_TESTS_SIM_CLUSTER_CALL_RESULT_H
+#define KHO_TESTS_SIM_CLUSTER_CALL_RESULT_H
 
 #include "tests/sim/cluster/cluster.h"
 
-struct answer {
-    struct queue link; /* among the client's, while under way */
+struct call_result {
+    struct queue link; /* in the client's list of calls in flight */
     bool done;
-    bool crashed; /* the client went away before */
+    bool crashed; /* the client crashed before the call completed */
     enum client_verb verb;
     kho_call_id call;
     uint64_t begun_ns, ended_ns;
     int status;
     size_t count;
-    struct kho_result *results; /* keys and values copied */
+    struct kho_result *results; /* keys and values are copies */
     struct kho_cursor next;
     int list_done;
-    struct kho_verify_result *verify; /* `count` of them; names copied */
+    struct kho_verify_result *verify; /* `count` entries; names are copies */
     struct kho_digest *digests;
-    struct kho_node_status *nodes; /* name, status, epoch, forked and stats only */
+    struct kho_node_status *nodes; /* only name, status, epoch, map_conflict and stats */
     struct kho_repair_result repair;
     struct kho_node_change_result member;
-    struct kho_loss loss; /* the first one */
-    struct kho_moving moving;
-    char moving_node[33]; /* its node */
+    struct kho_loss loss; /* the first loss that a repair reported */
+    struct kho_rebalance_status rebalance;
+    char rebalance_node[33]; /* storage for rebalance.node */
     struct kho_lease lease;
-    char lease_name[KHO_LEASE_NAME + 1];            /* its name */
-    void (*then)(struct answer *answer, void *arg); /* runs when done; may free the answer */
+    char lease_name[KHO_LEASE_NAME + 1]; /* storage for lease.name */
+    /* Completion callback; it may free the result. */
+    void (*then)(struct call_result *result, void *arg);
     void *arg;
 };
 
-void answer_fini(struct answer *answer);
+void call_result_fini(struct call_result *result);
 
-/* The call began (0) or its error. */
-int answer_records(struct answer *answer, struct client_end *end, enum client_verb verb,
+/* The submit functions return 0 if the call has started, otherwise its error. */
+int submit_records(struct call_result *result, struct sim_client *sim_client, enum client_verb verb,
                    const char *collection, const struct kho_item *items, size_t count,
                    uint32_t deadline_ms);
-int answer_list(struct answer *answer, struct client_end *end, const char *collection,
+int submit_list(struct call_result *result, struct sim_client *sim_client, const char *collection,
                 const struct kho_cursor *from, size_t limit, unsigned flags, uint32_t deadline_ms);
-int answer_scan(struct answer *answer, struct client_end *end, struct kho_scan *scan,
+int submit_scan(struct call_result *result, struct sim_client *sim_client, struct kho_scan *scan,
                 uint32_t deadline_ms);
-int answer_compare(struct answer *answer, struct client_end *end, enum client_verb verb,
-                   const char *collection, uint32_t deadline_ms);
-int answer_status(struct answer *answer, struct client_end *end, uint32_t deadline_ms);
-int answer_repair(struct answer *answer, struct client_end *end, const char *collection);
-int answer_repair_with(struct answer *answer, struct client_end *end,
+int submit_verify(struct call_result *result, struct sim_client *sim_client, enum client_verb verb,
+                  const char *collection, uint32_t deadline_ms);
+int submit_status(struct call_result *result, struct sim_client *sim_client, uint32_t deadline_ms);
+int submit_repair(struct call_result *result, struct sim_client *sim_client,
+                  const char *collection);
+int submit_repair_with(struct call_result *result, struct sim_client *sim_client,
                        const struct kho_repair_options *options);
-int answer_flush(struct answer *answer, struct client_end *end, uint32_t deadline_ms);
-int answer_map_refresh(struct answer *answer, struct client_end *end, uint32_t deadline_ms);
-int answer_map_push(struct answer *answer, struct client_end *end, uint32_t deadline_ms);
-int answer_readmit(struct answer *answer, struct client_end *end, const char *node,
+int submit_flush(struct call_result *result, struct sim_client *sim_client, uint32_t deadline_ms);
+int submit_map_refresh(struct call_result *result, struct sim_client *sim_client,
+                       uint32_t deadline_ms);
+int submit_map_push(struct call_result *result, struct sim_client *sim_client,
+                    uint32_t deadline_ms);
+int submit_readmit(struct call_result *result, struct sim_client *sim_client, const char *node,
                    uint32_t deadline_ms);
-int answer_member(struct answer *answer, struct client_end *end,
-                  const struct kho_node_change *change, uint32_t deadline_ms);
-/* `home` NULL: etcd decides from now on. */
-int answer_move(struct answer *answer, struct client_end *end, const char *home,
-                uint32_t deadline_ms);
-int answer_moving(struct answer *answer, struct client_end *end, uint32_t deadline_ms);
-int answer_lease(struct answer *answer, struct client_end *end, const char *name, uint32_t ttl_ms,
-                 uint32_t deadline_ms);
-int answer_collection_create(struct answer *answer, struct client_end *end, const char *name,
+int submit_node_change(struct call_result *result, struct sim_client *sim_client,
+                       const struct kho_node_change *change, uint32_t deadline_ms);
+/* If `authority` is NULL, etcd becomes the map authority. */
+int submit_set_authority(struct call_result *result, struct sim_client *sim_client,
+                         const char *authority, uint32_t deadline_ms);
+int submit_rebalance_status(struct call_result *result, struct sim_client *sim_client,
+                            uint32_t deadline_ms);
+int submit_lease(struct call_result *result, struct sim_client *sim_client, const char *name,
+                 uint32_t ttl_ms, uint32_t deadline_ms);
+int submit_collection_create(struct call_result *result, struct sim_client *sim_client,
+                             const char *name, uint32_t deadline_ms);
+int submit_collection_drop(struct call_result *result, struct sim_client *sim_client,
+                           const char *name, uint32_t deadline_ms);
+int submit_collection_rename(struct call_result *result, struct sim_client *sim_client,
+                             const char *name, const char *to, bool take_over,
                              uint32_t deadline_ms);
-int answer_collection_drop(struct answer *answer, struct client_end *end, const char *name,
-                           uint32_t deadline_ms);
-int answer_collection_rename(struct answer *answer, struct client_end *end, const char *name,
-                             const char *to, bool take_over, uint32_t deadline_ms);
 
-/* Runs the simulation until it is done, at most `ns`: true if it is. */
-bool answer_wait(struct answer *answer, struct client_end *end, uint64_t ns);
+/* Runs the simulation until the call completes, for at most `ns`. Returns true if it completed. */
+bool call_result_wait(struct call_result *result, struct sim_client *sim_client, uint64_t ns);
 
-/* Runs until no client of the cluster has a call under way, at most `ns`: true if so. */
-bool answers_over(struct cluster *cluster, uint64_t ns);
+/* Runs until no client has a call in flight, for at most `ns`. Returns false on a timeout or a
+ * failure. */
+bool call_results_wait_all(struct cluster *cluster, uint64_t ns);
 
-/* For cluster.c: what a client's core handed out, and what is lost with it. */
-void answer_take(struct client_end *end, const struct client_done *done);
-void answers_lost(struct client_end *end);
+/* For cluster_client.c. call_result_deliver() takes a completion from a client's core.
+ * call_results_abandon() ends all calls of a client that has crashed. */
+void call_result_deliver(struct sim_client *sim_client, const struct client_done *done);
+void call_results_abandon(struct sim_client *sim_client);
 
 #endif

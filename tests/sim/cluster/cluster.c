@@ -1,8 +1,9 @@
-/* cluster.c: the drivers' part for nodes; cluster_client.c has that for clients, cluster_folder.c
- * what befalls folders.
+/* cluster.c: the simulated driver for nodes. cluster_client.c is the driver for clients, and
+ * cluster_datadir.c manipulates data directories.
  *
- * What ends is queued and reported at the next turn, a moment later, so that turns gather several
- * inputs as real ones do. Events of a life that is over are known by its number and ignored. */
+ * Completions are queued and delivered in the next step, a moment later, so that a step collects
+ * several inputs as a real one does. Each event carries the node's generation and is ignored if the
+ * node has stopped or restarted since. */
 #include "tests/sim/cluster/cluster.h"
 
 #include "tests/sim/cluster/cluster_internal.h"
@@ -19,7 +20,7 @@ uint64_t cluster_wall(const struct cluster *cluster, int64_t skew_ms)
 
 struct kho_now node_now(const struct node *node)
 {
-    /* Monotonic clocks of different machines have nothing in common. */
+    /* The monotonic clocks of different machines are unrelated. */
     return (struct kho_now){.mono_ns =
                                 node->cluster->sim->now_ns + UINT64_C(1000) * node->index * SIM_S,
                             .wall_ms = cluster_wall(node->cluster, node->skew_ms)};
@@ -30,34 +31,34 @@ uint64_t at_virtual(uint64_t mono_ns, struct kho_now now, uint64_t now_ns)
     return mono_ns <= now.mono_ns ? now_ns : now_ns + (mono_ns - now.mono_ns);
 }
 
-/* --- Turns of a node -------------------------------------------------------------------------- */
+/* --- Operations and events of a node ---------------------------------------------------------- */
 
-static void node_turn(void *owner, uint64_t life);
-static void node_tick(void *owner, uint64_t life);
+static void node_step(void *owner, uint64_t generation);
+static void node_tick(void *owner, uint64_t generation);
 
-static uint64_t asleep(const struct node *node)
+static uint64_t paused_until(const struct node *node)
 {
-    return node->asleep_until > node->cluster->sim->now_ns ? node->asleep_until : 0;
+    return node->paused_until > node->cluster->sim->now_ns ? node->paused_until : 0;
 }
 
-static void node_turn_soon(struct node *node)
+static void node_step_soon(struct node *node)
 {
-    if (node->turn_due || !node->up)
+    if (node->step_due || !node->up)
         return;
-    node->turn_due = true;
-    sim_after(node->cluster->sim, dice_below(&node->dice, 10 * SIM_US), node_turn, node,
-              node->life);
+    node->step_due = true;
+    sim_after(node->cluster->sim, rng_below(&node->rng, 10 * SIM_US), node_step, node,
+              node->generation);
 }
 
 /* Returns the shard's ledger, advanced to the present. */
 static struct ledger *shard_ledger(const struct node_shard *s)
 {
     struct ledger *ledger = vdisk_ledger(s->disk);
-    ledger_advance(ledger, s->node->cluster->sim->now_ns, s->node->asleep_until);
+    ledger_advance(ledger, s->node->cluster->sim->now_ns, s->node->paused_until);
     return ledger;
 }
 
-/* Reports what has ended. */
+/* Delivers the completed operations to the shard. */
 static void shard_report(struct node_shard *s)
 {
     struct queue *link;
@@ -83,22 +84,23 @@ static void shard_events(struct node_shard *s)
     }
 }
 
-/* What was zeroed by the file system and isn't synced yet may come back as it was. */
-static bool zeros_at_stake(struct node_shard *s, const struct op *op)
+/* Returns true if this is the sync of a zeroed file and a crash is planned for that moment. Until
+ * the sync completes, a power cut may bring the old contents back. */
+static bool zeroing_unsynced(struct node_shard *s, const struct op *op)
 {
     if (op->kind == OP_ALLOCATE && (op->flags & OP_ALLOCATE_ZEROS) != 0)
-        s->zeros_under_way = op->file + 1;
-    if (op->kind != OP_SYNC || s->zeros_under_way != op->file + 1)
+        s->zeroing_file = op->file + 1;
+    if (op->kind != OP_SYNC || s->zeroing_file != op->file + 1)
         return false;
-    s->zeros_under_way = 0;
-    return s->node->zeros_awaited;
+    s->zeroing_file = 0;
+    return s->node->crash_on_zeroing;
 }
 
-/* A crash was planned for this op. */
+/* Returns true if a crash is planned after this operation. */
 static bool crash_wanted(struct node_shard *s, const struct op *op)
 {
     struct node *node = s->node;
-    bool zeros = zeros_at_stake(s, op);
+    bool zeros = zeroing_unsynced(s, op);
     if (node->cluster->may_crash == NULL)
         return false;
     if (zeros) {
@@ -140,26 +142,26 @@ static void node_down(struct node *node, bool silent)
         ledger_ended(shard_ledger(s), shard_phase(s->shard) == SHARD_STOPPED);
     }
     node->up = false;
-    node->life++;
-    node->turn_due = node->map_due = false;
+    node->generation++;
+    node->step_due = node->map_due = false;
     node->stopping = false;
     node->crash_due = false;
     node->crash_after = 0;
     node->crash_kind = 0;
-    node->asleep_until = 0;
+    node->paused_until = 0;
     node->silent = silent;
     vnet_node_gone(node->cluster->net, node->index, silent);
     for (uint32_t i = 0; i < node->shard_count; i++) {
         struct node_shard *s = &node->shards[i];
         shard_events(s);
         queue_init(&s->ended);
-        s->zeros_under_way = 0;
+        s->zeroing_file = 0;
         shard_destroy(s->shard);
         s->shard = NULL;
     }
 }
 
-/* --- The shards' common map ------------------------------------------------------------------- */
+/* --- Map propagation between shards ----------------------------------------------------------- */
 
 static void node_epochs(const struct node *node, uint64_t *ret_lowest, uint64_t *ret_newest)
 {
@@ -172,12 +174,13 @@ static void node_epochs(const struct node *node, uint64_t *ret_lowest, uint64_t 
     }
 }
 
-/* Brings the newest map to the shards that are behind, some time after it came into force. */
-static void node_map_bring(void *owner, uint64_t life)
+/* Gives the newest map to the shards that lag. It runs some time after the first shard adopted the
+ * map. */
+static void node_map_propagate(void *owner, uint64_t generation)
 {
     struct node *node = owner;
     const struct map *newest = NULL;
-    if (node->life != life || !node->up)
+    if (node->generation != generation || !node->up)
         return;
     node->map_due = false;
     for (uint32_t i = 0; i < node->shard_count; i++) {
@@ -190,7 +193,7 @@ static void node_map_bring(void *owner, uint64_t life)
         if (shard_epoch(shard) < newest->epoch && shard_phase(shard) == SHARD_SERVING)
             shard_map_set(shard, newest->bytes, newest->length, node_now(node));
     }
-    node_turn_soon(node);
+    node_step_soon(node);
 }
 
 static void node_map_follow(struct node *node)
@@ -205,14 +208,15 @@ static void node_map_follow(struct node *node)
         node->map_spread_at = sim->now_ns + SIM_S;
     bool waited = behind && sim->now_ns >= node->map_spread_at;
     for (uint32_t i = 0; i < node->shard_count && node->shard_count > 1; i++)
-        shard_map_spread(node->shards[i].shard, waited ? newest : lowest, node_now(node));
+        shard_map_propagated(node->shards[i].shard, waited ? newest : lowest, node_now(node));
     if (behind && !node->map_due) {
         node->map_due = true;
-        sim_after(sim, dice_below(&node->dice, 20 * SIM_MS), node_map_bring, node, node->life);
+        sim_after(sim, rng_below(&node->rng, 20 * SIM_MS), node_map_propagate, node,
+                  node->generation);
     }
 }
 
-/* --- A turn ----------------------------------------------------------------------------------- */
+/* --- Steps ------------------------------------------------------------------------------------ */
 
 static uint64_t node_deadline(const struct node *node)
 {
@@ -232,44 +236,46 @@ static void node_tick_plan(struct node *node)
     if (node->tick_at > sim->now_ns && node->tick_at <= at)
         return;
     node->tick_at = kho_max(at, sim->now_ns + 1);
-    sim_at(sim, node->tick_at, node_tick, node, node->life);
+    sim_at(sim, node->tick_at, node_tick, node, node->generation);
 }
 
-/* A disk that nothing was done to has no damage; a shard that finds some there has made it. */
-static void shard_hale(const struct node_shard *s)
+/* Fails the run if a shard finds damage on a disk that no fault has touched, because the shard
+ * itself must have caused it. */
+static void check_no_damage(const struct node_shard *s)
 {
-    static const enum wire_stat stats[] = {STAT_damaged_blocks, STAT_values_unknown};
+    static const enum wire_stat stats[] = {STAT_damaged_blocks, STAT_damaged_values};
     for (size_t i = 0; i < KHO_COUNT_OF(stats); i++) {
         uint64_t count = shard_stat(s->shard, stats[i]);
-        if (count > 0 && !vdisk_hurt(s->disk))
-            sim_fail(s->node->cluster->sim, "%s.%u has %llu %s on a disk that nothing was done to",
+        if (count > 0 && !vdisk_ever_damaged(s->disk))
+            sim_fail(s->node->cluster->sim, "%s.%u has %llu %s on a disk that no fault has damaged",
                      s->node->name, s->number, (unsigned long long)count,
-                     i == 0 ? "damaged blocks" : "values unknown");
+                     i == 0 ? "damaged blocks" : "damaged values");
     }
 }
 
-/* A start may use more for a while, and says so by its bound. */
-static void memory_look(const struct node_shard *s)
+/* Checks the shard's memory limit. Recovery may use more for a while, and then reports a higher
+ * limit. */
+static void check_memory(const struct node_shard *s)
 {
     uint64_t max = shard_phase(s->shard) == SHARD_SERVING ? s->node->memory_max
                                                           : shard_stat(s->shard, STAT_memory_max);
     uint64_t bytes = shard_stat(s->shard, STAT_memory_bytes);
-    s->node->cluster->memory_looks++;
+    s->node->cluster->memory_checks++;
     if (bytes > max)
-        sim_fail(s->node->cluster->sim, "%s.%u uses %llu bytes of memory, its bound is %llu",
+        sim_fail(s->node->cluster->sim, "%s.%u uses %llu bytes of memory, but its limit is %llu",
                  s->node->name, s->number, (unsigned long long)bytes, (unsigned long long)max);
 }
 
-/* A start on a manifest or a map that is damaged is refused with that file's name and what to do,
- * and no other is. */
+/* Checks that a shard refuses to start if, and only if, its manifest or map is damaged, and that
+ * the error names the file and the remedy. */
 static void start_check(const struct node_shard *s, enum shard_phase phase)
 {
     static const struct {
         const char *file, *remedy;
-    } refusals[] = {[FILE_MANIFEST] = {"can't start: the file 'manifest'", "anew"},
-                    [FILE_MAP] = {"can't start: the file 'map'", "another node"}};
+    } refusals[] = {[FILE_MANIFEST] = {"cannot start: the file 'manifest'", "reinitialise"},
+                    [FILE_MAP] = {"cannot start: the file 'map'", "another node"}};
     struct sim *sim = s->node->cluster->sim;
-    const char *said = s->node->failure;
+    const char *message = s->node->failure;
     uint8_t named = 0;
     if (phase == SHARD_SERVING && s->broken != 0)
         sim_fail(sim, "%s.%u serves on a damaged %s", s->node->name, s->number,
@@ -277,17 +283,20 @@ static void start_check(const struct node_shard *s, enum shard_phase phase)
     if (phase != SHARD_FAILED || s->node->cluster->options.ops_fail)
         return;
     for (uint8_t kind = FILE_MANIFEST; kind <= FILE_MAP; kind++)
-        if (strstr(said, refusals[kind].file) != NULL &&
-            strstr(said, refusals[kind].remedy) != NULL)
+        if (strstr(message, refusals[kind].file) != NULL &&
+            strstr(message, refusals[kind].remedy) != NULL)
             named = kind;
-    /* An op that fails, of whichever file, says nothing of what is there. */
-    bool unread = vdisk_hurt(s->disk) && strstr(said, "can't be") != NULL;
+    /* A failed operation on any file says nothing about the contents of the files. */
+    bool io_error =
+        strstr(message, "cannot be") != NULL ||
+        (strstr(message, "reading the log") != NULL && strstr(message, "repair the disk") != NULL);
+    bool unread = vdisk_ever_damaged(s->disk) && io_error;
     if (named != s->broken && !unread)
         sim_fail(sim, "%s.%u refuses to start on a %s: %s", s->node->name, s->number,
-                 s->broken == 0          ? "folder that is whole"
+                 s->broken == 0          ? "healthy data directory"
                  : s->broken == FILE_MAP ? "damaged map"
                                          : "damaged manifest",
-                 said);
+                 message);
 }
 
 static bool shard_is_replica(const struct node_shard *s)
@@ -306,7 +315,7 @@ static void recovery_check(const struct node_shard *s)
 {
     struct cluster *cluster = s->node->cluster;
     struct ledger *ledger = shard_ledger(s);
-    uint64_t recovered = shard_stat(s->shard, STAT_durable), since_ns;
+    uint64_t recovered = shard_stat(s->shard, STAT_durable_sequence), since_ns;
     if (recovered < ledger->protected_sequence)
         sim_fail(
             cluster->sim,
@@ -314,7 +323,7 @@ static void recovery_check(const struct node_shard *s)
             "outside the window",
             s->node->name, s->number, (unsigned long long)recovered,
             (unsigned long long)ledger->protected_sequence);
-    if (s->damage_logged && shard_stat(s->shard, STAT_episodes) == 0 && shard_is_replica(s))
+    if (s->damage_logged && shard_stat(s->shard, STAT_damage_markers) == 0 && shard_is_replica(s))
         sim_fail(cluster->sim, "%s.%u votes although its recovery found damage", s->node->name,
                  s->number);
     if (ledger_window_hit(ledger, s->disk, &since_ns)) {
@@ -327,28 +336,28 @@ static void recovery_check(const struct node_shard *s)
     ledger_serving(ledger, recovered);
 }
 
-static void shard_turn(struct node_shard *s, struct kho_now now)
+static void run_shard_step(struct node_shard *s, struct kho_now now)
 {
     enum shard_phase before = shard_phase(s->shard);
     shard_report(s);
     if (shard_deadline(s->shard) <= now.mono_ns)
         shard_tick(s->shard, now);
-    shard_turn_end(s->shard, now);
+    shard_step_end(s->shard, now);
     shard_ops(s);
     shard_events(s);
-    memory_look(s);
+    check_memory(s);
     enum shard_phase phase = shard_phase(s->shard);
     if (phase == SHARD_SERVING && !vdisk_ledger(s->disk)->serving)
         recovery_check(s);
-    if (phase == SHARD_SERVING && s->turns++ % 32 == 0)
-        shard_hale(s);
+    if (phase == SHARD_SERVING && s->steps++ % 32 == 0)
+        check_no_damage(s);
     if (phase == before)
         return;
     sim_trace(s->node->cluster->sim, "%s.%u: phase %d", s->node->name, s->number, (int)phase);
     start_check(s, phase);
 }
 
-/* True: one of its shards can't start, or all have stopped. */
+/* Takes the node down and returns true if one shard has failed to start or all have stopped. */
 static bool node_ended(struct node *node)
 {
     struct sim *sim = node->cluster->sim;
@@ -360,38 +369,38 @@ static bool node_ended(struct node *node)
         failed = failed || phase == SHARD_FAILED;
         stopped += phase == SHARD_STOPPED;
         if (phase == SHARD_STOPPED && vdisk_busy(s->disk))
-            sim_fail(sim, "%s: stopped with ops under way", node->name);
+            sim_fail(sim, "%s: stopped with operations in flight", node->name);
     }
     if (!failed && stopped < node->shard_count)
         return false;
-    node->refused_failed += failed;
+    node->failed_starts += failed;
     node_down(node, false);
     for (uint32_t i = 0; i < node->shard_count; i++)
-        vdisk_cut(node->shards[i].disk, VDISK_KILL);
+        vdisk_crash(node->shards[i].disk, VDISK_KILL);
     return true;
 }
 
-static void node_turn(void *owner, uint64_t life)
+static void node_step(void *owner, uint64_t generation)
 {
     struct node *node = owner;
     struct sim *sim = node->cluster->sim;
-    if (node->life != life || !node->up)
+    if (node->generation != generation || !node->up)
         return;
-    if (asleep(node) > 0) {
-        sim_at(sim, asleep(node), node_turn, node, life);
+    if (paused_until(node) > 0) {
+        sim_at(sim, paused_until(node), node_step, node, generation);
         return;
     }
-    node->turn_due = false;
+    node->step_due = false;
     bool more = false;
     for (uint32_t i = 0; i < node->shard_count && !sim->failed && !node->crash_due; i++) {
-        shard_turn(&node->shards[i], node_now(node));
+        run_shard_step(&node->shards[i], node_now(node));
         more = more || !queue_empty(&node->shards[i].ended);
     }
     if (sim->failed)
         return;
     if (node->crash_due) {
-        /* What the cores asked for behind it is asked of nobody. */
-        node->zeros_awaited = false;
+        /* Operations that the shards queued after the crash point are never performed. */
+        node->crash_on_zeroing = false;
         sim_fault(sim, SIM_FAULT_kill_step);
         if (node->crash_power)
             node_power_cut(node);
@@ -403,48 +412,48 @@ static void node_turn(void *owner, uint64_t life)
         return;
     node_map_follow(node);
     if (more)
-        node_turn_soon(node);
+        node_step_soon(node);
     node_tick_plan(node);
 }
 
-static void node_tick(void *owner, uint64_t life)
+static void node_tick(void *owner, uint64_t generation)
 {
     struct node *node = owner;
-    if (node->life == life)
-        node_turn_soon(node);
+    if (node->generation == generation)
+        node_step_soon(node);
 }
 
 static void disk_ended(void *owner, struct op *op)
 {
     struct node_shard *s = owner;
     queue_push(&s->ended, &op->link);
-    node_turn_soon(s->node);
+    node_step_soon(s->node);
 }
 
-/* --- What the net tells a node ---------------------------------------------------------------- */
+/* --- Network callbacks ------------------------------------------------------------------------ */
 
 static struct node *node_of(void *owner, uint32_t index)
 {
     return &((struct cluster *)owner)->nodes[index];
 }
 
-/* The shard of a connection, its earlier inputs reported. */
+/* Returns the shard that owns a connection. */
 static struct node_shard *shard_of(struct node *node, int32_t conn)
 {
     KHO_ASSERT(conn >= 0 && conn < VNET_CONNS_MAX);
     return &node->shards[node->shard_of[conn]];
 }
 
-static uint64_t net_node_asleep(void *owner, uint32_t index)
+static uint64_t net_node_paused_until(void *owner, uint32_t index)
 {
-    return asleep(node_of(owner, index));
+    return paused_until(node_of(owner, index));
 }
 static int net_node_listening(void *owner, uint32_t index)
 {
     struct node *node = node_of(owner, index);
     if (!node->up)
         return node->silent ? -1 : 0;
-    if (asleep(node) > 0)
+    if (paused_until(node) > 0)
         return -1;
     return node_serving(node);
 }
@@ -457,7 +466,7 @@ static void net_node_accepted(void *owner, uint32_t index, int32_t conn,
     struct node_shard *s = shard_of(node, conn);
     shard_report(s);
     shard_accepted(s->shard, conn, hello, node_now(node));
-    node_turn_soon(node);
+    node_step_soon(node);
 }
 static void net_node_refused(void *owner, uint32_t index, int status,
                              struct wire_hello_node *ret_hello)
@@ -477,7 +486,7 @@ static void net_node_received(void *owner, uint32_t index, int32_t conn, const u
     struct node_shard *s = shard_of(node, conn);
     shard_report(s);
     shard_received(s->shard, conn, bytes, len, node_now(node));
-    node_turn_soon(node);
+    node_step_soon(node);
 }
 static void net_node_disconnected(void *owner, uint32_t index, int32_t conn, int error)
 {
@@ -486,19 +495,19 @@ static void net_node_disconnected(void *owner, uint32_t index, int32_t conn, int
     struct node_shard *s = shard_of(node, conn);
     shard_report(s);
     shard_disconnected(s->shard, conn, node_now(node));
-    node_turn_soon(node);
+    node_step_soon(node);
 }
 static void net_node_completed(void *owner, uint32_t index, struct op *op)
 {
     struct node *node = node_of(owner, index);
     queue_push(&shard_of(node, op->conn)->ended, &op->link);
-    node_turn_soon(node);
+    node_step_soon(node);
 }
 
-/* --- Nodes up and down ------------------------------------------------------------------------ */
+/* --- Starting and stopping nodes -------------------------------------------------------------- */
 
 static bool shard_begin(struct node_shard *s, const struct shard_options *common,
-                        struct kho_random *dice)
+                        struct kho_random *rng)
 {
     struct sim *sim = s->node->cluster->sim;
     struct shard_options options = *common;
@@ -510,10 +519,10 @@ static bool shard_begin(struct node_shard *s, const struct shard_options *common
     s->broken = medium_broken(s->disk, &owner);
     s->damage_logged = false;
     options.shard = s->number;
-    options.seed = kho_random_next(dice);
+    options.seed = kho_random_next(rng);
     int rc = shard_create(&options, &s->shard);
     if (rc != 0) {
-        sim_fail(sim, "%s: shard_create says %d", s->node->name, rc);
+        sim_fail(sim, "%s: shard_create returned %d", s->node->name, rc);
         free(files);
         return false;
     }
@@ -527,13 +536,13 @@ void node_start(struct node *node)
 {
     struct cluster *cluster = node->cluster;
     struct shard_options options;
-    struct kho_random dice;
+    struct kho_random rng;
     KHO_ASSERT(!node->up);
-    sim_dice(cluster->sim, "boot", (uint64_t)node->index << 32 | node->life, &dice);
+    sim_rng(cluster->sim, "boot", (uint64_t)node->index << 32 | node->generation, &rng);
     shard_options_init(&options);
     options.shard_count = node->shard_count;
     options.incarnation = node->incarnation;
-    options.boot = kho_random_id(&dice);
+    options.boot = kho_random_id(&rng);
     options.segment_bytes = cluster->options.segment_bytes;
     options.compact_rate = cluster->options.compact_rate;
     options.scrub_ms = cluster->options.scrub_ms;
@@ -545,30 +554,31 @@ void node_start(struct node *node)
     options.connections_max = cluster->options.net.connections_max;
     options.commits_max = cluster->options.commits_max;
     options.footer_entries = cluster->options.footer_entries;
-    options.idle_mark_ms = cluster->options.idle_mark_ms;
+    options.empty_commit_ms = cluster->options.empty_commit_ms;
     options.reserve_bytes = cluster->options.reserve_bytes;
     for (uint32_t i = 0; i < node->shard_count; i++)
-        if (!shard_begin(&node->shards[i], &options, &dice))
+        if (!shard_begin(&node->shards[i], &options, &rng))
             return;
     node->up = true;
-    node->life++;
+    node->generation++;
     node->silent = false;
     node->stopping = false;
-    node->asleep_until = 0;
+    node->paused_until = 0;
     node->tick_at = 0;
     node->map_spread_at = 0;
     node->failure[0] = '\0';
-    /* What is read at a start decides where the log ends: nobody but the disk could know better. */
+    /* Recovery finds the end of the log by reading. It cannot detect a misdirected read there, so
+     * that fault is disabled. */
     for (uint32_t i = 0; i < node->shard_count; i++)
         vdisk_faults(node->shards[i].disk)->misdirected_read = 0;
     vnet_node_back(cluster->net, node->index);
-    node_turn_soon(node);
+    node_step_soon(node);
 }
 
-static void disks_cut(struct node *node, enum vdisk_cut cut)
+static void disks_cut(struct node *node, enum vdisk_crash cut)
 {
     for (uint32_t i = 0; i < node->shard_count; i++)
-        vdisk_cut(node->shards[i].disk, cut);
+        vdisk_crash(node->shards[i].disk, cut);
 }
 
 void node_kill(struct node *node)
@@ -594,30 +604,30 @@ void node_stop(struct node *node)
 {
     if (!node->up || node->stopping)
         return;
-    sim_trace(node->cluster->sim, "fault: %s is asked to stop", node->name);
+    sim_trace(node->cluster->sim, "fault: %s receives SIGTERM", node->name);
     sim_fault(node->cluster->sim, SIM_FAULT_stop);
     node->stopping = true;
     for (uint32_t i = 0; i < node->shard_count; i++)
         shard_stop(node->shards[i].shard, node_now(node));
-    node_turn_soon(node);
+    node_step_soon(node);
 }
 
-void node_sleep(struct node *node, uint64_t ns)
+void node_pause(struct node *node, uint64_t ns)
 {
-    bool slept = asleep(node) > 0;
+    bool slept = paused_until(node) > 0;
     for (uint32_t i = 0; i < node->shard_count; i++)
         (void)shard_ledger(&node->shards[i]);
-    node->asleep_until = ns == 0 ? 0 : kho_max(node->asleep_until, node->cluster->sim->now_ns + ns);
+    node->paused_until = ns == 0 ? 0 : kho_max(node->paused_until, node->cluster->sim->now_ns + ns);
     if (ns == 0) {
-        /* What waits for the moment it was to wake at must not. */
+        /* The node resumes early, so events must not wait for the original end of the pause. */
         if (slept && node->up) {
-            node->turn_due = false;
-            node_turn_soon(node);
-            vnet_node_awake(node->cluster->net, node->index);
+            node->step_due = false;
+            node_step_soon(node);
+            vnet_node_resume(node->cluster->net, node->index);
         }
         return;
     }
-    sim_trace(node->cluster->sim, "fault: %s is stopped for %llu ms", node->name,
+    sim_trace(node->cluster->sim, "fault: %s is paused for %llu ms", node->name,
               (unsigned long long)(ns / SIM_MS));
     sim_fault(node->cluster->sim, SIM_FAULT_pause);
 }
@@ -662,7 +672,7 @@ void cluster_options_init(struct cluster_options *options)
         .alignment = 4096,
         .commits_max = 2,
         .footer_entries = 60,
-        .idle_mark_ms = 20,
+        .empty_commit_ms = 20,
         .segment_bytes = 32ull << 20,
         .compact_rate = 64ull << 20,
         .compact_dead_percent = 50,
@@ -678,8 +688,8 @@ void cluster_options_init(struct cluster_options *options)
     };
 }
 
-static const struct vnet_world net_world = {
-    .node_asleep = net_node_asleep,
+static const struct vnet_callbacks net_callbacks = {
+    .node_paused_until = net_node_paused_until,
     .node_listening = net_node_listening,
     .node_accepted = net_node_accepted,
     .node_refused = net_node_refused,
@@ -687,21 +697,21 @@ static const struct vnet_world net_world = {
     .node_received = net_node_received,
     .node_disconnected = net_node_disconnected,
     .node_completed = net_node_completed,
-    .client_received = client_end_received,
-    .client_disconnected = client_end_disconnected,
-    .client_completed = client_end_completed,
+    .client_received = sim_client_received,
+    .client_disconnected = sim_client_disconnected,
+    .client_completed = sim_client_completed,
 };
 
-static void map_bring(struct cluster *cluster)
+static void push_first_map(struct cluster *cluster)
 {
     for (uint32_t i = 0; i < cluster->options.nodes; i++) {
         struct node *node = &cluster->nodes[i];
         if (!node_wait_serving(node, 60 * SIM_S)) {
-            sim_fail(cluster->sim, "%s doesn't come up on an empty disk: %s", node->name,
+            sim_fail(cluster->sim, "%s does not start on an empty disk: %s", node->name,
                      node->failure);
             return;
         }
-        if (i >= cluster->options.nodes - cluster->options.spares)
+        if (i >= cluster->options.nodes - cluster->options.standbys)
             continue;
         int rc = raw_map_push(node, cluster->map, cluster->map_len);
         if (rc != 0)
@@ -709,7 +719,7 @@ static void map_bring(struct cluster *cluster)
     }
 }
 
-static void shard_place(struct node *node, uint32_t number)
+static void shard_slot_init(struct node *node, uint32_t number)
 {
     struct cluster *cluster = node->cluster;
     struct node_shard *s = &node->shards[number];
@@ -732,18 +742,18 @@ struct cluster *cluster_create(struct sim *sim, const struct cluster_options *op
     cluster->wall_ms = 1700000000000ull;
     cluster->id = kho_random_id(&cluster->random);
     cluster->map_seed = kho_random_next(&cluster->random);
-    cluster->net = vnet_create(sim, &options->net, &net_world, cluster);
+    cluster->net = vnet_create(sim, &options->net, &net_callbacks, cluster);
     if (options->etcd)
-        cluster->etcd = vetcd_create(sim, client_end_provided, cluster);
+        cluster->etcd = vetcd_create(sim, sim_client_etcd_reported, cluster);
     for (uint32_t i = 0; i < options->nodes; i++) {
         struct node *node = &cluster->nodes[i];
         *node = (struct node){.cluster = cluster, .index = i};
         snprintf(node->name, sizeof node->name, "n%u", i);
-        sim_dice(sim, "node", i, &node->dice);
+        sim_rng(sim, "node", i, &node->rng);
         node->incarnation = kho_random_id(&cluster->random);
         node->shard_count = options->shards;
         for (uint32_t k = 0; k < options->shards; k++)
-            shard_place(node, k);
+            shard_slot_init(node, k);
         node->disk = node->shards[0].disk;
         size_t len = strlen(cluster->seeds);
         snprintf(cluster->seeds + len, sizeof cluster->seeds - len, "%sn%u:%u", i > 0 ? "," : "", i,
@@ -753,7 +763,7 @@ struct cluster *cluster_create(struct sim *sim, const struct cluster_options *op
     cluster->map =
         cluster_map_make(cluster, cluster_first_epoch(&cluster->options), &cluster->map_len);
     if (options->map && !sim->failed)
-        map_bring(cluster);
+        push_first_map(cluster);
     for (uint32_t i = 0; i < options->clients && !sim->failed; i++)
         cluster_client_add(cluster);
     return cluster;
@@ -764,7 +774,7 @@ void cluster_destroy(struct cluster *cluster)
     if (cluster == NULL)
         return;
     for (uint32_t i = 0; i < cluster->client_count; i++)
-        client_end_crash(&cluster->clients[i]);
+        sim_client_crash(&cluster->clients[i]);
     for (uint32_t i = 0; i < cluster->options.nodes; i++) {
         for (uint32_t k = 0; k < cluster->nodes[i].shard_count; k++) {
             if (cluster->nodes[i].cloned)
@@ -773,9 +783,9 @@ void cluster_destroy(struct cluster *cluster)
             vdisk_destroy(cluster->nodes[i].shards[k].disk);
         }
     }
-    for (size_t i = 0; i < cluster->given_back_count; i++)
-        vdisk_destroy(cluster->given_back[i]);
-    free(cluster->given_back);
+    for (size_t i = 0; i < cluster->retired_disk_count; i++)
+        vdisk_destroy(cluster->retired_disks[i]);
+    free(cluster->retired_disks);
     vnet_destroy(cluster->net);
     vetcd_destroy(cluster->etcd);
     free(cluster->map);

@@ -1,11 +1,12 @@
-/* cluster.h: nodes on their disks and clients, driven over their outboxes on virtual time.
+/* cluster.h: a simulated cluster of nodes and clients, driven through their outboxes in virtual
+ * time.
  *
- * A node is what survives it (disks, incarnation, clock) and, while it is up, its shards, which
- * take their turns together and hand maps to each other. A client is its core. The cluster carries
- * out all ops, delivers what ends, and takes turns as the drivers do.
- */
-#ifndef KHO_SIM_CLUSTER_H
-#define KHO_SIM_CLUSTER_H
+ * A node consists of what survives a restart (disks, incarnation, clock) and, while it is up, of
+ * its shards. The shards step together and pass maps to each other. A client consists of its core.
+ * Like the real drivers, the cluster performs all operations, delivers their completions and runs
+ * the steps. */
+#ifndef KHO_TESTS_SIM_CLUSTER_CLUSTER_H
+#define KHO_TESTS_SIM_CLUSTER_CLUSTER_H
 
 #include "client/client.h"
 #include "node/shard.h"
@@ -14,32 +15,32 @@
 #include "tests/sim/net/net.h"
 #include "tests/sim/sim.h"
 
-/* "records" and "events". */
+/* The collections are "records" and "events". */
 enum { CLUSTER_COLLECTIONS = 2, CLUSTER_BALLAST_MAX = 256, NODE_SHARDS_MAX = 3 };
 
 struct cluster_options {
     uint32_t nodes, clients;
-    uint32_t spares; /* the last nodes, which no map names at first */
-    uint32_t zones;  /* as many as replicas, each node in one; 0: all are zones of their own */
-    uint32_t shards; /* of each node, 1 to NODE_SHARDS_MAX */
+    uint32_t standbys; /* the last nodes are standbys, which the first map omits */
+    uint32_t zones;    /* equal to `replicas`, or 0 to give each node its own zone */
+    uint32_t shards;   /* per node, 1 to NODE_SHARDS_MAX */
     uint32_t partitions;
-    uint32_t ballast; /* further collections of the first map, "ballast-<i>" */
+    uint32_t ballast; /* number of filler collections "ballast-<i>" in the first map */
     uint8_t replicas, write_quorum, read_quorum;
     uint32_t alignment;
-    uint32_t clients_max; /* of each shard, as in shard_options */
+    uint32_t clients_max; /* per shard, as in shard_options */
     uint32_t commits_max;
     uint32_t footer_entries;
-    uint32_t idle_mark_ms;
+    uint32_t empty_commit_ms;
     uint64_t segment_bytes, compact_rate, scrub_ms, tombstone_ms, memory_max, reserve_bytes;
     uint32_t compact_dead_percent;
-    uint32_t deadline_ms; /* of the clients */
+    uint32_t deadline_ms; /* the clients' default deadline */
     uint32_t hedge_ms;
     uint64_t inflight_bytes_max, holdback_bytes_max;
     struct vnet_options net;
-    bool map;  /* make a map, and bring it to the nodes, at creation */
-    bool etcd; /* there is one, which may decide maps; all clients know it but these, a bit each */
+    bool map;  /* push a first map to the nodes at creation */
+    bool etcd; /* simulate etcd, known to all clients except those with a bit in etcd_unknown */
     uint64_t etcd_unknown;
-    bool ops_fail; /* with errors that the disks know nothing of */
+    bool ops_fail; /* a test makes operations fail without the disks' knowledge */
 };
 
 struct cluster;
@@ -48,12 +49,12 @@ struct node_shard {
     struct node *node;
     uint32_t number;
     struct vdisk *disk;
-    struct shard *shard; /* NULL: the node is down */
-    struct queue ended;  /* ops to report */
-    uint64_t turns;
-    int32_t zeros_under_way; /* a file that was zeroed and isn't synced, + 1; 0: none */
-    uint8_t broken;          /* the file_kind for which its start must be refused; 0: none */
-    bool damage_logged;      /* the shard has logged new damage since it started */
+    struct shard *shard; /* NULL while the node is down */
+    struct queue ended;  /* completed operations to deliver */
+    uint64_t steps;
+    int32_t zeroing_file; /* 1 + the handle of a file that is zeroed but not synced, or 0 */
+    uint8_t broken;       /* the damaged file_kind that must prevent the start, or 0 */
+    bool damage_logged;   /* the shard has logged new damage since it started */
 };
 
 struct node {
@@ -63,57 +64,59 @@ struct node {
     struct kho_id incarnation;
     struct node_shard shards[NODE_SHARDS_MAX];
     uint32_t shard_count;
-    struct vdisk *disk;               /* the first shard's */
-    uint8_t shard_of[VNET_CONNS_MAX]; /* by handle of a connection */
+    struct vdisk *disk;               /* the first shard's disk */
+    uint8_t shard_of[VNET_CONNS_MAX]; /* indexed by connection handle */
     bool up;
-    bool map_due;           /* shards behind are about to be brought the newest map */
-    uint64_t map_spread_at; /* then pushes are answered though a shard is behind */
-    uint64_t life;          /* counts the starts */
-    uint64_t memory_max;    /* of each shard, since the last one */
-    bool silent;            /* down without answering: no power */
+    bool map_due;           /* propagation of the newest map to lagging shards is scheduled */
+    uint64_t map_spread_at; /* from this time, a push is acknowledged even if a shard lags */
+    /* Increases at every start and stop, so that stale events are ignored. */
+    uint64_t generation;
+    uint64_t memory_max; /* per shard, as configured at the last start */
+    bool silent;         /* down without power, so that it does not even refuse connections */
     bool stopping;
-    uint32_t crash_after; /* crashes once it asked for so many more ops; 0: doesn't */
-    uint8_t crash_kind;   /* of this kind; 0: of any */
-    bool crash_power;     /* its power goes; else it is killed */
+    uint32_t crash_after; /* crash after this many more operations; 0 disables the crash */
+    uint8_t crash_kind;   /* count only operations of this kind; 0 counts all */
+    bool crash_power;     /* the crash is a power cut rather than a kill */
     bool crash_due;
-    bool zeros_awaited;    /* its power goes before what it had zeroed is stable, if it may */
-    uint64_t asleep_until; /* stopped by a signal */
+    bool crash_on_zeroing; /* cut the power before a zeroed file is synced, if allowed */
+    uint64_t paused_until; /* the process is suspended until this time */
     int64_t skew_ms;
-    bool turn_due;
+    bool step_due;
     uint64_t tick_at;
-    char failure[320];       /* the last error among its events */
-    uint64_t refused_failed; /* times it couldn't start */
-    struct kho_random dice;
-    /* While it runs on a copy of another's folder. */
+    char failure[320];      /* the last error that the node logged */
+    uint64_t failed_starts; /* number of starts that failed */
+    struct kho_random rng;
+    /* These fields are set while the node runs on a copy of another node's data directory. */
     bool cloned;
     struct vdisk *own_disks[NODE_SHARDS_MAX];
     struct kho_id own_incarnation;
 };
 
-struct client_end {
+struct sim_client {
     struct cluster *cluster;
     uint32_t index;
-    struct client *client; /* NULL: down */
-    uint64_t life;
+    struct client *client; /* NULL while the client is down */
+    uint64_t generation;
     int64_t skew_ms;
-    bool turn_due;
+    bool step_due;
     uint64_t tick_at;
     struct queue ended;
-    struct queue answers; /* under way */
-    struct kho_random dice;
+    struct queue calls; /* calls in flight */
+    struct kho_random rng;
 };
 
 struct cluster {
     struct sim *sim;
     struct cluster_options options;
-    struct kho_random random; /* ids of the cluster and its first folders */
-    uint64_t wall_ms;         /* at the start of virtual time */
+    struct kho_random random; /* generates the cluster id and the first incarnations */
+    uint64_t wall_ms;         /* wall clock at virtual time 0 */
     struct vnet *net;
-    struct vetcd *etcd; /* NULL: there is none */
+    struct vetcd *etcd; /* NULL if the cluster has no etcd */
     struct node nodes[VNET_NODES_MAX];
-    struct client_end clients[VNET_CLIENTS_MAX];
+    struct sim_client clients[VNET_CLIENTS_MAX];
     uint32_t client_count;
-    /* Asks whether a node may crash now, as was planned; it will be down behind it. NULL: never. */
+    /* Returns whether a planned crash of the node may happen now. If it returns true, the node goes
+     * down. If the callback is NULL, planned crashes never happen. */
     bool (*may_crash)(void *owner, struct node *node);
     /* Receives every log line of every node; NULL is allowed. */
     void (*on_event)(const struct node *node, const struct event *event);
@@ -122,68 +125,70 @@ struct cluster {
     void (*window_hit)(void *owner, const struct node_shard *shard, uint64_t since_ns,
                        uint64_t until_ns);
     uint64_t window_hits;
-    uint64_t memory_looks; /* at what a shard uses, which stays within its bound */
+    uint64_t memory_checks; /* number of checks that a shard is within its memory limit */
     void *owner;
-    struct vdisk **given_back; /* copies of disks, which events may still know */
-    size_t given_back_count;
+    struct vdisk **retired_disks; /* unused disk clones, kept because events may refer to them */
+    size_t retired_disk_count;
     struct kho_id id;
     uint64_t map_seed;
-    uint8_t *map; /* the first one's bytes */
+    uint8_t *map; /* the first map, encoded */
     size_t map_len;
     char seeds[256];
 };
 
 void cluster_options_init(struct cluster_options *options);
-/* Nodes started; with `map` it runs until all of them hold it. */
+/* Creates a cluster and starts its nodes. With options->map, it runs until all members hold the
+ * first map. */
 struct cluster *cluster_create(struct sim *sim, const struct cluster_options *options);
 void cluster_destroy(struct cluster *cluster);
-/* Collections are numbered by epochs, so a map that begins with many begins with a later one. */
+/* Returns the epoch of the first map. Collection ids are derived from epochs, so a first map with
+ * many collections needs a higher epoch. */
 uint64_t cluster_first_epoch(const struct cluster_options *options);
-/* The bytes of a map of this cluster (owned by the caller, free), with the nodes' present
- * incarnations. */
+/* Encodes a map of this cluster with the nodes' current incarnations. The caller frees it. */
 uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_len);
-/* The zone of the n-th of something, "" where there are none. */
+/* The zone name for node or client number `n`. It is empty if the cluster has no zones. */
 struct cluster_zone {
     char name[8];
 };
 struct cluster_zone cluster_zone(const struct cluster_options *options, uint64_t n);
-/* The node that such a map names as the k-th replica of the partition. */
+/* Returns the node that cluster_map_make() assigns as replica `k` of the partition. */
 uint32_t cluster_map_replica(const struct cluster_options *options, uint32_t partition, uint32_t k);
 
 /* --- Nodes ------------------------------------------------------------------------------------ */
 
-/* The process ends without a word: killed, or with the machine's power. */
+/* These end the process abruptly, by SIGKILL or by a power cut. */
 void node_kill(struct node *node);
 void node_power_cut(struct node *node);
-/* Asks it to stop (SIGTERM); it is down when it has. */
+/* Requests a clean stop, as SIGTERM does. The node is down once the stop has finished. */
 void node_stop(struct node *node);
-/* Starts it on what its disk holds. */
+/* Starts the node with the current contents of its disks. */
 void node_start(struct node *node);
-/* Its folder is made anew: an empty disk and another incarnation. It must be down. */
+/* Reinitialises the data directory: empty disks and a new incarnation. The node must be down. */
 void node_wipe(struct node *node);
-/* Two nodes that are down get each other's folders. */
-void node_folders_swap(struct node *a, struct node *b);
-/* A node that is down gets a copy of another's folder, as that one is; then its own again. */
-void node_folder_clone(struct node *node, const struct node *from);
-void node_folder_own(struct node *node);
-void node_sleep(struct node *node, uint64_t ns);
+/* Swaps the data directories of two nodes. Both must be down. */
+void node_dirs_swap(struct node *a, struct node *b);
+/* node_dir_clone() gives a node a copy of another node's current data directory. node_dir_restore()
+ * gives it its own directory back. The node must be down for both. */
+void node_dir_clone(struct node *node, const struct node *from);
+void node_dir_restore(struct node *node);
+void node_pause(struct node *node, uint64_t ns);
 bool node_serving(const struct node *node);
-/* Runs until it serves, or has failed to within `ns`. */
+/* Runs until the node serves, for at most `ns`. Returns true if it serves. */
 bool node_wait_serving(struct node *node, uint64_t ns);
 struct kho_now node_now(const struct node *node);
-/* Of all its shards together. */
+/* Returns the sum of a statistic over the node's shards. */
 uint64_t node_stat(const struct node *node, enum wire_stat stat);
 
 /* --- Clients ---------------------------------------------------------------------------------- */
 
-/* A further client; returns its index. */
+/* Adds and starts a client. Returns its index. */
 uint32_t cluster_client_add(struct cluster *cluster);
-void client_end_start(struct client_end *end);
-/* Gone without a word, and all its calls with it. */
-void client_end_crash(struct client_end *end);
-struct kho_now client_end_now(const struct client_end *end);
-/* To be called after a call was submitted: its step comes soon. */
-void client_end_turn_soon(struct client_end *end);
+void sim_client_start(struct sim_client *sim_client);
+/* Ends the client abruptly, together with all its calls. */
+void sim_client_crash(struct sim_client *sim_client);
+struct kho_now sim_client_now(const struct sim_client *sim_client);
+/* Schedules a step of the client. This is required after a call has been submitted. */
+void sim_client_step_soon(struct sim_client *sim_client);
 
 void cluster_run(struct cluster *cluster, uint64_t ns);
 

@@ -1,126 +1,126 @@
-/* cluster_client.c: the drivers' part for clients: turns, what the net tells them, beginning and
- * end. */
+/* cluster_client.c: the simulated driver for clients: steps, network callbacks, start and crash. */
 #include "tests/sim/cluster/call_result.h"
 #include "tests/sim/cluster/cluster_internal.h"
 
-struct kho_now client_end_now(const struct client_end *end)
+struct kho_now sim_client_now(const struct sim_client *sim_client)
 {
-    return (struct kho_now){.mono_ns =
-                                end->cluster->sim->now_ns + UINT64_C(77) * end->index * SIM_S,
-                            .wall_ms = cluster_wall(end->cluster, end->skew_ms)};
+    return (struct kho_now){.mono_ns = sim_client->cluster->sim->now_ns +
+                                       UINT64_C(77) * sim_client->index * SIM_S,
+                            .wall_ms = cluster_wall(sim_client->cluster, sim_client->skew_ms)};
 }
 
-/* --- Turns of a client ------------------------------------------------------------------------ */
+/* --- Steps ------------------------------------------------------------------------------------ */
 
-static void client_turn(void *owner, uint64_t life);
+static void run_client_step(void *owner, uint64_t generation);
 
-void client_end_turn_soon(struct client_end *end)
+void sim_client_step_soon(struct sim_client *sim_client)
 {
-    if (end->turn_due || end->client == NULL)
+    if (sim_client->step_due || sim_client->client == NULL)
         return;
-    end->turn_due = true;
-    sim_after(end->cluster->sim, dice_below(&end->dice, 10 * SIM_US), client_turn, end, end->life);
+    sim_client->step_due = true;
+    sim_after(sim_client->cluster->sim, rng_below(&sim_client->rng, 10 * SIM_US), run_client_step,
+              sim_client, sim_client->generation);
 }
 
-static void client_tick_arrives(void *owner, uint64_t life)
+static void client_tick_arrives(void *owner, uint64_t generation)
 {
-    struct client_end *end = owner;
-    if (end->life == life)
-        client_end_turn_soon(end);
+    struct sim_client *sim_client = owner;
+    if (sim_client->generation == generation)
+        sim_client_step_soon(sim_client);
 }
 
-static void client_report(struct client_end *end)
+static void client_report(struct sim_client *sim_client)
 {
     struct queue *link;
-    while ((link = queue_pop(&end->ended)) != NULL)
-        client_completed(end->client, KHO_CONTAINER_OF(link, struct client_op, link),
-                         client_end_now(end));
+    while ((link = queue_pop(&sim_client->ended)) != NULL)
+        client_completed(sim_client->client, KHO_CONTAINER_OF(link, struct client_op, link),
+                         sim_client_now(sim_client));
 }
 
-static void client_turn(void *owner, uint64_t life)
+static void run_client_step(void *owner, uint64_t generation)
 {
-    struct client_end *end = owner;
-    struct sim *sim = end->cluster->sim;
+    struct sim_client *sim_client = owner;
+    struct sim *sim = sim_client->cluster->sim;
     struct client_done done;
     struct client_op *op;
-    struct provider_op *asked;
-    if (end->life != life || end->client == NULL)
+    struct etcd_op *etcd_op;
+    if (sim_client->generation != generation || sim_client->client == NULL)
         return;
-    end->turn_due = false;
-    struct kho_now now = client_end_now(end);
-    client_report(end);
-    if (client_deadline(end->client) <= now.mono_ns)
-        client_tick(end->client, now);
-    client_step_end(end->client, now);
-    while ((op = client_next_op(end->client)) != NULL) {
+    sim_client->step_due = false;
+    struct kho_now now = sim_client_now(sim_client);
+    client_report(sim_client);
+    if (client_deadline(sim_client->client) <= now.mono_ns)
+        client_tick(sim_client->client, now);
+    client_step_end(sim_client->client, now);
+    while ((op = client_next_op(sim_client->client)) != NULL) {
         queue_init(&op->link);
-        vnet_client_op(end->cluster->net, end->index, op);
+        vnet_client_op(sim_client->cluster->net, sim_client->index, op);
         if (sim->failed)
             return;
     }
-    while ((asked = client_next_provider_op(end->client)) != NULL)
-        vetcd_ask(end->cluster->etcd, end->index, asked);
-    while (end->life == life && client_next_done(end->client, &done))
-        answer_take(end, &done);
-    if (end->life != life)
-        return; /* a callback ended this client */
-    if (!queue_empty(&end->ended))
-        client_end_turn_soon(end);
-    uint64_t deadline = client_deadline(end->client);
+    while ((etcd_op = client_next_etcd_op(sim_client->client)) != NULL)
+        vetcd_submit(sim_client->cluster->etcd, sim_client->index, etcd_op);
+    while (sim_client->generation == generation && client_next_done(sim_client->client, &done))
+        call_result_deliver(sim_client, &done);
+    if (sim_client->generation != generation)
+        return; /* a callback has crashed this client */
+    if (!queue_empty(&sim_client->ended))
+        sim_client_step_soon(sim_client);
+    uint64_t deadline = client_deadline(sim_client->client);
     if (deadline == UINT64_MAX)
         return;
     uint64_t at = at_virtual(deadline, now, sim->now_ns);
-    if (end->tick_at > sim->now_ns && end->tick_at <= at)
+    if (sim_client->tick_at > sim->now_ns && sim_client->tick_at <= at)
         return;
-    end->tick_at = kho_max(at, sim->now_ns + 1);
-    sim_at(sim, end->tick_at, client_tick_arrives, end, end->life);
+    sim_client->tick_at = kho_max(at, sim->now_ns + 1);
+    sim_at(sim, sim_client->tick_at, client_tick_arrives, sim_client, sim_client->generation);
 }
 
-static struct client_end *end_of(void *owner, uint32_t index)
+static struct sim_client *end_of(void *owner, uint32_t index)
 {
     return &((struct cluster *)owner)->clients[index];
 }
 
-void client_end_received(void *owner, uint32_t index, int32_t conn, const uint8_t *bytes,
+void sim_client_received(void *owner, uint32_t index, int32_t conn, const uint8_t *bytes,
                          size_t len)
 {
-    struct client_end *end = end_of(owner, index);
-    client_report(end);
-    client_received(end->client, conn, bytes, len, client_end_now(end));
-    client_end_turn_soon(end);
+    struct sim_client *sim_client = end_of(owner, index);
+    client_report(sim_client);
+    client_received(sim_client->client, conn, bytes, len, sim_client_now(sim_client));
+    sim_client_step_soon(sim_client);
 }
 
-void client_end_disconnected(void *owner, uint32_t index, int32_t conn, int error)
+void sim_client_disconnected(void *owner, uint32_t index, int32_t conn, int error)
 {
-    struct client_end *end = end_of(owner, index);
-    client_report(end);
-    client_disconnected(end->client, conn, error, client_end_now(end));
-    client_end_turn_soon(end);
+    struct sim_client *sim_client = end_of(owner, index);
+    client_report(sim_client);
+    client_disconnected(sim_client->client, conn, error, sim_client_now(sim_client));
+    sim_client_step_soon(sim_client);
 }
 
-void client_end_completed(void *owner, uint32_t index, struct client_op *op)
+void sim_client_completed(void *owner, uint32_t index, struct client_op *op)
 {
-    struct client_end *end = end_of(owner, index);
-    queue_push(&end->ended, &op->link);
-    client_end_turn_soon(end);
+    struct sim_client *sim_client = end_of(owner, index);
+    queue_push(&sim_client->ended, &op->link);
+    sim_client_step_soon(sim_client);
 }
 
-void client_end_provided(void *owner, uint32_t index, struct provider_op *op,
-                         const struct provider_report *report)
+void sim_client_etcd_reported(void *owner, uint32_t index, struct etcd_op *op,
+                              const struct etcd_op_report *report)
 {
-    struct client_end *end = end_of(owner, index);
-    client_report(end);
-    client_provided(end->client, op, report, client_end_now(end));
-    client_end_turn_soon(end);
+    struct sim_client *sim_client = end_of(owner, index);
+    client_report(sim_client);
+    client_etcd_reported(sim_client->client, op, report, sim_client_now(sim_client));
+    sim_client_step_soon(sim_client);
 }
 
-/* --- Clients up and down ---------------------------------------------------------------------- */
+/* --- Starting and crashing clients ------------------------------------------------------------ */
 
-void client_end_start(struct client_end *end)
+void sim_client_start(struct sim_client *sim_client)
 {
-    struct cluster *cluster = end->cluster;
+    struct cluster *cluster = sim_client->cluster;
     struct kho_options options;
-    KHO_ASSERT(end->client == NULL);
+    KHO_ASSERT(sim_client->client == NULL);
     memset(&options, 0, sizeof options);
     options.struct_size = sizeof options;
     options.cluster = cluster->seeds;
@@ -129,52 +129,55 @@ void client_end_start(struct client_end *end)
     options.hedge_ms = cluster->options.hedge_ms;
     options.inflight_bytes_max = cluster->options.inflight_bytes_max;
     options.holdback_bytes_max = cluster->options.holdback_bytes_max;
-    /* One after the other compresses as is usual, never, or whatever compresses: the same value may
-     * go out again in other bytes. */
+    /* Clients alternate between default compression, none, and compressing everything. So the same
+     * value may be sent again with different bytes. */
     static const uint32_t compress_min[] = {0, UINT32_MAX, 1};
-    struct cluster_zone zone = cluster_zone(&cluster->options, end->index);
+    struct cluster_zone zone = cluster_zone(&cluster->options, sim_client->index);
     options.zone = zone.name;
-    options.compress_min = compress_min[(end->index + end->life) % 3];
-    if (cluster->etcd != NULL && (cluster->options.etcd_unknown >> end->index & 1) == 0)
+    options.compress_min = compress_min[(sim_client->index + sim_client->generation) % 3];
+    if (cluster->etcd != NULL && (cluster->options.etcd_unknown >> sim_client->index & 1) == 0)
         options.etcd = "http://etcd:2379";
-    end->life++;
-    end->turn_due = false;
-    end->tick_at = 0;
-    queue_init(&end->ended);
-    struct kho_random dice;
-    sim_dice(cluster->sim, "client boot", (uint64_t)end->index << 32 | end->life, &dice);
-    int rc = client_create(&options, kho_random_next(&dice), client_end_now(end), &end->client);
+    sim_client->generation++;
+    sim_client->step_due = false;
+    sim_client->tick_at = 0;
+    queue_init(&sim_client->ended);
+    struct kho_random rng;
+    sim_rng(cluster->sim, "client boot", (uint64_t)sim_client->index << 32 | sim_client->generation,
+            &rng);
+    int rc = client_create(&options, kho_random_next(&rng), sim_client_now(sim_client),
+                           &sim_client->client);
     if (rc != 0) {
-        sim_fail(cluster->sim, "client %u: client_create says %d", end->index, rc);
+        sim_fail(cluster->sim, "client %u: client_create returned %d", sim_client->index, rc);
         return;
     }
-    client_end_turn_soon(end);
+    sim_client_step_soon(sim_client);
 }
 
-void client_end_crash(struct client_end *end)
+void sim_client_crash(struct sim_client *sim_client)
 {
-    if (end->client == NULL)
+    if (sim_client->client == NULL)
         return;
-    struct client *client = end->client;
-    end->client = NULL;
-    end->life++;
-    end->turn_due = false;
-    queue_init(&end->ended);
-    vnet_client_gone(end->cluster->net, end->index, dice_below(&end->dice, 2) == 0);
-    vetcd_client_gone(end->cluster->etcd, end->index);
+    struct client *client = sim_client->client;
+    sim_client->client = NULL;
+    sim_client->generation++;
+    sim_client->step_due = false;
+    queue_init(&sim_client->ended);
+    vnet_client_gone(sim_client->cluster->net, sim_client->index,
+                     rng_below(&sim_client->rng, 2) == 0);
+    vetcd_client_gone(sim_client->cluster->etcd, sim_client->index);
     client_destroy(client);
-    answers_lost(end);
+    call_results_abandon(sim_client);
 }
 
 uint32_t cluster_client_add(struct cluster *cluster)
 {
     uint32_t index = cluster->client_count++;
     KHO_ASSERT(index < VNET_CLIENTS_MAX);
-    struct client_end *end = &cluster->clients[index];
-    *end = (struct client_end){.cluster = cluster, .index = index};
-    sim_dice(cluster->sim, "client", index, &end->dice);
-    queue_init(&end->ended);
-    queue_init(&end->answers);
-    client_end_start(end);
+    struct sim_client *sim_client = &cluster->clients[index];
+    *sim_client = (struct sim_client){.cluster = cluster, .index = index};
+    sim_rng(cluster->sim, "client", index, &sim_client->rng);
+    queue_init(&sim_client->ended);
+    queue_init(&sim_client->calls);
+    sim_client_start(sim_client);
     return index;
 }

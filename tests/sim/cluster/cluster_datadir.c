@@ -1,18 +1,18 @@
-/* cluster_folder.c: what befalls the folders of nodes that are down: made anew, swapped, copied. */
+/* cluster_datadir.c: wipes, swaps and clones the data directories of nodes that are down. */
 #include "tests/sim/cluster/cluster.h"
 
 void node_wipe(struct node *node)
 {
-    struct kho_random dice;
+    struct kho_random rng;
     KHO_ASSERT(!node->up);
     for (uint32_t i = 0; i < node->shard_count; i++)
         vdisk_wipe(node->shards[i].disk);
-    sim_dice(node->cluster->sim, "folder", (uint64_t)node->index << 32 | node->life, &dice);
-    node->incarnation = kho_random_id(&dice);
-    sim_trace(node->cluster->sim, "fault: the folder of %s is made anew", node->name);
+    sim_rng(node->cluster->sim, "folder", (uint64_t)node->index << 32 | node->generation, &rng);
+    node->incarnation = kho_random_id(&rng);
+    sim_trace(node->cluster->sim, "fault: the data directory of %s is reinitialised", node->name);
 }
 
-static void folder_take(struct node *node, struct vdisk *const *disks, struct kho_id incarnation)
+static void datadir_attach(struct node *node, struct vdisk *const *disks, struct kho_id incarnation)
 {
     node->incarnation = incarnation;
     for (uint32_t i = 0; i < node->shard_count; i++) {
@@ -22,29 +22,29 @@ static void folder_take(struct node *node, struct vdisk *const *disks, struct kh
     node->disk = node->shards[0].disk;
 }
 
-static void folder_of(const struct node *node, struct vdisk **ret_disks)
+static void datadir_disks(const struct node *node, struct vdisk **ret_disks)
 {
     for (uint32_t i = 0; i < node->shard_count; i++)
         ret_disks[i] = node->shards[i].disk;
 }
 
-void node_folders_swap(struct node *a, struct node *b)
+void node_dirs_swap(struct node *a, struct node *b)
 {
     struct vdisk *of_a[NODE_SHARDS_MAX], *of_b[NODE_SHARDS_MAX];
     struct kho_id incarnation = a->incarnation;
     KHO_ASSERT(!a->up && !b->up);
-    folder_of(a, of_a);
-    folder_of(b, of_b);
-    folder_take(a, of_b, b->incarnation);
-    folder_take(b, of_a, incarnation);
-    sim_trace(a->cluster->sim, "fault: %s and %s get each other's folders", a->name, b->name);
+    datadir_disks(a, of_a);
+    datadir_disks(b, of_b);
+    datadir_attach(a, of_b, b->incarnation);
+    datadir_attach(b, of_a, incarnation);
+    sim_trace(a->cluster->sim, "fault: %s and %s swap their data directories", a->name, b->name);
 }
 
-void node_folder_clone(struct node *node, const struct node *from)
+void node_dir_clone(struct node *node, const struct node *from)
 {
     struct vdisk *clones[NODE_SHARDS_MAX];
     KHO_ASSERT(!node->up && !node->cloned);
-    folder_of(node, node->own_disks);
+    datadir_disks(node, node->own_disks);
     node->own_incarnation = node->incarnation;
     node->cloned = true;
     for (uint32_t i = 0; i < node->shard_count; i++) {
@@ -52,23 +52,23 @@ void node_folder_clone(struct node *node, const struct node *from)
         snprintf(name, sizeof name, "c%u.%u", node->index, i);
         clones[i] = vdisk_clone(from->shards[i].disk, name);
     }
-    folder_take(node, clones, from->incarnation);
-    sim_trace(node->cluster->sim, "fault: %s gets a copy of the folder of %s", node->name,
+    datadir_attach(node, clones, from->incarnation);
+    sim_trace(node->cluster->sim, "fault: %s gets a copy of the data directory of %s", node->name,
               from->name);
 }
 
-void node_folder_own(struct node *node)
+void node_dir_restore(struct node *node)
 {
     KHO_ASSERT(!node->up && node->cloned);
     struct cluster *cluster = node->cluster;
-    size_t count = cluster->given_back_count + node->shard_count;
-    cluster->given_back = realloc(cluster->given_back, count * sizeof(struct vdisk *));
-    KHO_ASSERT(cluster->given_back != NULL);
+    size_t count = cluster->retired_disk_count + node->shard_count;
+    cluster->retired_disks = realloc(cluster->retired_disks, count * sizeof(struct vdisk *));
+    KHO_ASSERT(cluster->retired_disks != NULL);
     for (uint32_t i = 0; i < node->shard_count; i++) {
         vdisk_wipe(node->shards[i].disk);
-        cluster->given_back[cluster->given_back_count++] = node->shards[i].disk;
+        cluster->retired_disks[cluster->retired_disk_count++] = node->shards[i].disk;
     }
-    folder_take(node, node->own_disks, node->own_incarnation);
+    datadir_attach(node, node->own_disks, node->own_incarnation);
     node->cloned = false;
-    sim_trace(node->cluster->sim, "%s has its own folder again", node->name);
+    sim_trace(node->cluster->sim, "%s has its own data directory again", node->name);
 }

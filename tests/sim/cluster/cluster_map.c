@@ -1,5 +1,5 @@
-/* cluster_map.c: the first map of a simulated cluster: its nodes, two collections, replicas in
- * turn. */
+/* cluster_map.c: builds the first map of a simulated cluster: its nodes, two collections, and a
+ * round-robin placement. */
 #include "tests/sim/cluster/cluster.h"
 
 #include <proto/map.h>
@@ -12,10 +12,11 @@ struct cluster_zone cluster_zone(const struct cluster_options *o, uint64_t n)
     return zone;
 }
 
-/* In turn among all nodes, or among those of the k-th zone. */
+/* Assigns replicas round-robin among all nodes or, if there are zones, among the nodes of zone
+ * `k`. */
 uint32_t cluster_map_replica(const struct cluster_options *o, uint32_t partition, uint32_t k)
 {
-    uint32_t nodes = o->nodes - o->spares;
+    uint32_t nodes = o->nodes - o->standbys;
     if (o->zones == 0)
         return (partition + k) % nodes;
     return k + o->zones * (partition % ((nodes - k + o->zones - 1) / o->zones));
@@ -45,9 +46,9 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
     uint16_t *table = malloc(cells * sizeof *table);
     uint32_t *since = malloc(cells * sizeof *since);
     KHO_ASSERT(table != NULL && since != NULL);
-    KHO_ASSERT(o->zones == 0 || (o->zones == o->replicas && o->nodes - o->spares >= o->zones));
+    KHO_ASSERT(o->zones == 0 || (o->zones == o->replicas && o->nodes - o->standbys >= o->zones));
     map_table_fill(o, table, since);
-    for (uint32_t i = 0; i < o->nodes - o->spares; i++) {
+    for (uint32_t i = 0; i < o->nodes - o->standbys; i++) {
         snprintf(nodes[i].name, sizeof nodes[i].name, "n%u", i);
         snprintf(nodes[i].address, sizeof nodes[i].address, "n%u", i);
         memcpy(nodes[i].zone, cluster_zone(o, i).name, sizeof(struct cluster_zone));
@@ -79,7 +80,7 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
                               .write_quorum = o->write_quorum,
                               .read_quorum = o->read_quorum,
                               .width = o->replicas,
-                              .node_count = (uint16_t)(o->nodes - o->spares),
+                              .node_count = (uint16_t)(o->nodes - o->standbys),
                               .collection_count = (uint16_t)collection_count,
                               .changed_ms = cluster->wall_ms,
                               .nodes = nodes,

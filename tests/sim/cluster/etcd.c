@@ -1,70 +1,71 @@
 /* etcd.c: owns the value, its revisions, and the requests of all clients (etcd.h).
  *
- * Happy path: a request arrives, takes effect, and is answered; a WATCH is told that it was made,
- * then each value from its revision on, or the newest of several at once.
+ * Normally a request arrives, takes effect and gets a response. A WATCH first reports that it was
+ * created, then each value from its start revision on. Of several values in quick succession, it
+ * may report only the newest.
  *
- * How it fails, as uv_etcd.c tells it: what isn't answered within REQUEST_MS, or whose connection
- * is refused or breaks, ends with KHO_EETCDAWAY and nothing else in its report. The stream of a
- * WATCH ends with 0 once it had begun, or with KHO_EETCDAWAY where its member lost the leader;
- * one whose machine is gone is found out by TCP's keepalive. A WATCH that would begin in what is
- * compacted is told so (KHO_ESTALE). */
+ * Failures are reported as client/io/etcd_http.c reports them. If a request gets no response within
+ * REQUEST_NS, or its connection is refused or breaks, it ends with KHO_EETCDUNREACHABLE and an
+ * otherwise empty report. An established WATCH ends with 0, or with KHO_EETCDUNREACHABLE if its
+ * member lost the leader. TCP keepalive detects a WATCH whose machine is gone. A WATCH from a
+ * compacted revision ends with KHO_ESTALE. */
 #include "tests/sim/cluster/etcd.h"
 
 #include <kho/error.h>
 
 static const uint64_t CONNECT_NS = 1000 * SIM_MS, REQUEST_NS = 3000 * SIM_MS;
-/* TCP_KEEPIDLE, then as many probes as Linux sends, TCP_KEEPINTVL apart. */
+/* TCP_KEEPIDLE plus Linux's number of probes times TCP_KEEPINTVL. */
 static const uint64_t KEEPALIVE_NS = (10 + 9 * 5) * SIM_S;
 
-enum manner { REFUSES, SILENT, LEADERLESS, MANNERS };
+enum outage { REFUSES, SILENT, LEADERLESS, OUTAGE_KINDS };
 
 struct request {
     struct queue link;
     struct vetcd *etcd;
     uint32_t client;
-    struct provider_op *op; /* NULL: it has ended for its client, or that one is gone */
+    struct etcd_op *op; /* NULL once the client has its last report or has crashed */
     uint8_t kind;
     uint64_t revision;
-    uint8_t *data; /* of a SWAP that hasn't arrived */
+    uint8_t *data; /* the value of a SWAP that has not arrived yet */
     size_t len;
-    uint32_t events; /* on their way to it: it stays until then */
-    struct provider_report answer;
-    uint8_t *value; /* the answer's */
-    /* A WATCH's. */
-    bool open, deaf, telling;
-    uint64_t next; /* the first revision that it wasn't told of */
+    uint32_t events; /* scheduled events; the request is freed only after the last one */
+    struct etcd_op_report response;
+    uint8_t *value; /* the value in the response */
+    /* State of a WATCH. */
+    bool open, broken, event_pending;
+    uint64_t next; /* the first revision that has not been reported */
 };
 
 struct vetcd {
     struct sim *sim;
-    struct kho_random dice, pace;
-    vetcd_told told;
+    struct kho_random rng, timing_rng;
+    vetcd_on_report on_report;
     void *owner;
     vetcd_put put;
     void *put_owner;
     struct vetcd_faults faults;
-    uint64_t id, now, compacted; /* of the cluster; revisions of the store */
+    uint64_t id, now, compacted; /* etcd's cluster id; the current and the compacted revision */
     uint8_t *value;
     size_t len;
-    uint64_t revision; /* of the value; 0: there is none */
-    char key[PROVIDER_KEY_SIZE];
-    uint64_t away_until;
-    uint32_t away_from; /* a client; UINT32_MAX: all */
-    enum manner manner;
+    uint64_t revision; /* revision of the value, or 0 if there is no value */
+    char key[ETCD_OP_KEY_SIZE];
+    uint64_t unreachable_until;
+    uint32_t unreachable_from; /* the affected client, or UINT32_MAX for all */
+    enum outage outage;
     struct queue requests;
 };
 
-struct vetcd *vetcd_create(struct sim *sim, vetcd_told told, void *owner)
+struct vetcd *vetcd_create(struct sim *sim, vetcd_on_report on_report, void *owner)
 {
     struct vetcd *etcd = calloc(1, sizeof *etcd);
     KHO_ASSERT(etcd != NULL);
     etcd->sim = sim;
-    etcd->told = told;
+    etcd->on_report = on_report;
     etcd->owner = owner;
-    sim_dice(sim, "etcd's store", 0, &etcd->dice);
-    sim_dice(sim, "etcd's pace", 0, &etcd->pace);
-    etcd->id = kho_random_next(&etcd->dice) | 1;
-    etcd->now = 1 + dice_below(&etcd->dice, 1000); /* others use it, too */
+    sim_rng(sim, "etcd's store", 0, &etcd->rng);
+    sim_rng(sim, "etcd's pace", 0, &etcd->timing_rng);
+    etcd->id = kho_random_next(&etcd->rng) | 1;
+    etcd->now = 1 + rng_below(&etcd->rng, 1000); /* the store has other users too */
     queue_init(&etcd->requests);
     return etcd;
 }
@@ -122,7 +123,8 @@ static void request_later(struct request *request, uint64_t ns, sim_call call)
     sim_after(request->etcd->sim, ns, call, request, 0);
 }
 
-/* An event has come. False: nobody wants it any more, and the request may be gone. */
+/* Accounts for an event that has fired. Returns false if the client no longer waits; the request
+ * may then have been freed. */
 static bool request_event(struct request *request)
 {
     request->events--;
@@ -133,11 +135,11 @@ static bool request_event(struct request *request)
     return false;
 }
 
-/* The op is the client's again with its last report. */
-static void request_tell(struct request *request, const struct provider_report *report)
+/* Delivers a report. The last report returns ownership of the operation to the client. */
+static void request_report(struct request *request, const struct etcd_op_report *report)
 {
     const struct vetcd *etcd = request->etcd;
-    struct provider_op *op = request->op;
+    struct etcd_op *op = request->op;
     uint32_t client = request->client;
     if (report->last) {
         request->op = NULL;
@@ -145,20 +147,20 @@ static void request_tell(struct request *request, const struct provider_report *
         if (request->events == 0)
             request_free(request);
     }
-    etcd->told(etcd->owner, client, op, report);
+    etcd->on_report(etcd->owner, client, op, report);
 }
 
 static void request_end(struct request *request, int status)
 {
-    const struct provider_report report = {.status = status, .last = true};
-    request_tell(request, &report);
+    const struct etcd_op_report report = {.status = status, .last = true};
+    request_report(request, &report);
 }
 
-static void on_away(void *owner, uint64_t arg)
+static void on_unreachable(void *owner, uint64_t arg)
 {
     (void)arg;
     if (request_event(owner))
-        request_end(owner, KHO_EETCDAWAY);
+        request_end(owner, KHO_EETCDUNREACHABLE);
 }
 
 static void on_stream_over(void *owner, uint64_t arg)
@@ -168,9 +170,9 @@ static void on_stream_over(void *owner, uint64_t arg)
         request_end(owner, 0);
 }
 
-static struct provider_report header_of(const struct vetcd *etcd)
+static struct etcd_op_report header_of(const struct vetcd *etcd)
 {
-    return (struct provider_report){.etcd_id = etcd->id, .now = etcd->now};
+    return (struct etcd_op_report){.etcd_id = etcd->id, .store_revision = etcd->now};
 }
 
 static uint8_t *value_copy(const struct vetcd *etcd)
@@ -190,54 +192,54 @@ static void on_watch_event(void *owner, uint64_t arg)
     (void)arg;
     if (!request_event(watch))
         return;
-    watch->telling = false;
-    if (watch->deaf || etcd->revision < watch->next)
+    watch->event_pending = false;
+    if (watch->broken || etcd->revision < watch->next)
         return;
-    struct provider_report report = header_of(etcd);
+    struct etcd_op_report report = header_of(etcd);
     uint8_t *value = value_copy(etcd);
     report.revision = etcd->revision;
     report.value = value;
     report.len = etcd->len;
     watch->next = etcd->revision + 1;
-    request_tell(watch, &report);
-    sim_give_back(value, report.len);
+    request_report(watch, &report);
+    sim_free_poisoned(value, report.len);
 }
 
-static void watch_tell_soon(struct request *watch)
+static void watch_notify_soon(struct request *watch)
 {
-    if (!watch->open || watch->telling || watch->etcd->revision < watch->next)
+    if (!watch->open || watch->event_pending || watch->etcd->revision < watch->next)
         return;
-    watch->telling = true;
-    request_later(watch, dice_delay(&watch->etcd->pace, 500 * SIM_US), on_watch_event);
+    watch->event_pending = true;
+    request_later(watch, rng_delay(&watch->etcd->timing_rng, 500 * SIM_US), on_watch_event);
 }
 
 static void watch_begin(struct request *watch)
 {
     struct vetcd *etcd = watch->etcd;
-    struct provider_report report = header_of(etcd);
-    request_tell(watch, &report); /* it is made */
+    struct etcd_op_report report = header_of(etcd);
+    request_report(watch, &report); /* reports that the watch was created */
     if (watch->revision < etcd->compacted) {
         sim_trace(etcd->sim, "etcd: client %u watches from revision %llu, which is compacted",
                   watch->client, (unsigned long long)watch->revision);
         sim_fault(etcd->sim, SIM_FAULT_etcd_stale);
         report.status = KHO_ESTALE;
         report.last = true;
-        request_tell(watch, &report);
+        request_report(watch, &report);
         return;
     }
     watch->open = true;
     watch->next = watch->revision;
-    watch_tell_soon(watch);
+    watch_notify_soon(watch);
 }
 
-static void watch_break(struct request *watch, enum manner manner)
+static void watch_break(struct request *watch, enum outage outage)
 {
-    watch->deaf = true;
-    if (manner == SILENT)
+    watch->broken = true;
+    if (outage == SILENT)
         request_later(watch, KEEPALIVE_NS, on_stream_over);
     else
-        request_later(watch, dice_delay(&watch->etcd->pace, SIM_MS),
-                      manner == LEADERLESS ? on_away : on_stream_over);
+        request_later(watch, rng_delay(&watch->etcd->timing_rng, SIM_MS),
+                      outage == LEADERLESS ? on_unreachable : on_stream_over);
 }
 
 /* --- The store -------------------------------------------------------------------------------- */
@@ -246,7 +248,7 @@ static bool store_swap(struct vetcd *etcd, struct request *request)
 {
     bool same = request->revision == etcd->revision;
     sim_trace(etcd->sim, "etcd: client %u swaps at revision %llu: %s", request->client,
-              (unsigned long long)request->revision, same ? "done" : "another was faster");
+              (unsigned long long)request->revision, same ? "done" : "conflict");
     if (!same) {
         sim_fault(etcd->sim, SIM_FAULT_etcd_race);
         return false;
@@ -262,117 +264,117 @@ static bool store_swap(struct vetcd *etcd, struct request *request)
         etcd->put(etcd->put_owner, before, before_len, etcd->value, etcd->len);
     free(before);
     QUEUE_FOREACH (link, &etcd->requests) {
-        watch_tell_soon(KHO_CONTAINER_OF(link, struct request, link));
+        watch_notify_soon(KHO_CONTAINER_OF(link, struct request, link));
     }
     return true;
 }
 
-static void on_answer(void *owner, uint64_t arg)
+static void on_response(void *owner, uint64_t arg)
 {
     struct request *request = owner;
     (void)arg;
     if (!request_event(request))
         return;
-    struct provider_report report = request->answer;
+    struct etcd_op_report report = request->response;
     uint8_t *value = request->value;
     request->value = NULL;
-    request_tell(request, &report);
-    sim_give_back(value, report.len);
+    request_report(request, &report);
+    sim_free_poisoned(value, report.len);
 }
 
-/* So long does an answer take; with `slow` it may come when nobody waits any more. */
-static uint64_t answer_delay(struct vetcd *etcd)
+/* Returns the latency of a response. With the fault `slow`, it may exceed the client's timeout. */
+static uint64_t response_delay(struct vetcd *etcd)
 {
-    uint64_t ns = dice_delay(&etcd->pace, 500 * SIM_US);
-    if (!dice_chance(&etcd->dice, etcd->faults.slow))
+    uint64_t ns = rng_delay(&etcd->timing_rng, 500 * SIM_US);
+    if (!rng_chance(&etcd->rng, etcd->faults.slow))
         return ns;
     sim_fault(etcd->sim, SIM_FAULT_etcd_slow);
-    return ns + dice_between(&etcd->dice, 10 * SIM_MS, REQUEST_NS);
+    return ns + rng_between(&etcd->rng, 10 * SIM_MS, REQUEST_NS);
 }
 
-/* It takes effect now. */
+/* The request reaches the store and takes effect now. */
 static void on_arrival(void *owner, uint64_t arg)
 {
     struct request *request = owner;
     struct vetcd *etcd = request->etcd;
     (void)arg;
-    etcd->now += dice_below(&etcd->dice, 3);
-    request->answer = header_of(etcd);
-    request->answer.last = true;
-    if (request->kind == PROVIDER_SWAP) {
+    etcd->now += rng_below(&etcd->rng, 3);
+    request->response = header_of(etcd);
+    request->response.last = true;
+    if (request->kind == ETCD_OP_SWAP) {
         if (request->op == NULL)
             sim_fault(etcd->sim, SIM_FAULT_etcd_late);
-        request->answer.swapped = store_swap(etcd, request);
-        request->answer.now = etcd->now;
+        request->response.swapped = store_swap(etcd, request);
+        request->response.store_revision = etcd->now;
         free(request->data);
         request->data = NULL;
-    } else if (request->kind == PROVIDER_GET && etcd->revision != 0 && request->op != NULL) {
-        request->answer.revision = etcd->revision;
-        request->answer.value = request->value = value_copy(etcd);
-        request->answer.len = etcd->len;
+    } else if (request->kind == ETCD_OP_GET && etcd->revision != 0 && request->op != NULL) {
+        request->response.revision = etcd->revision;
+        request->response.value = request->value = value_copy(etcd);
+        request->response.len = etcd->len;
     }
     if (!request_event(request))
         return;
-    if (request->kind == PROVIDER_WATCH) {
+    if (request->kind == ETCD_OP_WATCH) {
         watch_begin(request);
-    } else if (dice_chance(&etcd->dice, etcd->faults.lost)) {
+    } else if (rng_chance(&etcd->rng, etcd->faults.lost)) {
         sim_fault(etcd->sim, SIM_FAULT_etcd_lost);
-        request_later(request, dice_delay(&etcd->pace, 500 * SIM_US), on_away);
+        request_later(request, rng_delay(&etcd->timing_rng, 500 * SIM_US), on_unreachable);
     } else {
-        request_later(request, answer_delay(etcd), on_answer);
+        request_later(request, response_delay(etcd), on_response);
     }
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
-static bool is_away(const struct vetcd *etcd, uint32_t client)
+static bool is_unreachable(const struct vetcd *etcd, uint32_t client)
 {
-    return etcd->sim->now_ns < etcd->away_until &&
-           (etcd->away_from == UINT32_MAX || etcd->away_from == client);
+    return etcd->sim->now_ns < etcd->unreachable_until &&
+           (etcd->unreachable_from == UINT32_MAX || etcd->unreachable_from == client);
 }
 
-/* It won't arrive. */
-static void request_nowhere(struct request *request)
+/* Frees the value of a request that will never arrive. */
+static void request_discard(struct request *request)
 {
     free(request->data);
     request->data = NULL;
 }
 
-static void request_away(struct request *request)
+static void request_unreachable(struct request *request)
 {
     struct vetcd *etcd = request->etcd;
-    uint64_t back = etcd->away_until - etcd->sim->now_ns;
-    if (etcd->manner == REFUSES) {
-        request_later(request, dice_delay(&etcd->pace, 500 * SIM_US), on_away);
-    } else if (etcd->manner == SILENT) {
-        request_later(request, CONNECT_NS, on_away);
+    uint64_t back = etcd->unreachable_until - etcd->sim->now_ns;
+    if (etcd->outage == REFUSES) {
+        request_later(request, rng_delay(&etcd->timing_rng, 500 * SIM_US), on_unreachable);
+    } else if (etcd->outage == SILENT) {
+        request_later(request, CONNECT_NS, on_unreachable);
     } else {
-        /* Its member took it, and hands it to whoever leads in the end. */
-        request_later(request, REQUEST_NS, on_away);
-        if (dice_below(&etcd->dice, 2) == 0)
-            request_later(request, back + dice_delay(&etcd->pace, SIM_MS), on_arrival);
+        /* A member has accepted the request, and may forward it once there is a leader again. */
+        request_later(request, REQUEST_NS, on_unreachable);
+        if (rng_below(&etcd->rng, 2) == 0)
+            request_later(request, back + rng_delay(&etcd->timing_rng, SIM_MS), on_arrival);
     }
     if (request->events == 1)
-        request_nowhere(request);
+        request_discard(request);
 }
 
 static void request_lost(struct request *request)
 {
     struct vetcd *etcd = request->etcd;
     sim_fault(etcd->sim, SIM_FAULT_etcd_lost);
-    request_later(request, dice_delay(&etcd->pace, 500 * SIM_US), on_away);
-    request_nowhere(request);
+    request_later(request, rng_delay(&etcd->timing_rng, 500 * SIM_US), on_unreachable);
+    request_discard(request);
 }
 
-void vetcd_ask(struct vetcd *etcd, uint32_t client, struct provider_op *op)
+void vetcd_submit(struct vetcd *etcd, uint32_t client, struct etcd_op *op)
 {
     struct request *request = calloc(1, sizeof *request);
-    KHO_ASSERT(request != NULL && op->kind >= PROVIDER_GET && op->kind <= PROVIDER_WATCH);
+    KHO_ASSERT(request != NULL && op->kind >= ETCD_OP_GET && op->kind <= ETCD_OP_WATCH);
     if (etcd->key[0] == '\0')
         memcpy(etcd->key, op->key, sizeof etcd->key);
     if (strcmp(etcd->key, op->key) != 0)
-        sim_fail(etcd->sim, "client %u asks etcd for %s, others for %s", client, op->key,
-                 etcd->key);
+        sim_fail(etcd->sim, "client %u uses the etcd key %s, but other clients use %s", client,
+                 op->key, etcd->key);
     *request = (struct request){.etcd = etcd,
                                 .client = client,
                                 .op = op,
@@ -380,25 +382,25 @@ void vetcd_ask(struct vetcd *etcd, uint32_t client, struct provider_op *op)
                                 .revision = op->revision,
                                 .len = op->len};
     queue_push(&etcd->requests, &request->link);
-    if (op->kind == PROVIDER_SWAP) {
+    if (op->kind == ETCD_OP_SWAP) {
         request->data = malloc(op->len);
         KHO_ASSERT(request->data != NULL);
         memcpy(request->data, op->data, op->len);
     }
-    if (is_away(etcd, client)) {
-        request_away(request);
+    if (is_unreachable(etcd, client)) {
+        request_unreachable(request);
         return;
     }
-    if (dice_chance(&etcd->dice, etcd->faults.unsent)) {
+    if (rng_chance(&etcd->rng, etcd->faults.unsent)) {
         request_lost(request);
         return;
     }
-    if (op->kind != PROVIDER_WATCH)
-        request_later(request, REQUEST_NS, on_away);
-    bool late = op->kind == PROVIDER_SWAP && dice_chance(&etcd->dice, etcd->faults.late);
+    if (op->kind != ETCD_OP_WATCH)
+        request_later(request, REQUEST_NS, on_unreachable);
+    bool late = op->kind == ETCD_OP_SWAP && rng_chance(&etcd->rng, etcd->faults.late);
     request_later(request,
-                  late ? REQUEST_NS + dice_between(&etcd->dice, SIM_MS, 2 * REQUEST_NS)
-                       : dice_delay(&etcd->pace, 500 * SIM_US),
+                  late ? REQUEST_NS + rng_between(&etcd->rng, SIM_MS, 2 * REQUEST_NS)
+                       : rng_delay(&etcd->timing_rng, 500 * SIM_US),
                   on_arrival);
 }
 
@@ -419,43 +421,43 @@ void vetcd_client_gone(struct vetcd *etcd, uint32_t client)
 
 /* --- Faults ----------------------------------------------------------------------------------- */
 
-void vetcd_away(struct vetcd *etcd, struct kho_random *dice, uint32_t client, uint64_t ns)
+void vetcd_outage(struct vetcd *etcd, struct kho_random *rng, uint32_t client, uint64_t ns)
 {
-    static const char *const manners[] = {"refuses", "is silent", "has no leader"};
-    if (etcd->sim->now_ns < etcd->away_until)
+    static const char *const outages[] = {"refuses connections", "is silent", "has no leader"};
+    if (etcd->sim->now_ns < etcd->unreachable_until)
         return;
-    etcd->away_until = etcd->sim->now_ns + ns;
-    etcd->away_from = client;
-    etcd->manner = (enum manner)dice_below(dice, MANNERS);
-    sim_trace(etcd->sim, "fault: etcd %s for %llu ms to client %d", manners[etcd->manner],
+    etcd->unreachable_until = etcd->sim->now_ns + ns;
+    etcd->unreachable_from = client;
+    etcd->outage = (enum outage)rng_below(rng, OUTAGE_KINDS);
+    sim_trace(etcd->sim, "fault: etcd %s for %llu ms to client %d", outages[etcd->outage],
               (unsigned long long)(ns / SIM_MS), (int)client);
     sim_fault(etcd->sim, SIM_FAULT_etcd_away);
     QUEUE_FOREACH (link, &etcd->requests) {
         struct request *watch = KHO_CONTAINER_OF(link, struct request, link);
-        if (watch->open && !watch->deaf && is_away(etcd, watch->client))
-            watch_break(watch, etcd->manner);
+        if (watch->open && !watch->broken && is_unreachable(etcd, watch->client))
+            watch_break(watch, etcd->outage);
     }
 }
 
-bool vetcd_break(struct vetcd *etcd, struct kho_random *dice)
+bool vetcd_break(struct vetcd *etcd, struct kho_random *rng)
 {
     struct request *chosen = NULL;
     uint64_t count = 0;
     QUEUE_FOREACH (link, &etcd->requests) {
         struct request *watch = KHO_CONTAINER_OF(link, struct request, link);
-        if (watch->open && !watch->deaf && dice_below(dice, ++count) == 0)
+        if (watch->open && !watch->broken && rng_below(rng, ++count) == 0)
             chosen = watch;
     }
     if (chosen == NULL)
         return false;
     sim_trace(etcd->sim, "fault: the watch of client %u breaks", chosen->client);
-    watch_break(chosen, (enum manner)dice_below(dice, MANNERS));
+    watch_break(chosen, (enum outage)rng_below(rng, OUTAGE_KINDS));
     return true;
 }
 
-void vetcd_compact(struct vetcd *etcd, struct kho_random *dice)
+void vetcd_compact(struct vetcd *etcd, struct kho_random *rng)
 {
-    etcd->now += dice_between(dice, 1, 1000);
+    etcd->now += rng_between(rng, 1, 1000);
     etcd->compacted = etcd->now;
     sim_trace(etcd->sim, "fault: etcd is compacted up to revision %llu",
               (unsigned long long)etcd->compacted);
@@ -465,6 +467,6 @@ void vetcd_heal(struct vetcd *etcd)
 {
     if (etcd == NULL)
         return;
-    etcd->away_until = 0;
+    etcd->unreachable_until = 0;
     etcd->faults = (struct vetcd_faults){0};
 }

@@ -1,60 +1,61 @@
-/* etcd.h: an etcd for simulated clients: one key that is replaced by compare-and-swap, and watches
- * on it.
+/* etcd.h: a simulated etcd with one key, which clients read, watch and replace by compare-and-swap.
  *
- * It plays the members, the way to them and uv_etcd.c at once: it takes the provider's ops
- * (client/provider.h) and reports what that driver could, with its statuses and its bounds of time.
- * The store is linearizable: each GET and SWAP takes effect at one moment after it was sent. That
- * moment may come when its client was told long ago that nobody answered, or is gone. */
-#ifndef KHO_SIM_ETCD_H
-#define KHO_SIM_ETCD_H
+ * It stands in for the etcd members, the network path to them and client/io/etcd_http.c. It takes
+ * the operations of client/base/etcd_op.h and reports the same statuses as that driver, with the
+ * same timeouts. The store is linearizable: each GET and SWAP takes effect at one instant after it
+ * was sent. That instant may be long after its client timed out or crashed. */
+#ifndef KHO_TESTS_SIM_CLUSTER_ETCD_H
+#define KHO_TESTS_SIM_CLUSTER_ETCD_H
 
 #include "client/base/etcd_op.h"
 #include "tests/sim/sim.h"
 
 struct vetcd;
 
-/* What it calls; `owner` is vetcd_create's. */
-typedef void (*vetcd_told)(void *owner, uint32_t client, struct provider_op *op,
-                           const struct provider_report *report);
-/* A value was put; NULL in `before` and 0: there was none. */
+/* Delivers a report to a client. `owner` is the argument of vetcd_create(). */
+typedef void (*vetcd_on_report)(void *owner, uint32_t client, struct etcd_op *op,
+                                const struct etcd_op_report *report);
+/* Announces a new value. `before` is NULL and `before_len` is 0 if there was no previous value. */
 typedef void (*vetcd_put)(void *owner, const uint8_t *before, size_t before_len,
                           const uint8_t *value, size_t len);
 
-/* Chances of requests and answers, in millionths. */
+/* Probabilities of faults per request, in parts per million. */
 struct vetcd_faults {
-    uint32_t slow;   /* an answer takes most of a second, or longer than the client waits */
-    uint32_t unsent; /* the connection breaks before the request is there, */
-    uint32_t lost;   /* or before the answer is */
-    uint32_t late;   /* a SWAP is carried out when its client has given it up */
+    uint32_t slow;   /* the response is delayed, possibly beyond the client's timeout */
+    uint32_t unsent; /* the connection breaks before the request arrives */
+    uint32_t lost;   /* the connection breaks before the response arrives */
+    uint32_t late;   /* a SWAP takes effect after its client has timed out */
 };
 
-struct vetcd *vetcd_create(struct sim *sim, vetcd_told told, void *owner);
-/* The clients are gone. Takes NULL, as all calls below do where they have nothing to say. */
+struct vetcd *vetcd_create(struct sim *sim, vetcd_on_report on_report, void *owner);
+/* Frees the store. All clients must be gone. NULL is allowed here, in vetcd_client_gone() and in
+ * vetcd_heal(). */
 void vetcd_destroy(struct vetcd *etcd);
-/* Is told of each value from now on. */
+/* Registers a callback for every future value. */
 void vetcd_listen(struct vetcd *etcd, vetcd_put put, void *owner);
 struct vetcd_faults *vetcd_faults(struct vetcd *etcd);
 
-/* Carries an op out. */
-void vetcd_ask(struct vetcd *etcd, uint32_t client, struct provider_op *op);
-/* The client ends, without a report; what it sent is on its way all the same. */
+/* Starts an operation. */
+void vetcd_submit(struct vetcd *etcd, uint32_t client, struct etcd_op *op);
+/* The client has crashed and gets no more reports. Requests that it has sent may still take
+ * effect. */
 void vetcd_client_gone(struct vetcd *etcd, uint32_t client);
 
-/* The value, lent until the next SWAP; NULL: there is none. */
+/* Returns the value, which is valid until the next SWAP, or NULL if there is none. */
 const uint8_t *vetcd_value(const struct vetcd *etcd, size_t *ret_len);
-/* Is a SWAP on its way that may still be carried out? */
+/* Returns true if a SWAP is in flight and may still take effect. */
 bool vetcd_swapping(const struct vetcd *etcd);
 
 /* --- Faults ----------------------------------------------------------------------------------- */
 
-/* For so long nobody answers the client (UINT32_MAX: any): connections are refused, or time out, or
- * there is no leader, as the dice say. */
-void vetcd_away(struct vetcd *etcd, struct kho_random *dice, uint32_t client, uint64_t ns);
-/* A watch breaks, in one of the ways in which streams do; false: there is none. */
-bool vetcd_break(struct vetcd *etcd, struct kho_random *dice);
-/* Others write to the store, and its past is compacted. */
-void vetcd_compact(struct vetcd *etcd, struct kho_random *dice);
-/* It answers again, soon and always. */
+/* Makes etcd unavailable to a client (UINT32_MAX: all clients) for `ns`. `rng` chooses whether
+ * connections are refused, time out, or find no leader. */
+void vetcd_outage(struct vetcd *etcd, struct kho_random *rng, uint32_t client, uint64_t ns);
+/* Breaks a random watch in a random way. Returns false if there is no watch. */
+bool vetcd_break(struct vetcd *etcd, struct kho_random *rng);
+/* Simulates writes by other users of the store, followed by a compaction of its history. */
+void vetcd_compact(struct vetcd *etcd, struct kho_random *rng);
+/* Ends all faults. */
 void vetcd_heal(struct vetcd *etcd);
 
 #endif

@@ -1,4 +1,4 @@
-/* raw.c: HELLO and frames over a connection of the simulator's own. */
+/* raw_conn.c: exchanges HELLO and frames over a connection that belongs to the simulator. */
 #include "tests/sim/cluster/raw_conn.h"
 
 #include <proto/map.h>
@@ -6,7 +6,8 @@
 enum { WAIT_STEP_MS = 1 };
 static const uint64_t wait_max = 30 * SIM_S;
 
-/* Waits until `len` bytes behind those consumed are there. */
+/* Waits until `len` unconsumed bytes have arrived, and returns them. Returns NULL if they do not
+ * come. */
 static const uint8_t *wait_for(struct raw *raw, size_t len)
 {
     struct sim *sim = raw->cluster->sim;
@@ -37,11 +38,11 @@ int raw_open_shard(struct raw *raw, struct node *node, uint32_t shard, const str
         return KHO_EUNAVAILABLE;
     wire_hello_client_encode(&hello, bytes);
     vnet_raw_send(raw->cluster->net, raw->conn, bytes, sizeof bytes);
-    const uint8_t *answer = wait_for(raw, KHO_HELLO_NODE_SIZE);
-    if (answer == NULL)
+    const uint8_t *response = wait_for(raw, KHO_HELLO_NODE_SIZE);
+    if (response == NULL)
         return KHO_EUNAVAILABLE;
     raw->read += KHO_HELLO_NODE_SIZE;
-    return wire_hello_node_decode(answer, &raw->hello);
+    return wire_hello_node_decode(response, &raw->hello);
 }
 
 int raw_open(struct raw *raw, struct node *node, const struct kho_id *cluster, uint64_t epoch)
@@ -59,24 +60,24 @@ void raw_close(struct raw *raw)
 void raw_send(struct raw *raw, uint8_t type, uint8_t flags, uint16_t count, uint64_t epoch,
               uint64_t map_hash, const void *body, size_t len)
 {
-    struct wire_head head = {.length = (uint32_t)(KHO_FRAME_HEAD + len),
-                             .type = type,
-                             .flags = flags,
-                             .count = count,
-                             .request = ++raw->requests,
-                             .epoch = epoch,
-                             .map_hash = map_hash,
-                             .cluster = raw->cluster->id};
-    uint8_t *frame = malloc(head.length);
-    KHO_ASSERT(frame != NULL && head.length <= KHO_FRAME_MAX);
+    struct wire_header header = {.length = (uint32_t)(KHO_FRAME_HEADER + len),
+                                 .type = type,
+                                 .flags = flags,
+                                 .count = count,
+                                 .request = ++raw->requests,
+                                 .epoch = epoch,
+                                 .map_hash = map_hash,
+                                 .cluster = raw->cluster->id};
+    uint8_t *frame = malloc(header.length);
+    KHO_ASSERT(frame != NULL && header.length <= KHO_FRAME_MAX);
     if (len > 0)
-        memcpy(frame + KHO_FRAME_HEAD, body, len);
-    wire_frame_seal(frame, &head, false);
-    vnet_raw_send(raw->cluster->net, raw->conn, frame, head.length);
+        memcpy(frame + KHO_FRAME_HEADER, body, len);
+    wire_frame_seal(frame, &header, false);
+    vnet_raw_send(raw->cluster->net, raw->conn, frame, header.length);
     free(frame);
 }
 
-int raw_receive(struct raw *raw, struct wire_head *ret_head, const uint8_t **ret_body)
+int raw_receive(struct raw *raw, struct wire_header *ret_header, const uint8_t **ret_body)
 {
     const uint8_t *bytes = wait_for(raw, 4);
     if (bytes == NULL)
@@ -87,32 +88,32 @@ int raw_receive(struct raw *raw, struct wire_head *ret_head, const uint8_t **ret
     bytes = wait_for(raw, (size_t)length);
     if (bytes == NULL)
         return KHO_EUNAVAILABLE;
-    int rc = wire_frame_decode(bytes, ret_head);
+    int rc = wire_frame_decode(bytes, ret_header);
     if (rc != 0)
         return rc;
     raw->read += (size_t)length;
-    *ret_body = bytes + KHO_FRAME_HEAD;
+    *ret_body = bytes + KHO_FRAME_HEADER;
     return 0;
 }
 
 int raw_map_push(struct node *node, const uint8_t *map, size_t len)
 {
     struct raw raw;
-    struct wire_head head;
+    struct wire_header header;
     const uint8_t *body;
     int rc = raw_open(&raw, node, NULL, 0);
     if (rc == 0)
         rc = raw.hello.status;
     if (rc == 0) {
-        uint8_t *push = calloc(1, WIRE_MAP_PUSH_HEAD + len);
+        uint8_t *push = calloc(1, WIRE_MAP_PUSH_HEADER + len);
         KHO_ASSERT(push != NULL);
-        memcpy(push + WIRE_MAP_PUSH_HEAD, map, len);
+        memcpy(push + WIRE_MAP_PUSH_HEADER, map, len);
         raw_send(&raw, WIRE_MAP_PUSH, 0, 1, kho_load64(map + 24), kho_load64(map + 32), push,
-                 WIRE_MAP_PUSH_HEAD + len);
+                 WIRE_MAP_PUSH_HEADER + len);
         free(push);
-        rc = raw_receive(&raw, &head, &body);
+        rc = raw_receive(&raw, &header, &body);
         if (rc == 0)
-            rc = head.status;
+            rc = header.status;
     }
     raw_close(&raw);
     return rc;
@@ -122,18 +123,19 @@ int raw_request(struct node *node, uint32_t partition, uint8_t type, uint8_t fla
                 const void *body, size_t len)
 {
     struct raw raw;
-    struct wire_head head = {0};
+    struct wire_header header = {0};
     const uint8_t *response = NULL;
     int rc = raw_open_shard(&raw, node, partition % node->shard_count, NULL, 0);
     if (rc == 0)
         rc = raw.hello.status;
     if (rc == 0) {
         raw_send(&raw, type, flags, 1, raw.hello.epoch, raw.hello.map_hash, body, len);
-        rc = raw_receive(&raw, &head, &response);
+        rc = raw_receive(&raw, &header, &response);
     }
     if (rc == 0)
-        rc = head.length == KHO_FRAME_HEAD + WIRE_STATUS_ANSWER ? (int32_t)kho_load32(response)
-                                                                : head.status;
+        rc = header.length == KHO_FRAME_HEADER + WIRE_STATUS_RESPONSE
+                 ? (int32_t)kho_load32(response)
+                 : header.status;
     raw_close(&raw);
     return rc;
 }
@@ -151,7 +153,7 @@ size_t raw_write_encode(const char *key, const char *value, uint64_t counter, bo
         record.raw_len = record.stored_len = (uint32_t)strlen(value);
         record.hash = content_hash(value, record.raw_len);
     }
-    size_t before = copy ? WIRE_DROPS : 0;
+    size_t before = copy ? WIRE_PURGE_GENERATION : 0;
     KHO_ASSERT(before + record_size(&record) <= RAW_WRITE_MAX);
     kho_store64(to, 0);
     return before + record_encode(&record, to + before);
@@ -171,24 +173,25 @@ int raw_write(struct node *node, const char *key, const char *value, uint64_t co
                        copy ? KHO_FRAME_COPY : 0, body, len);
 }
 
-int raw_drop(struct node *node, const char *key, uint64_t counter)
+int raw_purge(struct node *node, const char *key, uint64_t counter)
 {
-    uint8_t body[WIRE_DROP_ASK];
-    struct wire_drop_ask ask = {.partition = raw_partition(node->cluster, key), .counter = counter};
-    wire_drop_ask_encode(&ask, body);
-    return raw_request(node, ask.partition, WIRE_DROP, 0, body, sizeof body);
+    uint8_t body[WIRE_PURGE_REQUEST];
+    struct wire_purge_request request = {.partition = raw_partition(node->cluster, key),
+                                         .counter = counter};
+    wire_purge_request_encode(&request, body);
+    return raw_request(node, request.partition, WIRE_PURGE, 0, body, sizeof body);
 }
 
-uint8_t *raw_map_forge(const struct map *map, uint64_t epoch, uint64_t floor)
+uint8_t *raw_map_forge(const struct map *map, uint64_t epoch, uint64_t watermark)
 {
     uint8_t *bytes = malloc(map->length);
     KHO_ASSERT(bytes != NULL);
     memcpy(bytes, map->bytes, map->length);
     kho_store64(bytes + 24, epoch);
-    if (floor > 0) {
+    if (watermark > 0) {
         kho_store16(bytes + 6, (uint16_t)kho_max(kho_load16(bytes + 6), 4));
-        kho_store16(bytes + 70, (uint16_t)(kho_load16(bytes + 70) | KHO_MAP_FLAG_FLOOR));
-        kho_store64(bytes + 116, floor);
+        kho_store16(bytes + 70, (uint16_t)(kho_load16(bytes + 70) | KHO_MAP_FLAG_WATERMARK));
+        kho_store64(bytes + 116, watermark);
     }
     struct kho_id hash = map_hash(bytes, map->length);
     memcpy(bytes + 32, hash.bytes, 16);

@@ -1,9 +1,10 @@
-/* damage.c: looks through the files of a folder and changes bytes in them. */
+/* damage.c: selects files of a data directory and changes their bytes. */
 #include "tests/sim/disk/damage.h"
 
 enum { PART = 64 << 10 };
 
-/* The live segments by rising id, whatever the folder's order; owned by the caller. */
+/* Returns the live segments sorted by id, independently of the directory's order. The caller frees
+ * the array. */
 static struct file_found *segments(const struct vdisk *disk, size_t *ret_count)
 {
     size_t count = vdisk_list(disk, NULL, 0), kept = 0;
@@ -40,83 +41,84 @@ bool damage_end(const struct vdisk *disk, struct file_name *ret_name, uint64_t *
     return found;
 }
 
-static void flip_bit(struct sim *sim, struct kho_random *dice, struct vdisk *disk,
+static void flip_bit(struct sim *sim, struct kho_random *rng, struct vdisk *disk,
                      struct file_name name, uint64_t offset)
 {
     uint8_t byte;
     KHO_ASSERT(vdisk_peek(disk, name, offset, &byte, 1) == 1);
-    byte ^= (uint8_t)(1u << dice_below(dice, 8));
+    byte ^= (uint8_t)(1u << rng_below(rng, 8));
     KHO_ASSERT(vdisk_poke(disk, name, offset, &byte, 1));
-    sim_trace(sim, "damage: a bit of segment %llu at %llu", (unsigned long long)name.id,
+    sim_trace(sim, "damage: flipped a bit in segment %llu at %llu", (unsigned long long)name.id,
               (unsigned long long)offset);
     sim_fault(sim, SIM_FAULT_flip);
 }
 
-/* A place in use in a segment; `sealed`: not in the newest one, where a log may end. */
-static bool place_draw(struct kho_random *dice, const struct vdisk *disk, bool sealed,
-                       struct file_name *ret_name, uint64_t *ret_at)
+/* Chooses a used offset in a segment. With `sealed` it avoids the newest segment, where the log may
+ * end. */
+static bool location_draw(struct kho_random *rng, const struct vdisk *disk, bool sealed,
+                          struct file_name *ret_name, uint64_t *ret_at)
 {
     size_t count;
     struct file_found *files = segments(disk, &count);
     bool found = false;
     if (count > (sealed ? 1u : 0u)) {
-        const struct file_found *file = &files[dice_below(dice, count - (sealed ? 1 : 0))];
+        const struct file_found *file = &files[rng_below(rng, count - (sealed ? 1 : 0))];
         uint64_t end = vdisk_used(disk, file->name);
         *ret_name = file->name;
         found = end > 0;
         if (found)
-            *ret_at = dice_below(dice, end);
+            *ret_at = rng_below(rng, end);
     }
     free(files);
     return found;
 }
 
-bool damage_flip(struct sim *sim, struct kho_random *dice, struct vdisk *disk)
+bool damage_flip(struct sim *sim, struct kho_random *rng, struct vdisk *disk)
 {
     struct file_name name;
     uint64_t at;
-    if (!place_draw(dice, disk, false, &name, &at))
+    if (!location_draw(rng, disk, false, &name, &at))
         return false;
-    flip_bit(sim, dice, disk, name, at);
+    flip_bit(sim, rng, disk, name, at);
     return true;
 }
 
-bool damage_flip_sealed(struct sim *sim, struct kho_random *dice, struct vdisk *disk)
+bool damage_flip_sealed(struct sim *sim, struct kho_random *rng, struct vdisk *disk)
 {
     struct file_name name;
     uint64_t at;
-    if (!place_draw(dice, disk, true, &name, &at))
+    if (!location_draw(rng, disk, true, &name, &at))
         return false;
-    flip_bit(sim, dice, disk, name, at);
+    flip_bit(sim, rng, disk, name, at);
     return true;
 }
 
-bool damage_spoil(struct sim *sim, struct kho_random *dice, struct vdisk *disk, bool sealed)
+bool damage_unreadable(struct sim *sim, struct kho_random *rng, struct vdisk *disk, bool sealed)
 {
     struct file_name name;
     uint64_t at;
-    if (!place_draw(dice, disk, sealed, &name, &at))
+    if (!location_draw(rng, disk, sealed, &name, &at))
         return false;
-    size_t len = dice_below(dice, 2) == 0 ? 512 : 4096;
+    size_t len = rng_below(rng, 2) == 0 ? 512 : 4096;
     at &= ~(uint64_t)(len - 1);
-    if (!vdisk_spoil(disk, name, at, len))
+    if (!vdisk_make_unreadable(disk, name, at, len))
         return false;
     sim_trace(sim, "damage: %zu bytes of segment %llu at %llu can't be read", len,
               (unsigned long long)name.id, (unsigned long long)at);
     return true;
 }
 
-bool damage_flip_end(struct sim *sim, struct kho_random *dice, struct vdisk *disk, size_t len)
+bool damage_flip_end(struct sim *sim, struct kho_random *rng, struct vdisk *disk, size_t len)
 {
     struct file_name name;
     uint64_t end;
     if (!damage_end(disk, &name, &end))
         return false;
-    flip_bit(sim, dice, disk, name, end - 1 - dice_below(dice, kho_min(end, len)));
+    flip_bit(sim, rng, disk, name, end - 1 - rng_below(rng, kho_min(end, len)));
     return true;
 }
 
-bool damage_rot(struct sim *sim, struct vdisk *disk, const void *bytes, size_t len)
+bool damage_corrupt_bytes(struct sim *sim, struct vdisk *disk, const void *bytes, size_t len)
 {
     size_t count;
     struct file_found *files = segments(disk, &count);
@@ -130,8 +132,8 @@ bool damage_rot(struct sim *sim, struct vdisk *disk, const void *bytes, size_t l
             const uint8_t *hit = n > 0 ? memmem(part, (size_t)n, bytes, len) : NULL;
             if (hit == NULL)
                 continue;
-            flip_bit(sim, &sim->dice, disk, files[i].name,
-                     at + (uint64_t)(hit - part) + dice_below(&sim->dice, len));
+            flip_bit(sim, &sim->rng, disk, files[i].name,
+                     at + (uint64_t)(hit - part) + rng_below(&sim->rng, len));
             found = true;
         }
     free(part);
@@ -148,7 +150,7 @@ bool damage_scribble(struct sim *sim, struct vdisk *disk, uint64_t behind, size_
     uint8_t *bytes = malloc(len > 0 ? len : 1);
     KHO_ASSERT(bytes != NULL);
     for (size_t i = 0; i < len; i++)
-        bytes[i] = (uint8_t)(1 + dice_below(&sim->dice, 255));
+        bytes[i] = (uint8_t)(1 + rng_below(&sim->rng, 255));
     uint64_t at = kho_round_up(end, 4096) + behind;
     bool done = vdisk_poke(disk, name, at, bytes, len);
     free(bytes);
@@ -192,28 +194,28 @@ static bool zero_range(struct sim *sim, struct vdisk *disk, struct file_name nam
     return true;
 }
 
-bool damage_zero(struct sim *sim, struct kho_random *dice, struct vdisk *disk,
-                 struct file_name name)
+bool damage_zero(struct sim *sim, struct kho_random *rng, struct vdisk *disk, struct file_name name)
 {
     uint64_t used = vdisk_used(disk, name);
     if (used == 0)
         return false;
     /* Short and long ranges are both common. */
-    uint64_t len = 1 + dice_below(dice, kho_min(used, UINT64_C(512) << dice_below(dice, 14)));
-    uint64_t shape = dice_below(dice, 8);
-    uint64_t from = shape < 5 ? used - len : dice_below(dice, used - len + 1), to = from + len;
+    uint64_t len = 1 + rng_below(rng, kho_min(used, UINT64_C(512) << rng_below(rng, 14)));
+    uint64_t shape = rng_below(rng, 8);
+    uint64_t from = shape < 5 ? used - len : rng_below(rng, used - len + 1), to = from + len;
     if (shape == 0) {
         from = 0;
-    } else if (dice_below(dice, 4) > 0) {
-        uint64_t unit = dice_below(dice, 2) == 0 ? 512 : 4096;
+    } else if (rng_below(rng, 4) > 0) {
+        uint64_t unit = rng_below(rng, 2) == 0 ? 512 : 4096;
         from -= from % unit;
         to = kho_min(kho_round_up(to, unit), used);
     }
     return zero_range(sim, disk, name, from, to);
 }
 
-/* A segment that holds only its header is the spare one. */
-static bool segment_draw(struct kho_random *dice, const struct vdisk *disk,
+/* Chooses a segment. A segment that holds only its header is preallocated, so the log does not end
+ * there. */
+static bool segment_draw(struct kho_random *rng, const struct vdisk *disk,
                          struct file_name *ret_name)
 {
     size_t count;
@@ -222,25 +224,25 @@ static bool segment_draw(struct kho_random *dice, const struct vdisk *disk,
         size_t last = count - 1;
         while (last > 0 && vdisk_used(disk, files[last].name) <= 4096)
             last--;
-        *ret_name = files[dice_below(dice, 2) == 0 ? last : dice_below(dice, count)].name;
+        *ret_name = files[rng_below(rng, 2) == 0 ? last : rng_below(rng, count)].name;
     }
     free(files);
     return count > 0;
 }
 
-bool damage_zero_segment(struct sim *sim, struct kho_random *dice, struct vdisk *disk)
+bool damage_zero_segment(struct sim *sim, struct kho_random *rng, struct vdisk *disk)
 {
     struct file_name name;
-    return segment_draw(dice, disk, &name) && damage_zero(sim, dice, disk, name);
+    return segment_draw(rng, disk, &name) && damage_zero(sim, rng, disk, name);
 }
 
-bool damage_zero_tail(struct sim *sim, struct kho_random *dice, struct vdisk *disk)
+bool damage_zero_tail(struct sim *sim, struct kho_random *rng, struct vdisk *disk)
 {
     struct file_name name;
-    if (!segment_draw(dice, disk, &name))
+    if (!segment_draw(rng, disk, &name))
         return false;
     uint64_t used = vdisk_used(disk, name);
-    uint64_t from = used - kho_min(used, 4096 * dice_between(dice, 1, 3));
+    uint64_t from = used - kho_min(used, 4096 * rng_between(rng, 1, 3));
     return zero_range(sim, disk, name, kho_max(from - from % 4096, 4096), used);
 }
 
@@ -251,13 +253,13 @@ bool damage_zero_checkpoint(struct sim *sim, struct vdisk *disk)
     return from > 0 && zero_range(sim, disk, name, from, vdisk_used(disk, name));
 }
 
-bool damage_shorten(struct sim *sim, struct kho_random *dice, struct vdisk *disk, bool remove)
+bool damage_shorten(struct sim *sim, struct kho_random *rng, struct vdisk *disk, bool remove)
 {
     struct file_name name;
-    if (!segment_draw(dice, disk, &name))
+    if (!segment_draw(rng, disk, &name))
         return false;
-    uint64_t size = remove ? 0 : dice_below(dice, vdisk_used(disk, name) + 1);
-    if (dice_below(dice, 2) == 0)
+    uint64_t size = remove ? 0 : rng_below(rng, vdisk_used(disk, name) + 1);
+    if (rng_below(rng, 2) == 0)
         size -= size % 4096;
     if (remove)
         vdisk_unlink(disk, name);
@@ -269,9 +271,10 @@ bool damage_shorten(struct sim *sim, struct kho_random *dice, struct vdisk *disk
     return true;
 }
 
-/* --- What records don't need ------------------------------------------------------------------ */
+/* --- Damage that affects no record ------------------------------------------------------------ */
 
-/* Other bytes than those that are there. False: they are the same. */
+/* Overwrites a range of a file. Returns false if the range does not exist or already has these
+ * bytes. */
 static bool replace(struct sim *sim, struct vdisk *disk, struct file_name name, uint64_t at,
                     const uint8_t *bytes, size_t len)
 {
@@ -281,23 +284,23 @@ static bool replace(struct sim *sim, struct vdisk *disk, struct file_name name, 
     KHO_ASSERT(len <= sizeof before);
     if (vdisk_peek(disk, name, at, before, len) != (int64_t)len || memcmp(before, bytes, len) == 0)
         return false;
-    sim_trace(sim, "damage: %s %llu has other bytes at %llu, %zu of them", kinds[name.kind],
+    sim_trace(sim, "damage: %s %llu is overwritten at %llu with %zu bytes", kinds[name.kind],
               (unsigned long long)name.id, (unsigned long long)at, len);
     return vdisk_scratch(disk, name, at, bytes, len);
 }
 
-static bool replace_bit(struct sim *sim, struct kho_random *dice, struct vdisk *disk,
+static bool replace_bit(struct sim *sim, struct kho_random *rng, struct vdisk *disk,
                         struct file_name name, uint64_t at)
 {
     uint8_t byte;
     if (vdisk_peek(disk, name, at, &byte, 1) != 1)
         return false;
-    byte ^= (uint8_t)(1u << dice_below(dice, 8));
+    byte ^= (uint8_t)(1u << rng_below(rng, 8));
     return replace(sim, disk, name, at, &byte, 1);
 }
 
-/* Bytes that lie somewhere in the other files of the folder. */
-static void strange_bytes(struct kho_random *dice, const struct vdisk *disk, enum file_kind kind,
+/* Copies bytes from a random offset of a file of another kind. */
+static void foreign_bytes(struct kho_random *rng, const struct vdisk *disk, enum file_kind kind,
                           uint8_t *to, size_t len)
 {
     size_t count = vdisk_list(disk, NULL, 0), others = 0;
@@ -308,15 +311,15 @@ static void strange_bytes(struct kho_random *dice, const struct vdisk *disk, enu
         if (files[i].name.kind != kind)
             files[others++] = files[i];
     if (others > 0) {
-        struct file_name name = files[dice_below(dice, others)].name;
+        struct file_name name = files[rng_below(rng, others)].name;
         uint64_t units = vdisk_used(disk, name) / len + 1;
-        vdisk_peek(disk, name, dice_below(dice, units) * len, to, len);
+        vdisk_peek(disk, name, rng_below(rng, units) * len, to, len);
     }
     free(files);
 }
 
-bool damage_file(struct sim *sim, struct kho_random *dice, struct vdisk *disk, enum file_kind kind,
-                 enum damage_way way)
+bool damage_file(struct sim *sim, struct kho_random *rng, struct vdisk *disk, enum file_kind kind,
+                 enum damage_kind how)
 {
     struct file_name name = {.kind = (uint8_t)kind};
     uint8_t bytes[4096] = {0};
@@ -325,32 +328,32 @@ bool damage_file(struct sim *sim, struct kho_random *dice, struct vdisk *disk, e
         used = kho_min(used, medium_manifest_length(disk));
     if (used == 0)
         return false;
-    uint64_t at = dice_below(dice, used);
-    if (way == DAMAGE_BIT)
-        return replace_bit(sim, dice, disk, name, at);
-    size_t unit = dice_below(dice, 2) == 0 ? 512 : 4096;
+    uint64_t at = rng_below(rng, used);
+    if (how == DAMAGE_BIT)
+        return replace_bit(sim, rng, disk, name, at);
+    size_t unit = rng_below(rng, 2) == 0 ? 512 : 4096;
     at &= ~(uint64_t)(unit - 1);
     size_t len = (size_t)kho_min(unit, used - at);
-    if (way == DAMAGE_SPOILT) {
+    if (how == DAMAGE_UNREADABLE) {
         sim_trace(sim, "damage: %s can't be read at %llu", kind == FILE_MAP ? "map" : "manifest",
                   (unsigned long long)at);
-        return vdisk_spoil(disk, name, at, len);
+        return vdisk_make_unreadable(disk, name, at, len);
     }
-    if (way == DAMAGE_STRANGE)
-        strange_bytes(dice, disk, kind, bytes, unit);
+    if (how == DAMAGE_FOREIGN)
+        foreign_bytes(rng, disk, kind, bytes, unit);
     return replace(sim, disk, name, at, bytes, len);
 }
 
-bool damage_footer(struct sim *sim, struct kho_random *dice, struct vdisk *disk,
+bool damage_footer(struct sim *sim, struct kho_random *rng, struct vdisk *disk,
                    const struct medium_owner *owner)
 {
     static const uint8_t zeros[512];
     struct medium_footer footer;
-    if (!medium_footer_draw(disk, owner, dice, &footer))
+    if (!medium_footer_draw(disk, owner, rng, &footer))
         return false;
-    vdisk_harm(disk);
-    uint64_t at = footer.offset + dice_below(dice, footer.used);
-    if (dice_below(dice, 2) == 0)
-        return replace_bit(sim, dice, disk, footer.name, at);
+    vdisk_mark_damaged(disk);
+    uint64_t at = footer.offset + rng_below(rng, footer.used);
+    if (rng_below(rng, 2) == 0)
+        return replace_bit(sim, rng, disk, footer.name, at);
     return replace(sim, disk, footer.name, at & ~(uint64_t)511, zeros, sizeof zeros);
 }

@@ -1,26 +1,26 @@
-/* disk.c: the ops of a store, carried out on a medium; what a cut leaves of those under way.
+/* disk.c: performs a store's operations on the simulated medium (medium.h).
  *
- * The bytes of a write are copied when it is asked for and compared when it ends: the core must
- * leave its buffer alone meanwhile. */
+ * The bytes of a write are copied at submission and compared at completion, because the core must
+ * not touch the buffer in between. */
 #include "tests/sim/disk/disk_internal.h"
 
 #include <errno.h>
 
-/* --- The folder ------------------------------------------------------------------------------- */
+/* --- The directory ---------------------------------------------------------------------------- */
 
 void vdisk_change(struct vdisk *disk, struct change change)
 {
     change.when = disk->clock;
-    if (disk->change_count == disk->change_room) {
-        disk->change_room = disk->change_room * 2 + 32;
-        disk->changes = realloc(disk->changes, disk->change_room * sizeof *disk->changes);
+    if (disk->change_count == disk->change_capacity) {
+        disk->change_capacity = disk->change_capacity * 2 + 32;
+        disk->changes = realloc(disk->changes, disk->change_capacity * sizeof *disk->changes);
         KHO_ASSERT(disk->changes != NULL);
     }
     disk->changes[disk->change_count++] = change;
     dir_change(&disk->seen, &change);
 }
 
-static void folder_sync(struct vdisk *disk, uint64_t when)
+static void directory_sync(struct vdisk *disk, uint64_t when)
 {
     size_t kept = 0;
     for (size_t i = 0; i < disk->change_count; i++) {
@@ -45,11 +45,11 @@ static uint64_t space_free(const struct vdisk *disk)
     return used < disk->faults.space_max ? disk->faults.space_max - used : 0;
 }
 
-/* --- Ops -------------------------------------------------------------------------------------- */
+/* --- Operations ------------------------------------------------------------------------------- */
 
-static const char *const kind_names[] = {"",      "open",   "allocate",    "read",   "write",
-                                         "sync",  "rename", "sync-folder", "unlink", "close-file",
-                                         "space", "send",   "receive",     "close"};
+static const char *const kind_names[] = {"",      "open",   "allocate", "read",   "write",
+                                         "sync",  "rename", "sync-dir", "unlink", "close-file",
+                                         "space", "send",   "receive",  "close"};
 
 struct handle *vdisk_handle(struct vdisk *disk, const struct op *op)
 {
@@ -125,13 +125,13 @@ int32_t vdisk_run_allocate(struct vdisk *disk, const struct op *op)
 
 static int32_t sync_fails(struct vdisk *disk)
 {
-    if (!dice_chance(&disk->dice[SIM_FAULT_sync_error], disk->faults.sync_error))
+    if (!rng_chance(&disk->rng[SIM_FAULT_sync_error], disk->faults.sync_error))
         return 0;
     sim_fault(disk->sim, SIM_FAULT_sync_error);
     return -EIO;
 }
 
-/* Ops on an open file. */
+/* Performs an operation on an open file. */
 static int32_t run_file(struct vdisk *disk, struct io *io, struct inode *inode)
 {
     switch (io->copy.kind) {
@@ -149,13 +149,13 @@ static int32_t run_file(struct vdisk *disk, struct io *io, struct inode *inode)
     default:
         KHO_ASSERT(io->copy.kind == OP_SYNC);
         if (sync_fails(disk) != 0) {
-            /* Linux tells of an error once, and takes the pages for written from then on. What was
-             * written past the page cache is still the disk's to keep. */
+            /* Linux reports the error once and then treats the dirty pages as written. Direct
+             * writes bypass the page cache, so a later sync can still make them stable. */
             if (!vdisk_handle(disk, &io->copy)->direct)
-                inode_sync_lost(inode, io->asked);
+                inode_sync_lost(inode, io->submitted);
             return -EIO;
         }
-        inode_sync(inode, io->asked);
+        inode_sync(inode, io->submitted);
         return 0;
     }
 }
@@ -168,10 +168,10 @@ static int32_t run(struct vdisk *disk, struct io *io)
         return vdisk_run_open(disk, &io->copy);
     case OP_RENAME:
         return vdisk_run_rename(disk, &io->copy);
-    case OP_SYNC_FOLDER:
+    case OP_SYNC_DIR:
         if (sync_fails(disk) != 0)
             return -EIO;
-        folder_sync(disk, io->asked);
+        directory_sync(disk, io->submitted);
         return 0;
     case OP_UNLINK:
         if (dir_find(&disk->seen, &io->copy.name) == NULL)
@@ -196,15 +196,15 @@ void vdisk_io_free(struct vdisk *disk, struct io *io)
     free(io);
 }
 
-/* How long the next op takes. */
+/* Returns the latency of the next operation. */
 static uint64_t op_takes(struct vdisk *disk, uint8_t kind)
 {
-    uint64_t takes =
-        dice_delay(&disk->pace, kind == OP_READ ? disk->faults.read_ns : disk->faults.write_ns);
-    struct kho_random *slow = &disk->dice[SIM_FAULT_slow_disk];
-    if (dice_chance(slow, disk->faults.slow)) {
+    uint64_t takes = rng_delay(&disk->timing_rng,
+                               kind == OP_READ ? disk->faults.read_ns : disk->faults.write_ns);
+    struct kho_random *slow = &disk->rng[SIM_FAULT_slow_disk];
+    if (rng_chance(slow, disk->faults.slow)) {
         sim_fault(disk->sim, SIM_FAULT_slow_disk);
-        takes += dice_between(slow, 10 * SIM_MS, 5 * SIM_S);
+        takes += rng_between(slow, 10 * SIM_MS, 5 * SIM_S);
     }
     if (disk->faults.hung_until_ns > disk->sim->now_ns)
         takes += disk->faults.hung_until_ns - disk->sim->now_ns;
@@ -227,7 +227,7 @@ static void io_end(void *owner, uint64_t id)
     while (io != NULL && io->id != id)
         io = io->next;
     if (io == NULL)
-        return; /* cut meanwhile */
+        return; /* the node has crashed meanwhile */
     disk->clock++;
     struct op *op = io->op;
     uint8_t kind = io->copy.kind;
@@ -247,10 +247,10 @@ static void io_end(void *owner, uint64_t id)
                   kind_names[kind], op->file, op->name.kind, (unsigned long long)op->name.id,
                   (unsigned long long)(kind == OP_SPACE ? 0 : op->offset), op->len, op->result);
         if (handle != NULL)
-            handle->under_way--;
+            handle->in_flight--;
         disk->done(disk->owner, op);
     }
-    if (handle != NULL && handle->close != NULL && handle->under_way == 0)
+    if (handle != NULL && handle->close != NULL && handle->in_flight == 0)
         close_end(disk, handle, handle->close);
 }
 
@@ -274,10 +274,10 @@ void vdisk_submit(struct vdisk *disk, struct op *op)
     KHO_ASSERT(io != NULL && op->kind >= OP_OPEN && op->kind <= OP_SPACE);
     for (const struct io *other = disk->ios; other != NULL; other = other->next)
         if (other->op == op)
-            sim_fail(disk->sim, "%s: %s is asked for anew while it is under way", disk->name,
+            sim_fail(disk->sim, "%s: %s is submitted again while it is in flight", disk->name,
                      kind_names[op->kind]);
     *io = (struct io){.next = disk->ios, .id = ++disk->ids, .op = op, .copy = *op};
-    io->asked = disk->clock;
+    io->submitted = disk->clock;
     disk->ios = io;
     if (uses_handle(op->kind)) {
         struct handle *handle = vdisk_handle(disk, op);
@@ -292,11 +292,12 @@ void vdisk_submit(struct vdisk *disk, struct op *op)
                      op->len, disk->alignment);
             return;
         }
-        handle->under_way += op->kind != OP_CLOSE_FILE;
+        handle->in_flight += op->kind != OP_CLOSE_FILE;
     }
     if (op->kind == OP_READ) {
-        /* Noise that the core must leave alone until the read has ended. */
-        io->noise = kho_random_next(&disk->pace) | 1;
+        /* Mark the buffer with a pattern, which the core must not change until the read
+         * completes. */
+        io->noise = kho_random_next(&disk->timing_rng) | 1;
         noise_fill(op->data, op->len, io->noise);
     }
     if (op->kind == OP_WRITE) {
@@ -308,7 +309,7 @@ void vdisk_submit(struct vdisk *disk, struct op *op)
     sim_after(disk->sim, op_takes(disk, op->kind), io_end, disk, io->id);
 }
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Creation and direct access --------------------------------------------------------------- */
 
 struct vdisk *vdisk_create(struct sim *sim, const char *name, uint32_t alignment, vdisk_done done,
                            void *owner)
@@ -321,12 +322,12 @@ struct vdisk *vdisk_create(struct sim *sim, const char *name, uint32_t alignment
     disk->done = done;
     disk->owner = owner;
     disk->clock = 1;
-    sim_dice(sim, name, 0, &disk->pace);
-    sim_dice(sim, name, 1, &disk->cuts);
+    sim_rng(sim, name, 0, &disk->timing_rng);
+    sim_rng(sim, name, 1, &disk->crash_rng);
     for (int i = 0; i < SIM_FAULT_COUNT; i++) {
         char named[64];
         snprintf(named, sizeof named, "%s %s", name, sim_fault_name((enum sim_fault)i));
-        sim_dice(sim, named, 0, &disk->dice[i]);
+        sim_rng(sim, named, 0, &disk->rng[i]);
     }
     disk->faults = (struct vdisk_faults){
         .space_max = 1ull << 40, .write_ns = 200 * SIM_US, .read_ns = 150 * SIM_US};
@@ -342,8 +343,8 @@ void vdisk_wipe(struct vdisk *disk)
         disk->inodes = inode->next;
         inode_free(inode);
     }
-    disk->hurt = false;
-    disk->harmed = true; /* what it had is gone */
+    disk->ever_damaged = false;
+    disk->recently_damaged = true; /* all its data is lost */
     ledger_clear(&disk->ledger);
     disk->seen.count = disk->stable.count = disk->change_count = 0;
     if (disk->handle_count > 0)
@@ -409,7 +410,7 @@ bool vdisk_poke(struct vdisk *disk, struct file_name name, uint64_t offset, cons
 {
     if (!vdisk_scratch(disk, name, offset, bytes, len))
         return false;
-    vdisk_harm(disk);
+    vdisk_mark_damaged(disk);
     return true;
 }
 
@@ -421,7 +422,7 @@ void vdisk_put(struct vdisk *disk, struct file_name name, const uint8_t *bytes, 
     disk->inodes = inode;
     inode_write(inode, 0, bytes, len, true, disk->clock);
     vdisk_change(disk, (struct change){.kind = CHANGE_CREATE, .name = name, .inode = inode});
-    folder_sync(disk, disk->clock);
+    directory_sync(disk, disk->clock);
 }
 
 void vdisk_truncate(struct vdisk *disk, struct file_name name, uint64_t size)
@@ -433,15 +434,15 @@ void vdisk_truncate(struct vdisk *disk, struct file_name name, uint64_t size)
         inode_poke(inode, at, zeros, (size_t)kho_min(CHUNK, used - at));
     inode->size = size;
     inode->stable_size = kho_min(inode->stable_size, size);
-    vdisk_harm(disk);
+    vdisk_mark_damaged(disk);
 }
 
 void vdisk_unlink(struct vdisk *disk, struct file_name name)
 {
     KHO_ASSERT(disk->ios == NULL);
     vdisk_change(disk, (struct change){.kind = CHANGE_UNLINK, .name = name});
-    folder_sync(disk, disk->clock);
-    vdisk_harm(disk);
+    directory_sync(disk, disk->clock);
+    vdisk_mark_damaged(disk);
 }
 
 uint64_t vdisk_used(const struct vdisk *disk, struct file_name name)
@@ -452,42 +453,42 @@ uint64_t vdisk_used(const struct vdisk *disk, struct file_name name)
     return 0;
 }
 
-bool vdisk_spoil(struct vdisk *disk, struct file_name name, uint64_t offset, size_t len)
+bool vdisk_make_unreadable(struct vdisk *disk, struct file_name name, uint64_t offset, size_t len)
 {
     struct entry *entry = dir_find(&disk->seen, &name);
     if (entry == NULL || offset + len > entry->inode->size)
         return false;
     if (name.kind == FILE_SEGMENT)
-        vdisk_harm(disk);
-    inode_spoil(entry->inode, offset, len);
+        vdisk_mark_damaged(disk);
+    inode_make_unreadable(entry->inode, offset, len);
     return true;
 }
 
-void vdisk_harm(struct vdisk *disk)
+void vdisk_mark_damaged(struct vdisk *disk)
 {
-    disk->hurt = disk->harmed = true;
+    disk->ever_damaged = disk->recently_damaged = true;
 }
 
-void vdisk_calm(struct vdisk *disk)
+void vdisk_clear_recent_damage(struct vdisk *disk)
 {
-    disk->harmed = false;
+    disk->recently_damaged = false;
 }
 
-bool vdisk_harmed(const struct vdisk *disk)
+bool vdisk_recently_damaged(const struct vdisk *disk)
 {
-    return disk->harmed;
+    return disk->recently_damaged;
 }
 
-bool vdisk_hurt(const struct vdisk *disk)
+bool vdisk_ever_damaged(const struct vdisk *disk)
 {
-    return disk->hurt;
+    return disk->ever_damaged;
 }
 
-bool vdisk_spoilt(const struct vdisk *disk, struct file_name name, uint64_t offset, size_t len)
+bool vdisk_unreadable(const struct vdisk *disk, struct file_name name, uint64_t offset, size_t len)
 {
     for (size_t i = 0; i < disk->seen.count; i++)
         if (name_equal(&disk->seen.entries[i].name, &name))
-            return inode_spoilt(disk->seen.entries[i].inode, offset, len);
+            return inode_unreadable(disk->seen.entries[i].inode, offset, len);
     return false;
 }
 
@@ -499,8 +500,8 @@ void vdisk_owner(struct vdisk *disk, void *owner)
 struct vdisk *vdisk_clone(const struct vdisk *disk, const char *name)
 {
     struct vdisk *clone = vdisk_create(disk->sim, name, disk->alignment, disk->done, disk->owner);
-    clone->hurt = disk->hurt;
-    clone->harmed = disk->harmed;
+    clone->ever_damaged = disk->ever_damaged;
+    clone->recently_damaged = disk->recently_damaged;
     clone->faults.read_ns = disk->faults.read_ns;
     clone->faults.write_ns = disk->faults.write_ns;
     for (size_t i = 0; i < disk->seen.count; i++) {

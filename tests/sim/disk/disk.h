@@ -1,12 +1,13 @@
-/* disk.h: a node's disk, which outlives the node.
+/* disk.h: a simulated disk, which outlives its node's process.
  *
- * It keeps two states of each file's sectors and of the folder: what a read sees, and what is
- * stable. A write is stable once its RWF_DSYNC write has completed, or an OP_SYNC that was asked
- * for after it completed has; creations, renames and unlinks once an OP_SYNC_FOLDER has. At a power
- * cut each sector that isn't stable is there or not, as the seed says; a killed process loses no
- * completed write, and those under way are there or not as a whole. */
-#ifndef KHO_SIM_DISK_H
-#define KHO_SIM_DISK_H
+ * The disk keeps two states of every sector and of the directory: what a read sees, and what is
+ * stable. A write is stable once it has completed with RWF_DSYNC, or once an OP_SYNC that was
+ * submitted after its completion has completed. Creations, renames and unlinks become stable
+ * through OP_SYNC_DIR. At a power cut, the seed decides which unstable sectors survive. A killed
+ * process loses no completed write, and each write in flight is either applied or lost as a
+ * whole. */
+#ifndef KHO_TESTS_SIM_DISK_DISK_H
+#define KHO_TESTS_SIM_DISK_DISK_H
 
 #include "node/base/op.h"
 #include "tests/sim/disk/ledger.h"
@@ -14,21 +15,22 @@
 
 struct vdisk;
 
-enum vdisk_cut { VDISK_KILL = 1, VDISK_POWER };
+enum vdisk_crash { VDISK_KILL = 1, VDISK_POWER };
 
-/* Rates of what may go wrong, in parts per million. All may change at any time. */
+/* Fault settings, which may change at any time. Rates are in parts per million. */
 struct vdisk_faults {
     uint32_t read_error;
-    uint32_t write_error; /* what is on the disk then, nobody knows */
+    uint32_t write_error; /* an unknown part of the data reaches the disk */
     uint32_t sync_error;
-    uint32_t lost_write, misdirected_write; /* of commits of the log */
-    uint32_t misdirected_read;              /* of segments */
-    uint32_t short_io;                      /* the driver has to go on with the rest */
-    uint32_t slow;                          /* up to some seconds */
-    bool gentle;                            /* a power cut tears one write at most, and plainly */
-    uint32_t garbage;   /* at a power cut: a sector holds neither its old nor its new bytes */
-    bool full;          /* the space is limited, which counts when it is asked for */
-    uint64_t space_max; /* bytes of the file system */
+    uint32_t lost_write, misdirected_write; /* affect only commits of the log */
+    uint32_t misdirected_read;              /* affects only segments */
+    uint32_t short_io;                      /* the driver must continue with the remainder */
+    uint32_t slow;                          /* an operation takes up to several seconds */
+    /* A power cut tears at most one write, and keeps a prefix of it. */
+    bool gentle;
+    uint32_t garbage;   /* at a power cut, a sector gets neither its old nor its new bytes */
+    bool full;          /* a fault has lowered space_max */
+    uint64_t space_max; /* size of the file system in bytes */
     uint64_t write_ns, read_ns;
     uint64_t hung_until_ns; /* an operation that starts before this time completes after it */
 };
@@ -38,54 +40,57 @@ typedef void (*vdisk_done)(void *owner, struct op *op);
 struct vdisk *vdisk_create(struct sim *sim, const char *name, uint32_t alignment, vdisk_done done,
                            void *owner);
 void vdisk_destroy(struct vdisk *disk);
-/* All files are gone, and ops under way end nowhere. */
+/* Removes all files. Operations in flight never complete. */
 void vdisk_wipe(struct vdisk *disk);
 struct vdisk_faults *vdisk_faults(struct vdisk *disk);
 /* Returns the ledger of the commits on this disk. A wipe clears it; a clone starts with none. */
 struct ledger *vdisk_ledger(struct vdisk *disk);
-/* Takes one op of the store. It ends later through `done`, unless the disk is cut before. */
+/* Starts an operation of the store. It completes through `done`, unless the node crashes first. */
 void vdisk_submit(struct vdisk *disk, struct op *op);
-/* The node is gone: ops under way end nowhere, handles are closed. */
-void vdisk_cut(struct vdisk *disk, enum vdisk_cut cut);
-/* What the folder holds. At most `max` are written; returns how many there are. */
+/* Simulates a crash of the node. Operations in flight never complete, and all handles are
+ * closed. */
+void vdisk_crash(struct vdisk *disk, enum vdisk_crash cut);
+/* Lists the directory. Stores at most `max` entries, and returns the total number of files. */
 size_t vdisk_list(const struct vdisk *disk, struct file_found *ret_files, size_t max);
-/* True while an op of the store is under way. */
+/* Returns true while an operation is in flight. */
 bool vdisk_busy(const struct vdisk *disk);
 
-/* The bytes of a file, in what a read sees and in what is stable. vdisk_peek returns the bytes
- * there were, -1 without such a file; vdisk_poke returns false for bytes that aren't there. Bytes
- * of no record are changed with vdisk_scratch: no damage may be found then. */
+/* Direct access to a file. vdisk_peek() returns the number of bytes read, or -1 if the file does
+ * not exist. vdisk_poke() changes both the visible and the stable bytes, and returns false if the
+ * range does not exist. vdisk_scratch() does the same for bytes that belong to no record: it does
+ * not mark the disk as damaged, so the node must not report damaged records. */
 int64_t vdisk_peek(const struct vdisk *disk, struct file_name name, uint64_t offset, uint8_t *to,
                    size_t len);
 bool vdisk_poke(struct vdisk *disk, struct file_name name, uint64_t offset, const uint8_t *bytes,
                 size_t len);
 bool vdisk_scratch(struct vdisk *disk, struct file_name name, uint64_t offset, const uint8_t *bytes,
                    size_t len);
-/* The node is down, and somebody puts a file there, in the place of one of that name. */
+/* Creates or replaces a file, as an admin would. The node must be down. */
 void vdisk_put(struct vdisk *disk, struct file_name name, const uint8_t *bytes, size_t len);
 /* Shortens or removes a file of a node that is down, and counts that as harm. */
 void vdisk_truncate(struct vdisk *disk, struct file_name name, uint64_t size);
 void vdisk_unlink(struct vdisk *disk, struct file_name name);
 
 uint64_t vdisk_space_used(const struct vdisk *disk);
-/* Behind the last byte of the file that isn't zero. */
+/* Returns the offset just after the last non-zero byte of the file. */
 uint64_t vdisk_used(const struct vdisk *disk, struct file_name name);
-/* The sectors of these bytes can't be read until they are written anew. Those of segments may be a
- * record's. */
-bool vdisk_spoil(struct vdisk *disk, struct file_name name, uint64_t offset, size_t len);
-/* True if one of them can't. */
-bool vdisk_spoilt(const struct vdisk *disk, struct file_name name, uint64_t offset, size_t len);
+/* Makes the sectors of this range unreadable until they are rewritten. For a segment, this marks
+ * the disk as damaged. */
+bool vdisk_make_unreadable(struct vdisk *disk, struct file_name name, uint64_t offset, size_t len);
+/* Returns true if any sector of the range is unreadable. */
+bool vdisk_unreadable(const struct vdisk *disk, struct file_name name, uint64_t offset, size_t len);
 
-/* Something was done to what is on it, or it lied: damage may be found. */
-bool vdisk_hurt(const struct vdisk *disk);
-/* Something was, by others than the disk's own faults. */
-void vdisk_harm(struct vdisk *disk);
-/* Was it hurt, or wiped, since the last vdisk_calm()? */
-bool vdisk_harmed(const struct vdisk *disk);
-void vdisk_calm(struct vdisk *disk);
-/* Completions go to another owner from now on. */
+/* Returns true if a fault has damaged the disk or returned wrong data since the last wipe. Only
+ * then may the node find damage. */
+bool vdisk_ever_damaged(const struct vdisk *disk);
+/* Marks the disk as damaged. */
+void vdisk_mark_damaged(struct vdisk *disk);
+/* Returns true if the disk was damaged or wiped since the last vdisk_clear_recent_damage(). */
+bool vdisk_recently_damaged(const struct vdisk *disk);
+void vdisk_clear_recent_damage(struct vdisk *disk);
+/* Sends future completions to another owner. */
 void vdisk_owner(struct vdisk *disk, void *owner);
-/* A copy of what the disk holds, as another disk. */
+/* Returns a new disk with a copy of this disk's contents. */
 struct vdisk *vdisk_clone(const struct vdisk *disk, const char *name);
 
 #endif

@@ -1,10 +1,11 @@
-/* disk_cut.c: what a killed process or lost power leaves of what was under way or not yet stable.
- */
+/* disk_crash.c: decides what a kill or a power cut leaves of operations in flight and of unstable
+ * data. */
 #include "tests/sim/disk/disk_internal.h"
 
 enum tear { TEAR_NOTHING, TEAR_ALL, TEAR_PREFIX, TEAR_RANDOM, TEAR_GARBAGE };
 
-/* Counts what a write left by its units: torn is only what stayed in part. */
+/* Counts the fault. A write counts as torn only if some of its units were kept and some were
+ * lost. */
 static void cut_count(struct sim *sim, uint64_t kept, uint64_t lost, uint64_t unit)
 {
     if (kept > 0 && lost > 0)
@@ -13,37 +14,39 @@ static void cut_count(struct sim *sim, uint64_t kept, uint64_t lost, uint64_t un
         sim_fault(sim, kept > 0 ? SIM_FAULT_unsynced_kept : SIM_FAULT_unsynced_lost);
 }
 
-/* What a write under way left: decided for units of one sector or of eight. `most`: no more than
- * this; returns what it was. */
+/* Decides which parts of a write in flight survive, in units of one or eight sectors. `most` is the
+ * worst outcome allowed, apart from garbage. Returns the outcome. */
 static enum tear write_cut(struct vdisk *disk, struct io *io, struct inode *inode, enum tear most)
 {
     struct sim *sim = disk->sim;
-    struct kho_random dice, *garbage = &disk->dice[SIM_FAULT_garbage];
-    /* Of this write alone, as garbage draws otherwise. */
-    kho_random_init(&dice, kho_random_next(&disk->cuts));
-    enum tear tear = (enum tear)dice_below(&dice, (uint64_t)most + 1);
-    /* More are torn than lost or whole: recovery has most to say to those. */
+    struct kho_random rng, *garbage = &disk->rng[SIM_FAULT_garbage];
+    /* Each write gets its own generator, so that the fault `garbage` does not shift the random
+     * choices for other writes. */
+    kho_random_init(&rng, kho_random_next(&disk->crash_rng));
+    enum tear tear = (enum tear)rng_below(&rng, (uint64_t)most + 1);
+    /* Prefer torn writes to lost or complete ones, because they exercise recovery most. */
     bool large = io->copy.len > 4096;
-    if (most >= TEAR_PREFIX && dice_below(&dice, large ? 8 : 4) > 0)
+    if (most >= TEAR_PREFIX && rng_below(&rng, large ? 8 : 4) > 0)
         tear = TEAR_PREFIX;
-    /* Of a single unit nothing can be torn; large writes are rarer than small ones. */
-    uint64_t unit = !large || dice_below(&dice, 16) == 0 ? MEDIUM_SECTOR : 4096;
+    /* A single unit cannot be torn, so small writes use sectors. Large writes are rarer, and mostly
+     * use pages. */
+    uint64_t unit = !large || rng_below(&rng, 16) == 0 ? MEDIUM_SECTOR : 4096;
     uint64_t units = io->copy.len / unit;
     uint64_t prefix =
-        unit * (units > 1 ? dice_between(&dice, 1, units - 1) : dice_below(&dice, units + 1));
-    if (dice_chance(garbage, disk->faults.garbage)) {
+        unit * (units > 1 ? rng_between(&rng, 1, units - 1) : rng_below(&rng, units + 1));
+    if (rng_chance(garbage, disk->faults.garbage)) {
         tear = TEAR_GARBAGE;
-        vdisk_harm(disk);
+        vdisk_mark_damaged(disk);
         sim_fault(sim, SIM_FAULT_garbage);
     }
-    sim_trace(sim, "%s: cut in a write of %u bytes at %llu: %d", disk->name, io->copy.len,
-              (unsigned long long)io->copy.offset, (int)tear);
+    sim_trace(sim, "%s: power cut during a write of %u bytes at %llu: outcome %d", disk->name,
+              io->copy.len, (unsigned long long)io->copy.offset, (int)tear);
     uint64_t kept = 0, lost = 0;
     for (uint64_t at = 0; at < io->copy.len; at += unit) {
         size_t len = (size_t)kho_min(unit, io->copy.len - at);
         bool there = tear == TEAR_ALL || (tear == TEAR_PREFIX && at < prefix) ||
-                     (tear >= TEAR_RANDOM && dice_below(&dice, 2) == 0);
-        if (tear == TEAR_GARBAGE && dice_below(garbage, 3) == 0) {
+                     (tear >= TEAR_RANDOM && rng_below(&rng, 2) == 0);
+        if (tear == TEAR_GARBAGE && rng_below(garbage, 3) == 0) {
             for (size_t i = 0; i < len; i++)
                 io->bytes[at + i] = (uint8_t)kho_random_next(garbage);
             there = true;
@@ -58,7 +61,7 @@ static enum tear write_cut(struct vdisk *disk, struct io *io, struct inode *inod
     return tear;
 }
 
-/* The oldest op under way that is younger than `id`, or NULL. */
+/* Returns the oldest operation in flight that is newer than `id`, or NULL. */
 static struct io *io_next(const struct vdisk *disk, uint64_t id)
 {
     struct io *next = NULL;
@@ -68,8 +71,8 @@ static struct io *io_next(const struct vdisk *disk, uint64_t id)
     return next;
 }
 
-/* The writes under way, from the oldest on. A gentle cut leaves nothing behind the first that isn't
- * whole. */
+/* Applies the power cut to the writes in flight, oldest first. A gentle cut loses everything after
+ * the first incomplete write. */
 static void writes_cut(struct vdisk *disk)
 {
     bool gentle = disk->faults.gentle;
@@ -83,15 +86,15 @@ static void writes_cut(struct vdisk *disk)
     }
 }
 
-static void folder_cut(struct vdisk *disk)
+static void directory_crash(struct vdisk *disk)
 {
     struct sim *sim = disk->sim;
-    /* A journal keeps a prefix of the changes; nothing promises that there is one. */
-    bool journal = dice_below(&disk->cuts, 2) == 0;
-    size_t kept = disk->change_count > 0 ? dice_below(&disk->cuts, disk->change_count + 1) : 0;
+    /* A journal preserves a prefix of the changes, but the file system need not have a journal. */
+    bool journal = rng_below(&disk->crash_rng, 2) == 0;
+    size_t kept = disk->change_count > 0 ? rng_below(&disk->crash_rng, disk->change_count + 1) : 0;
     bool lost = false;
     for (size_t i = 0; i < disk->change_count; i++) {
-        bool keep = journal ? i < kept : dice_below(&disk->cuts, 2) == 0;
+        bool keep = journal ? i < kept : rng_below(&disk->crash_rng, 2) == 0;
         if (keep)
             dir_change(&disk->stable, &disk->changes[i]);
         lost |= !keep;
@@ -102,15 +105,16 @@ static void folder_cut(struct vdisk *disk)
     dir_assign(&disk->seen, &disk->stable);
 }
 
-/* Ops under way when a process is killed run or don't. */
+/* When a process is killed, each operation in flight either runs or does not. */
 static void io_kill(struct vdisk *disk, struct io *io)
 {
-    if (dice_below(&disk->cuts, 2) == 0)
+    if (rng_below(&disk->crash_rng, 2) == 0)
         return;
     disk->clock++;
     switch (io->copy.kind) {
     case OP_WRITE: {
-        /* Seen, but not stable: what a durable write is for hadn't happened yet. */
+        /* The data becomes visible but not stable, because even a durable write has not been
+         * flushed yet. */
         struct inode *inode = vdisk_handle(disk, &io->copy)->inode;
         inode_write(inode, io->copy.offset, io->bytes, io->copy.len, false, disk->clock);
         break;
@@ -130,7 +134,7 @@ static void io_kill(struct vdisk *disk, struct io *io)
             vdisk_change(disk, (struct change){.kind = CHANGE_UNLINK, .name = io->copy.name});
         break;
     default:
-        break; /* leaves nothing behind */
+        break; /* the operation has no lasting effect */
     }
 }
 
@@ -142,7 +146,7 @@ static bool changes_hold(const struct vdisk *disk, const struct inode *inode)
     return false;
 }
 
-/* Frees files that nothing names any more; only when no handle is open. */
+/* Frees the files that no directory entry refers to. No handle may be open. */
 static void sweep(struct vdisk *disk)
 {
     for (struct inode **link = &disk->inodes; *link != NULL;) {
@@ -157,7 +161,7 @@ static void sweep(struct vdisk *disk)
     }
 }
 
-void vdisk_cut(struct vdisk *disk, enum vdisk_cut cut)
+void vdisk_crash(struct vdisk *disk, enum vdisk_crash cut)
 {
     if (cut == VDISK_POWER)
         writes_cut(disk);
@@ -167,9 +171,9 @@ void vdisk_cut(struct vdisk *disk, enum vdisk_cut cut)
         vdisk_io_free(disk, disk->ios);
     }
     if (cut == VDISK_POWER) {
-        folder_cut(disk);
+        directory_crash(disk);
         for (struct inode *inode = disk->inodes; inode != NULL; inode = inode->next)
-            inode_cut(inode, disk->sim, &disk->cuts, disk->faults.gentle);
+            inode_power_cut(inode, disk->sim, &disk->crash_rng, disk->faults.gentle);
     }
     if (disk->handle_count > 0)
         memset(disk->handles, 0, disk->handle_count * sizeof *disk->handles);

@@ -1,5 +1,5 @@
-/* disk_fault.c: disks that lie: writes lost or put elsewhere, reads from elsewhere, sectors that
- * can't be read, errors, results in parts. */
+/* disk_fault.c: injects faults into reads and writes: lost and misdirected writes, misdirected
+ * reads, unreadable sectors, I/O errors and short results. */
 #include "tests/sim/disk/disk_internal.h"
 
 #include <base/base.h>
@@ -21,14 +21,14 @@ static bool is_commit(const struct vdisk *disk, const struct io *io, const struc
     return io->copy.len >= 4 && kho_load32(io->bytes) == COMMIT_MAGIC && is_segment(disk, inode);
 }
 
-/* A segment of the disk that the dice choose, or NULL. */
-static struct inode *segment_draw(const struct vdisk *disk, struct kho_random *dice)
+/* Returns a random segment of the disk, or NULL. */
+static struct inode *segment_draw(const struct vdisk *disk, struct kho_random *rng)
 {
     size_t count = 0;
     struct inode *drawn = NULL;
     for (size_t i = 0; i < disk->seen.count; i++) {
         const struct file_name *name = &disk->seen.entries[i].name;
-        if (name->kind == FILE_SEGMENT && !name->temporary && dice_below(dice, ++count) == 0)
+        if (name->kind == FILE_SEGMENT && !name->temporary && rng_below(rng, ++count) == 0)
             drawn = disk->seen.entries[i].inode;
     }
     return drawn;
@@ -36,27 +36,26 @@ static struct inode *segment_draw(const struct vdisk *disk, struct kho_random *d
 
 /* --- Writes ----------------------------------------------------------------------------------- */
 
-/* The bytes go to another place. False: there is none yet. */
+/* Writes the bytes to a wrong location. Returns false if there is no such location yet. */
 static bool misdirect(struct vdisk *disk, const struct io *io)
 {
-    struct kho_random *dice = &disk->dice[SIM_FAULT_misdirected_write];
-    struct inode *inode = segment_draw(disk, dice);
+    struct kho_random *rng = &disk->rng[SIM_FAULT_misdirected_write];
+    struct inode *inode = segment_draw(disk, rng);
     uint64_t used = inode != NULL ? inode_used(inode) : 0;
     if (used < disk->alignment)
         return false;
-    uint64_t at = dice_below(dice, used / disk->alignment) * disk->alignment;
+    uint64_t at = rng_below(rng, used / disk->alignment) * disk->alignment;
     size_t len = (size_t)kho_min(io->copy.len, inode->size - at);
     inode_write(inode, at, io->bytes, len, true, disk->clock);
     sim_fault(disk->sim, SIM_FAULT_misdirected_write);
     return true;
 }
 
-/* An error says nothing of what is on the disk. */
+/* Fails a write. Any prefix of it may have reached the disk. */
 static int32_t write_fails(struct vdisk *disk, const struct io *io, struct inode *inode)
 {
-    uint64_t left =
-        dice_below(&disk->dice[SIM_FAULT_write_error], io->copy.len / MEDIUM_SECTOR + 1) *
-        MEDIUM_SECTOR;
+    uint64_t left = rng_below(&disk->rng[SIM_FAULT_write_error], io->copy.len / MEDIUM_SECTOR + 1) *
+                    MEDIUM_SECTOR;
     inode_write(inode, io->copy.offset, io->bytes, (size_t)left, false, disk->clock);
     sim_fault(disk->sim, SIM_FAULT_write_error);
     return -EIO;
@@ -66,21 +65,21 @@ int32_t vdisk_write(struct vdisk *disk, const struct io *io, struct inode *inode
 {
     const struct op *op = &io->copy;
     if (memcmp(io->bytes, io->op->data, op->len) != 0) {
-        sim_fail(disk->sim, "%s: the buffer of a write at %llu changed while it was under way",
+        sim_fail(disk->sim, "%s: the buffer of a write at %llu changed while it was in flight",
                  disk->name, (unsigned long long)op->offset);
         return -EIO;
     }
-    if (dice_chance(&disk->dice[SIM_FAULT_write_error], disk->faults.write_error))
+    if (rng_chance(&disk->rng[SIM_FAULT_write_error], disk->faults.write_error))
         return write_fails(disk, io, inode);
     bool commit = is_commit(disk, io, inode);
-    bool lost = commit && dice_chance(&disk->dice[SIM_FAULT_lost_write], disk->faults.lost_write);
+    bool lost = commit && rng_chance(&disk->rng[SIM_FAULT_lost_write], disk->faults.lost_write);
     bool elsewhere =
         commit && !lost &&
-        dice_chance(&disk->dice[SIM_FAULT_misdirected_write], disk->faults.misdirected_write);
+        rng_chance(&disk->rng[SIM_FAULT_misdirected_write], disk->faults.misdirected_write);
     if (lost || elsewhere) {
         sim_trace(disk->sim, "%s: the commit at %llu is %s", disk->name,
-                  (unsigned long long)op->offset, lost ? "lost" : "put elsewhere");
-        vdisk_harm(disk);
+                  (unsigned long long)op->offset, lost ? "lost" : "misdirected");
+        vdisk_mark_damaged(disk);
         if (lost || !misdirect(disk, io))
             sim_fault(disk->sim, SIM_FAULT_lost_write);
         return (int32_t)op->len;
@@ -103,48 +102,49 @@ int32_t vdisk_read(struct vdisk *disk, struct io *io, struct inode *inode)
 {
     const struct op *op = &io->copy;
     if (io->part == 0 && !noise_kept(io))
-        sim_fail(disk->sim, "%s: the buffer of a read at %llu changed while it was under way",
+        sim_fail(disk->sim, "%s: the buffer of a read at %llu changed while it was in flight",
                  disk->name, (unsigned long long)op->offset);
-    if (dice_chance(&disk->dice[SIM_FAULT_read_error], disk->faults.read_error)) {
-        vdisk_harm(disk);
+    if (rng_chance(&disk->rng[SIM_FAULT_read_error], disk->faults.read_error)) {
+        vdisk_mark_damaged(disk);
         sim_fault(disk->sim, SIM_FAULT_read_error);
         return -EIO;
     }
-    if (inode_spoilt(inode, op->offset, (size_t)op->len)) {
+    if (inode_unreadable(inode, op->offset, (size_t)op->len)) {
         sim_fault(disk->sim, SIM_FAULT_latent);
         return -EIO;
     }
-    struct kho_random *dice = &disk->dice[SIM_FAULT_misdirected_read];
-    if (is_segment(disk, inode) && dice_chance(dice, disk->faults.misdirected_read)) {
-        struct inode *other = segment_draw(disk, dice);
+    struct kho_random *rng = &disk->rng[SIM_FAULT_misdirected_read];
+    if (is_segment(disk, inode) && rng_chance(rng, disk->faults.misdirected_read)) {
+        struct inode *other = segment_draw(disk, rng);
         uint64_t used = kho_max(inode_used(other), op->len);
-        uint64_t at = dice_below(dice, used / disk->alignment) * disk->alignment;
+        uint64_t at = rng_below(rng, used / disk->alignment) * disk->alignment;
         int32_t right = (int32_t)inode_read(inode, op->offset, op->data, op->len);
         (void)inode_read(other, at, op->data, (size_t)right);
-        sim_trace(disk->sim, "%s: a read at %llu gets what is at %llu", disk->name,
+        sim_trace(disk->sim, "%s: a read at %llu is misdirected to %llu", disk->name,
                   (unsigned long long)op->offset, (unsigned long long)at);
-        vdisk_harm(disk);
+        vdisk_mark_damaged(disk);
         sim_fault(disk->sim, SIM_FAULT_misdirected_read);
         return right;
     }
     return (int32_t)inode_read(inode, op->offset, op->data, op->len);
 }
 
-/* --- Parts ------------------------------------------------------------------------------------ */
+/* --- Short results ---------------------------------------------------------------------------- */
 
 bool vdisk_part(struct vdisk *disk, struct io *io, struct inode *inode)
 {
     const struct op *op = &io->copy;
-    struct kho_random *dice = &disk->dice[SIM_FAULT_short_write];
-    if (op->len < 2 * disk->alignment || !dice_chance(dice, disk->faults.short_io))
+    struct kho_random *rng = &disk->rng[SIM_FAULT_short_write];
+    if (op->len < 2 * disk->alignment || !rng_chance(rng, disk->faults.short_io))
         return false;
-    io->part = (uint32_t)dice_between(dice, 1, op->len / disk->alignment - 1) * disk->alignment;
+    io->part = (uint32_t)rng_between(rng, 1, op->len / disk->alignment - 1) * disk->alignment;
     if (op->kind == OP_READ) {
         (void)inode_read(inode, op->offset, op->data, io->part);
         sim_fault(disk->sim, SIM_FAULT_short_read);
         return true;
     }
-    /* Where there is no room the rest says so. */
+    /* If the write would extend the file, leave it to the remainder, which checks the free
+     * space. */
     if (op->offset + op->len <= inode->size)
         inode_write(inode, op->offset, io->bytes, io->part, (op->flags & OP_WRITE_DURABLE) != 0,
                     disk->clock);

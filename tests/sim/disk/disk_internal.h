@@ -1,26 +1,26 @@
-/* vdisk.h: the inside of a simulated disk, shared by its files. */
-#ifndef KHO_SIM_VDISK_H
-#define KHO_SIM_VDISK_H
+/* disk_internal.h: the state of a simulated disk, shared by the files that implement it. */
+#ifndef KHO_TESTS_SIM_DISK_DISK_INTERNAL_H
+#define KHO_TESTS_SIM_DISK_DISK_INTERNAL_H
 
 #include "tests/sim/disk/disk.h"
 #include "tests/sim/disk/medium.h"
 
 struct handle {
-    struct inode *inode; /* NULL: closed */
+    struct inode *inode; /* NULL if closed */
     bool direct;
-    uint32_t under_way;
-    struct op *close; /* waits for those under way */
+    uint32_t in_flight;
+    struct op *close; /* a close that waits for the operations in flight */
 };
 
 struct io {
     struct io *next;
     uint64_t id;
     struct op *op;
-    struct op copy; /* as it was asked for */
-    uint8_t *bytes; /* of a write */
-    uint64_t asked; /* when, in the disk's own order */
-    uint32_t part;  /* so much of it is done: the driver goes on with the rest */
-    uint64_t noise; /* of a read: what its buffer holds meanwhile */
+    struct op copy;     /* the operation as it was submitted */
+    uint8_t *bytes;     /* copy of the data of a write */
+    uint64_t submitted; /* value of the disk's `clock` at submission */
+    uint32_t part;      /* bytes transferred by a short result; the driver continues from there */
+    uint64_t noise;     /* the pattern in the buffer of a read in flight */
 };
 
 struct vdisk {
@@ -29,14 +29,15 @@ struct vdisk {
     uint32_t alignment;
     vdisk_done done;
     void *owner;
-    struct kho_random pace, cuts;            /* how long ops take; what a cut leaves */
-    struct kho_random dice[SIM_FAULT_COUNT]; /* of each fault: leaving one out shifts no other */
+    /* Choose latencies, and what survives a crash. */
+    struct kho_random timing_rng, crash_rng;
+    struct kho_random rng[SIM_FAULT_COUNT]; /* per fault, so that disabling one affects no other */
     struct vdisk_faults faults;
-    bool hurt, harmed;
+    bool ever_damaged, recently_damaged;
     struct inode *inodes;
     struct dir seen, stable;
     struct change *changes;
-    size_t change_count, change_room;
+    size_t change_count, change_capacity;
     struct handle *handles;
     size_t handle_count;
     struct io *ios;
@@ -55,10 +56,11 @@ int32_t vdisk_run_allocate(struct vdisk *disk, const struct op *op);
 
 /* --- disk_fault.c ----------------------------------------------------------------------------- */
 
-/* Carries out a write, or does with it what the faults say; returns the op's result. */
+/* These perform a write or a read, subject to the enabled faults, and return its result. */
 int32_t vdisk_write(struct vdisk *disk, const struct io *io, struct inode *inode);
 int32_t vdisk_read(struct vdisk *disk, struct io *io, struct inode *inode);
-/* True: only a first part of it is carried out now, so that the driver must go on with the rest. */
+/* May perform only the first part of a read or write. Returns true if so; the driver must then
+ * continue with the remainder. */
 bool vdisk_part(struct vdisk *disk, struct io *io, struct inode *inode);
 
 #endif

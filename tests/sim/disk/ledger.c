@@ -1,6 +1,6 @@
 /* ledger.c: follows a shard's commits and computes the window that a crash leaves (ledger.h).
  *
- * Commit headers are read by the offsets that node/segment.h documents. */
+ * Commit headers are read at the offsets that node/store/format/segment.h documents. */
 #include "tests/sim/disk/ledger.h"
 
 #include "tests/sim/disk/disk.h"
@@ -58,9 +58,9 @@ static void add_commit(struct ledger *ledger, const struct op *op)
                                    .length = op->len,
                                    .zero_sectors = count_zero_sectors(op->data, op->len),
                                    .has_records = kho_load32(op->data + C_BLOCKS) > 0};
-    if (ledger->count == ledger->room) {
-        ledger->room = ledger->room * 2 + 16;
-        ledger->commits = realloc(ledger->commits, ledger->room * sizeof *ledger->commits);
+    if (ledger->count == ledger->capacity) {
+        ledger->capacity = ledger->capacity * 2 + 16;
+        ledger->commits = realloc(ledger->commits, ledger->capacity * sizeof *ledger->commits);
         KHO_ASSERT(ledger->commits != NULL);
     }
     size_t at = ledger->count++;

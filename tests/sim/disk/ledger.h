@@ -6,8 +6,8 @@
  * reads the shard's checkpoint.
  *
  * A ledger belongs to a disk, so it survives restarts and moves with the data directory. */
-#ifndef KHO_SIM_LEDGER_H
-#define KHO_SIM_LEDGER_H
+#ifndef KHO_TESTS_SIM_DISK_LEDGER_H
+#define KHO_TESTS_SIM_DISK_LEDGER_H
 
 #include "node/base/op.h"
 #include "tests/sim/sim.h"
@@ -27,7 +27,7 @@ struct ledger_commit {
 
 struct ledger {
     struct ledger_commit *commits; /* those above `protected_sequence`, in order */
-    size_t count, room;
+    size_t count, capacity;
     uint64_t acknowledged_sequence; /* all commits up to it have completed */
     uint64_t protected_sequence;    /* commits up to it have left the window */
     /* This clock stands still while the shard cannot record anything: its process is suspended, I/O

@@ -1,8 +1,8 @@
-/* medium.c: bytes of files and entries of a folder, each in two states.
+/* medium.c: stores file contents and directory entries, each in a visible and a stable state.
  *
- * A file's bytes lie in chunks of 16 KiB; a chunk that was never written with anything but zeros
- * isn't there. Each chunk has the bytes that a read sees, the stable ones, and for each sector when
- * it was last written without being made stable (0: it is stable). */
+ * A file is stored in chunks of 16 KiB. A chunk that has only ever held zeros is not allocated.
+ * Each chunk has the visible bytes, the stable bytes, and for each sector the time of its last
+ * unstable write (0 if the sector is stable). */
 #include "tests/sim/disk/medium.h"
 
 /* --- Bytes ------------------------------------------------------------------------------------ */
@@ -48,7 +48,7 @@ void inode_size(struct inode *inode, uint64_t size, bool stable, uint64_t now)
         inode->sized = 0;
 }
 
-/* One sector's bytes become visible, and stable too where `stable`. */
+/* Writes bytes within one sector. They become visible, and also stable if `stable` is set. */
 static void sector_write(struct inode *inode, uint64_t offset, const uint8_t *bytes, size_t len,
                          bool stable, uint64_t now)
 {
@@ -66,8 +66,8 @@ static void sector_write(struct inode *inode, uint64_t offset, const uint8_t *by
     }
 }
 
-/* The same of bytes within one chunk. Most of all that is written are zeros to where nothing was.
- */
+/* Writes bytes within one chunk. Most writes put zeros into unallocated chunks, so that case is
+ * fast. */
 static void chunk_write(struct inode *inode, uint64_t offset, const uint8_t *bytes, size_t len,
                         bool stable, uint64_t now)
 {
@@ -120,7 +120,6 @@ size_t inode_read(const struct inode *inode, uint64_t offset, uint8_t *to, size_
     return len;
 }
 
-/* What was written before `when` becomes stable. */
 void inode_sync(struct inode *inode, uint64_t when)
 {
     for (size_t i = 0; i < inode->chunk_count; i++) {
@@ -163,14 +162,14 @@ uint64_t inode_used(const struct inode *inode)
     return 0;
 }
 
-void inode_spoil(struct inode *inode, uint64_t offset, size_t len)
+void inode_make_unreadable(struct inode *inode, uint64_t offset, size_t len)
 {
     uint64_t end = offset + len;
     for (uint64_t at = offset & ~(uint64_t)(MEDIUM_SECTOR - 1); at < end; at += MEDIUM_SECTOR)
         chunk_make(inode, at)->bad |= 1u << at % CHUNK / MEDIUM_SECTOR;
 }
 
-bool inode_spoilt(const struct inode *inode, uint64_t offset, size_t len)
+bool inode_unreadable(const struct inode *inode, uint64_t offset, size_t len)
 {
     uint64_t end = offset + len;
     for (uint64_t at = offset & ~(uint64_t)(MEDIUM_SECTOR - 1); at < end; at += MEDIUM_SECTOR) {
@@ -181,19 +180,19 @@ bool inode_spoilt(const struct inode *inode, uint64_t offset, size_t len)
     return false;
 }
 
-void inode_cut(struct inode *inode, struct sim *sim, struct kho_random *dice, bool whole)
+void inode_power_cut(struct inode *inode, struct sim *sim, struct kho_random *rng, bool whole)
 {
-    bool all = dice_below(dice, 3) == 0, nothing = !all && (whole || dice_below(dice, 2) == 0);
-    size_t unit = dice_below(dice, 2) == 0 ? 1 : 8;
+    bool all = rng_below(rng, 3) == 0, nothing = !all && (whole || rng_below(rng, 2) == 0);
+    size_t unit = rng_below(rng, 2) == 0 ? 1 : 8;
     uint64_t kept = 0, lost = 0;
-    if (inode->sized != 0 && (all || (!nothing && dice_below(dice, 2) == 0)))
+    if (inode->sized != 0 && (all || (!nothing && rng_below(rng, 2) == 0)))
         inode->stable_size = inode->size;
     for (size_t i = 0; i < inode->chunk_count; i++) {
         struct chunk *chunk = inode->chunks[i];
         bool stays = false;
         for (size_t s = 0; chunk != NULL && s < CHUNK_SECTORS; s++) {
             if (s % unit == 0)
-                stays = all || (!nothing && dice_below(dice, 2) == 0);
+                stays = all || (!nothing && rng_below(rng, 2) == 0);
             if (chunk->written[s] == 0)
                 continue;
             chunk->written[s] = 0;
@@ -246,7 +245,7 @@ void inode_free(struct inode *inode)
     free(inode);
 }
 
-/* --- The folder ------------------------------------------------------------------------------- */
+/* --- The directory ---------------------------------------------------------------------------- */
 
 bool name_equal(const struct file_name *a, const struct file_name *b)
 {
@@ -271,9 +270,9 @@ static void dir_remove(struct dir *dir, const struct file_name *name)
 static void dir_add(struct dir *dir, const struct file_name *name, struct inode *inode)
 {
     dir_remove(dir, name);
-    if (dir->count == dir->room) {
-        dir->room = dir->room * 2 + 32;
-        dir->entries = realloc(dir->entries, dir->room * sizeof *dir->entries);
+    if (dir->count == dir->capacity) {
+        dir->capacity = dir->capacity * 2 + 32;
+        dir->entries = realloc(dir->entries, dir->capacity * sizeof *dir->entries);
         KHO_ASSERT(dir->entries != NULL);
     }
     dir->entries[dir->count++] = (struct entry){*name, inode};
@@ -286,7 +285,7 @@ void dir_change(struct dir *dir, const struct change *change)
         dir_add(dir, &change->name, change->inode);
         break;
     case CHANGE_RENAME:
-        /* Lost where the creation before it was. */
+        /* If the creation of the file was lost, the rename is lost too. */
         if (dir_find(dir, &change->name) == NULL)
             break;
         dir_remove(dir, &change->name);

@@ -1,7 +1,7 @@
-/* medium.h: what a simulated disk is made of: files of sectors and a folder, as they are seen and
- * as they are stable. `now` is the disk's own count of events. */
-#ifndef KHO_SIM_MEDIUM_H
-#define KHO_SIM_MEDIUM_H
+/* medium.h: the contents of a simulated disk: files made of sectors, and a directory. Each has a
+ * visible and a stable state. `now` and `when` are values of the disk's event counter. */
+#ifndef KHO_TESTS_SIM_DISK_MEDIUM_H
+#define KHO_TESTS_SIM_DISK_MEDIUM_H
 
 #include "node/base/op.h"
 #include "tests/sim/sim.h"
@@ -12,16 +12,16 @@ struct chunk {
     uint8_t seen[CHUNK];
     uint8_t stable[CHUNK];
     uint64_t written[CHUNK_SECTORS];
-    uint32_t bad; /* bit set of sectors that can't be read until they are written anew */
+    uint32_t bad; /* a bit per sector that is unreadable until it is rewritten */
 };
-_Static_assert(CHUNK_SECTORS <= 32, "a bit a sector");
+_Static_assert(CHUNK_SECTORS <= 32, "chunk.bad needs one bit per sector");
 
 struct inode {
     struct inode *next;
     uint32_t handles;
     uint64_t size, stable_size;
-    uint64_t sized; /* when the size last changed without being stable, 0: stable */
-    bool zeroed; /* since the last cut it was made to read as zeros: what was there may come back */
+    uint64_t sized; /* time of the last unstable size change, or 0 if the size is stable */
+    bool zeroed;    /* zeroed and not synced, so a power cut may restore the old contents */
     struct chunk **chunks;
     size_t chunk_count;
 };
@@ -31,7 +31,7 @@ struct entry {
     struct inode *inode;
 };
 
-/* A change of the folder that isn't stable: `from` (an inode appears where it is NULL) to `to`. */
+/* A change of the directory that is not stable yet. `to` is the new name in a rename. */
 enum change_kind { CHANGE_CREATE = 1, CHANGE_RENAME, CHANGE_UNLINK };
 struct change {
     enum change_kind kind;
@@ -42,30 +42,30 @@ struct change {
 
 struct dir {
     struct entry *entries;
-    size_t count, room;
+    size_t count, capacity;
 };
 
 void inode_size(struct inode *inode, uint64_t size, bool stable, uint64_t now);
 void inode_write(struct inode *inode, uint64_t offset, const uint8_t *bytes, size_t len,
                  bool stable, uint64_t now);
-/* All of it reads as zeros. */
+/* Zeroes the whole file, without making that stable. */
 void inode_zero(struct inode *inode, uint64_t now);
 size_t inode_read(const struct inode *inode, uint64_t offset, uint8_t *to, size_t len);
-/* Behind the last byte that isn't zero. */
+/* Returns the offset just after the last non-zero byte. */
 uint64_t inode_used(const struct inode *inode);
-/* The sectors of the range can't be read until they are written anew. */
-void inode_spoil(struct inode *inode, uint64_t offset, size_t len);
-bool inode_spoilt(const struct inode *inode, uint64_t offset, size_t len);
-/* What was written up to `when` becomes stable. */
+/* Makes the sectors of the range unreadable until they are rewritten. */
+void inode_make_unreadable(struct inode *inode, uint64_t offset, size_t len);
+bool inode_unreadable(const struct inode *inode, uint64_t offset, size_t len);
+/* Makes everything that was written up to `when` stable. */
 void inode_sync(struct inode *inode, uint64_t when);
-/* A sync failed: pages written up to `when` count as clean all the same. They are read as they were
- * written until the power goes, and no later sync brings them to the disk. */
+/* Simulates a failed sync: pages written up to `when` count as clean although they are not stable.
+ * Reads see the new data until the power fails, and no later sync writes it to the disk. */
 void inode_sync_lost(struct inode *inode, uint64_t when);
-/* The power goes: of each sector (or of each eight) that isn't stable, the seen or the stable bytes
- * stay; `whole`: all seen or all stable. */
-void inode_cut(struct inode *inode, struct sim *sim, struct kho_random *dice, bool whole);
+/* Simulates a power cut. Each unstable sector, or group of eight, keeps either its visible or its
+ * stable bytes. With `whole`, all sectors get the same choice. */
+void inode_power_cut(struct inode *inode, struct sim *sim, struct kho_random *rng, bool whole);
 struct inode *inode_copy(const struct inode *inode);
-/* Changes bytes in both states, as rot does. */
+/* Changes bytes in both states, as corruption does. */
 void inode_poke(struct inode *inode, uint64_t offset, const uint8_t *bytes, size_t len);
 void inode_free(struct inode *inode);
 

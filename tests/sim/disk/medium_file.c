@@ -1,4 +1,5 @@
-/* medium_file.c: manifest, map and footers, each by the offsets of its format (medium_file.h). */
+/* medium_file.c: parses the manifest, the map and footers by their documented offsets
+ * (medium_file.h). */
 #include "tests/sim/disk/medium_file.h"
 
 #include <base/hash.h>
@@ -6,13 +7,13 @@
 static const char manifest_magic[4] = "khoN", map_magic[4] = "khoM", footer_magic[4] = "khoF";
 
 enum {
-    SMALL_MAX = 256 << 10, /* more zeros than such a file ends with */
+    SMALL_MAX = 256 << 10, /* exceeds the run of zeros at the end of any manifest or map */
 
     MAP_CLUSTER = 8,
     MAP_HASH = 32,
     MAP_HASHED = 48,
     MAP_LENGTH = 76,
-    MAP_HEAD = 128,
+    MAP_HEADER_BYTES = 128,
 
     F_SEGMENT = 8,
     F_LENGTH = 52,
@@ -20,7 +21,7 @@ enum {
     F_FOOTERS = 104,
     F_BODY = 108,
     F_CHECKSUM = 176,
-    F_HEAD = 192
+    F_HEADER = 192
 };
 
 /* --- Bytes ------------------------------------------------------------------------------------ */
@@ -54,22 +55,22 @@ uint8_t *medium_bytes(const struct vdisk *disk, struct file_name name, size_t sl
     return bytes;
 }
 
-/* --- Small files ------------------------------------------------------------------------------ */
+/* --- Manifest and map ------------------------------------------------------------------------- */
 
-static bool manifest_holds(const uint8_t *bytes, size_t len, const struct medium_owner *owner)
+static bool manifest_valid(const uint8_t *bytes, size_t len, const struct medium_owner *owner)
 {
     uint64_t length = kho_load64(bytes + M_LENGTH);
-    return memcmp(bytes, manifest_magic, 4) == 0 && length >= M_HEAD && length <= len &&
+    return memcmp(bytes, manifest_magic, 4) == 0 && length >= M_HEADER && length <= len &&
            medium_hash_is(bytes + M_CLUSTER, length - M_CLUSTER, XXH3_64bits(bytes, M_CHECKSUM),
                           bytes + M_CHECKSUM) &&
            memcmp(bytes + M_INCARNATION, owner->incarnation.bytes, 16) == 0 &&
            kho_load32(bytes + M_SHARD) == owner->shard;
 }
 
-static bool map_holds(const uint8_t *bytes, size_t len, const uint8_t *cluster)
+static bool map_valid(const uint8_t *bytes, size_t len, const uint8_t *cluster)
 {
     uint32_t length = kho_load32(bytes + MAP_LENGTH);
-    return memcmp(bytes, map_magic, 4) == 0 && length >= MAP_HEAD && length <= len &&
+    return memcmp(bytes, map_magic, 4) == 0 && length >= MAP_HEADER_BYTES && length <= len &&
            medium_hash_is(bytes + MAP_HASHED, length - MAP_HASHED, XXH3_64bits(bytes, MAP_HASH),
                           bytes + MAP_HASH) &&
            memcmp(bytes + MAP_CLUSTER, cluster, 16) == 0;
@@ -79,7 +80,7 @@ uint8_t *medium_manifest(const struct vdisk *disk, const struct medium_owner *ow
 {
     size_t len;
     uint8_t *bytes = medium_bytes(disk, (struct file_name){.kind = FILE_MANIFEST}, SMALL_MAX, &len);
-    if (bytes != NULL && manifest_holds(bytes, len + SMALL_MAX, owner))
+    if (bytes != NULL && manifest_valid(bytes, len + SMALL_MAX, owner))
         return bytes;
     free(bytes);
     return NULL;
@@ -101,11 +102,11 @@ uint8_t medium_broken(const struct vdisk *disk, const struct medium_owner *owner
         uint8_t *bytes = medium_bytes(disk, names[i], SMALL_MAX, &len);
         if (bytes == NULL)
             continue;
-        bool holds = manifest != NULL && (names[i].kind == FILE_MANIFEST ||
-                                          map_holds(bytes, len + SMALL_MAX, manifest + M_CLUSTER));
-        if (holds && names[i].kind == FILE_MANIFEST)
+        bool valid = manifest != NULL && (names[i].kind == FILE_MANIFEST ||
+                                          map_valid(bytes, len + SMALL_MAX, manifest + M_CLUSTER));
+        if (valid && names[i].kind == FILE_MANIFEST)
             len = kho_load64(manifest + M_LENGTH); /* a start does not need the checkpoint */
-        if (!holds || vdisk_spoilt(disk, names[i], 0, len))
+        if (!valid || vdisk_unreadable(disk, names[i], 0, len))
             broken = names[i].kind;
         free(bytes);
     }
@@ -122,42 +123,43 @@ static bool footer_at(const uint8_t *bytes, uint64_t segment, uint64_t offset)
            medium_hash_is(bytes, F_CHECKSUM, 0, bytes + F_CHECKSUM);
 }
 
-/* Of one segment: the last footer tells of those before it. */
-static bool footer_of(const struct vdisk *disk, const uint8_t *segment, struct kho_random *dice,
+/* Chooses a footer of one segment. The last footer states how many precede it, which shows whether
+ * all are intact. */
+static bool footer_of(const struct vdisk *disk, const uint8_t *segment, struct kho_random *rng,
                       struct medium_footer *ret_footer)
 {
     struct file_name name = {.kind = FILE_SEGMENT, .id = kho_load64(segment + S_ID)};
     uint64_t last = 0, end = kho_load64(segment + S_END);
-    uint32_t count = 0, told = 0;
+    uint32_t count = 0, earlier = 0;
     size_t len;
-    uint8_t *bytes = medium_bytes(disk, name, F_HEAD, &len);
+    uint8_t *bytes = medium_bytes(disk, name, F_HEADER, &len);
     for (uint64_t at = 0; bytes != NULL && at < len && at < end; at += 512) {
         if (!footer_at(bytes + at, name.id, at))
             continue;
         last = at;
-        told = kho_load32(bytes + at + F_FOOTERS);
-        if (dice_below(dice, ++count) == 0)
+        earlier = kho_load32(bytes + at + F_FOOTERS);
+        if (rng_below(rng, ++count) == 0)
             *ret_footer = (struct medium_footer){.name = name,
                                                  .offset = at,
-                                                 .used = F_HEAD + kho_load32(bytes + at + F_BODY),
+                                                 .used = F_HEADER + kho_load32(bytes + at + F_BODY),
                                                  .length = kho_load32(bytes + at + F_LENGTH)};
     }
     free(bytes);
-    return count > 0 && count == told + 1 && last == kho_load32(segment + S_FOOTER);
+    return count > 0 && count == earlier + 1 && last == kho_load32(segment + S_FOOTER);
 }
 
 bool medium_footer_draw(const struct vdisk *disk, const struct medium_owner *owner,
-                        struct kho_random *dice, struct medium_footer *ret_footer)
+                        struct kho_random *rng, struct medium_footer *ret_footer)
 {
     uint8_t *manifest = medium_manifest(disk, owner);
     const uint8_t *drawn = NULL;
     uint32_t sealed = 0;
     for (uint32_t i = 0; manifest != NULL && i < kho_load32(manifest + M_SEGMENTS); i++) {
-        const uint8_t *segment = manifest + M_HEAD + (size_t)i * M_SEGMENT_SIZE;
-        if (segment[S_SEALED] != 0 && dice_below(dice, ++sealed) == 0)
+        const uint8_t *segment = manifest + M_HEADER + (size_t)i * M_SEGMENT_SIZE;
+        if (segment[S_SEALED] != 0 && rng_below(rng, ++sealed) == 0)
             drawn = segment;
     }
-    bool found = drawn != NULL && footer_of(disk, drawn, dice, ret_footer);
+    bool found = drawn != NULL && footer_of(disk, drawn, rng, ret_footer);
     free(manifest);
     return found;
 }

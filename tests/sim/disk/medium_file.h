@@ -1,14 +1,13 @@
-/* medium_file.h: the small files of a shard's folder and the footers of its segments, found by
- * reading the bytes of its disk.
+/* medium_file.h: reads a shard's manifest, map and segment footers directly from its disk.
  *
- * Written, like the rest of the parser (medium_scan.h), from the head comments of manifest.h, map.h
- * and footer.h, and sharing no code with the node. */
-#ifndef KHO_SIM_MEDIUM_FILE_H
-#define KHO_SIM_MEDIUM_FILE_H
+ * Like the rest of the parser (medium_scan.h), it follows the format descriptions in manifest.h,
+ * map.h and footer.h, and shares no code with the node. */
+#ifndef KHO_TESTS_SIM_DISK_MEDIUM_FILE_H
+#define KHO_TESTS_SIM_DISK_MEDIUM_FILE_H
 
 #include "tests/sim/disk/disk.h"
 
-/* Offsets in the manifest, and of what it says of a segment. */
+/* Offsets in the manifest (M_) and in its entry for a segment (S_). */
 enum {
     M_LENGTH = 8,
     M_CHECKSUM = 16,
@@ -16,7 +15,7 @@ enum {
     M_INCARNATION = 48,
     M_SHARD = 64,
     M_SEGMENTS = 116,
-    M_HEAD = 192,
+    M_HEADER = 192,
     M_SEGMENT_SIZE = 88,
     M_CHECKPOINT_SIZE = 4096,
     S_ID = 0,
@@ -26,38 +25,38 @@ enum {
     S_FOOTER = 40
 };
 
-/* Whose bytes count. */
+/* The identity that data must carry to belong to this shard. */
 struct medium_owner {
     struct kho_id cluster, incarnation;
     uint32_t shard;
 };
 
-/* All bytes of a file up to the last that isn't zero, `*ret_len` of them and `slack` zeros behind
- * them; NULL without such a file. Owned by the caller. */
+/* Returns the `*ret_len` bytes of a file up to its last non-zero byte, followed by `slack` zeros.
+ * Returns NULL if the file does not exist. The caller frees the buffer. */
 uint8_t *medium_bytes(const struct vdisk *disk, struct file_name name, size_t slack,
                       size_t *ret_len);
-/* XXH3-128, in canonical order. */
+/* Computes XXH3-128 in canonical byte order. */
 void medium_hash(const uint8_t *bytes, size_t len, uint64_t seed, uint8_t ret[16]);
 bool medium_hash_is(const uint8_t *bytes, size_t len, uint64_t seed, const uint8_t *expected);
 
-/* The manifest, if it is whole and of this folder (whose cluster isn't compared: no map may have
- * come yet); else NULL. Owned by the caller. */
+/* Returns the manifest if it is intact and belongs to `owner`, otherwise NULL. The cluster id is
+ * not compared, because the shard may have no map yet. The caller frees the buffer. */
 uint8_t *medium_manifest(const struct vdisk *disk, const struct medium_owner *owner);
 /* Returns the length that the manifest's header states, without checking it; 0 if there is none. */
 uint64_t medium_manifest_length(const struct vdisk *disk);
-/* Which file a start must refuse, since it is there and isn't whole, can't be read, or is another
- * folder's: FILE_MANIFEST or FILE_MAP; 0: neither. */
+/* Returns FILE_MANIFEST or FILE_MAP if that file must prevent a start, because it exists but is
+ * corrupt, is unreadable or belongs to another data directory. Otherwise returns 0. */
 uint8_t medium_broken(const struct vdisk *disk, const struct medium_owner *owner);
 
 struct medium_footer {
-    struct file_name name; /* of its segment */
+    struct file_name name; /* the footer's segment */
     uint64_t offset;
-    uint32_t used, length; /* without the zeros at its end; with them */
+    uint32_t used, length; /* size without and with the zero padding */
 };
 
-/* A footer that the dice choose, of a sealed segment that still has all of them. False: they chose
- * none. */
+/* Chooses a random footer of a random sealed segment. Returns false if there is none, or if that
+ * segment already has a damaged footer. */
 bool medium_footer_draw(const struct vdisk *disk, const struct medium_owner *owner,
-                        struct kho_random *dice, struct medium_footer *ret_footer);
+                        struct kho_random *rng, struct medium_footer *ret_footer);
 
 #endif

@@ -1,5 +1,5 @@
-/* medium_scan.c: the parser (medium_scan.h): blocks, records, pieces, each by the offsets of its
- * format, named here once more; medium_file.c has the manifest. */
+/* medium_scan.c: parses blocks, records and compressed values (medium_scan.h). It deliberately
+ * repeats the offsets of their formats. medium_file.c parses the manifest. */
 #include "tests/sim/disk/medium_scan.h"
 
 #include <base/hash.h>
@@ -24,9 +24,9 @@ enum {
     B_CODEC = 84,
     B_BODY_HASH = 96,
     B_CHECKSUM = 176,
-    B_HEAD = 192,
+    B_HEADER = 192,
     B_ALIGN = 64,
-    FIRST_BLOCK = 4096, /* behind a segment's head */
+    FIRST_BLOCK = 4096, /* follows the segment header */
 
     R_KEY_LEN = 4,
     R_FLAGS = 6,
@@ -36,11 +36,11 @@ enum {
     R_RAW = 20,
     R_STORED = 24,
     R_HASH = 32,
-    R_HEAD = 48,
+    R_HEADER = 48,
 
-    PIECE_RAW = 64 << 10,
-    PIECE_PLAIN_BIT = 31,
-    C_SEGMENT = 56, /* of a commit's head, which comes before its blocks */
+    CHUNK_RAW = 64 << 10,
+    CHUNK_PLAIN_BIT = 31,
+    C_SEGMENT = 56, /* offsets in the commit header, which precedes its blocks */
     C_OFFSET = 64,
     C_EPOCH = 80,
     C_SEQUENCE = 8,
@@ -51,28 +51,30 @@ enum {
     VALUE_BYTES_MAX = 16 << 20
 };
 
-static void wrong(struct medium_scan *scan, const char *what, uint64_t segment, uint64_t offset)
+static void error(struct medium_scan *scan, const char *what, uint64_t segment, uint64_t offset)
 {
-    if (scan->wrong[0] == '\0')
-        snprintf(scan->wrong, sizeof scan->wrong, "segment %llu offset %llu: %s",
+    if (scan->error[0] == '\0')
+        snprintf(scan->error, sizeof scan->error, "segment %llu offset %llu: %s",
                  (unsigned long long)segment, (unsigned long long)offset, what);
 }
 
 /* --- Values ----------------------------------------------------------------------------------- */
 
-/* The raw_len bytes of a value that its writer compressed, into `to`. */
-static bool pieces_unpack(const uint8_t *from, uint32_t stored_len, uint8_t *to, uint32_t raw_len)
+/* Decompresses a value that the client compressed into the `raw_len` bytes at `to`. Returns false
+ * if it is malformed. */
+static bool chunks_decompress(const uint8_t *from, uint32_t stored_len, uint8_t *to,
+                              uint32_t raw_len)
 {
     uint32_t at = 0, raw = 0;
     while (raw < raw_len) {
-        uint32_t part = raw_len - raw < PIECE_RAW ? raw_len - raw : PIECE_RAW;
+        uint32_t part = raw_len - raw < CHUNK_RAW ? raw_len - raw : CHUNK_RAW;
         if (stored_len - at < 4)
             return false;
-        uint32_t head = kho_load32(from + at), len = head & ~(1u << PIECE_PLAIN_BIT);
+        uint32_t header = kho_load32(from + at), len = header & ~(1u << CHUNK_PLAIN_BIT);
         at += 4;
         if (len == 0 || len > stored_len - at)
             return false;
-        if (len != head) {
+        if (len != header) {
             if (len != part)
                 return false;
             memcpy(to + raw, from + at, part);
@@ -91,14 +93,14 @@ static bool pieces_unpack(const uint8_t *from, uint32_t stored_len, uint8_t *to,
 static struct medium_record *record_add(struct medium_scan *scan, const uint8_t *key,
                                         uint32_t key_len)
 {
-    if (scan->count == scan->room) {
-        scan->room = scan->room * 2 + 256;
-        scan->records = realloc(scan->records, scan->room * sizeof *scan->records);
+    if (scan->count == scan->capacity) {
+        scan->capacity = scan->capacity * 2 + 256;
+        scan->records = realloc(scan->records, scan->capacity * sizeof *scan->records);
         KHO_ASSERT(scan->records != NULL);
     }
-    if (scan->keys_len + key_len > scan->keys_room) {
-        scan->keys_room = (scan->keys_len + key_len) * 2 + 4096;
-        scan->keys = realloc(scan->keys, scan->keys_room);
+    if (scan->keys_len + key_len > scan->keys_capacity) {
+        scan->keys_capacity = (scan->keys_len + key_len) * 2 + 4096;
+        scan->keys = realloc(scan->keys, scan->keys_capacity);
         KHO_ASSERT(scan->keys != NULL);
     }
     struct medium_record *r = &scan->records[scan->count++];
@@ -108,25 +110,26 @@ static struct medium_record *record_add(struct medium_scan *scan, const uint8_t 
     return r;
 }
 
-/* The record at the begin of `len` bytes. Returns its size; 0: no record begins there. */
+/* Adds the record at the start of the `len` bytes. Returns its size, or 0 if there is no valid
+ * record. */
 static size_t record_find(struct medium_scan *scan, const uint8_t *from, size_t len,
                           uint32_t *ret_collection)
 {
-    if (len < R_HEAD)
+    if (len < R_HEADER)
         return 0;
     uint32_t key_len = kho_load16(from + R_KEY_LEN), raw_len = kho_load32(from + R_RAW);
     uint32_t stored_len = kho_load32(from + R_STORED);
     if (key_len == 0 || raw_len > VALUE_BYTES_MAX || stored_len > raw_len ||
-        len - R_HEAD < (size_t)key_len + stored_len)
+        len - R_HEADER < (size_t)key_len + stored_len)
         return 0;
-    const uint8_t *value = from + R_HEAD + key_len;
+    const uint8_t *value = from + R_HEADER + key_len;
     uint8_t *unpacked = NULL, hash[16] = {0};
     bool tombstone = (from[R_FLAGS] & FLAG_TOMBSTONE) != 0;
     bool whole = from[R_CODEC] <= CODEC_LZ4 && (from[R_CODEC] != 0 || stored_len == raw_len);
     if (whole && from[R_CODEC] == CODEC_LZ4) {
         unpacked = malloc((size_t)raw_len + 1);
         KHO_ASSERT(unpacked != NULL);
-        whole = pieces_unpack(value, stored_len, unpacked, raw_len);
+        whole = chunks_decompress(value, stored_len, unpacked, raw_len);
         value = unpacked;
     }
     if (whole && !tombstone)
@@ -134,7 +137,7 @@ static size_t record_find(struct medium_scan *scan, const uint8_t *from, size_t 
     free(unpacked);
     if (!whole || memcmp(hash, from + R_HASH, 16) != 0 || (tombstone && raw_len > 0))
         return 0;
-    struct medium_record *r = record_add(scan, from + R_HEAD, key_len);
+    struct medium_record *r = record_add(scan, from + R_HEADER, key_len);
     *ret_collection = r->collection = kho_load32(from);
     r->tombstone = tombstone;
     r->value_len = raw_len;
@@ -142,94 +145,97 @@ static size_t record_find(struct medium_scan *scan, const uint8_t *from, size_t 
     r->version.writer = kho_load32(from + R_WRITER);
     memcpy(r->hash.bytes, hash, 16);
     scan->copies++;
-    return (size_t)R_HEAD + key_len + stored_len;
+    return (size_t)R_HEADER + key_len + stored_len;
 }
 
 /* --- Blocks ----------------------------------------------------------------------------------- */
 
-static bool head_holds(const uint8_t *head, const struct medium_owner *owner, uint64_t segment,
-                       uint64_t offset)
+static bool header_valid(const uint8_t *header, const struct medium_owner *owner, uint64_t segment,
+                         uint64_t offset)
 {
-    return memcmp(head, block_magic, 4) == 0 &&
-           medium_hash_is(head, B_CHECKSUM, 0, head + B_CHECKSUM) &&
-           kho_load16(head + B_FORMAT) == 1 &&
-           memcmp(head + B_CLUSTER, owner->cluster.bytes, 16) == 0 &&
-           memcmp(head + B_INCARNATION, owner->incarnation.bytes, 16) == 0 &&
-           kho_load32(head + B_SHARD) == owner->shard && kho_load64(head + B_SEGMENT) == segment &&
-           kho_load64(head + B_OFFSET) == offset;
+    return memcmp(header, block_magic, 4) == 0 &&
+           medium_hash_is(header, B_CHECKSUM, 0, header + B_CHECKSUM) &&
+           kho_load16(header + B_FORMAT) == 1 &&
+           memcmp(header + B_CLUSTER, owner->cluster.bytes, 16) == 0 &&
+           memcmp(header + B_INCARNATION, owner->incarnation.bytes, 16) == 0 &&
+           kho_load32(header + B_SHARD) == owner->shard &&
+           kho_load64(header + B_SEGMENT) == segment && kho_load64(header + B_OFFSET) == offset;
 }
 
-/* The records of a body whose hash holds. What doesn't add up in it was written so. */
-static void body_scan(struct medium_scan *scan, const uint8_t *head, const uint8_t *raw,
+/* Adds the records of a block body with a valid checksum. Any inconsistency in it was written by
+ * the node. */
+static void body_scan(struct medium_scan *scan, const uint8_t *header, const uint8_t *raw,
                       uint32_t raw_len)
 {
-    uint64_t segment = kho_load64(head + B_SEGMENT), offset = kho_load64(head + B_OFFSET);
-    uint32_t collection = kho_load32(head + B_COLLECTION), found = 0, of;
+    uint64_t segment = kho_load64(header + B_SEGMENT), offset = kho_load64(header + B_OFFSET);
+    uint32_t collection = kho_load32(header + B_COLLECTION), found = 0, of;
     for (uint32_t at = 0; at < raw_len; found++) {
         size_t size = record_find(scan, raw + at, raw_len - at, &of);
         if (size == 0) {
-            wrong(scan, "a whole block holds a record that isn't", segment, offset);
+            error(scan, "an intact block holds an invalid record", segment, offset);
             return;
         }
         if (collection != 0 && of != collection)
-            wrong(scan, "a block holds a record of another collection", segment, offset);
+            error(scan, "a block holds a record of another collection", segment, offset);
         at += (uint32_t)size;
         struct medium_record *r = &scan->records[scan->count - 1];
         r->segment = segment;
         r->offset = offset;
     }
-    if (found != kho_load32(head + B_RECORDS))
-        wrong(scan, "a block holds another number of records than it says", segment, offset);
+    if (found != kho_load32(header + B_RECORDS))
+        error(scan, "a block's record count differs from its header", segment, offset);
 }
 
-/* The block whose head holds at `head`, of which `left` bytes are there. Returns the bytes to go on
- * behind. */
-static size_t block_scan(struct medium_scan *scan, const uint8_t *head, size_t left)
+/* Scans a block with a valid header, of which `left` bytes are available. Returns the number of
+ * bytes to skip. */
+static size_t block_scan(struct medium_scan *scan, const uint8_t *header, size_t left)
 {
-    uint32_t raw_len = kho_load32(head + B_RAW), stored_len = kho_load32(head + B_STORED);
-    const uint8_t *body = head + B_HEAD;
+    uint32_t raw_len = kho_load32(header + B_RAW), stored_len = kho_load32(header + B_STORED);
+    const uint8_t *body = header + B_HEADER;
     scan->blocks++;
-    if (left - B_HEAD < stored_len || !medium_hash_is(body, stored_len, 0, head + B_BODY_HASH)) {
+    if (left - B_HEADER < stored_len ||
+        !medium_hash_is(body, stored_len, 0, header + B_BODY_HASH)) {
         scan->broken++;
         return B_ALIGN;
     }
-    if (head[B_CODEC] != CODEC_LZ4) {
-        body_scan(scan, head, body, raw_len);
+    if (header[B_CODEC] != CODEC_LZ4) {
+        body_scan(scan, header, body, raw_len);
     } else {
         uint8_t *raw = malloc((size_t)raw_len + 1);
         KHO_ASSERT(raw != NULL);
         if (LZ4_decompress_safe((const char *)body, (char *)raw, (int)stored_len, (int)raw_len) ==
             (int)raw_len)
-            body_scan(scan, head, raw, raw_len);
+            body_scan(scan, header, raw, raw_len);
         else
-            wrong(scan, "a whole block doesn't unpack", kho_load64(head + B_SEGMENT),
-                  kho_load64(head + B_OFFSET));
+            error(scan, "an intact block cannot be decompressed", kho_load64(header + B_SEGMENT),
+                  kho_load64(header + B_OFFSET));
         free(raw);
     }
-    return kho_round_up(B_HEAD + (size_t)stored_len, B_ALIGN);
+    return kho_round_up(B_HEADER + (size_t)stored_len, B_ALIGN);
 }
 
-/* Divides what a segment's blocks take among its records, those from `first` on. */
+/* Distributes the stored size of a segment's blocks among its records, which start at index
+ * `first`. */
 static void records_weigh(struct medium_scan *scan, size_t first, uint64_t stored, bool sealed)
 {
     uint64_t weight = 0;
     for (size_t i = first; i < scan->count; i++)
-        weight += R_HEAD + scan->records[i].value_len;
+        weight += R_HEADER + scan->records[i].value_len;
     for (size_t i = first; i < scan->count; i++) {
         scan->records[i].sealed = sealed;
-        scan->records[i].stored = stored * (R_HEAD + scan->records[i].value_len) / weight;
+        scan->records[i].stored = stored * (R_HEADER + scan->records[i].value_len) / weight;
     }
 }
 
-static bool commit_begins(const uint8_t *head, uint64_t segment, uint64_t offset)
+static bool commit_begins(const uint8_t *header, uint64_t segment, uint64_t offset)
 {
-    return memcmp(head, commit_magic, 4) == 0 && kho_load64(head + C_SEGMENT) == segment &&
-           kho_load64(head + C_OFFSET) == offset &&
-           medium_hash_is(head, C_CHECKSUM, 0, head + C_CHECKSUM);
+    return memcmp(header, commit_magic, 4) == 0 && kho_load64(header + C_SEGMENT) == segment &&
+           kho_load64(header + C_OFFSET) == offset &&
+           medium_hash_is(header, C_CHECKSUM, 0, header + C_CHECKSUM);
 }
 
-/* Blocks up to the end of a sealed segment: what lies behind it was dropped. `segment`: what the
- * manifest says of it. */
+/* Scans the blocks of a segment. In a sealed segment it stops at the recorded end, because the node
+ * has discarded the rest. `segment` is the manifest's entry. */
 static void segment_scan(struct medium_scan *scan, const struct vdisk *disk,
                          const struct medium_owner *owner, const uint8_t *segment)
 {
@@ -238,34 +244,35 @@ static void segment_scan(struct medium_scan *scan, const struct vdisk *disk,
     uint64_t end = sealed ? kho_load64(segment + S_END) : UINT64_MAX;
     struct file_name name = {.kind = FILE_SEGMENT, .id = id};
     size_t len;
-    /* The last bytes of a body may be zeros. */
+    /* A block body may end with zeros, so the buffer needs slack. */
     uint8_t *bytes = medium_bytes(disk, name, VALUE_BYTES_MAX / 64, &len);
     if (bytes == NULL)
         return;
     size_t whole = len + VALUE_BYTES_MAX / 64, first = scan->count;
     uint64_t stored = 0, epoch = 0, sequence = 0;
-    size_t headless = first; /* records from here on are of commits whose heads are damaged */
+    size_t without_header = first; /* records from here on belong to commits with damaged headers */
     scan->segments++;
     scan->sealed += sealed;
     scan->sealed_bytes += sealed ? kho_load64(segment + S_SIZE) : 0;
-    for (size_t at = FIRST_BLOCK; at < len && at < end && whole - at >= B_HEAD;) {
+    for (size_t at = FIRST_BLOCK; at < len && at < end && whole - at >= B_HEADER;) {
         uint32_t stored_len = kho_load32(bytes + at + B_STORED);
         size_t before = scan->count;
         if (commit_begins(bytes + at, id, at)) {
             epoch = kho_load64(bytes + at + C_EPOCH);
             sequence = kho_load64(bytes + at + C_SEQUENCE);
-            /* A commit or a mark follows each within moments; the one before may be far older. */
-            while (headless < scan->count)
-                scan->records[headless++].epoch = epoch;
+            /* Those records get the epoch of the next commit. Every commit is soon followed by
+             * another one or by an empty commit, whereas the previous commit may be much older. */
+            while (without_header < scan->count)
+                scan->records[without_header++].epoch = epoch;
         }
-        if (!head_holds(bytes + at, owner, id, at) ||
-            vdisk_spoilt(disk, name, at, B_HEAD + (size_t)stored_len)) {
+        if (!header_valid(bytes + at, owner, id, at) ||
+            vdisk_unreadable(disk, name, at, B_HEADER + (size_t)stored_len)) {
             at += B_ALIGN;
             continue;
         }
         size_t size = block_scan(scan, bytes + at, whole - at);
         if (kho_load64(bytes + at + B_SEQUENCE) == sequence)
-            headless = scan->count;
+            without_header = scan->count;
         stored += size;
         at += size;
         while (before < scan->count)
@@ -275,9 +282,10 @@ static void segment_scan(struct medium_scan *scan, const struct vdisk *disk,
     free(bytes);
 }
 
-/* --- The order -------------------------------------------------------------------------------- */
+/* --- Sorting ---------------------------------------------------------------------------------- */
 
-/* The scan whose keys are compared; qsort has no argument to pass it. One thread, one sort. */
+/* The keys of the scan that is being sorted. qsort() cannot pass an argument, and there is only one
+ * thread. */
 static const uint8_t *sorted_keys;
 
 static int key_order(uint32_t collection_a, const uint8_t *a, size_t a_len, uint32_t collection_b,
@@ -321,30 +329,30 @@ static void records_sort(struct medium_scan *scan)
         same->sealed |= r->sealed;
         same->stored = kho_max(same->stored, r->stored);
         same->epoch = kho_max(same->epoch, r->epoch);
-        if (!record_same_value(same, r) && scan->wrong[0] == '\0')
-            snprintf(scan->wrong, sizeof scan->wrong,
-                     "version %llu.%u of a key of collection %u is there with two values",
+        if (!record_same_value(same, r) && scan->error[0] == '\0')
+            snprintf(scan->error, sizeof scan->error,
+                     "version %llu.%u of a key of collection %u is stored with two values",
                      (unsigned long long)r->version.counter, r->version.writer, r->collection);
     }
     scan->count = kept;
 }
 
-/* --- The door --------------------------------------------------------------------------------- */
+/* --- Interface -------------------------------------------------------------------------------- */
 
 bool medium_scan_disk(struct medium_scan *ret_scan, const struct vdisk *disk,
                       const struct medium_owner *owner)
 {
     uint8_t *manifest = medium_manifest(disk, owner);
     memset(ret_scan, 0, sizeof *ret_scan);
-    bool holds = manifest != NULL && memcmp(manifest + M_CLUSTER, owner->cluster.bytes, 16) == 0;
-    for (uint32_t i = 0; holds && i < kho_load32(manifest + M_SEGMENTS); i++)
-        segment_scan(ret_scan, disk, owner, manifest + M_HEAD + (size_t)i * M_SEGMENT_SIZE);
+    bool valid = manifest != NULL && memcmp(manifest + M_CLUSTER, owner->cluster.bytes, 16) == 0;
+    for (uint32_t i = 0; valid && i < kho_load32(manifest + M_SEGMENTS); i++)
+        segment_scan(ret_scan, disk, owner, manifest + M_HEADER + (size_t)i * M_SEGMENT_SIZE);
     free(manifest);
     records_sort(ret_scan);
     for (size_t i = 0; i < ret_scan->count; i++)
         if (ret_scan->records[i].sealed && medium_scan_is_newest(ret_scan, i))
             ret_scan->sealed_wanted += ret_scan->records[i].stored;
-    return holds;
+    return valid;
 }
 
 void medium_scan_fini(struct medium_scan *scan)
@@ -365,7 +373,7 @@ bool medium_scan_is_newest(const struct medium_scan *scan, size_t i)
 const struct medium_record *medium_scan_newest(const struct medium_scan *scan, uint32_t collection,
                                                const void *key, size_t key_len)
 {
-    size_t from = 0, to = scan->count; /* the last one at or below the key is in [from, to) */
+    size_t from = 0, to = scan->count; /* bounds of the search for the first record above the key */
     while (from < to) {
         size_t middle = from + (to - from) / 2;
         const struct medium_record *r = &scan->records[middle];

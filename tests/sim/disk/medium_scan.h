@@ -1,52 +1,56 @@
-/* medium_scan.h: what the disks of a node hold, found by reading their bytes.
+/* medium_scan.h: finds the records on a shard's disk by reading its bytes.
  *
- * A parser of its own, written from the head comments of manifest.h, block.h, record.h and piece.h
- * and sharing no code with the node that wrote the bytes: it takes the live segments from the
- * manifest, finds every whole block in them wherever it lies, and every record in those. What no
- * read could get (a spoilt sector, a hash that doesn't hold) isn't there. */
-#ifndef KHO_SIM_MEDIUM_SCAN_H
-#define KHO_SIM_MEDIUM_SCAN_H
+ * This is an independent parser. It follows the format descriptions in manifest.h, block.h,
+ * record.h and value_codec.h, and shares no code with the node. It takes the live segments from the
+ * manifest, finds every intact block at any offset in them, and lists the records of those blocks.
+ * It omits data that no read could return, because of an unreadable sector or a wrong checksum. */
+#ifndef KHO_TESTS_SIM_DISK_MEDIUM_SCAN_H
+#define KHO_TESTS_SIM_DISK_MEDIUM_SCAN_H
 
 #include "tests/sim/disk/medium_file.h"
 #include <proto/version.h>
 
 struct medium_record {
     uint32_t collection;
-    uint32_t key_at, key_len; /* in the scan's `keys` */
+    uint32_t key_at, key_len; /* range in the scan's `keys` */
     bool tombstone;
     uint32_t value_len; /* uncompressed */
     struct version version;
-    struct kho_id hash;       /* of the value, computed here */
-    uint64_t segment, offset; /* of its block: the first one found */
-    uint64_t epoch;           /* of its commit, the highest of several copies */
-    uint64_t stored;          /* its part of the segment's blocks, as if all compressed alike; */
-    bool sealed;              /* and is that sealed? Of several copies, the one that has more */
+    struct kho_id hash;       /* hash of the value, computed by the scan */
+    uint64_t segment, offset; /* location of the first block in which it was found */
+    uint64_t epoch;           /* epoch of its commit; the highest if there are several copies */
+    /* Its part of the segment's bytes, assuming uniform compression; the largest of several
+     * copies. */
+    uint64_t stored;
+    bool sealed; /* some copy is in a sealed segment */
 };
 
 struct medium_scan {
-    struct medium_record *records; /* sorted by collection, key, version; each version once */
-    size_t count, room;
+    struct medium_record *records; /* sorted by collection, key and version; no duplicates */
+    size_t count, capacity;
     uint8_t *keys;
-    size_t keys_len, keys_room;
+    size_t keys_len, keys_capacity;
     uint64_t segments, blocks;
-    uint64_t broken; /* block heads that hold, with a body that doesn't */
-    uint64_t copies; /* records found, those found again included */
-    /* Of the sealed segments: how many there are, what their files take, and what the newest
-     * version of each key has of that. */
+    uint64_t broken; /* blocks with a valid header and a corrupt body */
+    uint64_t copies; /* records found, including duplicates */
+    /* The number of sealed segments, the size of their files, and the bytes in them that belong to
+     * the newest version of a key. */
     uint64_t sealed, sealed_bytes, sealed_wanted;
-    /* What must never be: the first of it, as a sentence; else empty. */
-    char wrong[160];
+    /* A description of the first inconsistency that a correct node never writes, or an empty
+     * string. */
+    char error[160];
 };
 
-/* Frees with medium_scan_fini(). False: there is no manifest that holds, and nothing was found. */
+/* Scans a disk. Returns false, with an empty scan, if there is no valid manifest. The caller frees
+ * the scan with medium_scan_fini(). */
 bool medium_scan_disk(struct medium_scan *ret_scan, const struct vdisk *disk,
                       const struct medium_owner *owner);
 void medium_scan_fini(struct medium_scan *scan);
 
-/* The newest version of a key that is there whole, or NULL. */
+/* Returns the newest intact version of a key, or NULL. */
 const struct medium_record *medium_scan_newest(const struct medium_scan *scan, uint32_t collection,
                                                const void *key, size_t key_len);
-/* True for the newest version of its key. */
+/* Returns true if record `i` is the newest version of its key. */
 bool medium_scan_is_newest(const struct medium_scan *scan, size_t i);
 
 #endif

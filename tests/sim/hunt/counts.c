@@ -1,4 +1,4 @@
-/* counts.c: adds up what runs tell; their file; the summary and its rows. */
+/* counts.c: adds up the results of runs, saves and loads the totals, and prints the summary. */
 #include "tests/sim/hunt/counts.h"
 
 #include "bench/util/report.h"
@@ -33,9 +33,9 @@ bool counts_has(const struct counts *c, uint64_t seed)
 
 static void done_add(struct counts *c, uint64_t seed)
 {
-    if (c->done_count == c->done_room) {
-        c->done_room = c->done_room * 2 + 16;
-        c->done = realloc(c->done, c->done_room * sizeof *c->done);
+    if (c->done_count == c->done_capacity) {
+        c->done_capacity = c->done_capacity * 2 + 16;
+        c->done = realloc(c->done, c->done_capacity * sizeof *c->done);
         KHO_ASSERT(c->done != NULL);
     }
     c->done[c->done_count++] = seed;
@@ -52,9 +52,9 @@ static void done_add(struct counts *c, uint64_t seed)
 
 static void violation_add(struct counts *c, uint64_t seed, const char *failure)
 {
-    if (c->violation_count == c->violation_room) {
-        c->violation_room = c->violation_room * 2 + 16;
-        c->violations = realloc(c->violations, c->violation_room * sizeof *c->violations);
+    if (c->violation_count == c->violation_capacity) {
+        c->violation_capacity = c->violation_capacity * 2 + 16;
+        c->violations = realloc(c->violations, c->violation_capacity * sizeof *c->violations);
         KHO_ASSERT(c->violations != NULL);
     }
     struct violation *v = &c->violations[c->violation_count++];
@@ -65,7 +65,7 @@ static void violation_add(struct counts *c, uint64_t seed, const char *failure)
 void counts_add(struct counts *c, const struct run_result *r)
 {
     c->seeds++;
-    c->beyond += r->beyond;
+    c->unsurvivable += r->unsurvivable;
     c->calls += r->calls;
     c->records_ok += r->records_ok;
     c->records_failed += r->records_failed;
@@ -84,7 +84,7 @@ void counts_add(struct counts *c, const struct run_result *r)
     c->cpu_s += (double)r->cpu_ns / 1e9;
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
         c->faults[i] += r->faults[i];
-    if (r->broke)
+    if (r->failed)
         violation_add(c, r->seed, r->failure);
     done_add(c, r->seed);
 }
@@ -102,12 +102,12 @@ unsigned counts_silent(const struct counts *c)
     return silent;
 }
 
-/* --- The file --------------------------------------------------------------------------------- */
+/* --- The state file --------------------------------------------------------------------------- */
 
-/* The numbers of a file, by name: X(name). */
+/* The counters in the state file: X(name). */
 #define COUNTS_NUMBERS(X)                                                                          \
     X(seeds)                                                                                       \
-    X(beyond)                                                                                      \
+    X(unsurvivable)                                                                                \
     X(calls)                                                                                       \
     X(records_ok)                                                                                  \
     X(records_failed)                                                                              \
@@ -120,7 +120,7 @@ unsigned counts_silent(const struct counts *c)
     X(rounds)                                                                                      \
     X(memory_bytes)
 
-/* The program's version and the hash of its bytes. */
+/* Identifies this build by its version and the hash of its executable. */
 static bool program_name(char *ret_name, size_t size)
 {
     uint8_t bytes[1 << 16];
@@ -182,11 +182,13 @@ int counts_load(struct counts *c, const char *path)
     }
     const char *of = json_string_value(json_object_get(root, "program"));
     if (of == NULL || strcmp(of, program) != 0) {
-        fprintf(stderr, "kho-sim: %s is of another program: the range begins anew\n", path);
+        fprintf(stderr, "kho-sim: %s belongs to another build; restarting the range\n", path);
         result = 0;
     } else if (number_of(root, "from") != c->from) {
-        fprintf(stderr, "kho-sim: %s is of the seeds from %llu\n", path,
-                (unsigned long long)number_of(root, "from"));
+        fprintf(stderr,
+                "kho-sim: %s is for the range that starts at seed %llu; use that range or another "
+                "file\n",
+                path, (unsigned long long)number_of(root, "from"));
     } else {
         counts_from(c, root);
         result = 1;
@@ -231,7 +233,7 @@ int counts_save(const struct counts *c, const char *path)
     WORKLOAD_CHECKED(CHECKED_SAVE)
 #undef CHECKED_SAVE
     json_object_set_new(root, "checked", checked);
-    /* A whole file at any moment: the old one or the new one. */
+    /* The rename replaces the file atomically. */
     int rc = json_dump_file(root, fresh, JSON_INDENT(1)) == 0 ? rename(fresh, path) : -1;
     if (rc != 0)
         fprintf(stderr, "kho-sim: can't write %s: %s\n", path, strerror(errno));
@@ -256,24 +258,24 @@ void counts_print(const struct counts *c, FILE *to)
     print_count(to, "violations", c->violation_count);
     fprintf(to, "%-26s %16.1f hours, %.3f cluster-months\n", "simulated", c->simulated_s / 3600,
             c->simulated_s / month_s);
-    fprintf(to, "%-26s %16s a core\n", "simulated over real time",
+    fprintf(to, "%-26s %16s per core\n", "simulated over real time",
             report_thousands(text, counts_ratio(c)));
     fprintf(to, "%-26s %16.0f MiB\n", "memory of the largest run",
             (double)c->memory_bytes / (1 << 20));
     print_count(to, "rounds", c->rounds);
-    print_count(to, "seeds beyond", c->beyond);
+    print_count(to, "unsurvivable seeds", c->unsurvivable);
     print_count(to, "calls", c->calls);
     print_count(to, "records checked", c->records_ok + c->records_failed + c->records_doubtful);
     print_count(to, "  ok", c->records_ok);
     print_count(to, "  failed", c->records_failed);
-    print_count(to, "    for damage", c->records_damaged);
+    print_count(to, "    because of damage", c->records_damaged);
     print_count(to, "  in doubt", c->records_doubtful);
     print_count(to, "searches that gave up", c->gave_up);
 #define CHECKED_PRINT(name, text) print_count(to, text, c->checked.name);
     WORKLOAD_CHECKED(CHECKED_PRINT)
 #undef CHECKED_PRINT
     print_count(to, "segments compacted", c->compacted);
-    print_count(to, "segments used again", c->recycled);
+    print_count(to, "segments reused", c->recycled);
     for (int i = 0; i < SIM_FAULT_COUNT; i++) {
         char name[64];
         snprintf(name, sizeof name, "fault %s", sim_fault_name((enum sim_fault)i));
@@ -287,7 +289,7 @@ int counts_report(const struct counts *c, const char *path)
     report_init(&report, "kho-sim");
     report_row(&report, "violations", (double)c->violation_count, "seeds");
     report_row(&report, "seeds", (double)c->seeds, "seeds");
-    report_row(&report, "seeds.beyond", (double)c->beyond, "seeds");
+    report_row(&report, "seeds.beyond", (double)c->unsurvivable, "seeds");
     report_row(&report, "rounds", (double)c->rounds, "rounds");
     report_row(&report, "time.ratio", counts_ratio(c), "simulated s/s of a core");
     report_row(&report, "time.hours", c->simulated_s / 3600, "hours");

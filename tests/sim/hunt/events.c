@@ -1,4 +1,4 @@
-/* events.c: which lines of a trace matter, and whose they are. */
+/* events.c: decides which trace lines matter, and which node each belongs to. */
 #include "tests/sim/hunt/events.h"
 
 #include <ctype.h>
@@ -14,7 +14,8 @@ static bool begins(const char *line, const char *with)
     return strncmp(line, with, strlen(with)) == 0;
 }
 
-/* "n2", or "n2.1" of a shard, at the beginning. Returns its length. */
+/* Parses a node name such as "n2", or a shard name such as "n2.1", at the start of `text`. Returns
+ * its length, or 0 if there is none. */
 static size_t node_name(const char *text, unsigned *ret_node)
 {
     if (text[0] != 'n' || !isdigit((unsigned char)text[1]))
@@ -26,7 +27,7 @@ static size_t node_name(const char *text, unsigned *ret_node)
     return len;
 }
 
-/* The node that a line is about, the first it names; -1: none. */
+/* Returns the first node that a line names, or -1. */
 static int node_of(const char *line)
 {
     unsigned node;
@@ -55,7 +56,7 @@ static bool of_key(const struct events *e, const char *line)
     return e->key != EVENTS_NO_KEY && events_key(line) == e->key;
 }
 
-/* Of a node's own lines: starts, phases, warnings, errors, what its disk does to it. */
+/* Selects among a node's own lines: starts, phases, warnings, errors and disk faults. */
 static bool node_matters(const char *line)
 {
     unsigned node;
@@ -66,7 +67,8 @@ static bool node_matters(const char *line)
     if (begins(rest, ": ["))
         return rest[3] != '1' || strstr(rest, "is ready") != NULL;
     return begins(rest, ": starts") || begins(rest, ": phase") || begins(rest, ": the commit") ||
-           begins(rest, ": cut") || begins(rest, ": a read at") || begins(rest, " has its own");
+           begins(rest, ": power cut") || begins(rest, ": a read at") ||
+           begins(rest, " has its own");
 }
 
 static bool matters(const char *line)
@@ -106,7 +108,7 @@ void events_listen(void *events, uint64_t now_ns, const char *line)
     }
 }
 
-/* --- For people ------------------------------------------------------------------------------- */
+/* --- Printing --------------------------------------------------------------------------------- */
 
 static void print_line(const struct event_line *line, FILE *to)
 {

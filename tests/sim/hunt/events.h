@@ -1,10 +1,10 @@
-/* events.h: of a run's trace, what a person wants to know of a failure: faults, starts and ends,
- * warnings and errors of nodes, repairs, and what clients did with the key that it is about.
+/* events.h: selects the lines of a trace that help to understand a failure: faults, starts and
+ * stops, warnings and errors of nodes, repairs, and the clients' operations on the affected key.
  *
- * The last ones are kept in place, without pointers, so that they outlive the process of the run in
- * memory that it shares. */
-#ifndef KHO_SIM_EVENTS_H
-#define KHO_SIM_EVENTS_H
+ * The most recent lines are stored inline, without pointers, so that they can live in shared memory
+ * and outlast the process of the run. */
+#ifndef KHO_TESTS_SIM_HUNT_EVENTS_H
+#define KHO_TESTS_SIM_HUNT_EVENTS_H
 
 #include "tests/sim/sim.h"
 
@@ -21,18 +21,18 @@ struct event_line {
 
 struct events {
     uint32_t key;
-    bool history; /* the checker told all of the key's operations: they replace the calls */
-    uint64_t count, key_count; /* ever told; the last ones are there */
+    bool history; /* key_lines holds the checker's dump of the history instead of the calls */
+    uint64_t count, key_count; /* total lines seen; only the most recent are kept */
     struct event_line lines[EVENTS_KEPT];
     struct event_line key_lines[EVENTS_KEY_KEPT];
 };
 
 void events_init(struct events *events, uint32_t key);
-/* To be set as sim.listen. */
+/* The callback for sim.listen. */
 void events_listen(void *events, uint64_t now_ns, const char *line);
-/* Node by node, then the key. */
+/* Prints the events grouped by node, then the operations on the key. */
 void events_print(const struct events *events, FILE *to);
-/* The key that a failure's message names, or EVENTS_NO_KEY. */
+/* Returns the key that a failure message names, or EVENTS_NO_KEY. */
 uint32_t events_key(const char *failure);
 
 #endif

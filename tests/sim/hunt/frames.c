@@ -1,4 +1,4 @@
-/* frames.c: addresses from backtrace(3), names from addr2line. */
+/* frames.c: gets addresses from backtrace(3) and names from addr2line. */
 #include "tests/sim/hunt/frames.h"
 
 #include <execinfo.h>
@@ -16,8 +16,8 @@ void frames_print(void)
     backtrace_symbols_fd(frames, backtrace(frames, FRAMES_MAX), STDERR_FILENO);
 }
 
-/* "…/kho-sim(+0x1234)[0x…]" of the program of this name: the address behind the +; NULL: another
- * line. */
+/* Returns the address after the '+' in a line such as ".../kho-sim(+0x1234)[0x...]". Returns NULL
+ * if the line is not a frame of the program `name`. */
 static const char *own_address(const char *line, const char *name)
 {
     const char *end = line + strcspn(line, "\n"), *at = strstr(line, "(+0x");
@@ -27,8 +27,8 @@ static const char *own_address(const char *line, const char *name)
     return at + 2;
 }
 
-/* What leads from the signal to the end says nothing. */
-static bool dull(const char *name)
+/* Returns true for unknown frames and for those of the abort handling, which do not help. */
+static bool is_signal_frame(const char *name)
 {
     return strstr(name, "frames_print") != NULL || strstr(name, "on_abort") != NULL ||
            strstr(name, "kho_assert_failed") != NULL || name[0] == '?';
@@ -47,7 +47,7 @@ void frames_resolve(char *text, size_t size)
          line += strcspn(line, "\n"), line += *line == '\n') {
         const char *address = own_address(line, name_of);
         if (address != NULL)
-            /* A return address is behind its call. */
+            /* A return address points just after its call instruction. */
             at += snprintf(command + at, sizeof command - (size_t)at, " 0x%llx",
                            strtoull(address, NULL, 16) - 1);
     }
@@ -61,7 +61,7 @@ void frames_resolve(char *text, size_t size)
         const char *inlined = " (inlined by) ";
         bool skip = strncmp(name, inlined, strlen(inlined)) == 0;
         const char *from = name + (skip ? strlen(inlined) : 0);
-        if (dull(from) || len + strlen(from) >= size)
+        if (is_signal_frame(from) || len + strlen(from) >= size)
             continue;
         memcpy(resolved + len, from, strlen(from) + 1);
         len += strlen(from);

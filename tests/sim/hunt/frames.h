@@ -1,14 +1,14 @@
-/* frames.h: names for the return addresses that a process printed when it died. */
-#ifndef KHO_SIM_FRAMES_H
-#define KHO_SIM_FRAMES_H
+/* frames.h: prints the stack trace of a dying process and resolves its addresses to names. */
+#ifndef KHO_TESTS_SIM_HUNT_FRAMES_H
+#define KHO_TESTS_SIM_HUNT_FRAMES_H
 
 #include <stddef.h>
 
-/* Prints the caller's frames to stderr, as only a signal handler may. */
+/* Prints the caller's stack trace to stderr. It may be called from a signal handler. */
 void frames_print(void);
-/* In `text`, NUL-terminated in `size` bytes, each line of this program's frames is replaced by the
- * function and its place in the source, those of the libraries and of the end itself are left out.
- * Without addr2line (binutils), nothing changes. */
+/* Replaces the stack trace in `text`, a string in a buffer of `size` bytes, with function names and
+ * source locations. It omits the frames of libraries and of the abort handler. Without addr2line
+ * (binutils), the text stays unchanged. */
 void frames_resolve(char *text, size_t size);
 
 #endif

@@ -1,6 +1,7 @@
-/* hunt.h: many seeds, each in a process of its own, as many at a time as it is told. */
-#ifndef KHO_SIM_HUNT_H
-#define KHO_SIM_HUNT_H
+/* hunt.h: a hunt runs a range of seeds in search of violations. Each seed gets its own process, and
+ * `jobs` of them run at a time. */
+#ifndef KHO_TESTS_SIM_HUNT_HUNT_H
+#define KHO_TESTS_SIM_HUNT_HUNT_H
 
 #include "tests/sim/hunt/counts.h"
 
@@ -9,21 +10,24 @@ enum { HUNT_JOBS_MAX = 64, HUNT_STORIES_MAX = 3 };
 struct hunt_options {
     uint64_t from, to;
     unsigned jobs;
-    double minutes; /* then no further seed is begun; 0: no end */
-    double bound_s; /* of a processor, for a seed; what takes longer, or 30 times that in real time,
-                       is a violation */
+    double minutes; /* no new seed starts after this time; 0 means no limit */
+    /* CPU time limit per seed. A run that exceeds it, or takes 30 times as long in real time, is a
+     * violation. */
+    double bound_s;
     const char *state, *json;
-    bool all_classes; /* a fault class that never fired is a failure */
+    bool all_classes; /* fail if some fault class never fired */
     struct limits limits;
     run_call run;
 };
 
 void hunt_options_init(struct hunt_options *options);
-/* A line a violation, the shortest stories of the first ones that differ, the summary; on a
- * terminal (stderr) also how far it is. Stops at SIGINT and SIGTERM when the seeds under way have
- * ended; at a second one at once. `counts` is to be initialised and holds what was found. Returns
- * the exit code: 0, 1 (a violation, or with all_classes a silent class), 2 (files can't be used).
- */
+/* Runs the hunt. It prints a line per violation, reduced runs for the first distinct violations,
+ * and a summary. If stderr is a terminal, it also shows the progress. After SIGINT or SIGTERM it
+ * lets the running seeds finish; after a second signal it stops at once.
+ *
+ * `counts` must be initialised, and receives the results. Returns the exit code: 0 on success, 1
+ * for a violation or a fault class that never fired (with all_classes), and 2 if a file cannot be
+ * used. */
 int hunt(const struct hunt_options *options, struct counts *counts);
 
 #endif

@@ -1,4 +1,4 @@
-/* main.c: kho-sim, seeded runs of both cores. */
+/* main.c: kho-sim, which runs the node and client cores in a deterministic simulation. */
 #include "tests/sim/hunt/hunt.h"
 #include "tests/sim/hunt/reduce.h"
 
@@ -8,26 +8,25 @@
 #include <unistd.h>
 
 static const char help[] =
-    "kho-sim SEED               one run; if it breaks a promise, the shortest story of it\n"
-    "kho-sim --replay SEED      the same run twice: both must have the same hash\n"
-    "kho-sim --seeds A..[B]     all runs from A to B, or on and on\n"
+    "kho-sim SEED               runs one seed; if it fails, reduces the failure\n"
+    "kho-sim --replay SEED      runs the seed twice and compares the hashes\n"
+    "kho-sim --seeds A..[B]     runs the seeds from A to B, or without end\n"
     "\n"
-    "  --without FAULT,...      leaves faults out (all: all of them)\n"
-    "  --only FAULT,...         leaves all others out\n"
-    "  --rounds N, --calls N    no more rounds, no more calls of a round than that\n"
+    "  --without FAULT,...      disables these faults (or 'all')\n"
+    "  --only FAULT,...         disables all other faults\n"
+    "  --rounds N, --calls N    limits the rounds, or the calls per round\n"
     "with SEED:\n"
     "  --story                  prints the whole trace\n"
     "with --seeds:\n"
-    "  --jobs N                 so many processes (default: the cores)\n"
-    "  --minutes N              begins no further seed after so long\n"
-    "  --bound SECONDS          a seed that takes more of a processor is a violation (default: "
-    "120)\n"
-    "  --state FILE             goes on from where this program stopped, and adds up its counts\n"
-    "  --json FILE              the summary as rows\n"
-    "  --all-classes            a fault class that never fired is a failure\n"
+    "  --jobs N                 number of processes (default: one per CPU)\n"
+    "  --minutes N              starts no new seed after N minutes\n"
+    "  --bound SECONDS          CPU time after which a seed fails (default: 120)\n"
+    "  --state FILE             saves the progress to FILE and resumes from it\n"
+    "  --json FILE              writes the summary as JSON\n"
+    "  --all-classes            fails if some fault class never fired\n"
     "\n"
-    "Exit: 0 all promises held; 1 one was broken (the command that shows it is printed); 2 "
-    "usage.\n";
+    "Exit status: 0 success; 1 a guarantee was violated (a command that reproduces\n"
+    "it is printed); 2 usage error.\n";
 
 struct options {
     struct hunt_options hunt;
@@ -56,52 +55,52 @@ static void print_result(const struct run_result *r)
     if (r->gave_up > 0)
         printf(" (%llu searches gave up)", (unsigned long long)r->gave_up);
     printf("\n");
-    if (r->broke)
-        printf("seed %llu BROKE: %s\n", (unsigned long long)r->seed, r->failure);
+    if (r->failed)
+        printf("seed %llu FAILED: %s\n", (unsigned long long)r->seed, r->failure);
     fflush(stdout);
 }
 
-/* --- The ways to run -------------------------------------------------------------------------- */
+/* --- Modes ------------------------------------------------------------------------------------ */
 
 static int run_story_of(const struct options *o)
 {
     struct run_result r;
     run_story(o->seed, &o->hunt.limits, &r);
     print_result(&r);
-    return r.broke;
+    return r.failed;
 }
 
-/* In a process of its own. */
+/* Runs the seed in a child process. */
 static void run_one(const struct options *o, struct run_result *ret)
 {
-    struct apart apart = {0};
-    if (apart_init(&apart) != 0 ||
-        apart_start(&apart, run_seed, o->seed, &o->hunt.limits, EVENTS_NO_KEY) != 0) {
-        fprintf(stderr, "kho-sim: no process for the run\n");
+    struct subprocess subprocess = {0};
+    if (subprocess_init(&subprocess) != 0 ||
+        subprocess_start(&subprocess, run_seed, o->seed, &o->hunt.limits, EVENTS_NO_KEY) != 0) {
+        fprintf(stderr, "kho-sim: cannot start a process for the run\n");
         exit(2);
     }
-    while (!apart_ended(&apart, o->hunt.bound_s, ret)) {
-        int signal = apart_wait(1);
+    while (!subprocess_ended(&subprocess, o->hunt.bound_s, ret)) {
+        int signal = subprocess_wait(1);
         if (signal == SIGINT || signal == SIGTERM) {
-            apart_fini(&apart);
+            subprocess_fini(&subprocess);
             exit(128 + signal);
         }
     }
-    apart_fini(&apart);
+    subprocess_fini(&subprocess);
     print_result(ret);
 }
 
-static int run_and_tell(const struct options *o)
+static int run_and_reduce(const struct options *o)
 {
     struct run_result found;
     struct reduction r;
     run_one(o, &found);
-    if (!found.broke)
+    if (!found.failed)
         return 0;
     if (reduce(&r, run_seed, &found, &o->hunt.limits, o->hunt.bound_s))
         reduce_print(&r, stdout);
     else
-        printf("it doesn't break when it is run again\n");
+        printf("the seed does not fail when it is run again\n");
     reduce_fini(&r);
     return 1;
 }
@@ -115,7 +114,7 @@ static int run_twice(const struct options *o)
         printf("seed %llu does not replay: the hashes are %016llx and %016llx\n",
                (unsigned long long)o->seed, (unsigned long long)first.hash,
                (unsigned long long)second.hash);
-    return first.broke || second.broke || first.hash != second.hash;
+    return first.failed || second.failed || first.hash != second.hash;
 }
 
 static int run_range(const struct options *o)
@@ -129,13 +128,13 @@ static int run_range(const struct options *o)
 
 /* --- Options ---------------------------------------------------------------------------------- */
 
-static int usage(const char *wrong, const char *what)
+static int usage(const char *error, const char *what)
 {
-    fprintf(stderr, "kho-sim: %s '%s'; see kho-sim --help\n", wrong, what);
+    fprintf(stderr, "kho-sim: %s '%s'; see kho-sim --help\n", error, what);
     return 2;
 }
 
-/* `rest` NULL: nothing may follow. */
+/* Parses a number. If `ret_rest` is NULL, no text may follow it. */
 static bool number(const char *text, uint64_t *ret_number, const char **ret_rest)
 {
     char *end;
@@ -184,14 +183,14 @@ static bool fault_by_name(const char *name, size_t len, int *ret_fault)
             return true;
         }
     }
-    fprintf(stderr, "kho-sim: there is no fault '%.*s'; there are:", (int)len, name);
+    fprintf(stderr, "kho-sim: unknown fault '%.*s'; valid faults:", (int)len, name);
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
         fprintf(stderr, " %s", sim_fault_name((enum sim_fault)i));
     fprintf(stderr, "\n");
     return false;
 }
 
-/* Leaves out what is named, or with `only` the rest. */
+/* Disables the named faults or, with `only`, all others. */
 static bool faults_take(const char *names, bool only, struct limits *limits)
 {
     bool all = strcmp(names, "all") == 0;
@@ -282,7 +281,7 @@ static bool limited(const struct limits *limits)
     return !limits_same(limits, &none);
 }
 
-/* 0: go on; else exit with it, -1: with 0. */
+/* Returns 0 to continue, -1 to exit successfully, or else the exit code. */
 static int options_parse(int argc, char **argv, struct options *o)
 {
     hunt_options_init(&o->hunt);
@@ -294,20 +293,20 @@ static int options_parse(int argc, char **argv, struct options *o)
             return -1;
         }
         if (option == '?')
-            return usage("can't use", argv[optind - 1]);
+            return usage("invalid option", argv[optind - 1]);
         if (!option_take(option, optarg, o))
-            return usage("can't use", optarg != NULL ? optarg : "");
+            return usage("invalid value", optarg != NULL ? optarg : "");
     }
     if (o->range)
-        return optind < argc ? usage("with --seeds there is no", argv[optind])
-               : o->story    ? usage("with --seeds there is no", "--story")
-               : o->replay   ? usage("with --seeds there is no", "--replay")
+        return optind < argc ? usage("--seeds cannot be combined with", argv[optind])
+               : o->story    ? usage("--seeds cannot be combined with", "--story")
+               : o->replay   ? usage("--seeds cannot be combined with", "--replay")
                : o->hunt.state != NULL && limited(&o->hunt.limits)
-                   ? usage("a limited range has no", "--state")
+                   ? usage("limits on faults, rounds or calls cannot be combined with", "--state")
                    : 0;
     if (optind + 1 != argc)
-        return usage("wants a seed, not", optind < argc ? argv[optind + 1] : "");
-    return number(argv[optind], &o->seed, NULL) ? 0 : usage("no seed:", argv[optind]);
+        return usage("expected exactly one seed, but got", optind < argc ? argv[optind + 1] : "");
+    return number(argv[optind], &o->seed, NULL) ? 0 : usage("invalid seed", argv[optind]);
 }
 
 int main(int argc, char **argv)
@@ -318,6 +317,6 @@ int main(int argc, char **argv)
         return kho_max(code, 0);
     if (o.story)
         return run_story_of(&o);
-    apart_prepare();
-    return o.range ? run_range(&o) : o.replay ? run_twice(&o) : run_and_tell(&o);
+    subprocess_prepare();
+    return o.range ? run_range(&o) : o.replay ? run_twice(&o) : run_and_reduce(&o);
 }

@@ -1,12 +1,13 @@
-/* reduce.c: leaves out one thing after another, and keeps what still fails. */
+/* reduce.c: removes one part of a run after another, and keeps each removal after which the run
+ * still fails. */
 #include "tests/sim/hunt/reduce.h"
 
 #include <ctype.h>
 #include <signal.h>
 #include <time.h>
 
-/* Of the runs, so many at most look for faults that can be left out. Where a process died and told
- * nothing of its plan, it had at most so many rounds and calls. */
+/* At most FAULT_RUNS_MAX runs search for faults to disable. If a process died without reporting its
+ * plan, ROUNDS_UNKNOWN and CALLS_UNKNOWN are the upper bounds for its rounds and calls. */
 enum { FAULT_RUNS_MAX = 42, ROUNDS_UNKNOWN = 5, CALLS_UNKNOWN = 400, PASSES_MAX = 4 };
 
 static double now_s(void)
@@ -41,21 +42,22 @@ bool failure_same(const char *a, const char *b)
     }
 }
 
-static bool spent(const struct reduction *r)
+static bool budget_spent(const struct reduction *r)
 {
     return r->runs >= r->runs_max || now_s() * 1e9 > (double)r->until_ns;
 }
 
-/* Makes the run; false if it can't be made. */
+/* Makes one run. Returns false if it cannot be started. */
 static bool run_once(struct reduction *r, const struct limits *limits, struct run_result *ret)
 {
     r->runs++;
-    if (apart_start(&r->apart, r->run, r->seed, limits, events_key(r->result.failure)) != 0)
+    if (subprocess_start(&r->subprocess, r->run, r->seed, limits, events_key(r->result.failure)) !=
+        0)
         return false;
-    while (!apart_ended(&r->apart, r->bound_s, ret)) {
-        int number = apart_wait(0.1);
+    while (!subprocess_ended(&r->subprocess, r->bound_s, ret)) {
+        int number = subprocess_wait(0.1);
         if (number == SIGINT || number == SIGTERM)
-            r->until_ns = 0; /* what was found so far will do */
+            r->until_ns = 0; /* stop with the best result so far */
     }
     return true;
 }
@@ -64,7 +66,7 @@ static bool run_once(struct reduction *r, const struct limits *limits, struct ru
 static bool try(struct reduction *r, const struct limits *limits)
 {
     struct run_result result;
-    if (spent(r) || !run_once(r, limits, &result) || !result.broke ||
+    if (budget_spent(r) || !run_once(r, limits, &result) || !result.failed ||
         !(r->any || failure_same(result.failure, r->first)))
         return false;
     r->limits = *limits;
@@ -74,7 +76,7 @@ static bool try(struct reduction *r, const struct limits *limits)
 
 static void fewer_rounds(struct reduction *r)
 {
-    /* Those after the failure weren't begun; a process that died couldn't say how many were. */
+    /* Rounds after the failure never started. A process that died did not report how many did. */
     struct limits limits = r->limits;
     if (r->result.rounds > 0)
         limits.rounds_max = r->limits.rounds_max = r->result.rounds;
@@ -87,7 +89,7 @@ static void fewer_rounds(struct reduction *r)
     }
 }
 
-/* Groups of the faults that fired, each half as large as before, down to one. */
+/* Tries to disable groups of the faults that fired, halving the group size down to one. */
 static void fewer_faults(struct reduction *r)
 {
     int fired[SIM_FAULT_COUNT], count = 0;
@@ -136,11 +138,11 @@ bool reduce(struct reduction *r, run_call run, const struct run_result *found,
                             .limits = limits != NULL ? *limits : none,
                             .result = *found,
                             .until_ns = (uint64_t)((now_s() + REDUCE_SECONDS_MAX) * 1e9)};
-    if (apart_init(&r->apart) != 0)
+    if (subprocess_init(&r->subprocess) != 0)
         return false;
     snprintf(r->first, sizeof r->first, "%s", found->failure);
     struct limits asked = r->limits, before;
-    for (int pass = 0; pass < PASSES_MAX && !spent(r); pass++) {
+    for (int pass = 0; pass < PASSES_MAX && !budget_spent(r); pass++) {
         before = r->limits;
         fewer_rounds(r);
         fewer_faults(r);
@@ -150,9 +152,9 @@ bool reduce(struct reduction *r, run_call run, const struct run_result *found,
         if (!r->any && limits_same(&before, &r->limits))
             break;
     }
-    /* Once more, with the events of the key that it is about now. */
+    /* Run once more to collect the events of the key that the final failure names. */
     struct run_result last;
-    if (!run_once(r, &r->limits, &last) || !last.broke)
+    if (!run_once(r, &r->limits, &last) || !last.failed)
         return false;
     r->result = last;
     return true;
@@ -160,22 +162,22 @@ bool reduce(struct reduction *r, run_call run, const struct run_result *found,
 
 void reduce_print(const struct reduction *r, FILE *to)
 {
-    char command[1024], said[3000];
+    char command[1024], output[3000];
     run_command(r->seed, &r->limits, command, sizeof command);
-    fprintf(to, "\nseed %llu, the shortest story of %u runs: %s\n", (unsigned long long)r->seed,
+    fprintf(to, "\nseed %llu, shortest failure found in %u runs: %s\n", (unsigned long long)r->seed,
             r->runs, r->result.failure);
-    events_print(apart_events(&r->apart), to);
-    if (apart_said(&r->apart, said, sizeof said)) {
+    events_print(subprocess_events(&r->subprocess), to);
+    if (subprocess_output(&r->subprocess, output, sizeof output)) {
         int lines = 0;
-        fprintf(to, "the process said\n");
-        for (char *line = strtok(said, "\n"); line != NULL && lines < 20;
+        fprintf(to, "error output of the process:\n");
+        for (char *line = strtok(output, "\n"); line != NULL && lines < 20;
              line = strtok(NULL, "\n"), lines++)
             fprintf(to, "  %s\n", line);
     }
-    fprintf(to, "to see it again: %s\n", command);
+    fprintf(to, "to reproduce: %s\n", command);
 }
 
 void reduce_fini(struct reduction *r)
 {
-    apart_fini(&r->apart);
+    subprocess_fini(&r->subprocess);
 }

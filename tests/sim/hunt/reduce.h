@@ -1,10 +1,11 @@
-/* reduce.h: of a run that breaks a promise, the shortest story that still does.
+/* reduce.h: reduces a failing run to a shorter one that still fails.
  *
- * Fewer rounds, faults left out, fewer calls, as far as so many tries and so much real time go.
- * What fails in the same way is kept; if nothing shorter does, what fails in any way. Each run may
- * take as much of a processor as the one that was found: less would make a hang of a long run. */
-#ifndef KHO_SIM_REDUCE_H
-#define KHO_SIM_REDUCE_H
+ * The reducer tries fewer rounds, fewer fault classes and fewer calls, within a budget of runs and
+ * of real time. It keeps a run that fails in the same way or, if no shorter run does, one that
+ * fails in any way. Each run gets the same CPU time limit as the original, because a lower limit
+ * would make a long run look like a hang. */
+#ifndef KHO_TESTS_SIM_HUNT_REDUCE_H
+#define KHO_TESTS_SIM_HUNT_REDUCE_H
 
 #include "tests/sim/hunt/run.h"
 
@@ -13,11 +14,11 @@ enum { REDUCE_RUNS_MAX = 60, REDUCE_SECONDS_MAX = 60 };
 struct reduction {
     uint64_t seed;
     run_call run;
-    struct limits limits;     /* of the shortest one */
-    struct run_result result; /* its */
-    unsigned runs;            /* made */
-    struct apart apart;       /* the last run; its events are the shortest one's */
-    /* private */
+    struct limits limits;         /* limits of the shortest failing run */
+    struct run_result result;     /* result of that run */
+    unsigned runs;                /* number of runs made */
+    struct subprocess subprocess; /* the last run, which has the events of the shortest one */
+    /* The remaining fields are private. */
     double bound_s;
     unsigned runs_max;
     uint64_t until_ns;
@@ -25,13 +26,14 @@ struct reduction {
     bool any;
 };
 
-/* `found`: the run that is known to fail, made with `limits`, and ended at the latest after
- * `bound_s` of its processor. False: it didn't fail again. */
+/* Reduces the failing run `found`, which was made with `limits` and a CPU time limit of `bound_s`.
+ * Returns false if the failure does not reproduce. */
 bool reduce(struct reduction *reduction, run_call run, const struct run_result *found,
             const struct limits *limits, double bound_s);
 void reduce_print(const struct reduction *reduction, FILE *to);
 void reduce_fini(struct reduction *reduction);
-/* Two messages that differ in numbers only, or are both of what a key's history can't explain. */
+/* Returns true if two failure messages differ only in numbers, or if both report a violation in the
+ * history of a key. */
 bool failure_same(const char *a, const char *b);
 
 #endif

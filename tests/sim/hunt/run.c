@@ -1,4 +1,4 @@
-/* run.c: a seed's run; in a process of its own, whatever becomes of that. */
+/* run.c: runs one seed, optionally in a child process, and reports how that process ended. */
 #include "tests/sim/hunt/run.h"
 
 #include "tests/sim/hunt/frames.h"
@@ -28,14 +28,14 @@ static void run_workload(struct sim *sim, const struct limits *limits, struct ru
                              .records_failed = w->ops_failed,
                              .records_doubtful = w->ops_doubtful,
                              .records_damaged = w->reads_damaged,
-                             .gave_up = w->history.unjudged,
+                             .gave_up = w->history.gave_up,
                              .compacted = w->compacted,
                              .recycled = w->recycled,
                              .checked = w->checked,
                              .rounds = (uint32_t)w->round,
                              .calls_drawn = w->plan.calls,
-                             .beyond = w->plan.beyond,
-                             .broke = sim->failed};
+                             .unsurvivable = w->plan.unsurvivable,
+                             .failed = sim->failed};
     memcpy(r->faults, sim->faults, sizeof r->faults);
     memcpy(r->failure, sim->failure, sizeof r->failure);
     sim->story = false;
@@ -64,7 +64,7 @@ void run_story(uint64_t seed, const struct limits *limits, struct run_result *re
     run_workload(&sim, limits, ret_result);
 }
 
-/* The shorter list: of those left out, or of those that are there. */
+/* Prints the shorter of the two lists: the disabled faults or the enabled ones. */
 static int faults_print(const struct limits *limits, char *to, size_t size)
 {
     int out = 0, at = 0;
@@ -96,19 +96,19 @@ void run_command(uint64_t seed, const struct limits *limits, char *ret_text, siz
         snprintf(ret_text + at, size - (size_t)at, " --calls %u", limits->calls_max);
 }
 
-/* --- Apart ------------------------------------------------------------------------------------ */
+/* --- Runs in a child process ------------------------------------------------------------------ */
 
-struct apart_shared {
-    bool ended; /* the run, by itself */
+struct subprocess_shared {
+    bool ended; /* the run has returned normally */
     struct run_result result;
     struct events events;
 };
 
-/* The leak sanitizer's; without it, NULL. */
+/* Defined by the leak sanitizer, otherwise NULL. */
 extern void __lsan_do_leak_check(void) __attribute__((weak));
 #ifdef KHO_COVERAGE
-/* Of gcc's runtime: what this process counted counts, though it ends without its parent's handlers.
- */
+/* Defined by gcc's runtime. It writes the child's coverage data, since _exit() skips the exit
+ * handlers. */
 void __gcov_dump(void);
 #endif
 
@@ -127,43 +127,43 @@ static void signals(sigset_t *ret_set)
     sigaddset(ret_set, SIGTERM);
 }
 
-void apart_prepare(void)
+void subprocess_prepare(void)
 {
     sigset_t set;
     signals(&set);
     sigprocmask(SIG_BLOCK, &set, NULL);
-    /* Loads what it needs now: a handler may not. */
+    /* The first backtrace() loads a library, which a signal handler must not do. */
     void *frames[1];
     backtrace(frames, 1);
 }
 
-int apart_init(struct apart *apart)
+int subprocess_init(struct subprocess *subprocess)
 {
-    *apart = (struct apart){.said = memfd_create("kho-sim", MFD_CLOEXEC)};
-    if (apart->said < 0)
+    *subprocess = (struct subprocess){.output = memfd_create("kho-sim", MFD_CLOEXEC)};
+    if (subprocess->output < 0)
         return -errno;
-    void *shared = mmap(NULL, sizeof *apart->shared, PROT_READ | PROT_WRITE,
+    void *shared = mmap(NULL, sizeof *subprocess->shared, PROT_READ | PROT_WRITE,
                         MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (shared == MAP_FAILED) {
-        close(apart->said);
-        apart->said = -1;
+        close(subprocess->output);
+        subprocess->output = -1;
         return -ENOMEM;
     }
-    apart->shared = shared;
+    subprocess->shared = shared;
     return 0;
 }
 
-void apart_fini(struct apart *apart)
+void subprocess_fini(struct subprocess *subprocess)
 {
-    if (apart->shared == NULL)
+    if (subprocess->shared == NULL)
         return;
-    apart_kill(apart);
-    munmap(apart->shared, sizeof *apart->shared);
-    close(apart->said);
-    apart->shared = NULL;
+    subprocess_kill(subprocess);
+    munmap(subprocess->shared, sizeof *subprocess->shared);
+    close(subprocess->output);
+    subprocess->shared = NULL;
 }
 
-/* A failed assertion says nothing: the frames do, to addr2line. */
+/* A failed assertion prints nothing, so print the stack trace for addr2line. */
 static void on_abort(int number)
 {
     frames_print();
@@ -171,48 +171,49 @@ static void on_abort(int number)
     raise(number);
 }
 
-/* A run that wants more than this is a failure with a seed, not the end of the machine. */
+/* A run that needs more memory fails with its seed instead of exhausting the machine. */
 #define MEMORY_MAX (4ull << 30)
-/* Each start of a node takes tens of MiB at once: kept apart from small blocks, which would lie
- * between them for good and make the heap grow start by start. */
-#define MEMORY_APART (16 << 20)
+/* Each node start allocates tens of MiB at once. These blocks use mmap, because small long-lived
+ * allocations between them would make the heap grow with every start. */
+#define MMAP_THRESHOLD_BYTES (16 << 20)
 
-static _Noreturn void child_run(struct apart *apart, run_call run, const struct limits *limits)
+static _Noreturn void child_run(struct subprocess *subprocess, run_call run,
+                                const struct limits *limits)
 {
     sigset_t set;
     prctl(PR_SET_PDEATHSIG, SIGKILL);
-    signal(SIGINT, SIG_IGN); /* the parent decides, though a whole group is told */
+    signal(SIGINT, SIG_IGN); /* the whole process group gets it, but the parent decides */
     signal(SIGTERM, SIG_IGN);
     signal(SIGABRT, on_abort);
     signals(&set);
     sigprocmask(SIG_UNBLOCK, &set, NULL);
     struct rlimit no_core = {0, 0}, memory = {MEMORY_MAX, MEMORY_MAX};
     setrlimit(RLIMIT_CORE, &no_core);
-    mallopt(M_MMAP_THRESHOLD, MEMORY_APART);
-    mallopt(M_TRIM_THRESHOLD, -1);    /* what a node gives back, its next start takes again */
+    mallopt(M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES);
+    mallopt(M_TRIM_THRESHOLD, -1);    /* a node's next start reuses the freed memory */
     if (__lsan_do_leak_check == NULL) /* a sanitizer reserves far more than it uses */
         setrlimit(RLIMIT_DATA, &memory);
-    dup2(apart->said, STDERR_FILENO);
-    run(apart->seed, limits, &apart->shared->events, &apart->shared->result);
+    dup2(subprocess->output, STDERR_FILENO);
+    run(subprocess->seed, limits, &subprocess->shared->events, &subprocess->shared->result);
     if (__lsan_do_leak_check != NULL)
         __lsan_do_leak_check();
 #ifdef KHO_COVERAGE
     __gcov_dump();
 #endif
-    apart->shared->ended = true;
+    subprocess->shared->ended = true;
     _exit(0);
 }
 
-int apart_start(struct apart *apart, run_call run, uint64_t seed, const struct limits *limits,
-                uint32_t key)
+int subprocess_start(struct subprocess *subprocess, run_call run, uint64_t seed,
+                     const struct limits *limits, uint32_t key)
 {
-    KHO_ASSERT(apart->pid == 0);
-    apart->seed = seed;
-    apart->begun_ns = mono_ns();
-    apart->shared->ended = false;
-    memset(&apart->shared->result, 0, sizeof apart->shared->result);
-    events_init(&apart->shared->events, key);
-    if (ftruncate(apart->said, 0) != 0 || lseek(apart->said, 0, SEEK_SET) != 0)
+    KHO_ASSERT(subprocess->pid == 0);
+    subprocess->seed = seed;
+    subprocess->begun_ns = mono_ns();
+    subprocess->shared->ended = false;
+    memset(&subprocess->shared->result, 0, sizeof subprocess->shared->result);
+    events_init(&subprocess->shared->events, key);
+    if (ftruncate(subprocess->output, 0) != 0 || lseek(subprocess->output, 0, SEEK_SET) != 0)
         return -errno;
     fflush(stdout);
     fflush(stderr);
@@ -220,26 +221,27 @@ int apart_start(struct apart *apart, run_call run, uint64_t seed, const struct l
     if (pid < 0)
         return -errno;
     if (pid == 0)
-        child_run(apart, run, limits);
-    apart->pid = pid;
+        child_run(subprocess, run, limits);
+    subprocess->pid = pid;
     return 0;
 }
 
-bool apart_said(const struct apart *apart, char *ret_text, size_t size)
+bool subprocess_output(const struct subprocess *subprocess, char *ret_text, size_t size)
 {
-    ssize_t len = pread(apart->said, ret_text, size - 1, 0);
+    ssize_t len = pread(subprocess->output, ret_text, size - 1, 0);
     ret_text[kho_max(len, 0)] = '\0';
     frames_resolve(ret_text, size);
     return len > 0;
 }
 
-/* The line of a sanitizer's report that names the error, or the first one. */
-static void said_line(const struct apart *apart, char *ret_line, size_t size)
+/* Copies the line of a sanitizer report that names the error, or else the first line of the
+ * output. */
+static void error_line(const struct subprocess *subprocess, char *ret_line, size_t size)
 {
     static const char *const marks[] = {"ERROR: ", "runtime error: "};
     char text[4096];
     ret_line[0] = '\0';
-    if (!apart_said(apart, text, sizeof text))
+    if (!subprocess_output(subprocess, text, sizeof text))
         return;
     const char *line = text;
     for (size_t i = 0; i < 2; i++) {
@@ -253,71 +255,71 @@ static void said_line(const struct apart *apart, char *ret_line, size_t size)
     snprintf(ret_line, size, ": %.*s", (int)strcspn(line, "\n"), line);
 }
 
-/* What a process leaves behind that didn't end by itself. */
-static void died(const struct apart *apart, int status, double bound_s, bool late,
+/* Fills in the result for a child that did not end normally. */
+static void died(const struct subprocess *subprocess, int status, double bound_s, bool late,
                  struct run_result *r)
 {
     char line[400];
-    if (r->broke)
-        return; /* it said so before it died */
-    said_line(apart, line, sizeof line);
-    r->seed = apart->seed;
-    r->broke = true;
+    if (r->failed)
+        return; /* the child reported a failure before it died */
+    error_line(subprocess, line, sizeof line);
+    r->seed = subprocess->seed;
+    r->failed = true;
     if (late)
-        snprintf(r->failure, sizeof r->failure, "hasn't ended after %.0f s of its processor",
-                 bound_s);
+        snprintf(r->failure, sizeof r->failure, "has not ended after %.0f s of CPU time", bound_s);
     else if (WIFSIGNALED(status))
         snprintf(r->failure, sizeof r->failure, "crashed: %s%s", strsignal(WTERMSIG(status)), line);
     else
         snprintf(r->failure, sizeof r->failure, "exited with %d%s", WEXITSTATUS(status), line);
 }
 
-/* What its processor says; on a busy machine a run waits for one most of the time. */
-static bool is_late(const struct apart *apart, double bound_s)
+/* Checks the time limit mainly by CPU time, because on a busy machine a run mostly waits for a
+ * CPU. */
+static bool is_late(const struct subprocess *subprocess, double bound_s)
 {
     struct timespec cpu = {0};
     clockid_t clock;
-    if (clock_getcpuclockid(apart->pid, &clock) == 0)
+    if (clock_getcpuclockid(subprocess->pid, &clock) == 0)
         (void)clock_gettime(clock, &cpu);
     return (double)cpu.tv_sec + (double)cpu.tv_nsec / 1e9 > bound_s ||
-           (double)(mono_ns() - apart->begun_ns) / 1e9 > 30 * bound_s;
+           (double)(mono_ns() - subprocess->begun_ns) / 1e9 > 30 * bound_s;
 }
 
-bool apart_ended(struct apart *apart, double bound_s, struct run_result *ret_result)
+bool subprocess_ended(struct subprocess *subprocess, double bound_s, struct run_result *ret_result)
 {
     int status;
     struct rusage usage;
     bool late = false;
-    if (apart->pid == 0)
+    if (subprocess->pid == 0)
         return false;
-    pid_t pid = wait4(apart->pid, &status, WNOHANG, &usage);
-    if (pid == 0 && is_late(apart, bound_s)) {
+    pid_t pid = wait4(subprocess->pid, &status, WNOHANG, &usage);
+    if (pid == 0 && is_late(subprocess, bound_s)) {
         late = true;
-        kill(apart->pid, SIGKILL);
-        pid = wait4(apart->pid, &status, 0, &usage);
+        kill(subprocess->pid, SIGKILL);
+        pid = wait4(subprocess->pid, &status, 0, &usage);
     }
-    if (pid != apart->pid)
+    if (pid != subprocess->pid)
         return false;
-    apart->pid = 0;
-    *ret_result = apart->shared->result;
-    if (!apart->shared->ended || late)
-        died(apart, status, bound_s, late, ret_result);
+    subprocess->pid = 0;
+    *ret_result = subprocess->shared->result;
+    if (!subprocess->shared->ended || late)
+        died(subprocess, status, bound_s, late, ret_result);
     ret_result->cpu_ns = (uint64_t)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) * SIM_S +
                          (uint64_t)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) * SIM_US;
     ret_result->memory_bytes = (uint64_t)usage.ru_maxrss * 1024;
     return true;
 }
 
-void apart_kill(struct apart *apart)
+void subprocess_kill(struct subprocess *subprocess)
 {
-    if (apart->pid == 0)
+    if (subprocess->pid == 0)
         return;
-    kill(apart->pid, SIGKILL);
-    waitpid(apart->pid, NULL, 0);
-    apart->pid = 0;
+    kill(subprocess->pid, SIGKILL);
+    waitpid(subprocess->pid, NULL, 0);
+    subprocess->pid = 0;
 }
 
-int apart_wait(double seconds)
+int subprocess_wait(double seconds)
 {
     sigset_t set;
     struct timespec t = {(time_t)seconds, (long)((seconds - (double)(time_t)seconds) * 1e9)};
@@ -326,7 +328,7 @@ int apart_wait(double seconds)
     return number > 0 ? number : 0;
 }
 
-const struct events *apart_events(const struct apart *apart)
+const struct events *subprocess_events(const struct subprocess *subprocess)
 {
-    return &apart->shared->events;
+    return &subprocess->shared->events;
 }

@@ -1,4 +1,5 @@
-/* net.c: connections as two flows of bytes, and the ops of the cores on them. */
+/* net.c: implements each connection as two byte flows, and performs the cores' operations on
+ * them. */
 #include "tests/sim/net/net_internal.h"
 
 #include <errno.h>
@@ -12,31 +13,31 @@ static bool link_blocked(const struct vconn *c, int side)
 
 uint64_t vnet_delay(struct vnet *net)
 {
-    return dice_delay(&net->pace, net->options.delay_ns);
+    return rng_delay(&net->timing_rng, net->options.delay_ns);
 }
 
 uint64_t vconn_delay(struct vconn *c)
 {
     uint64_t lag = c->net->sim->now_ns < c->lag_until ? c->lag_ns : 0;
-    return dice_delay(&c->pace, c->net->options.delay_ns) + lag;
+    return rng_delay(&c->timing_rng, c->net->options.delay_ns) + lag;
 }
 
 static void flow_free(struct flow *flow)
 {
     free(flow->bytes);
     flow->bytes = NULL;
-    flow->start = flow->len = flow->room = 0;
+    flow->start = flow->len = flow->capacity = 0;
 }
 
 void vconn_push(struct flow *flow, const uint8_t *bytes, size_t len, uint64_t now_ns)
 {
-    if (flow->start + flow->len + len > flow->room) {
+    if (flow->start + flow->len + len > flow->capacity) {
         if (flow->len > 0)
             memmove(flow->bytes, flow->bytes + flow->start, flow->len);
         flow->start = 0;
-        if (flow->len + len > flow->room) {
-            flow->room = (flow->len + len) * 2;
-            flow->bytes = realloc(flow->bytes, flow->room);
+        if (flow->len + len > flow->capacity) {
+            flow->capacity = (flow->len + len) * 2;
+            flow->bytes = realloc(flow->bytes, flow->capacity);
             KHO_ASSERT(flow->bytes != NULL);
         }
     }
@@ -57,7 +58,7 @@ void vconn_pump_soon(struct vconn *c, int side, uint64_t delay_ns)
     sim_after(c->net->sim, delay_ns, pump, c, (uint64_t)side);
 }
 
-/* --- Ends of ops ------------------------------------------------------------------------------ */
+/* --- Completions ------------------------------------------------------------------------------ */
 
 static void complete(struct vconn *c, int side, void *op, int32_t result)
 {
@@ -65,15 +66,15 @@ static void complete(struct vconn *c, int side, void *op, int32_t result)
     if (side == CLIENT) {
         struct client_op *client_op = op;
         client_op->result = result;
-        net->world.client_completed(net->owner, c->client, client_op);
+        net->callbacks.client_completed(net->owner, c->client, client_op);
     } else {
         struct op *node_op = op;
         node_op->result = result;
-        net->world.node_completed(net->owner, c->node, node_op);
+        net->callbacks.node_completed(net->owner, c->node, node_op);
     }
 }
 
-/* An op that isn't the core's to change, nor the bytes that it names. */
+/* Checks that the core has changed neither the send operation nor its buffer. */
 static void send_check(struct vconn *c, int side, const struct send *send)
 {
     const uint8_t *bytes;
@@ -88,11 +89,10 @@ static void send_check(struct vconn *c, int side, const struct send *send)
         len = op->len;
     }
     if (bytes != send->bytes || len != send->len || XXH3_64bits(bytes, len) != send->hash)
-        sim_fail(c->net->sim, "connection %u: the buffer of a send of the %s changed under way",
-                 c->id, side == CLIENT ? "client" : "node");
+        sim_fail(c->net->sim, "connection %u: the %s changed a send while it was in flight", c->id,
+                 side == CLIENT ? "client" : "node");
 }
 
-/* Ends the sends of one side: those that were read, or with an error all of them. */
 void vconn_sends_end(struct vconn *c, int side, int32_t error)
 {
     struct flow *flow = &c->flow[side];
@@ -109,26 +109,27 @@ void vconn_sends_end(struct vconn *c, int side, int32_t error)
 static void sends_later(void *owner, uint64_t side)
 {
     struct vconn *c = owner;
-    uint64_t asleep = side == NODE ? c->net->world.node_asleep(c->net->owner, c->node) : 0;
-    if (asleep > 0) {
-        sim_at(c->net->sim, asleep, sends_later, c, side);
+    uint64_t paused_until =
+        side == NODE ? c->net->callbacks.node_paused_until(c->net->owner, c->node) : 0;
+    if (paused_until > 0) {
+        sim_at(c->net->sim, paused_until, sends_later, c, side);
         return;
     }
     if (c->open[side])
-        vconn_sends_end(c, (int)side, c->told[side] ? -ECONNRESET : 0);
+        vconn_sends_end(c, (int)side, c->notified[side] ? -ECONNRESET : 0);
 }
 
 static void send_take(struct vconn *c, int side, void *op, const uint8_t *bytes, size_t len)
 {
     struct flow *flow = &c->flow[side];
-    if (flow->send_count == flow->send_room) {
-        flow->send_room = flow->send_room * 2 + 16;
-        flow->sends = realloc(flow->sends, flow->send_room * sizeof *flow->sends);
+    if (flow->send_count == flow->send_capacity) {
+        flow->send_capacity = flow->send_capacity * 2 + 16;
+        flow->sends = realloc(flow->sends, flow->send_capacity * sizeof *flow->sends);
         KHO_ASSERT(flow->sends != NULL);
     }
     for (size_t i = 0; i < flow->send_count; i++)
         if (flow->sends[i].op == op)
-            sim_fail(c->net->sim, "connection %u: a send is asked for anew while it is under way",
+            sim_fail(c->net->sim, "connection %u: a send is submitted again while it is in flight",
                      c->id);
     if (!c->dead && !flow->fin && c->open[!side])
         vconn_push(flow, bytes, len, c->net->sim->now_ns);
@@ -138,10 +139,11 @@ static void send_take(struct vconn *c, int side, void *op, const uint8_t *bytes,
     sim_mix(c->net->sim, hash);
     flow->sends[flow->send_count++] =
         (struct send){.op = op, .end = flow->sent, .bytes = bytes, .len = len, .hash = hash};
-    if (side == CLIENT && c->dead && c->net->world.node_listening(c->net->owner, c->node) >= 0)
+    if (side == CLIENT && c->dead && c->net->callbacks.node_listening(c->net->owner, c->node) >= 0)
         vconn_reset_soon(c, vnet_delay(c->net));
     vconn_pump_soon(c, side, vconn_delay(c));
-    sim_after(c->net->sim, 1 + dice_below(&c->pace, 20 * SIM_US), sends_later, c, (uint64_t)side);
+    sim_after(c->net->sim, 1 + rng_below(&c->timing_rng, 20 * SIM_US), sends_later, c,
+              (uint64_t)side);
 }
 
 /* --- The node's side -------------------------------------------------------------------------- */
@@ -174,8 +176,9 @@ void vconn_handle_free(struct vconn *c)
     c->handle[NODE] = -1;
 }
 
-/* The driver closes a connection that the core never had; `hello` says why, if it is known. */
-static void node_turns_away(struct vconn *c, const struct wire_hello_node *hello)
+/* Closes a connection before the core has seen it, as the driver does. `hello` gives the reason;
+ * NULL is allowed. */
+static void node_reject(struct vconn *c, const struct wire_hello_node *hello)
 {
     uint8_t bytes[KHO_HELLO_NODE_SIZE];
     if (hello != NULL) {
@@ -192,26 +195,26 @@ static void hello_arrives(struct vconn *c)
 {
     struct vnet *net = c->net;
     struct wire_hello_client hello;
-    struct wire_hello_node answer;
+    struct wire_hello_node response;
     int rc = wire_hello_client_decode(c->hello, &hello);
     sim_trace(net->sim, "net: %u hello to node %u: %d", c->id, c->node, rc);
     if (rc == 0 && !handle_take(c))
         rc = KHO_ECONNLIMIT;
     if (rc == KHO_EMALFORMED) {
-        node_turns_away(c, NULL);
+        node_reject(c, NULL);
         return;
     }
     if (rc != 0) {
-        net->world.node_refused(net->owner, c->node, rc, &answer);
-        node_turns_away(c, &answer);
+        net->callbacks.node_refused(net->owner, c->node, rc, &response);
+        node_reject(c, &response);
         return;
     }
-    c->flow[CLIENT].receiving = false; /* until the core asks */
-    net->world.node_accepted(net->owner, c->node, c->handle[NODE], &hello);
+    c->flow[CLIENT].receiving = false; /* until the core starts receiving */
+    net->callbacks.node_accepted(net->owner, c->node, c->handle[NODE], &hello);
 }
 
-/* Hands bytes to the node: to the driver until HELLO is whole, then to the core. Returns how many
- * were taken. */
+/* Delivers bytes to the node: to the driver until HELLO is complete, then to the core. Returns the
+ * number of bytes consumed. */
 static size_t node_takes(struct vconn *c, const uint8_t *bytes, size_t len)
 {
     if (c->handle[NODE] < 0) {
@@ -222,17 +225,18 @@ static size_t node_takes(struct vconn *c, const uint8_t *bytes, size_t len)
             hello_arrives(c);
         return part;
     }
-    if (c->net->world.node_receive_max != NULL)
-        len = kho_min(len, c->net->world.node_receive_max(c->net->owner, c->node, c->handle[NODE]));
-    c->net->world.node_received(c->net->owner, c->node, c->handle[NODE], bytes, len);
+    if (c->net->callbacks.node_receive_max != NULL)
+        len = kho_min(len,
+                      c->net->callbacks.node_receive_max(c->net->owner, c->node, c->handle[NODE]));
+    c->net->callbacks.node_received(c->net->owner, c->node, c->handle[NODE], bytes, len);
     return len;
 }
 
 static void raw_takes(struct vconn *c, const uint8_t *bytes, size_t len)
 {
-    if (c->inbox_len + len > c->inbox_room) {
-        c->inbox_room = (c->inbox_len + len) * 2;
-        c->inbox = realloc(c->inbox, c->inbox_room);
+    if (c->inbox_len + len > c->inbox_capacity) {
+        c->inbox_capacity = (c->inbox_len + len) * 2;
+        c->inbox = realloc(c->inbox, c->inbox_capacity);
         KHO_ASSERT(c->inbox != NULL);
     }
     memcpy(c->inbox + c->inbox_len, bytes, len);
@@ -246,31 +250,30 @@ static size_t side_takes(struct vconn *c, int side, const uint8_t *bytes, size_t
     if (c->raw)
         raw_takes(c, bytes, len);
     else
-        c->net->world.client_received(c->net->owner, c->client, c->handle[CLIENT], bytes, len);
+        c->net->callbacks.client_received(c->net->owner, c->client, c->handle[CLIENT], bytes, len);
     return len;
 }
 
-/* Tells one end that the connection is over. */
 void vconn_side_ends(struct vconn *c, int side, int error)
 {
-    if (!c->open[side] || c->told[side])
+    if (!c->open[side] || c->notified[side])
         return;
-    c->told[side] = true;
-    sim_trace(c->net->sim, "net: %u over for the %s: %d", c->id, side == NODE ? "node" : "client",
+    c->notified[side] = true;
+    sim_trace(c->net->sim, "net: %u ended for the %s: %d", c->id, side == NODE ? "node" : "client",
               error);
     if (side == NODE && c->handle[NODE] < 0) {
-        c->open[NODE] = false; /* before HELLO was whole */
+        c->open[NODE] = false; /* HELLO was incomplete */
         vconn_over(c);
     } else if (side == NODE) {
-        c->net->world.node_disconnected(c->net->owner, c->node, c->handle[NODE], error);
+        c->net->callbacks.node_disconnected(c->net->owner, c->node, c->handle[NODE], error);
     } else if (!c->raw) {
-        c->net->world.client_disconnected(c->net->owner, c->client, c->handle[CLIENT], error);
+        c->net->callbacks.client_disconnected(c->net->owner, c->client, c->handle[CLIENT], error);
     }
 }
 
-/* --- Bytes travel ----------------------------------------------------------------------------- */
+/* --- Delivery --------------------------------------------------------------------------------- */
 
-/* Delivers one piece of a flow to its far side. */
+/* Delivers the next bytes of a flow to its receiver. */
 static void pump(void *owner, uint64_t from)
 {
     struct vconn *c = owner;
@@ -278,11 +281,11 @@ static void pump(void *owner, uint64_t from)
     int side = (int)from, to = !side;
     struct flow *flow = &c->flow[side];
     flow->pumping = false;
-    if (c->dead || !c->open[to] || c->told[to] || !c->established)
+    if (c->dead || !c->open[to] || c->notified[to] || !c->established)
         return;
-    uint64_t asleep = to == NODE ? net->world.node_asleep(net->owner, c->node) : 0;
-    if (asleep > 0) {
-        vconn_pump_soon(c, side, asleep - net->sim->now_ns);
+    uint64_t paused_until = to == NODE ? net->callbacks.node_paused_until(net->owner, c->node) : 0;
+    if (paused_until > 0) {
+        vconn_pump_soon(c, side, paused_until - net->sim->now_ns);
         return;
     }
     if (link_blocked(c, side)) {
@@ -295,54 +298,54 @@ static void pump(void *owner, uint64_t from)
         return;
     }
     if (!flow->receiving)
-        return; /* op_receive pumps anew */
+        return; /* OP_RECEIVE restarts the delivery */
     if (flow->slow_until > net->sim->now_ns) {
         vconn_pump_soon(c, side, flow->slow_until - net->sim->now_ns);
         return;
     }
     size_t len = (size_t)kho_min(flow->len, 256 << 10);
     if (net->options.chunk_bytes_max > 0)
-        len = (size_t)kho_min(len, dice_between(&c->pace, 1, net->options.chunk_bytes_max));
-    if (dice_chance(&c->pace, net->options.cut_ppm)) {
-        len = (size_t)dice_between(&c->pace, 1, kho_min(len, 64));
+        len = (size_t)kho_min(len, rng_between(&c->timing_rng, 1, net->options.chunk_bytes_max));
+    if (rng_chance(&c->timing_rng, net->options.cut_ppm)) {
+        len = (size_t)rng_between(&c->timing_rng, 1, kho_min(len, 64));
         sim_fault(net->sim, SIM_FAULT_cut);
     }
     uint64_t *newest = &net->newest_ns[c->raw ? VNET_CLIENTS_MAX : c->client][c->node][side];
     if (flow->pushed_ns < *newest)
         sim_fault(net->sim, SIM_FAULT_reorder);
     *newest = kho_max(*newest, flow->pushed_ns);
-    /* A copy of its own: bytes that a core keeps beyond the call are noise then. */
+    /* Deliver a private copy and poison it afterwards, to expose a core that keeps the pointer. */
     uint8_t *piece = malloc(len);
     KHO_ASSERT(piece != NULL);
     memcpy(piece, flow->bytes + flow->start, len);
     size_t taken = side_takes(c, to, piece, len);
-    sim_give_back(piece, len);
+    sim_free_poisoned(piece, len);
     /* The call may have closed the connection. */
     if (flow->bytes != NULL) {
         flow->start += taken;
         flow->len -= taken;
     }
     flow->delivered += taken;
-    flow->pushed_ns = net->sim->now_ns; /* what is left is newer; how much, nobody knows */
+    flow->pushed_ns = net->sim->now_ns; /* the remaining bytes are newer, by an unknown amount */
     sim_after(net->sim, 1, sends_later, c, (uint64_t)side);
     if (flow->len > 0 || flow->fin)
-        vconn_pump_soon(c, side, dice_below(&c->pace, net->options.delay_ns / 4 + 1));
+        vconn_pump_soon(c, side, rng_below(&c->timing_rng, net->options.delay_ns / 4 + 1));
 }
 
-/* --- Ops of the client ------------------------------------------------------------------------ */
+/* --- Operations of the client ----------------------------------------------------------------- */
 
 struct vconn *vconn_make(struct vnet *net, uint32_t client, uint32_t node)
 {
-    if (net->conn_count == net->conn_room) {
-        net->conn_room = net->conn_room * 2 + 64;
-        net->conns = realloc(net->conns, net->conn_room * sizeof(struct vconn *));
+    if (net->conn_count == net->conn_capacity) {
+        net->conn_capacity = net->conn_capacity * 2 + 64;
+        net->conns = realloc(net->conns, net->conn_capacity * sizeof(struct vconn *));
         KHO_ASSERT(net->conns != NULL);
     }
     struct vconn *c = calloc(1, sizeof *c);
     KHO_ASSERT(c != NULL);
     *c = (struct vconn){.net = net, .client = client, .node = node, .handle = {-1, -1}};
     c->id = (uint32_t)net->conn_count;
-    sim_dice(net->sim, "connection", c->id, &c->pace);
+    sim_rng(net->sim, "connection", c->id, &c->timing_rng);
     c->open[CLIENT] = true;
     c->flow[CLIENT].receiving = c->flow[NODE].receiving = true;
     net->conns[net->conn_count++] = c;
@@ -365,8 +368,8 @@ static void connect_arrives(void *owner, uint64_t tries)
     struct vnet *net = c->net;
     struct client_op *op = c->connect;
     if (op == NULL)
-        return; /* closed or gone meanwhile */
-    int listening = net->world.node_listening(net->owner, c->node);
+        return; /* the client has closed the connection or crashed */
+    int listening = net->callbacks.node_listening(net->owner, c->node);
     if (link_blocked(c, CLIENT) || link_blocked(c, NODE) || listening < 0) {
         if (tries == 20) {
             c->connect = NULL;
@@ -393,8 +396,8 @@ static void client_connect(struct vnet *net, uint32_t client, struct client_op *
     char host[16];
     snprintf(host, sizeof host, "n%u", node);
     if (node >= VNET_NODES_MAX || strcmp(host, op->host) != 0) {
-        sim_fail(net->sim, "client %u connects to %s:%u, which is no node's", client, op->host,
-                 op->port);
+        sim_fail(net->sim, "client %u connects to %s:%u, which is not a node's address", client,
+                 op->host, op->port);
         return;
     }
     while (net->first_live < net->conn_count && net->conns[net->first_live]->dead &&
@@ -451,10 +454,10 @@ void vnet_client_op(struct vnet *net, uint32_t client, struct client_op *op)
     }
     KHO_ASSERT(op->kind == CLIENT_OP_CLOSE);
     c->close_client = op;
-    sim_after(net->sim, dice_below(&net->dice, 50 * SIM_US), client_close_ends, c, 0);
+    sim_after(net->sim, rng_below(&net->rng, 50 * SIM_US), client_close_ends, c, 0);
 }
 
-/* --- Ops of the node -------------------------------------------------------------------------- */
+/* --- Operations of the node ------------------------------------------------------------------- */
 
 static void node_close_ends(void *owner, uint64_t arg)
 {
@@ -464,9 +467,9 @@ static void node_close_ends(void *owner, uint64_t arg)
     (void)arg;
     if (op == NULL)
         return;
-    uint64_t asleep = net->world.node_asleep(net->owner, c->node);
-    if (asleep > 0) {
-        sim_at(net->sim, asleep, node_close_ends, c, 0);
+    uint64_t paused_until = net->callbacks.node_paused_until(net->owner, c->node);
+    if (paused_until > 0) {
+        sim_at(net->sim, paused_until, node_close_ends, c, 0);
         return;
     }
     c->close_node = NULL;
@@ -474,8 +477,8 @@ static void node_close_ends(void *owner, uint64_t arg)
     c->open[NODE] = false;
     vconn_handle_free(c);
     c->flow[NODE].fin = true;
-    /* A socket closed with bytes unread resets the connection: what is under way may be lost. */
-    if (c->flow[CLIENT].len > 0 && dice_below(&net->dice, 3) == 0)
+    /* Closing a socket with unread bytes resets the connection, so bytes in flight may be lost. */
+    if (c->flow[CLIENT].len > 0 && rng_below(&net->rng, 3) == 0)
         c->flow[NODE].len = 0;
     vconn_pump_soon(c, NODE, vnet_delay(net));
     vconn_over(c);
@@ -505,7 +508,7 @@ void vnet_node_op(struct vnet *net, uint32_t node, struct op *op)
     default:
         KHO_ASSERT(op->kind == OP_CLOSE);
         c->close_node = op;
-        sim_after(net->sim, dice_below(&net->dice, 50 * SIM_US), node_close_ends, c, 0);
+        sim_after(net->sim, rng_below(&net->rng, 50 * SIM_US), node_close_ends, c, 0);
     }
 }
 
@@ -516,19 +519,19 @@ void vconn_wake(void *owner, uint64_t arg)
     node_close_ends(owner, 0);
 }
 
-/* --- Life ------------------------------------------------------------------------------------- */
+/* --- Creation and destruction ----------------------------------------------------------------- */
 
 struct vnet *vnet_create(struct sim *sim, const struct vnet_options *options,
-                         const struct vnet_world *world, void *owner)
+                         const struct vnet_callbacks *callbacks, void *owner)
 {
     struct vnet *net = calloc(1, sizeof *net);
     KHO_ASSERT(net != NULL);
     net->sim = sim;
     net->options = *options;
-    net->world = *world;
+    net->callbacks = *callbacks;
     net->owner = owner;
-    sim_dice(sim, "net", 0, &net->pace);
-    sim_dice(sim, "net", 1, &net->dice);
+    sim_rng(sim, "net", 0, &net->timing_rng);
+    sim_rng(sim, "net", 1, &net->rng);
     for (uint32_t i = 0; i < VNET_NODES_MAX; i++) {
         net->by_handle[i] = calloc(options->connections_max, sizeof(struct vconn *));
         KHO_ASSERT(net->by_handle[i] != NULL);

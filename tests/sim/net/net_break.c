@@ -1,20 +1,21 @@
-/* net_break.c: connections that break, ends that vanish, links that are blocked; and the ends that
- * a test drives itself. */
+/* net_break.c: broken connections, crashed peers, blocked links, and the raw connections that tests
+ * drive. */
 #include "tests/sim/net/net_internal.h"
 
 #include <errno.h>
 
 /* --- Breaks ----------------------------------------------------------------------------------- */
 
-/* One end learns that the connection broke; its sends fail. */
+/* One end learns that the connection has broken, and its sends fail. */
 static void break_arrives(void *owner, uint64_t side)
 {
     struct vconn *c = owner;
-    if (!c->open[side] || c->told[side])
+    if (!c->open[side] || c->notified[side])
         return;
-    uint64_t asleep = side == NODE ? c->net->world.node_asleep(c->net->owner, c->node) : 0;
-    if (asleep > 0) {
-        sim_at(c->net->sim, asleep, break_arrives, c, side);
+    uint64_t paused_until =
+        side == NODE ? c->net->callbacks.node_paused_until(c->net->owner, c->node) : 0;
+    if (paused_until > 0) {
+        sim_at(c->net->sim, paused_until, break_arrives, c, side);
         return;
     }
     if (c->raw && side == CLIENT)
@@ -26,7 +27,7 @@ static void break_arrives(void *owner, uint64_t side)
 
 void vconn_reset_soon(struct vconn *c, uint64_t delay_ns)
 {
-    if (c->open[CLIENT] && !c->told[CLIENT])
+    if (c->open[CLIENT] && !c->notified[CLIENT])
         sim_after(c->net->sim, delay_ns, break_arrives, c, CLIENT);
 }
 
@@ -37,7 +38,7 @@ static void conn_break(struct vconn *c, uint64_t client_after, uint64_t node_aft
     sim_after(c->net->sim, node_after, break_arrives, c, NODE);
 }
 
-/* One end vanished with its core. */
+/* Handles the crash of the process at one end. */
 static void side_gone(struct vconn *c, int side, bool silent)
 {
     c->open[side] = false;
@@ -51,9 +52,9 @@ static void side_gone(struct vconn *c, int side, bool silent)
     }
     if (c->open[!side] && c->established) {
         uint64_t after =
-            silent ? dice_between(&c->net->dice, SIM_MS, 20 * SIM_S) : vnet_delay(c->net);
-        /* What was sent before may still arrive. */
-        if (!silent && dice_below(&c->net->dice, 2) == 0) {
+            silent ? rng_between(&c->net->rng, SIM_MS, 20 * SIM_S) : vnet_delay(c->net);
+        /* Bytes that were sent earlier may still arrive. */
+        if (!silent && rng_below(&c->net->rng, 2) == 0) {
             c->flow[side].fin = true;
             vconn_pump_soon(c, side, after);
         } else {
@@ -78,11 +79,11 @@ void vnet_node_back(struct vnet *net, uint32_t node)
         struct vconn *c = net->conns[i];
         bool unread = c->flow[CLIENT].sent > c->flow[CLIENT].delivered;
         if (c->node == node && c->dead && c->established && !c->raw && unread)
-            vconn_reset_soon(c, dice_below(&net->dice, SIM_S));
+            vconn_reset_soon(c, rng_below(&net->rng, SIM_S));
     }
 }
 
-void vnet_node_awake(struct vnet *net, uint32_t node)
+void vnet_node_resume(struct vnet *net, uint32_t node)
 {
     for (size_t i = net->first_live; i < net->conn_count; i++) {
         struct vconn *c = net->conns[i];
@@ -101,27 +102,27 @@ void vnet_client_gone(struct vnet *net, uint32_t client, bool silent)
             side_gone(net->conns[i], CLIENT, silent);
 }
 
-/* A connection in use that the dice choose, or NULL. */
-static struct vconn *conn_draw(struct vnet *net, struct kho_random *dice)
+/* Returns a random established connection, or NULL. */
+static struct vconn *conn_draw(struct vnet *net, struct kho_random *rng)
 {
     struct vconn *drawn = NULL;
     uint64_t count = 0;
     for (size_t i = net->first_live; i < net->conn_count; i++) {
         struct vconn *c = net->conns[i];
         if (c->established && !c->dead && !c->raw && c->open[CLIENT] && c->open[NODE] &&
-            dice_below(dice, ++count) == 0)
+            rng_below(rng, ++count) == 0)
             drawn = c;
     }
     return drawn;
 }
 
-bool vnet_drop(struct vnet *net, struct kho_random *dice, bool half)
+bool vnet_drop(struct vnet *net, struct kho_random *rng, bool half)
 {
-    struct vconn *c = conn_draw(net, dice);
+    struct vconn *c = conn_draw(net, rng);
     if (c == NULL)
         return false;
-    uint64_t soon = vnet_delay(net), late = dice_between(dice, SIM_S, 30 * SIM_S);
-    bool client_late = half && dice_below(dice, 2) == 0;
+    uint64_t soon = vnet_delay(net), late = rng_between(rng, SIM_S, 30 * SIM_S);
+    bool client_late = half && rng_below(rng, 2) == 0;
     bool node_late = half && !client_late;
     sim_trace(net->sim, "fault: connection %u (client %u, node %u) breaks%s", c->id, c->client,
               c->node,
@@ -133,12 +134,12 @@ bool vnet_drop(struct vnet *net, struct kho_random *dice, bool half)
     return true;
 }
 
-bool vnet_slow_reader(struct vnet *net, struct kho_random *dice, uint64_t ns)
+bool vnet_slow_reader(struct vnet *net, struct kho_random *rng, uint64_t ns)
 {
-    struct vconn *c = conn_draw(net, dice);
+    struct vconn *c = conn_draw(net, rng);
     if (c == NULL)
         return false;
-    int from = dice_below(dice, 2) == 0 ? CLIENT : NODE;
+    int from = rng_below(rng, 2) == 0 ? CLIENT : NODE;
     sim_trace(net->sim, "fault: the %s doesn't read connection %u (client %u, node %u) for %llu ms",
               from == CLIENT ? "node" : "client", c->id, c->client, c->node,
               (unsigned long long)(ns / SIM_MS));
@@ -147,9 +148,9 @@ bool vnet_slow_reader(struct vnet *net, struct kho_random *dice, uint64_t ns)
     return true;
 }
 
-bool vnet_lag(struct vnet *net, struct kho_random *dice, uint64_t lag_ns, uint64_t ns)
+bool vnet_lag(struct vnet *net, struct kho_random *rng, uint64_t lag_ns, uint64_t ns)
 {
-    struct vconn *c = conn_draw(net, dice);
+    struct vconn *c = conn_draw(net, rng);
     if (c == NULL)
         return false;
     sim_trace(net->sim, "fault: connection %u (client %u, node %u) is late by %llu ms", c->id,
@@ -176,11 +177,11 @@ void vnet_open_all(struct vnet *net)
     }
 }
 
-/* --- Raw ends --------------------------------------------------------------------------------- */
+/* --- Raw connections -------------------------------------------------------------------------- */
 
 struct vconn *vnet_raw_connect(struct vnet *net, uint32_t node)
 {
-    if (net->world.node_listening(net->owner, node) != 1)
+    if (net->callbacks.node_listening(net->owner, node) != 1)
         return NULL;
     struct vconn *c = vconn_make(net, 0, node);
     c->raw = true;
@@ -200,7 +201,7 @@ void vnet_raw_send(struct vnet *net, struct vconn *conn, const void *bytes, size
 size_t vnet_raw_received(const struct vconn *conn, const uint8_t **ret_bytes, bool *ret_closed)
 {
     *ret_bytes = conn->inbox;
-    *ret_closed = conn->dead || conn->told[CLIENT];
+    *ret_closed = conn->dead || conn->notified[CLIENT];
     return conn->inbox_len;
 }
 
@@ -226,7 +227,7 @@ void vnet_crowd(struct vnet *net, uint32_t node, uint32_t shard, uint32_t count,
     uint8_t bytes[KHO_HELLO_CLIENT_SIZE];
     struct wire_hello_client hello = {
         .protocol_min = KHO_PROTOCOL, .protocol_max = KHO_PROTOCOL, .shard = shard};
-    if (net->world.node_listening(net->owner, node) != 1)
+    if (net->callbacks.node_listening(net->owner, node) != 1)
         return;
     sim_trace(net->sim, "fault: %u idle clients connect to shard %u of node %u", count, shard,
               node);

@@ -1,17 +1,17 @@
-/* conn.h: the inside of the net, shared by its files.
+/* net_internal.h: the state of the simulated network, shared by the files that implement it.
  *
- * A connection is known to events by its pointer and stays until the net is destroyed; its bytes go
- * when it is over. Ends: side 0 is the client's, side 1 the node's; flow[s] goes from side s to the
- * other. */
-#ifndef KHO_SIM_CONN_H
-#define KHO_SIM_CONN_H
+ * Events refer to a connection by pointer, so it lives until the network is destroyed. Only its
+ * buffers are freed when it ends. Side 0 is the client and side 1 is the node. flow[s] carries
+ * bytes from side s to the other side. */
+#ifndef KHO_TESTS_SIM_NET_NET_INTERNAL_H
+#define KHO_TESTS_SIM_NET_NET_INTERNAL_H
 
 #include "tests/sim/net/net.h"
 
 enum { CLIENT = 0, NODE = 1 };
 
-/* A send of a core that hasn't ended: it ends when the other side has read up to `end` but for the
- * window. Its buffer is the net's until then, and must hold the same bytes as at the begin. */
+/* A send in flight. It completes when the receiver has read up to `end` minus the window. Until
+ * then the network owns its buffer, whose contents must not change. */
 struct send {
     void *op;
     uint64_t end;
@@ -21,50 +21,51 @@ struct send {
 };
 
 struct flow {
-    uint8_t *bytes; /* sent and not delivered yet */
-    size_t start, len, room;
-    uint64_t sent, delivered; /* bytes in all */
-    uint64_t pushed_ns;       /* when the oldest bytes under way were sent */
-    uint64_t slow_until;      /* nobody reads until then */
+    uint8_t *bytes; /* sent but not yet delivered */
+    size_t start, len, capacity;
+    uint64_t sent, delivered; /* total bytes */
+    uint64_t pushed_ns;       /* when the oldest bytes in flight were sent */
+    uint64_t slow_until;      /* the receiver does not read until this time */
     struct send *sends;
-    size_t send_count, send_room;
-    bool pumping;   /* an event is on its way */
-    bool receiving; /* the other side wants bytes */
-    bool fin;       /* nothing comes behind these bytes */
+    size_t send_count, send_capacity;
+    bool pumping;   /* a delivery is scheduled */
+    bool receiving; /* the receiver accepts bytes */
+    bool fin;       /* the sender has closed the flow */
 };
 
 struct vconn {
     struct vnet *net;
-    struct kho_random pace; /* how long its bytes travel */
+    struct kho_random timing_rng; /* chooses the delays of this connection */
     uint64_t lag_ns, lag_until;
     uint32_t id;
     uint32_t client, node;
-    int32_t handle[2]; /* of the client's core and of the node's; -1: none */
-    bool open[2];      /* the end is there: its core was told of the connection and not closed it */
-    bool told[2];      /* the end was told that the connection is over */
-    bool dead;         /* nothing travels any more */
+    int32_t handle[2]; /* handles in the client core and the node core, or -1 */
+    bool open[2];      /* the side has the connection and has not closed it */
+    bool notified[2];  /* the side has been notified that the connection ended */
+    bool dead;         /* no more bytes are delivered */
     bool established, raw;
     struct flow flow[2];
     uint8_t hello[KHO_HELLO_CLIENT_SIZE];
     size_t hello_len;
     struct client_op *connect, *close_client;
     struct op *close_node;
-    uint8_t *inbox; /* of a raw end */
-    size_t inbox_len, inbox_room;
+    uint8_t *inbox; /* bytes received by a raw connection */
+    size_t inbox_len, inbox_capacity;
 };
 
 struct vnet {
     struct sim *sim;
-    struct kho_random pace, dice; /* how long things take; how they end */
+    struct kho_random timing_rng, rng; /* choose delays, and how connections end */
     struct vnet_options options;
-    struct vnet_world world;
+    struct vnet_callbacks callbacks;
     void *owner;
-    struct vconn **conns; /* all there ever were */
-    size_t conn_count, conn_room;
-    size_t first_live; /* those before are over */
+    struct vconn **conns; /* all connections ever created */
+    size_t conn_count, conn_capacity;
+    size_t first_live; /* all connections before this index have ended */
     struct vconn **by_handle[VNET_NODES_MAX];
-    bool blocked[VNET_CLIENTS_MAX + 1][VNET_NODES_MAX][2]; /* the last client: raw ends */
-    /* When the newest bytes that arrived were sent, by direction. */
+    /* The last client index is for raw connections. */
+    bool blocked[VNET_CLIENTS_MAX + 1][VNET_NODES_MAX][2];
+    /* The send time of the newest bytes that have arrived, per direction. */
     uint64_t newest_ns[VNET_CLIENTS_MAX + 1][VNET_NODES_MAX][2];
 };
 
@@ -74,18 +75,19 @@ uint64_t vnet_delay(struct vnet *net);
 uint64_t vconn_delay(struct vconn *conn);
 struct vconn *vconn_make(struct vnet *net, uint32_t client, uint32_t node);
 void vconn_push(struct flow *flow, const uint8_t *bytes, size_t len, uint64_t now_ns);
-/* The next piece of a flow is delivered after so long, unless one is on its way. */
+/* Schedules the next delivery of a flow after `delay_ns`, unless one is already scheduled. */
 void vconn_pump_soon(struct vconn *conn, int side, uint64_t delay_ns);
-/* Ends the sends of one side: those that were read, or with an error all of them. */
+/* Completes the sends of one side that have been read, or all of them if `error` is not 0. */
 void vconn_sends_end(struct vconn *conn, int side, int32_t error);
-/* Tells one end that the connection is over. */
+/* Notifies one side that the connection has ended. */
 void vconn_side_ends(struct vconn *conn, int side, int error);
 void vconn_handle_free(struct vconn *conn);
-/* Ends what waited for its node to wake. */
+/* Completes the operations that waited for a paused node. */
 void vconn_wake(void *owner, uint64_t arg);
-/* The far machine answers what it knows nothing of: the client learns that it is over. */
+/* Simulates the reset with which a machine responds to an unknown connection. The client learns
+ * that the connection has ended. */
 void vconn_reset_soon(struct vconn *conn, uint64_t delay_ns);
-/* Frees the bytes of one that has no end any more. */
+/* Frees the buffers of a connection if both sides are closed. */
 void vconn_over(struct vconn *conn);
 
 #endif

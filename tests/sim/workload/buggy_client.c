@@ -1,7 +1,7 @@
-/* buggy.c: a client that sends well-formed requests with extreme numbers (workload.h).
+/* buggy_client.c: a client that sends well-formed requests with extreme numbers (buggy_client.h).
  *
- * The checks ignore what a node responds to these requests. They look at what a correct client can
- * do afterwards, so they hold for any choice of limits that does no permanent damage. */
+ * The checks ignore a node's responses to these requests. They look at what a correct client can do
+ * afterwards, so they hold for any choice of limits that does no permanent damage. */
 #include "tests/sim/workload/buggy_client.h"
 
 #include <proto/map.h>
@@ -19,26 +19,26 @@ static void connection_close(void *owner, uint64_t conn)
     vnet_raw_close(cluster->net, (struct vconn *)(uintptr_t)conn);
 }
 
-static void request_send_one(struct trouble *t, struct raw *raw, const struct map *map)
+static void request_send_one(struct injector *t, struct raw *raw, const struct map *map)
 {
     struct workload *w = t->workload;
-    const struct slot *slot = &w->slots[dice_below(&t->dice, w->plan.keys)];
-    uint64_t huge = KHO_COUNTER_MAX - dice_below(&t->dice, 3);
-    if (dice_below(&t->dice, 2) == 0) {
+    const struct tracked_key *tracked = &w->tracked_keys[rng_below(&t->rng, w->plan.keys)];
+    uint64_t huge = KHO_COUNTER_MAX - rng_below(&t->rng, 3);
+    if (rng_below(&t->rng, 2) == 0) {
         uint8_t body[RAW_WRITE_MAX];
-        char key[sizeof slot->bytes + 1] = {0};
-        memcpy(key, slot->bytes, slot->len);
+        char key[sizeof tracked->bytes + 1] = {0};
+        memcpy(key, tracked->bytes, tracked->len);
         size_t len = raw_write_encode(key, "bad", huge, true, body);
         raw_send(raw, WIRE_WRITE, KHO_FRAME_COPY, 1, map->epoch, map->hash, body, len);
         return;
     }
-    uint8_t *forged = dice_below(&t->dice, 2) == 0 ? raw_map_forge(map, UINT32_MAX, 0)
-                                                   : raw_map_forge(map, map->epoch + 1, huge);
-    uint8_t *body = calloc(1, WIRE_MAP_PUSH_HEAD + map->length);
+    uint8_t *forged = rng_below(&t->rng, 2) == 0 ? raw_map_forge(map, UINT32_MAX, 0)
+                                                 : raw_map_forge(map, map->epoch + 1, huge);
+    uint8_t *body = calloc(1, WIRE_MAP_PUSH_HEADER + map->length);
     KHO_ASSERT(body != NULL);
-    memcpy(body + WIRE_MAP_PUSH_HEAD, forged, map->length);
+    memcpy(body + WIRE_MAP_PUSH_HEADER, forged, map->length);
     raw_send(raw, WIRE_MAP_PUSH, 0, 1, map->epoch, map->hash, body,
-             WIRE_MAP_PUSH_HEAD + map->length);
+             WIRE_MAP_PUSH_HEADER + map->length);
     free(body);
     free(forged);
 }
@@ -46,14 +46,14 @@ static void request_send_one(struct trouble *t, struct raw *raw, const struct ma
 /* Sends the request if the node has responded to HELLO by now. */
 static void request_due(void *owner, uint64_t conn)
 {
-    struct trouble *t = owner;
+    struct injector *t = owner;
     struct workload *w = t->workload;
     struct raw raw = {.cluster = w->cluster, .conn = (struct vconn *)(uintptr_t)conn};
     const struct map *map = workload_map(w);
     const uint8_t *bytes;
     bool closed;
     if (vnet_raw_received(raw.conn, &bytes, &closed) >= KHO_HELLO_NODE_SIZE && !closed &&
-        map != NULL && !w->quiet) {
+        map != NULL && !w->faults_stopped) {
         sim_trace(w->sim, "fault: a buggy client sends an extreme number");
         sim_fault(w->sim, SIM_FAULT_bad_request);
         request_send_one(t, &raw, map);
@@ -61,16 +61,16 @@ static void request_due(void *owner, uint64_t conn)
     sim_after(w->sim, 50 * SIM_MS, connection_close, w->cluster, conn);
 }
 
-void buggy_trouble(struct trouble *t)
+void inject_bad_request(struct injector *t)
 {
     struct cluster *cluster = t->workload->cluster;
     uint8_t bytes[KHO_HELLO_CLIENT_SIZE];
     struct wire_hello_client hello = {.protocol_min = KHO_PROTOCOL,
                                       .protocol_max = KHO_PROTOCOL,
                                       .shard =
-                                          (uint32_t)dice_below(&t->dice, cluster->options.shards)};
+                                          (uint32_t)rng_below(&t->rng, cluster->options.shards)};
     struct vconn *conn =
-        vnet_raw_connect(cluster->net, (uint32_t)dice_below(&t->dice, cluster->options.nodes));
+        vnet_raw_connect(cluster->net, (uint32_t)rng_below(&t->rng, cluster->options.nodes));
     if (conn == NULL)
         return;
     wire_hello_client_encode(&hello, bytes);
@@ -82,8 +82,8 @@ void buggy_trouble(struct trouble *t)
 
 struct buggy {
     struct workload *w;
-    struct client_end *end; /* a correct client */
-    struct kho_random dice;
+    struct sim_client *sim_client; /* a correct client */
+    struct kho_random rng;
 };
 
 static uint64_t counter_ahead(const struct buggy *b, uint64_t ms)
@@ -107,7 +107,7 @@ static struct node *replica(const struct buggy *b, const char *key, uint32_t k)
 static void expect(const struct buggy *b, enum client_verb verb, const char *key, const char *value,
                    int expected)
 {
-    struct answer a = {0};
+    struct call_result a = {0};
     size_t len = value != NULL ? strlen(value) : 0;
     struct kho_item item = {.key = key, .key_len = strlen(key)};
     if (b->w->sim->failed)
@@ -116,10 +116,10 @@ static void expect(const struct buggy *b, enum client_verb verb, const char *key
         item.value = value;
         item.value_len = len;
     }
-    int rc = answer_records(&a, b->end, verb, "records", &item, 1, DEADLINE_MS);
+    int rc = submit_records(&a, b->sim_client, verb, "records", &item, 1, DEADLINE_MS);
     if (rc == 0)
-        rc = answer_wait(&a, b->end, 60 * SIM_S) && a.count == 1 ? a.results[0].status
-                                                                 : KHO_EDEADLINE;
+        rc = call_result_wait(&a, b->sim_client, 60 * SIM_S) && a.count == 1 ? a.results[0].status
+                                                                             : KHO_EDEADLINE;
     const char *name = verb == CLIENT_PUT ? "put" : verb == CLIENT_DEL ? "delete" : "get";
     if (rc != expected)
         sim_fail(b->w->sim, "after bad requests, a %s of %s ends with %d, not %d", name, key, rc,
@@ -127,7 +127,7 @@ static void expect(const struct buggy *b, enum client_verb verb, const char *key
     else if (verb == CLIENT_GET && rc == 0 &&
              (a.results[0].value_len != len || memcmp(a.results[0].value, value, len) != 0))
         sim_fail(b->w->sim, "after bad requests, a get of %s returns an old value", key);
-    answer_fini(&a);
+    call_result_fini(&a);
 }
 
 static void expect_usable(const struct buggy *b, const char *key)
@@ -138,19 +138,19 @@ static void expect_usable(const struct buggy *b, const char *key)
     expect(b, CLIENT_GET, key, NULL, KHO_ENOTFOUND);
 }
 
-/* Some replicas get a far version of the key, and then ever higher ones. */
+/* Gives some replicas a far-future version of the key, and then ever higher ones. */
 static void key_attack(struct buggy *b, const char *key)
 {
     uint32_t replicas = b->w->cluster->options.replicas;
-    uint32_t count = 1 + (uint32_t)dice_below(&b->dice, replicas);
-    uint32_t first = (uint32_t)dice_below(&b->dice, replicas);
+    uint32_t count = 1 + (uint32_t)rng_below(&b->rng, replicas);
+    uint32_t first = (uint32_t)rng_below(&b->rng, replicas);
     uint64_t limit = counter_ahead(b, KHO_COUNTER_COPY_AHEAD_MS);
     uint64_t day = version_counter_at(KHO_COUNTER_AHEAD_MS);
     const uint64_t counters[] = {KHO_COUNTER_MAX, limit, limit, counter_ahead(b, 0) + day};
-    uint64_t counter = counters[dice_below(&b->dice, KHO_COUNT_OF(counters))];
-    uint64_t step = dice_below(&b->dice, 2) == 0 ? day : KHO_COUNTER_STEP;
+    uint64_t counter = counters[rng_below(&b->rng, KHO_COUNT_OF(counters))];
+    uint64_t step = rng_below(&b->rng, 2) == 0 ? day : KHO_COUNTER_STEP;
     for (int i = 0; i < 3 && counter <= KHO_COUNTER_MAX; i++, counter += step) {
-        bool copy = i == 0 || dice_below(&b->dice, 2) == 0;
+        bool copy = i == 0 || rng_below(&b->rng, 2) == 0;
         for (uint32_t k = 0; k < count; k++)
             (void)raw_write(replica(b, key, (first + k) % replicas), key, "bad", counter, copy);
     }
@@ -164,11 +164,11 @@ static void key_attack(struct buggy *b, const char *key)
 }
 
 /* Pushes the newest map with other numbers to its nodes, except for the one at index `spared`. */
-static void map_attack(const struct buggy *b, uint64_t skip, uint64_t floor, int spared)
+static void map_attack(const struct buggy *b, uint64_t skip, uint64_t watermark, int spared)
 {
     const struct map *newest = workload_map(b->w);
     struct map map;
-    uint8_t *bytes = raw_map_forge(newest, kho_min(newest->epoch + skip, UINT32_MAX), floor);
+    uint8_t *bytes = raw_map_forge(newest, kho_min(newest->epoch + skip, UINT32_MAX), watermark);
     int rc = map_decode(bytes, newest->length, &map);
     KHO_ASSERT(rc == 0);
     for (uint32_t i = 0; i < map.node_count; i++)
@@ -183,16 +183,16 @@ static void purge_attack(const struct buggy *b)
 {
     static const char key[] = "buggy-deleted";
     uint32_t quorum = b->w->cluster->options.write_quorum, stored = 0;
-    uint64_t floor = counter_ahead(b, HOUR_MS);
-    if (workload_map(b->w)->floor >= counter_ahead(b, 0))
+    uint64_t watermark = counter_ahead(b, HOUR_MS);
+    if (workload_map(b->w)->watermark >= counter_ahead(b, 0))
         return; /* the clocks went back: the put would be above the tombstone */
     expect(b, CLIENT_PUT, key, "deleted", 0);
     for (uint32_t k = 0; k < quorum; k++)
-        stored += raw_write(replica(b, key, k), key, NULL, floor - 1, false) == 0;
-    map_attack(b, 1, floor, -1);
+        stored += raw_write(replica(b, key, k), key, NULL, watermark - 1, false) == 0;
+    map_attack(b, 1, watermark, -1);
     for (uint32_t k = 0; k < quorum; k++)
-        (void)raw_drop(replica(b, key, k), key, floor);
-    verdict_repair(b->w, b->end);
+        (void)raw_purge(replica(b, key, k), key, watermark);
+    verdict_repair(b->w, b->sim_client);
     if (stored == quorum)
         expect(b, CLIENT_GET, key, NULL, KHO_ENOTFOUND);
 }
@@ -200,56 +200,60 @@ static void purge_attack(const struct buggy *b)
 static void lease_attack(const struct buggy *b)
 {
     const struct map *map = workload_map(b->w);
-    uint8_t body[WIRE_LEASE_ASK];
-    struct answer a = {0};
-    wire_lease_ask_encode(&(struct wire_lease_ask){.holder = {{1}}, .ttl_ms = UINT32_MAX}, body);
+    uint8_t body[WIRE_LEASE_REQUEST];
+    struct call_result a = {0};
+    wire_lease_request_encode(&(struct wire_lease_request){.holder = {{1}}, .ttl_ms = UINT32_MAX},
+                              body);
     for (uint32_t i = 0; i < map->node_count; i++, map = workload_map(b->w))
         (void)raw_request(workload_machine(b->w, map, i), 0, WIRE_LEASE, 0, body, sizeof body);
-    int rc = answer_lease(&a, b->end, "daemon", 1000, DEADLINE_MS);
-    if (rc != 0 || !answer_wait(&a, b->end, 60 * SIM_S) || a.status != 0 || a.lease.left_ms > 60000)
+    int rc = submit_lease(&a, b->sim_client, "daemon", 1000, DEADLINE_MS);
+    if (rc != 0 || !call_result_wait(&a, b->sim_client, 60 * SIM_S) || a.status != 0 ||
+        a.lease.left_ms > 60000)
         sim_fail(b->w->sim, "after bad requests, the repair lease is not free within a minute");
-    answer_fini(&a);
+    call_result_fini(&a);
 }
 
 /* The map can be changed, and every node catches up. */
 static void expect_changeable(const struct buggy *b)
 {
-    struct answer a = {0};
+    struct call_result a = {0};
     if (b->w->sim->failed)
         return;
-    uint64_t call = decisions_begin(&b->w->decisions);
-    decisions_want(&b->w->decisions, DECISION_COLLECTION, "after-buggy", 1);
-    int rc = answer_collection_create(&a, b->end, "after-buggy", DEADLINE_MS);
-    if (rc != 0 || !answer_wait(&a, b->end, 60 * SIM_S) || a.status != 0)
+    uint64_t call = map_changes_begin(&b->w->map_changes);
+    map_changes_add(&b->w->map_changes, MAP_FIELD_COLLECTION, "after-buggy", 1);
+    int rc = submit_collection_create(&a, b->sim_client, "after-buggy", DEADLINE_MS);
+    if (rc != 0 || !call_result_wait(&a, b->sim_client, 60 * SIM_S) || a.status != 0)
         sim_fail(b->w->sim, "after bad requests, the map cannot be changed: %d, %d", rc, a.status);
-    decisions_done(&b->w->decisions, call);
-    answer_fini(&a);
-    verdict_repair(b->w, b->end); /* it succeeds only if all replicas serve the current map */
+    map_changes_done(&b->w->map_changes, call);
+    call_result_fini(&a);
+    verdict_repair(b->w,
+                   b->sim_client); /* it succeeds only if all replicas serve the current map */
 }
 
-void buggy_finish(struct workload *w, struct client_end *end)
+void buggy_finish(struct workload *w, struct sim_client *sim_client)
 {
     static const char *const keys[] = {"buggy-0", "buggy-1", "buggy-2"};
-    struct buggy b = {.w = w, .end = end};
-    sim_dice(w->sim, "buggy client", 0, &b.dice);
+    struct buggy b = {.w = w, .sim_client = sim_client};
+    sim_rng(w->sim, "buggy client", 0, &b.rng);
     sim_trace(w->sim, "fault: a buggy client sends sequences of extreme numbers");
     sim_fault(w->sim, SIM_FAULT_bad_request);
-    clocks_move(&b, ((int64_t)dice_below(&b.dice, 3) - 1) * 10 * (int64_t)KHO_YEAR_MS);
+    clocks_move(&b, ((int64_t)rng_below(&b.rng, 3) - 1) * 10 * (int64_t)KHO_YEAR_MS);
     for (size_t i = 0; i < KHO_COUNT_OF(keys) && !w->sim->failed; i++)
         key_attack(&b, keys[i]);
-    verdict_repair(w, end);
+    verdict_repair(w, sim_client);
     for (size_t i = 0; i < KHO_COUNT_OF(keys); i++)
         expect_usable(&b, keys[i]);
     lease_attack(&b);
     map_attack(&b, UINT32_MAX, 0, -1);
     map_attack(&b, 1, KHO_COUNTER_MAX, -1);
-    /* A valid map that bypasses etcd is an admin's order to leave it, which is not tested here. */
+    /* A valid map that bypasses etcd means that an admin has taken the authority away from etcd,
+     * which is not tested here. */
     if (!map_in_etcd(workload_map(w)) && !w->sim->failed) {
         purge_attack(&b);
         const struct map *map = workload_map(w);
-        int lagging = (map->home + 1) % map->node_count;
-        for (uint64_t i = dice_below(&b.dice, 3); i > 0; i--)
-            map_attack(&b, KHO_MAP_EPOCH_SKIP_MAX, counter_ahead(&b, KHO_MAP_FLOOR_AHEAD_MS),
+        int lagging = (map->authority + 1) % map->node_count;
+        for (uint64_t i = rng_below(&b.rng, 3); i > 0; i--)
+            map_attack(&b, KHO_MAP_EPOCH_SKIP_MAX, counter_ahead(&b, KHO_MAP_WATERMARK_AHEAD_MS),
                        lagging);
     }
     expect_changeable(&b);

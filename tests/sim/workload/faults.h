@@ -1,14 +1,14 @@
 /* faults.h: chooses which faults are injected, and when. */
-#ifndef KHO_SIM_FAULTS_H
-#define KHO_SIM_FAULTS_H
+#ifndef KHO_TESTS_SIM_WORKLOAD_FAULTS_H
+#define KHO_TESTS_SIM_WORKLOAD_FAULTS_H
 
 #include "tests/sim/check/run_state.h"
 
-/* Draws which faults are on, once a run. */
-void troubles_draw(struct workload *workload);
-/* Faults come from now on. */
-void trouble_begin(struct workload *workload);
-/* Ends all faults; nodes come up. */
-void trouble_heal(struct workload *workload);
+/* Chooses the enabled faults, once per run. */
+void faults_draw(struct workload *workload);
+/* Starts injecting faults. */
+void faults_begin(struct workload *workload);
+/* Ends all faults and brings all nodes up. */
+void faults_heal(struct workload *workload);
 
 #endif

@@ -12,13 +12,13 @@
 #include "tests/sim/workload/actions/calls.h"
 #include "tests/sim/workload/verdict.h"
 
-enum map_loss_change { LOSS_COLLECTION, LOSS_HOME, LOSS_FORCED_HOME };
+enum map_loss_change { LOSS_COLLECTION, LOSS_AUTHORITY, LOSS_FORCED_AUTHORITY };
 
 struct map_loss {
     struct workload *w;
-    struct kho_random dice;
+    struct kho_random rng;
     struct node *members[VNET_NODES_MAX];
-    uint32_t count, home;
+    uint32_t count, authority;
     uint64_t epoch; /* before the change */
 };
 
@@ -36,47 +36,48 @@ static uint32_t members_ahead(const struct map_loss *loss)
 
 static uint32_t member_other_than(struct map_loss *loss, uint32_t index)
 {
-    return (index + 1 + (uint32_t)dice_below(&loss->dice, loss->count - 1)) % loss->count;
+    return (index + 1 + (uint32_t)rng_below(&loss->rng, loss->count - 1)) % loss->count;
 }
 
 /* Runs the change until it ends, or kills its admin when some nodes have the map. */
 static void change_run(struct map_loss *loss, enum map_loss_change kind, bool killed)
 {
     struct workload *w = loss->w;
-    struct client_end *admin = &w->cluster->clients[cluster_client_add(w->cluster)];
-    struct kho_node_change change = {.struct_size = sizeof change,
-                                     .verb = KHO_NODE_HOME,
-                                     .name =
-                                         loss->members[member_other_than(loss, loss->home)]->name,
-                                     .force = kind == LOSS_FORCED_HOME};
-    struct answer a = {0};
-    uint32_t holders = (uint32_t)dice_between(&loss->dice, 0, 2);
+    struct sim_client *admin = &w->cluster->clients[cluster_client_add(w->cluster)];
+    struct kho_node_change change = {
+        .struct_size = sizeof change,
+        .verb = KHO_NODE_SET_AUTHORITY,
+        .name = loss->members[member_other_than(loss, loss->authority)]->name,
+        .force = kind == LOSS_FORCED_AUTHORITY};
+    struct call_result a = {0};
+    uint32_t holders = (uint32_t)rng_between(&loss->rng, 0, 2);
     uint64_t until_ns =
-        w->sim->now_ns + (holders > 0 ? 20 * SIM_S : dice_below(&loss->dice, 20 * SIM_MS));
+        w->sim->now_ns + (holders > 0 ? 20 * SIM_S : rng_below(&loss->rng, 20 * SIM_MS));
     sim_trace(w->sim, "map loss: change %d, the admin is %s", (int)kind,
-              killed ? "killed" : "left");
-    int rc = kind == LOSS_COLLECTION ? answer_collection_create(&a, admin, "last", 10000)
-                                     : answer_member(&a, admin, &change, 10000);
+              killed ? "killed" : "not killed");
+    int rc = kind == LOSS_COLLECTION ? submit_collection_create(&a, admin, "last", 10000)
+                                     : submit_node_change(&a, admin, &change, 10000);
     if (rc != 0)
         sim_fail(w->sim, "map loss: the change does not start: %d", rc);
     if (rc == 0 && !killed)
-        (void)answer_wait(&a, admin, 60 * SIM_S);
+        (void)call_result_wait(&a, admin, 60 * SIM_S);
     while (!a.done && !w->sim->failed && w->sim->now_ns < until_ns &&
            (holders == 0 || members_ahead(loss) < holders) && sim_step(w->sim))
         continue;
-    client_end_crash(admin);
-    answer_fini(&a);
+    sim_client_crash(admin);
+    call_result_fini(&a);
 }
 
 /* A client works for a while with all nodes up. */
-static void work_before_loss(struct map_loss *loss, struct client_end *end)
+static void work_before_loss(struct map_loss *loss, struct sim_client *sim_client)
 {
     struct workload *w = loss->w;
     const struct map *map = workload_map(w);
-    const struct map *at_home = shard_map(workload_machine(w, map, map->home)->shards[0].shard);
+    const struct map *at_authority =
+        shard_map(workload_machine(w, map, map->authority)->shards[0].shard);
     bool uncommitted =
-        map_is_forced(map) && members_ahead(loss) == 1 && at_home->epoch < map->epoch;
-    workload_put_all(w, end);
+        map_is_forced(map) && members_ahead(loss) == 1 && at_authority->epoch < map->epoch;
+    workload_put_all(w, sim_client);
     cluster_run(w->cluster, 2 * SIM_S);
     w->checked.uncommitted += uncommitted;
     if (uncommitted && members_ahead(loss) != 1 && !w->sim->failed)
@@ -89,13 +90,13 @@ static bool map_loss_begin(struct map_loss *loss)
 {
     struct workload *w = loss->w;
     for (uint32_t i = 0; i < w->cluster->client_count; i++)
-        client_end_crash(&w->cluster->clients[i]);
+        sim_client_crash(&w->cluster->clients[i]);
     cluster_run(w->cluster, SIM_S);
     const struct map *map = workload_map(w);
     if (map == NULL || map->replicas < 3 || w->plan.full)
         return false;
     loss->count = map->node_count;
-    loss->home = map->home;
+    loss->authority = map->authority;
     loss->epoch = map->epoch;
     for (uint32_t i = 0; i < loss->count; i++)
         loss->members[i] = workload_machine(w, map, i);
@@ -107,54 +108,54 @@ static struct node *victim_draw(struct map_loss *loss)
 {
     for (uint32_t i = 0; i < loss->count; i++)
         for (uint32_t k = 0; k < loss->members[i]->shard_count; k++)
-            if (vdisk_hurt(loss->members[i]->shards[k].disk))
+            if (vdisk_ever_damaged(loss->members[i]->shards[k].disk))
                 return loss->members[i];
-    return loss->members[dice_below(&loss->dice, loss->count)];
+    return loss->members[rng_below(&loss->rng, loss->count)];
 }
 
 void map_loss_check(struct workload *w)
 {
     struct map_loss loss = {.w = w};
-    sim_dice(w->sim, "map loss", 0, &loss.dice);
+    sim_rng(w->sim, "map loss", 0, &loss.rng);
     if (!map_loss_begin(&loss))
         return;
     enum map_loss_change kind = map_in_etcd(workload_map(w))
                                     ? LOSS_COLLECTION
-                                    : (enum map_loss_change)dice_below(&loss.dice, 3);
-    bool killed = dice_below(&loss.dice, 3) != 0;
+                                    : (enum map_loss_change)rng_below(&loss.rng, 3);
+    bool killed = rng_below(&loss.rng, 3) != 0;
     struct node *absent = NULL;
-    if (!killed || dice_below(&loss.dice, 2) == 0)
-        absent = loss.members[member_other_than(&loss, loss.home)];
+    if (!killed || rng_below(&loss.rng, 2) == 0)
+        absent = loss.members[member_other_than(&loss, loss.authority)];
     if (absent != NULL)
         node_kill(absent);
     change_run(&loss, kind, killed);
     if (absent != NULL) {
         node_start(absent);
         /* A start may find damage, and then the promise does not apply. */
-        if (!node_wait_serving(absent, 900 * SIM_S) || node_stat(absent, STAT_episodes) > 0)
+        if (!node_wait_serving(absent, 900 * SIM_S) || node_stat(absent, STAT_damage_markers) > 0)
             return;
     }
-    cluster_run(w->cluster, 2 * SIM_S); /* the nodes store what is still on its way */
+    cluster_run(w->cluster, 2 * SIM_S); /* the nodes store the maps that are still in flight */
 
-    struct client_end *end = NULL;
-    if (dice_below(&loss.dice, 2) == 0 && !w->sim->failed) {
-        end = &w->cluster->clients[cluster_client_add(w->cluster)];
-        work_before_loss(&loss, end);
+    struct sim_client *sim_client = NULL;
+    if (rng_below(&loss.rng, 2) == 0 && !w->sim->failed) {
+        sim_client = &w->cluster->clients[cluster_client_add(w->cluster)];
+        work_before_loss(&loss, sim_client);
     }
     struct node *victim = victim_draw(&loss);
     uint32_t ahead = members_ahead(&loss);
     w->checked.map_losses += ahead > 0 && ahead < loss.count;
     sim_trace(w->sim, "map loss: %u of %u nodes have the change, and %s dies", ahead, loss.count,
               victim->name);
-    if (dice_below(&loss.dice, 2) == 0)
+    if (rng_below(&loss.rng, 2) == 0)
         node_kill(victim);
     else
         node_power_cut(victim);
-    if (end == NULL)
-        end = &w->cluster->clients[cluster_client_add(w->cluster)];
-    workload_put_all(w, end);
+    if (sim_client == NULL)
+        sim_client = &w->cluster->clients[cluster_client_add(w->cluster)];
+    workload_put_all(w, sim_client);
     if (!w->sim->failed)
-        verdict_read_all(w, end, true);
+        verdict_read_all(w, sim_client, true);
     if (!w->sim->failed)
         check_history(&w->history);
 }

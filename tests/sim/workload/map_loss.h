@@ -1,6 +1,6 @@
 /* map_loss.h: loses one node after a missed or interrupted map change. */
-#ifndef KHO_SIM_MAP_LOSS_H
-#define KHO_SIM_MAP_LOSS_H
+#ifndef KHO_TESTS_SIM_WORKLOAD_MAP_LOSS_H
+#define KHO_TESTS_SIM_WORKLOAD_MAP_LOSS_H
 
 #include "tests/sim/check/run_state.h"
 

@@ -1,6 +1,6 @@
-/* verdict.c: what must hold when everything is healed: all calls end, every record can be read, a
- * repair makes all replicas equal, every acknowledged record is on all of them; and the history is
- * that of a register for each key. */
+/* verdict.c: checks what must hold once all faults have ended. All calls complete, every record can
+ * be read, a repair makes all replicas equal, every acknowledged record is on all replicas, and the
+ * history of each key is linearizable. */
 #include "tests/sim/workload/verdict.h"
 
 #include <proto/map.h>
@@ -16,62 +16,63 @@
 #include "tests/sim/workload/actions/membership.h"
 #include "tests/sim/workload/memory.h"
 
-/* A disk may take most of a second for one op, which is no reason to call a record out of reach. */
+/* READ_MS is generous, because a slow disk may need most of a second per operation, and that must
+ * not make a record unavailable. */
 enum { REPAIR_TRIES = 8, SPACE_TRIES = 20, PAGE = 16, READ_MS = 10000 };
 
-/* --- The replicas, asked one by one ----------------------------------------------------------- */
+/* --- Queries of single replicas --------------------------------------------------------------- */
 
-static int probe(struct raw *raw, const struct slot *slot, uint32_t partition, struct key_hash hash,
-                 struct wire_probe_answer *ret_answer)
+static int probe(struct raw *raw, const struct tracked_key *tracked, uint32_t partition,
+                 struct key_hash hash, struct wire_probe_response *ret_response)
 {
-    uint8_t body[WIRE_PROBE_ASK];
-    struct wire_probe_ask ask = {
-        .collection = slot->event ? 2 : 1, .partition = partition, .hash = hash};
-    struct wire_head head;
-    const uint8_t *answer;
-    wire_probe_ask_encode(&ask, body);
+    uint8_t body[WIRE_PROBE_REQUEST];
+    struct wire_probe_request request = {
+        .collection = tracked->event ? 2 : 1, .partition = partition, .hash = hash};
+    struct wire_header header;
+    const uint8_t *response;
+    wire_probe_request_encode(&request, body);
     raw_send(raw, WIRE_PROBE, 0, 1, raw->hello.epoch, raw->hello.map_hash, body, sizeof body);
-    int rc = raw_receive(raw, &head, &answer);
+    int rc = raw_receive(raw, &header, &response);
     if (rc != 0)
         return rc;
-    if (head.status != 0 || head.count != 1)
-        return head.status != 0 ? head.status : KHO_EMALFORMED;
-    wire_probe_answer_decode(answer, ret_answer);
+    if (header.status != 0 || header.count != 1)
+        return header.status != 0 ? header.status : KHO_EMALFORMED;
+    wire_probe_response_decode(response, ret_response);
     return 0;
 }
 
-int verdict_probe(struct workload *w, const struct slot *slot, uint32_t k,
-                  struct wire_probe_answer *ret_answer)
+int verdict_probe(struct workload *w, const struct tracked_key *tracked, uint32_t k,
+                  struct wire_probe_response *ret_response)
 {
     const struct cluster_options *o = &w->cluster->options;
-    uint32_t collection = slot->event ? 2 : 1;
-    struct key_hash hash = key_hash(collection, slot->bytes, slot->len, w->cluster->map_seed);
+    uint32_t collection = tracked->event ? 2 : 1;
+    struct key_hash hash = key_hash(collection, tracked->bytes, tracked->len, w->cluster->map_seed);
     uint32_t partition = (uint32_t)(hash.low & (o->partitions - 1));
     struct raw raw;
     struct node *node = workload_replica(w, partition, k);
-    memset(ret_answer, 0, sizeof *ret_answer);
+    memset(ret_response, 0, sizeof *ret_response);
     int rc = raw_open_shard(&raw, node, partition % node->shard_count, &w->cluster->id, 0);
     if (rc == 0)
-        rc = probe(&raw, slot, partition, hash, ret_answer);
+        rc = probe(&raw, tracked, partition, hash, ret_response);
     sim_trace(w->sim, "replica %s of key %u: state %u, version %llu.%u (%d)", node->name,
-              slot->history_key, ret_answer->state, (unsigned long long)ret_answer->version.counter,
-              ret_answer->version.writer, rc);
+              tracked->history_key, ret_response->state,
+              (unsigned long long)ret_response->version.counter, ret_response->version.writer, rc);
     raw_close(&raw);
     return rc;
 }
 
-/* The newest version of the key is of a write that no client was told of, which reached fewer
- * replicas than an acknowledgement takes, and none of them has its value any more: nobody can read
- * the key until a repair has the version given up. */
-static bool orphaned(struct workload *w, const struct slot *slot)
+/* Returns true if the key's newest version comes from an unacknowledged write that reached fewer
+ * than W replicas, and all of those have lost its value. Such a key cannot be read until a repair
+ * discards the version. */
+static bool orphaned(struct workload *w, const struct tracked_key *tracked)
 {
     const struct cluster_options *o = &w->cluster->options;
     uint32_t holders = 0;
     struct version newest = {0};
     bool whole = false;
     for (uint32_t k = 0; k < o->replicas; k++) {
-        struct wire_probe_answer got;
-        if (verdict_probe(w, slot, k, &got) != 0 || got.state == WIRE_UNKNOWN)
+        struct wire_probe_response got;
+        if (verdict_probe(w, tracked, k, &got) != 0 || got.state == WIRE_UNKNOWN)
             return false;
         int order = version_compare(got.version, newest);
         if (got.state == WIRE_ABSENT || order < 0)
@@ -81,38 +82,38 @@ static bool orphaned(struct workload *w, const struct slot *slot)
         newest = got.version;
     }
     return !whole && holders < o->write_quorum &&
-           version_compare(newest, history_acknowledged(&w->history, slot->history_key)) > 0;
+           version_compare(newest, history_acknowledged(&w->history, tracked->history_key)) > 0;
 }
 
 static int read_one(struct raw *raw, uint32_t collection, const uint8_t *key, size_t key_len,
                     uint32_t partition, struct key_hash hash)
 {
-    uint8_t body[WIRE_READ_ASK + KHO_KEY_MAX];
-    const uint8_t *answer;
-    struct wire_head head;
-    struct wire_read_ask ask = {.collection = collection,
-                                .partition = partition,
-                                .key_len = (uint16_t)key_len,
-                                .ask = KHO_READ_HEAD,
-                                .hash = hash,
-                                .key = key};
-    wire_read_ask_encode(&ask, body);
+    uint8_t body[WIRE_READ_REQUEST + KHO_KEY_MAX];
+    const uint8_t *response;
+    struct wire_header header;
+    struct wire_read_request request = {.collection = collection,
+                                        .partition = partition,
+                                        .key_len = (uint16_t)key_len,
+                                        .mode = KHO_READ_HEADER,
+                                        .hash = hash,
+                                        .key = key};
+    wire_read_request_encode(&request, body);
     raw_send(raw, WIRE_READ, 0, 1, raw->hello.epoch, raw->hello.map_hash, body,
-             WIRE_READ_ASK + key_len);
-    return raw_receive(raw, &head, &answer);
+             WIRE_READ_REQUEST + key_len);
+    return raw_receive(raw, &header, &response);
 }
 
-/* All keys that are on some disk, or were told to a client. */
+/* Returns all keys that are on some disk or known to a client. */
 static size_t all_keys(struct workload *w, struct medium_key **ret_keys)
 {
     struct medium_view view;
-    size_t count = w->slot_count;
+    size_t count = w->tracked_count;
     struct medium_key *keys = calloc(count + 1, sizeof *keys);
     KHO_ASSERT(keys != NULL);
     for (size_t i = 0; i < count; i++) {
-        keys[i] =
-            (struct medium_key){.collection = w->slots[i].event ? 2 : 1, .len = w->slots[i].len};
-        memcpy(keys[i].bytes, w->slots[i].bytes, w->slots[i].len);
+        keys[i] = (struct medium_key){.collection = w->tracked_keys[i].event ? 2 : 1,
+                                      .len = w->tracked_keys[i].len};
+        memcpy(keys[i].bytes, w->tracked_keys[i].bytes, w->tracked_keys[i].len);
     }
     medium_view_take(w, &view);
     for (uint32_t n = 0; n < w->cluster->options.nodes && !w->sim->failed; n++)
@@ -123,8 +124,8 @@ static size_t all_keys(struct workload *w, struct medium_key **ret_keys)
     return count;
 }
 
-/* Each record is read on each replica, so that rot shows which no reader has met: a repair mends
- * what is known. */
+/* Reads each record on each replica to expose corruption that no reader has found. A repair fixes
+ * only known damage. */
 static void read_each(struct workload *w)
 {
     const struct cluster_options *o = &w->cluster->options;
@@ -145,134 +146,136 @@ static void read_each(struct workload *w)
                 rc = read_one(&raw, key->collection, key->bytes, key->len, partition, hash);
         }
         if (rc != 0)
-            sim_fail(w->sim, "%s doesn't answer reads: %d", node->name, rc);
+            sim_fail(w->sim, "%s does not respond to reads: %d", node->name, rc);
         raw_close(&raw);
     }
     free(keys);
 }
 
-/* A fresh client reads every key. Every read has to succeed, but, before a repair, those of what a
- * write in doubt left behind without a value. */
-void verdict_read_all(struct workload *w, struct client_end *end, bool repaired)
+/* Reads every key. Every read must succeed. The only exception, before a repair, is a key whose
+ * write in doubt has lost its value. */
+void verdict_read_all(struct workload *w, struct sim_client *sim_client, bool repaired)
 {
     const char *when = repaired ? "repaired" : "healed";
-    for (size_t i = 0; i < w->slot_count && !w->sim->failed; i++) {
-        const struct slot *slot = &w->slots[i];
-        struct kho_item item = {.key = slot->bytes, .key_len = slot->len};
-        struct answer a = {0};
-        size_t op = history_begin(&w->history, slot->history_key, end->index, HISTORY_READ, 0);
-        int rc = answer_records(&a, end, CLIENT_GET, slot->event ? "events" : "records", &item, 1,
-                                READ_MS);
-        if (rc != 0 || !answer_wait(&a, end, 60 * SIM_S) || a.count != 1) {
-            sim_fail(w->sim, "%s: get of key %u doesn't end (%d)", when, slot->history_key, rc);
+    for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i++) {
+        const struct tracked_key *tracked = &w->tracked_keys[i];
+        struct kho_item item = {.key = tracked->bytes, .key_len = tracked->len};
+        struct call_result a = {0};
+        size_t op =
+            history_begin(&w->history, tracked->history_key, sim_client->index, HISTORY_READ, 0);
+        int rc = submit_records(&a, sim_client, CLIENT_GET, tracked->event ? "events" : "records",
+                                &item, 1, READ_MS);
+        if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S) || a.count != 1) {
+            sim_fail(w->sim, "%s: get of key %u does not complete (%d)", when, tracked->history_key,
+                     rc);
             return;
         }
         int status = a.results[0].status;
-        bool excused = status == KHO_EDAMAGED && !repaired && orphaned(w, slot);
+        bool excused = status == KHO_EDAMAGED && !repaired && orphaned(w, tracked);
         if (status != 0 && status != KHO_ENOTFOUND && !excused) {
             for (uint32_t k = 0; k < w->cluster->options.replicas; k++)
-                (void)verdict_probe(w, slot, k, &(struct wire_probe_answer){0});
-            sim_fail(w->sim, "%s: get of key %u fails: %s", when, slot->history_key,
+                (void)verdict_probe(w, tracked, k, &(struct wire_probe_response){0});
+            sim_fail(w->sim, "%s: get of key %u fails: %s", when, tracked->history_key,
                      kho_error_name(status) != NULL ? kho_error_name(status) : "a system error");
         }
-        read_end(w, slot, op, &a.results[0], false);
-        answer_fini(&a);
+        read_end(w, tracked, op, &a.results[0], false);
+        call_result_fini(&a);
     }
 }
 
-static void flush(struct workload *w, struct client_end *end)
+static void flush(struct workload *w, struct sim_client *sim_client)
 {
-    struct answer a = {0};
-    if (end->client == NULL || w->sim->failed)
+    struct call_result a = {0};
+    if (sim_client->client == NULL || w->sim->failed)
         return;
-    int rc = answer_flush(&a, end, 20000);
-    if (rc != 0 || !answer_wait(&a, end, 60 * SIM_S))
-        sim_fail(w->sim, "client %u: flush doesn't end (%d)", end->index, rc);
-    answer_fini(&a);
+    int rc = submit_flush(&a, sim_client, 20000);
+    if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S))
+        sim_fail(w->sim, "client %u: flush does not complete (%d)", sim_client->index, rc);
+    call_result_fini(&a);
 }
 
-/* Nodes that missed a map get it: until then they are behind and serve nothing, and a change that
- * its admin didn't see to the end is in force nowhere. */
-static void bring_map(struct workload *w, struct client_end *end)
+/* Pushes the map to the nodes that missed it. Until then they are behind and serve nothing, and an
+ * interrupted change has not taken effect anywhere. */
+static void push_map(struct workload *w, struct sim_client *sim_client)
 {
     int status = KHO_EUNAVAILABLE;
     for (int tries = 0; tries < REPAIR_TRIES && status != 0 && !w->sim->failed; tries++) {
-        struct answer a = {0};
-        int rc = answer_map_push(&a, end, 20000);
-        if (rc != 0 || !answer_wait(&a, end, 60 * SIM_S)) {
-            sim_fail(w->sim, "map push doesn't end (%d)", rc);
+        struct call_result a = {0};
+        int rc = submit_map_push(&a, sim_client, 20000);
+        if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S)) {
+            sim_fail(w->sim, "map push does not complete (%d)", rc);
             return;
         }
         status = a.status;
-        answer_fini(&a);
+        call_result_fini(&a);
         if (status == KHO_EINCARNATION) {
-            /* It was let in by a map that lost against an older one's successors. */
+            /* The node was readmitted by a map that lost against the successors of an older map. */
             w->readmit = true;
-            admin_readmit(w, end);
+            admin_readmit(w, sim_client);
         }
         if (status != 0)
             cluster_run(w->cluster, SIM_S);
     }
     if (status != 0 && !w->sim->failed)
-        sim_fail(w->sim, "the map can't be brought to all nodes: %d", status);
+        sim_fail(w->sim, "the map cannot be pushed to all nodes: %d", status);
 }
 
-static void repair(struct workload *w, struct client_end *end)
+static void repair(struct workload *w, struct sim_client *sim_client)
 {
     int status = 0;
     for (int tries = 0; tries < REPAIR_TRIES && !w->sim->failed; tries++) {
-        struct answer a = {0};
-        int rc = answer_repair(&a, end, NULL);
-        if (rc != 0 || !answer_wait(&a, end, 600 * SIM_S)) {
-            sim_fail(w->sim, "repair doesn't end (%d)", rc);
+        struct call_result a = {0};
+        int rc = submit_repair(&a, sim_client, NULL);
+        if (rc != 0 || !call_result_wait(&a, sim_client, 600 * SIM_S)) {
+            sim_fail(w->sim, "repair does not complete (%d)", rc);
             return;
         }
         status = a.status;
         sim_trace(w->sim,
-                  "repair: %d, copied %llu, lost %llu, dropped %llu, episodes %llu, closed %llu, "
-                  "deletes dropped %llu",
+                  "repair: %d, copied %llu, lost %llu, discarded %llu, damage markers %llu, "
+                  "cleared %llu, tombstones purged %llu",
                   status, (unsigned long long)a.repair.records_copied,
                   (unsigned long long)a.repair.records_lost,
-                  (unsigned long long)a.repair.records_dropped,
-                  (unsigned long long)a.repair.episodes_found,
-                  (unsigned long long)a.repair.episodes_closed,
-                  (unsigned long long)a.repair.deletes_dropped);
-        w->checked.deletes_dropped += a.repair.deletes_dropped;
-        answer_fini(&a);
+                  (unsigned long long)a.repair.records_discarded,
+                  (unsigned long long)a.repair.markers_found,
+                  (unsigned long long)a.repair.markers_cleared,
+                  (unsigned long long)a.repair.tombstones_purged);
+        w->checked.tombstones_purged += a.repair.tombstones_purged;
+        call_result_fini(&a);
         if (status == 0)
             return;
         cluster_run(w->cluster, SIM_S);
     }
     if (!w->sim->failed)
-        sim_fail(w->sim, "repair fails again and again with %s",
+        sim_fail(w->sim, "repair keeps failing with %s",
                  kho_error_name(status) != NULL ? kho_error_name(status) : "a system error");
 }
 
-void verdict_repair(struct workload *w, struct client_end *end)
+void verdict_repair(struct workload *w, struct sim_client *sim_client)
 {
-    repair(w, end);
+    repair(w, sim_client);
 }
 
 /* Returns true if some replica keeps tombstones that another one has purged. */
-static bool purge_lags(struct workload *w, struct client_end *end)
+static bool purge_lags(struct workload *w, struct sim_client *sim_client)
 {
     const struct map *map = workload_map(w);
-    struct answer a = {0};
+    struct call_result a = {0};
     bool differ = false, lags = false;
-    if (w->sim->failed || map == NULL || map->floor == 0)
+    if (w->sim->failed || map == NULL || map->watermark == 0)
         return false;
-    if (answer_compare(&a, end, CLIENT_VERIFY, NULL, 30000) != 0 ||
-        !answer_wait(&a, end, 60 * SIM_S))
+    if (submit_verify(&a, sim_client, CLIENT_VERIFY, NULL, 30000) != 0 ||
+        !call_result_wait(&a, sim_client, 60 * SIM_S))
         sim_fail(w->sim, "verify does not end");
     for (size_t i = 0; i < a.count; i++)
         differ |= a.verify[i].partitions_differing != 0;
-    answer_fini(&a);
-    for (size_t i = 0; differ && i < w->slot_count; i++) {
+    call_result_fini(&a);
+    for (size_t i = 0; differ && i < w->tracked_count; i++) {
         uint64_t purged = 0, kept = UINT64_MAX;
         for (uint32_t k = 0; k < w->cluster->options.replicas; k++) {
-            struct wire_probe_answer got;
-            (void)verdict_probe(w, &w->slots[i], k, &got);
-            purged = kho_max(purged, got.floor);
+            struct wire_probe_response got;
+            (void)verdict_probe(w, &w->tracked_keys[i], k, &got);
+            purged = kho_max(purged, got.watermark);
             kept = got.state == WIRE_TOMBSTONE ? kho_min(kept, got.version.counter) : kept;
         }
         lags |= kept <= purged;
@@ -280,13 +283,13 @@ static bool purge_lags(struct workload *w, struct client_end *end)
     return lags;
 }
 
-void verdict_verify(struct workload *w, struct client_end *end)
+void verdict_verify(struct workload *w, struct sim_client *sim_client)
 {
-    struct answer a = {0};
+    struct call_result a = {0};
     if (w->sim->failed)
         return;
-    int rc = answer_compare(&a, end, CLIENT_VERIFY, NULL, 30000);
-    if (rc != 0 || !answer_wait(&a, end, 60 * SIM_S) || a.status != 0)
+    int rc = submit_verify(&a, sim_client, CLIENT_VERIFY, NULL, 30000);
+    if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S) || a.status != 0)
         sim_fail(w->sim, "verify fails (%d, %d)", rc, a.status);
     for (size_t i = 0; i < a.count && !w->sim->failed; i++)
         if (a.verify[i].partitions_differing != 0 || a.verify[i].partitions_unreached != 0 ||
@@ -294,49 +297,52 @@ void verdict_verify(struct workload *w, struct client_end *end)
             sim_fail(w->sim, "after repair, %s: %u partitions differ, %u unreached, %u damaged",
                      a.verify[i].collection, a.verify[i].partitions_differing,
                      a.verify[i].partitions_unreached, a.verify[i].partitions_damaged);
-    answer_fini(&a);
+    call_result_fini(&a);
 }
 
-bool verdict_wants_repair(struct workload *w, struct client_end *end)
+bool verdict_wants_repair(struct workload *w, struct sim_client *sim_client)
 {
-    struct answer a = {0};
+    struct call_result a = {0};
     bool some = false;
-    int rc = answer_compare(&a, end, CLIENT_VERIFY, NULL, 30000);
-    if (rc != 0 || !answer_wait(&a, end, 60 * SIM_S))
-        sim_fail(w->sim, "verify doesn't end (%d)", rc);
+    int rc = submit_verify(&a, sim_client, CLIENT_VERIFY, NULL, 30000);
+    if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S))
+        sim_fail(w->sim, "verify does not complete (%d)", rc);
     for (size_t i = 0; i < a.count; i++)
         some |= a.verify[i].partitions_damaged != 0 || a.verify[i].partitions_unreached != 0;
-    answer_fini(&a);
+    call_result_fini(&a);
     return some;
 }
 
-/* --- All of them, by their own word ----------------------------------------------------------- */
+/* --- What all replicas report ----------------------------------------------------------------- */
 
-/* By a DIGEST of now: an episode of another partition has no repair look into this one. */
-static bool has_episode(struct raw *raw, uint32_t partition)
+/* Checks with a fresh DIGEST whether this partition has a damage marker. A marker of another
+ * partition would not make a repair examine this one. */
+static bool has_damage_marker(struct raw *raw, uint32_t partition)
 {
-    struct wire_head head = {.flags = KHO_FRAME_MORE};
-    uint8_t ask[WIRE_DIGEST_ASK] = {0};
+    struct wire_header header = {.flags = KHO_FRAME_MORE};
+    uint8_t request[WIRE_DIGEST_REQUEST] = {0};
     const uint8_t *body;
     bool open = false;
-    kho_store32(ask, KHO_ALL);
-    kho_store32(ask + 4, partition);
-    kho_store32(ask + 8, partition + 1);
-    raw_send(raw, WIRE_DIGEST, 0, 1, raw->hello.epoch, raw->hello.map_hash, ask, sizeof ask);
-    while ((head.flags & KHO_FRAME_MORE) != 0) {
-        if (raw_receive(raw, &head, &body) != 0 || head.status != 0)
+    kho_store32(request, KHO_ALL);
+    kho_store32(request + 4, partition);
+    kho_store32(request + 8, partition + 1);
+    raw_send(raw, WIRE_DIGEST, 0, 1, raw->hello.epoch, raw->hello.map_hash, request,
+             sizeof request);
+    while ((header.flags & KHO_FRAME_MORE) != 0) {
+        if (raw_receive(raw, &header, &body) != 0 || header.status != 0)
             return false;
-        for (uint32_t i = 0; i < head.count; i++) {
+        for (uint32_t i = 0; i < header.count; i++) {
             struct wire_digest_entry entry;
             wire_digest_entry_decode(body + (size_t)i * WIRE_DIGEST_ENTRY, &entry);
-            open |= entry.episode != 0;
+            open |= entry.marker != 0;
         }
     }
     return open;
 }
 
-/* A value that isn't known stands under an episode, or no repair would look for it; once repaired,
- * every acknowledged or read version is on all replicas, by their own word. */
+/* Probes every key on every replica. A damaged value must have a damage marker, or no repair would
+ * look for it. After a repair, all replicas must report every version that was acknowledged or
+ * read. */
 static void probe_all(struct workload *w, bool repaired)
 {
     const struct cluster_options *o = &w->cluster->options;
@@ -348,34 +354,37 @@ static void probe_all(struct workload *w, bool repaired)
             continue;
         int rc = raw_open_shard(&raws[n], node, n % shards, &w->cluster->id, 0);
         if (rc != 0 || raws[n].hello.status != 0) {
-            sim_fail(w->sim, "%s turns a probe away: %d, %d", node->name, rc,
+            sim_fail(w->sim, "%s refuses a probe: %d, %d", node->name, rc,
                      rc == 0 ? raws[n].hello.status : 0);
             return;
         }
     }
-    for (size_t i = 0; i < w->slot_count && !w->sim->failed; i++) {
-        const struct slot *slot = &w->slots[i];
-        struct version least = history_acknowledged(&w->history, slot->history_key);
-        uint32_t collection = slot->event ? 2 : 1;
-        struct key_hash hash = key_hash(collection, slot->bytes, slot->len, w->cluster->map_seed);
-        uint32_t partition = key_partition(collection, slot->bytes, slot->len, w->cluster->map_seed,
-                                           KHO_NO_SEPARATOR, o->partitions, hash);
+    for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i++) {
+        const struct tracked_key *tracked = &w->tracked_keys[i];
+        struct version least = history_acknowledged(&w->history, tracked->history_key);
+        uint32_t collection = tracked->event ? 2 : 1;
+        struct key_hash hash =
+            key_hash(collection, tracked->bytes, tracked->len, w->cluster->map_seed);
+        uint32_t partition =
+            key_partition(collection, tracked->bytes, tracked->len, w->cluster->map_seed,
+                          KHO_NO_SEPARATOR, o->partitions, hash);
         for (uint32_t k = 0; k < o->replicas && !w->sim->failed; k++) {
             struct node *node = workload_replica(w, partition, k);
-            struct wire_probe_answer got = {0};
+            struct wire_probe_response got = {0};
             struct raw *raw = &raws[node->index * shards + partition % shards];
-            int rc = probe(raw, slot, partition, hash, &got);
-            if (rc == 0 && got.state == WIRE_VALUE_UNKNOWN && !has_episode(raw, partition))
-                sim_fail(w->sim, "%s lost the value of key %u and has no episode open there",
-                         node->name, slot->history_key);
-            bool forgotten =
-                got.state == WIRE_ABSENT && workload_forgotten(w, slot->history_key, least);
+            int rc = probe(raw, tracked, partition, hash, &got);
+            if (rc == 0 && got.state == WIRE_VALUE_UNKNOWN && !has_damage_marker(raw, partition))
+                sim_fail(w->sim,
+                         "%s lost the value of key %u and has no damage marker for its partition",
+                         node->name, tracked->history_key);
+            bool purged =
+                got.state == WIRE_ABSENT && workload_maybe_purged(w, tracked->history_key, least);
             if (repaired && (rc != 0 || got.state >= WIRE_VALUE_UNKNOWN ||
-                             (version_compare(got.version, least) < 0 && !forgotten)))
+                             (version_compare(got.version, least) < 0 && !purged)))
                 sim_fail(w->sim,
                          "after repair, %s has key %u in state %u, version %llu.%u (%d); "
-                         "%llu.%u was told to a client",
-                         node->name, slot->history_key, got.state,
+                         "a client saw %llu.%u",
+                         node->name, tracked->history_key, got.state,
                          (unsigned long long)got.version.counter, got.version.writer, rc,
                          (unsigned long long)least.counter, least.writer);
         }
@@ -386,15 +395,16 @@ static void probe_all(struct workload *w, bool repaired)
 
 /* --- Listing ---------------------------------------------------------------------------------- */
 
-static struct slot *slot_of(struct workload *w, const struct kho_result *r)
+static struct tracked_key *tracked_key_of(struct workload *w, const struct kho_result *r)
 {
-    for (size_t i = 0; i < w->slot_count; i++)
-        if (w->slots[i].len == r->key_len && memcmp(w->slots[i].bytes, r->key, r->key_len) == 0)
-            return &w->slots[i];
+    for (size_t i = 0; i < w->tracked_count; i++)
+        if (w->tracked_keys[i].len == r->key_len &&
+            memcmp(w->tracked_keys[i].bytes, r->key, r->key_len) == 0)
+            return &w->tracked_keys[i];
     return NULL;
 }
 
-/* The last read of a key, which had the last word on it. */
+/* Returns the last successful read of a key, which shows its final state. */
 static const struct history_op *last_read(const struct workload *w, uint32_t key)
 {
     for (size_t i = w->history.count; i-- > 0;)
@@ -406,55 +416,56 @@ static const struct history_op *last_read(const struct workload *w, uint32_t key
 
 static void list_one(struct workload *w, const struct kho_result *r, uint32_t *times)
 {
-    struct slot *slot = slot_of(w, r);
-    if (slot == NULL)
-        return; /* an append in doubt whose key nobody was told */
-    const struct history_op *op = last_read(w, slot->history_key);
-    uint64_t value = r->value != NULL ? value_check(w, slot, r->value, r->value_len) : 0;
-    times[slot - w->slots]++;
+    struct tracked_key *tracked = tracked_key_of(w, r);
+    if (tracked == NULL)
+        return; /* an append in doubt whose key no client knows */
+    const struct history_op *op = last_read(w, tracked->history_key);
+    uint64_t value = r->value != NULL ? value_check(w, tracked, r->value, r->value_len) : 0;
+    times[tracked - w->tracked_keys]++;
     if (op == NULL || op->value != value || value == 0)
-        sim_fail(w->sim, "list tells value %llu of key %u, get said %llu",
-                 (unsigned long long)value, slot->history_key,
+        sim_fail(w->sim, "list returns value %llu of key %u, but get returned %llu",
+                 (unsigned long long)value, tracked->history_key,
                  (unsigned long long)(op != NULL ? op->value : 0));
 }
 
-static void list_all(struct workload *w, struct client_end *end)
+static void list_all(struct workload *w, struct sim_client *sim_client)
 {
-    uint32_t *times = calloc(w->slot_count + 1, sizeof *times);
+    uint32_t *times = calloc(w->tracked_count + 1, sizeof *times);
     KHO_ASSERT(times != NULL);
     for (int event = 0; event < 2; event++) {
         struct kho_cursor cursor = {{0}};
         for (int done = 0; !done && !w->sim->failed;) {
-            struct answer a = {0};
-            int rc = answer_list(&a, end, event ? "events" : "records", &cursor, PAGE,
+            struct call_result a = {0};
+            int rc = submit_list(&a, sim_client, event ? "events" : "records", &cursor, PAGE,
                                  KHO_LIST_WITH_VALUES, 30000);
-            if (rc != 0 || !answer_wait(&a, end, 60 * SIM_S) || a.status != 0)
+            if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S) || a.status != 0)
                 sim_fail(w->sim, "list fails (%d, %d)", rc, a.status);
             for (size_t i = 0; i < a.count && !w->sim->failed; i++)
                 list_one(w, &a.results[i], times);
             cursor = a.next;
             done = a.list_done;
-            answer_fini(&a);
+            call_result_fini(&a);
         }
     }
-    for (size_t i = 0; i < w->slot_count && !w->sim->failed; i++) {
-        const struct history_op *op = last_read(w, w->slots[i].history_key);
+    for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i++) {
+        const struct history_op *op = last_read(w, w->tracked_keys[i].history_key);
         if (times[i] != (op != NULL && op->value != 0))
-            sim_fail(w->sim, "list tells key %u %u times", w->slots[i].history_key, times[i]);
+            sim_fail(w->sim, "list returns key %u %u times", w->tracked_keys[i].history_key,
+                     times[i]);
     }
     free(times);
 }
 
-/* Whatever was begun has ended: repairs and other errands, too. */
+/* Checks that all calls complete, including repairs and other admin calls. */
 static void calls_over(struct workload *w)
 {
-    if (!answers_over(w->cluster, 600 * SIM_S) && !w->sim->failed)
-        sim_fail(w->sim, "a call is still under way ten minutes after all was healed");
+    if (!call_results_wait_all(w->cluster, 600 * SIM_S) && !w->sim->failed)
+        sim_fail(w->sim, "a call is still in flight ten minutes after the faults ended");
     else if (w->admin_calls > 0 && !w->sim->failed)
-        sim_fail(w->sim, "%u calls of an admin ended nowhere", w->admin_calls);
+        sim_fail(w->sim, "%u admin calls never completed", w->admin_calls);
 }
 
-/* The disks themselves, once calls have ended. */
+/* Checks the bytes on the disks, after the calls have completed. */
 static void check_disks(struct workload *w, bool repaired)
 {
     struct medium_view view;
@@ -466,7 +477,7 @@ static void check_disks(struct workload *w, bool repaired)
     medium_view_fini(&view);
 }
 
-/* What is dead is given back before long. */
+/* Checks that dead space is reclaimed within a limited time. */
 static void check_space(struct workload *w)
 {
     const struct node_shard *wasteful = NULL;
@@ -481,7 +492,7 @@ static void check_space(struct workload *w)
             return;
     }
     if (!w->sim->failed)
-        sim_fail(w->sim, "%s.%u doesn't give back what is dead on its disk", wasteful->node->name,
+        sim_fail(w->sim, "%s.%u does not reclaim the dead space on its disk", wasteful->node->name,
                  wasteful->number);
 }
 
@@ -489,55 +500,57 @@ void verdict(struct workload *w)
 {
     sim_run(w->sim, w->sim->now_ns + 120 * SIM_S, &w->idle);
     if (!w->sim->failed && !w->idle)
-        sim_fail(w->sim, "%u calls haven't ended two minutes after all was healed",
-                 w->calls_under_way);
+        sim_fail(w->sim, "%u calls have not completed two minutes after the faults ended",
+                 w->calls_in_flight);
     if (w->sim->failed)
         return;
-    /* What is rotten where nobody reads is found before the repair, not behind it. */
+    /* Let the scrub find corruption in unread data before the repair rather than after it. */
     cluster_run(w->cluster, 2 * w->cluster->options.scrub_ms * SIM_MS);
-    decider_settle(w);
-    struct client_end *end = &w->cluster->clients[cluster_client_add(w->cluster)];
-    admin_readmit(w, end);
-    decider_change(w, end);
-    bring_map(w, end);
-    decider_check(w);
+    authority_settle(w);
+    struct sim_client *sim_client = &w->cluster->clients[cluster_client_add(w->cluster)];
+    admin_readmit(w, sim_client);
+    authority_change(w, sim_client);
+    push_map(w, sim_client);
+    authority_check(w);
     if (w->plan.full && w->round == 1 && !w->sim->failed)
-        memory_check(w, end);
+        memory_check(w, sim_client);
     if (w->plan.full && w->round == 1 && !w->sim->failed)
         memory_raise(w);
     if (!w->sim->failed)
         probe_all(w, false);
     if (!w->sim->failed)
-        verdict_read_all(w, end, false);
-    /* What clients still hold back for replicas that lagged must not arrive behind the repair. */
+        verdict_read_all(w, sim_client, false);
+    /* Writes that clients retain for lagging replicas must not arrive after the repair. */
     for (uint32_t i = 0; i < w->cluster->client_count; i++)
         flush(w, &w->cluster->clients[i]);
-    /* Judged here, too, so that a repair can't hide what went before. */
+    /* Check the history now as well, so that a repair cannot hide an earlier violation. */
     if (!w->sim->failed)
         check_history(&w->history);
     if (!w->sim->failed)
         check_disks(w, false);
-    /* What an episode hides is read once the repair has closed it, and mended by another. */
+    /* Records under a damage marker can be read only after a repair has cleared it. Corruption that
+     * those reads find needs another repair. */
     for (int round = 0; round < 2 && !w->sim->failed; round++) {
-        repair(w, end);
+        repair(w, sim_client);
         if (!w->sim->failed)
             read_each(w);
     }
-    if (!w->sim->failed && membership_balance(w, end))
-        repair(w, end);
+    if (!w->sim->failed && membership_balance(w, sim_client))
+        repair(w, sim_client);
     if (!w->sim->failed)
-        repair(w, end);
-    /* Rot that caches hid from all reads is met when compaction reads the disk. */
-    for (int round = 0; round < 2 && !w->sim->failed && verdict_wants_repair(w, end); round++)
-        repair(w, end);
+        repair(w, sim_client);
+    /* Compaction may find corruption that the caches hid from all reads. */
+    for (int round = 0; round < 2 && !w->sim->failed && verdict_wants_repair(w, sim_client);
+         round++)
+        repair(w, sim_client);
     /* A replica follows the others' purge only after its own scrub has checked the tombstones. */
-    for (int round = 0; round < 3 && purge_lags(w, end); round++) {
+    for (int round = 0; round < 3 && purge_lags(w, sim_client); round++) {
         cluster_run(w->cluster, (2 * w->cluster->options.scrub_ms + 20000) * SIM_MS);
-        repair(w, end);
+        repair(w, sim_client);
     }
-    verdict_verify(w, end);
+    verdict_verify(w, sim_client);
     if (!w->sim->failed)
-        verdict_read_all(w, end, true);
+        verdict_read_all(w, sim_client, true);
     if (!w->sim->failed)
         probe_all(w, true);
     if (!w->sim->failed)
@@ -549,49 +562,49 @@ void verdict(struct workload *w)
     if (!w->sim->failed)
         medium_check_votes(w);
     if (!w->sim->failed)
-        list_all(w, end);
+        list_all(w, sim_client);
     if (!w->sim->failed)
         calls_over(w);
     if (!w->sim->failed)
         check_history(&w->history);
 }
 
-/* So many replicas of the key serve, in the newest map, can tell what they have of it, and aren't
- * suspect. */
-static uint32_t votes(struct workload *w, const struct slot *slot)
+/* Returns how many replicas of the key can vote: they serve the newest map, know the key's state
+ * and are not suspect. */
+static uint32_t votes(struct workload *w, const struct tracked_key *tracked)
 {
     const struct cluster_options *o = &w->cluster->options;
-    uint32_t count = 0, partition = medium_partition(w, slot);
+    uint32_t count = 0, partition = medium_partition(w, tracked);
     for (uint32_t k = 0; k < o->replicas && !w->sim->failed; k++) {
         struct node *node = workload_replica(w, partition, k);
         const struct map *map = workload_map(w);
-        struct wire_probe_answer got;
+        struct wire_probe_response got;
         struct raw raw;
         int rc = raw_open_shard(&raw, node, partition % o->shards, &w->cluster->id, 0);
         raw_close(&raw);
         count += rc == 0 && raw.hello.status == 0 && map != NULL && raw.hello.epoch == map->epoch &&
                  (raw.hello.flags & KHO_HELLO_SUSPECT) == 0 &&
-                 verdict_probe(w, slot, k, &got) == 0 && got.state != WIRE_UNKNOWN;
+                 verdict_probe(w, tracked, k, &got) == 0 && got.state != WIRE_UNKNOWN;
     }
     return count;
 }
 
-/* A read finds the record, or that there is none, or says that it is damaged. That it is out of
- * reach, or took too long, is true only where no majority can vote. */
-static void beyond_status(struct workload *w, const struct slot *slot, int status)
+/* Checks the status of a read. It must return the record, KHO_ENOTFOUND or KHO_EDAMAGED. It may be
+ * unavailable or time out only if no majority can vote. */
+static void unsurvivable_status(struct workload *w, const struct tracked_key *tracked, int status)
 {
     if (status == 0 || status == KHO_ENOTFOUND || status == KHO_EDAMAGED)
         return;
-    bool away = status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE;
-    uint32_t there = votes(w, slot);
-    if (!away || there >= w->cluster->options.read_quorum)
-        sim_fail(w->sim, "beyond: get of key %u fails though %u replicas can vote: %s",
-                 slot->history_key, there,
+    bool unreachable = status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE;
+    uint32_t there = votes(w, tracked);
+    if (!unreachable || there >= w->cluster->options.read_quorum)
+        sim_fail(w->sim, "unsurvivable damage: get of key %u fails though %u replicas can vote: %s",
+                 tracked->history_key, there,
                  kho_error_name(status) != NULL ? kho_error_name(status) : "a system error");
 }
 
-/* What a slow disk was asked for before it was healed takes its time. */
-static void disks_rest(struct workload *w)
+/* Waits for the operations that a slow disk accepted before it was healed. */
+static void wait_disks_idle(struct workload *w)
 {
     const struct cluster_options *o = &w->cluster->options;
     bool busy = true;
@@ -604,77 +617,82 @@ static void disks_rest(struct workload *w)
     }
 }
 
-static void beyond_heal(struct workload *w)
+static void unsurvivable_heal(struct workload *w)
 {
-    w->quiet = true;
+    w->faults_stopped = true;
     vnet_open_all(w->cluster->net);
-    folders_return(w);
+    datadirs_restore(w);
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++) {
         struct node *node = &w->cluster->nodes[i];
-        node_sleep(node, 0);
+        node_pause(node, 0);
         disk_heal(node);
         node->crash_after = 0;
         for (int ms = 0; node->stopping && ms < 60000 && !w->sim->failed; ms++)
             cluster_run(w->cluster, SIM_MS);
-        /* A node that refuses writes since one failed needs a start: reads write back. */
+        /* A node that is read-only after a failed write needs a restart, because reads write
+         * back. */
         if (node->up && node_stat(node, STAT_readonly) != 0)
             node_kill(node);
         if (!node->up && !w->sim->failed)
             node_start(node);
     }
-    /* One that can't start on what is left of its disk is a replica that doesn't vote. */
+    /* A node that cannot start from its damaged disk counts as a replica that does not vote. */
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++)
         (void)node_wait_serving(&w->cluster->nodes[i], 900 * SIM_S);
-    disks_rest(w);
-    /* A node whose disk was full looks once a second whether it has room for a write-back. */
+    wait_disks_idle(w);
+    /* A node whose disk was full checks once per second whether it has space for a write-back. */
     cluster_run(w->cluster, 2 * SIM_S);
 }
 
-/* Nodes that missed a map get it, as far as they take it. */
-static void beyond_map(struct workload *w, struct client_end *end)
+/* Pushes the map to the nodes that missed it, as far as they accept it. */
+static void unsurvivable_map(struct workload *w, struct sim_client *sim_client)
 {
     int status = KHO_EUNAVAILABLE;
     for (int tries = 0; tries < REPAIR_TRIES && status != 0 && !w->sim->failed; tries++) {
-        struct answer a = {0};
-        int rc = answer_map_push(&a, end, 20000);
-        if (rc != 0 || !answer_wait(&a, end, 60 * SIM_S))
-            sim_fail(w->sim, "beyond: map push doesn't end (%d)", rc);
+        struct call_result a = {0};
+        int rc = submit_map_push(&a, sim_client, 20000);
+        if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S))
+            sim_fail(w->sim, "unsurvivable damage: map push does not complete (%d)", rc);
         status = a.status;
-        answer_fini(&a);
+        call_result_fini(&a);
     }
 }
 
-/* Two replicas are damaged: a read may say so, and must say so in time. What it tells is judged by
- * the history like any other: no wrong bytes, no older value, no record that is missing. */
-void verdict_beyond(struct workload *w)
+/* Two replicas are damaged, so a read may report damage, but must do so in time. Successful reads
+ * are checked against the history as usual: no wrong bytes, no stale value and no missing
+ * record. */
+void verdict_unsurvivable(struct workload *w)
 {
-    beyond_heal(w);
+    unsurvivable_heal(w);
     sim_run(w->sim, w->sim->now_ns + 120 * SIM_S, &w->idle);
     if (!w->sim->failed && !w->idle)
-        sim_fail(w->sim, "%u calls haven't ended two minutes after the faults", w->calls_under_way);
+        sim_fail(w->sim, "%u calls have not completed two minutes after the faults",
+                 w->calls_in_flight);
     if (w->sim->failed)
         return;
-    struct client_end *end = &w->cluster->clients[cluster_client_add(w->cluster)];
-    beyond_map(w, end);
-    for (size_t i = 0; i < w->slot_count && !w->sim->failed; i++) {
-        const struct slot *slot = &w->slots[i];
-        struct kho_item item = {.key = slot->bytes, .key_len = slot->len};
-        struct answer a = {0};
-        size_t op = history_begin(&w->history, slot->history_key, end->index, HISTORY_READ, 0);
-        int rc = answer_records(&a, end, CLIENT_GET, slot->event ? "events" : "records", &item, 1,
-                                READ_MS);
-        if (rc != 0 || !answer_wait(&a, end, 60 * SIM_S) || a.count != 1)
-            sim_fail(w->sim, "beyond: get of key %u doesn't end (%d)", slot->history_key, rc);
+    struct sim_client *sim_client = &w->cluster->clients[cluster_client_add(w->cluster)];
+    unsurvivable_map(w, sim_client);
+    for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i++) {
+        const struct tracked_key *tracked = &w->tracked_keys[i];
+        struct kho_item item = {.key = tracked->bytes, .key_len = tracked->len};
+        struct call_result a = {0};
+        size_t op =
+            history_begin(&w->history, tracked->history_key, sim_client->index, HISTORY_READ, 0);
+        int rc = submit_records(&a, sim_client, CLIENT_GET, tracked->event ? "events" : "records",
+                                &item, 1, READ_MS);
+        if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S) || a.count != 1)
+            sim_fail(w->sim, "unsurvivable damage: get of key %u does not complete (%d)",
+                     tracked->history_key, rc);
         else
-            read_end(w, slot, op, &a.results[0], false);
+            read_end(w, tracked, op, &a.results[0], false);
         if (!w->sim->failed)
-            beyond_status(w, slot, a.results[0].status);
-        answer_fini(&a);
+            unsurvivable_status(w, tracked, a.results[0].status);
+        call_result_fini(&a);
     }
     if (!w->sim->failed)
         calls_over(w);
     if (!w->sim->failed)
         check_history(&w->history);
     if (!w->sim->failed)
-        verdict_accepted(w, end);
+        verdict_accepted(w, sim_client);
 }

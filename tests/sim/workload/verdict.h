@@ -1,22 +1,24 @@
 /* verdict.h: checks the cluster at the end of each round. */
-#ifndef KHO_SIM_VERDICT_H
-#define KHO_SIM_VERDICT_H
+#ifndef KHO_TESTS_SIM_WORKLOAD_VERDICT_H
+#define KHO_TESTS_SIM_WORKLOAD_VERDICT_H
 
 #include "tests/sim/check/run_state.h"
 
 void verdict(struct workload *workload);
-/* What the k-th replica of a key says of it, told to the story, too. 0 or an error. */
-int verdict_probe(struct workload *workload, const struct slot *slot, uint32_t k,
-                  struct wire_probe_answer *ret_answer);
-/* Every record can be read: after a repair without exception. */
-void verdict_read_all(struct workload *workload, struct client_end *end, bool repaired);
-/* Does some replica know of damage, or lack a map that came late? */
-bool verdict_wants_repair(struct workload *workload, struct client_end *end);
+/* Queries the state of a key on its replica `k`, and writes it to the trace. Returns 0 or an
+ * error. */
+int verdict_probe(struct workload *workload, const struct tracked_key *tracked, uint32_t k,
+                  struct wire_probe_response *ret_response);
+/* Checks that every record can be read. If `repaired` is set, there are no exceptions. */
+void verdict_read_all(struct workload *workload, struct sim_client *sim_client, bool repaired);
+/* Returns true if some replica reports damage or cannot be reached, for example because a map
+ * arrived late. */
+bool verdict_wants_repair(struct workload *workload, struct sim_client *sim_client);
 /* Repairs until a repair succeeds. Fails the run if none does. */
-void verdict_repair(struct workload *workload, struct client_end *end);
-/* All replicas are equal. */
-void verdict_verify(struct workload *workload, struct client_end *end);
-/* Of a run beyond what can be survived. */
-void verdict_beyond(struct workload *workload);
+void verdict_repair(struct workload *workload, struct sim_client *sim_client);
+/* Checks that all replicas are equal. */
+void verdict_verify(struct workload *workload, struct sim_client *sim_client);
+/* Checks a run with more damage than replication survives. */
+void verdict_unsurvivable(struct workload *workload);
 
 #endif

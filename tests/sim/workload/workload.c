@@ -1,4 +1,4 @@
-/* workload.c: draws a plan, runs its phases. */
+/* workload.c: derives a plan from the seed and runs its rounds. */
 #include "tests/sim/workload/workload.h"
 
 #include "tests/sim/workload/actions/authority.h"
@@ -10,12 +10,12 @@
 #include "tests/sim/workload/memory.h"
 #include "tests/sim/workload/verdict.h"
 
-/* Each thing is drawn by dice of its own name. */
+/* Returns a number in [low, high] from the random stream with this name. */
 static uint64_t draw(const struct sim *sim, const char *name, uint64_t low, uint64_t high)
 {
-    struct kho_random dice;
-    sim_dice(sim, name, 0, &dice);
-    return dice_between(&dice, low, high);
+    struct kho_random rng;
+    sim_rng(sim, name, 0, &rng);
+    return rng_between(&rng, low, high);
 }
 static bool one_in(const struct sim *sim, const char *name, uint64_t n)
 {
@@ -43,7 +43,7 @@ static void shape_draw(const struct sim *sim, struct cluster_options *o)
     o->alignment = one_in(sim, "alignment", 3) ? 512 : 4096;
     o->commits_max = (uint32_t)draw(sim, "commits", 1, 4);
     o->footer_entries = (uint32_t)one_of(sim, "footer entries", 1, 10, 100);
-    o->idle_mark_ms = (uint32_t)one_of(sim, "idle mark", 5, 20, 100);
+    o->empty_commit_ms = (uint32_t)one_of(sim, "idle mark", 5, 20, 100);
     o->compact_rate = one_in(sim, "no compaction", 8)
                           ? 0
                           : (uint64_t)one_of(sim, "compaction rate", 1, 16, 256) << 20;
@@ -56,17 +56,16 @@ static void shape_draw(const struct sim *sim, struct cluster_options *o)
         o->holdback_bytes_max = draw(sim, "held back", 1000, 200000);
         o->net.window_bytes = draw(sim, "window", 1000, 200000);
     }
-    o->clients_max = 24; /* more than the workload's clients need, until a crowd comes */
+    o->clients_max = 24; /* enough for the workload's clients, but not during the fault `crowd` */
     o->net.delay_ns = one_of(sim, "delay", 20, 100, 2000) * SIM_US;
     o->net.chunk_bytes_max = (uint32_t)one_of(sim, "chunk", 0, 3000, 64 << 10);
 }
 
-/* One machine more than belongs to the cluster, and time for it to join, fill up, drain and leave.
- */
-static void moving_plan(const struct sim *sim, struct plan *p, struct cluster_options *o)
+/* Plans one standby node, and enough time for it to join, receive data, drain and leave. */
+static void rebalance_plan(const struct sim *sim, struct plan *p, struct cluster_options *o)
 {
     o->nodes = 5;
-    o->spares = 1;
+    o->standbys = 1;
     o->replicas = 3;
     o->write_quorum = o->read_quorum = 2;
     p->depth = 1;
@@ -99,13 +98,13 @@ void plan_draw(struct sim *sim, struct plan *ret_plan, struct cluster_options *r
     p->think_ns = draw(sim, "think", 1, 60) * SIM_MS * p->scale;
     p->rest_ns =
         one_of(sim, "rest", 1, draw(sim, "minutes", 60, 600), draw(sim, "hour", 600, 3600)) * SIM_S;
-    /* A rest has some passes of the scrub, not a thousand. */
+    /* Limit the scrub to about 20 passes per pause between rounds. */
     if (o->scrub_ms > 0)
         o->scrub_ms = kho_max(o->scrub_ms, p->rest_ns / SIM_MS / 20);
-    p->beyond = one_in(sim, "beyond", 8);
-    if (p->beyond)
+    p->unsurvivable = one_in(sim, "beyond", 8);
+    if (p->unsurvivable)
         p->rounds = 1;
-    /* Bulk: enough small records at once that clients send them compressed together. */
+    /* A bulk load has enough small records per batch that clients compress them together. */
     if (one_in(sim, "bulk", 4)) {
         p->keys = (uint32_t)draw(sim, "bulk keys", 60, 120);
         p->batch_max = WORKLOAD_BATCH_MAX;
@@ -113,7 +112,7 @@ void plan_draw(struct sim *sim, struct plan *ret_plan, struct cluster_options *r
         p->value_max = 400;
         p->think_ns *= 4;
     }
-    /* Old deletes: many of them, soon old enough to be forgotten. */
+    /* Plan many deletes that soon become old enough to be purged. */
     if (one_in(sim, "old deletes", 4)) {
         p->delete_ppm = (uint32_t)draw(sim, "old delete rate", 50000, 120000);
         o->tombstone_ms = 1000;
@@ -121,8 +120,8 @@ void plan_draw(struct sim *sim, struct plan *ret_plan, struct cluster_options *r
         o->compact_rate = 64ull << 20;
     }
     p->admins = one_in(sim, "two admins", 3) ? 2 : 1;
-    p->mill = one_in(sim, "mill", 12);
-    p->churn = p->mill || one_in(sim, "churn", 3);
+    p->power_cut_on_reuse = one_in(sim, "mill", 12);
+    p->churn = p->power_cut_on_reuse || one_in(sim, "churn", 3);
     if (p->churn) {
         p->value_max = 60000;
         p->keys = (uint32_t)kho_min(p->keys, 3);
@@ -132,76 +131,76 @@ void plan_draw(struct sim *sim, struct plan *ret_plan, struct cluster_options *r
         o->compact_rate = 256ull << 20;
         o->compact_dead_percent = 10;
     }
-    /* Small segments, so that compaction has some to choose from; their files are limited. */
+    /* Segments are small, so that compaction has several to choose from. They cannot be tiny,
+     * because the number of files is limited. */
     o->segment_bytes = (p->churn ? 1 : one_of(sim, "segment", 1, 2, 8)) << 20;
     if (p->value_max > 100000)
         o->segment_bytes *= 4;
     o->reserve_bytes = one_of(sim, "reserve", 0, o->segment_bytes, 64ull << 20);
-    if (!p->beyond && one_in(sim, "memory", 16))
+    if (!p->unsurvivable && one_in(sim, "memory", 16))
         memory_plan(p, o);
-    if (o->ballast == 0 && !p->beyond)
-        o->spares = (uint32_t)draw(sim, "spares", 0, kho_min(2, o->nodes - o->replicas));
-    p->moving = !p->beyond && !p->churn && o->ballast == 0 && one_in(sim, "moving", 8);
-    if (p->moving)
-        moving_plan(sim, p, o);
-    if (o->nodes - o->spares > o->replicas && !one_in(sim, "no zones", 4))
+    if (o->ballast == 0 && !p->unsurvivable)
+        o->standbys = (uint32_t)draw(sim, "spares", 0, kho_min(2, o->nodes - o->replicas));
+    p->rebalancing = !p->unsurvivable && !p->churn && o->ballast == 0 && one_in(sim, "moving", 8);
+    if (p->rebalancing)
+        rebalance_plan(sim, p, o);
+    if (o->nodes - o->standbys > o->replicas && !one_in(sim, "no zones", 4))
         o->zones = o->replicas;
-    decider_plan(sim, p, o);
+    authority_plan(sim, p, o);
     o->clients = p->clients;
     o->deadline_ms = p->deadline_ms;
 }
 
-/* Another node may be the weak one in the next round where nothing stays on the disks of this
- * round's that nobody has met yet: rot that no scrub has reached would be a second damaged replica.
- */
+/* Returns true if another node may become the weak node, which requires that no disk has been
+ * damaged. Corruption that no scrub has found yet would otherwise be a second damaged replica. */
 static bool weak_moves(const struct workload *w)
 {
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++)
         for (uint32_t k = 0; k < w->cluster->options.shards; k++)
-            if (vdisk_hurt(w->cluster->nodes[i].shards[k].disk))
+            if (vdisk_ever_damaged(w->cluster->nodes[i].shards[k].disk))
                 return false;
     return true;
 }
 
 static void round_begin(struct workload *w)
 {
-    struct kho_random dice;
+    struct kho_random rng;
     uint32_t nodes = w->cluster->options.nodes;
     w->round++;
-    w->quiet = w->idle = false;
+    w->faults_stopped = w->idle = false;
     w->wiped = 0;
-    sim_dice(w->sim, "weak", w->round, &dice);
+    sim_rng(w->sim, "weak", w->round, &rng);
     bool moves = w->round == 1 || weak_moves(w);
     if (moves)
-        w->weak = (int32_t)dice_below(&dice, nodes);
+        w->weak = (int32_t)rng_below(&rng, nodes);
     membership_begin(w, moves);
     w->weak_ever |= 1u << w->weak;
-    w->weaker = -1;
-    if (w->plan.beyond)
-        w->weaker = (int32_t)((w->weak + 1 + dice_below(&dice, nodes - 1)) % nodes);
-    sim_dice(w->sim, "clock", w->round, &dice);
-    w->clock = (int32_t)dice_below(&dice, nodes);
+    w->second_weak = -1;
+    if (w->plan.unsurvivable)
+        w->second_weak = (int32_t)((w->weak + 1 + rng_below(&rng, nodes - 1)) % nodes);
+    sim_rng(w->sim, "clock", w->round, &rng);
+    w->clock = (int32_t)rng_below(&rng, nodes);
     sim_trace(w->sim, "round %llu: the weak node is n%d, the clock of n%d may be far off",
               (unsigned long long)w->round, w->weak, w->clock);
     for (uint32_t i = 0; i < nodes; i++)
         for (uint32_t k = 0; k < w->cluster->options.shards; k++)
-            vdisk_calm(w->cluster->nodes[i].shards[k].disk);
+            vdisk_clear_recent_damage(w->cluster->nodes[i].shards[k].disk);
     workload_begin(w);
-    trouble_begin(w);
+    faults_begin(w);
 }
 
 static void round_run(struct workload *w)
 {
     round_begin(w);
     sim_run(w->sim, w->sim->now_ns + 3600 * SIM_S, &w->idle);
-    if (w->asleep_until > w->sim->now_ns && !w->sim->failed)
-        sim_run(w->sim, w->asleep_until, NULL);
-    if (w->plan.beyond && !w->sim->failed) {
-        verdict_beyond(w);
+    if (w->paused_until > w->sim->now_ns && !w->sim->failed)
+        sim_run(w->sim, w->paused_until, NULL);
+    if (w->plan.unsurvivable && !w->sim->failed) {
+        verdict_unsurvivable(w);
         return;
     }
     if (!w->sim->failed)
-        trouble_heal(w);
+        faults_heal(w);
     if (!w->sim->failed)
         verdict(w);
     if (!w->sim->failed)
@@ -211,11 +210,11 @@ static void round_run(struct workload *w)
 static void disks_draw(struct workload *w)
 {
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++) {
-        struct kho_random dice;
+        struct kho_random rng;
         static const uint64_t us[] = {50, 200, 5000};
-        sim_dice(w->sim, "disk speed", i, &dice);
-        uint64_t write_ns = us[dice_below(&dice, 3)] * SIM_US;
-        uint64_t read_ns = us[dice_below(&dice, 3)] * SIM_US;
+        sim_rng(w->sim, "disk speed", i, &rng);
+        uint64_t write_ns = us[rng_below(&rng, 3)] * SIM_US;
+        uint64_t read_ns = us[rng_below(&rng, 3)] * SIM_US;
         for (uint32_t k = 0; k < w->cluster->options.shards; k++) {
             struct vdisk_faults *faults = vdisk_faults(w->cluster->nodes[i].shards[k].disk);
             faults->write_ns = write_ns;
@@ -232,27 +231,27 @@ void workload_run(struct workload *w, struct sim *sim)
 void workload_run_limited(struct workload *w, struct sim *sim, const struct limits *limits)
 {
     struct cluster_options options;
-    *w = (struct workload){.sim = sim, .troubled = -1, .swapped = {-1, -1}, .cloned = -1};
+    *w = (struct workload){.sim = sim, .faulty_node = -1, .swapped = {-1, -1}, .cloned = -1};
     if (limits != NULL)
         w->limits = *limits;
     history_init(&w->history, sim);
-    decisions_init(&w->decisions, sim);
+    map_changes_init(&w->map_changes, sim);
     plan_draw(sim, &w->plan, &options);
-    troubles_draw(w);
+    faults_draw(w);
     for (uint32_t i = 0; i < WORKLOAD_CLIENTS_MAX; i++)
-        sim_dice(sim, "calls", i, &w->dice[i]);
-    sim_dice(sim, "admin", 0, &w->admin_dice);
-    sim_dice(sim, "lists", 0, &w->list_dice);
+        sim_rng(sim, "calls", i, &w->rng[i]);
+    sim_rng(sim, "admin", 0, &w->admin_rng);
+    sim_rng(sim, "lists", 0, &w->list_rng);
     if (w->limits.calls_max > 0)
         w->plan.calls = (uint32_t)kho_min(w->plan.calls, w->limits.calls_max);
     if (w->limits.rounds_max > 0)
         w->plan.rounds = (uint32_t)kho_min(w->plan.rounds, w->limits.rounds_max);
     sim_trace(sim, "plan%s: %u rounds, %u nodes of %u shards, %u clients, %u keys, %u calls",
-              w->plan.beyond ? " beyond" : "", w->plan.rounds, options.nodes, options.shards,
-              options.clients, w->plan.keys, w->plan.calls);
+              w->plan.unsurvivable ? " (unsurvivable)" : "", w->plan.rounds, options.nodes,
+              options.shards, options.clients, w->plan.keys, w->plan.calls);
     w->cluster = cluster_create(sim, &options);
     if (!sim->failed)
-        decider_begin(w);
+        authority_begin(w);
     if (!sim->failed)
         disks_draw(w);
     workload_keys(w);
@@ -263,26 +262,26 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
             cluster_run(w->cluster, w->plan.rest_ns);
         round_run(w);
     }
-    if (w->troubles[SIM_FAULT_bad_request].on && !w->plan.beyond && !sim->failed)
+    if (w->injectors[SIM_FAULT_bad_request].on && !w->plan.unsurvivable && !sim->failed)
         buggy_finish(w, &w->cluster->clients[w->cluster->client_count - 1]);
     w->checked.window_hits = w->cluster->window_hits;
-    w->checked.memory = w->cluster->memory_looks;
+    w->checked.memory = w->cluster->memory_checks;
     for (uint32_t i = 0; i < options.nodes; i++) {
         w->compacted += node_stat(&w->cluster->nodes[i], STAT_compacted_segments);
         w->recycled += node_stat(&w->cluster->nodes[i], STAT_recycled_segments);
     }
-    if (!sim->failed && !w->plan.beyond && !w->limits.keep_running)
+    if (!sim->failed && !w->plan.unsurvivable && !w->limits.keep_running)
         map_loss_check(w);
 }
 
 void workload_fini(struct workload *w)
 {
-    /* Clients hand back what they had under way; nothing of it is judged any more. */
+    /* Destroying the clients ends their calls in flight. Those results are not checked. */
     w->calls_left = 0;
     w->sim->failed = true;
     cluster_destroy(w->cluster);
     history_fini(&w->history);
-    decisions_fini(&w->decisions);
-    free(w->slots);
+    map_changes_fini(&w->map_changes);
+    free(w->tracked_keys);
     free(w->value_hashes);
 }

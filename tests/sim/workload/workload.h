@@ -1,24 +1,25 @@
-/* workload.h: one seeded run: a cluster, clients that write and read, faults, and the verdict.
+/* workload.h: one seeded run: a cluster, clients that write and read, faults, and the final checks.
  *
- * The seed draws the plan: sizes, rates, and which faults are on at all (few at a time find more
- * than all at once); each draw and each fault has dice of its own. A run has a few rounds of two
- * phases: while faults come, safety alone is demanded; then everything is healed and all must be
- * live again, whole and equal, before the next round.
+ * The seed determines the plan: sizes, rates, and which faults are enabled. A few faults at a time
+ * find more bugs than all at once. Each choice and each fault has its own random stream. A run has
+ * a few rounds of two phases. While faults are injected, only safety is required. Then all faults
+ * end, and the cluster must become available, intact and consistent before the next round.
  *
- * What is injected stays within what R = 3 must survive: at any moment one node at most is down,
- * cut off or fails (or the whole site, whose disks keep what they acknowledged), and in each round
- * the disks of one node at most, the weak one, may rot or lie: the same one in each round, once
- * something of that is on them. A run *beyond* damages those of a
- * second one, too: then no call may end with wrong bytes, an old value or a false "not found", but
- * errors are allowed, and nothing has to heal. */
-#ifndef KHO_SIM_WORKLOAD_H
-#define KHO_SIM_WORKLOAD_H
+ * The faults stay within what R = 3 must survive. At any time, at most one node is down,
+ * unreachable or failing; or the whole site loses power, and its disks keep what they acknowledged.
+ * In each round, only one node's disks may be corrupted or return wrong results. This is the weak
+ * node. Once its disks are damaged, it remains the weak node in later rounds.
+ *
+ * An unsurvivable run also damages a second node. Then calls may fail and the cluster need not heal
+ * by itself, but no call may return wrong bytes, a stale value or a false "not found". */
+#ifndef KHO_TESTS_SIM_WORKLOAD_WORKLOAD_H
+#define KHO_TESTS_SIM_WORKLOAD_WORKLOAD_H
 
 #include "tests/sim/check/run_state.h"
 
-/* The plan and the cluster that a seed stands for. */
+/* Derives the plan and the cluster options from the seed. */
 void plan_draw(struct sim *sim, struct plan *ret_plan, struct cluster_options *ret_options);
-/* Runs all rounds; the verdict is sim->failed. `limits` may be NULL. */
+/* These run all rounds. The result is in sim->failed. `limits` may be NULL. */
 void workload_run(struct workload *workload, struct sim *sim);
 void workload_run_limited(struct workload *workload, struct sim *sim, const struct limits *limits);
 void workload_fini(struct workload *workload);

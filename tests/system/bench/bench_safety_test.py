@@ -16,7 +16,8 @@ HANOI = ["hanoi", *TARGET, "--scale", "0.0002"]
 
 
 def collections():
-    return sorted(row["name"] for row in cluster.kho("collection", "ls", "--json").json())
+    rows = cluster.kho("collection", "ls", "--json").json()["collections"]
+    return sorted(row["name"] for row in rows)
 
 
 def expect_collections(*names):
@@ -65,7 +66,7 @@ run(KHO, "cluster", "init", address)
 result = run(BENCH, "append", "--cluster", address, "--seconds", "200", "--rate", "20000",
              "--value", "40", expect=1, within=120)
 check("stopped: the run has used" in result.text and "of index memory" in result.text, str(result))
-check(run(KHO, "--cluster", address, "collection", "ls", "--json").json() == [],
+check(run(KHO, "--cluster", address, "collection", "ls", "--json").json()["collections"] == [],
       "it has cleaned up")
 
 say("--dir that names a real local cluster does not use or stop that cluster")

@@ -50,9 +50,9 @@ load("mixed", "--workload", "f", "--records", "300", "--batch", "4", "--clients"
 say("membership changes under load")
 report = path("churn.json")
 # With so few records the replacement ends before it reaches full speed, so it misses its target.
-result = run(BENCH, "churn", "--records", "2000", "--rate", "200", "--seconds", "1", "--away", "1",
-             "--check", "--json", report, expect=1, within=240)
-check("replace.rate is" in result.text and "should be 0.7 at least" in result.text,
+result = run(BENCH, "churn", "--records", "2000", "--rate", "200", "--seconds", "1",
+             "--outage", "1", "--check", "--json", report, expect=1, within=240)
+check("replace.rate is" in result.text and "should be at least 0.7" in result.text,
       "--check names the result that misses its target: %s" % result)
 with open(report, encoding="utf-8") as file:
     root = json.load(file)
@@ -60,9 +60,9 @@ check(root["ok"] is True, "the run succeeded: %s" % root)
 check(not os.listdir(path("tmp")), "nothing is left behind: %s" % os.listdir(path("tmp")))
 rows = {row["name"]: row["value"] for row in root["rows"]}
 for name in ("drain", "replace", "repair"):
-    check(rows["calm.%s.p99" % name] > 0 and rows["%s.p99.ratio" % name] >= 0,
+    check(rows["steady.%s.p99" % name] > 0 and rows["%s.p99.ratio" % name] >= 0,
           "%s is reported together with its baseline: %s" % (name, rows))
-for name in ("drain.bytes", "replace.bytes", "away.seconds", "verify.seconds", "replace.rate",
+for name in ("drain.bytes", "replace.bytes", "outage.seconds", "verify.seconds", "replace.rate",
              "p99.ratio"):
     check(rows[name] > 0, "%s is positive in %s" % (name, rows))
 check(rows["errors"] == 0 and rows["wrong"] == 0, "all records were correct: %s" % rows)
@@ -75,7 +75,7 @@ check(rows["rate"] < 2400 and rows["rate.intended"] == 2000,
 with open(histogram, encoding="utf-8") as file:
     check("#[Max " in file.read(), "the distribution is written")
 rows = load("put", "--rate", "1e8", "--batch", "64", "--inflight", "4", "--fixed")
-check(rows["delayed"] > 0 and rows["never_begun"] > 0 and rows["p99"] > 100e3,
+check(rows["delayed"] > 0 and rows["never_started"] > 0 and rows["p99"] > 100e3,
       "the latency of delayed calls includes their waiting time: %s" % rows)
 
 say("an existing cluster, with records from an earlier run")
@@ -90,7 +90,8 @@ check("'bench.load' already exists" in result.text,
       "the collection of another run is not reused: %s" % result)
 run(BENCH, "put", *EXISTING, "--collection", "bench.mine")
 result = run(BENCH, "get", *EXISTING, "--loaded", "--seed", "2", expect=1)
-check("weren't as written" in result.text, "values from another seed are reported: %s" % result)
+check("differed from what was written" in result.text,
+      "values from another seed are reported: %s" % result)
 result = run(BENCH, "get", "--cluster", seeds, "--records", "2000", "--loaded", expect=1)
 check("but it holds 1000" in result.text, "missing records are reported: %s" % result)
 

@@ -37,13 +37,13 @@ ROWS = {
     "scan": True,
     "scan.sweep": True,
     "scan.log": True,
-    "scan.regrouped": True,
+    "scan.reclustered": True,
     "compact.overwrite": True,
     "compact.foreground": True,
 }
 MAY_BE_ZERO = ["disk.footers"]
 os.mkdir(path("data"))
-SMALL = ["--records", "5000", "--seconds", "0.05", "--folder", path("data")]
+SMALL = ["--records", "5000", "--seconds", "0.05", "--dir", path("data")]
 
 say("all rows, two rounds")
 result = run(BENCH, "engine", *SMALL, "--rounds", "2", "--json", path("report"), within=200)
@@ -56,18 +56,18 @@ for name, has_baseline in ROWS.items():
     row = rows[name]
     check((0 < row["value"] or name in MAY_BE_ZERO) and row["value"] < 1e12 and row["unit"] != "",
           "the value is plausible: %s" % row)
-    check((row["floor"] is not None) == has_baseline,
+    check((row["baseline"] is not None) == has_baseline,
           "the row has a baseline only if one is expected: %s" % row)
     if has_baseline:
-        check(row["floor"] > 0, "the baseline is positive: %s" % row)
-        check(abs(row["ratio"] - row["value"] / row["floor"]) < 1e-3 * row["ratio"],
+        check(row["baseline"] > 0, "the baseline is positive: %s" % row)
+        check(abs(row["ratio"] - row["value"] / row["baseline"]) < 1e-3 * row["ratio"],
               "the ratio is the value divided by the baseline: %s" % row)
     check(name + " " in result.text, "%s is in the table: %s" % (name, result))
 check(os.listdir(path("data")) == [], "nothing is left: %s" % os.listdir(path("data")))
 
 check(rows["memory.per_record"]["value"] < 10000, "memory: %s" % rows["memory.per_record"])
 check(0.9 < rows["disk.over_lz4"]["ratio"] < 2, "disk: %s" % rows["disk.over_lz4"])
-check("restart.10m is left out" in result.text, "the skipped row is reported: %s" % result)
+check("restart.10m is skipped" in result.text, "the skipped row is reported: %s" % result)
 
 say("selected rows")
 run(BENCH, "engine", *SMALL, "--rounds", "1", "--rows", "append.300.qd1,append.1k", "--json",
@@ -77,7 +77,7 @@ with open(path("some")) as file:
 check(names == ["append.1k", "append.300.qd1"], "only the requested rows are reported: %s" % names)
 
 say("a signal ends the run, and its data is removed")
-bench = subprocess.Popen([BENCH, "engine", "--folder", path("data"), "--seconds", "60",
+bench = subprocess.Popen([BENCH, "engine", "--dir", path("data"), "--seconds", "60",
                           "--rows", "append.300.qd1"], stdout=subprocess.DEVNULL,
                          stderr=subprocess.PIPE, text=True)
 deadline = time.monotonic() + 60
@@ -93,8 +93,8 @@ check(os.listdir(path("data")) == [], "nothing is left: %s" % os.listdir(path("d
 
 say("usage errors and a missing directory")
 for args, text in ((["--rows", "x"], "no row 'x'"), (["--rounds", "0"], "1 to 99"),
-                   (["--folder", path("nowhere")], "--folder")):
-    code = 1 if "--folder" in args else 2
+                   (["--dir", path("nowhere")], "--dir")):
+    code = 1 if "--dir" in args else 2
     result = run(BENCH, "engine", *args, expect=code)
     check(text in result.text, "the output should contain '%s': %s" % (text, result))
 check("append.300.qd1" in run(BENCH, "help", "engine").text, "the help lists the rows")

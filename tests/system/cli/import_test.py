@@ -59,7 +59,7 @@ FILES = {
 for name, (content, records) in FILES.items():
     say("import and export of %s" % name)
     file, collection = write(name, content), name.split(".")[1]
-    result = cluster.kho("import", collection, file, expect=1)
+    result = cluster.kho("import", collection, file, expect=7)
     check("--create" in result.text, "the error suggests --create: %s" % result)
     got = counts(collection, file, "--create")
     check((got["records"], got["stored"], got["failed"]) == (len(records), len(records), 0),
@@ -137,13 +137,12 @@ for name, content in (("flipped", flipped), ("cut", whole[:at]), ("between", bet
         result = cluster.kho("import", collection, source, "--format", "records", "--create",
                              "--json", stdin=stdin, expect=6)
         got = result.json()
-        check(source + ":" in result.text and "damaged or cut here" in result.text,
+        check(source + ":" in result.text and "damaged or truncated here" in result.text,
               "the error is reported: %s" % result)
         check((got["stored"], got["failed"]) == (2500, 1), "stored: %s" % got)
         stored = cluster.kho("export", collection, "--format", "lines").out.count(b"\n")
         check(stored == 2500, "2500 records are stored, got %d" % stored)
 
-say("CSV with a header, without a header, and with another key column")
 say("an export uses disk order, also with little memory, or listing order with --ordered")
 ordered = split_records(cluster.kho("export", "notes", "--format", "records", "--ordered").out)
 little = split_records(cluster.kho("export", "notes", "--format", "records", "--memory", "64K").out)
@@ -155,6 +154,7 @@ check([int(record.split()[1]) for record in ordered] == sizes, "--ordered uses t
 check("--memory" in cluster.kho("export", "notes", backup, "--memory", "much", expect=2).text,
       "an invalid --memory is reported")
 
+say("CSV with a header, without a header, and with another key column")
 header = cluster.kho("export", "csv", "--format", "csv", "--header", "id,name").out
 check(header.startswith(b"id,name\n"), "--header")
 bare = cluster.kho("export", "csv", "--format", "csv", "--no-header").out
@@ -188,14 +188,14 @@ got = counts("bad", bad, expect=6)
 check((got["skipped"], got["failed"]) == (2, 3), "bad records: %s" % got)
 many = write("many.jsonl", b"nonsense\n" * 1000)
 result = cluster.kho("import", "bad", many, expect=6)
-check(result.err.count(b"\n") < 20 and "counted only" in result.text,
+check(result.err.count(b"\n") < 20 and "counted but not listed" in result.text,
       "the number of printed errors is limited")
 cluster.kho("import", "bad", path("nowhere.csv"), expect=6)
 
 say("a value that the format cannot represent is skipped and reported")
 cluster.kho("put", "bad", "odd", "two\nlines")
 result = cluster.kho("export", "bad", path("odd.jsonl"), expect=6)
-check("bad/odd" in result.text and "1 record was left out" in result.text,
+check("bad/odd" in result.text and "1 record was omitted" in result.text,
       "the skipped record is reported: %s" % result)
 check(open(path("odd.jsonl.part"), "rb").read().count(b"\n") == 2, "the other records are exported")
 cluster.kho("put", "bad", "renamed", '{"id":"other"}')
@@ -265,7 +265,7 @@ while cluster.kho("get", "interrupted", numbers + ":1", expect=None).code != 0:
     check(process.poll() is None, "the command is running")
 process.send_signal(signal.SIGINT)
 out, err = process.communicate(timeout=30)
-check(process.returncode == 6 and b"interrupted: run it again" in err,
+check(process.returncode == 6 and b"interrupted; run the import again" in err,
       "the error is reported: %s" % err)
 check(0 < json.loads(out)["stored"] < 1000, "some but not all records were stored: %s" % out)
 
@@ -273,8 +273,7 @@ say("an import stops if the cluster is unavailable, and can be resumed later")
 write("many.txt", b"".join(b"record %d\n" % n for n in range(20000)))
 cluster.kho("collection", "create", "stopped")
 importing = cluster.kho_background("import", "stopped", "many.txt", "--rate", "8000", "--json",
-                                   "--deadline",
-                                   "4s")
+                                   "--deadline", "4s")
 wait_for("the first record is stored", lambda: cluster.kho(
     "get", "stopped", "many.txt:1", expect=None).code == 0)
 cluster.kill("b", "c")

@@ -27,11 +27,11 @@ run(KHO, "--dir", path("second"), "collection", "create", "c")
 run(KHO, "--dir", path("second"), "put", "c", "k", "v")
 check(run(KHO, "--dir", path("second"), "get", "c", "k").out == b"v", "one node serves")
 result = run(KHO, "--dir", path("second"), "local", "up", "--nodes", "3", expect=2)
-check("made with 1 node" in result.text, "up does not add nodes: %s" % result)
+check("created with 1 node" in result.text, "up does not add nodes: %s" % result)
 run(KHO, "--dir", path("second"), "local", "down", "--destroy")
 check(not os.path.exists(path("second")), "--destroy removes the directory")
 run(KHO, "--dir", path("second"), "local", "down")
-run(KHO, "--dir", path("second"), "local", "status", expect=1)
+run(KHO, "--dir", path("second"), "local", "status", expect=7)
 
 say("up resumes after an interruption during the creation of a data directory")
 INTERRUPTED = ["--dir", path("cut")]
@@ -55,7 +55,7 @@ cluster.kho("put", "notes", "k", "v")
 cluster.stop("b")
 check(not cluster.local_status()["b"]["running"], "b is stopped")
 cluster.kho("local", "status", expect=3)
-check("isn't running" in cluster.kho("local", "stop", "b").text,
+check("is not running" in cluster.kho("local", "stop", "b").text,
       "stopping a stopped node is reported")
 cluster.start("b")
 cluster.start("b")
@@ -63,7 +63,7 @@ cluster.kill("a")
 cluster.kho("local", "up")
 check(all(node["running"] for node in cluster.local_status().values()),
       "up starts the missing node")
-cluster.kho("local", "stop", "z", expect=1)
+cluster.kho("local", "stop", "z", expect=7)
 cluster.kho("local", "kill", expect=2)
 
 say("a node that missed a map change gets the map when it starts")
@@ -95,7 +95,7 @@ port_holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
 port_holder.bind(("127.0.0.1", port))
 port_holder.listen()
 result = cluster.kho("local", "start", "c", expect=6)
-check("didn't start" in result.text and str(port) in result.text, "the port is taken: %s" % result)
+check("did not start" in result.text and str(port) in result.text, "the port is taken: %s" % result)
 port_holder.close()
 cluster.start("c")
 
@@ -145,6 +145,6 @@ say("down --destroy removes its own files and hung nodes, but keeps other files"
 os.kill(cluster.pid("a"), signal.SIGSTOP)
 result = cluster.kho("local", "down", "--destroy")
 wait_for("no node runs", lambda: nodes_running() == 0)
-check(os.listdir(directory) == ["letter"] and "stays" in result.text,
+check(os.listdir(directory) == ["letter"] and "was not removed" in result.text,
       "only the unrelated file remains: %s" % result)
 done()

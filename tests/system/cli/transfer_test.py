@@ -29,7 +29,8 @@ def records(collection):
 
 
 def collections():
-    return sorted(one["name"] for one in cluster.kho("collection", "ls", "--json").json())
+    listed = cluster.kho("collection", "ls", "--json").json()["collections"]
+    return sorted(one["name"] for one in listed)
 
 
 def same(got, expected):
@@ -85,7 +86,7 @@ wide = text.encode("utf-16-be")
 result = cluster.kho("import", "people", "-", "--format", "csv", "--key", "mã; số", "--create",
                      stdin=gzip.compress(wide[:9]) + gzip.compress(wide[9:]))
 same((result.err, records("people")), (b"", {"001": '"Bình\rAn";001'}))
-cluster.kho("collection", "set", "people", "--name", "renamed")
+cluster.kho("collection", "rename", "people", "renamed")
 same(cluster.kho("export", "renamed", path("people.csv")).err, b"")
 same(read("people.csv").decode(), 'tên;"mã; số"\n"Bình\rAn";001\n')
 cluster.kho("import", "again", path("people.csv"), "--key", "2", "--create")
@@ -131,7 +132,7 @@ for suffix, args in (("jsonl", ()), ("jsonl", ("--key", "doc.code")),
     same(read("good." + suffix), b"yesterday")
 same(json.loads(read("good.jsonl.part"))["doc"], {"code": "a b"})
 check(not os.path.exists(path("good.txt.part")), "an export without records leaves nothing")
-cluster.kho("export", "missing", write("good.kho", b"yesterday"), expect=1)
+cluster.kho("export", "missing", write("good.kho", b"yesterday"), expect=7)
 
 
 def limit_file_size():

@@ -105,9 +105,11 @@ def swap_and_restart():
 
 def expect_moved(moved):
     table = kho("status", expect=3).out.decode()
-    states = dict(re.findall(r"^([abc]) .* moved to (\S+): run 'kho node move'$", table,
-                             re.MULTILINE))
-    check(states == {node.name: node.address for node in moved} and "readmit" not in table, table)
+    found = dict(re.findall(r"^node ([abc]): moved to (\S+): run 'kho node set-address'$", table,
+                            re.MULTILINE))
+    check(found == {node.name: node.address for node in moved} and "readmit" not in table, table)
+    check(re.findall(r"^([abc]) .* moved$", table, re.MULTILINE) == [node.name for node in moved],
+          table)
 
 
 say("two nodes swap their addresses")
@@ -127,14 +129,15 @@ check([node["cause"]["code"] for node in result.json()["nodes"]] == ["ECONNREFUS
       str(result))
 for node in nodes:
     expect_line(result,
-                "node %s has moved from %s to %s; record that with 'kho node move %s %s'" % (
-        node.name, old[node.name], node.address, node.name, node.address))
+                "node %s has moved from %s to %s; record that with 'kho node set-address %s %s'" % (
+                    node.name, old[node.name], node.address, node.name, node.address))
 result = kho("--deadline", "3s", "collection", "create", "u", expect=3)
 check("--force" not in result.text and "node a has moved" in result.text, str(result))
-result = kho("node", "home", "b", "--force", expect=6)
-check("the home node a is not lost: it is running at " + a.address in result.text, str(result))
-kho("node", "move", "b", b.address)
-moved = kho("node", "move", "--all", "--json").json()["moved"]
+result = kho("cluster", "set-authority", "b", "--force", expect=6)
+check("the map authority, node a, is not lost: it is running at " + a.address in result.text,
+      str(result))
+kho("node", "set-address", "b", b.address)
+moved = kho("node", "set-address", "--all", "--json").json()["moved"]
 check(moved == {"a": a.address, "c": c.address}, "the other two were recorded: %s" % moved)
 check(listed() == {node.name: node.address for node in nodes}, "the map has the new addresses")
 check(kho("get", "t", "k").out.strip() == b"v", "the record is still there")
@@ -147,7 +150,7 @@ if OWN_NETWORK and subprocess.run("ip address add 10.9.9.1/32 dev lo", shell=Tru
         node.stop()
         node.address = "10.9.9.1:%d" % port
         node.start()
-        result = kho("node", "move", node.name, node.address)
+        result = kho("node", "set-address", node.name, node.address)
         check(result.text.count("is a loopback address") == warnings, str(result))
     check("warning" not in kho("node", "add", "d", "10.9.9.1", "--plan").text, "no warning")
     host = loopback_name()

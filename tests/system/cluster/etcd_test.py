@@ -50,6 +50,11 @@ def with_next_epoch(value):
     return header + struct.pack(">QQ", digest.high, digest.low) + value[48:], epoch
 
 
+def in_etcd(report):
+    """Returns True if a command's JSON result names etcd as the map authority."""
+    return report["in_etcd"] and report["authority"] == "etcd"
+
+
 def local_etcd():
     """Checks that `kho local up --etcd` starts etcd, and that it is removed with the cluster."""
     directory = path("local")
@@ -57,7 +62,7 @@ def local_etcd():
     run(KHO, "--dir", directory, "local", "up", "--nodes", "1", "--etcd")
     run(KHO, "--dir", directory, "collection", "create", "local")
     report = run(KHO, "--dir", directory, "status", "--json").json()
-    check(report["decided_in"] == "etcd", "the local etcd is the map authority: %s" % report)
+    check(in_etcd(report), "the local etcd is the map authority: %s" % report)
     run(KHO, "--dir", directory, "local", "down", "--destroy")
     check(not os.path.exists(directory), "the cluster's directory is removed")
 
@@ -70,7 +75,7 @@ def init_with_etcd():
         node.address)
     run(KHO, *target, "collection", "create", "begun")
     report = run(KHO, *target, "status", "--json").json()
-    check(report["decided_in"] == "etcd", "etcd is the map authority: %s" % report)
+    check(in_etcd(report), "etcd is the map authority: %s" % report)
     node.stop()
 
 
@@ -101,7 +106,8 @@ def epochs():
 
 
 def collections():
-    return [one["name"] for one in members.kho("collection", "ls", "--json").json()]
+    report = members.kho("collection", "ls", "--json").json()
+    return [one["name"] for one in report["collections"]]
 
 
 def race_for(name):
@@ -114,14 +120,15 @@ def race_for(name):
 
 
 say("the map authority moves to etcd; an interrupted move can be resumed")
+check(state()["authority"] == "a", "node a is the first map authority")
 for _ in range(6):
-    process = admin("cluster", "move")
+    process = admin("cluster", "set-authority", "etcd")
     time.sleep(random.random() * 0.05)
     process.kill()
     process.communicate()
-kho("cluster", "move")
-check(state()["decided_in"] == "etcd", "etcd is the map authority")
-check(kho("cluster", "move", "--json").json()["decided_in"] == "etcd",
+kho("cluster", "set-authority", "etcd")
+check(in_etcd(state()), "etcd is the map authority")
+check(in_etcd(kho("cluster", "set-authority", "etcd", "--json").json()),
       "repeating the move succeeds")
 refused = members.kho("collection", "create", "nowhere", expect=None)
 check(refused.code == 6 and "etcd" in refused.text,
@@ -129,7 +136,7 @@ check(refused.code == 6 and "etcd" in refused.text,
 kho("collection", "create", "first")
 
 story = Story("etcd", members, opts.seed, opts.json)
-story.expect_faults("one_away", "all_away", "dead_admin", "race", "lost")
+story.expect_faults("one_down", "all_down", "dead_admin", "race", "lost")
 load = story.load(rate=opts.rate, environment=dict(os.environ, KHO_ETCD=etcd.urls))
 story.wait_for_progress(load)
 
@@ -138,21 +145,21 @@ steady = story.load(rate=opts.rate, patient=1,
                     environment=dict(os.environ, KHO_ETCD=etcd.urls))
 story.wait_for_progress(steady)
 x.kill()
-story.fired("one_away")
+story.fired("one_down")
 kho("collection", "create", "second")
 story.wait_for_progress(load)
 story.wait_for_progress(steady)
 
 say("all etcd members are killed, and a change waits")
 etcd.kill()
-story.fired("all_away")
+story.fired("all_down")
 result = kho("collection", "create", "never", "--deadline", "500ms", expect=3)
 check("etcd" in result.text, "the error names etcd: %s" % result)
 waiting = admin("collection", "create", "waits", "--deadline", "60s")
 story.wait_for_progress(load, 500)
 story.wait_for_progress(steady, 500)
-members.kho("put", "first", "while-away", "written")
-check(members.kho("get", "first", "while-away").out.startswith(b"written"),
+members.kho("put", "first", "while-down", "written")
+check(members.kho("get", "first", "while-down").out.startswith(b"written"),
       "reads succeed while etcd is down")
 check(members.kho("repair", within=120).code == 0, "repair needs no etcd")
 check(waiting.poll() is None, "the change waits")
@@ -199,7 +206,6 @@ kho("node", "drain", "d", within=120)
 kho("node", "remove", "d")
 check("d" not in members.status(), "node d is no longer in the map")
 a = members.members[0]
-check(state()["home"] == "a", "node a was the map authority")
 a.kill()
 shutil.rmtree(a.data)
 a.init_data_dir()
@@ -210,16 +216,16 @@ kho("repair", within=120)
 members.kho("status", expect=0)
 
 say("the map authority moves to a node and back to etcd")
-refused = kho("node", "home", "b", expect=6)
-check("kho cluster move --home b" in refused.text,
-      "the command is refused while etcd is the map authority: %s" % refused)
-kho("cluster", "move", "--home", "b")
-check(state()["decided_in"] == "home" and state()["home"] == "b", "node b is the map authority")
-forced = members.kho("node", "home", "b", "--force")
+refused = members.kho("cluster", "set-authority", "b", expect=6)
+check("--etcd" in refused.text and in_etcd(state()),
+      "the command is refused without the address of etcd: %s" % refused)
+kho("cluster", "set-authority", "b")
+check(not state()["in_etcd"] and state()["authority"] == "b", "node b is the map authority")
+forced = members.kho("cluster", "set-authority", "b", "--force")
 check("--force is ignored" in forced.text,
       "--force is ignored if the map authority responds: %s" % forced)
 members.kho("collection", "create", "at-node")
-kho("cluster", "move")
+kho("cluster", "set-authority", "etcd")
 kho("collection", "create", "in-etcd")
 
 say("etcd holds an invalid map, loses its data, or is the wrong etcd")
@@ -232,10 +238,10 @@ z.call("kv/deleterange", key=b64(KEY))
 lost = kho("collection", "create", "lost", expect=None)
 check(lost.code == 6 and state()["epoch"] == kept,
       "nothing is committed to an empty etcd: %s" % lost)
-check(kho("cluster", "move", expect=None).code == 6,
+check(kho("cluster", "set-authority", "etcd", expect=None).code == 6,
       "moving the authority to the empty etcd needs --force")
-forced = kho("cluster", "move", "--force")
-check("must be lost for good" in forced.text,
+forced = kho("cluster", "set-authority", "etcd", "--force")
+check("must be permanently lost" in forced.text,
       "the command states the precondition of --force: %s" % forced)
 kho("collection", "create", "found")
 story.fired("lost")
@@ -244,16 +250,18 @@ other = EtcdCluster("o", tls)
 trusting = ("--etcd", other.urls, "--etcd-ca", tls + ".pem")
 secured = (*trusting, "--etcd-cert", tls + ".pem", "--etcd-key", tls + ".key")
 wrong = members.kho(*secured, "collection", "create", "wrong", expect=None)
-check(wrong.code == 6 and "isn't the etcd" in wrong.text, "another etcd is refused: %s" % wrong)
+check(wrong.code == 6 and "not the etcd" in wrong.text, "another etcd is refused: %s" % wrong)
 story.wait_for_progress(load)
 
 say("over TLS, with a certificate and a user")
-untrusted = members.kho("--etcd", other.urls, "cluster", "move", "--force", expect=None)
+untrusted = members.kho("--etcd", other.urls, "cluster", "set-authority", "etcd", "--force",
+                        expect=None)
 check(untrusted.code == 6 and "certificate" in untrusted.text,
       "an untrusted server certificate is rejected: %s" % untrusted)
-unknown = members.kho(*trusting, "--deadline", "1s", "cluster", "move", "--force", expect=None)
+unknown = members.kho(*trusting, "--deadline", "1s", "cluster", "set-authority", "etcd", "--force",
+                      expect=None)
 check(unknown.code != 0, "a client without a certificate is rejected: %s" % unknown)
-members.kho(*secured, "cluster", "move", "--force")
+members.kho(*secured, "cluster", "set-authority", "etcd", "--force")
 o = other.members[0]
 o.call("auth/user/add", name="root", password="secret")
 o.call("auth/role/add", name="root")
@@ -262,16 +270,16 @@ check(o.call("auth/enable") is not None, "etcd authentication is enabled")
 for name, password in (("good", "secret\n"), ("bad", "guess\n")):
     with open(path(name), "w") as file:
         file.write(password)
-members.kho(*secured, "collection", "create", "nobody", "--deadline", "5s", expect=6)
+members.kho(*secured, "collection", "create", "anonymous", "--deadline", "5s", expect=6)
 denied = members.kho(*secured, "--etcd-user", "root", "--etcd-password-file", path("bad"),
                      "collection", "create", "guessed", expect=6)
 members.kho(*secured, "--etcd-user", "root", "--etcd-password-file", path("good"),
             "collection", "create", "let-in")
-check("let-in" in collections() and "nobody" not in collections(),
+check("let-in" in collections() and "anonymous" not in collections(),
       "only the authenticated user can commit a change")
 
 members.kho(*secured, "--etcd-user", "root", "--etcd-password-file", path("good"),
-            "cluster", "move", "--home", "c")
+            "cluster", "set-authority", "c")
 other.kill()
 etcd.kill()
 load.stop()

@@ -35,23 +35,22 @@ members.kho("import", "records", "lines.txt", "--encoding", "binary")
 
 def why():
     """Returns the text and the JSON output. The two commands run concurrently, because each takes
-    two samples one second apart."""
+    two samples one second apart. The text is joined into one line, because kho wraps it."""
     args = (KHO, "--cluster", members.cluster, "status", "--why", "--deadline", "1s")
     both = Program(*args), Program(*args, "--json")
     text, report = [program.wait(expect=None) for program in both]
-    return text.text, report.json().get("moving", {})
+    return " ".join(text.text.split()), report.json().get("rebalancing", {})
 
 
 def start_throttled(verb, max_rate):
-    return subprocess.Popen([KHO, "--cluster", members.cluster, "node", verb, "d", "--pace",
-                             max_rate],
+    return subprocess.Popen([KHO, "--cluster", members.cluster, "node", verb, "d",
+                             "--max-rate", max_rate],
                             stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 
 def copying():
     text, report = why()
-    return (text,
-            report) if " a second are copied" in text and "bytes_per_second" in report else None
+    return (text, report) if " per second" in text and "bytes_per_second" in report else None
 
 
 say("the rebalance makes progress")
@@ -61,24 +60,25 @@ check(0 < report["bytes_per_second"] < 3 << 18, "the rate is near the limit: %s"
 check(0 < report["seconds_left"] < 600 and "why" not in report,
       "the remaining time is estimated: %s" % report)
 check(0 < report["bytes_left"] < report["bytes"], "some bytes remain to be copied: %s" % report)
-check("nothing holds it up: " in text, text)
+check("not blocked: copying " in text, text)
 process.kill()
 process.wait()
 # Writes that were in flight may still complete.
-wait_for("nothing is copied", lambda: "nothing is copied: run 'kho repair'" in why()[0])
+wait_for("nothing is copied", lambda: "nothing is being copied; run 'kho repair'" in why()[0])
 
 say("the map authority is down")
 a.kill()
 text, report = why()
-check("it can't end before node a answers, which decides it" in text, text)
-check(report["decider_away"] == "a", "the JSON output names the map authority: %s" % report)
+check("cannot finish until node a, the map authority, responds" in text, text)
+check(report["authority_unreachable"] == "a",
+      "the JSON output names the map authority: %s" % report)
 
 say("a second node is down")
 d.kill()
 _, report = why()
-check(report["held_node"] in "ad" and report["partitions_held"] > 0,
+check(report["blocked_node"] in "ad" and report["partitions_blocked"] > 0,
       "the blocking node is named: %s" % report)
-check(report["why"].startswith("doesn't answer, and too few others hold"),
+check(report["why"].startswith("is unreachable, and too few other nodes hold"),
       "the reason is given: %s" % report)
 
 say("a node is damaged")
@@ -86,16 +86,17 @@ segment = a.segments()[0]
 os.truncate(segment, os.path.getsize(segment) // 2 + 512)
 a.start()
 text, _ = why()
-check("partitions are held up, the first is " in text and
-      ": node a is damaged there, and too few others hold what is to be copied" in text, text)
+check("blocked, first at partition " in text and
+      ": node a is damaged in that partition, and too few other nodes hold the data" in text, text)
 d.start()
-members.kho("repair", "--pace", "none", within=120)
-check("moving" not in members.kho("status", "--json", expect=0).json(), "the rebalance is complete")
+members.kho("repair", "--max-rate", "unlimited", within=120)
+check("rebalancing" not in members.kho("status", "--json", expect=0).json(),
+      "the rebalance is complete")
 
 say("the values of some records are lost")
 process = start_throttled("undrain", "100K")
 wait_for("the rebalance has started", lambda: members.kho(
-    "cluster", "map", "--json").json()["partitions_moving"] > 0)
+    "cluster", "map", "--json").json()["partitions_rebalancing"] > 0)
 process.kill()
 process.wait()
 for member in members:
@@ -110,8 +111,8 @@ check(len(holders) >= 3, "the values were found on their replicas: %s" % holders
 for number in range(LOST):
     members.kho("get", "records", "lines.txt:%d" % (number + 1), expect=5)
 _, report = why()
-check(report["held_node"] in holders, "a node with a corrupt value is named: %s" % report)
+check(report["blocked_node"] in holders, "a node with a corrupt value is named: %s" % report)
 check("has a record of records, written 20" in report["why"] and
-      "whose value nobody in reach can give" in report["why"],
+      "whose value no reachable node has" in report["why"],
       "the lost record is described: %s" % report)
 done()

@@ -18,7 +18,7 @@ def miss(*args):
 
 say("a seed that missed a change does not mislead an admin")
 miss("collection", "create", "young")
-result = run(KHO, "--cluster", c.address, "collection", "set", "young", "--name", "older")
+result = run(KHO, "--cluster", c.address, "collection", "rename", "young", "older")
 check("nothing to do" not in result.text, "the collection is renamed: %s" % result)
 miss("collection", "drop", "older", "--yes")
 run(KHO, "--cluster", c.address, "collection", "create", "older")
@@ -27,38 +27,40 @@ run(KHO, "--cluster", c.address, "collection", "create", "older", expect=6)
 say("a change whose result is in the map says so")
 epoch = members.status()["a"]["epoch"]
 for args in (("node", "remove", "x"), ("node", "undrain", "b"), ("node", "reweight", "b", "100"),
-             ("node", "home", "a"), ("node", "move", "b", b.address), ("node", "balance"),
-             ("node", "add", "c", c.address), ("node", "replace", "x", "c", c.address),
-             ("collection", "drop", "x", "--yes"), ("collection", "set", "x", "--name", "older")):
+             ("cluster", "set-authority", "a"), ("node", "set-address", "b", b.address),
+             ("cluster", "rebalance"), ("node", "add", "c", c.address),
+             ("node", "replace", "x", "c", c.address),
+             ("collection", "drop", "x", "--yes"), ("collection", "rename", "x", "older")):
     result = members.kho(*args)
     check("nothing to do" in result.text, "%s: %s" % (args, result))
-check("nothing to do" in members.kho("cluster", "move", "--home", "a").text,
-      "node a is already the map authority")
+# With --etcd, the command counts as the repetition of a move from etcd to the node.
+result = members.kho("cluster", "set-authority", "a", "--etcd", "http://127.0.0.1:1")
+check("nothing to do" in result.text, "node a is already the map authority: %s" % result)
 members.kho("node", "add", "c", c.address, "--weight", "100")
 
 say("a change whose result is not in the map fails and names the difference")
 for args, code, text in (
         (("node", "add", "c", c.address, "--zone", "other"), 6, "its zone is 'c', not 'other'"),
         (("node", "add", "c", c.address, "--weight", "7"), 6, "its weight is 100, not 7"),
-        (("node", "replace", "x", "a", c.address), 1, "at %s, not %s" % (a.address, c.address)),
-        (("collection", "set", "x", "--name", "older", "--take-over"), 1, "no such collection"),
-        (("cluster", "move", "--home", "b"), 6, "'kho node home b'"),
-        (("cluster", "move", "--home", "x"), 1, "no node x")):
+        (("node", "replace", "x", "a", c.address), 7, "at %s, not %s" % (a.address, c.address)),
+        (("collection", "rename", "x", "older", "--take-over"), 7, "no such collection"),
+        (("cluster", "set-authority", "etcd"), 6, "needs the address of etcd"),
+        (("cluster", "set-authority", "x"), 7, "no node x")):
     result = members.kho(*args, expect=code)
     check(text in result.text and "nothing to do" not in result.text, "%s: %s" % (args, result))
 check(members.status()["a"]["epoch"] == epoch, "no map was committed")
-members.kho("node", "drain", "x", expect=1)
+members.kho("node", "drain", "x", expect=7)
 
 say("a take-over can be repeated")
 members.kho("collection", "create", "newer")
 for repeated in (False, True):
-    result = members.kho("collection", "set", "newer", "--name", "older", "--take-over")
+    result = members.kho("collection", "rename", "newer", "older", "--take-over")
     check(("nothing to do" in result.text) == repeated, str(result))
 
 say("a map authority that responds hands over without force")
 epoch = members.status()["a"]["epoch"]
 for step, name in enumerate("ba", 1):
-    result = members.kho("node", "home", name, "--force")
+    result = members.kho("cluster", "set-authority", name, "--force")
     check("--force is ignored" in result.text and "epoch %d" % (epoch + step) in result.text,
           str(result))
 
@@ -70,7 +72,7 @@ b.kill()
 c.start()
 for option in ((), ("--if-missing",)):
     result = run(KHO, "--cluster", c.address, "collection", "create", "older", *option, expect=3)
-    check("the home node" in result.text, str(result))
+    check("the authority node" in result.text, str(result))
 a.start()
 b.start()
 epoch = members.status()["a"]["epoch"]
@@ -91,6 +93,7 @@ members.kho("collection", "create", "records", "--if-missing")
 with open(path("lines.txt"), "w") as lines:
     lines.write("one\n")
 members.kho("import", "records", path("lines.txt"), "--format", "lines", "--create")
-result = members.kho("node", "home", "b", "--force")
-check("must be lost for good" in result.text, "a lost map authority is still replaced: %s" % result)
+result = members.kho("cluster", "set-authority", "b", "--force")
+check("must be permanently lost" in result.text,
+      "a lost map authority is still replaced: %s" % result)
 done()

@@ -17,7 +17,7 @@ class Daemon:
     daemons = []
 
     def __init__(self, *options):
-        self.log_path = path("watch%d.log" % len(self.daemons))
+        self.log_path = path("daemon%d.log" % len(self.daemons))
         with open(self.log_path, "wb") as log:
             self.process = subprocess.Popen(
                 [KHO, "--dir", cluster.dir, "repair", "--watch", "--json", *options],
@@ -62,24 +62,25 @@ def end_daemons():
 
 try:
     say("two daemons: the second stands by")
-    first = Daemon("--pace", "1M")
+    first = Daemon("--max-rate", "1M")
     wait_for("the first daemon is watching", lambda: "watching" in first.events())
     time.sleep(1)
-    second = Daemon("--pace", "none")
-    wait_for("the second daemon stands by", lambda: "stands_by" in second.events())
+    second = Daemon("--max-rate", "unlimited")
+    wait_for("the second daemon stands by", lambda: "standing_by" in second.events())
 
     say("a node was down, and the daemon that repairs it is killed")
     write(1)
     cluster.kill("b")
     write(2)
-    wait_for("the daemon reports the unreachable node", lambda: "node_away" in first.events())
+    wait_for("the daemon reports the unreachable node",
+             lambda: "node_unreachable" in first.events())
     cluster.start("b")
-    wait_for("a repair begins", lambda: "repair_begins" in first.events())
-    wait_for("something is copied", lambda: cluster.status()["b"]["stats"]["written"] > 0)
+    wait_for("a repair begins", lambda: "repair_started" in first.events())
+    wait_for("something is copied", lambda: cluster.status()["b"]["stats"]["records_written"] > 0)
     check("repair_ended" not in first.events(), "the repair is still running: %s" % first.lines())
     first.kill()
     killed = time.monotonic()
-    wait_for("the second daemon takes over", lambda: "takes_over" in second.events())
+    wait_for("the second daemon takes over", lambda: "taking_over" in second.events())
     say("after %.1f s" % (time.monotonic() - killed))
     wait_for("all replicas are equal", replicas_equal)
     wait_for("the daemon logs the end of the repair", lambda: "repair_ended" in second.events())
@@ -96,7 +97,7 @@ try:
     say("after %.1f s" % (time.monotonic() - returned))
 
     say("an idle daemon logs nothing")
-    wait_for("the repair has finished", lambda: second.events().count("repair_begins") <=
+    wait_for("the repair has finished", lambda: second.events().count("repair_started") <=
              second.events().count("repair_ended"))
     time.sleep(1)
     line_count = len(second.lines())
@@ -107,7 +108,7 @@ try:
     say("all nodes go down and return")
     cluster.kill("a", "b", "c")
     wait_for("the daemon reports the unreachable nodes",
-             lambda: second.events().count("node_away") >= 3)
+             lambda: second.events().count("node_unreachable") >= 3)
     third = Daemon()
     wait_for("a new daemon waits for the cluster", lambda: "no_cluster" in third.events())
     cluster.start("a", "b", "c")
@@ -115,8 +116,8 @@ try:
     # The lease was lost with the nodes. The first daemon to request it repairs, and the other
     # stands by.
     wait_for("the older daemon resumes or stands by",
-             lambda: second.events().count("node_back") >= 3 or
-             second.events().count("stands_by") == 2)
+             lambda: second.events().count("node_reachable") >= 3 or
+             second.events().count("standing_by") == 2)
     third.stop()
     second.stop()
     cluster.kho("repair")

@@ -23,13 +23,13 @@ cluster.kho("repair")
 
 
 class Daemon:
-    def __init__(self, name, target=cluster, standbys=(standby,), max_rate="none"):
+    def __init__(self, name, target=cluster, standbys=(standby,), max_rate="unlimited"):
         self.log_path = path(name)
         with open(self.log_path, "wb") as log:
             self.process = subprocess.Popen(
-                [KHO, "--cluster", target.cluster, "repair", "--watch", "--json", "--pace",
-                 max_rate, "--every", "1s", "--auto-replace", "%ds" % REPLACE_AFTER_SECONDS,
-                 "--spare", ",".join(standby.address for standby in standbys)],
+                [KHO, "--cluster", target.cluster, "repair", "--watch", "--json", "--max-rate",
+                 max_rate, "--interval", "1s", "--auto-replace", "%ds" % REPLACE_AFTER_SECONDS,
+                 "--standby", ",".join(standby.address for standby in standbys)],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, cwd=TEST_DIR)
 
     def lines(self, event=None):
@@ -49,48 +49,52 @@ daemon = Daemon("first.log")
 try:
     say("a node dies, and the standby replaces it after the timeout")
     wait_for("the daemon is watching", lambda: daemon.lines("watching"))
-    check(not daemon.lines("spare_away") and not daemon.lines("spare_taken"),
+    check(not daemon.lines("standby_unreachable") and not daemon.lines("standby_in_use"),
           "the standby is usable")
     members["d"].kill()
     died = time.monotonic()
-    wait_for("the daemon starts to replace the node", lambda: daemon.lines("gives_up"))
+    wait_for("the daemon starts to replace the node",
+             lambda: daemon.lines("auto_replace_started"))
     took = time.monotonic() - died
     check(took >= REPLACE_AFTER_SECONDS - 2.5, "the daemon waited for the timeout: %.1f s" % took)
-    event = wait_for("the node is replaced", lambda: daemon.lines("given_up"), 60)[0]
-    check(event["status"] == "ok" and event["by"] == "d-2",
+    event = wait_for("the node is replaced", lambda: daemon.lines("auto_replace_ended"), 60)[0]
+    check(event["code"] == "OK" and event["replacement"] == "d-2",
           "the standby replaced the node: %s" % event)
     check_healthy("a", "b", "c", "d-2")
 
     say("another node dies and the daemon is restarted, which restarts the timer")
     standby.kill()
-    wait_for("the daemon reports the unreachable node", lambda: len(daemon.lines("node_away")) == 2)
+    wait_for("the daemon reports the unreachable node",
+             lambda: len(daemon.lines("node_unreachable")) == 2)
     # after SIGKILL, the next daemon would wait for the lease
     daemon.process.send_signal(signal.SIGTERM)
     check(daemon.process.wait(10) == 0, "the daemon shuts down cleanly")
-    check(len(daemon.lines("gives_up")) == 1,
+    check(len(daemon.lines("auto_replace_started")) == 1,
           "the second node is not replaced yet: %s" % daemon.lines())
     started = time.monotonic()
     daemon = Daemon("second.log")
     wait_for("the daemon reports that its standby is unreachable",
-             lambda: daemon.lines("spare_away"))
-    wait_for("the daemon starts to replace the node", lambda: daemon.lines("gives_up"), 60)
+             lambda: daemon.lines("standby_unreachable"))
+    wait_for("the daemon starts to replace the node",
+             lambda: daemon.lines("auto_replace_started"), 60)
     took = time.monotonic() - started
     check(took >= REPLACE_AFTER_SECONDS,
           "the new daemon waited for the full timeout: %.1f s" % took)
-    event = wait_for("the node's replicas are moved", lambda: daemon.lines("given_up"), 60)[0]
-    check(event["status"] == "ok" and event["by"] == "",
+    event = wait_for("the node's replicas are moved",
+                     lambda: daemon.lines("auto_replace_ended"), 60)[0]
+    check(event["code"] == "OK" and event["replacement"] == "",
           "the remaining nodes took the replicas: %s" % event)
     check_healthy("a", "b", "c")
 
     say("a third node dies, but three replicas need three nodes")
     members["c"].kill()
     event = wait_for("the daemon tries to replace the node",
-                     lambda: len(daemon.lines("given_up")) == 2, 60)
-    event = daemon.lines("given_up")[1]
-    check(event["status"] != "ok" and "--spare" in event["text"],
+                     lambda: len(daemon.lines("auto_replace_ended")) == 2, 60)
+    event = daemon.lines("auto_replace_ended")[1]
+    check(event["code"] != "OK" and "--standby" in event["message"],
           "the error names the remedy: %s" % event)
     members["c"].start()
-    wait_for("the daemon reports that the node is back", lambda: daemon.lines("node_back"))
+    wait_for("the daemon reports that the node is back", lambda: daemon.lines("node_reachable"))
     cluster.kho("repair")
     check_healthy("a", "b", "c")
     daemon.process.send_signal(signal.SIGTERM)

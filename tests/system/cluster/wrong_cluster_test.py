@@ -20,7 +20,7 @@ def replace(name):
     port = ours.port(name)
     ours.stop(name)
     theirs.stop(name)
-    log = path("stranger-%s.log" % name)
+    log = path("foreign-%s.log" % name)
     with open(log, "wb") as file:
         foreign_nodes.append((log, subprocess.Popen(
             [NODE, "run", theirs.data(name), "--listen", "127.0.0.1:%d" % port],
@@ -46,12 +46,12 @@ replace("b")
 puts_and_gets(0)
 result = ours.kho("status", expect=3)
 check("belongs to another cluster" in result.text, "status reports the foreign node: %s" % result)
-check("another cluster" in ours.kho("status", "--json", expect=3).json()["nodes"][1]["status"],
+check("another cluster" in ours.kho("status", "--json", expect=3).json()["nodes"][1]["message"],
       "status --json reports the foreign node")
 ours.kho("repair", expect=3, within=60)
 ours.kho("verify", expect=3)
 ours.kho("collection", "create", "later")
-check("no such collection" in theirs.kho("get", "later", "k", expect=1).text,
+check("no such collection" in theirs.kho("get", "later", "k", expect=7).text,
       "their map is unchanged")
 
 say("two foreign nodes: calls fail in time as unavailable, and return no foreign data")

@@ -53,11 +53,11 @@ def admin(machine, *args):
     throttle would keep yielding to the clients."""
     copies = args[0] == "repair" or args[:2] in [("node", verb) for verb in (
         "drain", "undrain", "replace", "reweight")]
-    if copies and "--pace" not in args:
-        args += ("--pace", "none")
+    if copies and "--max-rate" not in args:
+        args += ("--max-rate", "unlimited")
     return subprocess.Popen([*machines[machine].prefix, KHO, "--cluster", members.cluster,
-                             "--deadline",
-                             "5s", *args], stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+                             "--deadline", "5s", *args],
+                            stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 
 
 daemons = {}
@@ -74,7 +74,8 @@ def restart_daemon(machine):
     with open(path("daemon-" + machine), "ab") as log:
         daemons[machine] = subprocess.Popen(
             [*machines[machine].prefix, KHO, "--cluster", members.cluster, "repair", "--watch",
-             "--every", "1s", "--pace", "none"], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+             "--interval", "1s", "--max-rate", "unlimited"],
+            stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
 
 def end_daemons():
@@ -140,7 +141,8 @@ def repair_all():
         check(member.running(), "%s runs" % member.name)
     run_until_success("m", "repair")
     report = members.kho("status", "--json", expect=0).json()
-    check("moving" not in report, "no rebalance is in progress: %s" % report.get("moving"))
+    check("rebalancing" not in report,
+          "no rebalance is in progress: %s" % report.get("rebalancing"))
 
 
 def zone_back():
@@ -161,10 +163,10 @@ def zone_replaced():
     for member in lost:
         member.kill()
     wait_for_loads()
-    authority = members.kho("cluster", "map", "--json").json()["home"]
+    authority = members.kho("cluster", "map", "--json").json()["authority"]
     if authority in [member.name for member in lost]:
-        run_until_success("m", "node", "home", next(m.name for m in members if m not in lost),
-                          "--force")
+        run_until_success("m", "cluster", "set-authority",
+                          next(m.name for m in members if m not in lost), "--force")
     for old in lost:
         new = node_on(old.machine, "%s%d" % (old.name[0], node_count + 1))
         new.start()
@@ -179,7 +181,7 @@ def zone_replaced():
 def admin_cut():
     member = random.choice(members.members)
     say("an admin is cut off while %s is drained" % member.name)
-    process = admin("m", "node", "drain", member.name, "--pace", "2M")
+    process = admin("m", "node", "drain", member.name, "--max-rate", "2M")
     time.sleep(random.random())
     machines["m"].cut(random.choice(("in", "out")))
     wait_for_loads()
@@ -205,7 +207,7 @@ def two_admins():
             run_until_success(machine, *args)
     interrupted("node", "reweight", first.name, "100")
     interrupted("node", "undrain", second.name)
-    make_change("collection", "drop", "t%d" % node_count, "--yes", "--if-there")
+    make_change("collection", "drop", "t%d" % node_count, "--yes", "--if-exists")
     story.fired("two_admins")
 
 
@@ -230,13 +232,13 @@ def sixth():
     zone_of[new.name] = "z"
     update_seeds()
     wait_for_loads()
-    make_change("node", "zone", new.name, "y")
+    make_change("node", "set-zone", new.name, "y")
     zone_of[new.name] = "y"
     check_zones()
-    make_change("node", "home", new.name)
+    make_change("cluster", "set-authority", new.name)
     make_change("collection", "create", "s%d" % node_count, "--if-missing")
-    make_change("node", "home", members.members[0].name)
-    make_change("collection", "drop", "s%d" % node_count, "--yes", "--if-there")
+    make_change("cluster", "set-authority", members.members[0].name)
+    make_change("collection", "drop", "s%d" % node_count, "--yes", "--if-exists")
     interrupted("node", "drain", new.name)
     make_change("node", "remove", new.name)
     members.members.remove(new)

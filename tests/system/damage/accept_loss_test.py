@@ -49,7 +49,7 @@ say("the loss is not accepted without confirmation")
 result = cluster.kho("repair", "--accept-loss", "--json", expect=5, within=200)
 report = result.json()
 check(not report["accepted"] and len(report["losses"]) == 4096,
-      "the affected partitions are listed: %s" % report["status"])
+      "the affected partitions are listed: %s" % report["code"])
 check(sum(loss["records"] for loss in report["losses"]) == 3000,
       "the surviving records are counted")
 check([node["node"] for node in report["damaged_nodes"]] == ["b", "c"],

@@ -51,7 +51,7 @@ def flip(file, at):
 
 def damaged():
     stats = members.status()[victim.name].get("stats", {})
-    return any(stats.get(name, 0) > 0 for name in ("episodes", "suspect", "values_unknown"))
+    return any(stats.get(name, 0) > 0 for name in ("damage_markers", "suspect", "damaged_values"))
 
 
 def read_until_detected():

@@ -28,9 +28,9 @@ def flip(name, key):
 
 
 def damaged(node):
-    return node["status"] == "ok" and (
-        node["stats"]["episodes"] > 0 or node["stats"]["suspect"] > 0 or
-        node["stats"]["values_unknown"] > 0)
+    return node["code"] == "OK" and (
+        node["stats"]["damage_markers"] > 0 or node["stats"]["suspect"] > 0 or
+        node["stats"]["damaged_values"] > 0)
 
 
 def repair_and_check(text):

@@ -10,6 +10,7 @@ from members import loopback
 
 members = loopback()
 a, b, c = members
+check("cluster map updated" in a.log(), "a node logs the maps that it receives")
 c.kill()
 members.kho("collection", "create", "young")
 members.kho("put", "young", "k", "v")
@@ -22,7 +23,7 @@ c.start()
 
 ALONE = (KHO, "--cluster", c.address, "--deadline", "2s")
 run(*ALONE, "get", "records", "k", expect=3)
-check("is in force" not in a.log().split("serving on")[-1], "node a has received no map")
+check("cluster map updated" not in a.log().split("serving on")[-1], "node a has received no map")
 run(*ALONE, "collection", "create", "rival", expect=3)
 
 b.start()

@@ -91,7 +91,7 @@ try:
     for name in cluster.names:
         wait_for("node %s logs the change in free space" % name,
                  lambda: "the disk is full to its reserve" in cluster.log(name))
-    check("full to its reserve" in cluster.kho("status", expect=6).text,
+    check("disk low" in cluster.kho("status", expect=6).text,
           "kho status reports the full disk")
 
     say("less than half of the reserve is free: deletes are refused too")
@@ -106,7 +106,7 @@ try:
         cluster.start(name)
     check(cluster.kho("get", "records", "key-17").out == b"value 17", "reads still succeed")
     wait_refused("a put is refused", "put", "records", "more", "v")
-    check("full" in cluster.kho("status", expect=6).text, "kho status reports the full disk")
+    check("disk full" in cluster.kho("status", expect=6).text, "kho status reports the full disk")
 
     say("writes resume when space is freed")
     free_space()
@@ -114,7 +114,7 @@ try:
     check(cluster.kho("get", "records", "more").out == b"after", "the new value is read back")
     for name in cluster.names:
         wait_for("node %s logs the change in free space" % name,
-                 lambda: "the disk has room again" in cluster.log(name))
+                 lambda: "the disk has free space again" in cluster.log(name))
         check(cluster.log(name).count("the disk is full to its reserve") == 2,
               "the full disk is logged once, and again after the restart")
     cluster.kho("repair", within=60)

@@ -80,7 +80,7 @@ def full(member):
     """Returns True if the node has logged that it has no space for a segment, whether the
     allocation failed or the node foresaw that."""
     output = member.log()[log_length_when_full.get(member, 0):]
-    return "no room for " in output or "too few for another segment" in output
+    return "no disk space for " in output or "too few for another segment" in output
 
 
 def kill_on_full_disk(member):
@@ -93,7 +93,7 @@ def kill_on_full_disk(member):
              lambda: b"serving on" in member.log().encode()[log_offset:] or not member.running())
     story.fired("kill_while_full")
     if not member.running():
-        check("can't start before the disk has some" in member.log(),
+        check("cannot start until space is freed" in member.log(),
               "the node logs why it cannot start")
         story.fired("start_refused")
 

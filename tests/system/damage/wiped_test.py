@@ -20,7 +20,7 @@ created = run(NODE, "init", cluster.data("b"), "--segment-size", "32M", "--json"
 check(created["incarnation"] != incarnation, "a new data directory has a new incarnation")
 cluster.kho("local", "start", "b", expect=None)
 result = cluster.kho("status", expect=3)
-check("node readmit" in result.text, "status names the remedy: %s" % result)
+check("node readmit" in " ".join(result.text.split()), "status names the remedy: %s" % result)
 result = cluster.kho("repair", expect=None)
 check(result.code != 0, "repair does not mistake the node for its old incarnation: %s" % result)
 check(cluster.kho("get", "records", "lines.txt:7").out == b"line 6 of what must survive",
@@ -33,7 +33,7 @@ for key in ("lines.txt:1", "no such key"):
 cluster.start("a")
 
 say("a readmitted node does not vote while it is empty")
-cluster.kho("node", "readmit", "nobody", expect=1)
+cluster.kho("node", "readmit", "unknown", expect=7)
 cluster.kho("node", "readmit", "b")
 check(cluster.status(expect=5)["b"]["incarnation"] == created["incarnation"],
       "the map names the new incarnation")

@@ -43,13 +43,14 @@ for how, offset in (("stop", 0), ("kill", 4096)):
     cluster.stop("c")
     write_all(how)
     if how == "kill":
-        acknowledged = cluster.status()["a"]["stats"]["durable"]
+        acknowledged = cluster.status()["a"]["stats"]["durable_sequence"]
         wait_for("the checkpoints", checkpoints_follow)
     getattr(cluster, how)("a")
     for segment in shard_files("segment-" + "?" * 16):
         zero(segment, offset)
     cluster.start("a", "c")
-    check(cluster.status(expect=5)["a"]["stats"]["episodes"] == 2, "both shards of a are damaged")
+    check(cluster.status(expect=5)["a"]["stats"]["damage_markers"] == 2,
+          "both shards of a are damaged")
     cluster.stop("b")
     cluster.kho("--deadline", "1s", "get", "records", KEYS[0], expect=3)
     cluster.start("b")

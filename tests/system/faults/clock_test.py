@@ -75,7 +75,7 @@ client_clock = Clock("client")
 story = Story("clock", members, opts.seed, opts.json, allowed=OUTAGE_ERRORS | {"ETOOFAR"})
 JUMPS = {"hour_ahead": HOUR, "hour_back": -HOUR, "years_ahead": YEARS, "years_back": -YEARS,
          "to_now": 0}
-story.expect_faults("one_node", "two_nodes", "all_nodes", "while_running", "while_away",
+story.expect_faults("one_node", "two_nodes", "all_nodes", "while_running", "while_down",
                     "client_jump", *JUMPS)
 load = story.load(rate=1500, deadline=3000, environment=client_clock.environment)
 
@@ -98,7 +98,7 @@ for jump in range(opts.jumps):
         check_node_clock(member)
     story.fired(kind, count)
     story.fired(("one_node", "two_nodes", "all_nodes")[count - 1])
-    story.fired("while_away" if while_down else "while_running")
+    story.fired("while_down" if while_down else "while_running")
     if jump % 5 == 2:
         client_clock.move(random.choice(list(JUMPS.values())))
         story.fired("client_jump")

@@ -289,8 +289,8 @@ static void keep_in_doubt(struct caller *caller, struct call *call)
     size_t kept = 0;
     for (size_t i = 0; i < call->count; i++) {
         struct call_item *item = &call->items[i];
-        bool retry = item->retry && item->key_len > 0 && kho_random_below(&caller->random, 3) > 0;
-        if (retry)
+        bool again = item->retry && item->key_len > 0 && kho_random_below(&caller->random, 3) > 0;
+        if (again)
             call->items[kept++] = *item;
         else
             free(item->value);

@@ -365,14 +365,14 @@ static void check_key(struct checker *j, const struct key *key, bool read_back)
         violation(j, key, sim.failure);
     else if (read_back && known)
         check_read_back(j, key);
-    if (history.unjudged > 0) {
+    if (history.gave_up > 0) {
         char text[HISTORY_KEY_MAX * 2 + 1];
         key_text(key, text);
         fprintf(stderr, "key %s is unchecked: the search exceeded its limit (%zu operations)\n",
                 text, key->count);
     }
-    j->totals.gave_up += history.unjudged > 0;
-    j->totals.judged += history.unjudged == 0;
+    j->totals.gave_up += history.gave_up > 0;
+    j->totals.judged += history.gave_up == 0;
     history_fini(&history);
     sim_fini(&sim);
 }

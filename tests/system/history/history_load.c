@@ -127,7 +127,7 @@ static void key_draw(struct worker *w, struct call_item *item, enum history_verb
 
 /* --- Threads ---------------------------------------------------------------------------------- */
 
-static bool stopping(const struct load *load)
+static bool over(const struct load *load)
 {
     return stopped || call_clock_ns() >= load->end_ns ||
            (load->operations > 0 && load->used >= load->operations);
@@ -151,7 +151,7 @@ static void *work(void *arg)
 {
     struct worker *w = arg;
     struct kho_random *random = &w->caller.random;
-    while (!stopping(w->load)) {
+    while (!over(w->load)) {
         struct call call = {.count = 1};
         uint64_t roll = kho_random_below(random, 100);
         call.verb = roll < 42   ? HISTORY_PUT

@@ -153,8 +153,8 @@ class Program:
     def __init__(self, *args, environment=None):
         self.args, self.started = args, time.monotonic()
         self.process = subprocess.Popen(
-            args, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, cwd=TEST_DIR,
-            env=dict(os.environ, **(environment or {})))
+            args, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+            cwd=TEST_DIR, env=dict(os.environ, **(environment or {})))
         _programs.append(self)
 
     def running(self):
@@ -231,7 +231,7 @@ class Node:
                      lambda: "serving on" in self.log()[log_offset:] or
                      self.process.poll() is not None)
             found = re.search(r"serving on 127\.0\.0\.1:(\d+)", self.log()[log_offset:])
-            check(found, "the node exited before it log_offset serving")
+            check(found, "the node exited before it started serving")
             self.port = int(found.group(1))
         return self
 
@@ -344,9 +344,9 @@ def flip_bit(files, needle):
             content = segment.read()
             at = content.find(needle)
             while at >= 0:
-                place = at + len(needle) // 2
-                segment.seek(place)
-                segment.write(bytes([content[place] ^ 0x10]))
+                offset = at + len(needle) // 2
+                segment.seek(offset)
+                segment.write(bytes([content[offset] ^ 0x10]))
                 count += 1
                 at = content.find(needle, at + 1)
             segment.flush()

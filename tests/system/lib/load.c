@@ -52,12 +52,12 @@ struct batch {
     size_t count;
 };
 
-static atomic_bool stopping;
+static atomic_bool over;
 
 static void on_term(int number)
 {
     (void)number;
-    stopping = true;
+    over = true;
 }
 
 static double now(void)
@@ -241,7 +241,7 @@ static void *work(void *arg)
 {
     struct worker *w = arg;
     struct batch batch;
-    while (!stopping) {
+    while (!over) {
         uint32_t kind = draw(w, 100);
         double begun = now();
         batch_draw(w, &batch);

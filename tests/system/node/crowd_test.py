@@ -31,7 +31,7 @@ node = Node("default").start()
 stats = crowd(node, opts.clients, 300)
 check(stats["records"] == opts.clients, "each client stored its record: %s" % stats)
 check(stats["connections"] > opts.clients, "all are connected, and so is the admin: %s" % stats)
-check("connections are in use" not in node.log(), "nobody was evicted or refused")
+check("connections are in use" not in node.log(), "no client was evicted or refused")
 node.end()
 
 say("the default limit leaves memory for records on a small node")

@@ -47,7 +47,7 @@ def shard_thread(node):
     return fail("the node has no thread for shard 0")
 
 
-# This takes 10 s, so the other parts run meanwhile. A tracer stands in for a file system that hangs.
+# This takes 10 s, so the other parts run meanwhile. A tracer simulates a hung file system.
 say("the thread of a shard is blocked")
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT = 17, 0x4206, 0x4207
 blocked = Member("blocked", "127.0.0.1:%d" % free_ports(1)[0])
@@ -75,7 +75,7 @@ with open(path("daemon.log"), "wb") as output:
 cleanups.append(daemon.kill)
 UP = ("up", [])
 found = conditions(expect=6)
-check(found == {"a": UP, "b": UP, "c": ("clock behind: synchronise it", ["clock_behind"])},
+check(found == {"a": UP, "b": UP, "c": ("clock behind", ["clock_behind"])},
       str(found))
 text = members.kho("status", expect=6).text
 check("node c: clock behind: synchronise it (" in text, "the text has the skew: " + text)

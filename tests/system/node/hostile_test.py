@@ -21,7 +21,7 @@ def check_served(text):
     cluster.kho("put", "records", "key-" + text, "value-" + text, within=20)
     check(cluster.kho("get", "records", "key-" + text, within=20).out ==
           ("value-" + text).encode(), "the record is read back " + text)
-    check(cluster.status(expect=0)["a"]["status"] == "ok", "node a responds " + text)
+    check(cluster.status(expect=0)["a"]["code"] == "OK", "node a responds " + text)
 
 
 def status_of(response):

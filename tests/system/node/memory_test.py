@@ -122,7 +122,7 @@ for client in clients:
     client.send(b"".join(client.frame(LIST, 0, 1, request,
                                       list_request) for request in range(1, 50)), 0.02)
 time.sleep(1)
-check_served("with responses that nobody reads")
+check_served("with responses that are never read")
 for client in clients:
     client.end()
 
@@ -160,7 +160,7 @@ if not SANITIZED:
         result = kho("import", "records", path("keys"), "--format", "lines", "--all", "--json",
                      expect=6, within=200)
         check("memory limit" in result.text, "new keys are refused as full: %s" % result)
-        check("full: no memory for new keys" in kho("status", expect=6).text,
+        check("memory full: it rejects new keys" in kho("status", expect=6).text,
               "kho status reports the full memory")
         return result.json()["stored"]
 

@@ -26,13 +26,13 @@ def refused(code, *args, expected_texts):
 say("invalid commands and options")
 refused(2, expected_texts=["no command"])
 refused(2, "frobnicate", expected_texts=["frobnicate", "init, run"])
-refused(2, "run", expected_texts=["data folder"])
+refused(2, "run", expected_texts=["no data directory given"])
 refused(2, "run", "x", "--memory", "1", expected_texts=["--memory", '"1"', "64.0 MiB"])
 refused(2, "run", "x", "--memory", "12Q", expected_texts=["--memory", "12Q"])
 refused(2, "run", "x", "--memory", "64M", expected_texts=["--memory 64.0 MiB", "1 shard", "72 MiB"])
 refused(2, "run", "x", "--connections", "0", expected_texts=["--connections", "1 to 16384"])
 refused(2, "run", "x", "--commits", "17", expected_texts=["--commits", "1 to 16"])
-refused(2, "run", "x", "--idle-mark-ms", "-1", expected_texts=["--idle-mark-ms", "60000"])
+refused(2, "run", "x", "--empty-commit-ms", "-1", expected_texts=["--empty-commit-ms", "60000"])
 refused(2, "run", "x", "--log-level", "loud", expected_texts=["--log-level", "loud", "warning"])
 refused(2, "run", "x", "--listen", "7700", expected_texts=["--listen", "7700", "HOST:PORT"])
 refused(2, "run", "x", "--listen", "::1:7700", expected_texts=["--listen", "[IPV6]:PORT"])
@@ -41,7 +41,7 @@ refused(2, "run", "x", "--listen", "0.0.0.0:0", expected_texts=["0.0.0.0:0", "TL
 refused(2, "run", "x", "--listen", expected_texts=["--listen needs a value"])
 refused(2, "run", "x", "--nonsense", expected_texts=["--nonsense"])
 refused(2, "run", "x", "y", expected_texts=['"y"', '"x"'])
-refused(2, "init", expected_texts=["data folder"])
+refused(2, "init", expected_texts=["no data directory given"])
 refused(2, "init", "x", "--segment-size", "31M",
         expected_texts=["--segment-size", "32.0 MiB", "256 MiB"])
 refused(2, "init", "x", "--segment-size", "33554433",
@@ -80,7 +80,7 @@ refused(1, "run", path("configured"), "--listen", "127.0.0.1:0",
 configured.signal(15)
 check(configured.wait() == 0, "the node exits with code 0 on SIGTERM")
 
-say("a log that nobody reads does not block the node")
+say("a log that is never read does not block the node")
 for reader, log in (os.pipe(), pty.openpty()):
     os.set_blocking(log, False)
     for chunk in (b"x" * 100, b"x"):
@@ -103,18 +103,18 @@ for reader, log in (os.pipe(), pty.openpty()):
 
 say("data directories")
 refused(1, "run", path("nowhere"), expected_texts=["nowhere", "kho-node init"])
-refused(1, "init", path("nowhere", "deep"), expected_texts=["make the folder above it first"])
+refused(1, "init", path("nowhere", "deep"), expected_texts=["create the parent directory first"])
 os.mkdir(path("full"))
 open(path("full", "precious"), "w").close()
 refused(1, "init", path("full"), expected_texts=["full", "not empty", "precious"])
-refused(1, "run", path("full"), expected_texts=["full/node", "no data folder"])
+refused(1, "run", path("full"), expected_texts=["full/node", "not a data directory"])
 os.makedirs(path("empty", "shard-000"))  # as an interrupted init leaves it
 open(path("empty", "node.new"), "w").close()
 created = run(NODE, "init", path("empty"), "--json").json()
 check(len(created["incarnation"]) == 32 and created["shards"] == 1,
       "init --json describes the new data directory")
 check(os.stat(path("empty")).st_mode & 0o777 == 0o700, "only the owner can access the directory")
-refused(1, "init", path("empty"), expected_texts=["is a data folder already"])
+refused(1, "init", path("empty"), expected_texts=["is already a data directory"])
 if os.geteuid() == 0:
     os.chown(path("empty", "node"), 12345, 12345)
     refused(1, "run", path("empty"), "--listen", "127.0.0.1:0",

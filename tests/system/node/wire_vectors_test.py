@@ -71,7 +71,7 @@ def hello(size, *fields):
 
 def checksum(frame_bytes):
     WIRE.says("8 8 checksum XXH3-64 of the body, even an empty one, with a seed. The seed is the "
-              "XXH3-64 of 56 bytes: bytes 0 to 7 of this head, then bytes 16 to 63")
+              "XXH3-64 of 56 bytes: bytes 0 to 7 of this header, then bytes 16 to 63")
     return xxh64(frame_bytes[64:],
                  xxh64(frame_bytes[:8] + frame_bytes[16:64])).to_bytes(8, "little")
 
@@ -86,8 +86,8 @@ def record(key, value):
     RECORD.says("unseeded, in canonical order (big-endian, high half first); zero for a tombstone")
     stored = value or b""
     return RECORD.pack(
-        48, (0, 4, "collection", 2), (4, 2, "key_len", len(key)), (6, 1, "flags",
-                                                                   int(value is None)),
+        48, (0, 4, "collection", 2), (4, 2, "key_len", len(key)),
+        (6, 1, "flags", int(value is None)),
         (7, 1, "codec", 0), (8, 8, "counter", WALL_MS << 20 | 5), (16, 4, "writer", 0xA1B2C3D4),
         (20, 4, "raw_len", len(stored)), (24, 4, "stored_len", len(stored)),
         (32, 16, "hash", b"" if value is None else xxh128_canonical(value))) + key + stored
@@ -103,27 +103,26 @@ def cluster_map():
                           (70, 2, "separator", 0xFFFF), (72, 8, "since", 2),
                           (104, 24, "agency", b"tax"))
     MAP.says("for each partition `width` x { node 2 }")
-    MAP.says("then for each partition `width` x { since 4 }")
+    MAP.says("for each partition `width` x { since 4 }")
     rest = node + collection + bytes(4) + (1).to_bytes(4, "little") + (4).to_bytes(4, "little")
     data = MAP.pack(
         128, (0, 4, 'magic "khoM"', b"khoM"), (4, 2, "format", 4), (6, 2, "least_reader", 4),
-        (8, 16, "cluster", CLUSTER), (24, 8, "epoch", 7), (48, 8, "seed",
-                                                           77), (56, 4, "partitions", 2),
-        (60, 1, "R", 1), (61, 1, "W", 1), (62, 1, "Q", 1), (63, 1, "width",
-                                                            1), (64, 2, "node_count", 1),
-        (66, 2, "collection_count", 1), (68, 2, "home", 0), (70, 2, "flags", 4),
-        (72, 4, "feature_level", 1), (76, 4, "length",
-                                      128 + len(rest)), (80, 8, "changed_ms", WALL_MS),
-        (108, 8, "change_id", 11), (116, 8, "floor", 12345)) + rest
+        (8, 16, "cluster", CLUSTER), (24, 8, "epoch", 7), (48, 8, "seed", 77),
+        (56, 4, "partitions", 2),
+        (60, 1, "R", 1), (61, 1, "W", 1), (62, 1, "Q", 1), (63, 1, "width", 1),
+        (64, 2, "node_count", 1),
+        (66, 2, "collection_count", 1), (68, 2, "authority", 0), (70, 2, "flags", 4),
+        (72, 4, "feature_level", 1), (76, 4, "length", 128 + len(rest)),
+        (80, 8, "changed_ms", WALL_MS),
+        (108, 8, "change_id", 11), (116, 8, "watermark", 12345)) + rest
     MAP.says("32 16 hash XXH3-128, canonical order (big-endian, high half first), of all that "
-             "follows "
-             "this field, seeded with the XXH3-64 of the 32 bytes before it")
+             "follows this field, seeded with the XXH3-64 of the 32 bytes before it")
     return data[:32] + xxh128_canonical(data[48:], xxh64(data[:32])) + data[48:]
 
 
 WIRE.says("72 8 map_hash bytes 32 to 39 of the map")
 MAP_HASH = cluster_map()[32:40]
-UNDER_MAP = ((24, 8, "epoch", 7), (32, 8, "map_hash", MAP_HASH))
+MAP_FIELDS = ((24, 8, "epoch", 7), (32, 8, "map_hash", MAP_HASH))
 PROTOCOLS = ((4, 2, "protocol_min", 1), (6, 2, "protocol_max", 1))
 built = {
     "hello_client": hello(64, *PROTOCOLS, (8, 16, "cluster", CLUSTER), (24, 4, "shard", 1),
@@ -139,9 +138,9 @@ built = {
     "record": record(b"key", b"value"),
     "tombstone": record(b"key", None),
     "map_request": frame(12, 0, b""),
-    "write_request": frame(2, 1, record(b"key", b"value"), *UNDER_MAP,
+    "write_request": frame(2, 1, record(b"key", b"value"), *MAP_FIELDS,
                            (40, 16, "cluster", CLUSTER)),
-    "refusal": frame(2, 0, b"", (5, 1, "flags", 4), *UNDER_MAP, (40, 8, "wall_ms", WALL_MS),
+    "refusal": frame(2, 0, b"", (5, 1, "flags", 4), *MAP_FIELDS, (40, 8, "wall_ms", WALL_MS),
                      (48, 8, "durable", 42), (56, 4, "status", -1019)),
 }
 golden = {name: bytes.fromhex(digits) for name, digits in

@@ -6,7 +6,7 @@
 static void keep_reachable(struct fake_cluster *cluster, uint32_t node, uint64_t ms)
 {
     for (uint64_t at = 0; at < ms; at += 250) {
-        session_fetch_map(cluster->client, cluster->client->remotes[node]->sessions[0],
+        session_fetch_map(cluster->client, cluster->client->endpoints[node]->sessions[0],
                           cluster->now);
         fake_run(cluster, 250, NULL);
     }
@@ -222,11 +222,11 @@ static uint32_t strange_number(struct kho_random *random)
 /* Modifies one frame at random and recomputes its checksum. The frame never grows. */
 static void forge(struct kho_random *random, uint8_t *frame, uint32_t *len)
 {
-    struct wire_head header;
+    struct wire_header header;
     if (wire_frame_decode(frame, &header) != 0)
         return;
     for (uint64_t left = 1 + kho_random_below(random, 3); left > 0; left--) {
-        uint32_t body = header.length - KHO_FRAME_HEAD;
+        uint32_t body = header.length - KHO_FRAME_HEADER;
         switch (kho_random_below(random, 7)) {
         case 0:
             header.count = (uint16_t)(header.count + kho_random_below(random, 3) - 1);
@@ -242,12 +242,12 @@ static void forge(struct kho_random *random, uint8_t *frame, uint32_t *len)
             break;
         case 4:
             if (body > 0)
-                frame[KHO_FRAME_HEAD + kho_random_below(random, body)] ^=
+                frame[KHO_FRAME_HEADER + kho_random_below(random, body)] ^=
                     (uint8_t)(1u << kho_random_below(random, 8));
             break;
         case 5:
             if (body >= 4)
-                kho_store32(frame + KHO_FRAME_HEAD + kho_random_below(random, body / 4) * 4,
+                kho_store32(frame + KHO_FRAME_HEADER + kho_random_below(random, body / 4) * 4,
                             strange_number(random));
             break;
         default:

@@ -22,7 +22,7 @@ static void test_hello(void **state)
     assert_int_equal(hello.status, 0);
     assert_int_equal(hello.epoch, 4);
     assert_int_equal(hello.map_hash, s->map.hash);
-    assert_int_equal(hello.flags, KHO_HELLO_SUSPECT | KHO_HELLO_EPISODE);
+    assert_int_equal(hello.flags, KHO_HELLO_SUSPECT | KHO_HELLO_DAMAGED);
     struct kho_id other = {{9}};
     serving_hello(s, 2, &other, 0, &hello);
     assert_int_equal(hello.status, KHO_ECLUSTER);
@@ -33,7 +33,7 @@ static void test_hello(void **state)
     shard_stop(s->shard, s->now);
     serving_hello(s, 2, NULL, 0, &hello);
     assert_int_equal(hello.status, KHO_ESTOPPING);
-    serving_turn(s);
+    serving_step(s);
     assert_int_equal(shard_phase(s->shard), SHARD_STOPPED);
     serving_destroy(s);
 }
@@ -57,10 +57,10 @@ static void test_fragments(void **state)
         len += frame.len;
     }
     for (size_t step = 1; step <= len; step = step * 3 + 1) {
-        struct wire_head header;
+        struct wire_header header;
         for (size_t at = 0; at < len; at += step)
             serving_deliver(s, 0, stream + at, kho_min(step, len - at));
-        serving_turn(s);
+        serving_step(s);
         for (int i = 0; i < 3; i++)
             serving_expect(s, 0, requests[i], 0, &header);
         serving_expect_nothing(s, 0);
@@ -72,10 +72,10 @@ static void test_fragments(void **state)
  * connection, and still serves another one. */
 static void expect_malformed(struct serving *s, int status, bool responded)
 {
-    struct wire_head header;
+    struct wire_header header;
     serving_connect(s, 1);
     serving_deliver(s, 1, frame.bytes, frame.len);
-    serving_turn(s);
+    serving_step(s);
     if (responded)
         serving_expect(s, 1, kho_load64(frame.bytes + 16), status, &header);
     serving_expect_nothing(s, 1);
@@ -122,7 +122,7 @@ static void test_malformed(void **state)
     frame.len = 20;
     expect_malformed(s, KHO_EMALFORMED, false);
     assert_true(s->events > 0 && s->events < 8);
-    assert_true(shard_stat(s->shard, STAT_refused) >= 7);
+    assert_true(shard_stat(s->shard, STAT_requests_refused) >= 7);
     serving_destroy(s);
 }
 
@@ -142,14 +142,14 @@ static void test_malformed_bodies(void **state)
     struct {
         uint8_t type;
         uint32_t bytes, reserved;
-    } cases[] = {{WIRE_LIST, WIRE_LIST_ASK, 14},
-                 {WIRE_LIST, WIRE_LIST_ASK, 28},
-                 {WIRE_LIST, WIRE_LIST_ASK, 13},
-                 {WIRE_DIGEST, WIRE_DIGEST_ASK, 12},
-                 {WIRE_EPISODE_CLOSE, WIRE_EPISODE_CLOSE_ASK, 12},
-                 {WIRE_FORGET, WIRE_FORGET_ASK, 36},
-                 {WIRE_LEASE, WIRE_LEASE_ASK, 20},
-                 {WIRE_MAP_PUSH, WIRE_MAP_PUSH_HEAD, 17}};
+    } cases[] = {{WIRE_LIST, WIRE_LIST_REQUEST, 14},
+                 {WIRE_LIST, WIRE_LIST_REQUEST, 28},
+                 {WIRE_LIST, WIRE_LIST_REQUEST, 13},
+                 {WIRE_DIGEST, WIRE_DIGEST_REQUEST, 12},
+                 {WIRE_MARKER_CLEAR, WIRE_MARKER_CLEAR_REQUEST, 12},
+                 {WIRE_DISCARD, WIRE_DISCARD_REQUEST, 36},
+                 {WIRE_LEASE, WIRE_LEASE_REQUEST, 20},
+                 {WIRE_MAP_PUSH, WIRE_MAP_PUSH_HEADER, 17}};
     for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
         frame_begin(&frame);
         uint8_t *body = frame_add(&frame, cases[i].bytes);
@@ -184,10 +184,10 @@ static void test_random(void **state)
             for (uint32_t i = 0; i < frame.len; i++)
                 frame.bytes[i] = (uint8_t)kho_random_next(&random);
         serving_deliver(s, 1, frame.bytes, frame.len);
-        serving_turn(s);
+        serving_step(s);
         if (s->conns[1].open) {
             shard_disconnected(s->shard, 1, s->now);
-            serving_turn(s);
+            serving_step(s);
         }
         assert_true(s->conns[1].closed);
     }
@@ -203,9 +203,9 @@ static void test_no_capacity(void **state)
     (void)state;
     struct serving *s = serving_ready();
     uint64_t requests[3];
-    struct wire_head header;
+    struct wire_header header;
     serving_connect(s, 1);
-    fake->no_room = true;
+    fake->no_capacity = true;
     for (int i = 0; i < 2; i++) {
         frame_begin(&frame);
         frame_add_record(&frame, 1, "key-1", 100, "value", 5);
@@ -214,12 +214,12 @@ static void test_no_capacity(void **state)
     frame_begin(&frame);
     requests[2] = frame_seal(s, &frame, WIRE_STATUS, 0);
     serving_deliver(s, 0, frame.bytes, 20); /* A partial frame behind the waiting one. */
-    serving_turn(s);
+    serving_step(s);
     assert_false(s->conns[0].receiving);
     assert_false(s->conns[1].receiving);
     assert_int_equal(fake->count, 0);
     assert_true(shard_deadline(s->shard) < UINT64_MAX);
-    fake->no_room = false;
+    fake->no_capacity = false;
     serving_deliver(s, 0, frame.bytes + 20, frame.len - 20);
     serving_sleep(s, 20);
     assert_true(s->conns[0].receiving);
@@ -243,15 +243,15 @@ static void test_too_many_in_flight(void **state)
         frame_add_record(&frame, 1, "key-1", 100, "value", 5);
         serving_send(s, 0, &frame, WIRE_WRITE, 0);
     }
-    serving_turn(s);
+    serving_step(s);
     assert_int_equal(fake->count, 256);
     assert_false(s->conns[0].receiving);
     fake->hold_commits = false;
-    serving_turn(s);
-    serving_turn(s);
+    serving_step(s);
+    serving_step(s);
     assert_int_equal(fake->count, 300);
     assert_true(s->conns[0].receiving);
-    struct wire_head header;
+    struct wire_header header;
     const uint8_t *body;
     int responses = 0;
     while (serving_response(s, 0, &header, &body))
@@ -277,7 +277,7 @@ static void test_slow_client(void **state)
         for (int k = 0; k < 50; k++)
             frame_add_read(&frame, s, 1, "key-1", KHO_READ_RECORD, false);
         serving_send(s, 1, &frame, WIRE_READ, 0);
-        serving_turn(s);
+        serving_step(s);
     }
     assert_true(shard_stat(s->shard, STAT_memory_bytes) <= before + (4u << 20));
     assert_int_equal(fake->pinned, 0);
@@ -287,7 +287,7 @@ static void test_slow_client(void **state)
     assert_true(s->conns[1].open);
     serving_sleep(s, 30000);
     assert_true(s->conns[1].closed);
-    assert_non_null(strstr(s->event, "answers waited"));
+    assert_non_null(strstr(s->event, "it had unread responses"));
     assert_int_equal(shard_stat(s->shard, STAT_connections), 1);
     serving_destroy(s);
 }
@@ -323,13 +323,13 @@ static void test_announced_only(void **state)
         frame_seal(s, &frame, WIRE_WRITE, 0);
         for (uint32_t at = 0; at < 3000; at += 1000)
             serving_deliver(s, c, frame.bytes + at, 1000);
-        serving_turn(s);
+        serving_step(s);
         assert_true(s->conns[c].open);
     }
     serving_put(s, 0, "key-1", 100, "v", 1);
     for (uint32_t at = 3000; at < KHO_FRAME_MAX; at += 1000)
         serving_deliver(s, 1, frame.bytes + at, kho_min(1000, KHO_FRAME_MAX - at));
-    serving_turn(s);
+    serving_step(s);
     /* The frame is now complete, and malformed because it has no records. */
     assert_true(s->conns[1].closed);
     serving_destroy(s);
@@ -353,22 +353,22 @@ static void test_break_in_flight(void **state)
         frame_add_read(&frame, s, 1, "key-1", KHO_READ_RECORD, false);
     serving_send(s, 1, &frame, WIRE_READ, 0);
     frame_begin(&frame);
-    struct wire_list_ask ask = {.collection = 1, .partition_to = 8, .ask = KHO_LIST_RECORDS};
-    wire_list_ask_encode(&ask, frame_add(&frame, WIRE_LIST_ASK));
+    struct wire_list_request query = {.collection = 1, .partition_to = 8, .mode = KHO_LIST_RECORDS};
+    wire_list_request_encode(&query, frame_add(&frame, WIRE_LIST_REQUEST));
     serving_send(s, 1, &frame, WIRE_LIST, 0);
-    serving_turn(s);
+    serving_step(s);
     assert_true(fake->read_count > 60);
     shard_disconnected(s->shard, 1, s->now);
-    serving_turn(s);
+    serving_step(s);
     assert_true(s->conns[1].open);
     fake_reads_end(1000);
-    serving_turn(s);
+    serving_step(s);
     assert_true(s->conns[1].open);
     assert_int_equal(fake->read_count, 0);
     assert_int_equal(fake->pinned, 0);
     fake->hold_commits = false;
-    serving_turn(s);
-    serving_turn(s);
+    serving_step(s);
+    serving_step(s);
     assert_true(s->conns[1].closed);
     assert_int_equal(shard_stat(s->shard, STAT_connections), 1);
     serving_connect(s, 1);
@@ -380,27 +380,27 @@ static void test_stop(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
+    struct wire_header header;
     serving_connect(s, 1);
     fake->hold_commits = true;
     frame_begin(&frame);
     frame_add_record(&frame, 1, "key-1", 100, "value", 5);
     uint64_t write = serving_send(s, 0, &frame, WIRE_WRITE, 0);
-    serving_turn(s);
-    fake->no_room = true;
+    serving_step(s);
+    fake->no_capacity = true;
     frame_begin(&frame);
     frame_add_record(&frame, 1, "key-1", 101, "value", 5);
     uint64_t waiting = serving_send(s, 1, &frame, WIRE_WRITE, 0);
-    serving_turn(s);
+    serving_step(s);
     shard_stop(s->shard, s->now);
-    serving_turn(s);
+    serving_step(s);
     assert_int_equal(shard_phase(s->shard), SHARD_STOPPING);
     assert_int_equal(fake->phase, STORE_READY);
     serving_expect(s, 1, waiting, KHO_ESTOPPING, &header);
     assert_true(s->conns[1].closed);
     fake->hold_commits = false;
-    serving_turn(s);
-    serving_turn(s);
+    serving_step(s);
+    serving_step(s);
     serving_expect(s, 0, write, 0, &header);
     assert_true(s->conns[0].closed);
     assert_int_equal(shard_phase(s->shard), SHARD_STOPPED);
@@ -415,9 +415,9 @@ static void test_stop_slow_client(void **state)
     s->conns[0].hold_sends = true;
     frame_begin(&frame);
     serving_send(s, 0, &frame, WIRE_STATUS, 0);
-    serving_turn(s);
+    serving_step(s);
     shard_stop(s->shard, s->now);
-    serving_turn(s);
+    serving_step(s);
     assert_int_equal(shard_phase(s->shard), SHARD_STOPPING);
     serving_sleep(s, 10000);
     assert_int_equal(shard_phase(s->shard), SHARD_STOPPED);

@@ -39,7 +39,7 @@ static void fails_by_seed(uint64_t seed, const struct limits *limits, struct eve
         for (volatile unsigned i = 0;; i++)
             ;
     if (seed == 7) {
-        r->broke = true;
+        r->failed = true;
         snprintf(r->failure, sizeof r->failure, "key 4: lost");
     }
     if (seed == 8) {
@@ -86,7 +86,7 @@ static void every_kind_of_failure(void **state)
     assert_int_equal(c.violation_count, leaks_show ? 5 : 4);
     assert_true(!leaks_show || strstr(failure_of(&c, 8), "memory leaks") != NULL);
     assert_non_null(strstr(failure_of(&c, 3), "crashed: Aborted"));
-    assert_non_null(strstr(failure_of(&c, 5), "hasn't ended after 1 s"));
+    assert_non_null(strstr(failure_of(&c, 5), "has not ended after 1 s"));
     assert_string_equal(failure_of(&c, 7), "key 4: lost");
     assert_non_null(strstr(failure_of(&c, 9), "exited with 1: ==1==ERROR: something is wrong"));
     for (uint64_t seed = 1; seed <= 12; seed++)
@@ -151,8 +151,9 @@ static void resumes_with_gaps(void **state)
     struct counts c;
     counts_init(&c, 1);
     for (size_t i = 0; i < 4; i++)
-        counts_add(&c, &(struct run_result){
-                           .seed = ended[i], .broke = ended[i] == 5, .failure = "key 1: \"lost\""});
+        counts_add(&c, &(struct run_result){.seed = ended[i],
+                                            .failed = ended[i] == 5,
+                                            .failure = "key 1: \"lost\""});
     assert_int_equal(c.next, 3);
     assert_int_equal(counts_save(&c, path), 0);
     counts_fini(&c);
@@ -186,9 +187,9 @@ static void breaks_with_two_faults(uint64_t seed, const struct limits *limits,
         r->faults[i] = !limits->without[i];
     r->faults[SIM_FAULT_latent] = !limits->without[SIM_FAULT_latent];
     r->faults[SIM_FAULT_kill] = !limits->without[SIM_FAULT_kill];
-    r->broke = rounds >= 2 && calls >= 17 && r->faults[SIM_FAULT_latent] > 0 &&
-               r->faults[SIM_FAULT_kill] > 0;
-    if (!r->broke)
+    r->failed = rounds >= 2 && calls >= 17 && r->faults[SIM_FAULT_latent] > 0 &&
+                r->faults[SIM_FAULT_kill] > 0;
+    if (!r->failed)
         return;
     snprintf(r->failure, sizeof r->failure, "key 4: lost by %u calls", calls);
     events_listen(events, 5, "n2.0: phase 1");
@@ -209,16 +210,17 @@ static void shortest(void **state)
         struct reduction r;
         struct run_result found;
         struct limits none = {0};
-        struct apart apart;
+        struct subprocess subprocess;
         crashes = i == 1;
-        assert_int_equal(apart_init(&apart), 0);
-        assert_int_equal(apart_start(&apart, breaks_with_two_faults, 11, &none, EVENTS_NO_KEY), 0);
-        while (!apart_ended(&apart, 10, &found))
-            apart_wait(1);
-        apart_fini(&apart);
-        assert_true(found.broke);
+        assert_int_equal(subprocess_init(&subprocess), 0);
+        assert_int_equal(
+            subprocess_start(&subprocess, breaks_with_two_faults, 11, &none, EVENTS_NO_KEY), 0);
+        while (!subprocess_ended(&subprocess, 10, &found))
+            subprocess_wait(1);
+        subprocess_fini(&subprocess);
+        assert_true(found.failed);
         assert_true(reduce(&r, breaks_with_two_faults, &found, &none, 10));
-        assert_true(r.result.broke);
+        assert_true(r.result.failed);
         assert_true(r.runs <= REDUCE_RUNS_MAX + 1);
         assert_int_equal(r.limits.rounds_max, 2);
         assert_false(r.limits.without[SIM_FAULT_kill]);
@@ -226,7 +228,7 @@ static void shortest(void **state)
         for (int f = 0; f < SIM_FAULT_COUNT; f += 2)
             assert_true(r.limits.without[f] || f == SIM_FAULT_kill || f == SIM_FAULT_latent);
         assert_int_equal(r.limits.calls_max, 17);
-        const struct events *e = apart_events(&r.apart);
+        const struct events *e = subprocess_events(&r.subprocess);
         assert_int_equal(e->count, 1); /* reads are omitted */
         assert_string_equal(e->lines[0].text, "n2.0: phase 1");
         assert_int_equal(e->key_count, crashes ? 0 : 1);
@@ -240,7 +242,7 @@ static void never_ends(uint64_t seed, const struct limits *limits, struct events
 {
     crashes = false;
     breaks_with_two_faults(seed, limits, events, r);
-    volatile bool hangs = r->broke;
+    volatile bool hangs = r->failed;
     if (hangs)
         *r = (struct run_result){0}; /* a real run reports only at its end */
     while (hangs)
@@ -254,9 +256,9 @@ static void shortest_of_a_hang(void **state)
     struct reduction r;
     struct limits none = {0};
     struct run_result found = {
-        .seed = 4, .broke = true, .failure = "hasn't ended after 1 s of its processor"};
+        .seed = 4, .failed = true, .failure = "has not ended after 1 s of CPU time"};
     assert_true(reduce(&r, never_ends, &found, &none, 0.01));
-    assert_non_null(strstr(r.result.failure, "hasn't ended after"));
+    assert_non_null(strstr(r.result.failure, "has not ended after"));
     assert_int_equal(r.limits.rounds_max, 2);
     assert_int_equal(r.limits.calls_max, 17);
     reduce_fini(&r);
@@ -268,7 +270,7 @@ static void not_reproducible(void **state)
     (void)state;
     struct reduction r;
     struct limits none = {0};
-    struct run_result found = {.seed = 2, .broke = true, .failure = "key 4: lost"};
+    struct run_result found = {.seed = 2, .failed = true, .failure = "key 4: lost"};
     assert_false(reduce(&r, succeeds, &found, &none, 10));
     reduce_fini(&r);
 }
@@ -298,11 +300,11 @@ static void commands(void **state)
 static void messages(void **state)
 {
     (void)state;
-    assert_true(failure_same("n1 turns a probe away: -5, 12", "n2 turns a probe away: -17, 3"));
+    assert_true(failure_same("n1 rejects a probe: -5, 12", "n2 rejects a probe: -17, 3"));
     assert_true(failure_same("key 3: lost", "key 12: another value"));
     assert_false(failure_same("verify fails (1, 2)", "repair fails (1, 2)"));
     assert_int_equal(events_key("replica n1 of key 30: state 2"), 30);
-    assert_int_equal(events_key("n1 doesn't stop"), EVENTS_NO_KEY);
+    assert_int_equal(events_key("n1 does not stop"), EVENTS_NO_KEY);
 }
 
 int main(void)
@@ -322,6 +324,6 @@ int main(void)
                      MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (times_run == MAP_FAILED)
         return 1;
-    apart_prepare();
+    subprocess_prepare();
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

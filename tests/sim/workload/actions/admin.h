@@ -1,28 +1,29 @@
 /* admin.h: what an administrator does while faults are injected. */
-#ifndef KHO_SIM_ADMIN_H
-#define KHO_SIM_ADMIN_H
+#ifndef KHO_TESTS_SIM_WORKLOAD_ACTIONS_ADMIN_H
+#define KHO_TESTS_SIM_WORKLOAD_ACTIONS_ADMIN_H
 
 #include "tests/sim/check/run_state.h"
 
 void admin_repair(struct workload *workload);
 void admin_collection(struct workload *workload);
-/* Has etcd decide, or a node again. */
-void admin_move(struct workload *workload);
-/* The weak node's folder is made anew, and the node let in again as soon as it works. */
+/* Makes etcd or a node the map authority. */
+void admin_set_authority(struct workload *workload);
+/* Reinitialises the weak node, and readmits it as soon as possible. */
 void admin_wipe(struct workload *workload);
-/* Nothing keeps an admin from making the weak node's folder anew. */
+/* Returns true if the weak node may be reinitialised now. */
 bool admin_may_wipe(const struct workload *workload);
-/* The weak node refuses to start for the sake of that file: soon an admin does what it says. */
-void admin_mend_soon(struct workload *workload, enum file_kind kind, uint64_t epoch);
-/* Does it now, waiting for the node to say so. */
-void admin_mend(struct workload *workload);
-/* Another member's map that is as new as the epoch; NULL: none that serves has one. */
+/* The weak node refuses to start because of this file. Schedules the remedy that its error
+ * names. */
+void admin_restore_soon(struct workload *workload, enum file_kind kind, uint64_t epoch);
+/* Applies that remedy now, after waiting for the node to refuse. */
+void admin_restore(struct workload *workload);
+/* Returns a map of at least this epoch from a serving node other than the weak one, or NULL. */
 const struct map *admin_map_elsewhere(const struct workload *workload, uint64_t epoch);
-/* Lets it in now, waiting for it. */
-void admin_readmit(struct workload *workload, struct client_end *end);
-/* Some client that is up, to be the admin's; NULL: none is. */
-struct client_end *admin_client_draw(struct workload *workload);
-void admin_change(struct workload *workload, struct client_end *end,
+/* Readmits the weak node if necessary, and waits for the result. */
+void admin_readmit(struct workload *workload, struct sim_client *sim_client);
+/* Chooses a random client for an admin call. Returns NULL if that client is down. */
+struct sim_client *admin_client_draw(struct workload *workload);
+void admin_change(struct workload *workload, struct sim_client *sim_client,
                   const struct kho_node_change *change);
 
 #endif

@@ -1,28 +1,29 @@
-/* decider.c: see decider.h.
+/* authority.c: runs with etcd as the map authority (authority.h).
  *
- * One seed in six has an etcd, which decides from the start, or from when an admin says so in the
- * middle of the faults; then back, and there again. Admins are more and busier than elsewhere. One
- * client may not know etcd: it works, and changes nothing. Each value that etcd takes is judged at
- * once: it is a map, of a higher epoch than the one before, and lacks nothing that was done. */
+ * One seed in six has an etcd. It is the authority from the start, or becomes it by an admin call
+ * during the faults, and the authority may then move back and forth. These seeds have more admins
+ * and more admin calls. One client may not know etcd; it reads and writes, but cannot change the
+ * map. Each value that etcd stores is checked at once: it must be a map, have a higher epoch than
+ * the previous one, and contain all acknowledged changes. */
 #include "tests/sim/workload/actions/authority.h"
 
 #include "tests/sim/workload/actions/admin.h"
 
 enum { SETTLE_S = 120, FIRST = SIM_FAULT_etcd_move, LAST = SIM_FAULT_etcd_stale };
 
-void decider_plan(const struct sim *sim, struct plan *p, struct cluster_options *o)
+void authority_plan(const struct sim *sim, struct plan *p, struct cluster_options *o)
 {
-    struct kho_random dice;
-    sim_dice(sim, "decider", 0, &dice);
-    if (dice_below(&dice, 6) != 0 || p->beyond || p->full)
+    struct kho_random rng;
+    sim_rng(sim, "decider", 0, &rng);
+    if (rng_below(&rng, 6) != 0 || p->unsurvivable || p->full)
         return;
     o->etcd = true;
-    p->admins = (uint32_t)dice_between(&dice, 2, 4);
-    if (p->clients > 1 && dice_below(&dice, 4) == 0)
+    p->admins = (uint32_t)rng_between(&rng, 2, 4);
+    if (p->clients > 1 && rng_below(&rng, 4) == 0)
         o->etcd_unknown = 1ull << (p->clients - 1);
 }
 
-/* --- What etcd takes -------------------------------------------------------------------------- */
+/* --- Values stored in etcd -------------------------------------------------------------------- */
 
 static void on_put(void *owner, const uint8_t *before, size_t before_len, const uint8_t *value,
                    size_t len)
@@ -31,19 +32,19 @@ static void on_put(void *owner, const uint8_t *before, size_t before_len, const 
     struct map was = {0}, is;
     if (map_decode(value, len, &is) != 0 ||
         (before != NULL && map_decode(before, before_len, &was) != 0)) {
-        sim_fail(w->sim, "etcd is given what is no map");
+        sim_fail(w->sim, "etcd received an invalid map");
         return;
     }
-    sim_trace(w->sim, "etcd holds epoch %llu, decided by %s", (unsigned long long)is.epoch,
-              map_in_etcd(&is) ? "etcd" : "a home");
+    sim_trace(w->sim, "etcd holds epoch %llu, whose authority is %s", (unsigned long long)is.epoch,
+              map_in_etcd(&is) ? "etcd" : "a node");
     if (is.epoch <= was.epoch)
-        sim_fail(w->sim, "etcd is given epoch %llu, and had %llu", (unsigned long long)is.epoch,
-                 (unsigned long long)was.epoch);
-    if (map_in_etcd(&is) || map_in_etcd(&was)) /* else it is the mark of a move that begins */
-        decisions_map(&w->decisions, &is, true);
+        sim_fail(w->sim, "etcd received epoch %llu, but already had %llu",
+                 (unsigned long long)is.epoch, (unsigned long long)was.epoch);
+    if (map_in_etcd(&is) || map_in_etcd(&was)) /* otherwise it only prepares a switch to etcd */
+        map_changes_check(&w->map_changes, &is, true);
 }
 
-/* Its map, or an empty one. */
+/* Returns etcd's map, or an empty map if it has none. */
 static struct map etcd_map(const struct workload *w)
 {
     struct map map = {0};
@@ -60,59 +61,61 @@ static bool etcd_ahead(const struct workload *w)
     return map != NULL && etcd_map(w).epoch > map->epoch;
 }
 
-bool decider_unsettled(const struct workload *w)
+bool authority_unsettled(const struct workload *w)
 {
     return w->cluster->etcd != NULL && (vetcd_swapping(w->cluster->etcd) || etcd_ahead(w));
 }
 
 /* --- Faults ----------------------------------------------------------------------------------- */
 
-/* It comes whatever the dice said, and at least so often. */
-static void trouble_often(struct workload *w, enum sim_fault fault, uint64_t ns)
+/* Enables the fault regardless of the random plan, with an average interval of at most `ns` times
+ * the plan's scale. */
+static void fault_force(struct workload *w, enum sim_fault fault, uint64_t ns)
 {
-    struct trouble *t = &w->troubles[fault];
+    struct injector *t = &w->injectors[fault];
     t->on = !w->limits.without[fault];
     t->every_ns = kho_min(t->every_ns, ns * w->plan.scale);
 }
 
-static void move_first(struct workload *w)
+static void switch_to_etcd(struct workload *w)
 {
-    struct client_end *end = &w->cluster->clients[0];
-    struct answer a = {0};
-    int rc = answer_move(&a, end, NULL, 20000);
-    if (rc != 0 || !answer_wait(&a, end, 60 * SIM_S) || a.status != 0)
-        sim_fail(w->sim, "nothing is wrong, and etcd can't decide: %d, %d", rc, a.status);
-    answer_fini(&a);
+    struct sim_client *sim_client = &w->cluster->clients[0];
+    struct call_result a = {0};
+    int rc = submit_set_authority(&a, sim_client, NULL, 20000);
+    if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S) || a.status != 0)
+        sim_fail(w->sim, "etcd cannot become the authority of a healthy cluster: %d, %d", rc,
+                 a.status);
+    call_result_fini(&a);
 }
 
-void decider_begin(struct workload *w)
+void authority_begin(struct workload *w)
 {
-    struct kho_random dice;
-    sim_dice(w->sim, "decider", 1, &dice);
+    struct kho_random rng;
+    sim_rng(w->sim, "decider", 1, &rng);
     for (int i = FIRST; i <= LAST; i++) {
-        struct trouble *t = &w->troubles[i];
-        /* Few seeds have them: there, more often than others. */
+        struct injector *t = &w->injectors[i];
+        /* Few seeds have an etcd, so these faults are enabled more often than others. */
         t->on = w->cluster->etcd != NULL && !w->limits.without[i] &&
-                (t->on || dice_below(&t->dice, 2) == 0);
-        t->rate_ppm = (uint32_t)dice_between(&t->dice, 1, 20) * 10000;
+                (t->on || rng_below(&t->rng, 2) == 0);
+        t->rate_ppm = (uint32_t)rng_between(&t->rng, 1, 20) * 10000;
     }
     if (w->cluster->etcd == NULL)
         return;
     vetcd_listen(w->cluster->etcd, on_put, w);
-    trouble_often(w, SIM_FAULT_collection, 300 * SIM_MS);
-    trouble_often(w, SIM_FAULT_member, 300 * SIM_MS);
-    if (dice_below(&dice, 2) == 0)
-        move_first(w);
+    fault_force(w, SIM_FAULT_collection, 300 * SIM_MS);
+    fault_force(w, SIM_FAULT_member, 300 * SIM_MS);
+    if (rng_below(&rng, 2) == 0)
+        switch_to_etcd(w);
     else
-        trouble_often(w, SIM_FAULT_etcd_move, SIM_S);
+        fault_force(w, SIM_FAULT_etcd_move, SIM_S);
 }
 
 static uint32_t rate_of(const struct workload *w, enum sim_fault fault)
 {
-    return w->troubles[fault].on ? w->troubles[fault].rate_ppm : 0;
+    return w->injectors[fault].on ? w->injectors[fault].rate_ppm : 0;
 }
 
-void decider_trouble_begin(struct workload *w)
+void authority_faults_begin(struct workload *w)
 {
     if (w->cluster->etcd != NULL)
         *vetcd_faults(w->cluster->etcd) =
@@ -122,44 +125,45 @@ void decider_trouble_begin(struct workload *w)
                                   .late = rate_of(w, SIM_FAULT_etcd_late)};
 }
 
-void decider_heal(struct workload *w)
+void authority_heal(struct workload *w)
 {
     vetcd_heal(w->cluster->etcd);
 }
 
-static void etcd_goes(struct trouble *t)
+static void inject_etcd_outage(struct injector *t)
 {
     struct workload *w = t->workload;
-    bool all = dice_below(&t->dice, 2) == 0, long_away = dice_below(&t->dice, 4) == 0;
-    uint32_t client = all ? UINT32_MAX : (uint32_t)dice_below(&t->dice, w->plan.clients);
-    uint64_t ns = dice_between(&t->dice, SIM_MS, long_away ? 10 * SIM_S : 500 * SIM_MS);
-    vetcd_away(w->cluster->etcd, &t->dice, client, ns);
+    bool all = rng_below(&t->rng, 2) == 0, long_away = rng_below(&t->rng, 4) == 0;
+    uint32_t client = all ? UINT32_MAX : (uint32_t)rng_below(&t->rng, w->plan.clients);
+    uint64_t ns = rng_between(&t->rng, SIM_MS, long_away ? 10 * SIM_S : 500 * SIM_MS);
+    vetcd_outage(w->cluster->etcd, &t->rng, client, ns);
 }
 
-void trouble_etcd(struct trouble *t)
+void inject_etcd_fault(struct injector *t)
 {
     struct workload *w = t->workload;
     struct vetcd *etcd = w->cluster->etcd;
     switch (t->fault) {
     case SIM_FAULT_etcd_move:
-        admin_move(w);
+        admin_set_authority(w);
         break;
     case SIM_FAULT_etcd_away:
-        etcd_goes(t);
+        inject_etcd_outage(t);
         break;
     default:
-        /* What was compacted matters to a watch that begins again. */
+        /* Compaction affects only a watch that restarts, so a watch is broken as well. */
         if (t->fault == SIM_FAULT_etcd_stale)
-            vetcd_compact(etcd, &t->dice);
-        if (vetcd_break(etcd, &t->dice))
+            vetcd_compact(etcd, &t->rng);
+        if (vetcd_break(etcd, &t->rng))
             sim_fault(w->sim, SIM_FAULT_etcd_watch);
     }
 }
 
-/* --- In the end ------------------------------------------------------------------------------- */
+/* --- Final checks ----------------------------------------------------------------------------- */
 
-/* A client watches once its map says that etcd decides. Where the admin of the move died before any
- * has heard of it, it is the next change that has to bring what etcd holds (seed 4006039). */
+/* Returns true if some client watches etcd, which it does once its map names etcd as the authority.
+ * If the admin who switched to etcd crashed before any client learned of it, only the next change
+ * delivers etcd's map (seed 4006039). */
 static bool somebody_watches(const struct workload *w)
 {
     for (uint32_t i = 0; i < w->cluster->client_count; i++) {
@@ -171,34 +175,34 @@ static bool somebody_watches(const struct workload *w)
     return false;
 }
 
-void decider_settle(struct workload *w)
+void authority_settle(struct workload *w)
 {
     uint64_t until = w->sim->now_ns + SETTLE_S * SIM_S;
-    while (decider_unsettled(w) && w->sim->now_ns < until && !w->sim->failed)
+    while (authority_unsettled(w) && w->sim->now_ns < until && !w->sim->failed)
         cluster_run(w->cluster, 100 * SIM_MS);
-    if (decider_unsettled(w) && somebody_watches(w) && !w->sim->failed)
-        sim_fail(w->sim, "etcd decided epoch %llu, and no node has it after %d s",
+    if (authority_unsettled(w) && somebody_watches(w) && !w->sim->failed)
+        sim_fail(w->sim, "etcd committed epoch %llu, but no node has it after %d s",
                  (unsigned long long)etcd_map(w).epoch, SETTLE_S);
 }
 
-void decider_change(struct workload *w, struct client_end *end)
+void authority_change(struct workload *w, struct sim_client *sim_client)
 {
-    struct answer a = {0};
+    struct call_result a = {0};
     char name[24];
     if (w->cluster->etcd == NULL || w->sim->failed)
         return;
     snprintf(name, sizeof name, "settled-%llu", (unsigned long long)w->round);
-    uint64_t call = decisions_begin(&w->decisions);
-    decisions_want(&w->decisions, DECISION_COLLECTION, name, 1);
-    int rc = answer_collection_create(&a, end, name, 20000);
-    if (rc != 0 || !answer_wait(&a, end, 60 * SIM_S) || a.status != 0)
-        sim_fail(w->sim, "all is healed, and a collection can't be made: %d, %d", rc, a.status);
-    decisions_done(&w->decisions, call);
-    answer_fini(&a);
+    uint64_t call = map_changes_begin(&w->map_changes);
+    map_changes_add(&w->map_changes, MAP_FIELD_COLLECTION, name, 1);
+    int rc = submit_collection_create(&a, sim_client, name, 20000);
+    if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S) || a.status != 0)
+        sim_fail(w->sim, "healed: a collection cannot be created: %d, %d", rc, a.status);
+    map_changes_done(&w->map_changes, call);
+    call_result_fini(&a);
 }
 
-/* A node answers a push without a shard that takes over a second to store the map: that one has to
- * follow by itself (seed 4001315). */
+/* A node acknowledges a push without waiting for a shard that needs over a second to store the map.
+ * Waits until such shards have caught up by themselves (seed 4001315). */
 static void slow_shards_await(struct workload *w)
 {
     uint64_t pushed = w->sim->now_ns, until = pushed + 30 * SIM_S;
@@ -210,16 +214,17 @@ static void slow_shards_await(struct workload *w)
     }
 }
 
-void decider_check(struct workload *w)
+void authority_check(struct workload *w)
 {
     slow_shards_await(w);
     const struct map *map = workload_map(w);
     struct map kept = etcd_map(w);
     if (map == NULL || w->sim->failed)
         return;
-    decisions_map(&w->decisions, map, true);
+    map_changes_check(&w->map_changes, map, true);
     if (map_in_etcd(map) && (kept.epoch != map->epoch || kept.hash != map->hash))
-        sim_fail(w->sim, "etcd decides and has epoch %llu (%016llx), a node has %llu (%016llx)",
+        sim_fail(w->sim,
+                 "etcd is the authority and has epoch %llu (%016llx), a node has %llu (%016llx)",
                  (unsigned long long)kept.epoch, (unsigned long long)kept.hash,
                  (unsigned long long)map->epoch, (unsigned long long)map->hash);
     for (uint32_t n = 0; n < w->cluster->options.nodes; n++) {
@@ -227,8 +232,8 @@ void decider_check(struct workload *w)
         for (uint32_t s = 0; workload_member(w, map, node) >= 0 && s < node->shard_count; s++) {
             const struct map *has = node->up ? shard_map(node->shards[s].shard) : NULL;
             if (has == NULL || has->epoch != map->epoch || has->hash != map->hash)
-                sim_fail(w->sim, "%s.%u has epoch %llu, another %llu, after a map push", node->name,
-                         s, (unsigned long long)(has != NULL ? has->epoch : 0),
+                sim_fail(w->sim, "%s.%u has epoch %llu instead of %llu after a map push",
+                         node->name, s, (unsigned long long)(has != NULL ? has->epoch : 0),
                          (unsigned long long)map->epoch);
         }
     }

@@ -1,26 +1,29 @@
-/* decider.h: who decides the cluster's map in a run, its home or etcd: the plan of it, what befalls
- * etcd, and what must hold in the end. Of clusters without an etcd, all of this asks nothing. */
-#ifndef KHO_SIM_DECIDER_H
-#define KHO_SIM_DECIDER_H
+/* authority.h: the map authority in a run, which is a node or etcd. This module plans its use,
+ * injects etcd faults and checks the final map. The etcd parts do nothing in a cluster without
+ * etcd. */
+#ifndef KHO_TESTS_SIM_WORKLOAD_ACTIONS_AUTHORITY_H
+#define KHO_TESTS_SIM_WORKLOAD_ACTIONS_AUTHORITY_H
 
 #include "tests/sim/check/run_state.h"
 
-/* Some seeds have an etcd. */
-void decider_plan(const struct sim *sim, struct plan *plan, struct cluster_options *options);
-/* The cluster is there: some of these have etcd decide from the start. */
-void decider_begin(struct workload *workload);
-/* Faults come from now on; none does any more. */
-void decider_trouble_begin(struct workload *workload);
-void decider_heal(struct workload *workload);
-void trouble_etcd(struct trouble *trouble);
-/* A change may still come into force, or is in force in etcd and no node knows it. */
-bool decider_unsettled(const struct workload *workload);
+/* Gives some seeds an etcd. */
+void authority_plan(const struct sim *sim, struct plan *plan, struct cluster_options *options);
+/* Runs after the cluster was created. In some seeds it makes etcd the authority from the start. */
+void authority_begin(struct workload *workload);
+/* These enable and disable etcd's faults. */
+void authority_faults_begin(struct workload *workload);
+void authority_heal(struct workload *workload);
+void inject_etcd_fault(struct injector *injector);
+/* Returns true if a change may still be committed, or if etcd has a map that no node knows. */
+bool authority_unsettled(const struct workload *workload);
 
-/* All was healed: what etcd decided comes to the nodes, though whoever asked for it may be gone. */
-void decider_settle(struct workload *workload);
-/* Whoever decides now does. */
-void decider_change(struct workload *workload, struct client_end *end);
-/* All nodes were brought the newest map: it is the decided one, with all that admins were told. */
-void decider_check(struct workload *workload);
+/* After the faults have ended, waits until etcd's map has reached a node, even if the admin who
+ * committed it has crashed. */
+void authority_settle(struct workload *workload);
+/* Checks that the current authority can commit a change. */
+void authority_change(struct workload *workload, struct sim_client *sim_client);
+/* After a map push, checks that all nodes hold the committed map and that it contains all
+ * acknowledged changes. */
+void authority_check(struct workload *workload);
 
 #endif

@@ -1,5 +1,5 @@
-/* calls.c: clients that put, delete, append, get and stat, batch by batch, and write down what they
- * were told. */
+/* calls.c: makes clients put, delete, append, get and stat in batches, and records the results in
+ * the history. */
 #include "tests/sim/workload/actions/calls.h"
 
 #include <proto/key.h>
@@ -7,16 +7,16 @@
 #include "tests/sim/workload/actions/listing.h"
 
 struct job_item {
-    size_t slot; /* SIZE_MAX: an append whose key isn't known yet */
+    size_t tracked; /* index in tracked_keys; SIZE_MAX for an append whose key is not known yet */
     uint32_t history_key;
     size_t op;
     uint64_t value;
     struct kho_token token;
-    bool again; /* goes on with the token */
+    bool again; /* this is a retry with the token */
 };
 
 struct job {
-    struct answer answer;
+    struct call_result result;
     struct workload *w;
     uint32_t client;
     enum client_verb verb;
@@ -34,25 +34,26 @@ static uint64_t mix(uint64_t id)
 
 uint8_t *value_make(const struct workload *w, uint64_t id, size_t *ret_len)
 {
-    uint64_t dice = mix(id ^ w->sim->seed);
+    uint64_t roll = mix(id ^ w->sim->seed);
     uint64_t max = w->plan.churn     ? w->plan.value_max
-                   : dice % 100 < 70 ? 400
-                   : dice % 100 < 95 ? 8000
+                   : roll % 100 < 70 ? 400
+                   : roll % 100 < 95 ? 8000
                                      : w->plan.value_max;
-    size_t len = 8 + (size_t)((dice >> 8) % kho_max(kho_min(max, w->plan.value_max), 1));
+    size_t len = 8 + (size_t)((roll >> 8) % kho_max(kho_min(max, w->plan.value_max), 1));
     uint8_t *bytes = malloc(len);
     KHO_ASSERT(bytes != NULL);
     kho_store64(bytes, id);
-    /* Of 128 bytes, so many are noise: what is all noise doesn't compress, what is half of it still
-     * fills frames when it is compressed, what has none becomes next to nothing. */
-    size_t noise = (dice & 128) == 0 ? 0 : (dice & 64) != 0 ? 128 : 64;
+    /* The number of random bytes per 128 bytes. A fully random value does not compress, a
+     * half-random one still fills frames when compressed, and one without random bytes shrinks to
+     * almost nothing. */
+    size_t noise = (roll & 128) == 0 ? 0 : (roll & 64) != 0 ? 128 : 64;
     const uint64_t text = 0x206f686b206f686bull + (id & 1) * 0x0101010101010101ull; /* "kho kho " */
     uint64_t state = id;
     for (size_t i = 8; i < len; i += 8) {
         uint64_t random = kho_splitmix(&state);
         uint8_t word[8];
         kho_store64(word, i % 128 < noise ? random : text);
-        if (len - i >= sizeof word) /* one move, where the other is a call */
+        if (len - i >= sizeof word) /* a constant size compiles to one move instead of a call */
             memcpy(bytes + i, word, sizeof word);
         else
             memcpy(bytes + i, word, len - i);
@@ -63,13 +64,13 @@ uint8_t *value_make(const struct workload *w, uint64_t id, size_t *ret_len)
 
 static uint64_t value_new(struct workload *w)
 {
-    if (w->value_count == w->value_room) {
-        w->value_room = w->value_room * 2 + 256;
-        w->value_hashes = realloc(w->value_hashes, w->value_room * sizeof *w->value_hashes);
+    if (w->value_count == w->value_capacity) {
+        w->value_capacity = w->value_capacity * 2 + 256;
+        w->value_hashes = realloc(w->value_hashes, w->value_capacity * sizeof *w->value_hashes);
         KHO_ASSERT(w->value_hashes != NULL);
         if (w->value_count == 0) {
             memset(&w->value_hashes[0], 0, sizeof w->value_hashes[0]);
-            w->value_count = 1; /* 0: no record */
+            w->value_count = 1; /* id 0 means no record */
         }
     }
     uint64_t id = w->value_count++;
@@ -80,7 +81,8 @@ static uint64_t value_new(struct workload *w)
     return id;
 }
 
-uint64_t value_check(struct workload *w, const struct slot *slot, const uint8_t *bytes, size_t len)
+uint64_t value_check(struct workload *w, const struct tracked_key *tracked, const uint8_t *bytes,
+                     size_t len)
 {
     uint64_t id = len >= 8 ? kho_load64(bytes) : 0;
     bool right = false;
@@ -91,8 +93,8 @@ uint64_t value_check(struct workload *w, const struct slot *slot, const uint8_t 
         free(expected);
     }
     if (!right) {
-        sim_fail(w->sim, "key %u: a value of %zu bytes was read that nobody wrote",
-                 slot->history_key, len);
+        sim_fail(w->sim, "key %u: a value of %zu bytes was read that was never written",
+                 tracked->history_key, len);
         return 0;
     }
     return id;
@@ -106,15 +108,15 @@ static uint64_t value_by_hash(struct workload *w, const uint8_t *hash)
     return 0;
 }
 
-/* --- What was told ---------------------------------------------------------------------------- */
+/* --- Results ---------------------------------------------------------------------------------- */
 
 static struct version version_of(const struct kho_result *r)
 {
     return (struct version){.counter = r->version.counter, .writer = r->version.writer};
 }
 
-void read_end(struct workload *w, const struct slot *slot, size_t op, const struct kho_result *r,
-              bool stat)
+void read_end(struct workload *w, const struct tracked_key *tracked, size_t op,
+              const struct kho_result *r, bool stat)
 {
     uint64_t value = 0;
     if (r->status != 0 && r->status != KHO_ENOTFOUND) {
@@ -125,45 +127,46 @@ void read_end(struct workload *w, const struct slot *slot, size_t op, const stru
     }
     if (r->status == 0 && !stat) {
         if (r->value == NULL) {
-            sim_fail(w->sim, "key %u: get returned no value", slot->history_key);
+            sim_fail(w->sim, "key %u: get returned no value", tracked->history_key);
             return;
         }
-        value = value_check(w, slot, r->value, r->value_len);
+        value = value_check(w, tracked, r->value, r->value_len);
         if (value != 0 && memcmp(w->value_hashes[value].bytes, r->hash, 16) != 0)
-            sim_fail(w->sim, "key %u: get returned another hash than its value's",
-                     slot->history_key);
+            sim_fail(w->sim, "key %u: get returned a hash that does not match the value",
+                     tracked->history_key);
     } else if (r->status == 0) {
         value = value_by_hash(w, r->hash);
         if (value == 0)
-            sim_fail(w->sim, "key %u: stat returned the hash of no value", slot->history_key);
+            sim_fail(w->sim, "key %u: stat returned a hash that matches no written value",
+                     tracked->history_key);
     }
     w->ops_ok++;
     history_end(&w->history, op, HISTORY_OK, value, version_of(r));
 }
 
-static size_t slot_add(struct workload *w, const void *key, size_t len, uint32_t history_key,
-                       bool event)
+static size_t track_key(struct workload *w, const void *key, size_t len, uint32_t history_key,
+                        bool event)
 {
-    if (w->slot_count == w->slot_room) {
-        w->slot_room = w->slot_room * 2 + 64;
-        w->slots = realloc(w->slots, w->slot_room * sizeof *w->slots);
-        KHO_ASSERT(w->slots != NULL);
+    if (w->tracked_count == w->tracked_capacity) {
+        w->tracked_capacity = w->tracked_capacity * 2 + 64;
+        w->tracked_keys = realloc(w->tracked_keys, w->tracked_capacity * sizeof *w->tracked_keys);
+        KHO_ASSERT(w->tracked_keys != NULL);
     }
-    struct slot *slot = &w->slots[w->slot_count];
-    *slot = (struct slot){.len = len, .history_key = history_key, .event = event};
-    KHO_ASSERT(len <= sizeof slot->bytes);
-    memcpy(slot->bytes, key, len);
-    return w->slot_count++;
+    struct tracked_key *tracked = &w->tracked_keys[w->tracked_count];
+    *tracked = (struct tracked_key){.len = len, .history_key = history_key, .event = event};
+    KHO_ASSERT(len <= sizeof tracked->bytes);
+    memcpy(tracked->bytes, key, len);
+    return w->tracked_count++;
 }
 
-/* No version is of a time to come: one node's clock may be anything, but the lowest of a majority
- * decides, and those of the others are off by seconds. */
+/* Checks that the version is not in the future. One node's clock may be arbitrarily wrong, but a
+ * version uses the lowest time of a majority, and the other clocks are off by only seconds. */
 static void version_check(struct workload *w, struct version version)
 {
     uint64_t now_ms = w->cluster->wall_ms + w->sim->now_ns / SIM_MS;
     uint64_t ms = version.counter >> KHO_COUNTER_TIME_BITS;
     if (ms > now_ms + 11000)
-        sim_fail(w->sim, "a write got a version %llu ms ahead of the time",
+        sim_fail(w->sim, "a write got a version %llu ms in the future",
                  (unsigned long long)(ms - now_ms));
 }
 
@@ -177,9 +180,10 @@ static void write_end(struct job *job, struct job_item *item, const struct kho_r
         (end == HISTORY_IN_DOUBT && r->status != KHO_EINDOUBT && r->status != KHO_ECANCELED &&
          !(r->status == KHO_ESTALE && item->again)))
         sim_fail(w->sim, "a write ended with status %d and outcome %d", r->status, (int)r->outcome);
-    if (job->verb == CLIENT_APPEND && item->slot == SIZE_MAX && r->key != NULL && r->key_len == 16)
-        item->slot = slot_add(w, r->key, r->key_len, item->history_key, true);
-    if (end == HISTORY_OK && item->slot == SIZE_MAX)
+    if (job->verb == CLIENT_APPEND && item->tracked == SIZE_MAX && r->key != NULL &&
+        r->key_len == 16)
+        item->tracked = track_key(w, r->key, r->key_len, item->history_key, true);
+    if (end == HISTORY_OK && item->tracked == SIZE_MAX)
         sim_fail(w->sim, "an append was acknowledged without a key");
     if (end == HISTORY_OK)
         version_check(w, version_of(r));
@@ -198,33 +202,34 @@ static void client_think(void *owner, uint64_t client);
 
 void workload_call_over(struct workload *w, uint32_t client)
 {
-    KHO_ASSERT(w->calls_under_way > 0);
-    w->calls_under_way--;
-    w->idle = w->calls_left == 0 && w->calls_under_way == 0;
+    KHO_ASSERT(w->calls_in_flight > 0);
+    w->calls_in_flight--;
+    w->idle = w->calls_left == 0 && w->calls_in_flight == 0;
     if (w->calls_left > 0)
-        sim_after(w->sim, 1 + dice_below(&w->dice[client], w->plan.think_ns * 2 + 1), client_think,
-                  w, client);
+        sim_after(w->sim, 1 + rng_below(&w->rng[client], w->plan.think_ns * 2 + 1), client_think, w,
+                  client);
 }
 
 static void job_over(struct job *job)
 {
     workload_call_over(job->w, job->client);
-    answer_fini(&job->answer);
+    call_result_fini(&job->result);
     free(job);
 }
 
-/* Keeps of the job what is in doubt and shall be gone on with; false: nothing. A new key of which
- * some replica has no memory left stays in doubt until there is more, which the end of all calls
- * brings. */
+/* Keeps only the job's writes that are in doubt and will be retried. Returns false if there are
+ * none. If a replica has no memory for a new key, the write stays in doubt until the limit is
+ * raised. That happens only after all calls have ended, so such runs stop retrying with the
+ * faults. */
 static bool job_keep_doubtful(struct job *job)
 {
-    const struct answer *a = &job->answer;
+    const struct call_result *a = &job->result;
     size_t kept = 0;
-    if (job->w->quiet && job->w->plan.full)
+    if (job->w->faults_stopped && job->w->plan.full)
         return false;
     for (size_t i = 0; i < job->count; i++) {
-        if (a->results[i].outcome != KHO_IN_DOUBT || job->items[i].slot == SIZE_MAX ||
-            !dice_chance(&job->w->dice[job->client], job->w->plan.retry_ppm))
+        if (a->results[i].outcome != KHO_IN_DOUBT || job->items[i].tracked == SIZE_MAX ||
+            !rng_chance(&job->w->rng[job->client], job->w->plan.retry_ppm))
             continue;
         job->items[kept] = job->items[i];
         job->items[kept++].again = true;
@@ -240,8 +245,8 @@ static void job_again(void *owner, uint64_t arg)
     job_start(job);
 }
 
-/* The job ends without results: `refused` by the call itself, so that nothing of it was done, or
- * lost with its client. */
+/* Ends a job that has no results. If `refused` is set, the call was not submitted and had no
+ * effect. Otherwise the call was lost with its client. */
 static void job_lost(struct job *job, bool refused)
 {
     for (size_t i = 0; i < job->count; i++) {
@@ -253,7 +258,7 @@ static void job_lost(struct job *job, bool refused)
     job_over(job);
 }
 
-static void job_done(struct answer *a, void *arg)
+static void job_done(struct call_result *a, void *arg)
 {
     struct job *job = arg;
     struct workload *w = job->w;
@@ -281,13 +286,13 @@ static void job_done(struct answer *a, void *arg)
                   r->status, read ? 0 : (int)r->outcome, (unsigned long long)r->version.counter,
                   r->version.writer);
         if (read)
-            read_end(w, &w->slots[item->slot], item->op, r, job->verb == CLIENT_STAT);
+            read_end(w, &w->tracked_keys[item->tracked], item->op, r, job->verb == CLIENT_STAT);
         else
             write_end(job, item, r);
     }
     if (!read && !w->sim->failed && job_keep_doubtful(job)) {
-        answer_fini(a);
-        sim_after(w->sim, 1 + dice_below(&w->dice[job->client], 300 * SIM_MS), job_again, job, 0);
+        call_result_fini(a);
+        sim_after(w->sim, 1 + rng_below(&w->rng[job->client], 300 * SIM_MS), job_again, job, 0);
         return;
     }
     job_over(job);
@@ -295,21 +300,21 @@ static void job_done(struct answer *a, void *arg)
 
 static void cancel_later(void *owner, uint64_t call)
 {
-    struct client_end *end = owner;
-    if (end->client == NULL)
+    struct sim_client *sim_client = owner;
+    if (sim_client->client == NULL)
         return;
-    client_cancel(end->client, call, client_end_now(end));
-    client_end_turn_soon(end);
+    client_cancel(sim_client->client, call, sim_client_now(sim_client));
+    sim_client_step_soon(sim_client);
 }
 
 static void job_start(struct job *job)
 {
     struct workload *w = job->w;
-    struct client_end *end = &w->cluster->clients[job->client];
-    struct trouble *cancel = &w->troubles[SIM_FAULT_cancel];
+    struct sim_client *sim_client = &w->cluster->clients[job->client];
+    struct injector *cancel = &w->injectors[SIM_FAULT_cancel];
     struct kho_item items[WORKLOAD_BATCH_MAX];
     uint8_t *values[WORKLOAD_BATCH_MAX] = {0};
-    if (w->sim->failed || end->client == NULL) {
+    if (w->sim->failed || sim_client->client == NULL) {
         job_lost(job, true);
         return;
     }
@@ -317,10 +322,10 @@ static void job_start(struct job *job)
     bool event = false;
     for (size_t i = 0; i < job->count; i++) {
         struct job_item *item = &job->items[i];
-        if (item->slot != SIZE_MAX) {
-            items[i].key = w->slots[item->slot].bytes;
-            items[i].key_len = w->slots[item->slot].len;
-            event = w->slots[item->slot].event;
+        if (item->tracked != SIZE_MAX) {
+            items[i].key = w->tracked_keys[item->tracked].bytes;
+            items[i].key_len = w->tracked_keys[item->tracked].len;
+            event = w->tracked_keys[item->tracked].event;
         }
         if (job->verb == CLIENT_PUT || job->verb == CLIENT_APPEND)
             items[i].value = values[i] = value_make(w, item->value, &items[i].value_len);
@@ -328,9 +333,9 @@ static void job_start(struct job *job)
             items[i].token = &item->token;
     }
     event |= job->verb == CLIENT_APPEND;
-    job->answer = (struct answer){.then = job_done, .arg = job};
-    int rc = answer_records(&job->answer, end, job->verb, event ? "events" : "records", items,
-                            job->count, job->deadline_ms);
+    job->result = (struct call_result){.then = job_done, .arg = job};
+    int rc = submit_records(&job->result, sim_client, job->verb, event ? "events" : "records",
+                            items, job->count, job->deadline_ms);
     for (size_t i = 0; i < job->count; i++)
         free(values[i]);
     if (rc == KHO_EBUSY || rc == KHO_ECLOSED) {
@@ -338,41 +343,41 @@ static void job_start(struct job *job)
     } else if (rc != 0) {
         sim_fail(w->sim, "client %u: verb %d refused: %d", job->client, (int)job->verb, rc);
         job_lost(job, true);
-    } else if (!w->quiet && cancel->on && dice_chance(&cancel->dice, cancel->rate_ppm)) {
+    } else if (!w->faults_stopped && cancel->on && rng_chance(&cancel->rng, cancel->rate_ppm)) {
         sim_fault(w->sim, SIM_FAULT_cancel);
-        sim_after(w->sim, dice_below(&cancel->dice, 5 * SIM_MS), cancel_later, end,
-                  job->answer.call);
+        sim_after(w->sim, rng_below(&cancel->rng, 5 * SIM_MS), cancel_later, sim_client,
+                  job->result.call);
     }
 }
 
-static enum client_verb verb_draw(struct workload *w, struct kho_random *dice_of)
+static enum client_verb verb_draw(struct workload *w, struct kho_random *rng)
 {
     const struct plan *p = &w->plan;
-    uint64_t dice = dice_below(dice_of, 1000000);
-    if (dice < p->read_ppm)
+    uint64_t roll = rng_below(rng, 1000000);
+    if (roll < p->read_ppm)
         return CLIENT_GET;
-    dice -= p->read_ppm;
-    if (dice < p->stat_ppm)
+    roll -= p->read_ppm;
+    if (roll < p->stat_ppm)
         return CLIENT_STAT;
-    dice -= p->stat_ppm;
-    if (dice < p->delete_ppm)
+    roll -= p->stat_ppm;
+    if (roll < p->delete_ppm)
         return CLIENT_DEL;
-    dice -= p->delete_ppm;
-    return dice < p->append_ppm ? CLIENT_APPEND : CLIENT_PUT;
+    roll -= p->delete_ppm;
+    return roll < p->append_ppm ? CLIENT_APPEND : CLIENT_PUT;
 }
 
 static void item_draw(struct workload *w, struct job *job, struct job_item *item, bool event)
 {
     bool read = job->verb == CLIENT_GET || job->verb == CLIENT_STAT;
-    *item = (struct job_item){.slot = SIZE_MAX};
+    *item = (struct job_item){.tracked = SIZE_MAX};
     if (job->verb == CLIENT_APPEND) {
         item->history_key = history_key(&w->history);
     } else {
-        /* The first slots are the records'. */
+        /* The keys of "records" come first, followed by the appended keys. */
         size_t from = event ? w->plan.keys : 0;
-        size_t count = event ? w->slot_count - w->plan.keys : w->plan.keys;
-        item->slot = from + dice_below(&w->dice[job->client], count);
-        item->history_key = w->slots[item->slot].history_key;
+        size_t count = event ? w->tracked_count - w->plan.keys : w->plan.keys;
+        item->tracked = from + rng_below(&w->rng[job->client], count);
+        item->history_key = w->tracked_keys[item->tracked].history_key;
     }
     if (job->verb == CLIENT_PUT || job->verb == CLIENT_APPEND)
         item->value = value_new(w);
@@ -390,9 +395,9 @@ static void client_think(void *owner, uint64_t client)
         return;
     }
     w->calls_left--;
-    w->calls_under_way++;
+    w->calls_in_flight++;
     w->calls_made++;
-    if (dice_chance(&w->list_dice, w->plan.list_ppm)) {
+    if (rng_chance(&w->list_rng, w->plan.list_ppm)) {
         listing_start(w, (uint32_t)client);
         return;
     }
@@ -400,11 +405,11 @@ static void client_think(void *owner, uint64_t client)
     KHO_ASSERT(job != NULL);
     job->w = w;
     job->client = (uint32_t)client;
-    job->verb = verb_draw(w, &w->dice[client]);
-    job->count = 1 + dice_below(&w->dice[client], w->plan.batch_max);
+    job->verb = verb_draw(w, &w->rng[client]);
+    job->count = 1 + rng_below(&w->rng[client], w->plan.batch_max);
     job->deadline_ms = w->plan.deadline_ms;
     bool event = job->verb != CLIENT_PUT && job->verb != CLIENT_DEL &&
-                 w->slot_count > w->plan.keys && dice_below(&w->dice[client], 4) == 0;
+                 w->tracked_count > w->plan.keys && rng_below(&w->rng[client], 4) == 0;
     for (size_t i = 0; i < job->count; i++)
         item_draw(w, job, &job->items[i], event);
     job_start(job);
@@ -415,7 +420,7 @@ void workload_keys(struct workload *w)
     for (uint32_t i = 0; i < w->plan.keys; i++) {
         char key[16];
         int len = snprintf(key, sizeof key, "key-%u", i);
-        slot_add(w, key, (size_t)len, history_key(&w->history), false);
+        track_key(w, key, (size_t)len, history_key(&w->history), false);
     }
 }
 
@@ -424,30 +429,33 @@ void workload_begin(struct workload *w)
     w->calls_left = w->plan.calls;
     for (uint32_t i = 0; i < w->plan.clients; i++)
         for (uint32_t d = 0; d < w->plan.depth; d++)
-            sim_after(w->sim, dice_below(&w->dice[i], 10 * SIM_MS), client_think, w, i);
+            sim_after(w->sim, rng_below(&w->rng[i], 10 * SIM_MS), client_think, w, i);
 }
 
-void workload_put(struct workload *w, struct client_end *end, const struct slot *slot, bool del)
+void workload_put(struct workload *w, struct sim_client *sim_client,
+                  const struct tracked_key *tracked, bool del)
 {
-    struct kho_item item = {.key = slot->bytes, .key_len = slot->len};
-    struct answer a = {0};
+    struct kho_item item = {.key = tracked->bytes, .key_len = tracked->len};
+    struct call_result a = {0};
     uint64_t value = del ? 0 : value_new(w);
-    size_t op = history_begin(&w->history, slot->history_key, end->index, HISTORY_WRITE, value);
+    size_t op =
+        history_begin(&w->history, tracked->history_key, sim_client->index, HISTORY_WRITE, value);
     uint8_t *bytes = del ? NULL : value_make(w, value, &item.value_len);
     item.value = bytes;
-    int rc = answer_records(&a, end, del ? CLIENT_DEL : CLIENT_PUT,
-                            slot->event ? "events" : "records", &item, 1, 10000);
-    if (rc != 0 || !answer_wait(&a, end, 60 * SIM_S) || a.count != 1 || a.results[0].status != 0)
-        sim_fail(w->sim, "all is healed: a %s of key %u fails (%d, %d)", del ? "delete" : "put",
-                 slot->history_key, rc, a.count == 1 ? a.results[0].status : 0);
+    int rc = submit_records(&a, sim_client, del ? CLIENT_DEL : CLIENT_PUT,
+                            tracked->event ? "events" : "records", &item, 1, 10000);
+    if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S) || a.count != 1 ||
+        a.results[0].status != 0)
+        sim_fail(w->sim, "healed: a %s of key %u fails (%d, %d)", del ? "delete" : "put",
+                 tracked->history_key, rc, a.count == 1 ? a.results[0].status : 0);
     else
         history_end(&w->history, op, HISTORY_OK, 0, version_of(&a.results[0]));
     free(bytes);
-    answer_fini(&a);
+    call_result_fini(&a);
 }
 
-void workload_put_all(struct workload *w, struct client_end *end)
+void workload_put_all(struct workload *w, struct sim_client *sim_client)
 {
     for (size_t i = 0; i < w->plan.keys && !w->sim->failed; i++)
-        workload_put(w, end, &w->slots[i], false);
+        workload_put(w, sim_client, &w->tracked_keys[i], false);
 }

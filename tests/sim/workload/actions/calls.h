@@ -1,27 +1,27 @@
 /* calls.h: the puts, gets and deletes that the clients issue. */
-#ifndef KHO_SIM_CALLS_H
-#define KHO_SIM_CALLS_H
+#ifndef KHO_TESTS_SIM_WORKLOAD_ACTIONS_CALLS_H
+#define KHO_TESTS_SIM_WORKLOAD_ACTIONS_CALLS_H
 
 #include "tests/sim/check/run_state.h"
 
-/* The keys of the records, once a run. */
+/* Creates the keys of the collection "records", once per run. */
 void workload_keys(struct workload *workload);
 void workload_begin(struct workload *workload);
-/* A call of a client has ended; the client thinks of the next one. */
+/* Records that a call has completed, and schedules the client's next call. */
 void workload_call_over(struct workload *workload, uint32_t client);
-/* The bytes of a value, `*ret_len` of them; owned by the caller. */
+/* Generates the `*ret_len` bytes of the value with this id. The caller frees them. */
 uint8_t *value_make(const struct workload *workload, uint64_t id, size_t *ret_len);
-/* The id of a value that was read, after a comparison of all its bytes; 0 and a failed run if no
- * write ever wrote it. */
-uint64_t value_check(struct workload *workload, const struct slot *slot, const uint8_t *bytes,
-                     size_t len);
-/* A client puts or deletes a key, which must succeed. */
-void workload_put(struct workload *workload, struct client_end *end, const struct slot *slot,
-                  bool del);
-/* Puts each record once, with nothing wrong any more: all of them must succeed. */
-void workload_put_all(struct workload *workload, struct client_end *end);
-/* Adds what one record of a get told to the history op. */
-void read_end(struct workload *workload, const struct slot *slot, size_t op,
+/* Compares all bytes of a value that was read, and returns its id. Fails the run and returns 0 if
+ * no such value was written. */
+uint64_t value_check(struct workload *workload, const struct tracked_key *tracked,
+                     const uint8_t *bytes, size_t len);
+/* Puts or deletes a key. Fails the run unless that succeeds. */
+void workload_put(struct workload *workload, struct sim_client *sim_client,
+                  const struct tracked_key *tracked, bool del);
+/* Puts each record once, after the faults have ended. Every put must succeed. */
+void workload_put_all(struct workload *workload, struct sim_client *sim_client);
+/* Records the result of one key of a get or stat in the history. */
+void read_end(struct workload *workload, const struct tracked_key *tracked, size_t op,
               const struct kho_result *result, bool stat);
 
 #endif

@@ -1,4 +1,4 @@
-/* trouble_disk.c: damage, and disks that lie; those of weak nodes only. */
+/* faults_disk.c: injects corruption and wrong I/O results, only on the disks of weak nodes. */
 #include "tests/sim/workload/actions/faults_disk.h"
 
 #include "tests/sim/check/medium_check.h"
@@ -18,8 +18,8 @@ void disk_heal(struct node *node)
     }
 }
 
-/* Rates end after a while. */
-static void lies_end(void *owner, uint64_t index)
+/* Ends the fault rates that inject_disk_fault() has set. */
+static void disk_faults_end(void *owner, uint64_t index)
 {
     struct workload *w = owner;
     struct node *node = &w->cluster->nodes[index];
@@ -30,8 +30,9 @@ static void lies_end(void *owner, uint64_t index)
     }
 }
 
-/* A node that runs replaces both files now and then, and would hide what befell them. */
-void trouble_file(struct trouble *t)
+/* The node is killed first, because a running node rewrites both files from time to time, which
+ * would hide the damage. */
+void inject_file_damage(struct injector *t)
 {
     struct workload *w = t->workload;
     struct node *node = &w->cluster->nodes[w->weak];
@@ -41,96 +42,96 @@ void trouble_file(struct trouble *t)
     if (!admin_may_wipe(w) || map == NULL || admin_map_elsewhere(w, map->epoch) == NULL)
         return;
     uint64_t epoch = map->epoch;
-    struct node_shard *s = &node->shards[dice_below(&t->dice, node->shard_count)];
-    enum damage_way way = (enum damage_way)dice_below(&t->dice, DAMAGE_WAYS);
+    struct node_shard *s = &node->shards[rng_below(&t->rng, node->shard_count)];
+    enum damage_kind how = (enum damage_kind)rng_below(&t->rng, DAMAGE_KINDS);
     node_kill(node);
-    damage_file(w->sim, &t->dice, s->disk, kind, way);
+    damage_file(w->sim, &t->rng, s->disk, kind, how);
     node_start(node);
     if (s->broken == 0)
-        return; /* what was changed there counts for nothing */
+        return; /* the changed bytes are irrelevant to the node */
     sim_fault(w->sim, t->fault);
-    admin_mend_soon(w, kind, epoch);
+    admin_restore_soon(w, kind, epoch);
 }
 
-void trouble_footer(struct trouble *t)
+void inject_footer_damage(struct injector *t)
 {
     struct workload *w = t->workload;
     struct node *node = &w->cluster->nodes[w->weak];
     if (node->cloned || w->swapped[0] >= 0)
         return;
-    struct node_shard *s = &node->shards[dice_below(&t->dice, node->shard_count)];
+    struct node_shard *s = &node->shards[rng_below(&t->rng, node->shard_count)];
     struct medium_owner owner = {.incarnation = node->incarnation, .shard = s->number};
-    if (damage_footer(w->sim, &t->dice, s->disk, &owner))
+    if (damage_footer(w->sim, &t->rng, s->disk, &owner))
         sim_fault(w->sim, t->fault);
 }
 
-static struct vdisk *disk_draw(struct trouble *t, const struct node *node)
+static struct vdisk *disk_draw(struct injector *t, const struct node *node)
 {
-    return node->shards[dice_below(&t->dice, node->shard_count)].disk;
+    return node->shards[rng_below(&t->rng, node->shard_count)].disk;
 }
 
 /* Zeroes a part of the log and sometimes the checkpoint with it. Only one node loses its
  * checkpoint: if two replicas lose the same writes and their checkpoints, nothing is left to show
  * the loss. */
-static void zero_log(struct trouble *t, const struct node *node)
+static void zero_log(struct injector *t, const struct node *node)
 {
     struct workload *w = t->workload;
     struct vdisk *disk = disk_draw(t, node);
-    damage_zero_segment(w->sim, &t->dice, disk);
-    if ((int32_t)node->index == w->weak && dice_below(&t->dice, 8) == 0)
+    damage_zero_segment(w->sim, &t->rng, disk);
+    if ((int32_t)node->index == w->weak && rng_below(&t->rng, 8) == 0)
         damage_zero_checkpoint(w->sim, disk);
 }
 
-void trouble_zero(struct trouble *t)
+void inject_zeroing(struct injector *t)
 {
     struct workload *w = t->workload;
-    bool second = w->weaker >= 0 && dice_below(&t->dice, 2) == 0;
-    struct node *node = &w->cluster->nodes[second ? w->weaker : w->weak];
+    bool second = w->second_weak >= 0 && rng_below(&t->rng, 2) == 0;
+    struct node *node = &w->cluster->nodes[second ? w->second_weak : w->weak];
     const struct map *map = workload_map(w);
-    uint64_t what = dice_below(&t->dice, 12);
+    uint64_t what = rng_below(&t->rng, 12);
     if (node->cloned || w->swapped[0] >= 0)
         return;
     if (what < 6)
         zero_log(t, node);
-    if (what < 4 || w->troubled >= 0 || !node_serving(node))
+    if (what < 4 || w->faulty_node >= 0 || !node_serving(node))
         return;
     /* After this damage the node refuses to start, so an admin must be able to restore it. */
     if (what == 11 && !second && admin_may_wipe(w) && map != NULL &&
         admin_map_elsewhere(w, map->epoch) != NULL) {
-        struct file_name name = {.kind = dice_below(&t->dice, 2) == 0 ? FILE_MANIFEST : FILE_MAP};
-        w->rotten_epoch = map->epoch;
-        damage_zero(w->sim, &t->dice, disk_draw(t, node), name);
+        struct file_name name = {.kind = rng_below(&t->rng, 2) == 0 ? FILE_MANIFEST : FILE_MAP};
+        w->corrupt_epoch = map->epoch;
+        damage_zero(w->sim, &t->rng, disk_draw(t, node), name);
     }
-    trouble_down(t, node);
+    inject_node_down(t, node);
 }
 
-void trouble_while_down(struct workload *w, struct node *node)
+void inject_while_down(struct workload *w, struct node *node)
 {
-    struct trouble *zero = &w->troubles[SIM_FAULT_zero];
+    struct injector *zero = &w->injectors[SIM_FAULT_zero];
     if (!node_weak(w, node) || node->cloned || w->swapped[0] >= 0)
         return;
-    uint64_t what = zero->on ? dice_below(&zero->dice, 4) : 3;
+    uint64_t what = zero->on ? rng_below(&zero->rng, 4) : 3;
     if (what == 0)
         zero_log(zero, node);
     else if (what < 3)
-        damage_zero_tail(w->sim, &zero->dice, disk_draw(zero, node));
+        damage_zero_tail(w->sim, &zero->rng, disk_draw(zero, node));
     for (int fault = SIM_FAULT_truncate; fault <= SIM_FAULT_unlink; fault++) {
-        struct trouble *t = &w->troubles[fault];
-        if (t->on && (int32_t)node->index == w->weak && dice_below(&t->dice, 8) == 0)
-            damage_shorten(w->sim, &t->dice, disk_draw(t, node), fault == SIM_FAULT_unlink);
+        struct injector *t = &w->injectors[fault];
+        if (t->on && (int32_t)node->index == w->weak && rng_below(&t->rng, 8) == 0)
+            damage_shorten(w->sim, &t->rng, disk_draw(t, node), fault == SIM_FAULT_unlink);
     }
 }
 
 /* The key of an append is not known before it ends, and may then belong to any shard. */
 static bool key_in_shard(const struct workload *w, uint32_t key, const struct node_shard *s)
 {
-    for (size_t i = 0; i < w->slot_count; i++)
-        if (w->slots[i].history_key == key)
-            return medium_partition(w, &w->slots[i]) % s->node->shard_count == s->number;
+    for (size_t i = 0; i < w->tracked_count; i++)
+        if (w->tracked_keys[i].history_key == key)
+            return medium_partition(w, &w->tracked_keys[i]) % s->node->shard_count == s->number;
     return true;
 }
 
-void trouble_window_hit(void *workload, const struct node_shard *s, uint64_t since_ns,
+void excuse_window_loss(void *workload, const struct node_shard *s, uint64_t since_ns,
                         uint64_t until_ns)
 {
     struct workload *w = workload;
@@ -144,29 +145,29 @@ void trouble_window_hit(void *workload, const struct node_shard *s, uint64_t sin
     }
 }
 
-void trouble_disk(struct trouble *t)
+void inject_disk_fault(struct injector *t)
 {
     struct workload *w = t->workload;
     struct node *node = &w->cluster->nodes[w->weak];
-    if (w->weaker >= 0 && dice_below(&t->dice, 2) == 0)
-        node = &w->cluster->nodes[w->weaker];
-    /* Where two are damaged, the end of a log isn't: what is dropped there is for others to know.
-     */
-    bool sealed = w->weaker >= 0;
-    struct vdisk *disk = node->shards[dice_below(&t->dice, node->shard_count)].disk;
+    if (w->second_weak >= 0 && rng_below(&t->rng, 2) == 0)
+        node = &w->cluster->nodes[w->second_weak];
+    /* With two weak nodes, the end of the log is spared, because only other replicas can restore
+     * what recovery discards there. */
+    bool sealed = w->second_weak >= 0;
+    struct vdisk *disk = node->shards[rng_below(&t->rng, node->shard_count)].disk;
     struct vdisk_faults *faults = vdisk_faults(disk);
-    uint32_t rate = (uint32_t)dice_between(&t->dice, 10000, 300000);
+    uint32_t rate = (uint32_t)rng_between(&t->rng, 10000, 300000);
     if (node->cloned || w->swapped[0] >= 0)
         return;
     switch (t->fault) {
     case SIM_FAULT_flip:
         if (sealed)
-            damage_flip_sealed(w->sim, &t->dice, disk);
+            damage_flip_sealed(w->sim, &t->rng, disk);
         else
-            damage_flip(w->sim, &t->dice, disk);
+            damage_flip(w->sim, &t->rng, disk);
         return;
     case SIM_FAULT_latent:
-        damage_spoil(w->sim, &t->dice, disk, sealed);
+        damage_unreadable(w->sim, &t->rng, disk, sealed);
         return;
     case SIM_FAULT_lost_write:
         faults->lost_write = rate;
@@ -176,8 +177,8 @@ void trouble_disk(struct trouble *t)
         break;
     case SIM_FAULT_misdirected_read:
         if (!node_serving(node))
-            return; /* what is read at a start decides where the log ends */
-        faults->misdirected_read = 3 * rate; /* caches leave few reads */
+            return; /* recovery cannot detect this fault at the end of the log */
+        faults->misdirected_read = 3 * rate; /* few reads get past the caches */
         break;
     default:
         KHO_ASSERT(t->fault == SIM_FAULT_read_error);
@@ -185,6 +186,7 @@ void trouble_disk(struct trouble *t)
             return;
         faults->read_error = rate;
     }
-    sim_trace(w->sim, "fault: the disk of %s lies (%s)", node->name, sim_fault_name(t->fault));
-    sim_after(w->sim, dice_between(&t->dice, SIM_MS, 2 * SIM_S), lies_end, w, node->index);
+    sim_trace(w->sim, "fault: the disk of %s starts to misbehave (%s)", node->name,
+              sim_fault_name(t->fault));
+    sim_after(w->sim, rng_between(&t->rng, SIM_MS, 2 * SIM_S), disk_faults_end, w, node->index);
 }

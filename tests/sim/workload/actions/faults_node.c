@@ -1,16 +1,16 @@
-/* trouble_node.c: nodes that are down, stopped, cut off or fail, one at a time. */
+/* faults_node.c: makes nodes crash, pause, fail or become unreachable, one node at a time. */
 #include "tests/sim/workload/actions/faults_node.h"
 
 #include "tests/sim/disk/damage.h"
 #include "tests/sim/workload/actions/admin.h"
 #include "tests/sim/workload/actions/faults_disk.h"
 
-static bool one_in(struct kho_random *dice, uint64_t n)
+static bool one_in(struct kho_random *rng, uint64_t n)
 {
-    return dice_below(dice, n) == 0;
+    return rng_below(rng, n) == 0;
 }
 
-bool trouble_damaging(enum sim_fault fault)
+bool fault_is_damaging(enum sim_fault fault)
 {
     switch (fault) {
     case SIM_FAULT_flip:
@@ -34,22 +34,23 @@ bool trouble_damaging(enum sim_fault fault)
     }
 }
 
-bool trouble_damages(const struct workload *w)
+bool damaging_fault_enabled(const struct workload *w)
 {
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
-        if (trouble_damaging((enum sim_fault)i) && w->troubles[i].on)
+        if (fault_is_damaging((enum sim_fault)i) && w->injectors[i].on)
             return true;
     return false;
 }
 
-/* Power cuts leave garbage on the weak node only. Where that one's disk may be damaged, or a
- * machine joins, which may lose its first map and then answers for nothing, those of the others
- * leave nothing to suspect: two damaged replicas at once are more than R = 3 bears. */
+/* Configures what a power cut does to the node's disks. Only the weak node gets garbage sectors.
+ * The other nodes get gentle cuts, which leave no suspect tail, if the weak node's disk may be
+ * damaged or if a node is joining (it may lose its first map and then cannot vote). R = 3 does not
+ * survive two damaged replicas at once. */
 static void power_plan(struct workload *w, struct node *node)
 {
-    const struct trouble *garbage = &w->troubles[SIM_FAULT_garbage];
+    const struct injector *garbage = &w->injectors[SIM_FAULT_garbage];
     bool weak = (int32_t)node->index == w->weak;
-    bool damaged = trouble_damages(w) || w->joiner >= 0;
+    bool damaged = damaging_fault_enabled(w) || w->joiner >= 0;
     for (uint32_t i = 0; i < node->shard_count; i++) {
         struct vdisk_faults *faults = vdisk_faults(node->shards[i].disk);
         faults->garbage = weak && garbage->on ? garbage->rate_ppm : 0;
@@ -65,71 +66,71 @@ static void power_cut(struct workload *w, struct node *node)
 
 void node_up(struct workload *w, struct node *node)
 {
-    struct trouble *flip = &w->troubles[SIM_FAULT_flip];
-    node_sleep(node, 0);
+    struct injector *flip = &w->injectors[SIM_FAULT_flip];
+    node_pause(node, 0);
     disk_heal(node);
     if (!node->up) {
-        /* Rot at the very end can't be told from a torn write. */
-        if (flip->on && (int32_t)node->index == w->weak && w->weaker < 0 && !node->cloned &&
-            w->swapped[0] < 0 && one_in(&flip->dice, 2))
-            damage_flip_end(w->sim, &flip->dice,
-                            node->shards[dice_below(&flip->dice, node->shard_count)].disk, 4096);
-        trouble_while_down(w, node);
+        /* Corruption at the very end of the log is indistinguishable from a torn write. */
+        if (flip->on && (int32_t)node->index == w->weak && w->second_weak < 0 && !node->cloned &&
+            w->swapped[0] < 0 && one_in(&flip->rng, 2))
+            damage_flip_end(w->sim, &flip->rng,
+                            node->shards[rng_below(&flip->rng, node->shard_count)].disk, 4096);
+        inject_while_down(w, node);
         sim_fault(w->sim, SIM_FAULT_restart);
         node_start(node);
         /* Its manifest or map was zeroed, so it will refuse to start. */
-        for (uint32_t i = 0; i < node->shard_count && w->rotten == 0; i++)
+        for (uint32_t i = 0; i < node->shard_count && w->corrupt_file == 0; i++)
             if (node->shards[i].broken != 0 && (int32_t)node->index == w->weak)
-                admin_mend_soon(w, (enum file_kind)node->shards[i].broken, w->rotten_epoch);
+                admin_restore_soon(w, (enum file_kind)node->shards[i].broken, w->corrupt_epoch);
     }
 }
 
-/* --- Folders in the wrong place ----------------------------------------------------------------
- */
+/* --- Misplaced data directories --------------------------------------------------------------- */
 
-static struct node *node_draw(struct workload *w, struct kho_random *dice)
+static struct node *node_draw(struct workload *w, struct kho_random *rng)
 {
-    return &w->cluster->nodes[dice_below(dice, w->cluster->options.nodes)];
+    return &w->cluster->nodes[rng_below(rng, w->cluster->options.nodes)];
 }
 
-void folders_return(struct workload *w)
+void datadirs_restore(struct workload *w)
 {
     if (w->swapped[0] >= 0) {
         struct node *a = &w->cluster->nodes[w->swapped[0]], *b = &w->cluster->nodes[w->swapped[1]];
         node_kill(a);
         node_kill(b);
-        node_folders_swap(a, b);
+        node_dirs_swap(a, b);
         w->swapped[0] = w->swapped[1] = -1;
     }
     if (w->cloned >= 0) {
         struct node *node = &w->cluster->nodes[w->cloned];
         node_kill(node);
-        node_folder_own(node);
+        node_dir_restore(node);
         w->cloned = -1;
     }
 }
 
-static void folders_over(void *owner, uint64_t round)
+static void datadir_fault_end(void *owner, uint64_t round)
 {
     struct workload *w = owner;
     int32_t nodes[3] = {w->swapped[0], w->swapped[1], w->cloned};
-    if (w->quiet || w->sim->failed || w->round != round)
+    if (w->faults_stopped || w->sim->failed || w->round != round)
         return;
-    folders_return(w);
+    datadirs_restore(w);
     for (int i = 0; i < 3; i++)
         if (nodes[i] >= 0)
             node_up(w, &w->cluster->nodes[nodes[i]]);
-    w->troubled = -1;
+    w->faulty_node = -1;
 }
 
-/* Two nodes with each other's folders; or one with a copy of the other's, who goes on. Never a
- * machine that an admin may just be letting in: the map would name what runs there by mistake. */
-static void folders_trouble(struct trouble *t, uint64_t lasts)
+/* Swaps the data directories of two nodes, or gives one node a copy of the directory of another,
+ * which keeps running. It avoids nodes that an admin may be adding or readmitting, because the map
+ * would then record the wrong incarnation. */
+static void inject_datadir_fault(struct injector *t, uint64_t lasts)
 {
     struct workload *w = t->workload;
     uint32_t nodes = w->cluster->options.nodes;
-    struct node *a = node_draw(w, &t->dice);
-    struct node *b = &w->cluster->nodes[(a->index + 1 + dice_below(&t->dice, nodes - 1)) % nodes];
+    struct node *a = node_draw(w, &t->rng);
+    struct node *b = &w->cluster->nodes[(a->index + 1 + rng_below(&t->rng, nodes - 1)) % nodes];
     const struct map *map = workload_map(w);
     if (!node_serving(a) || !node_serving(b) || w->readmit || workload_member(w, map, a) < 0 ||
         workload_member(w, map, b) < 0)
@@ -138,79 +139,79 @@ static void folders_trouble(struct trouble *t, uint64_t lasts)
     node_kill(b);
     if (t->fault == SIM_FAULT_swap) {
         node_kill(a);
-        node_folders_swap(a, b);
+        node_dirs_swap(a, b);
         node_start(a);
         w->swapped[0] = (int32_t)a->index;
         w->swapped[1] = (int32_t)b->index;
     } else {
-        node_folder_clone(b, a);
+        node_dir_clone(b, a);
         w->cloned = (int32_t)b->index;
     }
     if (!w->sim->failed)
         node_start(b);
-    w->troubled = (int32_t)b->index;
-    sim_after(w->sim, lasts, folders_over, w, w->round);
+    w->faulty_node = (int32_t)b->index;
+    sim_after(w->sim, lasts, datadir_fault_end, w, w->round);
 }
 
-static void trouble_over(void *owner, uint64_t number);
+static void node_fault_end(void *owner, uint64_t number);
 
-/* --- One node ----------------------------------------------------------------------------------
- */
+/* --- Faults of one node ----------------------------------------------------------------------- */
 
-/* The node has a trouble that lasts so long. What it had before ends with it. */
-static void trouble_lasts(struct workload *w, const struct node *node, uint64_t ns)
+/* Marks the node as faulty for `ns`. Any earlier fault of the node ends at the same time. */
+static void node_fault_begin(struct workload *w, const struct node *node, uint64_t ns)
 {
-    w->troubled = (int32_t)node->index;
-    sim_after(w->sim, ns, trouble_over, w, ++w->trouble_count);
+    w->faulty_node = (int32_t)node->index;
+    sim_after(w->sim, ns, node_fault_end, w, ++w->node_fault_count);
 }
 
-static void trouble_over(void *owner, uint64_t number)
+static void node_fault_end(void *owner, uint64_t number)
 {
     struct workload *w = owner;
-    if (w->quiet || w->sim->failed || w->trouble_count != number)
+    if (w->faults_stopped || w->sim->failed || w->node_fault_count != number)
         return;
-    KHO_ASSERT(w->troubled >= 0);
-    struct node *node = &w->cluster->nodes[w->troubled];
-    /* A node that refuses writes since one failed needs a start. */
+    KHO_ASSERT(w->faulty_node >= 0);
+    struct node *node = &w->cluster->nodes[w->faulty_node];
+    /* A node that is read-only after a failed write needs a restart. */
     if (node->up && node_stat(node, STAT_readonly) != 0)
         node_kill(node);
     vnet_block(w->cluster->net, UINT32_MAX, node->index, true, false);
     vnet_block(w->cluster->net, UINT32_MAX, node->index, false, false);
     if (node->stopping) {
-        sim_after(w->sim, 10 * SIM_MS, trouble_over, w, number);
+        sim_after(w->sim, 10 * SIM_MS, node_fault_end, w, number);
         return;
     }
     node_up(w, node);
-    w->troubled = -1;
+    w->faulty_node = -1;
 }
 
-static void site_over(void *owner, uint64_t round)
+static void outage_end(void *owner, uint64_t round)
 {
     struct workload *w = owner;
-    if (w->quiet || w->sim->failed || w->round != round)
+    if (w->faults_stopped || w->sim->failed || w->round != round)
         return;
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++)
         if (!w->cluster->nodes[i].up)
             node_up(w, &w->cluster->nodes[i]);
-    w->troubled = -1;
+    w->faulty_node = -1;
     w->outage = false;
 }
 
-static void site_power_cut(struct trouble *t)
+static void site_power_cut(struct injector *t)
 {
     struct workload *w = t->workload;
     sim_fault(w->sim, SIM_FAULT_site_power);
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++)
         power_cut(w, &w->cluster->nodes[i]);
-    w->troubled = 0;
+    w->faulty_node = 0;
     w->outage = true;
     sim_after(w->sim,
-              dice_between(&t->dice, 10 * SIM_MS, one_in(&t->dice, 4) ? 3 * SIM_S : 300 * SIM_MS),
-              site_over, w, w->round);
+              rng_between(&t->rng, 10 * SIM_MS, one_in(&t->rng, 4) ? 3 * SIM_S : 300 * SIM_MS),
+              outage_end, w, w->round);
 }
 
-/* All machines of the node's zone: no partition has two replicas there, while zones last. */
-static void zone_power_cut(struct trouble *t, const struct node *one)
+/* Cuts the power of all nodes in the zone of `one`. If there are enough zones, no partition has two
+ * replicas there. */
+static void zone_power_cut(struct injector *t, const struct node *one)
 {
     struct workload *w = t->workload;
     const struct map *map = workload_map(w);
@@ -221,7 +222,7 @@ static void zone_power_cut(struct trouble *t, const struct node *one)
     map_node(map, (uint32_t)index, &of);
     sim_trace(w->sim, "fault: no power in zone %s", of.zone);
     sim_fault(w->sim, SIM_FAULT_zone_power);
-    uint32_t there = 0; /* found before: the map is that of a node which may be among them */
+    uint32_t there = 0; /* collected first, because the map may belong to one of these nodes */
     for (uint32_t i = 0; i < map->node_count; i++) {
         map_node(map, i, &node);
         if (strcmp(node.zone, of.zone) == 0)
@@ -230,17 +231,17 @@ static void zone_power_cut(struct trouble *t, const struct node *one)
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++)
         if ((there >> i & 1) != 0)
             power_cut(w, &w->cluster->nodes[i]);
-    w->troubled = (int32_t)one->index;
+    w->faulty_node = (int32_t)one->index;
     w->outage = true;
-    sim_after(w->sim, dice_between(&t->dice, 10 * SIM_MS, 3 * SIM_S), site_over, w, w->round);
+    sim_after(w->sim, rng_between(&t->rng, 10 * SIM_MS, 3 * SIM_S), outage_end, w, w->round);
 }
 
-static void partition(struct trouble *t, struct node *node)
+static void partition(struct injector *t, struct node *node)
 {
     struct workload *w = t->workload;
-    bool one_way = t->fault == SIM_FAULT_one_way, to = one_in(&t->dice, 2);
+    bool one_way = t->fault == SIM_FAULT_one_way, to = one_in(&t->rng, 2);
     uint32_t client =
-        one_in(&t->dice, 2) ? UINT32_MAX : (uint32_t)dice_below(&t->dice, w->plan.clients);
+        one_in(&t->rng, 2) ? UINT32_MAX : (uint32_t)rng_below(&t->rng, w->plan.clients);
     sim_trace(w->sim, "fault: %s is cut off from client %d%s", node->name, (int)client,
               !one_way ? ""
               : to     ? ", inwards"
@@ -252,13 +253,13 @@ static void partition(struct trouble *t, struct node *node)
         vnet_block(w->cluster->net, client, node->index, false, true);
 }
 
-/* The node's disk fails in a way that says so. */
-static void disk_fails(struct trouble *t, struct node *node)
+/* Makes a disk of the node report errors, run out of space or become slow. */
+static void disk_fails(struct injector *t, struct node *node)
 {
     struct workload *w = t->workload;
-    struct vdisk *disk = node->shards[dice_below(&t->dice, node->shard_count)].disk;
+    struct vdisk *disk = node->shards[rng_below(&t->rng, node->shard_count)].disk;
     struct vdisk_faults *faults = vdisk_faults(disk);
-    uint32_t rate = (uint32_t)dice_between(&t->dice, 10000, 1000000);
+    uint32_t rate = (uint32_t)rng_between(&t->rng, 10000, 1000000);
     sim_trace(w->sim, "fault: the disk of %s fails (%s)", node->name, sim_fault_name(t->fault));
     switch (t->fault) {
     case SIM_FAULT_write_error:
@@ -272,88 +273,88 @@ static void disk_fails(struct trouble *t, struct node *node)
         break;
     default:
         KHO_ASSERT(t->fault == SIM_FAULT_no_space);
-        /* No room for another segment, or not even for a small file. */
+        /* Leave no space for another segment, or not even for a small file. */
         faults->full = true;
         faults->space_max =
-            vdisk_space_used(disk) +
-            (one_in(&t->dice, 2) ? dice_below(&t->dice, 4096)
-                                 : dice_below(&t->dice, w->cluster->options.segment_bytes));
+            vdisk_space_used(disk) + (one_in(&t->rng, 2)
+                                          ? rng_below(&t->rng, 4096)
+                                          : rng_below(&t->rng, w->cluster->options.segment_bytes));
     }
 }
 
-/* In the middle of a turn: what it asks for behind a certain op is asked of nobody. */
-static void crash_plan(struct trouble *t, struct node *node, bool power)
+/* Plans a crash in the middle of a step, right after a certain operation. Later operations are
+ * never performed. */
+static void crash_plan(struct injector *t, struct node *node, bool power)
 {
-    static const uint8_t kinds[] = {0,         OP_WRITE,       OP_WRITE, OP_WRITE,
-                                    OP_WRITE,  OP_SEND,        OP_SYNC,  OP_ALLOCATE,
-                                    OP_RENAME, OP_SYNC_FOLDER, OP_UNLINK};
-    node->crash_kind = kinds[dice_below(&t->dice, KHO_COUNT_OF(kinds))];
-    if (power && one_in(&t->dice, 2))
-        node->crash_kind = OP_WRITE; /* what is under way is torn */
-    node->crash_after = (uint32_t)dice_between(&t->dice, 1, node->crash_kind == 0 ? 30 : 4);
+    static const uint8_t kinds[] = {0,       OP_WRITE,    OP_WRITE,  OP_WRITE,    OP_WRITE, OP_SEND,
+                                    OP_SYNC, OP_ALLOCATE, OP_RENAME, OP_SYNC_DIR, OP_UNLINK};
+    node->crash_kind = kinds[rng_below(&t->rng, KHO_COUNT_OF(kinds))];
+    if (power && one_in(&t->rng, 2))
+        node->crash_kind = OP_WRITE; /* so that a write in flight is torn */
+    node->crash_after = (uint32_t)rng_between(&t->rng, 1, node->crash_kind == 0 ? 30 : 4);
     node->crash_power = power;
 }
 
-/* For cluster.c: the node's power goes now, in the middle of a turn. */
+/* The callback cluster.may_crash: decides whether the node may crash now, in the middle of a
+ * step. */
 static bool may_crash(void *owner, struct node *node)
 {
     struct workload *w = owner;
-    struct trouble *t = &w->troubles[SIM_FAULT_kill_step];
-    if (w->quiet || w->outage || w->swapped[0] >= 0 || w->cloned >= 0 ||
-        (w->troubled >= 0 && w->troubled != (int32_t)node->index))
+    struct injector *t = &w->injectors[SIM_FAULT_kill_step];
+    if (w->faults_stopped || w->outage || w->swapped[0] >= 0 || w->cloned >= 0 ||
+        (w->faulty_node >= 0 && w->faulty_node != (int32_t)node->index))
         return false;
     if (node->crash_power)
         power_plan(w, node);
-    trouble_lasts(w, node, dice_between(&t->dice, SIM_MS, 300 * SIM_MS));
+    node_fault_begin(w, node, rng_between(&t->rng, SIM_MS, 300 * SIM_MS));
     return true;
 }
 
-void trouble_stale(struct trouble *t)
+void inject_stale_data(struct injector *t)
 {
     struct cluster *cluster = t->workload->cluster;
     for (uint32_t i = 0; i < cluster->options.nodes; i++)
-        cluster->nodes[i].zeros_awaited = true;
+        cluster->nodes[i].crash_on_zeroing = true;
 }
 
-void trouble_garbage(struct trouble *t)
+void inject_garbage(struct injector *t)
 {
     struct node *node = &t->workload->cluster->nodes[t->workload->weak];
     crash_plan(t, node, true);
     node->crash_kind = OP_WRITE;
 }
 
-void trouble_node_init(struct workload *w)
+void node_faults_init(struct workload *w)
 {
     w->cluster->may_crash = may_crash;
-    w->cluster->window_hit = trouble_window_hit;
+    w->cluster->window_hit = excuse_window_loss;
     w->cluster->owner = w;
 }
 
-void trouble_down(struct trouble *t, struct node *node)
+void inject_node_down(struct injector *t, struct node *node)
 {
-    uint64_t how = dice_below(&t->dice, 4);
+    uint64_t how = rng_below(&t->rng, 4);
     if (how == 0)
         node_kill(node);
     else if (how == 1)
         power_cut(t->workload, node);
     else
         node_stop(node);
-    trouble_lasts(t->workload, node, dice_between(&t->dice, SIM_MS, 300 * SIM_MS));
+    node_fault_begin(t->workload, node, rng_between(&t->rng, SIM_MS, 300 * SIM_MS));
 }
 
-void trouble_node(struct trouble *t)
+void inject_node_fault(struct injector *t)
 {
     struct workload *w = t->workload;
-    struct node *node = node_draw(w, &t->dice);
-    uint64_t lasts =
-        dice_between(&t->dice, SIM_MS, (one_in(&t->dice, 8) ? 4 * SIM_S : 300 * SIM_MS));
-    if (w->troubles[SIM_FAULT_garbage].on && one_in(&t->dice, 2))
+    struct node *node = node_draw(w, &t->rng);
+    uint64_t lasts = rng_between(&t->rng, SIM_MS, (one_in(&t->rng, 8) ? 4 * SIM_S : 300 * SIM_MS));
+    if (w->injectors[SIM_FAULT_garbage].on && one_in(&t->rng, 2))
         node = &w->cluster->nodes[w->weak];
-    if (t->fault == SIM_FAULT_kill_step || (t->fault == SIM_FAULT_power && !one_in(&t->dice, 4))) {
-        crash_plan(t, node, t->fault == SIM_FAULT_power || one_in(&t->dice, 2));
+    if (t->fault == SIM_FAULT_kill_step || (t->fault == SIM_FAULT_power && !one_in(&t->rng, 4))) {
+        crash_plan(t, node, t->fault == SIM_FAULT_power || one_in(&t->rng, 2));
         return;
     }
-    if (w->troubled >= 0 || !node_serving(node))
+    if (w->faulty_node >= 0 || !node_serving(node))
         return;
     switch (t->fault) {
     case SIM_FAULT_site_power:
@@ -364,7 +365,7 @@ void trouble_node(struct trouble *t)
         return;
     case SIM_FAULT_swap:
     case SIM_FAULT_clone:
-        folders_trouble(t, lasts);
+        inject_datadir_fault(t, lasts);
         return;
     case SIM_FAULT_kill:
         node_kill(node);
@@ -376,16 +377,17 @@ void trouble_node(struct trouble *t)
         node_stop(node);
         break;
     case SIM_FAULT_long_pause:
-        /* Nothing else happens to a node meanwhile: the others had their time. */
+        /* No other node fault can happen during the pause, so give those faults their chance
+         * first. */
         if (w->calls_left > w->plan.calls / 4 * 3)
             return;
-        lasts = dice_between(&t->dice, 60, 120) * SIM_S;
+        lasts = rng_between(&t->rng, 60, 120) * SIM_S;
         sim_fault(w->sim, SIM_FAULT_long_pause);
-        w->asleep_until = w->sim->now_ns + lasts;
-        node_sleep(node, lasts);
+        w->paused_until = w->sim->now_ns + lasts;
+        node_pause(node, lasts);
         break;
     case SIM_FAULT_pause:
-        node_sleep(node, lasts);
+        node_pause(node, lasts);
         break;
     case SIM_FAULT_partition:
     case SIM_FAULT_one_way:
@@ -394,11 +396,12 @@ void trouble_node(struct trouble *t)
     default:
         disk_fails(t, node);
         lasts *= 4;
-        if (t->fault == SIM_FAULT_no_space || one_in(&t->dice, 2)) {
-            /* A start writes and syncs more than a quiet hour. */
+        if (t->fault == SIM_FAULT_no_space || one_in(&t->rng, 2)) {
+            /* A restart does more writes and syncs than an hour of idling, so it is likely to hit
+             * the fault. */
             node_kill(node);
             node_start(node);
         }
     }
-    trouble_lasts(w, node, lasts);
+    node_fault_begin(w, node, lasts);
 }

@@ -1,23 +1,26 @@
 /* faults_node.h: faults that take a node down or make it unreachable. */
-#ifndef KHO_SIM_FAULTS_NODE_H
-#define KHO_SIM_FAULTS_NODE_H
+#ifndef KHO_TESTS_SIM_WORKLOAD_ACTIONS_FAULTS_NODE_H
+#define KHO_TESTS_SIM_WORKLOAD_ACTIONS_FAULTS_NODE_H
 
 #include "tests/sim/check/run_state.h"
 
-/* May the fault damage the disks of the weak node? Is any such fault on? */
-bool trouble_damaging(enum sim_fault fault);
-bool trouble_damages(const struct workload *workload);
-/* One that takes a node down, or away, for a while; nothing if there is such a one already. */
-void trouble_node(struct trouble *trouble);
-void trouble_node_init(struct workload *workload);
-/* The power of a node goes when it next has a file zeroed. */
-void trouble_stale(struct trouble *trouble);
-/* That of the weak node goes in the middle of a write. */
-void trouble_garbage(struct trouble *trouble);
-/* Stops, kills or powers off a serving node for a while, as the dice choose. */
-void trouble_down(struct trouble *trouble, struct node *node);
+/* fault_is_damaging() returns true if the fault may damage the weak node's disks.
+ * damaging_fault_enabled() returns true if any such fault is enabled. */
+bool fault_is_damaging(enum sim_fault fault);
+bool damaging_fault_enabled(const struct workload *workload);
+/* Makes a node fail or become unreachable for a while. Does nothing if a node already has such a
+ * fault. */
+void inject_node_fault(struct injector *injector);
+void node_faults_init(struct workload *workload);
+/* Cuts the power of a node the next time that it zeroes a file. */
+void inject_stale_data(struct injector *injector);
+/* Cuts the power of the weak node in the middle of a write. */
+void inject_garbage(struct injector *injector);
+/* Stops, kills or powers off a serving node for a while, at random. */
+void inject_node_down(struct injector *injector, struct node *node);
 void node_up(struct workload *workload, struct node *node);
-/* Folders go back to where they belong; the nodes are down behind it. */
-void folders_return(struct workload *workload);
+/* Returns swapped and cloned data directories to their own nodes. These nodes are down
+ * afterwards. */
+void datadirs_restore(struct workload *workload);
 
 #endif

@@ -1,44 +1,46 @@
-/* listing.h: listings while writes go on, page by page, and what they must have told: a record
- * acknowledged before the listing began and not deleted exactly once, none that was deleted
- * before, nothing older than what was acknowledged before its page was asked for. Some are
- * scans, which tell nothing older than what was before they began, and go on behind pages that
- * fail. */
-#ifndef KHO_SIM_LISTING_H
-#define KHO_SIM_LISTING_H
+/* listing.h: lists a collection page by page while writes continue, and checks the result.
+ *
+ * A record that was acknowledged before the listing began and is not deleted must appear exactly
+ * once. A record that was deleted before it began must not appear. No version may be older than one
+ * that was acknowledged before its page was requested. Some listings are scans. For those, the
+ * start of the scan counts instead of the page, and they continue after a failed page. */
+#ifndef KHO_TESTS_SIM_WORKLOAD_ACTIONS_LISTING_H
+#define KHO_TESTS_SIM_WORKLOAD_ACTIONS_LISTING_H
 
 #include "tests/sim/check/run_state.h"
 
-/* What was told of a key, by its number in the history. */
+/* What the listing returned for one key. The array is indexed by the key's number in the
+ * history. */
 struct listed {
     uint32_t times;
-    uint64_t page_ns; /* when the page was asked for */
+    uint64_t page_ns; /* when the page was requested */
     struct version version;
-    uint64_t value; /* 0: not told */
+    uint64_t value; /* 0 if the listing returned no value */
 };
 
 struct listing {
-    struct answer answer;
+    struct call_result result;
     struct workload *w;
     uint32_t client;
-    bool event; /* of the collection of appended records */
+    bool event; /* lists the collection "events" */
     uint64_t begun_ns, page_ns;
     size_t limit;
     unsigned flags;
     struct kho_cursor cursor;
-    struct kho_scan *scan; /* NULL: it goes by the cursor */
-    uint64_t life;         /* of the client whose scan it is */
-    uint32_t failures;     /* of the scan's pages */
+    struct kho_scan *scan; /* NULL if the listing uses the cursor */
+    uint64_t generation;   /* generation of the client that owns the scan */
+    uint32_t failures;     /* pages that failed */
     struct listed *listed;
-    size_t room;
-    uint32_t damaged; /* told without a key, since their value is */
+    size_t capacity;
+    uint32_t damaged; /* records that were returned without a key because they are damaged */
 };
 
-/* Begins one by that client in place of another call; ends with workload_call_over(). */
+/* Starts a listing as the client's next call. It ends with workload_call_over(). */
 void listing_start(struct workload *workload, uint32_t client);
 /* Adds one result. */
 void listing_add(struct listing *listing, const struct kho_result *result);
-/* All pages were told: fails the run if they don't add up to what the history demands. */
-void listing_judge(struct listing *listing);
+/* Runs after the last page. Fails the run if the results contradict the history. */
+void listing_check(struct listing *listing);
 void listing_fini(struct listing *listing);
 
 #endif

@@ -1,10 +1,10 @@
-/* membership.c: which machines belong to the cluster, and an admin who changes that.
+/* membership.c: tracks which nodes belong to the cluster, and makes an admin change that.
  *
- * Machines are told by their names: "n3" is the machine 3 wherever it stands in a map. Some belong
- * to no map at first (cluster_options.spares), others have left it; those are asked for nothing.
- * One that has left gets a new folder before it may come again: its incarnation would be one that
- * the map once let go. Nothing is demanded of a change while faults go on but that it ends, and
- * that no promise of the records breaks. */
+ * Nodes are identified by name: "n3" is simulated node 3, whatever its index in a map. Some nodes
+ * are not in the first map (cluster_options.standbys) and others have left; nothing is required of
+ * those. A node that has left is reinitialised before it may join again, because a removed
+ * incarnation cannot return. During faults a change may fail. It must only complete and preserve
+ * all guarantees about records. */
 #include "tests/sim/workload/actions/membership.h"
 
 #include <proto/map.h>
@@ -13,7 +13,8 @@
 #include "tests/sim/workload/actions/authority.h"
 #include "tests/sim/workload/actions/faults_node.h"
 
-/* Zones of nodes that may hold something; one without a name is a zone of its own. */
+/* Counts the zones of the nodes that are not draining. A node without a zone counts as its own
+ * zone. */
 static uint32_t zones_count(const struct map *map)
 {
     uint32_t count = 0;
@@ -30,7 +31,7 @@ static uint32_t zones_count(const struct map *map)
     return count;
 }
 
-/* A partition that has two replicas in a zone though there are zones enough; -1: none. */
+/* Returns a partition with two replicas in one zone although there are enough zones, or -1. */
 static int zone_shared(const struct workload *w)
 {
     const struct map *map = workload_map(w);
@@ -49,18 +50,18 @@ static int zone_shared(const struct workload *w)
     return -1;
 }
 
-bool membership_balance(struct workload *w, struct client_end *end)
+bool membership_balance(struct workload *w, struct sim_client *sim_client)
 {
-    const struct kho_node_change next = {.struct_size = sizeof next, .verb = KHO_NODE_BALANCE};
-    struct answer a = {0};
-    bool due = w->taken_back && zone_shared(w) >= 0;
-    w->taken_back = false;
+    const struct kho_node_change next = {.struct_size = sizeof next, .verb = KHO_NODE_REBALANCE};
+    struct call_result a = {0};
+    bool due = w->rolled_back && zone_shared(w) >= 0;
+    w->rolled_back = false;
     if (!due)
         return false;
-    int rc = answer_member(&a, end, &next, 30000);
-    if (rc != 0 || !answer_wait(&a, end, 60 * SIM_S) || a.status != 0)
-        sim_fail(w->sim, "healed: no next round begins (%d, %d)", rc, a.status);
-    answer_fini(&a);
+    int rc = submit_node_change(&a, sim_client, &next, 30000);
+    if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S) || a.status != 0)
+        sim_fail(w->sim, "healed: the next rebalance does not start (%d, %d)", rc, a.status);
+    call_result_fini(&a);
     return true;
 }
 
@@ -71,13 +72,13 @@ void membership_zones_check(struct workload *w)
         sim_fail(w->sim, "partition %d has two replicas in one zone", partition);
 }
 
-/* --- Machines that have left ------------------------------------------------------------------ */
+/* --- Nodes that have left --------------------------------------------------------------------- */
 
-void membership_look(struct workload *w)
+void membership_update(struct workload *w)
 {
     const struct map *map = workload_map(w);
-    /* Those that hold a newer one may all be without power, or etcd alone has it. */
-    if (map == NULL || map->epoch < w->epoch_seen || decider_unsettled(w))
+    /* The map may be outdated: all nodes with a newer one may be down, or only etcd may have it. */
+    if (map == NULL || map->epoch < w->epoch_seen || authority_unsettled(w))
         return;
     w->epoch_seen = map->epoch;
     for (uint32_t n = 0; n < w->cluster->options.nodes; n++) {
@@ -88,37 +89,37 @@ void membership_look(struct workload *w)
         }
         if (w->readmit && (int32_t)n == w->weak)
             w->readmit = false;
-        /* What it has may be another's folder. */
-        bool misplaced = w->swapped[0] >= 0 || w->cloned >= 0 || decider_unsettled(w);
-        if ((w->members >> n & 1) == 0 || w->quiet || w->admin_calls > 0 || misplaced ||
-            w->troubled == (int32_t)n || !node_serving(node))
+        /* The node may be running on another node's data directory. */
+        bool misplaced = w->swapped[0] >= 0 || w->cloned >= 0 || authority_unsettled(w);
+        if ((w->members >> n & 1) == 0 || w->faults_stopped || w->admin_calls > 0 || misplaced ||
+            w->faulty_node == (int32_t)n || !node_serving(node))
             continue;
         node_kill(node);
         node_wipe(node);
         node_start(node);
         w->members &= ~(1u << n);
-        if (w->plan.moving)
+        if (w->plan.rebalancing)
             w->joiner = (int32_t)n;
-        sim_trace(w->sim, "%s has left, and gets a new folder", node->name);
+        sim_trace(w->sim, "%s has left the cluster and is reinitialised", node->name);
     }
 }
 
 void membership_begin(struct workload *w, bool weak_moves)
 {
-    uint32_t nodes = w->cluster->options.nodes, spares = 0;
-    struct kho_random dice;
-    bool damaging = trouble_damages(w);
-    membership_look(w);
-    sim_dice(w->sim, "joiner", w->round, &dice);
+    uint32_t nodes = w->cluster->options.nodes, standbys = 0;
+    struct kho_random rng;
+    bool damaging = damaging_fault_enabled(w);
+    membership_update(w);
+    sim_rng(w->sim, "joiner", w->round, &rng);
     w->joiner = -1;
     for (uint32_t n = 0; n < nodes; n++) {
-        bool spare = workload_member(w, workload_map(w), &w->cluster->nodes[n]) < 0;
-        if (spare && (!damaging || weak_moves || (int32_t)n == w->weak) &&
-            dice_below(&dice, ++spares) == 0)
+        bool standby = workload_member(w, workload_map(w), &w->cluster->nodes[n]) < 0;
+        if (standby && (!damaging || weak_moves || (int32_t)n == w->weak) &&
+            rng_below(&rng, ++standbys) == 0)
             w->joiner = (int32_t)n;
     }
     if (damaging && w->joiner >= 0 && w->joiner != w->weak) {
-        if (dice_below(&dice, 2) == 0)
+        if (rng_below(&rng, 2) == 0)
             w->weak = w->joiner;
         else
             w->joiner = -1;
@@ -128,27 +129,27 @@ void membership_begin(struct workload *w, bool weak_moves)
 /* --- Changes ---------------------------------------------------------------------------------- */
 
 struct drawn {
-    const struct node *some, *draining, *spare;
+    const struct node *some, *draining, *standby;
     uint32_t up;
 };
 
-/* A member, one that drains, a machine that belongs to nothing: NULL where there is none. */
+/* Chooses any member, a draining member and a standby. Each is NULL if there is none. */
 static struct drawn machines_draw(struct workload *w, const struct map *map)
 {
     struct drawn drawn = {0};
     uint32_t nodes = w->cluster->options.nodes;
-    uint32_t first = (uint32_t)dice_below(&w->admin_dice, nodes);
+    uint32_t first = (uint32_t)rng_below(&w->admin_rng, nodes);
     for (uint32_t i = 0; i < nodes; i++) {
         const struct node *node = &w->cluster->nodes[(first + i) % nodes];
         int index = workload_member(w, map, node);
-        struct map_node told;
+        struct map_node entry;
         if (index < 0 && (w->members >> node->index & 1) == 0 && (int32_t)node->index == w->joiner)
-            drawn.spare = node;
+            drawn.standby = node;
         if (index < 0)
             continue;
-        map_node(map, (uint32_t)index, &told);
-        drawn.up += told.state == MAP_NODE_UP;
-        if (told.state == MAP_NODE_DRAINING && drawn.draining == NULL)
+        map_node(map, (uint32_t)index, &entry);
+        drawn.up += entry.state == MAP_NODE_UP;
+        if (entry.state == MAP_NODE_DRAINING && drawn.draining == NULL)
             drawn.draining = node;
         if (drawn.some == NULL)
             drawn.some = node;
@@ -156,29 +157,31 @@ static struct drawn machines_draw(struct workload *w, const struct map *map)
     return drawn;
 }
 
-/* What an admin thinks of doing; where machines come and go all the time, the next step of that. */
+/* Chooses the kind of change. In a run with constant rebalancing, it mostly chooses the next stage
+ * of adding, draining and removing a node. */
 static enum kho_node_verb verb_draw(struct workload *w, const struct drawn *drawn, bool drainable)
 {
-    static const enum kho_node_verb any[] = {KHO_NODE_DRAIN,  KHO_NODE_DRAIN,   KHO_NODE_UNDRAIN,
-                                             KHO_NODE_HOME,   KHO_NODE_BALANCE, KHO_NODE_ADD,
-                                             KHO_NODE_ADD,    KHO_NODE_ADD,     KHO_NODE_REMOVE,
-                                             KHO_NODE_REMOVE, KHO_NODE_REPLACE, KHO_NODE_SET};
-    uint64_t n = dice_below(&w->admin_dice, KHO_COUNT_OF(any));
-    if (!w->plan.moving || n < 2)
+    static const enum kho_node_verb any[] = {
+        KHO_NODE_DRAIN,     KHO_NODE_DRAIN,  KHO_NODE_UNDRAIN, KHO_NODE_SET_AUTHORITY,
+        KHO_NODE_REBALANCE, KHO_NODE_ADD,    KHO_NODE_ADD,     KHO_NODE_ADD,
+        KHO_NODE_REMOVE,    KHO_NODE_REMOVE, KHO_NODE_REPLACE, KHO_NODE_SET};
+    uint64_t n = rng_below(&w->admin_rng, KHO_COUNT_OF(any));
+    if (!w->plan.rebalancing || n < 2)
         return any[n];
     if (drawn->draining != NULL)
-        return n == 2 ? KHO_NODE_BALANCE : KHO_NODE_REMOVE;
-    return drawn->spare != NULL ? KHO_NODE_ADD : drainable ? KHO_NODE_DRAIN : KHO_NODE_SET;
+        return n == 2 ? KHO_NODE_REBALANCE : KHO_NODE_REMOVE;
+    return drawn->standby != NULL ? KHO_NODE_ADD : drainable ? KHO_NODE_DRAIN : KHO_NODE_SET;
 }
 
-/* Never fewer nodes that hold something than replicas: the change would be refused. */
+/* Chooses a change. It never leaves fewer active nodes than replicas, because that would be
+ * refused. */
 static struct kho_node_change change_draw(struct workload *w, const struct map *map)
 {
     struct drawn drawn = machines_draw(w, map);
     struct kho_node_change change = {.struct_size = sizeof change,
                                      .verb = KHO_NODE_SET,
                                      .name = drawn.some->name,
-                                     .weight = (unsigned)dice_between(&w->admin_dice, 1, 3)};
+                                     .weight = (unsigned)rng_between(&w->admin_rng, 1, 3)};
     bool drainable = drawn.up > map->width;
     enum kho_node_verb verb = verb_draw(w, &drawn, drainable);
     switch (verb) {
@@ -186,9 +189,9 @@ static struct kho_node_change change_draw(struct workload *w, const struct map *
         change.verb = drainable ? KHO_NODE_DRAIN : KHO_NODE_UNDRAIN;
         break;
     case KHO_NODE_ADD:
-        if (drawn.spare != NULL) {
+        if (drawn.standby != NULL) {
             change.verb = KHO_NODE_ADD;
-            change.name = drawn.spare->name;
+            change.name = drawn.standby->name;
         }
         break;
     case KHO_NODE_REMOVE:
@@ -198,9 +201,9 @@ static struct kho_node_change change_draw(struct workload *w, const struct map *
         }
         break;
     case KHO_NODE_REPLACE:
-        if (drawn.spare != NULL) {
+        if (drawn.standby != NULL) {
             change.verb = KHO_NODE_REPLACE;
-            change.by = drawn.spare->name;
+            change.by = drawn.standby->name;
         }
         break;
     default:
@@ -211,33 +214,34 @@ static struct kho_node_change change_draw(struct workload *w, const struct map *
 
 void admin_member(struct workload *w)
 {
-    struct client_end *end = admin_client_draw(w);
+    struct sim_client *sim_client = admin_client_draw(w);
     const struct map *map = workload_map(w);
     const struct cluster_options *o = &w->cluster->options;
     char address[32] = "";
-    membership_look(w);
-    if (end == NULL || map == NULL || w->admin_calls >= w->plan.admins || w->plan.beyond ||
-        o->nodes <= o->replicas || o->ballast > 0)
+    membership_update(w);
+    if (sim_client == NULL || map == NULL || w->admin_calls >= w->plan.admins ||
+        w->plan.unsurvivable || o->nodes <= o->replicas || o->ballast > 0)
         return;
-    if (map->previous_count > 0 && dice_below(&w->admin_dice, 4) > 0) {
-        admin_repair(w); /* another change waits for the end of this one */
+    if (map->previous_count > 0 && rng_below(&w->admin_rng, 4) > 0) {
+        admin_repair(w); /* the next change must wait until this rebalance has finished */
         return;
     }
     struct kho_node_change change = change_draw(w, map);
     struct cluster_zone zone = cluster_zone(o, (uint64_t)atoi(change.name + 1));
-    if (o->zones > 0 && change.verb == KHO_NODE_SET && dice_below(&w->admin_dice, 2) == 0)
-        zone = cluster_zone(o, dice_below(&w->admin_dice, o->zones));
+    if (o->zones > 0 && change.verb == KHO_NODE_SET && rng_below(&w->admin_rng, 2) == 0)
+        zone = cluster_zone(o, rng_below(&w->admin_rng, o->zones));
     if (o->zones > 0 && (change.verb == KHO_NODE_ADD || change.verb == KHO_NODE_SET))
         change.zone = zone.name;
-    const char *comes = change.verb == KHO_NODE_ADD ? change.name : change.by;
-    if (comes != NULL) {
-        snprintf(address, sizeof address, "%s:%u", comes, VNET_PORT + (unsigned)atoi(comes + 1));
+    const char *joining = change.verb == KHO_NODE_ADD ? change.name : change.by;
+    if (joining != NULL) {
+        snprintf(address, sizeof address, "%s:%u", joining,
+                 VNET_PORT + (unsigned)atoi(joining + 1));
         change.address = address;
     }
-    sim_trace(w->sim, "admin: client %u changes node %s: %d %s", end->index, change.name,
+    sim_trace(w->sim, "admin: client %u changes node %s: %d %s", sim_client->index, change.name,
               (int)change.verb, address);
     sim_fault(w->sim, SIM_FAULT_member);
-    admin_change(w, end, &change);
+    admin_change(w, sim_client, &change);
 }
 
 void membership_changed(struct workload *w, enum kho_node_verb verb, int status)
@@ -246,5 +250,5 @@ void membership_changed(struct workload *w, enum kho_node_verb verb, int status)
         sim_fault(w->sim, SIM_FAULT_join);
     if (status == 0 && verb == KHO_NODE_REMOVE)
         sim_fault(w->sim, SIM_FAULT_leave);
-    membership_look(w);
+    membership_update(w);
 }

@@ -1,23 +1,23 @@
 /* membership.h: adds nodes to the cluster and removes them. */
-#ifndef KHO_SIM_MEMBERSHIP_H
-#define KHO_SIM_MEMBERSHIP_H
+#ifndef KHO_TESTS_SIM_WORKLOAD_ACTIONS_MEMBERSHIP_H
+#define KHO_TESTS_SIM_WORKLOAD_ACTIONS_MEMBERSHIP_H
 
 #include "tests/sim/check/run_state.h"
 
-/* Changes what some node holds, or who belongs to the cluster, where there are more nodes than
+/* Submits a random change of the membership or the placement, if there are more nodes than
  * replicas. */
 void admin_member(struct workload *workload);
-/* Where a round that was taken back left two replicas in a zone, the admin begins the next one, as
- * he was told to: true. */
-bool membership_balance(struct workload *workload, struct client_end *end);
-/* No partition has two replicas in a zone, while zones last. */
+/* If a rollback has left two replicas of a partition in one zone, starts the next rebalance, as the
+ * admin was advised to. Returns true in that case. */
+bool membership_balance(struct workload *workload, struct sim_client *sim_client);
+/* Checks that no partition has two replicas in one zone, provided that there are enough zones. */
 void membership_zones_check(struct workload *workload);
-/* Such a change has ended. */
+/* Records that a membership change has completed. */
 void membership_changed(struct workload *workload, enum kho_node_verb verb, int status);
-/* Draws who may be let in this round, which may make it the weak node (`weak_moves`: that one may
- * be another one now). */
+/* Chooses the node that may be added in this round, and may make it the weak node. `weak_moves`
+ * says whether the weak node may change. */
 void membership_begin(struct workload *workload, bool weak_moves);
-/* Gives machines that have left a new folder, while faults go on. */
-void membership_look(struct workload *workload);
+/* While faults continue, reinitialises the nodes that have left the cluster. */
+void membership_update(struct workload *workload);
 
 #endif

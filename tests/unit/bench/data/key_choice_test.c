@@ -19,12 +19,12 @@ enum { RECORDS = 1000, DRAWS = 1000000 };
 
 static uint64_t counts[RECORDS + 10];
 
-static void count_picks(struct pick *pick, uint64_t seed)
+static void count_picks(struct key_choice *pick, uint64_t seed)
 {
-    struct dice rng = dice_of(seed);
+    struct rng rng = rng_from_seed(seed);
     memset(counts, 0, sizeof counts);
     for (size_t i = 0; i < DRAWS; i++) {
-        uint64_t at = pick_draw(pick, &rng);
+        uint64_t at = key_choice_draw(pick, &rng);
         assert_in_range(at, 0, pick->count - 1);
         counts[at]++;
     }
@@ -42,7 +42,7 @@ static void assert_frequency(uint64_t count, double probability)
 static void zipfian_ranks(void **state)
 {
     struct zipf zipf;
-    struct dice rng = dice_of(3);
+    struct rng rng = rng_from_seed(3);
     double sum = 0, decades[3] = {0};
     uint64_t found[3] = {0};
     (void)state;
@@ -87,10 +87,10 @@ static void zipfian_grown(void **state)
  * part of the other ranks. */
 static void scrambled(void **state)
 {
-    struct pick pick;
+    struct key_choice pick;
     uint64_t most = 0, least = DRAWS, at = 0;
     (void)state;
-    pick_init(&pick, PICK_ZIPFIAN, RECORDS);
+    key_choice_init(&pick, KEY_CHOICE_ZIPFIAN, RECORDS);
     count_picks(&pick, 5);
     for (uint64_t i = 0; i < RECORDS; i++) {
         at = counts[i] > most ? i : at;
@@ -105,10 +105,10 @@ static void scrambled(void **state)
  * five standard deviations (45 each) of 999. */
 static void uniform(void **state)
 {
-    struct pick pick;
+    struct key_choice pick;
     double chi = 0, mean = (double)DRAWS / RECORDS;
     (void)state;
-    pick_init(&pick, PICK_UNIFORM, RECORDS);
+    key_choice_init(&pick, KEY_CHOICE_UNIFORM, RECORDS);
     count_picks(&pick, 7);
     for (size_t i = 0; i < RECORDS; i++)
         chi += ((double)counts[i] - mean) * ((double)counts[i] - mean) / mean;
@@ -118,18 +118,18 @@ static void uniform(void **state)
 /* The "latest" distribution draws the newest record most often, also after inserts. */
 static void latest(void **state)
 {
-    struct pick pick;
+    struct key_choice pick;
     (void)state;
-    pick_init(&pick, PICK_LATEST, RECORDS);
+    key_choice_init(&pick, KEY_CHOICE_LATEST, RECORDS);
     count_picks(&pick, 11);
     assert_frequency(counts[RECORDS - 1], 1 / pick.zipf.sum);
     assert_true(counts[RECORDS - 1] > counts[RECORDS - 2]);
     assert_true(counts[RECORDS - 2] > counts[RECORDS - 20]);
-    pick_grow(&pick, RECORDS + 10);
+    key_choice_grow(&pick, RECORDS + 10);
     count_picks(&pick, 12);
     assert_frequency(counts[RECORDS + 9], 1 / pick.zipf.sum);
     /* With a single record, every draw returns that record. */
-    pick_init(&pick, PICK_LATEST, 1);
+    key_choice_init(&pick, KEY_CHOICE_LATEST, 1);
     count_picks(&pick, 13);
     assert_int_equal(counts[0], DRAWS);
 }
@@ -137,12 +137,12 @@ static void latest(void **state)
 /* Sequential choice visits the records in order and wraps around. */
 static void sequential(void **state)
 {
-    struct pick pick;
-    struct dice rng = dice_of(1);
+    struct key_choice pick;
+    struct rng rng = rng_from_seed(1);
     (void)state;
-    pick_init(&pick, PICK_TURN, 3);
+    key_choice_init(&pick, KEY_CHOICE_SEQUENTIAL, 3);
     for (uint64_t i = 0; i < 10; i++)
-        assert_int_equal(pick_draw(&pick, &rng), i % 3);
+        assert_int_equal(key_choice_draw(&pick, &rng), i % 3);
 }
 
 /* The percentages of each YCSB workload add up to 100, and its letter is case-insensitive. */
@@ -151,38 +151,38 @@ static void mixes(void **state)
     char letter[2] = "a";
     (void)state;
     for (; letter[0] <= 'f'; letter[0]++) {
-        const struct mix *mix = mix_find(letter);
+        const struct ycsb_mix *mix = ycsb_find(letter);
         assert_non_null(mix);
         assert_int_equal(mix->read + mix->update + mix->insert + mix->scan + mix->modify, 100);
     }
-    assert_null(mix_find("g"));
-    assert_null(mix_find("ab"));
-    assert_null(mix_find(""));
-    assert_ptr_equal(mix_find("E"), mix_find("e"));
+    assert_null(ycsb_find("g"));
+    assert_null(ycsb_find("ab"));
+    assert_null(ycsb_find(""));
+    assert_ptr_equal(ycsb_find("E"), ycsb_find("e"));
 }
 
 /* Fixed-rate arrivals are evenly spaced from the start, to the nanosecond. */
-static void schedule_fixed(void **state)
+static void arrivals_fixed(void **state)
 {
-    struct schedule schedule;
+    struct arrivals arrivals;
     (void)state;
-    schedule_init(&schedule, 1000000000, 1000, false, 1);
+    arrivals_init(&arrivals, 1000000000, 1000, false, 1);
     for (uint64_t i = 1; i <= 100000; i++)
-        assert_int_equal(schedule_next(&schedule), 1000000000 + i * 1000000);
+        assert_int_equal(arrivals_next(&arrivals), 1000000000 + i * 1000000);
 }
 
 /* Poisson arrivals have exponential gaps. The gaps have the given mean, their standard deviation
  * equals the mean, and 1/e of them exceed it. */
-static void schedule_poisson(void **state)
+static void arrivals_poisson(void **state)
 {
-    struct schedule schedule;
+    struct arrivals arrivals;
     const double mean = 1e9 / 50000;
     double squares = 0;
     uint64_t last = 5, longer = 0;
     (void)state;
-    schedule_init(&schedule, 5, 50000, true, 9);
+    arrivals_init(&arrivals, 5, 50000, true, 9);
     for (size_t i = 0; i < DRAWS; i++) {
-        uint64_t at = schedule_next(&schedule);
+        uint64_t at = arrivals_next(&arrivals);
         assert_true(at >= last);
         double gap = (double)(at - last);
         longer += gap > mean;
@@ -204,8 +204,8 @@ int main(void)
         cmocka_unit_test(latest),
         cmocka_unit_test(sequential),
         cmocka_unit_test(mixes),
-        cmocka_unit_test(schedule_fixed),
-        cmocka_unit_test(schedule_poisson),
+        cmocka_unit_test(arrivals_fixed),
+        cmocka_unit_test(arrivals_poisson),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

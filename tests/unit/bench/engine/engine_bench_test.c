@@ -27,11 +27,11 @@ static void rows(void **state)
 {
     struct engine_row row = {.name = "append.1m"}, bare = {.name = "memory"};
     (void)state;
-    row_add_floored(&row, 50, 100);
-    row_add_floored(&row, 90, 100);
-    row_add_floored(&row, 1000, 10);
+    row_add_with_baseline(&row, 50, 100);
+    row_add_with_baseline(&row, 90, 100);
+    row_add_with_baseline(&row, 1000, 10);
     assert_true(row_value(&row) == 90);
-    assert_true(row_floor(&row) == 100);
+    assert_true(row_baseline(&row) == 100);
     assert_true(row_ratio(&row) == 0.9);
     row_add(&bare, 30);
     assert_true(row_value(&bare) == 30);
@@ -44,7 +44,7 @@ static void reported(void **state)
     struct report report;
     struct engine_row row = {.name = "a", .unit = "u"}, bare = {.name = "b", .unit = "v"};
     (void)state;
-    row_add_floored(&row, 3, 4);
+    row_add_with_baseline(&row, 3, 4);
     row_add(&bare, 5);
     report_init(&report, "engine");
     row_report(&row, &report);
@@ -52,10 +52,10 @@ static void reported(void **state)
     const json_t *first = json_array_get(report.rows, 0), *second = json_array_get(report.rows, 1);
     assert_string_equal(json_string_value(json_object_get(first, "name")), "a");
     assert_true(json_number_value(json_object_get(first, "value")) == 3);
-    assert_true(json_number_value(json_object_get(first, "floor")) == 4);
+    assert_true(json_number_value(json_object_get(first, "baseline")) == 4);
     assert_true(json_number_value(json_object_get(first, "ratio")) == 0.75);
     assert_true(json_number_value(json_object_get(second, "value")) == 5);
-    assert_true(json_is_null(json_object_get(second, "floor")));
+    assert_true(json_is_null(json_object_get(second, "baseline")));
     assert_true(json_is_null(json_object_get(second, "ratio")));
     report_fini(&report);
 }
@@ -92,14 +92,14 @@ static void options(void **state)
     assert_true(o.seconds == 1);
     assert_true(engine_options_want(&o, "append.1m"));
     const char *const all[] = {"--rounds",  "3",   "--records", "2000",
-                               "--seconds", "0.5", "--folder",  "/d",
+                               "--seconds", "0.5", "--dir",     "/d",
                                "--json",    "f",   "--rows",    "append.300,append.1m",
                                NULL};
     assert_int_equal(options_of(all, &o, error), 0);
     assert_int_equal(o.rounds, 3);
     assert_int_equal(o.records, 2000);
     assert_true(o.seconds == 0.5);
-    assert_string_equal(o.folder, "/d");
+    assert_string_equal(o.dir, "/d");
     assert_string_equal(o.json, "f");
     assert_true(engine_options_want(&o, "append.300.qd1"));
     assert_true(engine_options_want(&o, "append.1m"));
@@ -140,51 +140,52 @@ static void refusals(void **state)
 
 static int key_compare(const void *a, const void *b)
 {
-    return memcmp(a, b, HERD_KEY);
+    return memcmp(a, b, RECORD_SET_KEY);
 }
 
 /* Checks that successive batches never repeat a key and that every record is valid. */
-static void check_batches(struct herd *set, size_t batch_size, uint32_t least, uint32_t most)
+static void check_batches(struct record_set *set, size_t batch_size, uint32_t least, uint32_t most)
 {
     enum { BATCHES = 3 };
-    uint8_t *keys = malloc(BATCHES * batch_size * HERD_KEY);
+    uint8_t *keys = malloc(BATCHES * batch_size * RECORD_SET_KEY);
     unsigned equal_versions = 0;
     assert_non_null(keys);
     for (size_t i = 0; i < BATCHES; i++) {
-        herd_fill(set, batch_size, i + 1);
+        record_set_fill(set, batch_size, i + 1);
         assert_int_equal(set->count, batch_size);
         for (size_t k = 0; k < batch_size; k++) {
             const struct record *record = &set->records[k];
             assert_int_equal(record->version.counter >> KHO_COUNTER_TIME_BITS, i + 1);
             equal_versions += k > 0 && record->version.counter == record[-1].version.counter;
-            assert_int_equal(record->key_len, HERD_KEY);
+            assert_int_equal(record->key_len, RECORD_SET_KEY);
             assert_in_range(record->raw_len, least, most);
             assert_true(record_value_matches(record));
-            memcpy(keys + (i * batch_size + k) * HERD_KEY, record->key, HERD_KEY);
+            memcpy(keys + (i * batch_size + k) * RECORD_SET_KEY, record->key, RECORD_SET_KEY);
         }
     }
-    qsort(keys, BATCHES * batch_size, HERD_KEY, key_compare);
+    qsort(keys, BATCHES * batch_size, RECORD_SET_KEY, key_compare);
     for (size_t i = 1; i < BATCHES * batch_size; i++)
-        assert_true(memcmp(keys + (i - 1) * HERD_KEY, keys + i * HERD_KEY, HERD_KEY) < 0);
+        assert_true(
+            memcmp(keys + (i - 1) * RECORD_SET_KEY, keys + i * RECORD_SET_KEY, RECORD_SET_KEY) < 0);
     free(keys);
     /* Versions differ between records, as they would with many writers. */
     assert_true(equal_versions <= 1);
 }
 
 /* Checks that redrawn records are the same citizens with later versions. */
-static void redraws(struct herd *set)
+static void redraws(struct record_set *set)
 {
     enum { AMONG = 10, DRAWN = 1000 };
-    uint8_t keys[AMONG][HERD_KEY];
+    uint8_t keys[AMONG][RECORD_SET_KEY];
     unsigned drawn[AMONG] = {0};
     for (uint64_t i = 0; i < AMONG; i++)
         citizen_number(&set->census, i, (char *)keys[i]);
-    herd_redraw(set, DRAWN, AMONG, 9);
+    record_set_resample(set, DRAWN, AMONG, 9);
     assert_int_equal(set->count, DRAWN);
     for (size_t k = 0; k < DRAWN; k++) {
         const struct record *record = &set->records[k];
         size_t i = 0;
-        while (i < AMONG && memcmp(keys[i], record->key, HERD_KEY) != 0)
+        while (i < AMONG && memcmp(keys[i], record->key, RECORD_SET_KEY) != 0)
             i++;
         assert_true(i < AMONG);
         drawn[i]++;
@@ -198,17 +199,17 @@ static void redraws(struct herd *set)
 /* Record sets of citizens and of random values produce valid records with unique keys. */
 static void record_sets(void **state)
 {
-    struct herd set;
+    struct record_set set;
     (void)state;
-    assert_int_equal(herd_init_citizens(&set, 1, 1000), 0);
+    assert_int_equal(record_set_init_citizens(&set, 1, 1000), 0);
     check_batches(&set, 1000, 200, CITIZEN_RECORD_MAX);
     redraws(&set);
-    herd_fini(&set);
-    assert_int_equal(herd_init_random(&set, 1, 1001, 7, 500), 0);
+    record_set_fini(&set);
+    assert_int_equal(record_set_init_random(&set, 1, 1001, 7, 500), 0);
     check_batches(&set, 500, 1001, 1001);
     assert_memory_equal(set.records[0].value, set.records[7].value, 1001);
     assert_memory_not_equal(set.records[0].value, set.records[1].value, 1001);
-    herd_fini(&set);
+    record_set_fini(&set);
 }
 
 int main(void)

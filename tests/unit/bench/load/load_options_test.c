@@ -80,18 +80,18 @@ static void dependent(void **state)
     (void)state;
     assert_int_equal(parse(LOAD_MIXED, ""), 0);
     assert_int_equal(options.mix->letter, 'a');
-    assert_int_equal(options.pick, PICK_ZIPFIAN);
+    assert_int_equal(options.pick, KEY_CHOICE_ZIPFIAN);
     assert_int_equal(options.batch, 1);
     assert_int_equal(options.inflight, 64);
     assert_int_equal(parse(LOAD_MIXED, "--workload D --clients 4"), 0);
-    assert_int_equal(options.pick, PICK_LATEST);
+    assert_int_equal(options.pick, KEY_CHOICE_LATEST);
     assert_int_equal(options.clients, 4);
     assert_int_equal(parse(LOAD_MIXED, "--workload d --distribution uniform"), 0);
-    assert_int_equal(options.pick, PICK_UNIFORM);
+    assert_int_equal(options.pick, KEY_CHOICE_UNIFORM);
     assert_int_equal(parse(LOAD_GET, ""), 0);
-    assert_int_equal(options.pick, PICK_UNIFORM);
+    assert_int_equal(options.pick, KEY_CHOICE_UNIFORM);
     assert_int_equal(parse(LOAD_PUT, "--records 10"), 0);
-    assert_int_equal(options.pick, PICK_TURN);
+    assert_int_equal(options.pick, KEY_CHOICE_SEQUENTIAL);
     assert_int_equal(parse(LOAD_PUT, "--rate 1e5 --fixed --batch 16"), 0);
     assert_true(options.rate == 1e5 && options.fixed);
     assert_int_equal(options.inflight, 4096);
@@ -131,7 +131,7 @@ static void refused(void **state)
         {LOAD_PUT, "--workload a", "--workload"},
         {LOAD_GET, "--distribution normal", "--distribution"},
         {LOAD_PUT, "--distribution zipfian", "--distribution"},
-        {LOAD_APPEND, "--distribution turn", "--distribution"},
+        {LOAD_APPEND, "--distribution sequential", "--distribution"},
         {LOAD_PUT, "--fixed", "--fixed"},
         {LOAD_GET, "--loaded", "--loaded"},
         {LOAD_GET, "--clients 65", "--clients"},

@@ -29,8 +29,9 @@ static void begin(enum load_command command, uint64_t records, uint64_t client, 
 {
     options = (struct load_options){.command = command,
                                     .records = records,
-                                    .pick = command == LOAD_GET ? PICK_UNIFORM : PICK_TURN,
-                                    .mix = mix_find("c"),
+                                    .pick = command == LOAD_GET ? KEY_CHOICE_UNIFORM
+                                                                : KEY_CHOICE_SEQUENTIAL,
+                                    .mix = ycsb_find("c"),
                                     .clients = clients,
                                     .value_min = 300,
                                     .value_max = 300,
@@ -81,7 +82,7 @@ static void revisions_rise(void **state)
         for (size_t i = 0; i < BATCH; i++) {
             struct kho_result result = result_of(i);
             assert_int_equal(revisions[i], round);
-            assert_int_equal(workload_take(&w, &work, i, &result), WORK_RIGHT);
+            assert_int_equal(workload_check(&w, &work, i, &result), WORK_RIGHT);
         }
     }
     workload_begin(&w, PHASE_READBACK);
@@ -90,9 +91,9 @@ static void revisions_rise(void **state)
     char value[300];
     struct kho_result result = {.value = value, .value_len = sizeof value};
     value_make(&values, w.kept[0].number, 3, value);
-    assert_int_equal(workload_take(&w, &work, 0, &result), WORK_RIGHT);
+    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_RIGHT);
     value_make(&values, w.kept[0].number, 2, value);
-    assert_int_equal(workload_take(&w, &work, 0, &result), WORK_WRONG);
+    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_WRONG);
     workload_fini(&w);
 }
 
@@ -115,7 +116,7 @@ static void sequential_keys_disjoint(void **state)
 static void begin_mix(const char *letter, uint64_t clients)
 {
     begin(LOAD_MIXED, RECORDS, 0, clients);
-    options.mix = mix_find(letter);
+    options.mix = ycsb_find(letter);
     options.pick = options.mix->pick;
     workload_fini(&w);
     assert_int_equal(workload_init(&w, &options, &values, 0, clients), 0);
@@ -135,7 +136,7 @@ static void operation_frequencies(void **state)
             assert_true(workload_draw(&w, 1, &work));
             found[work.op]++;
         }
-        const struct mix *mix = options.mix;
+        const struct ycsb_mix *mix = options.mix;
         const unsigned percentages[OPS] = {[OP_READ] = mix->read,
                                            [OP_UPDATE] = mix->update,
                                            [OP_INSERT] = mix->insert,
@@ -164,10 +165,10 @@ static void inserts_in_order(void **state)
     while (work.op != OP_INSERT);
     assert_int_equal(numbers[0], RECORDS + 1);
     struct kho_result result = {.key = "0123456789abcdef", .key_len = VALUE_KEY};
-    assert_int_equal(workload_take(&w, &work, 0, &result), WORK_RIGHT);
+    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_RIGHT);
     assert_int_equal(w.pick.count, RECORDS);
     numbers[0] = first;
-    assert_int_equal(workload_take(&w, &work, 0, &result), WORK_RIGHT);
+    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_RIGHT);
     assert_int_equal(w.pick.count, RECORDS + 2);
     workload_fini(&w);
 }
@@ -184,12 +185,12 @@ static void modify_in_two(void **state)
         while (work.op != OP_MODIFY);
         uint64_t number = numbers[0];
         assert_int_equal(workload_make(&w, &work, items, bytes), VALUE_KEY);
-        assert_true(workload_goes_on(&w, &work));
+        assert_true(workload_continue(&w, &work));
         assert_int_equal(numbers[0], number);
         assert_int_equal(workload_make(&w, &work, items, bytes), VALUE_KEY + 300);
         struct kho_result result = result_of(0);
-        assert_int_equal(workload_take(&w, &work, 0, &result), WORK_RIGHT);
-        assert_false(workload_goes_on(&w, &work));
+        assert_int_equal(workload_check(&w, &work, 0, &result), WORK_RIGHT);
+        assert_false(workload_continue(&w, &work));
         uint32_t written = revisions[0];
         assert_int_equal(written, clients);
         do
@@ -208,14 +209,14 @@ static void scans(void **state)
     char key[VALUE_KEY], value[300];
     (void)state;
     begin_mix("e", 1);
-    workload_begin(&w, PHASE_WALK);
+    workload_begin(&w, PHASE_LIST);
     assert_true(workload_draw(&w, 1, &work));
     assert_int_equal(work.op, OP_SCAN);
     assert_int_equal(work.from.bytes[0], 0);
-    workload_take_page(&w, &next, false);
+    workload_note_page(&w, &next, false);
     assert_true(workload_draw(&w, 1, &work));
     assert_int_equal(work.from.bytes[0], 1);
-    workload_take_page(&w, &next, true);
+    workload_note_page(&w, &next, true);
     assert_false(workload_draw(&w, 1, &work));
     assert_int_equal(w.cursor_count, 2);
     value_key(77, key);
@@ -223,11 +224,11 @@ static void scans(void **state)
                                 .key_len = VALUE_KEY,
                                 .value = value,
                                 .value_len = value_make(&values, 77, 5, value)};
-    assert_int_equal(workload_take_scanned(&w, &result), WORK_RIGHT);
+    assert_int_equal(workload_check_scanned(&w, &result), WORK_RIGHT);
     value[200] ^= 1;
-    assert_int_equal(workload_take_scanned(&w, &result), WORK_WRONG);
+    assert_int_equal(workload_check_scanned(&w, &result), WORK_WRONG);
     key[7] = 'x';
-    assert_int_equal(workload_take_scanned(&w, &result), WORK_WRONG);
+    assert_int_equal(workload_check_scanned(&w, &result), WORK_WRONG);
     workload_fini(&w);
 }
 
@@ -242,7 +243,7 @@ static void appended_read_back(void **state)
     workload_make(&w, &work, items, bytes);
     assert_int_equal(items[0].key_len, 0);
     struct kho_result result = {.key = given, .key_len = VALUE_KEY};
-    assert_int_equal(workload_take(&w, &work, 1, &result), WORK_RIGHT);
+    assert_int_equal(workload_check(&w, &work, 1, &result), WORK_RIGHT);
     uint64_t number = numbers[1];
     workload_begin(&w, PHASE_READBACK);
     assert_true(workload_draw(&w, BATCH, &work));
@@ -252,7 +253,7 @@ static void appended_read_back(void **state)
     char value[300];
     result =
         (struct kho_result){.value = value, .value_len = value_make(&values, number, 0, value)};
-    assert_int_equal(workload_take(&w, &work, 0, &result), WORK_RIGHT);
+    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_RIGHT);
     assert_false(workload_draw(&w, BATCH, &work));
     workload_fini(&w);
 }
@@ -266,11 +267,11 @@ static void verdicts(void **state)
     workload_begin(&w, PHASE_RUN);
     assert_true(workload_draw(&w, 1, &work));
     struct kho_result result = {.status = KHO_ENOTFOUND};
-    assert_int_equal(workload_take(&w, &work, 0, &result), WORK_MISSING);
+    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_MISSING);
     result.status = KHO_EUNAVAILABLE;
-    assert_int_equal(workload_take(&w, &work, 0, &result), WORK_FAILED);
+    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_FAILED);
     result = (struct kho_result){.value = "", .value_len = 0};
-    assert_int_equal(workload_take(&w, &work, 0, &result), WORK_WRONG);
+    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_WRONG);
     workload_fini(&w);
     begin(LOAD_PUT, 0, 0, 1);
     workload_begin(&w, PHASE_RUN);
@@ -279,7 +280,7 @@ static void verdicts(void **state)
     result = result_of(0);
     result.status = KHO_EINDOUBT;
     result.outcome = KHO_IN_DOUBT;
-    assert_int_equal(workload_take(&w, &work, 0, &result), WORK_FAILED);
+    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_FAILED);
     assert_int_equal(w.kept_count, 0);
     workload_fini(&w);
 }

@@ -77,28 +77,28 @@ static void respond_to_hello(struct fixture *s, const struct client_op *op)
 static void respond_to_push(struct fixture *s, const struct client_op *op)
 {
     struct scripted_node *scripted_node = &s->nodes[op->conn];
-    struct wire_head header = {0};
-    uint8_t response[KHO_FRAME_HEAD];
+    struct wire_header header = {0};
+    uint8_t response[KHO_FRAME_HEADER];
     assert_int_equal(wire_frame_length(op->data, op->len), op->len);
     assert_int_equal(wire_frame_decode(op->data, &header), 0);
     assert_int_equal(header.type, WIRE_MAP_PUSH);
     assert_int_equal(header.epoch, 1);
     assert_false(kho_id_is_zero(&header.cluster));
-    const uint8_t *body = op->data + KHO_FRAME_HEAD;
+    const uint8_t *body = op->data + KHO_FRAME_HEADER;
     assert_int_equal(kho_load64(body), 0); /* the push expects a node without a map */
     assert_int_equal(kho_load64(body + 8), 0);
     if (op->conn != 0 && s->nodes[0].pushes == 0)
         s->pushed_before_authority++;
     scripted_node->pushes++;
     scripted_node->commit = body[16];
-    scripted_node->map_len = op->len - KHO_FRAME_HEAD - WIRE_MAP_PUSH_HEAD;
+    scripted_node->map_len = op->len - KHO_FRAME_HEADER - WIRE_MAP_PUSH_HEADER;
     scripted_node->map = malloc(scripted_node->map_len);
     assert_non_null(scripted_node->map);
-    memcpy(scripted_node->map, body + WIRE_MAP_PUSH_HEAD, scripted_node->map_len);
-    struct wire_head response_header = {.length = KHO_FRAME_HEAD,
-                                        .type = WIRE_MAP_PUSH,
-                                        .request = header.request,
-                                        .status = scripted_node->push};
+    memcpy(scripted_node->map, body + WIRE_MAP_PUSH_HEADER, scripted_node->map_len);
+    struct wire_header response_header = {.length = KHO_FRAME_HEADER,
+                                          .type = WIRE_MAP_PUSH,
+                                          .request = header.request,
+                                          .status = scripted_node->push};
     wire_frame_seal(response, &response_header, true);
     deliver(s, op->conn, response, sizeof response);
 }
@@ -185,7 +185,7 @@ static void test_three_nodes(void **state)
         s.chunk = chunk;
         assert_int_equal(run(&s, &plan_of_three, &message, &map), 0);
         assert_int_equal(map.epoch, 1);
-        assert_int_equal(map.home, 0);
+        assert_int_equal(map.authority, 0);
         assert_int_equal(map.replicas, 3);
         assert_int_equal(map.write_quorum, 2);
         assert_int_equal(map.read_quorum, 2);
@@ -274,7 +274,7 @@ static void test_refusals(void **state)
     expect_refusal(&s, -EEXIST, "b (host-b:7002)", "epoch 7");
     fixture_init(&s);
     s.nodes[2].connect = -ECONNREFUSED;
-    expect_refusal(&s, -ECONNREFUSED, "c ([fd00::3]:7003)", "can't be reached");
+    expect_refusal(&s, -ECONNREFUSED, "c ([fd00::3]:7003)", "cannot be reached");
     fixture_init(&s);
     s.nodes[2].hello.incarnation = s.nodes[0].hello.incarnation;
     expect_refusal(&s, -EEXIST, "a (10.0.0.1:7001)", "same node");
@@ -369,7 +369,7 @@ static void test_plans(void **state)
         {"h:1,k:2", NULL, NULL, 0, 3, 0, 0, "3 replicas"},
         {"h:1,k:2,l:3", NULL, NULL, 0, 3, 1, 2, "quorum"},
         {"h:1,k:2,l:3", NULL, NULL, 0, 3, 4, 0, "quorum"},
-        {"a:1,b:1,c:1,d:1,e:1,f:1,g:1", NULL, NULL, 8192, 7, 0, 0, "bytes of at most"},
+        {"a:1,b:1,c:1,d:1,e:1,f:1,g:1", NULL, NULL, 8192, 7, 0, 0, "bytes, but the limit is"},
     };
     for (size_t i = 0; i < KHO_COUNT_OF(plans); i++) {
         struct kho_cluster_plan plan = {

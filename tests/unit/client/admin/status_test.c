@@ -34,11 +34,11 @@ static void test_shards_combined(void **state)
     assert_int_equal(done.node_count, FAKE_NODES);
     const struct kho_node_status *node = &done.nodes[1];
     assert_int_equal(node->status, 0);
-    assert_int_equal(node_number(node, "records"), 201);
-    assert_int_equal(node_number(node, "dead_bytes"), 14);
-    assert_int_equal(node_number(node, "disk_free"), 5001);
-    assert_int_equal(node_number(node, "scrub_age"), 7200);
-    assert_int_equal(node_number(node, "epoch"), 3);
+    assert_int_equal(node_stat(node, "records"), 201);
+    assert_int_equal(node_stat(node, "dead_bytes"), 14);
+    assert_int_equal(node_stat(node, "disk_free"), 5001);
+    assert_int_equal(node_stat(node, "scrub_age"), 7200);
+    assert_int_equal(node_stat(node, "epoch"), 3);
     fake_destroy(cluster);
 }
 
@@ -91,36 +91,31 @@ static void test_numbers_shown(void **state)
     struct shown *shown = shown_make("a");
     struct table table;
     shown_set(shown, "records", 2000000);
-    shown_set(shown, "segments", 12);
     shown_set(shown, "segment_bytes", 3ull << 30);
     shown_set(shown, "sealed_bytes", 2ull << 30);
     shown_set(shown, "dead_bytes", 1ull << 29);
-    shown_set(shown, "compacted_in", 5ull << 20);
+    shown_set(shown, "compaction_read_bytes", 5ull << 20);
     shown_set(shown, "scrubbed_bytes", 640 << 10);
     shown_set(shown, "scrub_age", 3 * 86400 + 4 * 3600 + 3599);
     shown_set(shown, "cache_hits", 98);
     shown_set(shown, "disk_reads", 2);
-    shown_set(shown, "index_bytes", 63000000);
     shown_set(shown, "disk_free", 9ull << 40);
     shown_set(shown, "memory_bytes", 1ull << 30);
-    nodes_work_table(&shown->node, 1, &table);
+    node_table_usage(&shown->node, 1, &table);
     assert_int_equal(table.count, table.columns);
     assert_string_equal(cell(&table, "NODE"), "a");
-    assert_string_equal(cell(&table, "SEGMENTS"), "12");
+    assert_string_equal(cell(&table, "MEMORY"), "1.0 GiB");
     assert_string_equal(cell(&table, "LOG"), "3.0 GiB");
     assert_string_equal(cell(&table, "DEAD"), "25 %");
     assert_string_equal(cell(&table, "COMPACTED"), "5.0 MiB");
     assert_string_equal(cell(&table, "SCRUBBED"), "640 KiB");
-    assert_string_equal(cell(&table, "CHECKED WITHIN"), "3 d 04 h");
+    assert_string_equal(cell(&table, "SCRUB AGE"), "3 d 04 h");
     assert_string_equal(cell(&table, "CACHE"), "98 %");
-    assert_string_equal(cell(&table, "INDEX/RECORD"), "32 B");
     table_fini(&table);
-    nodes_table(&shown->node, NULL, 1, &table);
+    node_table_states(&shown->node, NULL, 1, &table);
     assert_string_equal(cell(&table, "ADDRESS"), "10.0.0.1:7700");
     assert_string_equal(cell(&table, "RECORDS"), "2,000,000");
-    assert_string_equal(cell(&table, "MEMORY"), "1.0 GiB");
     assert_string_equal(cell(&table, "DISK FREE"), "9.0 TiB");
-    assert_string_equal(cell(&table, "EPISODES"), "0");
     assert_string_equal(cell(&table, "STATE"), "up");
     table_fini(&table);
     free(shown);
@@ -132,18 +127,17 @@ static void test_nothing_to_show(void **state)
     (void)state;
     struct shown *shown = shown_make("a");
     struct table table;
-    nodes_work_table(&shown->node, 1, &table);
+    node_table_usage(&shown->node, 1, &table);
     assert_string_equal(cell(&table, "DEAD"), "-");
-    assert_string_equal(cell(&table, "CHECKED WITHIN"), "-");
+    assert_string_equal(cell(&table, "SCRUB AGE"), "-");
     assert_string_equal(cell(&table, "CACHE"), "-");
-    assert_string_equal(cell(&table, "INDEX/RECORD"), "-");
     assert_string_equal(cell(&table, "LOG"), "0 B");
     table_fini(&table);
     shown->node.status = KHO_EDEADLINE;
-    nodes_work_table(&shown->node, 1, &table);
+    node_table_usage(&shown->node, 1, &table);
     assert_int_equal(table.count, 0);
     table_fini(&table);
-    nodes_table(&shown->node, NULL, 1, &table);
+    node_table_states(&shown->node, NULL, 1, &table);
     assert_string_equal(cell(&table, "RECORDS"), "-");
     assert_string_equal(cell(&table, "STATE"), "unreachable");
     table_fini(&table);
@@ -154,35 +148,34 @@ static void test_nothing_to_show(void **state)
 static void test_states(void **state)
 {
     (void)state;
-    static const char *const worse[] = {"episodes", "readonly", "suspect"};
+    static const char *const worse[] = {"damage_markers", "readonly", "suspect"};
     static const char *const words[] = {"damaged", "read-only", "suspect"};
     struct shown *shown = shown_make("a");
     enum table_mark mark;
     assert_string_equal(node_state(&shown->node, &mark), "up");
     assert_int_equal(mark, MARK_GOOD);
     assert_false(node_damaged(&shown->node));
-    assert_int_equal(node_exit(&shown->node), EXIT_DONE);
+    assert_int_equal(node_exit(&shown->node), EXIT_OK);
     shown_set(shown, "disk_low", 1);
-    assert_string_equal(node_state(&shown->node, &mark),
-                        "full to its reserve: takes no writes of users");
+    assert_string_equal(node_state(&shown->node, &mark), "disk low");
     assert_int_equal(mark, MARK_BAD);
     assert_int_equal(node_exit(&shown->node), EXIT_OTHER);
     shown_set(shown, "memory_full", 1);
-    assert_string_equal(node_state(&shown->node, &mark), "full: no memory for new keys");
+    assert_string_equal(node_state(&shown->node, &mark), "memory full");
     shown_set(shown, "disk_full", 1);
-    assert_string_equal(node_state(&shown->node, &mark), "full: its disk has no room");
+    assert_string_equal(node_state(&shown->node, &mark), "disk full");
     assert_int_equal(mark, MARK_BAD);
     assert_false(node_damaged(&shown->node)); /* it needs capacity, not repair */
     assert_int_equal(node_exit(&shown->node), EXIT_OTHER);
     for (size_t i = 0; i < KHO_COUNT_OF(worse); i++) {
         shown_set(shown, worse[i], 1);
-        assert_int_equal(strncmp(node_state(&shown->node, &mark), words[i], strlen(words[i])), 0);
+        assert_string_equal(node_state(&shown->node, &mark), words[i]);
         assert_int_equal(mark, MARK_BAD);
         assert_true(node_damaged(&shown->node));
         assert_int_equal(node_exit(&shown->node), EXIT_DAMAGE);
     }
     shown->node.status = KHO_EINCARNATION;
-    assert_string_equal(node_state(&shown->node, &mark), kho_strerror(KHO_EINCARNATION));
+    assert_string_equal(node_state(&shown->node, &mark), "error");
     assert_int_equal(node_exit(&shown->node), EXIT_UNAVAILABLE);
     free(shown);
 }
@@ -201,7 +194,8 @@ static void test_conditions(void **state)
         {"clock_behind_ms", 172800000, "clock_behind", "clock behind: synchronise it (2 d 00 h)"},
         {"clock_ahead_ms", 61000, "clock_ahead", "clock ahead: synchronise it (1 min 01 s)"},
         {"epochs_behind", 2, "map_outdated",
-         "outdated map: the next read or write relays it (epoch 3, the cluster is at 5)"},
+         "outdated map: the next read or write relays the current one (epoch 3, the cluster is at "
+         "5)"},
     };
     for (size_t i = 0; i < KHO_COUNT_OF(known); i++) {
         struct shown *shown = shown_make("a");
@@ -217,12 +211,12 @@ static void test_conditions(void **state)
         node_condition_text(&shown->node, condition, text);
         assert_string_equal(text, known[i].text);
         assert_int_equal(node_exit(&shown->node), EXIT_OTHER);
-        shown_set(shown, "episodes", 1);
+        shown_set(shown, "damage_markers", 1);
         assert_int_equal(node_exit(&shown->node), EXIT_DAMAGE);
         free(shown);
     }
     for (const struct node_condition *c = node_conditions; c->code != NULL; c++)
-        assert_true(c->stat == NULL || kho_stat_sentence(c->stat) != NULL);
+        assert_true(c->stat == NULL || kho_stat_description(c->stat) != NULL);
 }
 
 /* Durations are printed in units that suit their length. */

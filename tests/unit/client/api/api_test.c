@@ -79,9 +79,9 @@ static void error_messages(void **state)
         assert_true(strlen(kho_strerror(code)) > 0);
     assert_string_equal(kho_strerror(KHO_ENOTFOUND), "no record has this key");
     assert_string_equal(kho_strerror(-ENOMEM), strerror(ENOMEM));
-    assert_non_null(kho_stat_sentence("segment_bytes"));
-    assert_null(kho_stat_sentence("no such number"));
-    assert_null(kho_stat_sentence(NULL));
+    assert_non_null(kho_stat_description("segment_bytes"));
+    assert_null(kho_stat_description("no such number"));
+    assert_null(kho_stat_description(NULL));
     assert_true(strchr(kho_version_string(), '.') != NULL);
 }
 

@@ -1,4 +1,5 @@
-/* The accessors of admin.h return what was encoded in a map, and reject invalid maps. */
+/* map_view_test.c: tests that the accessors of admin.h return what was encoded in a map, and reject
+ * invalid maps. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -53,7 +54,7 @@ static size_t encode(uint64_t etcd_since)
                               .write_quorum = 2,
                               .read_quorum = 1,
                               .width = 2,
-                              .home = 1,
+                              .authority = 1,
                               .node_count = 3,
                               .collection_count = 2,
                               .nodes = nodes,

@@ -65,26 +65,26 @@ static void make(struct fixture *m, const uint16_t before[R])
 static void replica_indexes(void **state)
 {
     struct fixture m;
-    uint16_t nodes[COLUMNS_MAX];
-    struct layouts placements;
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct placements placements;
     (void)state;
     make(&m, (const uint16_t[]){2, 1, 0});
-    assert_int_equal(layouts_nodes(&m.map, 0, R, nodes, &placements), 4);
+    assert_int_equal(placements_nodes(&m.map, 0, R, nodes, &placements), 4);
     assert_int_equal(nodes[3], 2);
-    assert_int_equal(placements.now, 7);
-    assert_int_equal(placements.before, 11); /* replica indexes 0, 1 and 3 */
-    assert_int_equal(layouts_all(placements), 15);
-    assert_int_equal(layouts_nodes(&m.map, 1, R, nodes, &placements), 3);
-    assert_false(layouts_joint(placements));
+    assert_int_equal(placements.current, 7);
+    assert_int_equal(placements.previous, 11); /* replica indexes 0, 1 and 3 */
+    assert_int_equal(placements_all(placements), 15);
+    assert_int_equal(placements_nodes(&m.map, 1, R, nodes, &placements), 3);
+    assert_false(placements_joint(placements));
     /* A collection with fewer replicas uses the first nodes of each placement. */
-    assert_int_equal(layouts_nodes(&m.map, 0, 1, nodes, &placements), 2);
+    assert_int_equal(placements_nodes(&m.map, 0, 1, nodes, &placements), 2);
     assert_int_equal(nodes[1], 2);
-    assert_int_equal(placements.now, 1);
-    assert_int_equal(placements.before, 2);
+    assert_int_equal(placements.current, 1);
+    assert_int_equal(placements.previous, 2);
     free(m.bytes);
     make(&m, (const uint16_t[]){2, 4, 5});
-    assert_int_equal(layouts_nodes(&m.map, 0, R, nodes, &placements), 6);
-    assert_int_equal(placements.before, 56);
+    assert_int_equal(placements_nodes(&m.map, 0, R, nodes, &placements), 6);
+    assert_int_equal(placements.previous, 56);
     free(m.bytes);
 }
 
@@ -95,11 +95,11 @@ static void majorities(void **state)
     (void)state;
     for (size_t b = 0; b < KHO_COUNT_OF(befores); b++) {
         struct fixture m;
-        uint16_t nodes[COLUMNS_MAX];
-        struct layouts placements;
+        uint16_t nodes[REPLICA_INDEXES_MAX];
+        struct placements placements;
         uint32_t quorums = 0;
         make(&m, befores[b]);
-        uint32_t count = layouts_nodes(&m.map, 0, R, nodes, &placements);
+        uint32_t count = placements_nodes(&m.map, 0, R, nodes, &placements);
         for (uint32_t set = 0; set < 1u << count; set++) {
             uint32_t now = 0, before = 0;
             for (uint32_t c = 0; c < count; c++)
@@ -109,11 +109,12 @@ static void majorities(void **state)
                 }
             bool both = now >= 2 && before >= 2;
             quorums += both;
-            assert_int_equal(layouts_have(placements, (columns_t)set, 2), both);
+            assert_int_equal(placements_have(placements, (replica_mask_t)set, 2), both);
             /* Without suspects the result is the same. If all are suspect, a quorum needs every
              * replica of both placements. */
-            assert_int_equal(layouts_voted(placements, (columns_t)set, (columns_t)set, 2), both);
-            assert_int_equal(layouts_voted(placements, 0, (columns_t)set, 2),
+            assert_int_equal(
+                placements_voted(placements, (replica_mask_t)set, (replica_mask_t)set, 2), both);
+            assert_int_equal(placements_voted(placements, 0, (replica_mask_t)set, 2),
                              now == R && before == R);
         }
         assert_true(quorums > 0 && quorums < 1u << count);

@@ -9,14 +9,14 @@
 
 #include "client/io/etcd_json.h"
 
-static struct provider_report report;
+static struct etcd_op_report report;
 static uint8_t *value;
 static bool ended;
 
-static int parse_response(enum provider_kind kind, long http, const char *text)
+static int parse_response(enum etcd_op_kind kind, long http, const char *text)
 {
     free(value);
-    etcd_json_answer(kind, http, text, strlen(text), &report, &value, &ended);
+    etcd_json_response(kind, http, text, strlen(text), &report, &value, &ended);
     return report.status;
 }
 
@@ -36,11 +36,11 @@ static void test_requests(void **state)
     static const uint8_t bytes[] = {0x00, 0xFF, 0x10, 0x20};
     static const uint32_t lens[] = {0, 2, 3, 4};
     for (size_t i = 0; i < KHO_COUNT_OF(lens); i++) {
-        struct provider_op op = {.kind = PROVIDER_SWAP,
-                                 .revision = UINT64_MAX,
-                                 .data = bytes,
-                                 .len = lens[i],
-                                 .key = "/kho/k"};
+        struct etcd_op op = {.kind = ETCD_OP_SWAP,
+                             .revision = UINT64_MAX,
+                             .data = bytes,
+                             .len = lens[i],
+                             .key = "/kho/k"};
         char *text = etcd_json_request(&op);
         json_t *json = json_loads(text, 0, NULL);
         const char *key, *target, *result, *revision, *put, *there;
@@ -69,18 +69,18 @@ static void test_requests(void **state)
 static void test_responses(void **state)
 {
     (void)state;
-    assert_int_equal(parse_response(PROVIDER_GET, 200, "{" HEADER "}"), 0);
-    assert_true(report.etcd_id == 14841639068965178418u && report.now == 7);
+    assert_int_equal(parse_response(ETCD_OP_GET, 200, "{" HEADER "}"), 0);
+    assert_true(report.etcd_id == 14841639068965178418u && report.store_revision == 7);
     assert_true(report.revision == 0 && report.value == NULL);
-    assert_int_equal(parse_response(PROVIDER_GET, 200,
+    assert_int_equal(parse_response(ETCD_OP_GET, 200,
                                     "{" HEADER
                                     ",\"kvs\":[{\"mod_revision\":\"5\",\"value\":\"AP8Q\"}]}"),
                      0);
     assert_true(report.revision == 5 && report.len == 3);
     assert_memory_equal(report.value, "\x00\xFF\x10", 3);
-    assert_int_equal(parse_response(PROVIDER_SWAP, 200, "{" HEADER ",\"succeeded\":true}"), 0);
+    assert_int_equal(parse_response(ETCD_OP_SWAP, 200, "{" HEADER ",\"succeeded\":true}"), 0);
     assert_true(report.swapped);
-    assert_int_equal(parse_response(PROVIDER_SWAP, 200, "{" HEADER "}"), 0);
+    assert_int_equal(parse_response(ETCD_OP_SWAP, 200, "{" HEADER "}"), 0);
     assert_false(report.swapped);
 }
 
@@ -90,29 +90,29 @@ static void test_watch(void **state)
 {
     (void)state;
     assert_int_equal(
-        parse_response(PROVIDER_WATCH, 200, "{\"result\":{" HEADER ",\"created\":true}}"), 0);
+        parse_response(ETCD_OP_WATCH, 200, "{\"result\":{" HEADER ",\"created\":true}}"), 0);
     assert_true(report.revision == 0 && !ended);
-    assert_int_equal(parse_response(PROVIDER_WATCH, 200,
+    assert_int_equal(parse_response(ETCD_OP_WATCH, 200,
                                     "{\"result\":{" HEADER ",\"events\":["
                                     "{\"kv\":{\"mod_revision\":\"8\",\"value\":\"AA==\"}},"
                                     "{\"kv\":{\"mod_revision\":\"9\",\"value\":\"/w==\"}}]}}"),
                      0);
     assert_true(report.revision == 9 && report.len == 1 && report.value[0] == 0xFF);
-    assert_int_equal(parse_response(PROVIDER_WATCH, 200,
+    assert_int_equal(parse_response(ETCD_OP_WATCH, 200,
                                     "{\"result\":{" HEADER
                                     ",\"events\":[{\"type\":\"DELETE\",\"kv\":"
                                     "{\"mod_revision\":\"10\"}}]}}"),
                      0);
     assert_true(report.revision == 10 && report.len == 0);
-    assert_int_equal(parse_response(PROVIDER_WATCH, 200,
+    assert_int_equal(parse_response(ETCD_OP_WATCH, 200,
                                     "{\"result\":{" HEADER
                                     ",\"canceled\":true,\"compact_revision\":\"12\"}}"),
                      KHO_ESTALE);
     assert_true(ended);
     assert_int_equal(
-        parse_response(PROVIDER_WATCH, 200, "{\"result\":{" HEADER ",\"canceled\":true}}"),
-        KHO_EETCDAWAY);
-    assert_int_equal(parse_response(PROVIDER_WATCH, 200, "{\"error\":{\"grpc_code\":7}}"),
+        parse_response(ETCD_OP_WATCH, 200, "{\"result\":{" HEADER ",\"canceled\":true}}"),
+        KHO_EETCDUNREACHABLE);
+    assert_int_equal(parse_response(ETCD_OP_WATCH, 200, "{\"error\":{\"grpc_code\":7}}"),
                      KHO_EDENIED);
 }
 
@@ -127,10 +127,10 @@ static void test_refusals(void **state)
     } cases[] = {
         {403, "{\"error\":\"permission denied\",\"code\":7}", KHO_EDENIED},
         {400, "{\"error\":\"user name is empty\",\"code\":3}", KHO_EDENIED},
-        {503, "{\"error\":\"no leader\",\"code\":14}", KHO_EETCDAWAY},
-        {401, "{\"error\":\"invalid auth token\",\"code\":16}", KHO_EETCDAWAY},
+        {503, "{\"error\":\"no leader\",\"code\":14}", KHO_EETCDUNREACHABLE},
+        {401, "{\"error\":\"invalid auth token\",\"code\":16}", KHO_EETCDUNREACHABLE},
         {400, "a certificate with a common name is no use here", KHO_EDENIED},
-        {502, "<html>", KHO_EETCDAWAY},
+        {502, "<html>", KHO_EETCDUNREACHABLE},
         {200, "", KHO_EMALFORMED},
         {200, "[]", KHO_EMALFORMED},
         {200, "{}", KHO_EMALFORMED},
@@ -144,7 +144,7 @@ static void test_refusals(void **state)
          KHO_EMALFORMED},
     };
     for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
-        assert_int_equal(parse_response(PROVIDER_GET, cases[i].http, cases[i].text),
+        assert_int_equal(parse_response(ETCD_OP_GET, cases[i].http, cases[i].text),
                          cases[i].status);
         assert_null(value);
     }
@@ -165,9 +165,9 @@ static void test_tokens(void **state)
     assert_int_equal(status, KHO_EMALFORMED);
     assert_null(etcd_json_token(400, wrong, strlen(wrong), &status));
     assert_int_equal(status, KHO_EDENIED);
-    assert_true(etcd_json_token_gone(401, gone, strlen(gone)));
-    assert_false(etcd_json_token_gone(400, wrong, strlen(wrong)));
-    assert_false(etcd_json_token_gone(200, good, strlen(good)));
+    assert_true(etcd_json_token_expired(401, gone, strlen(gone)));
+    assert_false(etcd_json_token_expired(400, wrong, strlen(wrong)));
+    assert_false(etcd_json_token_expired(200, good, strlen(good)));
 }
 
 int main(void)

@@ -227,7 +227,7 @@ static int setup(void **state)
     core.deadline_ns = UINT64_MAX;
     for (size_t i = 0; i < CHUNK; i++)
         chunk[i] = (char)(i % 251);
-    assert_int_equal(api_options_take(&given, &options), 0);
+    assert_int_equal(options_copy(&given, &options), 0);
     assert_int_equal(uv_loop_init(&loop), 0);
     assert_int_equal(net_init(&net, &loop, &options.heap, &script, NULL), 0);
     net_start(&net);
@@ -310,9 +310,9 @@ static void slow_lookup(void **state)
     peer_start(&peer, UINT64_MAX);
     lookup_ms = 600;
     for (unsigned tries = 0; tries < 12 && (op == NULL || op->result != 0); tries++) {
-        uint64_t until_ns = api_now().mono_ns + 200000000;
+        uint64_t until_ns = os_now().mono_ns + 200000000;
         op = queue_connect(1, "localhost", peer.port);
-        while (core.ended[op - core.ops] == 0 && api_now().mono_ns < until_ns) {
+        while (core.ended[op - core.ops] == 0 && os_now().mono_ns < until_ns) {
             uv_run(&loop, UV_RUN_NOWAIT);
             usleep(1000);
         }
@@ -339,7 +339,7 @@ static void silent_first_address(void **state)
     assert_int_equal(bind(silent, (struct sockaddr *)&address, sizeof address), 0);
     assert_int_equal(listen(silent, 0), 0);
     assert_int_equal(connect(filler, (struct sockaddr *)&address, sizeof address), 0);
-    uint64_t began_ns = api_now().mono_ns;
+    uint64_t began_ns = os_now().mono_ns;
     struct client_op *op = queue_connect(1, "two.test", peer.port);
     run_until_ended(op);
     assert_int_equal(op->result, 0);
@@ -470,13 +470,13 @@ static void close_while_busy(void **state)
 /* A deadline causes one tick, neither early nor much too late. */
 static void ticks(void **state)
 {
-    uint64_t before_ns = api_now().mono_ns;
+    uint64_t before_ns = os_now().mono_ns;
     (void)state;
     core.deadline_ns = before_ns + 30000000;
     net_touch(&net);
     while (core.ticks == 0)
         uv_run(&loop, UV_RUN_ONCE);
-    assert_in_range(api_now().mono_ns - before_ns, 30000000, 2000000000);
+    assert_in_range(os_now().mono_ns - before_ns, 30000000, 2000000000);
     uv_run(&loop, UV_RUN_NOWAIT);
     assert_int_equal(core.ticks, 1);
 }
@@ -492,7 +492,7 @@ static void read_before_tick(void **state)
     run_until_ended(queue_connect(1, "127.0.0.1", slow.port));
     core.in_order = true;
     core.slow_ms = 1000;
-    core.deadline_ns = api_now().mono_ns + 100000000;
+    core.deadline_ns = os_now().mono_ns + 100000000;
     queue_send(0, chunk, 1);
     queue_send(1, chunk, 1);
     while (core.ticks == 0)

@@ -212,11 +212,11 @@ static void test_damaged_chunk(void **state)
             for (int bad = 0; bad < FAKE_NODES; bad++) {
                 struct fake_record *record = fake_find(&cluster->nodes[bad], 1, "k", 1);
                 if (how == 0)
-                    memset(record->value + KHO_PIECE_HEAD, 0xFF, 30);
+                    memset(record->value + KHO_CHUNK_HEADER, 0xFF, 30);
                 else if (how == 1)
                     kho_store32(record->value, UINT32_MAX);
                 else
-                    record->value[KHO_PIECE_HEAD + 3] ^= 1; /* an LZ4 literal */
+                    record->value[KHO_CHUNK_HEADER + 3] ^= 1; /* an LZ4 literal */
                 for (int i = 0; i < FAKE_NODES; i++)
                     assert_int_equal(get(cluster, "k", text, lens[l]),
                                      bad < FAKE_NODES - 1 ? 0 : KHO_EDAMAGED);

@@ -205,7 +205,7 @@ static void test_overload(void **state)
     fake_run(cluster, 1000, NULL);
     assert_true(queries_received(cluster) - before > 2 * 50 + 25);
     /* With an empty budget, few are. The test keeps the hedge delays at their old values. */
-    uint64_t after_ns[SLOT_KINDS];
+    uint64_t after_ns[REPLICA_OP_KINDS];
     memcpy(after_ns, cluster->client->hedge_after_ns, sizeof after_ns);
     cluster->client->hedge_budget = 0;
     before = queries_received(cluster);
@@ -225,12 +225,12 @@ static void test_bound_follows(void **state)
     struct fake_cluster *cluster = warm(500);
     delay_all(cluster, 20 * MS);
     get_many(cluster, 60, 20);
-    assert_in_range(cluster->client->hedge_after_ns[SLOT_READ], 20 * MS, 26 * MS);
-    assert_in_range(cluster->client->hedge_after_ns[SLOT_PROBE], 20 * MS, 26 * MS);
+    assert_in_range(cluster->client->hedge_after_ns[REPLICA_OP_READ], 20 * MS, 26 * MS);
+    assert_in_range(cluster->client->hedge_after_ns[REPLICA_OP_PROBE], 20 * MS, 26 * MS);
     delay_all(cluster, 100000);
     get_many(cluster, 900, 20);
     /* The hedge delay is at least 1 ms, even if responses take 0.1 ms. */
-    assert_true(cluster->client->hedge_after_ns[SLOT_READ] < MS);
+    assert_true(cluster->client->hedge_after_ns[REPLICA_OP_READ] < MS);
     cluster->nodes[2].delay_ns = 300 * MS;
     for (int i = 0; i < 12; i++)
         assert_true(get_ns(cluster) <= MS + UINT64_C(200000));

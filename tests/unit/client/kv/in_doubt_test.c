@@ -187,7 +187,7 @@ static void test_silent_nodes(void **state)
     put = fake_call(cluster, CLIENT_PUT, "k", "x");
     assert_int_equal(put.first.status, KHO_EUNAVAILABLE);
     assert_int_equal(fake_elapsed_ms(cluster, since), 3001); /* silence, then a new attempt */
-    /* The client reconnects after two seconds of silence. */
+    /* The client keeps reconnecting, so writes succeed once the nodes respond again. */
     uint32_t hellos = cluster->nodes[2].hellos;
     fake_run(cluster, 6000, NULL);
     cluster->nodes[1].mute = cluster->nodes[2].mute = false;

@@ -249,7 +249,7 @@ static void expect_batches(int calls, uint32_t batch_bytes)
 {
     enum { CALLS_MAX = 20 };
     static struct bulk bulks[CALLS_MAX];
-    uint32_t records = batch_bytes / (KHO_RECORD_HEAD + 4 + VALUE);
+    uint32_t records = batch_bytes / (KHO_RECORD_HEADER + 4 + VALUE);
     struct fake_cluster *cluster = fake_open();
     uint64_t most = 0;
     fake_call(cluster, CLIENT_PUT, "warm", "up");
@@ -278,9 +278,9 @@ static void expect_batches(int calls, uint32_t batch_bytes)
 static void test_one_batch_per_step(void **state)
 {
     (void)state;
-    expect_batches(4, BUNDLE_STRIDE_MIN);
+    expect_batches(4, COMPRESSION_BATCH_MIN);
     expect_batches(12, 12 * COUNT * (4 + VALUE) / 3);
-    expect_batches(20, BUNDLE_STRIDE_MAX);
+    expect_batches(20, COMPRESSION_BATCH_MAX);
 }
 
 /* Records with different replica sets never share a block, so each node receives only its own

@@ -215,7 +215,7 @@ static void test_capacity_for_refused_call(void **state)
     assert_int_equal(client_records(cluster->client, CLIENT_PUT, "people", &item, 1, 0, NULL,
                                     cluster->now, &call),
                      KHO_EBUSY);
-    client_on_room(cluster->client, &capacity);
+    client_on_capacity(cluster->client, &capacity);
     fake_run(cluster, 500, NULL);
     assert_false(small.completed);
     assert_false(capacity.completed);
@@ -243,9 +243,9 @@ static void test_retained_values_are_bounded(void **state)
         snprintf(key, sizeof key, "key%d", i);
         struct fake_done put = fake_call(cluster, CLIENT_PUT, key, value);
         assert_int_equal(put.first.status, 0);
-        assert_true(cluster->client->held_bytes <= 1000);
+        assert_true(cluster->client->retained_bytes <= 1000);
     }
-    assert_true(cluster->client->held_bytes > 500);
+    assert_true(cluster->client->retained_bytes > 500);
     cluster->nodes[0].down = false;
     struct fake_done flush = {0};
     kho_call_id call;
@@ -283,11 +283,11 @@ static void test_batches_and_capacity(void **state)
     assert_int_equal(client_records(cluster->client, CLIENT_PUT, "people", items, 1, 0, &put,
                                     cluster->now, &call),
                      KHO_EBUSY);
-    client_on_room(cluster->client, &capacity);
+    client_on_capacity(cluster->client, &capacity);
     fake_run(cluster, 5000, &put);
     fake_run(cluster, 5000, &capacity);
     assert_true(capacity.completed);
-    assert_int_equal(capacity.done.verb, CLIENT_ROOM);
+    assert_int_equal(capacity.done.verb, CLIENT_CAPACITY);
     assert_int_equal(put.done.records.count, 300);
     assert_int_equal(client_inflight_bytes(cluster->client), 0);
     assert_int_equal(client_records(cluster->client, CLIENT_GET, "people", items, 300, 0, &get,

@@ -17,7 +17,7 @@ struct fake_etcd {
     uint32_t lose_swaps; /* number of swaps whose responses are lost */
     /* If set, this acts as another admin just before the next swap. */
     void (*before_swap)(struct fake_cluster *cluster);
-    struct provider_op *watch;
+    struct etcd_op *watch;
     uint64_t watch_from; /* the first revision that the watch has not delivered */
     uint32_t gets, swaps, watches, too_old;
 };
@@ -34,20 +34,23 @@ static void etcd_put(const uint8_t *bytes, size_t len)
     etcd.revision = ++etcd.now;
 }
 
-static void etcd_report(struct fake_cluster *cluster, struct provider_op *op, int status, bool last,
+static void etcd_report(struct fake_cluster *cluster, struct etcd_op *op, int status, bool last,
                         bool swapped, bool value)
 {
-    struct provider_report report = {
-        .status = status, .last = last, .swapped = swapped, .etcd_id = etcd.id, .now = etcd.now};
+    struct etcd_op_report report = {.status = status,
+                                    .last = last,
+                                    .swapped = swapped,
+                                    .etcd_id = etcd.id,
+                                    .store_revision = etcd.now};
     if (value && etcd.value != NULL) {
         report.revision = etcd.revision;
         report.value = etcd.value;
         report.len = etcd.len;
     }
-    client_provided(cluster->client, op, &report, cluster->now);
+    client_etcd_reported(cluster->client, op, &report, cluster->now);
 }
 
-static void etcd_swap(struct fake_cluster *cluster, struct provider_op *op)
+static void etcd_swap(struct fake_cluster *cluster, struct etcd_op *op)
 {
     void (*before)(struct fake_cluster * cluster) = etcd.before_swap;
     etcd.before_swap = NULL;
@@ -59,12 +62,12 @@ static void etcd_swap(struct fake_cluster *cluster, struct provider_op *op)
         etcd_put(op->data, op->len);
     bool lost = etcd.lose_swaps > 0;
     etcd.lose_swaps -= lost;
-    etcd_report(cluster, op, lost ? KHO_EETCDAWAY : 0, true, swapped, false);
+    etcd_report(cluster, op, lost ? KHO_EETCDUNREACHABLE : 0, true, swapped, false);
 }
 
 static bool etcd_run_ops(struct fake_cluster *cluster)
 {
-    struct provider_op *op;
+    struct etcd_op *op;
     bool moved = false;
     if (etcd.watch != NULL && (etcd.unreachable || etcd.ends_watch)) {
         op = etcd.watch;
@@ -77,15 +80,15 @@ static bool etcd_run_ops(struct fake_cluster *cluster)
         etcd_report(cluster, etcd.watch, 0, false, false, true);
         moved = true;
     }
-    while ((op = client_next_provider_op(cluster->client)) != NULL) {
+    while ((op = client_next_etcd_op(cluster->client)) != NULL) {
         moved = true;
         assert_string_equal(op->key, "/kho/09090909090909090909090909090909/map");
         if (etcd.unreachable) {
-            etcd_report(cluster, op, KHO_EETCDAWAY, true, false, false);
-        } else if (op->kind == PROVIDER_GET) {
+            etcd_report(cluster, op, KHO_EETCDUNREACHABLE, true, false, false);
+        } else if (op->kind == ETCD_OP_GET) {
             etcd.gets++;
             etcd_report(cluster, op, 0, true, false, true);
-        } else if (op->kind == PROVIDER_SWAP) {
+        } else if (op->kind == ETCD_OP_SWAP) {
             etcd_swap(cluster, op);
         } else if (op->revision < etcd.compacted) {
             etcd.too_old++;
@@ -160,10 +163,11 @@ static int create(struct fake_cluster *cluster, const char *name)
 
 static int set_authority(struct fake_cluster *cluster, const char *authority, int force)
 {
-    struct kho_cluster_move wanted = {
-        .struct_size = sizeof wanted, .home = authority, .force = force};
+    struct kho_set_authority wanted = {
+        .struct_size = sizeof wanted, .node = authority, .force = force};
     struct fake_done done = {0};
-    assert_int_equal(client_move(cluster->client, &wanted, 0, &done, cluster->now, NULL), 0);
+    assert_int_equal(client_set_authority(cluster->client, &wanted, 0, &done, cluster->now, NULL),
+                     0);
     fake_run(cluster, 60000, &done);
     assert_true(done.completed);
     return done.done.status;
@@ -188,111 +192,146 @@ static void test_rules(void **state)
 {
     (void)state;
     static const struct {
-        enum keeper_want want;
+        enum etcd_cas_goal want;
         bool seize;
         struct map force, there;
         bool absent;
-        enum keeper_verdict verdict;
+        enum etcd_cas_verdict verdict;
     } cases[] = {
         /* A node is the authority: etcd gets a placeholder map, or already has one. */
-        {KEEPER_STAGE, false, {.epoch = 5}, {0}, true, KEEPER_SWAP_FORCE},
-        {KEEPER_STAGE, false, {.epoch = 5}, {.epoch = 2}, false, KEEPER_DONE},
-        {KEEPER_STAGE, false, {.epoch = 5}, {.epoch = 6, .etcd_since = 6}, false, KEEPER_INSTALL},
-        {KEEPER_STAGE, false, {.epoch = 5}, {.epoch = 4, .etcd_since = 4}, false, KEEPER_REFUSE},
-        {KEEPER_DECIDE, false, {.epoch = 5}, {.epoch = 5}, false, KEEPER_REFUSE},
+        {ETCD_CAS_STAGE, false, {.epoch = 5}, {0}, true, ETCD_CAS_SWAP_CURRENT},
+        {ETCD_CAS_STAGE, false, {.epoch = 5}, {.epoch = 2}, false, ETCD_CAS_DONE},
+        {ETCD_CAS_STAGE,
+         false,
+         {.epoch = 5},
+         {.epoch = 6, .etcd_since = 6},
+         false,
+         ETCD_CAS_INSTALL},
+        {ETCD_CAS_STAGE,
+         false,
+         {.epoch = 5},
+         {.epoch = 4, .etcd_since = 4},
+         false,
+         ETCD_CAS_REFUSE},
+        {ETCD_CAS_COMMIT, false, {.epoch = 5}, {.epoch = 5}, false, ETCD_CAS_REFUSE},
         /* Only the map that transfers the authority may replace the placeholder. */
-        {KEEPER_SETTLE,
+        {ETCD_CAS_SYNC,
          false,
          {.epoch = 6, .etcd_since = 6},
          {.epoch = 2},
          false,
-         KEEPER_SWAP_FORCE},
-        {KEEPER_DECIDE,
+         ETCD_CAS_SWAP_CURRENT},
+        {ETCD_CAS_COMMIT,
          false,
          {.epoch = 6, .etcd_since = 6},
          {.epoch = 2},
          false,
-         KEEPER_SWAP_FORCE},
-        {KEEPER_DECIDE, false, {.epoch = 7, .etcd_since = 6}, {.epoch = 2}, false, KEEPER_REFUSE},
-        {KEEPER_SETTLE, false, {.epoch = 6, .etcd_since = 6}, {0}, true, KEEPER_REFUSE},
-        {KEEPER_DECIDE, false, {.epoch = 6, .etcd_since = 6}, {0}, true, KEEPER_REFUSE},
-        {KEEPER_STAGE, false, {.epoch = 9}, {.epoch = 7, .etcd_since = 6}, false, KEEPER_REFUSE},
-        {KEEPER_STAGE, true, {.epoch = 9}, {.epoch = 7, .etcd_since = 6}, false, KEEPER_SWAP_FORCE},
-        {KEEPER_STAGE, true, {.epoch = 6}, {.epoch = 7, .etcd_since = 6}, false, KEEPER_INSTALL},
+         ETCD_CAS_SWAP_CURRENT},
+        {ETCD_CAS_COMMIT,
+         false,
+         {.epoch = 7, .etcd_since = 6},
+         {.epoch = 2},
+         false,
+         ETCD_CAS_REFUSE},
+        {ETCD_CAS_SYNC, false, {.epoch = 6, .etcd_since = 6}, {0}, true, ETCD_CAS_REFUSE},
+        {ETCD_CAS_COMMIT, false, {.epoch = 6, .etcd_since = 6}, {0}, true, ETCD_CAS_REFUSE},
+        {ETCD_CAS_STAGE,
+         false,
+         {.epoch = 9},
+         {.epoch = 7, .etcd_since = 6},
+         false,
+         ETCD_CAS_REFUSE},
+        {ETCD_CAS_STAGE,
+         true,
+         {.epoch = 9},
+         {.epoch = 7, .etcd_since = 6},
+         false,
+         ETCD_CAS_SWAP_CURRENT},
+        {ETCD_CAS_STAGE,
+         true,
+         {.epoch = 6},
+         {.epoch = 7, .etcd_since = 6},
+         false,
+         ETCD_CAS_INSTALL},
         /* The authority is etcd. */
-        {KEEPER_DECIDE,
+        {ETCD_CAS_COMMIT,
          false,
          {.epoch = 7, .etcd_since = 6},
          {.epoch = 7, .etcd_since = 6},
          false,
-         KEEPER_SWAP_NEXT},
-        {KEEPER_SETTLE,
+         ETCD_CAS_SWAP_NEXT},
+        {ETCD_CAS_SYNC,
          false,
          {.epoch = 7, .etcd_since = 6},
          {.epoch = 7, .etcd_since = 6},
          false,
-         KEEPER_DONE},
-        {KEEPER_DECIDE,
+         ETCD_CAS_DONE},
+        {ETCD_CAS_COMMIT,
          false,
          {.epoch = 7, .etcd_since = 6},
          {.epoch = 8, .etcd_since = 6},
          false,
-         KEEPER_INSTALL},
-        {KEEPER_DECIDE, false, {.epoch = 7, .etcd_since = 6}, {.epoch = 8}, false, KEEPER_INSTALL},
-        {KEEPER_DECIDE,
+         ETCD_CAS_INSTALL},
+        {ETCD_CAS_COMMIT,
+         false,
+         {.epoch = 7, .etcd_since = 6},
+         {.epoch = 8},
+         false,
+         ETCD_CAS_INSTALL},
+        {ETCD_CAS_COMMIT,
          false,
          {.epoch = 7, .etcd_since = 6},
          {.epoch = 7, .etcd_since = 6, .hash = 1},
          false,
-         KEEPER_ADOPT},
-        {KEEPER_DECIDE,
+         ETCD_CAS_ADOPT},
+        {ETCD_CAS_COMMIT,
          false,
          {.epoch = 7, .etcd_since = 6},
          {.epoch = 6, .etcd_since = 6},
          false,
-         KEEPER_REFUSE}, /* restored from a backup */
-        {KEEPER_DECIDE,
+         ETCD_CAS_REFUSE}, /* restored from a backup */
+        {ETCD_CAS_COMMIT,
          false,
          {.epoch = 7, .etcd_since = 6, .etcd_id = 9},
          {.epoch = 7, .etcd_since = 6, .etcd_id = 9},
          false,
-         KEEPER_REFUSE}, /* another etcd */
-        {KEEPER_DECIDE,
+         ETCD_CAS_REFUSE}, /* another etcd */
+        {ETCD_CAS_COMMIT,
          false,
          {.epoch = 7, .etcd_since = 6},
          {.cluster = {{1}}, .epoch = 7, .etcd_since = 6},
          false,
-         KEEPER_REFUSE},
+         ETCD_CAS_REFUSE},
         /* The data in etcd is permanently lost, and the admin forces the update. */
-        {KEEPER_DECIDE,
+        {ETCD_CAS_COMMIT,
          true,
          {.epoch = 7, .etcd_since = 6, .etcd_id = 9},
          {0},
          true,
-         KEEPER_SWAP_NEXT},
-        {KEEPER_DECIDE,
+         ETCD_CAS_SWAP_NEXT},
+        {ETCD_CAS_COMMIT,
          true,
          {.epoch = 7, .etcd_since = 6},
          {.epoch = 6, .etcd_since = 6},
          false,
-         KEEPER_SWAP_NEXT},
-        {KEEPER_DECIDE,
+         ETCD_CAS_SWAP_NEXT},
+        {ETCD_CAS_COMMIT,
          true,
          {.epoch = 7, .etcd_since = 6},
          {.epoch = 8, .etcd_since = 6},
          false,
-         KEEPER_INSTALL},
-        {KEEPER_STAGE,
+         ETCD_CAS_INSTALL},
+        {ETCD_CAS_STAGE,
          true,
          {.epoch = 7, .etcd_since = 6, .etcd_id = 9},
          {0},
          true,
-         KEEPER_SWAP_FORCE},
-        {KEEPER_STAGE, false, {.epoch = 7, .etcd_since = 6}, {0}, true, KEEPER_REFUSE},
+         ETCD_CAS_SWAP_CURRENT},
+        {ETCD_CAS_STAGE, false, {.epoch = 7, .etcd_since = 6}, {0}, true, ETCD_CAS_REFUSE},
     };
     for (size_t i = 0; i < KHO_COUNT_OF(cases); i++)
-        assert_int_equal(keeper_judge(cases[i].want, cases[i].seize, &cases[i].force,
-                                      cases[i].absent ? NULL : &cases[i].there, 0),
+        assert_int_equal(etcd_cas_evaluate(cases[i].want, cases[i].seize, &cases[i].force,
+                                           cases[i].absent ? NULL : &cases[i].there, 0),
                          cases[i].verdict);
 }
 
@@ -369,7 +408,7 @@ static void test_etcd_unreachable(void **state)
     etcd.unreachable = true;
     create_begin(cluster, "never", 2000, &waits);
     fake_run(cluster, 10000, &waits);
-    assert_int_equal(waits.done.status, KHO_EETCDAWAY);
+    assert_int_equal(waits.done.status, KHO_EETCDUNREACHABLE);
     create_begin(cluster, "waits", 60000, &waits);
     fake_run(cluster, 20000, NULL);
     assert_false(waits.completed);
@@ -440,8 +479,8 @@ static void test_set_authority(void **state)
     assert_int_equal(etcd_map().epoch, 7);
     assert_int_equal(create(cluster, "three"), 0);
     assert_int_equal(etcd_map().epoch, 7);
-    assert_int_equal(client_map(cluster->client)->home, 1);
-    assert_int_equal(set_authority(cluster, "c", 0), KHO_ENOTHOME);
+    assert_int_equal(client_map(cluster->client)->authority, 1);
+    assert_int_equal(set_authority(cluster, "c", 0), KHO_ENOTAUTHORITY);
     assert_int_equal(set_authority(cluster, NULL, 0), 0);
     assert_int_equal(etcd_map().epoch, 9);
     assert_int_equal(etcd_map().collection_count, 5);
@@ -455,10 +494,10 @@ static void test_set_authority_interrupted(void **state)
     (void)state;
     struct fake_cluster *cluster = etcd_open(false);
     struct fake_done transfer = {0};
-    struct kho_cluster_move wanted = {.struct_size = sizeof wanted};
+    struct kho_set_authority wanted = {.struct_size = sizeof wanted};
     kho_call_id call;
-    assert_int_equal(client_move(cluster->client, &wanted, 60000, &transfer, cluster->now, &call),
-                     0);
+    assert_int_equal(
+        client_set_authority(cluster->client, &wanted, 60000, &transfer, cluster->now, &call), 0);
     while (etcd.swaps == 0) /* wait for the placeholder */
         fake_step(cluster);
     etcd.unreachable = true;
@@ -547,11 +586,11 @@ static void test_memory(void **state)
     bool failed = true;
     for (uint64_t n = 1; failed; n += 1 + n / 20) {
         struct fake_cluster *cluster = etcd_open(false);
-        struct kho_cluster_move wanted = {.struct_size = sizeof wanted};
+        struct kho_set_authority wanted = {.struct_size = sizeof wanted};
         struct fake_done moved = {0}, made = {0};
         uint64_t from = cluster->allocations;
         cluster->fail_at = from + n;
-        int rc = client_move(cluster->client, &wanted, 5000, &moved, cluster->now, NULL);
+        int rc = client_set_authority(cluster->client, &wanted, 5000, &moved, cluster->now, NULL);
         if (rc == 0)
             fake_run(cluster, 10000, &moved);
         assert_true(rc == -ENOMEM || moved.completed);

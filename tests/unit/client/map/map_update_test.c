@@ -169,19 +169,22 @@ static void test_authority_changes_address(void **state)
     (void)state;
     struct fake_cluster *cluster = fake_open();
     struct fake_done done = {0};
-    struct kho_node_change change = {
-        .struct_size = sizeof change, .verb = KHO_NODE_MOVE, .name = "a", .address = "node-a:7100"};
+    struct kho_node_change change = {.struct_size = sizeof change,
+                                     .verb = KHO_NODE_SET_ADDRESS,
+                                     .name = "a",
+                                     .address = "node-a:7100"};
     struct map_node authority;
     fake_call(cluster, CLIENT_GET, "k", NULL);
     cluster->nodes[0].port = 7100;
     fake_disconnect(cluster, 0);
     fake_run(cluster, 5000, NULL);
-    assert_int_equal(client_member(cluster->client, &change, 0, &done, cluster->now, NULL), 0);
+    assert_int_equal(
+        client_change_membership(cluster->client, &change, 0, &done, cluster->now, NULL), 0);
     fake_run(cluster, 60000, &done);
     fake_assert_succeeded(&done);
     map_node(client_map(cluster->client), 0, &authority);
     assert_int_equal(authority.port, 7100);
-    assert_int_equal(client_map(cluster->client)->home, 0);
+    assert_int_equal(client_map(cluster->client)->authority, 0);
     fake_call(cluster, CLIENT_PUT, "k", "v");
     fake_run(cluster, 1000, NULL);
     assert_int_equal(fake_holders(cluster, "k", "v"), FAKE_NODES);

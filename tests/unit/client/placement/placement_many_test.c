@@ -72,7 +72,7 @@ static void fixture_add(struct fixture *s, uint32_t zones, bool varied)
     s->count++;
 }
 
-static void assert_rows(const struct fixture *s, const struct shares *targets)
+static void assert_rows(const struct fixture *s, const struct targets *targets)
 {
     for (uint32_t p = 0; p < s->partitions; p++) {
         const uint16_t *row = s->table + (size_t)p * WIDTH;
@@ -93,7 +93,7 @@ static void assert_rows(const struct fixture *s, const struct shares *targets)
 /* Computes a table from the current one, or from scratch, and checks all bounds. */
 static void balance(struct fixture *s, bool from_scratch)
 {
-    struct shares targets;
+    struct targets targets;
     size_t entries = (size_t)s->partitions * WIDTH;
     uint16_t *next = calloc(entries, sizeof *next);
     uint32_t *before = calloc(s->count, sizeof *before), *after = calloc(s->count, sizeof *after);
@@ -102,7 +102,7 @@ static void balance(struct fixture *s, bool from_scratch)
     assert_int_equal(placement_balance(s->nodes, s->count, s->partitions, WIDTH,
                                        from_scratch ? NULL : s->table, next),
                      0);
-    assert_int_equal(shares_init(&targets, s->nodes, s->count, s->partitions, WIDTH), 0);
+    assert_int_equal(targets_init(&targets, s->nodes, s->count, s->partitions, WIDTH), 0);
     uint64_t moved = 0, required = 0, forced = 0;
     for (size_t i = 0; i < entries; i++) {
         after[next[i]]++;
@@ -115,7 +115,7 @@ static void balance(struct fixture *s, bool from_scratch)
         else
             before[s->table[i]]++;
     }
-    assert_int_equal(shares_round(&targets, before, want, zones), 0);
+    assert_int_equal(targets_round(&targets, before, want, zones), 0);
     for (uint32_t i = 0; i < s->count; i++)
         required += want[i] > before[i] ? want[i] - before[i] : 0;
     uint16_t *now = s->table;
@@ -123,10 +123,10 @@ static void balance(struct fixture *s, bool from_scratch)
     assert_rows(s, &targets);
     uint32_t fullest = placement_fullest(s->nodes, s->count, s->partitions, WIDTH, s->table);
     for (uint32_t i = 0; i < s->count; i++)
-        if (targets.node_parts[i] < REPLICAS_PER_NODE * SHARES_ONE) /* one replica is over 1 % */
-            assert_true(after[i] <= targets.node_parts[i] / SHARES_ONE + 1);
+        if (targets.node_parts[i] < REPLICAS_PER_NODE * TARGETS_ONE) /* one replica is over 1 % */
+            assert_true(after[i] <= targets.node_parts[i] / TARGETS_ONE + 1);
         else
-            assert_true(after[i] * UINT64_C(1000) * SHARES_ONE <= 1030 * targets.node_parts[i]);
+            assert_true(after[i] * UINT64_C(1000) * TARGETS_ONE <= 1030 * targets.node_parts[i]);
     if (!from_scratch) {
         bool few = s->count < FEW;
         assert_true(required >= forced);
@@ -139,7 +139,7 @@ static void balance(struct fixture *s, bool from_scratch)
     g_fullest = (uint32_t)kho_max(g_fullest, fullest);
     g_tables++;
     g_entries += entries;
-    shares_fini(&targets);
+    targets_fini(&targets);
     free(now);
     free(before);
     free(after);

@@ -32,21 +32,21 @@ struct listed {
 static void respond(struct client *client, uint32_t node, uint8_t flags,
                     const struct listed *listed, uint16_t count, const struct listed *next)
 {
-    uint8_t body[WIRE_LIST_HEAD + 16 * WIRE_LIST_ENTRY];
-    struct wire_list_head header = {.done = next == NULL};
+    uint8_t body[WIRE_LIST_HEADER + 16 * WIRE_LIST_ENTRY];
+    struct wire_list_header header = {.done = next == NULL};
     if (next != NULL)
-        header = (struct wire_list_head){.next_partition = next->partition,
-                                         .next_tag = {.high = next->fingerprint}};
-    wire_list_head_encode(&header, body);
+        header = (struct wire_list_header){.next_partition = next->partition,
+                                           .next_fingerprint = {.high = next->fingerprint}};
+    wire_list_header_encode(&header, body);
     for (uint16_t i = 0; i < count; i++) {
         struct wire_list_entry entry = {.partition = listed[i].partition,
-                                        .tag = {.high = listed[i].fingerprint},
+                                        .fingerprint = {.high = listed[i].fingerprint},
                                         .version = {.counter = listed[i].counter, .writer = 1},
                                         .state = listed[i].state};
-        wire_list_entry_encode(&entry, body + WIRE_LIST_HEAD + (size_t)i * WIRE_LIST_ENTRY);
+        wire_list_entry_encode(&entry, body + WIRE_LIST_HEADER + (size_t)i * WIRE_LIST_ENTRY);
     }
     send_frame(client, node, WIRE_LIST, flags, count, body,
-               WIRE_LIST_HEAD + (size_t)count * WIRE_LIST_ENTRY);
+               WIRE_LIST_HEADER + (size_t)count * WIRE_LIST_ENTRY);
     if (inflight_to[node] != NULL)
         end_request(client, node, 0);
 }
@@ -61,7 +61,7 @@ static void merge_begin(struct client *client, struct merge *merge, uint8_t vote
     merge->partition_to = PARTITIONS;
     merge->limit = 100;
     merge->replicas = REPLICAS;
-    merge->layouts = (struct layouts){(1u << REPLICAS) - 1, (1u << REPLICAS) - 1};
+    merge->placements = (struct placements){(1u << REPLICAS) - 1, (1u << REPLICAS) - 1};
     merge->votes = votes;
     merge->deadline_ns = CLIENT_NEVER;
     merge->end = merged;
@@ -85,11 +85,11 @@ static void test_highest_wins(void **state)
     respond(&client, 0, 0, a, 3, NULL);
     respond(&client, 2, KHO_FRAME_SUSPECT, c, 2, NULL);
     assert_int_equal(outcome.ended, 0);
-    respond(&client, 1, KHO_FRAME_EPISODE, b, 2, NULL);
+    respond(&client, 1, KHO_FRAME_DAMAGED, b, 2, NULL);
     assert_int_equal(outcome.ended, 1);
     assert_int_equal(outcome.status, 0);
     assert_int_equal(merge.count, 3);
-    assert_int_equal(merge.answered, 7);
+    assert_int_equal(merge.responded, 7);
     assert_int_equal(merge.suspects, 4);
     assert_int_equal(merge.damaged, 2);
     assert_int_equal(merge.entries[0].version.counter, 11);
@@ -118,7 +118,7 @@ static void test_ends_at_the_smallest_next(void **state)
     assert_int_equal(outcome.ended, 1);
     assert_int_equal(merge.count, 1);
     assert_int_equal(merge.next.partition, 0);
-    assert_int_equal(merge.next.tag.high, 6);
+    assert_int_equal(merge.next.fingerprint.high, 6);
     merge_stop(&client, &merge);
 }
 
@@ -153,7 +153,7 @@ static void test_votes(void **state)
     merge_stop(&client, &merge);
 
     merge_begin(&client, &merge, 2);
-    respond(&client, 0, KHO_FRAME_EPISODE, NULL, 0, NULL);
+    respond(&client, 0, KHO_FRAME_DAMAGED, NULL, 0, NULL);
     respond(&client, 1, 0, NULL, 0, NULL);
     end_request(&client, 2, KHO_EUNAVAILABLE);
     assert_int_equal(outcome.ended, 1);
@@ -162,7 +162,7 @@ static void test_votes(void **state)
 
     merge_begin(&client, &merge, 2);
     for (uint32_t i = 0; i < REPLICAS; i++)
-        respond(&client, i, i > 0 ? KHO_FRAME_EPISODE : 0, NULL, 0, NULL);
+        respond(&client, i, i > 0 ? KHO_FRAME_DAMAGED : 0, NULL, 0, NULL);
     assert_int_equal(outcome.ended, 1);
     assert_int_equal(outcome.status, KHO_EUNKNOWN);
     merge_stop(&client, &merge);
@@ -216,7 +216,7 @@ static void test_causes(void **state)
     respond(&client, 2, 0, NULL, 0, NULL);
     assert_int_equal(outcome.ended, 1);
     assert_int_equal(outcome.status, 0);
-    assert_int_equal(merge.answered, 4);
+    assert_int_equal(merge.responded, 4);
     merge_stop(&client, &merge);
     merge_hedge(&client, &merge, now); /* a stopped merge sends no request */
     for (uint32_t node = 0; node < REPLICAS; node++)
@@ -252,9 +252,9 @@ static void test_no_memory_for_requests(void **state)
 static void respond_with_record(struct client *client, uint32_t node, uint64_t fingerprint,
                                 uint32_t raw_len, bool garbage)
 {
-    static uint8_t body[WIRE_LIST_HEAD + WIRE_LIST_ENTRY + KHO_RECORD_HEAD + 1 + (200u << 10)];
+    static uint8_t body[WIRE_LIST_HEADER + WIRE_LIST_ENTRY + KHO_RECORD_HEADER + 1 + (200u << 10)];
     static uint8_t value[200u << 10];
-    struct wire_list_head header = {.done = true};
+    struct wire_list_header header = {.done = true};
     struct record record = {.collection = 1,
                             .key_len = 1,
                             .version = {.counter = 5, .writer = 1},
@@ -263,17 +263,17 @@ static void respond_with_record(struct client *client, uint32_t node, uint64_t f
                             .key = (const uint8_t *)"k",
                             .value = value};
     struct wire_list_entry entry = {.partition = 0,
-                                    .tag = {.high = fingerprint},
+                                    .fingerprint = {.high = fingerprint},
                                     .version = {.counter = 5, .writer = 1},
                                     .state = WIRE_PRESENT,
                                     .record_len = (uint32_t)record_size(&record)};
-    wire_list_head_encode(&header, body);
-    wire_list_entry_encode(&entry, body + WIRE_LIST_HEAD);
-    uint8_t *to = body + WIRE_LIST_HEAD + WIRE_LIST_ENTRY;
+    wire_list_header_encode(&header, body);
+    wire_list_entry_encode(&entry, body + WIRE_LIST_HEADER);
+    uint8_t *to = body + WIRE_LIST_HEADER + WIRE_LIST_ENTRY;
     size_t size = record_encode(&record, to);
     if (garbage)
-        memset(to, 0xFF, KHO_RECORD_HEAD);
-    send_frame(client, node, WIRE_LIST, 0, 1, body, WIRE_LIST_HEAD + WIRE_LIST_ENTRY + size);
+        memset(to, 0xFF, KHO_RECORD_HEADER);
+    send_frame(client, node, WIRE_LIST, 0, 1, body, WIRE_LIST_HEADER + WIRE_LIST_ENTRY + size);
 }
 
 /* A listing includes small records. An oversized or invalid record counts as omitted, and a replica
@@ -305,9 +305,9 @@ static void test_records(void **state)
         }
         assert_int_equal(outcome.ended, 1);
         assert_int_equal(outcome.status, 0);
-        assert_int_equal(merge.answered, 1);
-        assert_int_equal(merge.columns[1].status, KHO_EMALFORMED);
-        assert_int_equal(merge.columns[2].status, KHO_EMALFORMED);
+        assert_int_equal(merge.responded, 1);
+        assert_int_equal(merge.per_replica[1].status, KHO_EMALFORMED);
+        assert_int_equal(merge.per_replica[2].status, KHO_EMALFORMED);
         assert_int_equal(merge.count, 1);
         assert_int_equal(merge.entries[0].large, cases[i].large);
         assert_non_null(merge.entries[0].record);
@@ -321,34 +321,34 @@ static void test_more_than_requested(void **state)
     (void)state;
     struct client client;
     struct merge merge;
-    static uint8_t body[WIRE_LIST_HEAD + 4096 * WIRE_LIST_ENTRY];
-    struct wire_list_head header = {.done = true};
-    wire_list_head_encode(&header, body);
+    static uint8_t body[WIRE_LIST_HEADER + 4096 * WIRE_LIST_ENTRY];
+    struct wire_list_header header = {.done = true};
+    wire_list_header_encode(&header, body);
     merge_begin(&client, &merge, 0);
     uint32_t frames = 0;
     for (; inflight_to[0] != NULL; frames++) {
         for (uint32_t i = 0; i < 2000; i++) {
             struct wire_list_entry entry = {.partition = 1,
-                                            .tag = {.high = frames * 2000 + i},
+                                            .fingerprint = {.high = frames * 2000 + i},
                                             .version = {.counter = 1, .writer = 1},
                                             .state = WIRE_PRESENT};
-            wire_list_entry_encode(&entry, body + WIRE_LIST_HEAD + (size_t)i * WIRE_LIST_ENTRY);
+            wire_list_entry_encode(&entry, body + WIRE_LIST_HEADER + (size_t)i * WIRE_LIST_ENTRY);
         }
         send_frame(&client, 0, WIRE_LIST, KHO_FRAME_MORE, 2000, body,
-                   WIRE_LIST_HEAD + 2000 * WIRE_LIST_ENTRY);
+                   WIRE_LIST_HEADER + 2000 * WIRE_LIST_ENTRY);
     }
     assert_int_equal(frames, 3); /* the bound is the limit of 100 plus one frame of 4,096 */
-    assert_int_equal(merge.columns[0].status, KHO_EMALFORMED);
+    assert_int_equal(merge.per_replica[0].status, KHO_EMALFORMED);
     merge_stop(&client, &merge);
 
     static const struct listed early[] = {{2, 4, 1, WIRE_PRESENT}};
     merge_begin(&client, &merge, 0);
     merge_stop(&client, &merge);
     memset(inflight_to, 0, sizeof inflight_to);
-    merge.from = (struct place){2, {.high = 5}};
+    merge.from = (struct position){2, {.high = 5}};
     assert_int_equal(merge_start(&client, &merge, now), 0);
     respond(&client, 0, 0, early, 1, NULL);
-    assert_int_equal(merge.columns[0].status, KHO_EMALFORMED);
+    assert_int_equal(merge.per_replica[0].status, KHO_EMALFORMED);
     merge_stop(&client, &merge);
 }
 
@@ -357,13 +357,13 @@ static void expect_malformed(const struct listed *listed, uint16_t count, const 
     struct client client;
     struct merge merge;
     merge_begin(&client, &merge, 0);
-    merge.columns[0].status = 0;
+    merge.per_replica[0].status = 0;
     respond(&client, 1, 0, NULL, 0, NULL);
     respond(&client, 2, 0, NULL, 0, NULL);
     respond(&client, 0, 0, listed, count, next);
     assert_int_equal(outcome.ended, 1);
-    assert_int_equal(merge.columns[0].status, KHO_EMALFORMED);
-    assert_int_equal(merge.answered, 6); /* the other replicas still count */
+    assert_int_equal(merge.per_replica[0].status, KHO_EMALFORMED);
+    assert_int_equal(merge.responded, 6); /* the other replicas still count */
     merge_stop(&client, &merge);
 }
 
@@ -453,11 +453,11 @@ static void fetch_over(struct client *client, struct fetch *fetch, int status, s
     got.status = status;
 }
 
-static struct fetch_ask fetch_request_of(const char *key)
+static struct fetch_key fetch_request_of(const char *key)
 {
     struct key_hash hash = key_hash(1, key, strlen(key), SEED);
-    return (struct fetch_ask){.partition = (uint32_t)(hash.low & (PARTITIONS - 1)),
-                              .tag = key_tag(hash)};
+    return (struct fetch_key){.partition = (uint32_t)(hash.low & (PARTITIONS - 1)),
+                              .fingerprint = key_fingerprint(hash)};
 }
 
 static void fetch_begin(struct client *client, struct fetch *fetch, const char *key, uint8_t **map)
@@ -471,16 +471,16 @@ static void fetch_begin(struct client *client, struct fetch *fetch, const char *
     fetch->deadline_ns = CLIENT_NEVER;
     fetch->record = fetched;
     fetch->end = fetch_over;
-    struct fetch_ask request = fetch_request_of(key);
+    struct fetch_key request = fetch_request_of(key);
     assert_int_equal(fetch_start(client, fetch, &request, 1, now), 0);
 }
 
 static size_t encode_response(const struct record *record, uint8_t *body)
 {
-    struct wire_read_answer response = {.state = WIRE_PRESENT,
-                                        .record_len = (uint32_t)record_size(record)};
-    wire_read_answer_encode(&response, body);
-    return WIRE_READ_ANSWER + record_encode(record, body + WIRE_READ_ANSWER);
+    struct wire_read_response response = {.state = WIRE_PRESENT,
+                                          .record_len = (uint32_t)record_size(record)};
+    wire_read_response_encode(&response, body);
+    return WIRE_READ_RESPONSE + record_encode(record, body + WIRE_READ_RESPONSE);
 }
 
 /* A fetched record counts as damaged if its key, hash or collection is wrong. */
@@ -513,7 +513,7 @@ static void test_fetch_large(void **state)
 {
     (void)state;
     static uint8_t value[500000];
-    uint8_t body[WIRE_READ_ANSWER + KHO_RECORD_HEAD + 8], *map;
+    uint8_t body[WIRE_READ_RESPONSE + KHO_RECORD_HEADER + 8], *map;
     for (size_t i = 0; i < sizeof value; i++)
         value[i] = (uint8_t)(i * 31);
     for (int off = -1; off <= 1; off++) {
@@ -521,10 +521,10 @@ static void test_fetch_large(void **state)
         struct fetch fetch;
         fetch_begin(&client, &fetch, "key", &map);
         struct record record = record_of("key", value, sizeof value);
-        struct wire_read_answer response = {.state = WIRE_PRESENT,
-                                            .record_len = (uint32_t)record_size(&record)};
-        wire_read_answer_encode(&response, body);
-        size_t len = WIRE_READ_ANSWER + record_encode_head(&record, body + WIRE_READ_ANSWER);
+        struct wire_read_response response = {.state = WIRE_PRESENT,
+                                              .record_len = (uint32_t)record_size(&record)};
+        wire_read_response_encode(&response, body);
+        size_t len = WIRE_READ_RESPONSE + record_encode_header(&record, body + WIRE_READ_RESPONSE);
         send_frame(&client, 0, WIRE_READ, KHO_FRAME_LARGE | KHO_FRAME_MORE, 1, body, len);
         size_t left = sizeof value;
         for (size_t at = 0; left > 0; at += 200000) {

@@ -10,10 +10,11 @@ static struct {
     int ended, status;
 } outcome;
 
-static void on_reconciled(struct client *client, struct mend *mend, int status, struct kho_now at)
+static void on_reconciled(struct client *client, struct reconcile *reconcile, int status,
+                          struct kho_now at)
 {
     (void)client;
-    (void)mend;
+    (void)reconcile;
     (void)at;
     outcome.ended++;
     outcome.status = status;
@@ -22,9 +23,9 @@ static void on_reconciled(struct client *client, struct mend *mend, int status, 
 /* A fixture with one record, "key", which nodes 0 and 1 have and node 2 lacks. */
 struct fixture {
     struct client client;
-    struct mend mend;
-    struct mend_entry entry;
-    struct floors floors;
+    struct reconcile reconcile;
+    struct reconcile_entry entry;
+    struct watermarks watermarks;
     struct record record;
     uint8_t bytes[200];
     uint8_t *map;
@@ -39,31 +40,32 @@ static void begin(struct fixture *s)
     s->map = fake_rpc_map(&s->client);
     s->record = record_of("key", value, sizeof value);
     struct key_hash hash = key_hash(1, "key", 3, SEED);
-    s->entry = (struct mend_entry){
-        .place = {.partition = (uint32_t)(hash.low & (PARTITIONS - 1)), .tag = key_tag(hash)},
+    s->entry = (struct reconcile_entry){
+        .position = {.partition = (uint32_t)(hash.low & (PARTITIONS - 1)),
+                     .fingerprint = key_fingerprint(hash)},
         .version = s->record.version,
         .state = WIRE_PRESENT,
         .have = 3,
         .record = s->bytes,
         .record_len = (uint32_t)record_encode(&s->record, s->bytes),
     };
-    s->floors.told = 7;
+    s->watermarks.reported = 7;
     for (uint32_t k = 0; k < REPLICAS; k++)
-        s->floors.columns[k].drops = PURGE_GENERATION + k;
-    s->mend = (struct mend){.collection = 1,
-                            .replicas = REPLICAS,
-                            .nodes = {0, 1, 2},
-                            .layouts = {7, 7},
-                            .floors = &s->floors,
-                            .entries = &s->entry,
-                            .count = 1,
-                            .deadline_ns = CLIENT_NEVER,
-                            .end = on_reconciled};
+        s->watermarks.per_replica[k].purge_generation = PURGE_GENERATION + k;
+    s->reconcile = (struct reconcile){.collection = 1,
+                                      .replicas = REPLICAS,
+                                      .nodes = {0, 1, 2},
+                                      .placements = {7, 7},
+                                      .watermarks = &s->watermarks,
+                                      .entries = &s->entry,
+                                      .count = 1,
+                                      .deadline_ns = CLIENT_NEVER,
+                                      .end = on_reconciled};
 }
 
 static void start(struct fixture *s)
 {
-    assert_int_equal(mend_start(&s->client, &s->mend, now), 0);
+    assert_int_equal(reconcile_start(&s->client, &s->reconcile, now), 0);
     assert_int_equal(outcome.ended, 0);
 }
 
@@ -80,15 +82,15 @@ static void end(struct fixture *s)
 static void probe(struct fixture *s, uint8_t state, uint64_t purge_generation)
 {
     for (uint32_t node = 0; node < REPLICAS; node++) {
-        uint8_t body[WIRE_PROBE_ANSWER];
+        uint8_t body[WIRE_PROBE_RESPONSE];
         assert_non_null(inflight_to[node]);
         assert_int_equal(inflight_to[node]->type, WIRE_PROBE);
-        struct wire_probe_answer response = {.drops = purge_generation};
-        if ((s->entry.have & column_bit(node)) != 0) {
+        struct wire_probe_response response = {.purge_generation = purge_generation};
+        if ((s->entry.have & replica_bit(node)) != 0) {
             response.version = s->record.version;
             response.state = state;
         }
-        wire_probe_answer_encode(&response, body);
+        wire_probe_response_encode(&response, body);
         send_frame(&s->client, node, WIRE_PROBE, 0, 1, body, sizeof body);
     }
     for (uint32_t node = 0; node < REPLICAS; node++)
@@ -98,16 +100,16 @@ static void probe(struct fixture *s, uint8_t state, uint64_t purge_generation)
 /* Expects a read at the first replica that has the record, and responds with the record. */
 static void read_record(struct fixture *s)
 {
-    uint8_t body[WIRE_READ_ANSWER + sizeof s->bytes];
+    uint8_t body[WIRE_READ_RESPONSE + sizeof s->bytes];
     assert_non_null(inflight_to[0]);
     assert_int_equal(inflight_to[0]->type, WIRE_READ);
     assert_null(inflight_to[1]);
     assert_null(inflight_to[2]);
-    struct wire_read_answer response = {.state = record_is_tombstone(&s->record) ? WIRE_TOMBSTONE
-                                                                                 : WIRE_PRESENT,
-                                        .record_len = (uint32_t)record_size(&s->record)};
-    wire_read_answer_encode(&response, body);
-    size_t len = WIRE_READ_ANSWER + record_encode(&s->record, body + WIRE_READ_ANSWER);
+    struct wire_read_response response = {.state = record_is_tombstone(&s->record) ? WIRE_TOMBSTONE
+                                                                                   : WIRE_PRESENT,
+                                          .record_len = (uint32_t)record_size(&s->record)};
+    wire_read_response_encode(&response, body);
+    size_t len = WIRE_READ_RESPONSE + record_encode(&s->record, body + WIRE_READ_RESPONSE);
     send_frame(&s->client, 0, WIRE_READ, 0, 1, body, len);
     end_request(&s->client, 0, 0);
 }
@@ -116,7 +118,7 @@ static void read_record(struct fixture *s)
  * `status`. */
 static void copy(struct fixture *s, uint64_t purge_generation, int status)
 {
-    uint8_t body[WIRE_STATUS_ANSWER] = {0}, record[sizeof s->bytes];
+    uint8_t body[WIRE_STATUS_RESPONSE] = {0}, record[sizeof s->bytes];
     assert_null(inflight_to[0]);
     assert_null(inflight_to[1]);
     assert_non_null(inflight_to[2]);
@@ -124,9 +126,9 @@ static void copy(struct fixture *s, uint64_t purge_generation, int status)
     assert_int_equal(inflight_to[2]->flags, KHO_FRAME_COPY);
     assert_int_equal(inflight_to[2]->count, 1);
     size_t len = record_encode(&s->record, record);
-    assert_int_equal(inflight_to[2]->body_len, WIRE_DROPS + len);
+    assert_int_equal(inflight_to[2]->body_len, WIRE_PURGE_GENERATION + len);
     assert_int_equal(kho_load64(inflight_to[2]->body), purge_generation);
-    assert_memory_equal(inflight_to[2]->body + WIRE_DROPS, record, len);
+    assert_memory_equal(inflight_to[2]->body + WIRE_PURGE_GENERATION, record, len);
     kho_store32(body, (uint32_t)status);
     send_frame(&s->client, 2, WIRE_WRITE, 0, 1, body, sizeof body);
     end_request(&s->client, 2, 0);
@@ -139,16 +141,16 @@ static void test_gone_between_windows(void **state)
     struct fixture s;
     enum { COUNT = 2 * FETCH_MAX + 1 };
     begin(&s);
-    struct mend_entry *entries = calloc(COUNT, sizeof *entries);
+    struct reconcile_entry *entries = calloc(COUNT, sizeof *entries);
     assert_non_null(entries);
     for (uint32_t i = 0; i < COUNT; i++)
         entries[i] = s.entry;
-    s.mend.entries = entries;
-    s.mend.count = COUNT;
+    s.reconcile.entries = entries;
+    s.reconcile.count = COUNT;
     start(&s);
     assert_non_null(inflight_to[2]);
     end_request(&s.client, 2, KHO_EUNAVAILABLE);
-    assert_int_equal(s.mend.gone, column_bit(2));
+    assert_int_equal(s.reconcile.gone, replica_bit(2));
     end(&s);
     free(entries);
 }
@@ -164,7 +166,7 @@ static void test_copied_as_listed(void **state)
     end(&s);
     assert_int_equal(s.entry.status, 0);
     assert_int_equal(s.entry.have, 7);
-    assert_int_equal(s.mend.copied, 1);
+    assert_int_equal(s.reconcile.copied, 1);
 }
 
 /* If the target has purged tombstones since it reported its generation, the record may have been
@@ -175,14 +177,14 @@ static void test_tombstones_purged_meanwhile(void **state)
     struct fixture s;
     begin(&s);
     start(&s);
-    copy(&s, PURGE_GENERATION + 2, KHO_EDROPPED);
+    copy(&s, PURGE_GENERATION + 2, KHO_EPURGED);
     probe(&s, WIRE_PRESENT, 50);
     read_record(&s);
     copy(&s, 50, 0);
     end(&s);
     assert_int_equal(s.entry.status, 0);
     assert_int_equal(s.entry.have, 7);
-    assert_int_equal(s.mend.copied, 1);
+    assert_int_equal(s.reconcile.copied, 1);
 }
 
 /* A listed record is read again by its fingerprint if it is missing, truncated, corrupt, or of
@@ -218,7 +220,7 @@ static void test_probed_all_the_same(void **state)
         begin(&s);
         uint8_t record_state = WIRE_PRESENT;
         if (why == 0)
-            s.floors.told = 3;
+            s.watermarks.reported = 3;
         if (why == 1) {
             record_state = s.entry.state = WIRE_TOMBSTONE;
             s.record.flags = KHO_RECORD_TOMBSTONE;
@@ -227,7 +229,7 @@ static void test_probed_all_the_same(void **state)
             s.record.hash = (struct kho_id){0};
         }
         if (why == 2)
-            s.mend.floors = NULL;
+            s.reconcile.watermarks = NULL;
         start(&s);
         probe(&s, record_state, 50);
         read_record(&s);

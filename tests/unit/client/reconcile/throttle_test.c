@@ -9,27 +9,27 @@
 /* The lowest latency measured for the simulated node. */
 static uint64_t best_ns;
 
-static void begin(struct pace *throttle, uint64_t bound, struct kho_now now)
+static void begin(struct throttle *throttle, uint64_t bound, struct kho_now now)
 {
     best_ns = 0;
-    pace_init(throttle, bound, now);
+    throttle_init(throttle, bound, now);
 }
 
 /* Copies `chunk` bytes whenever the throttle allows it, for `ms` milliseconds. Returns the bytes
  * copied. */
-static uint64_t copy(struct pace *throttle, struct kho_now *now, uint64_t ms, uint64_t chunk,
+static uint64_t copy(struct throttle *throttle, struct kho_now *now, uint64_t ms, uint64_t chunk,
                      uint64_t latency_ns)
 {
     uint64_t bytes = 0;
     for (uint64_t i = 0; i < ms; i++) {
         now->mono_ns += MS;
-        pace_works(throttle, *now);
-        pace_serves(throttle, *now);
+        throttle_note_work(throttle, *now);
+        throttle_note_traffic(throttle, *now);
         if (i % 10 == 0 && latency_ns != 0)
-            pace_heard(throttle, &best_ns, latency_ns, *now);
-        if (!pace_may(throttle, *now))
+            throttle_note_latency(throttle, &best_ns, latency_ns, *now);
+        if (!throttle_allows(throttle, *now))
             continue;
-        pace_took(throttle, chunk);
+        throttle_charge(throttle, chunk);
         bytes += chunk;
     }
     return bytes;
@@ -40,7 +40,7 @@ static void test_bound(void **state)
 {
     (void)state;
     struct kho_now now = {.mono_ns = 1000 * MS};
-    struct pace throttle;
+    struct throttle throttle;
     begin(&throttle, 10000000, now);
     copy(&throttle, &now, FULL_SPEED_MS, 100000, MS / 4);
     uint64_t bytes = copy(&throttle, &now, 10000, 100000, MS / 4);
@@ -56,7 +56,7 @@ static void test_late_responses(void **state)
 {
     (void)state;
     struct kho_now now = {.mono_ns = 1000 * MS};
-    struct pace throttle;
+    struct throttle throttle;
     begin(&throttle, 64000000, now);
     copy(&throttle, &now, FULL_SPEED_MS, 100000, MS / 4);
     uint64_t fast = copy(&throttle, &now, 5000, 100000, MS / 4);
@@ -74,7 +74,7 @@ static void test_knee(void **state)
 {
     (void)state;
     struct kho_now now = {.mono_ns = 1000 * MS};
-    struct pace throttle;
+    struct throttle throttle;
     enum { KNEE_RESPONSES = 4000 };
     uint32_t falls = 0;
     double sum = 0;
@@ -82,9 +82,9 @@ static void test_knee(void **state)
     for (uint32_t i = 0; i < KNEE_RESPONSES; i++) {
         double before = throttle.rate;
         now.mono_ns += 10 * MS;
-        pace_works(&throttle, now);
-        pace_serves(&throttle, now);
-        pace_heard(&throttle, &best_ns, before > 16000000 ? 20 * MS : MS / 4, now);
+        throttle_note_work(&throttle, now);
+        throttle_note_traffic(&throttle, now);
+        throttle_note_latency(&throttle, &best_ns, before > 16000000 ? 20 * MS : MS / 4, now);
         falls += throttle.rate < before;
         sum += throttle.rate;
     }
@@ -97,19 +97,19 @@ static void test_late_by_itself(void **state)
 {
     (void)state;
     struct kho_now now = {.mono_ns = 1000 * MS};
-    struct pace throttle;
+    struct throttle throttle;
     begin(&throttle, 64000000, now);
     for (uint32_t i = 0; i < 2000; i++) {
         now.mono_ns += 5 * MS;
-        pace_works(&throttle, now);
+        throttle_note_work(&throttle, now);
         now.mono_ns += 45 * MS;
-        pace_serves(&throttle, now);
-        pace_heard(&throttle, &best_ns, i % 4 == 0 ? 40 * MS : MS / 4, now);
+        throttle_note_traffic(&throttle, now);
+        throttle_note_latency(&throttle, &best_ns, i % 4 == 0 ? 40 * MS : MS / 4, now);
     }
     assert_true(throttle.rate >= 64000000);
-    pace_works(&throttle, now);
+    throttle_note_work(&throttle, now);
     now.mono_ns += 45 * MS;
-    pace_heard(&throttle, &best_ns, 45 * MS, now); /* this request overlapped a copy */
+    throttle_note_latency(&throttle, &best_ns, 45 * MS, now); /* this request overlapped a copy */
     assert_true(throttle.rate < 64000000);
 }
 
@@ -118,17 +118,18 @@ static void test_far_node(void **state)
 {
     (void)state;
     struct kho_now now = {.mono_ns = 1000 * MS};
-    struct pace throttle;
+    struct throttle throttle;
     uint64_t far_ns = 0;
     begin(&throttle, 64000000, now);
     for (uint32_t i = 0; i < 1000; i++) {
         now.mono_ns += 10 * MS;
-        pace_works(&throttle, now);
-        pace_serves(&throttle, now);
-        pace_heard(&throttle, i % 2 == 0 ? &best_ns : &far_ns, i % 2 == 0 ? MS / 5 : 15 * MS, now);
+        throttle_note_work(&throttle, now);
+        throttle_note_traffic(&throttle, now);
+        throttle_note_latency(&throttle, i % 2 == 0 ? &best_ns : &far_ns,
+                              i % 2 == 0 ? MS / 5 : 15 * MS, now);
     }
     assert_true(throttle.rate >= 64000000);
-    pace_heard(&throttle, &far_ns, 35 * MS, now);
+    throttle_note_latency(&throttle, &far_ns, 35 * MS, now);
     assert_true(throttle.rate < 64000000);
 }
 
@@ -137,16 +138,16 @@ static void test_no_application_load(void **state)
 {
     (void)state;
     struct kho_now now = {.mono_ns = 1000 * MS};
-    struct pace throttle;
+    struct throttle throttle;
     begin(&throttle, 64000000, now);
     for (uint32_t i = 0; i < 500; i++) {
         now.mono_ns += 10 * MS;
-        pace_works(&throttle, now);
-        pace_heard(&throttle, &best_ns, i % 4 == 0 ? 20 * MS : MS / 4, now);
+        throttle_note_work(&throttle, now);
+        throttle_note_latency(&throttle, &best_ns, i % 4 == 0 ? 20 * MS : MS / 4, now);
     }
     assert_true(throttle.rate >= 64000000);
-    pace_serves(&throttle, now);
-    pace_heard(&throttle, &best_ns, 20 * MS, now);
+    throttle_note_traffic(&throttle, now);
+    throttle_note_latency(&throttle, &best_ns, 20 * MS, now);
     assert_true(throttle.rate <= 32000000);
 }
 
@@ -155,17 +156,17 @@ static void test_wake(void **state)
 {
     (void)state;
     struct kho_now now = {.mono_ns = 1000 * MS};
-    struct pace throttle;
+    struct throttle throttle;
     begin(&throttle, 64000000, now); /* the initial rate is 1/16 of the limit */
-    assert_true(pace_may(&throttle, now));
-    pace_took(&throttle, 4000000);
-    assert_false(pace_may(&throttle, now));
-    uint64_t at = pace_wake_ns(&throttle);
+    assert_true(throttle_allows(&throttle, now));
+    throttle_charge(&throttle, 4000000);
+    assert_false(throttle_allows(&throttle, now));
+    uint64_t at = throttle_wake_ns(&throttle);
     assert_in_range(at, now.mono_ns + 999 * MS, now.mono_ns + 1001 * MS);
     now.mono_ns = at - MS;
-    assert_false(pace_may(&throttle, now));
+    assert_false(throttle_allows(&throttle, now));
     now.mono_ns = at + MS;
-    assert_true(pace_may(&throttle, now));
+    assert_true(throttle_allows(&throttle, now));
 }
 
 /* A limit of 0 disables the throttle, and very low limits are respected. */
@@ -173,23 +174,23 @@ static void test_none(void **state)
 {
     (void)state;
     struct kho_now now = {.mono_ns = 1000 * MS};
-    struct pace throttle;
+    struct throttle throttle;
     begin(&throttle, 0, now);
-    pace_took(&throttle, UINT64_MAX / 2);
-    pace_heard(&throttle, &best_ns, 10000 * MS, now);
-    assert_true(pace_may(&throttle, now));
+    throttle_charge(&throttle, UINT64_MAX / 2);
+    throttle_note_latency(&throttle, &best_ns, 10000 * MS, now);
+    assert_true(throttle_allows(&throttle, now));
     /* A limit below the minimum rate still applies. */
     begin(&throttle, 1000, now);
     for (int i = 0; i < 100; i++)
-        pace_heard(&throttle, &best_ns, 1000 * MS + (uint64_t)i * MS, now);
+        throttle_note_latency(&throttle, &best_ns, 1000 * MS + (uint64_t)i * MS, now);
     assert_true(throttle.rate <= 1000);
     assert_true(throttle.rate > 0);
     /* A late response never increases the rate. */
     begin(&throttle, 500000, now);
     double first = throttle.rate;
-    pace_works(&throttle, now);
-    pace_heard(&throttle, &best_ns, MS / 4, now);
-    pace_heard(&throttle, &best_ns, 20 * MS, now);
+    throttle_note_work(&throttle, now);
+    throttle_note_latency(&throttle, &best_ns, MS / 4, now);
+    throttle_note_latency(&throttle, &best_ns, 20 * MS, now);
     assert_true(throttle.rate <= first + 500000 / 64.0);
 }
 

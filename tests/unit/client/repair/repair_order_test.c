@@ -10,9 +10,10 @@ static void test_fewest_copies_first(void **state)
     (void)state;
     uint8_t work[2] = {0xff, 0x7f}; /* all but the last of 16 */
     uint8_t backfills[2] = {0};
-    uint8_t copies[16] = {3, 2, 1, 2, 0, 3, 1, COLUMNS_MAX, 2, 1, 3, 3, 2, 1, 0, 1};
+    uint8_t copies[16] = {3, 2, 1, 2, 0, 3, 1, REPLICA_INDEXES_MAX, 2, 1, 3, 3, 2, 1, 0, 1};
     static const uint32_t order[15] = {4, 14, 2, 6, 9, 13, 1, 3, 8, 12, 0, 5, 10, 11, 7};
-    struct repair repair = {.work = work, .fills = backfills, .copies = copies, .partitions = 16};
+    struct repair repair = {
+        .work = work, .backfilling = backfills, .copies = copies, .partitions = 16};
     uint32_t partition = 0;
     for (size_t i = 0; i < KHO_COUNT_OF(order); i++) {
         assert_true(repair_next(&repair, &partition));
@@ -32,11 +33,11 @@ static void test_backfill_before_others(void **state)
     static const uint32_t order[] = {4, 3, 7};
     uint8_t planned = 0;
     struct repair repair = {.work = work,
-                            .fills = backfills,
+                            .backfilling = backfills,
                             .copies = copies,
                             .partitions = 8,
-                            .fill = (struct repair_fill *)(void *)&planned,
-                            .fill_copies = 1};
+                            .backfill = (struct repair_backfill *)(void *)&planned,
+                            .backfill_copies = 1};
     uint32_t partition = 0;
     for (size_t i = 0; i < KHO_COUNT_OF(order); i++) {
         assert_true(repair_next(&repair, &partition));

@@ -14,152 +14,152 @@ struct change {
     uint8_t flags; /* the frame must have these flags */
     bool breaks;   /* the client must close the connection */
     /* Modifies the header and the body, which may grow. Returns false to omit the frame. */
-    bool (*make)(struct wire_head *header, uint8_t *body);
+    bool (*make)(struct wire_header *header, uint8_t *body);
 };
 
-static bool grow(struct wire_head *header, uint8_t *body, uint32_t by)
+static bool grow(struct wire_header *header, uint8_t *body, uint32_t by)
 {
-    memset(body + header->length - KHO_FRAME_HEAD, 0, by);
+    memset(body + header->length - KHO_FRAME_HEADER, 0, by);
     header->length += by;
     return true;
 }
 
 /* --- READ: one entry of 32 bytes, then the record with key "a" and value "1" ------------------ */
 
-static bool read_other_key(struct wire_head *header, uint8_t *body)
+static bool read_other_key(struct wire_header *header, uint8_t *body)
 {
     (void)header;
-    body[WIRE_READ_ANSWER + KHO_RECORD_HEAD] ^= 1;
+    body[WIRE_READ_RESPONSE + KHO_RECORD_HEADER] ^= 1;
     return true;
 }
-static bool read_other_collection(struct wire_head *header, uint8_t *body)
+static bool read_other_collection(struct wire_header *header, uint8_t *body)
 {
     (void)header;
-    kho_store32(body + WIRE_READ_ANSWER, 2);
+    kho_store32(body + WIRE_READ_RESPONSE, 2);
     return true;
 }
 /* Relabels the same bytes as the key "a1" with an empty value. */
-static bool read_longer_key(struct wire_head *header, uint8_t *body)
+static bool read_longer_key(struct wire_header *header, uint8_t *body)
 {
     (void)header;
-    kho_store16(body + WIRE_READ_ANSWER + 4, 2);
-    kho_store32(body + WIRE_READ_ANSWER + 20, 0);
-    kho_store32(body + WIRE_READ_ANSWER + 24, 0);
+    kho_store16(body + WIRE_READ_RESPONSE + 4, 2);
+    kho_store32(body + WIRE_READ_RESPONSE + 20, 0);
+    kho_store32(body + WIRE_READ_RESPONSE + 24, 0);
     return true;
 }
-static bool read_bad_value(struct wire_head *header, uint8_t *body)
+static bool read_bad_value(struct wire_header *header, uint8_t *body)
 {
-    body[header->length - KHO_FRAME_HEAD - 1] ^= 1;
+    body[header->length - KHO_FRAME_HEADER - 1] ^= 1;
     return true;
 }
 /* Omits the value, although it was requested. */
-static bool read_no_value(struct wire_head *header, uint8_t *body)
+static bool read_no_value(struct wire_header *header, uint8_t *body)
 {
     kho_store32(body + 28, kho_load32(body + 28) - 1);
     header->length--;
     return true;
 }
-static bool read_longer_record(struct wire_head *header, uint8_t *body)
+static bool read_longer_record(struct wire_header *header, uint8_t *body)
 {
     kho_store32(body + 28, kho_load32(body + 28) + 1);
     return grow(header, body, 1);
 }
-static bool read_state_differs(struct wire_head *header, uint8_t *body)
+static bool read_state_differs(struct wire_header *header, uint8_t *body)
 {
     (void)header;
     body[24] = WIRE_TOMBSTONE;
     return true;
 }
-static bool read_no_state(struct wire_head *header, uint8_t *body)
+static bool read_no_state(struct wire_header *header, uint8_t *body)
 {
     body[24] = WIRE_VALUE_UNKNOWN;
     kho_store32(body + 28, 0);
-    header->length = KHO_FRAME_HEAD + WIRE_READ_ANSWER;
+    header->length = KHO_FRAME_HEADER + WIRE_READ_RESPONSE;
     return true;
 }
-static bool read_absent_with_record(struct wire_head *header, uint8_t *body)
+static bool read_absent_with_record(struct wire_header *header, uint8_t *body)
 {
     (void)header;
     body[24] = WIRE_ABSENT;
     return true;
 }
-static bool read_present_without_record(struct wire_head *header, uint8_t *body)
+static bool read_present_without_record(struct wire_header *header, uint8_t *body)
 {
     kho_store32(body + 28, 0);
-    header->length = KHO_FRAME_HEAD + WIRE_READ_ANSWER;
+    header->length = KHO_FRAME_HEADER + WIRE_READ_RESPONSE;
     return true;
 }
-static bool read_other_index(struct wire_head *header, uint8_t *body)
+static bool read_other_index(struct wire_header *header, uint8_t *body)
 {
     (void)header;
     kho_store32(body, 1);
     return true;
 }
-static bool read_short(struct wire_head *header, uint8_t *body)
+static bool read_short(struct wire_header *header, uint8_t *body)
 {
     (void)body;
-    header->length = KHO_FRAME_HEAD + WIRE_READ_ANSWER - 1;
+    header->length = KHO_FRAME_HEADER + WIRE_READ_RESPONSE - 1;
     return true;
 }
-static bool read_trailing(struct wire_head *header, uint8_t *body)
+static bool read_trailing(struct wire_header *header, uint8_t *body)
 {
     return grow(header, body, 3);
 }
-static bool read_record_beyond(struct wire_head *header, uint8_t *body)
+static bool read_record_beyond(struct wire_header *header, uint8_t *body)
 {
     (void)header;
     kho_store32(body + 28, kho_load32(body + 28) + 1);
     return true;
 }
 /* Removes all entries from the response. */
-static bool says_nothing(struct wire_head *header, uint8_t *body)
+static bool says_nothing(struct wire_header *header, uint8_t *body)
 {
     (void)body;
     header->count = 0;
-    header->length = KHO_FRAME_HEAD;
+    header->length = KHO_FRAME_HEADER;
     return true;
 }
 
 /* --- Large values ------------------------------------------------------------------------------
  */
 
-static bool large_status(struct wire_head *header, uint8_t *body)
+static bool large_status(struct wire_header *header, uint8_t *body)
 {
     (void)header;
     kho_store32(body + 4, (uint32_t)-EIO);
     return true;
 }
-static bool large_header_cut(struct wire_head *header, uint8_t *body)
+static bool large_header_cut(struct wire_header *header, uint8_t *body)
 {
     (void)body;
     header->length--;
     return true;
 }
-static bool large_count(struct wire_head *header, uint8_t *body)
+static bool large_count(struct wire_header *header, uint8_t *body)
 {
     (void)body;
     header->count = 2;
     return true;
 }
-static bool left_out(struct wire_head *header, uint8_t *body)
+static bool left_out(struct wire_header *header, uint8_t *body)
 {
     (void)header, (void)body;
     return false;
 }
-static bool data_ends_early(struct wire_head *header, uint8_t *body)
+static bool data_ends_early(struct wire_header *header, uint8_t *body)
 {
     (void)body;
     header->flags = KHO_FRAME_LAST_DATA;
     return true;
 }
-static bool data_is_a_read(struct wire_head *header, uint8_t *body)
+static bool data_is_a_read(struct wire_header *header, uint8_t *body)
 {
     (void)body;
     header->type = WIRE_READ;
     header->count = 1;
     return true;
 }
-static bool data_longer(struct wire_head *header, uint8_t *body)
+static bool data_longer(struct wire_header *header, uint8_t *body)
 {
     return grow(header, body, 1);
 }
@@ -167,53 +167,53 @@ static bool data_longer(struct wire_head *header, uint8_t *body)
 /* --- PROBE and WRITE ----------------------------------------------------------------------------
  */
 
-static bool probe_one_more(struct wire_head *header, uint8_t *body)
+static bool probe_one_more(struct wire_header *header, uint8_t *body)
 {
     header->count++;
-    return grow(header, body, WIRE_PROBE_ANSWER);
+    return grow(header, body, WIRE_PROBE_RESPONSE);
 }
-static bool probe_state(struct wire_head *header, uint8_t *body)
+static bool probe_state(struct wire_header *header, uint8_t *body)
 {
     (void)header;
     body[12] = WIRE_UNKNOWN + 1;
     return true;
 }
-static bool probe_counter(struct wire_head *header, uint8_t *body)
+static bool probe_counter(struct wire_header *header, uint8_t *body)
 {
     (void)header;
     kho_store64(body, KHO_COUNTER_MAX + 1);
     return true;
 }
-static bool header_epoch(struct wire_head *header, uint8_t *body)
+static bool header_epoch(struct wire_header *header, uint8_t *body)
 {
     (void)body;
     header->epoch = UINT64_C(1) << 32;
     return true;
 }
-static bool header_durable(struct wire_head *header, uint8_t *body)
+static bool header_durable(struct wire_header *header, uint8_t *body)
 {
     (void)body;
     header->durable = (UINT64_C(1) << 56) + 1;
     return true;
 }
-static bool probe_short(struct wire_head *header, uint8_t *body)
+static bool probe_short(struct wire_header *header, uint8_t *body)
 {
     (void)body;
     header->length--;
     return true;
 }
-static bool write_one_more(struct wire_head *header, uint8_t *body)
+static bool write_one_more(struct wire_header *header, uint8_t *body)
 {
     header->count++;
-    return grow(header, body, WIRE_STATUS_ANSWER);
+    return grow(header, body, WIRE_STATUS_RESPONSE);
 }
-static bool write_positive(struct wire_head *header, uint8_t *body)
+static bool write_positive(struct wire_header *header, uint8_t *body)
 {
     (void)header;
     kho_store32(body, 1);
     return true;
 }
-static bool write_short(struct wire_head *header, uint8_t *body)
+static bool write_short(struct wire_header *header, uint8_t *body)
 {
     (void)body;
     header->length -= 4;
@@ -229,7 +229,7 @@ static bool change_out(struct fake_conn *conn, const struct change *change)
             at += KHO_HELLO_NODE_SIZE;
             continue;
         }
-        struct wire_head header;
+        struct wire_header header;
         uint32_t length = kho_load32(conn->out + at);
         assert_int_equal(wire_frame_decode(conn->out + at, &header), 0);
         if (header.type != change->type || header.status != 0 ||
@@ -239,7 +239,7 @@ static bool change_out(struct fake_conn *conn, const struct change *change)
         }
         uint8_t *bytes = (uint8_t *)malloc(conn->out_len + EXTRA_BYTES);
         memcpy(bytes, conn->out, at + length);
-        bool stays = change->make(&header, bytes + at + KHO_FRAME_HEAD);
+        bool stays = change->make(&header, bytes + at + KHO_FRAME_HEADER);
         if (stays)
             wire_frame_seal(bytes + at, &header, true);
         size_t to = at + (stays ? header.length : 0), rest = conn->out_len - at - length;

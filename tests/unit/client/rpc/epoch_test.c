@@ -111,7 +111,7 @@ static void test_newest_map_wanted(void **state)
     assert_int_equal(client_map(cluster->client)->epoch, 1);
     struct fake_done compared = {0};
     assert_int_equal(
-        client_compare(cluster->client, CLIENT_VERIFY, NULL, 50, &compared, cluster->now, NULL), 0);
+        client_verify(cluster->client, CLIENT_VERIFY, NULL, 50, &compared, cluster->now, NULL), 0);
     fake_run(cluster, 1000, &compared);
     assert_int_equal(client_map(cluster->client)->epoch, 2);
     fake_destroy(cluster);
@@ -181,7 +181,7 @@ static void test_nodes_caught_up(void **state)
     fake_run(cluster, 100, NULL);
     struct fake_done verify = {0};
     fake_node_map(cluster, 0, 2);
-    client_compare(cluster->client, CLIENT_VERIFY, NULL, 0, &verify, cluster->now, NULL);
+    client_verify(cluster->client, CLIENT_VERIFY, NULL, 0, &verify, cluster->now, NULL);
     fake_run(cluster, 10, NULL);
     assert_int_equal(client_map(cluster->client)->epoch, 2);
     assert_int_equal(fake_call(cluster, CLIENT_GET, "k", NULL).first.status, KHO_EUNAVAILABLE);
@@ -278,12 +278,12 @@ static void test_wrong_incarnation_and_rollback(void **state)
     struct fake_done put = fake_call(cluster, CLIENT_PUT, "k", "w");
     assert_int_equal(put.first.status, 0);
     fake_run(cluster, 500, NULL);
-    assert_int_equal(cluster->client->remotes[0]->sessions[0]->error, KHO_EINCARNATION);
+    assert_int_equal(cluster->client->endpoints[0]->sessions[0]->error, KHO_EINCARNATION);
     assert_int_equal(fake_holders(cluster, "k", "w"), 2);
     cluster->nodes[1].durable = 1;
     fake_disconnect(cluster, 1);
     fake_run(cluster, 500, NULL);
-    assert_int_equal(cluster->client->remotes[1]->sessions[0]->error, KHO_EROLLEDBACK);
+    assert_int_equal(cluster->client->endpoints[1]->sessions[0]->error, KHO_EROLLEDBACK);
     uint64_t since = cluster->now.mono_ns;
     put = fake_call(cluster, CLIENT_PUT, "k", "x");
     assert_int_equal(put.first.status, KHO_EUNAVAILABLE);

@@ -22,7 +22,7 @@ enum lie {
 /* Modifies the HELLO at the start of a connection's pending bytes. */
 static void lie_in(struct fake_conn *conn, enum lie lie)
 {
-    static const uint8_t noise[KHO_FRAME_HEAD] = {0xFF, 0xFF, 0xFF, 0xFF, 1};
+    static const uint8_t noise[KHO_FRAME_HEADER] = {0xFF, 0xFF, 0xFF, 0xFF, 1};
     struct wire_hello_node hello = {0};
     if (conn->out_len < KHO_HELLO_NODE_SIZE || kho_load32(conn->out) != KHO_HELLO_MAGIC)
         return;
@@ -41,7 +41,7 @@ static void lie_in(struct fake_conn *conn, enum lie lie)
         hello.protocol++;
         break;
     case ROLLED_BACK_AND_SAYS_SO:
-        hello.flags |= KHO_HELLO_EPISODE;
+        hello.flags |= KHO_HELLO_DAMAGED;
         hello.durable = 1;
         break;
     case ROLLED_BACK:
@@ -77,7 +77,7 @@ static void run_lying(struct fake_cluster *cluster, int node, enum lie lie, uint
 
 static struct session *session_of(struct fake_cluster *cluster, int node)
 {
-    return cluster->client->remotes[node]->sessions[0];
+    return cluster->client->endpoints[node]->sessions[0];
 }
 
 /* Each kind of invalid HELLO after a reconnect excludes that node, while the others serve reads and

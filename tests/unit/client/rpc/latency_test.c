@@ -16,10 +16,10 @@ static void test_first_estimate(void **state)
 {
     (void)state;
     struct latency latency = {0};
-    for (uint32_t i = 1; i < LATENCY_LOOK; i++)
+    for (uint32_t i = 1; i < LATENCY_UPDATE_INTERVAL; i++)
         assert_false(latency_add(&latency, MS, i));
     assert_int_equal(latency_high(&latency), 0);
-    assert_true(latency_add(&latency, MS, LATENCY_LOOK));
+    assert_true(latency_add(&latency, MS, LATENCY_UPDATE_INTERVAL));
     assert_true(latency_high(&latency) > MS);
 }
 
@@ -29,14 +29,14 @@ static void test_bounds(void **state)
     (void)state;
     for (uint64_t took = 16384; took < UINT64_C(16) << 30; took += took / 7) {
         struct latency latency = {0};
-        add_many(&latency, LATENCY_LOOK, took, 1);
+        add_many(&latency, LATENCY_UPDATE_INTERVAL, took, 1);
         assert_true(latency_high(&latency) > took);
         assert_true(latency_high(&latency) <= took + took / 4 + 1);
     }
     struct latency fast = {0}, slow = {0};
-    add_many(&fast, LATENCY_LOOK, 0, 1);
+    add_many(&fast, LATENCY_UPDATE_INTERVAL, 0, 1);
     assert_int_equal(latency_high(&fast), 16384);
-    add_many(&slow, LATENCY_LOOK, UINT64_MAX, 1);
+    add_many(&slow, LATENCY_UPDATE_INTERVAL, UINT64_MAX, 1);
     assert_int_equal(latency_high(&slow), UINT64_C(1) << 34);
 }
 
@@ -78,9 +78,9 @@ static void test_stale(void **state)
     struct latency latency = {0};
     add_many(&latency, 64, 200 * MS, 1);
     struct latency kept = latency;
-    add_many(&kept, LATENCY_LOOK, MS, LATENCY_STALE_NS);
+    add_many(&kept, LATENCY_UPDATE_INTERVAL, MS, LATENCY_STALE_NS);
     assert_true(latency_high(&kept) > 200 * MS);
-    add_many(&latency, LATENCY_LOOK - 1, MS, 1 + LATENCY_STALE_NS);
+    add_many(&latency, LATENCY_UPDATE_INTERVAL - 1, MS, 1 + LATENCY_STALE_NS);
     assert_int_equal(latency_high(&latency), 0);
     latency_add(&latency, MS, 1 + LATENCY_STALE_NS);
     assert_in_range(latency_high(&latency), MS, 2 * MS);

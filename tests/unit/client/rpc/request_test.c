@@ -10,7 +10,7 @@ struct tracked {
 };
 
 static void tracked_frame(struct client *client, struct request *request,
-                          const struct wire_head *header, const uint8_t *body, size_t len,
+                          const struct wire_header *header, const uint8_t *body, size_t len,
                           struct kho_now now)
 {
     (void)client, (void)header, (void)body, (void)len, (void)now;
@@ -28,7 +28,7 @@ static void tracked_end(struct client *client, struct request *request, int stat
 
 static struct session *session_of_node(struct fake_cluster *cluster, int node)
 {
-    return cluster->client->remotes[node]->sessions[0];
+    return cluster->client->endpoints[node]->sessions[0];
 }
 
 static void send_request(struct fake_cluster *cluster, struct tracked *tracked, uint8_t type,
@@ -131,7 +131,7 @@ static void test_new_map(void **state)
     send_request(cluster, &waits_exempt, WIRE_STATUS, 2, 0);
     fake_node_map(cluster, 0, 2);
     struct fake_done verify = {0}; /* verification adopts the newest map immediately */
-    client_compare(cluster->client, CLIENT_VERIFY, NULL, 0, &verify, cluster->now, NULL);
+    client_verify(cluster->client, CLIENT_VERIFY, NULL, 0, &verify, cluster->now, NULL);
     session_fetch_map(cluster->client, session_of_node(cluster, 0), cluster->now);
     fake_run(cluster, 50, NULL);
     assert_int_equal(client_map(cluster->client)->epoch, 2);
@@ -226,9 +226,9 @@ static void test_inflight_limit(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = open_up();
-    static struct tracked tracked[SESSION_WAYS + 20];
+    static struct tracked tracked[SESSION_INFLIGHT_MAX + 20];
     cluster->nodes[1].mute = true;
-    uint32_t sent = 0, before = session_of_node(cluster, 1)->way_count;
+    uint32_t sent = 0, before = session_of_node(cluster, 1)->inflight_count;
     for (uint32_t i = 0; i < KHO_COUNT_OF(tracked); i++)
         send_request(cluster, &tracked[i], WIRE_STATUS, 1, 0);
     fake_run(cluster, 50, NULL);
@@ -236,7 +236,7 @@ static void test_inflight_limit(void **state)
         assert_int_equal(tracked[i].ends, 0);
         sent += tracked[i].request.sent;
     }
-    assert_int_equal(before + sent, SESSION_WAYS);
+    assert_int_equal(before + sent, SESSION_INFLIGHT_MAX);
     cluster->nodes[1].mute = false;
     fake_run(cluster, 500, NULL);
     for (uint32_t i = 0; i < KHO_COUNT_OF(tracked); i++)
@@ -298,12 +298,13 @@ static void test_refusals(void **state)
         send_request(cluster, &tracked, WIRE_DIGEST, 1, 0);
         client_step_end(cluster->client, cluster->now);
         assert_true(tracked.request.sent);
-        uint8_t frame[KHO_FRAME_HEAD];
-        struct wire_head header = {.length = sizeof frame,
-                                   .type = WIRE_DIGEST,
-                                   .request = session->ways[tracked.request.way].id,
-                                   .epoch = 1,
-                                   .status = cases[i].status};
+        uint8_t frame[KHO_FRAME_HEADER];
+        struct wire_header header = {.length = sizeof frame,
+                                     .type = WIRE_DIGEST,
+                                     .request =
+                                         session->inflights[tracked.request.inflight_index].id,
+                                     .epoch = 1,
+                                     .status = cases[i].status};
         wire_frame_seal(frame, &header, true);
         session_received(cluster->client, session, frame, sizeof frame, cluster->now);
         /* A node with a full send buffer omits the map from KHO_EEPOCHOLD, and the client then
@@ -332,14 +333,14 @@ static void test_other_map(void **state)
     send_request(cluster, &tracked, WIRE_MAP_PUSH, 1, 0);
     client_step_end(cluster->client, cluster->now);
     assert_true(tracked.request.sent);
-    uint8_t *frame = malloc(KHO_FRAME_HEAD + len);
+    uint8_t *frame = malloc(KHO_FRAME_HEADER + len);
     assert_non_null(frame);
-    memcpy(frame + KHO_FRAME_HEAD, map, len);
-    struct wire_head header = {.length = (uint32_t)(KHO_FRAME_HEAD + len),
-                               .type = WIRE_MAP_PUSH,
-                               .request = session->ways[tracked.request.way].id,
-                               .epoch = 1,
-                               .status = KHO_EEPOCHOLD};
+    memcpy(frame + KHO_FRAME_HEADER, map, len);
+    struct wire_header header = {.length = (uint32_t)(KHO_FRAME_HEADER + len),
+                                 .type = WIRE_MAP_PUSH,
+                                 .request = session->inflights[tracked.request.inflight_index].id,
+                                 .epoch = 1,
+                                 .status = KHO_EEPOCHOLD};
     wire_frame_seal(frame, &header, true);
     session_received(cluster->client, session, frame, header.length, cluster->now);
     ended(&tracked, KHO_EMAP);
@@ -361,13 +362,13 @@ static void test_unexpected_responses(void **state)
         cluster->nodes[1].mute = true;
         send_request(cluster, &tracked, WIRE_STATUS, 1, 0);
         client_step_end(cluster->client, cluster->now);
-        uint64_t id = session->ways[tracked.request.way].id;
-        uint8_t frame[KHO_FRAME_HEAD];
-        struct wire_head header = {.length = sizeof frame, .type = WIRE_STATUS, .request = id};
+        uint64_t id = session->inflights[tracked.request.inflight_index].id;
+        uint8_t frame[KHO_FRAME_HEADER];
+        struct wire_header header = {.length = sizeof frame, .type = WIRE_STATUS, .request = id};
         if (kind == 0)
             header.request = id + 1;
         else if (kind == 1)
-            header.request = id - SESSION_WAYS;
+            header.request = id - SESSION_INFLIGHT_MAX;
         else
             header.type = kind == 2 ? WIRE_PROBE : WIRE_DATA;
         wire_frame_seal(frame, &header, true);

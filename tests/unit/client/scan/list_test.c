@@ -197,7 +197,7 @@ static void test_cancelled(void **state)
 
 static void other_key(uint8_t *record)
 {
-    record[KHO_RECORD_HEAD] ^= 1;
+    record[KHO_RECORD_HEADER] ^= 1;
 }
 static void other_collection(uint8_t *record)
 {
@@ -209,7 +209,7 @@ static void other_version(uint8_t *record)
 }
 static void other_value(uint8_t *record)
 {
-    record[KHO_RECORD_HEAD + kho_load16(record + 4)] ^= 1;
+    record[KHO_RECORD_HEADER + kho_load16(record + 4)] ^= 1;
 }
 static void shorter(uint8_t *record)
 {
@@ -218,7 +218,7 @@ static void shorter(uint8_t *record)
 }
 static void garbage(uint8_t *record)
 {
-    memset(record, 0xFF, KHO_RECORD_HEAD);
+    memset(record, 0xFF, KHO_RECORD_HEADER);
 }
 
 /* If a record in a listing is corrupt or does not match its entry, the client reads it from the

@@ -37,7 +37,7 @@ static unsigned stream_requests;
 static int source_node; /* the node that received the last stream request */
 
 static void source_digest(struct fake_cluster *cluster, struct fake_conn *conn,
-                          const struct wire_head *header)
+                          const struct wire_header *header)
 {
     uint8_t body[(FAKE_PARTITIONS + 1) * WIRE_DIGEST_ENTRY]; /* one extra, invalid partition */
     for (uint32_t p = 0; p <= FAKE_PARTITIONS; p++) {
@@ -54,10 +54,10 @@ static void source_digest(struct fake_cluster *cluster, struct fake_conn *conn,
                      sizeof body);
 }
 
-static struct wire_block_head source_block(const struct fake_node *node, uint8_t *to)
+static struct wire_block_header source_block(const struct fake_node *node, uint8_t *to)
 {
     uint8_t raw[KHO_BLOCK_RAW_MAX] = {0};
-    struct wire_block_head block = {0};
+    struct wire_block_header block = {0};
     for (int i = 0; i < FAKE_RECORDS; i++) {
         if (!node->records[i].used || (lie == LIE_LEAVES_OUT && i % 5 == 0))
             continue;
@@ -70,33 +70,33 @@ static struct wire_block_head source_block(const struct fake_node *node, uint8_t
             block.raw_len += (uint32_t)record_encode(&record, raw + block.raw_len);
     }
     raw[28] ^= lie == LIE_RECORD;
-    block.stored_len = (uint32_t)LZ4_compress_default((char *)raw, (char *)to + WIRE_BLOCK_HEAD,
+    block.stored_len = (uint32_t)LZ4_compress_default((char *)raw, (char *)to + WIRE_BLOCK_HEADER,
                                                       (int)block.raw_len, sizeof raw);
     block.raw_len += lie == LIE_BLOCK ? 1 : lie == LIE_BLOCK_HEADER ? KHO_BLOCK_RAW_MAX : 0;
-    wire_block_head_encode(&block, to);
+    wire_block_header_encode(&block, to);
     return block;
 }
 
 /* Sends `frames` frames of `blocks` undecodable blocks each. Every frame announces that more will
  * follow. */
 static void source_flood(struct fake_cluster *cluster, struct fake_conn *conn,
-                         const struct wire_head *header, size_t frames, size_t blocks)
+                         const struct wire_header *header, size_t frames, size_t blocks)
 {
-    enum { STORED = 15000, SPAN = WIRE_BLOCK_HEAD + STORED };
+    enum { STORED = 15000, SPAN = WIRE_BLOCK_HEADER + STORED };
     static uint8_t body[KHO_FRAME_MAX];
-    const struct wire_block_head block = {
+    const struct wire_block_header block = {
         .raw_len = KHO_BLOCK_RAW_MAX, .stored_len = STORED, .records = 1};
     for (size_t i = 0; i < blocks; i++)
-        wire_block_head_encode(&block, body + WIRE_PULL_HEAD + i * SPAN);
+        wire_block_header_encode(&block, body + WIRE_STREAM_HEADER + i * SPAN);
     for (size_t i = 0; i < frames; i++)
         fake_respond(cluster, conn, header, header->type, KHO_FRAME_MORE, (uint16_t)blocks, 0, body,
-                     WIRE_PULL_HEAD + blocks * SPAN);
+                     WIRE_STREAM_HEADER + blocks * SPAN);
 }
 
 static void source_respond(struct fake_cluster *cluster, struct fake_conn *conn,
-                           const struct wire_head *header)
+                           const struct wire_header *header)
 {
-    uint8_t body[WIRE_PULL_HEAD + WIRE_BLOCK_HEAD + KHO_BLOCK_RAW_MAX];
+    uint8_t body[WIRE_STREAM_HEADER + WIRE_BLOCK_HEADER + KHO_BLOCK_RAW_MAX];
     if (header->type == WIRE_DIGEST) {
         source_digest(cluster, conn, header);
         return;
@@ -107,12 +107,13 @@ static void source_respond(struct fake_cluster *cluster, struct fake_conn *conn,
         source_flood(cluster, conn, header, 1, 17);
     if (lie == LIE_LONG_PAGE)
         source_flood(cluster, conn, header, 72, 16);
-    struct wire_pull_head page = {.done = lie != LIE_ENDLESS && lie != LIE_EMPTY_FOR_EVER};
-    wire_pull_head_encode(&page, body);
-    struct wire_block_head block = source_block(&cluster->nodes[conn->node], body + WIRE_PULL_HEAD);
-    size_t len = WIRE_PULL_HEAD + WIRE_BLOCK_HEAD + block.stored_len;
+    struct wire_stream_header page = {.done = lie != LIE_ENDLESS && lie != LIE_EMPTY_FOR_EVER};
+    wire_stream_header_encode(&page, body);
+    struct wire_block_header block =
+        source_block(&cluster->nodes[conn->node], body + WIRE_STREAM_HEADER);
+    size_t len = WIRE_STREAM_HEADER + WIRE_BLOCK_HEADER + block.stored_len;
     if (lie == LIE_SHORT || lie == LIE_EMPTY_FOR_EVER)
-        len = WIRE_PULL_HEAD - (lie == LIE_SHORT);
+        len = WIRE_STREAM_HEADER - (lie == LIE_SHORT);
     if (lie == LIE_BUSY || (lie == LIE_BUSY_FOR_A_WHILE && stream_requests < 5))
         fake_respond(cluster, conn, header, header->type, 0, 0, KHO_EBUSY, NULL, 0);
     else if (lie != LIE_SILENT)
@@ -150,7 +151,7 @@ static void begin(struct scanning *s, enum lie fault, bool lagging)
 {
     *s = (struct scanning){.cluster = fake_open()};
     s->cluster->source = source_respond;
-    s->cluster->features = fault == LIE_TOO_OLD ? KHO_FEATURE_PULL : KHO_FEATURES;
+    s->cluster->features = fault == LIE_TOO_OLD ? KHO_FEATURE_STREAM : KHO_FEATURES;
     lie = fault;
     stream_requests = 0;
     for (int node = 0; node < FAKE_NODES; node++)
@@ -403,7 +404,8 @@ static void test_other_partitions(void **state)
                               .since = since};
     map_encode(&parts, bytes);
     assert_int_equal(map_decode(bytes, map_size(&parts), &map), 0);
-    assert_int_equal(route_map_install(client, bytes, map_size(&parts), s.cluster->now), KHO_EMAP);
+    assert_int_equal(routing_map_install(client, bytes, map_size(&parts), s.cluster->now),
+                     KHO_EMAP);
     assert_int_equal(expect_each_once(&s), 0);
     fake_destroy(s.cluster);
 }
@@ -414,22 +416,22 @@ static void test_fingerprints_collide(void **state)
 {
     (void)state;
     struct client client = {0};
-    struct roster pending;
+    struct pending_set pending;
     const struct version version = {COUNTER, 5};
-    assert_int_equal(roster_init(&client, &pending, 1000), 0);
+    assert_int_equal(pending_set_init(&client, &pending, 1000), 0);
     for (unsigned i = 0; i < 200; i++) {
-        struct key_tag fingerprint = {UINT64_MAX, (uint8_t)i};
-        bool entered = roster_enter(&pending, fingerprint, version);
-        assert_int_equal(roster_enter(&pending, fingerprint, (struct version){COUNTER + 1, 5}),
-                         entered);
-        assert_int_equal(roster_owes(&pending, fingerprint), entered);
-        assert_int_equal(roster_tick(&pending, fingerprint, version), entered);
-        assert_false(roster_owes(&pending, fingerprint) ||
-                     roster_tick(&pending, fingerprint, version));
+        struct key_fingerprint fingerprint = {UINT64_MAX, (uint8_t)i};
+        bool added = pending_set_add(&pending, fingerprint, version);
+        assert_int_equal(pending_set_add(&pending, fingerprint, (struct version){COUNTER + 1, 5}),
+                         added);
+        assert_int_equal(pending_set_contains(&pending, fingerprint), added);
+        assert_int_equal(pending_set_take(&pending, fingerprint, version), added);
+        assert_false(pending_set_contains(&pending, fingerprint) ||
+                     pending_set_take(&pending, fingerprint, version));
     }
-    assert_in_range(pending.entered, 2, 199);
-    assert_int_equal(pending.owed, 0);
-    roster_fini(&client, &pending);
+    assert_in_range(pending.added, 2, 199);
+    assert_int_equal(pending.pending, 0);
+    pending_set_fini(&client, &pending);
 }
 
 /* A scan returns the collection that has the name now, even if the first map is outdated. */

@@ -136,9 +136,9 @@ static void test_new_cluster(void **state)
         char message[1024];
         struct plan plan = {0};
         struct kho_cluster_plan from = {.addresses = cases[i].addresses};
-        if (plan_read(&from, &plan, message, sizeof message) != cases[i].status)
+        if (bootstrap_spec_read(&from, &plan, message, sizeof message) != cases[i].status)
             fail_msg("%s", cases[i].addresses);
-        plan_fini(&plan);
+        bootstrap_spec_fini(&plan);
     }
 }
 

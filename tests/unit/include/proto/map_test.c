@@ -51,7 +51,7 @@ static void make_parts(struct made *m)
                                   .write_quorum = 2,
                                   .read_quorum = 2,
                                   .width = 3,
-                                  .home = 1,
+                                  .authority = 1,
                                   .node_count = 4,
                                   .collection_count = 2,
                                   .nodes = m->nodes,
@@ -77,7 +77,7 @@ static void test_round_trip(void **state)
     make_parts(&made);
     assert_int_equal(encode_and_decode(&made, &m), 0);
     assert_int_equal(m.epoch, 3);
-    assert_int_equal(m.home, 1);
+    assert_int_equal(m.authority, 1);
     assert_int_equal(map_node_by_name(&m, "c"), 2);
     assert_int_equal(map_node_by_name(&m, "z"), -1);
     assert_int_equal(map_node_by_incarnation(&m, &made.nodes[3].incarnation), 3);
@@ -187,7 +187,7 @@ static void test_rules(void **state)
     made.parts.partitions = 12; /* not a power of two */
     expect_refused(&made);
     make_parts(&made);
-    made.parts.home = 4;
+    made.parts.authority = 4;
     expect_refused(&made);
     make_parts(&made);
     made.table[7] = 4; /* no such node */
@@ -391,11 +391,11 @@ static void test_watermark(void **state)
     struct made made;
     struct map m;
     make_parts(&made);
-    made.parts.floor = KHO_COUNTER_MAX;
+    made.parts.watermark = KHO_COUNTER_MAX;
     assert_int_equal(encode_and_decode(&made, &m), 0);
-    assert_true(m.floor == KHO_COUNTER_MAX);
+    assert_true(m.watermark == KHO_COUNTER_MAX);
     assert_int_equal(kho_load16(made.bytes + 6), 4);
-    made.parts.floor++;
+    made.parts.watermark++;
     assert_int_equal(encode_and_decode(&made, &m), KHO_EMAP);
     free(made.bytes);
 }
@@ -424,11 +424,11 @@ static void test_long_hosts(void **state)
         assert_string_equal(node.address, made.nodes[i].address);
     }
     /* The total length is the same, but one host name is too long. */
-    made.bytes[KHO_MAP_HEAD + KHO_MAP_NODE + 153] = 190;
-    made.bytes[KHO_MAP_HEAD + 3 * KHO_MAP_NODE + 153] = 0;
+    made.bytes[KHO_MAP_HEADER + KHO_MAP_NODE + 153] = 190;
+    made.bytes[KHO_MAP_HEADER + 3 * KHO_MAP_NODE + 153] = 0;
     memcpy(made.bytes + 32, map_hash(made.bytes, made.length).bytes, 16);
     assert_int_equal(map_decode(made.bytes, made.length, &m), KHO_EMAP);
-    made.bytes[KHO_MAP_HEAD + KHO_MAP_NODE + 153] = 189;
+    made.bytes[KHO_MAP_HEADER + KHO_MAP_NODE + 153] = 189;
     memcpy(made.bytes + 32, map_hash(made.bytes, made.length).bytes, 16);
     assert_int_equal(map_decode(made.bytes, made.length, &m), KHO_EMALFORMED);
     free(made.bytes);

@@ -149,16 +149,16 @@ static void test_version_order(void **state)
                 version_compare(c, a) > 0);
     assert_int_equal(version_compare(version_max(a, c), c), 0);
     uint64_t now = version_counter_at(1000);
-    assert_int_equal(version_stamp(0, 0, 1000, 77), now | 77);
-    assert_int_equal(version_stamp(now + 500000, 0, 1000, 77), now + 500001);
-    assert_int_equal(version_stamp(now, now + 900000, 1000, 5), now + 900001);
-    assert_int_equal(version_stamp(KHO_COUNTER_MAX, 0, 1000, 5), 0);
-    assert_int_equal(version_stamp(0, KHO_COUNTER_MAX, 1000, 5), 0);
+    assert_int_equal(version_next_counter(0, 0, 1000, 77), now | 77);
+    assert_int_equal(version_next_counter(now + 500000, 0, 1000, 77), now + 500001);
+    assert_int_equal(version_next_counter(now, now + 900000, 1000, 5), now + 900001);
+    assert_int_equal(version_next_counter(KHO_COUNTER_MAX, 0, 1000, 5), 0);
+    assert_int_equal(version_next_counter(0, KHO_COUNTER_MAX, 1000, 5), 0);
     /* A version is zero only if both its counter and its writer are zero. */
     assert_true(version_is_zero((struct version){0, 0}));
     assert_false(version_is_zero((struct version){0, 1}));
     assert_false(version_is_zero((struct version){1, 0}));
-    assert_true(version_stamp(0, 0, UINT64_MAX, UINT64_MAX) <= KHO_COUNTER_MAX);
+    assert_true(version_next_counter(0, 0, UINT64_MAX, UINT64_MAX) <= KHO_COUNTER_MAX);
 }
 
 /* The partition depends only on the placement key, so one citizen's records are stored together. */

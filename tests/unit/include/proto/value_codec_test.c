@@ -30,7 +30,7 @@ static void noise_fill(uint8_t *to, uint32_t len, uint64_t seed)
 
 struct packed {
     uint8_t *raw, *value, *unpacked;
-    uint8_t scratch[KHO_PIECE_MAX];
+    uint8_t scratch[KHO_CHUNK_MAX];
     struct record record;
 };
 
@@ -74,7 +74,7 @@ static bool checks(struct packed *p, uint32_t step)
     value_check_begin(&check);
     for (uint32_t have = 0; have < r->stored_len;) {
         have = (uint32_t)kho_min((uint64_t)have + step, r->stored_len);
-        value_check_go(&check, r, have, p->scratch);
+        value_check_update(&check, r, have, p->scratch);
     }
     assert_int_equal(value_check_end(&check, r), matches);
     bool unpacks = value_unpack(r, p->unpacked) == 0;
@@ -125,16 +125,16 @@ static void test_plain_chunks(void **state)
 {
     (void)state;
     for (uint32_t plain = 1; plain <= 9; plain++) {
-        struct packed *p = packed_new(10 * KHO_PIECE_MAX + 77);
+        struct packed *p = packed_new(10 * KHO_CHUNK_MAX + 77);
         text_fill(p->raw, p->record.raw_len, plain);
-        noise_fill(p->raw + KHO_PIECE_MAX, plain * KHO_PIECE_MAX, plain);
+        noise_fill(p->raw + KHO_CHUNK_MAX, plain * KHO_CHUNK_MAX, plain);
         bool packed = pack(p);
         assert_int_equal(packed, plain <= 8);
         if (packed) {
             const uint32_t first = kho_load32(p->value);
-            assert_int_equal(first & KHO_PIECE_PLAIN, 0);
-            assert_int_equal(kho_load32(p->value + KHO_PIECE_HEAD + first),
-                             KHO_PIECE_MAX | KHO_PIECE_PLAIN);
+            assert_int_equal(first & KHO_CHUNK_PLAIN, 0);
+            assert_int_equal(kho_load32(p->value + KHO_CHUNK_HEADER + first),
+                             KHO_CHUNK_MAX | KHO_CHUNK_PLAIN);
             assert_true(checks(p, 3000));
             assert_memory_equal(p->unpacked, p->raw, p->record.raw_len);
         }
@@ -146,9 +146,9 @@ static void test_plain_chunks(void **state)
 static void test_gives_up_early(void **state)
 {
     (void)state;
-    struct packed *p = packed_new(4 * KHO_PIECE_MAX);
+    struct packed *p = packed_new(4 * KHO_CHUNK_MAX);
     memset(p->raw, 0, p->record.raw_len);
-    noise_fill(p->raw, KHO_PIECE_MAX, 3);
+    noise_fill(p->raw, KHO_CHUNK_MAX, 3);
     assert_false(pack(p));
     packed_free(p);
 }
@@ -159,16 +159,16 @@ static void test_lying_lengths(void **state)
 {
     static const uint32_t lies[] = {0,
                                     1,
-                                    KHO_PIECE_MAX - 1,
-                                    KHO_PIECE_MAX,
-                                    KHO_PIECE_MAX + 1,
+                                    KHO_CHUNK_MAX - 1,
+                                    KHO_CHUNK_MAX,
+                                    KHO_CHUNK_MAX + 1,
                                     0x7FFFFFFF,
-                                    KHO_PIECE_PLAIN,
-                                    KHO_PIECE_PLAIN | 1,
-                                    KHO_PIECE_PLAIN | KHO_PIECE_MAX,
+                                    KHO_CHUNK_PLAIN,
+                                    KHO_CHUNK_PLAIN | 1,
+                                    KHO_CHUNK_PLAIN | KHO_CHUNK_MAX,
                                     UINT32_MAX};
     (void)state;
-    struct packed *p = packed_new(3 * KHO_PIECE_MAX + 1000);
+    struct packed *p = packed_new(3 * KHO_CHUNK_MAX + 1000);
     text_fill(p->raw, p->record.raw_len, 5);
     assert_true(pack(p));
     for (uint32_t at = 0; at < p->record.stored_len;) {
@@ -180,7 +180,7 @@ static void test_lying_lengths(void **state)
             assert_int_equal(checks(p, 1000), lie == right);
         }
         kho_store32(p->value + at, right);
-        at += KHO_PIECE_HEAD + right;
+        at += KHO_CHUNK_HEADER + right;
     }
     assert_true(checks(p, 1000));
     packed_free(p);
@@ -190,7 +190,7 @@ static void test_lying_lengths(void **state)
 static void test_truncated(void **state)
 {
     (void)state;
-    struct packed *p = packed_new(2 * KHO_PIECE_MAX + 5000);
+    struct packed *p = packed_new(2 * KHO_CHUNK_MAX + 5000);
     struct record whole;
     text_fill(p->raw, p->record.raw_len, 6);
     assert_true(pack(p));
@@ -203,15 +203,15 @@ static void test_truncated(void **state)
     p->record.stored_len++;
     assert_false(checks(p, 100000));
     p->record = whole;
-    static const uint32_t raws[] = {1, 5000, KHO_PIECE_MAX, 2 * KHO_PIECE_MAX,
-                                    2 * KHO_PIECE_MAX + 4999};
+    static const uint32_t raws[] = {1, 5000, KHO_CHUNK_MAX, 2 * KHO_CHUNK_MAX,
+                                    2 * KHO_CHUNK_MAX + 4999};
     for (size_t i = 0; i < KHO_COUNT_OF(raws); i++) {
         p->record.raw_len = raws[i];
         assert_false(checks(p, 100000));
     }
     packed_free(p);
     p = packed_new(KHO_VALUE_MAX);
-    p->record.stored_len = KHO_PIECE_HEAD;
+    p->record.stored_len = KHO_CHUNK_HEADER;
     kho_store32(p->value, 0);
     assert_false(value_matches(&p->record, p->scratch));
     packed_free(p);
@@ -221,15 +221,15 @@ static void test_truncated(void **state)
 static void test_ends_at_a_chunk(void **state)
 {
     (void)state;
-    struct packed *p = packed_new(3 * KHO_PIECE_MAX);
+    struct packed *p = packed_new(3 * KHO_CHUNK_MAX);
     text_fill(p->raw, p->record.raw_len, 9);
     assert_true(pack(p));
     uint32_t two = 0;
     for (int i = 0; i < 2; i++)
-        two += KHO_PIECE_HEAD + kho_load32(p->value + two);
+        two += KHO_CHUNK_HEADER + kho_load32(p->value + two);
     p->record.stored_len = two;
     assert_false(checks(p, 100000));
-    for (uint32_t more = 1; more < KHO_PIECE_HEAD; more++) {
+    for (uint32_t more = 1; more < KHO_CHUNK_HEADER; more++) {
         p->record.stored_len = two + more;
         assert_false(checks(p, 100000));
     }
@@ -240,7 +240,7 @@ static void test_ends_at_a_chunk(void **state)
 static void test_flips(void **state)
 {
     (void)state;
-    struct packed *p = packed_new(KHO_PIECE_MAX + 3000);
+    struct packed *p = packed_new(KHO_CHUNK_MAX + 3000);
     text_fill(p->raw, p->record.raw_len, 7);
     assert_true(pack(p));
     for (uint32_t bit = 0; bit < 8 * p->record.stored_len; bit += 577) {

@@ -71,20 +71,20 @@ static void test_hello(void **state)
 static void test_frame(void **state)
 {
     (void)state;
-    uint8_t frame[KHO_FRAME_HEAD + 100];
+    uint8_t frame[KHO_FRAME_HEADER + 100];
     for (size_t i = 0; i < 100; i++)
-        frame[KHO_FRAME_HEAD + i] = (uint8_t)(i * 7);
-    struct wire_head in = {.length = sizeof frame,
-                           .type = WIRE_WRITE,
-                           .flags = KHO_FRAME_COPY,
-                           .count = 3,
-                           .request = 77,
-                           .epoch = 5,
-                           .map_hash = 6,
-                           .wall_ms = 7,
-                           .durable = 8,
-                           .status = KHO_EFULL};
-    struct wire_head out;
+        frame[KHO_FRAME_HEADER + i] = (uint8_t)(i * 7);
+    struct wire_header in = {.length = sizeof frame,
+                             .type = WIRE_WRITE,
+                             .flags = KHO_FRAME_COPY,
+                             .count = 3,
+                             .request = 77,
+                             .epoch = 5,
+                             .map_hash = 6,
+                             .wall_ms = 7,
+                             .durable = 8,
+                             .status = KHO_EFULL};
+    struct wire_header out;
     wire_frame_seal(frame, &in, true);
     assert_int_equal(wire_frame_length(frame, 3), 0);
     assert_int_equal(wire_frame_length(frame, 4), sizeof frame);
@@ -112,8 +112,8 @@ static void test_frame_fields(void **state)
         uint32_t at, value;
     } bad[] = {{56, 1}, {60, 1}}; /* a status above 0, a reserved field */
     (void)state;
-    uint8_t frame[KHO_FRAME_HEAD];
-    struct wire_head header = {.length = sizeof frame, .type = WIRE_TYPE_END}, out;
+    uint8_t frame[KHO_FRAME_HEADER];
+    struct wire_header header = {.length = sizeof frame, .type = WIRE_TYPE_END}, out;
     wire_frame_seal(frame, &header, false);
     assert_int_equal(wire_frame_decode(frame, &out), KHO_EMALFORMED);
     header.type = 0;
@@ -135,29 +135,29 @@ static void test_frame_fields(void **state)
 /* A block header is refused if its lengths are impossible or exceed the available bytes. */
 static void test_block_header(void **state)
 {
-    static const struct wire_block_head bad[] = {{KHO_BLOCK_RAW_MAX + 1, 100, 2},
-                                                 {1000, 0, 2},
-                                                 {1000, 1000, 2},
-                                                 {1000, 1001, 2},
-                                                 {1000, 100, 0},
-                                                 {1000, 100, 21},
-                                                 {0, 0, 1},
-                                                 {1000, 101, 2}};
-    struct wire_block_head good = {1000, 100, 20}, read = {.raw_len = 7};
-    uint8_t bytes[WIRE_BLOCK_HEAD + 100] = {0};
+    static const struct wire_block_header bad[] = {{KHO_BLOCK_RAW_MAX + 1, 100, 2},
+                                                   {1000, 0, 2},
+                                                   {1000, 1000, 2},
+                                                   {1000, 1001, 2},
+                                                   {1000, 100, 0},
+                                                   {1000, 100, 21},
+                                                   {0, 0, 1},
+                                                   {1000, 101, 2}};
+    struct wire_block_header good = {1000, 100, 20}, read = {.raw_len = 7};
+    uint8_t bytes[WIRE_BLOCK_HEADER + 100] = {0};
     (void)state;
     for (size_t i = 0; i < KHO_COUNT_OF(bad); i++) {
-        wire_block_head_encode(&bad[i], bytes);
-        assert_int_equal(wire_block_head_decode(bytes, sizeof bytes, &read), KHO_EMALFORMED);
+        wire_block_header_encode(&bad[i], bytes);
+        assert_int_equal(wire_block_header_decode(bytes, sizeof bytes, &read), KHO_EMALFORMED);
         assert_int_equal(read.raw_len, 7);
     }
-    wire_block_head_encode(&good, bytes);
+    wire_block_header_encode(&good, bytes);
     for (size_t len = 0; len < sizeof bytes; len++)
-        assert_int_equal(wire_block_head_decode(bytes, len, &read), KHO_EMALFORMED);
+        assert_int_equal(wire_block_header_decode(bytes, len, &read), KHO_EMALFORMED);
     bytes[12] = 1; /* reserved */
-    assert_int_equal(wire_block_head_decode(bytes, sizeof bytes, &read), KHO_EMALFORMED);
+    assert_int_equal(wire_block_header_decode(bytes, sizeof bytes, &read), KHO_EMALFORMED);
     bytes[12] = 0;
-    assert_int_equal(wire_block_head_decode(bytes, sizeof bytes, &read), sizeof bytes);
+    assert_int_equal(wire_block_header_decode(bytes, sizeof bytes, &read), sizeof bytes);
     assert_int_equal(read.raw_len, 1000);
     assert_int_equal(read.stored_len, 100);
     assert_int_equal(read.records, 20);
@@ -168,89 +168,90 @@ static void test_entries(void **state)
 {
     (void)state;
     uint8_t b[128];
-    struct wire_probe_ask pa = {.collection = 1, .partition = 2, .hash = {3, 4}}, pa2;
-    wire_probe_ask_encode(&pa, b);
-    wire_probe_ask_decode(b, &pa2);
+    struct wire_probe_request pa = {.collection = 1, .partition = 2, .hash = {3, 4}}, pa2;
+    wire_probe_request_encode(&pa, b);
+    wire_probe_request_decode(b, &pa2);
     assert_memory_equal(&pa, &pa2, sizeof pa);
-    struct wire_probe_answer pn = {{5, 6}, WIRE_TOMBSTONE, 7, 8}, pn2;
-    wire_probe_answer_encode(&pn, b);
-    wire_probe_answer_decode(b, &pn2);
+    struct wire_probe_response pn = {{5, 6}, WIRE_TOMBSTONE, 7, 8}, pn2;
+    wire_probe_response_encode(&pn, b);
+    wire_probe_response_decode(b, &pn2);
     assert_true(pn2.version.counter == 5 && pn2.version.writer == 6 &&
-                pn2.state == WIRE_TOMBSTONE && pn2.floor == 7 && pn2.drops == 8);
-    struct wire_read_ask ra = {9, 3, KHO_READ_HEAD, 10, {11, 12}, (const uint8_t *)"xyz"}, ra2;
-    wire_read_ask_encode(&ra, b);
-    assert_int_equal(wire_read_ask_decode(b, 35, &ra2), 35);
+                pn2.state == WIRE_TOMBSTONE && pn2.watermark == 7 && pn2.purge_generation == 8);
+    struct wire_read_request ra = {9, 3, KHO_READ_HEADER, 10, {11, 12}, (const uint8_t *)"xyz"},
+                             ra2;
+    wire_read_request_encode(&ra, b);
+    assert_int_equal(wire_read_request_decode(b, 35, &ra2), 35);
     assert_memory_equal(ra2.key, "xyz", 3);
     assert_int_equal(ra2.hash.high, 12);
     for (size_t len = 0; len < 35; len++)
-        assert_int_equal(wire_read_ask_decode(b, len, &ra2), KHO_EMALFORMED);
+        assert_int_equal(wire_read_request_decode(b, len, &ra2), KHO_EMALFORMED);
     kho_store16(b + 6, 2);
-    assert_int_equal(wire_read_ask_decode(b, 35, &ra2), KHO_EMALFORMED);
-    struct wire_read_answer rn = {1, KHO_EUNKNOWN, 2, 3, WIRE_UNKNOWN, 4}, rn2;
-    wire_read_answer_encode(&rn, b);
-    wire_read_answer_decode(b, &rn2);
-    assert_true(rn2.index == 1 && rn2.status == KHO_EUNKNOWN && rn2.floor == 2 && rn2.drops == 3 &&
-                rn2.state == WIRE_UNKNOWN && rn2.record_len == 4);
-    struct wire_list_ask la = {1, 2, 3, {4, 5}, KHO_LIST_RECORDS, 6}, la2;
-    wire_list_ask_encode(&la, b);
-    wire_list_ask_decode(b, &la2);
+    assert_int_equal(wire_read_request_decode(b, 35, &ra2), KHO_EMALFORMED);
+    struct wire_read_response rn = {1, KHO_EUNKNOWN, 2, 3, WIRE_UNKNOWN, 4}, rn2;
+    wire_read_response_encode(&rn, b);
+    wire_read_response_decode(b, &rn2);
+    assert_true(rn2.index == 1 && rn2.status == KHO_EUNKNOWN && rn2.watermark == 2 &&
+                rn2.purge_generation == 3 && rn2.state == WIRE_UNKNOWN && rn2.record_len == 4);
+    struct wire_list_request la = {1, 2, 3, {4, 5}, KHO_LIST_RECORDS, 6}, la2;
+    wire_list_request_encode(&la, b);
+    wire_list_request_decode(b, &la2);
     assert_true(la2.collection == 1 && la2.partition_from == 2 && la2.partition_to == 3 &&
-                la2.tag.high == 4 && la2.tag.low == 5 && la2.ask == KHO_LIST_RECORDS &&
-                la2.limit == 6);
-    struct wire_list_head lh = {7, {8, 9}, true}, lh2;
-    wire_list_head_encode(&lh, b);
-    wire_list_head_decode(b, &lh2);
-    assert_true(lh2.next_partition == 7 && lh2.next_tag.high == 8 && lh2.next_tag.low == 9 &&
-                lh2.done);
+                la2.fingerprint.high == 4 && la2.fingerprint.low == 5 &&
+                la2.mode == KHO_LIST_RECORDS && la2.limit == 6);
+    struct wire_list_header lh = {7, {8, 9}, true}, lh2;
+    wire_list_header_encode(&lh, b);
+    wire_list_header_decode(b, &lh2);
+    assert_true(lh2.next_partition == 7 && lh2.next_fingerprint.high == 8 &&
+                lh2.next_fingerprint.low == 9 && lh2.done);
     struct wire_list_entry le = {1, {2, 3}, {4, 5}, WIRE_PRESENT, 6}, le2;
     wire_list_entry_encode(&le, b);
     wire_list_entry_decode(b, &le2);
     assert_true(le2.partition == 1 && le2.version.counter == 2 && le2.version.writer == 3 &&
-                le2.tag.high == 4 && le2.tag.low == 5 && le2.state == WIRE_PRESENT &&
-                le2.record_len == 6);
+                le2.fingerprint.high == 4 && le2.fingerprint.low == 5 &&
+                le2.state == WIRE_PRESENT && le2.record_len == 6);
     struct wire_digest_entry de = {1, 2, 3, 4, 5, 6, 7, 8, 9}, de2;
     wire_digest_entry_encode(&de, b);
     wire_digest_entry_decode(b, &de2);
     assert_memory_equal(&de, &de2, sizeof de);
-    struct wire_episode ep = {1, WIRE_EPISODE_ROT, 2, 3, 4, 5}, ep2;
-    wire_episode_encode(&ep, b);
-    wire_episode_decode(b, &ep2);
-    assert_true(ep2.id == 1 && ep2.kind == WIRE_EPISODE_ROT && ep2.partitions == 2 &&
+    struct wire_marker ep = {1, WIRE_MARKER_CORRUPTION, 2, 3, 4, 5}, ep2;
+    wire_marker_encode(&ep, b);
+    wire_marker_decode(b, &ep2);
+    assert_true(ep2.id == 1 && ep2.kind == WIRE_MARKER_CORRUPTION && ep2.partitions == 2 &&
                 ep2.epoch == 3 && ep2.opened_ms == 4 && ep2.first_partition == 5);
-    struct wire_forget_ask fa = {1, 2, {.low = 3, .high = 4}, {5, 6}, true}, fa2;
-    wire_forget_ask_encode(&fa, b);
-    assert_true(wire_forget_ask_decode(b, &fa2));
+    struct wire_discard_request fa = {1, 2, {.low = 3, .high = 4}, {5, 6}, true}, fa2;
+    wire_discard_request_encode(&fa, b);
+    assert_true(wire_discard_request_decode(b, &fa2));
     assert_true(fa2.collection == 1 && fa2.partition == 2 && fa2.hash.low == 3 &&
                 fa2.hash.high == 4 && fa2.version.counter == 5 && fa2.version.writer == 6 &&
                 fa2.accepted);
-    b[WIRE_FORGET_ASK - 1] = 1;
-    assert_false(wire_forget_ask_decode(b, &fa2));
-    struct wire_lease_ask ls = {.holder = {{1, 2}}, .ttl_ms = 3, .name = "who"}, ls2;
-    wire_lease_ask_encode(&ls, b);
-    assert_true(wire_lease_ask_decode(b, &ls2));
+    b[WIRE_DISCARD_REQUEST - 1] = 1;
+    assert_false(wire_discard_request_decode(b, &fa2));
+    struct wire_lease_request ls = {.holder = {{1, 2}}, .ttl_ms = 3, .name = "who"}, ls2;
+    wire_lease_request_encode(&ls, b);
+    assert_true(wire_lease_request_decode(b, &ls2));
     assert_true(kho_id_equal(&ls.holder, &ls2.holder) && ls2.ttl_ms == 3);
     assert_string_equal(ls2.name, "who");
     b[20] = 1;
-    assert_false(wire_lease_ask_decode(b, &ls2));
-    struct wire_lease_answer lw = {.held = true, .left_ms = 4, .name = "me"}, lw2;
-    wire_lease_answer_encode(&lw, b);
-    wire_lease_answer_decode(b, &lw2);
+    assert_false(wire_lease_request_decode(b, &ls2));
+    struct wire_lease_response lw = {.held = true, .left_ms = 4, .name = "me"}, lw2;
+    wire_lease_response_encode(&lw, b);
+    wire_lease_response_decode(b, &lw2);
     assert_true(lw2.held && lw2.left_ms == 4);
     assert_string_equal(lw2.name, "me");
-    struct wire_tombstones_ask ta = {1, 2, 3}, ta2;
-    wire_tombstones_ask_encode(&ta, b);
-    wire_tombstones_ask_decode(b, &ta2);
+    struct wire_tombstones_request ta = {1, 2, 3}, ta2;
+    wire_tombstones_request_encode(&ta, b);
+    wire_tombstones_request_decode(b, &ta2);
     assert_true(ta2.collection == 1 && ta2.partition == 2 && ta2.counter == 3);
-    struct wire_tombstones_answer tw = {1, 2, 3, 4, 5}, tw2;
-    wire_tombstones_answer_encode(&tw, b);
-    wire_tombstones_answer_decode(b, &tw2);
+    struct wire_tombstones_response tw = {1, 2, 3, 4, 5}, tw2;
+    wire_tombstones_response_encode(&tw, b);
+    wire_tombstones_response_decode(b, &tw2);
     assert_memory_equal(&tw, &tw2, sizeof tw);
-    struct wire_drop_ask da = {1, 2}, da2;
-    wire_drop_ask_encode(&da, b);
-    assert_true(wire_drop_ask_decode(b, &da2));
+    struct wire_purge_request da = {1, 2}, da2;
+    wire_purge_request_encode(&da, b);
+    assert_true(wire_purge_request_decode(b, &da2));
     assert_true(da2.partition == 1 && da2.counter == 2);
     b[4] = 1;
-    assert_false(wire_drop_ask_decode(b, &da2));
+    assert_false(wire_purge_request_decode(b, &da2));
 }
 
 int main(void)

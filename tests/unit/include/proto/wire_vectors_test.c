@@ -68,7 +68,7 @@ static void hellos(void **state)
     struct wire_hello_client client = {
         .protocol_min = 1, .protocol_max = 1, .cluster = id_from(0x10), .shard = 1, .epoch = 7};
     struct wire_hello_node node = {.protocol = 1,
-                                   .flags = KHO_HELLO_EPISODE,
+                                   .flags = KHO_HELLO_DAMAGED,
                                    .shard_count = 2,
                                    .cluster = id_from(0x10),
                                    .incarnation = id_from(0x20),
@@ -89,7 +89,7 @@ static void records_and_frames(void **state)
 {
     (void)state;
     uint8_t bytes[256];
-    uint8_t *body = bytes + KHO_FRAME_HEAD;
+    uint8_t *body = bytes + KHO_FRAME_HEADER;
     struct record record = {.collection = 2,
                             .key = (const uint8_t *)"key",
                             .key_len = 3,
@@ -102,21 +102,21 @@ static void records_and_frames(void **state)
     record.hash = content_hash("value", 5);
     expect_vector("record", body, record_encode(&record, body));
 
-    struct wire_head header = {.length = KHO_FRAME_HEAD, .type = WIRE_MAP, .request = 9};
+    struct wire_header header = {.length = KHO_FRAME_HEADER, .type = WIRE_MAP, .request = 9};
     wire_frame_seal(bytes, &header, false);
     expect_vector("map_request", bytes, header.length);
-    header = (struct wire_head){.length = (uint32_t)(KHO_FRAME_HEAD + record_size(&record)),
-                                .type = WIRE_WRITE,
-                                .count = 1,
-                                .request = 9,
-                                .epoch = 7,
-                                .map_hash = golden_map_hash(),
-                                .cluster = id_from(0x10),
-                                .wall_ms = WALL_MS,
-                                .durable = 42};
+    header = (struct wire_header){.length = (uint32_t)(KHO_FRAME_HEADER + record_size(&record)),
+                                  .type = WIRE_WRITE,
+                                  .count = 1,
+                                  .request = 9,
+                                  .epoch = 7,
+                                  .map_hash = golden_map_hash(),
+                                  .cluster = id_from(0x10),
+                                  .wall_ms = WALL_MS,
+                                  .durable = 42};
     wire_frame_seal(bytes, &header, false);
     expect_vector("write_request", bytes, header.length);
-    header.length = KHO_FRAME_HEAD;
+    header.length = KHO_FRAME_HEADER;
     header.count = 0;
     header.flags = KHO_FRAME_SUSPECT;
     header.status = KHO_EBEHIND;
@@ -135,7 +135,7 @@ static void map_of_format_4(void **state)
     struct map_collection collection;
     assert_int_equal(map_decode(v.bytes, v.len, &map), 0);
     assert_memory_equal(map.cluster.bytes, id_from(0x10).bytes, 16);
-    assert_true(map.epoch == 7 && map.seed == 77 && map.partitions == 2 && map.floor == 12345);
+    assert_true(map.epoch == 7 && map.seed == 77 && map.partitions == 2 && map.watermark == 12345);
     assert_true(map.changed_ms == WALL_MS && map.change_id == 11);
     assert_true(map_replica_since(&map, 0, 0) == 1 && map_replica_since(&map, 1, 0) == 4);
     map_node(&map, 0, &node);

@@ -16,24 +16,24 @@ static struct {
     uint64_t offset;
     uint32_t len;
     const uint8_t *data;
-} pending;
+} submitted;
 
 static void submit(struct task *task, enum op_kind kind, uint64_t offset, uint32_t len,
                    const uint8_t *data)
 {
-    assert_null(pending.task);
-    pending.task = task;
-    pending.kind = kind;
-    pending.offset = offset;
-    pending.len = len;
-    pending.data = data;
+    assert_null(submitted.task);
+    submitted.task = task;
+    submitted.kind = kind;
+    submitted.offset = offset;
+    submitted.len = len;
+    submitted.data = data;
 }
 
 static void end(int result)
 {
-    struct task *task = pending.task;
+    struct task *task = submitted.task;
     assert_non_null(task);
-    pending.task = NULL;
+    submitted.task = NULL;
     task->ended(task, result);
 }
 
@@ -77,7 +77,7 @@ void uring_write(struct uring *uring, struct task *task, int fd, const uint8_t *
     (void)uring, (void)fd, (void)durable;
     submit(task, OP_WRITE, offset, len, from);
 }
-void folder_file_name(const struct file_name *name, char *ret)
+void datadir_file_name(const struct file_name *name, char *ret)
 {
     (void)name;
     memcpy(ret, "segment", 8);
@@ -86,7 +86,7 @@ void folder_file_name(const struct file_name *name, char *ret)
 /* --- Tests ------------------------------------------------------------------------------------ */
 
 struct fixture {
-    struct shard_folder folder;
+    struct shard_dir dir;
     struct queue done;
     struct disk *disk;
     struct op op;
@@ -108,7 +108,7 @@ static void expect_ended(struct fixture *b, struct op **ops, size_t count)
 /* Asserts that the operation has completed with `result`. */
 static void expect(struct fixture *b, int result)
 {
-    assert_null(pending.task);
+    assert_null(submitted.task);
     expect_ended(b, (struct op *[]){&b->op}, 1);
     assert_int_equal(b->op.result, result);
     assert_true(queue_empty(&b->done));
@@ -125,12 +125,12 @@ static int setup(void **state)
 {
     struct fixture *b = calloc(1, sizeof *b);
     assert_non_null(b);
-    b->folder = (struct shard_folder){.fd = -1, .alignment = ALIGNMENT};
+    b->dir = (struct shard_dir){.fd = -1, .alignment = ALIGNMENT};
     queue_init(&b->done);
-    b->disk = disk_create(NULL, &b->folder, &b->done);
+    b->disk = disk_create(NULL, &b->dir, &b->done);
     assert_non_null(b->disk);
     start(b, OP_OPEN);
-    assert_int_equal(pending.kind, OP_OPEN);
+    assert_int_equal(submitted.kind, OP_OPEN);
     end(open("/dev/null", O_RDWR | O_CLOEXEC));
     expect(b, 0);
     *state = b;
@@ -147,11 +147,11 @@ static int teardown(void **state)
 
 static void expect_pending(const struct fixture *b, enum op_kind kind, uint32_t from)
 {
-    assert_non_null(pending.task);
-    assert_int_equal(pending.kind, kind);
-    assert_int_equal(pending.offset, 8192 + from);
-    assert_int_equal(pending.len, LEN - from);
-    assert_ptr_equal(pending.data, b->bytes + from);
+    assert_non_null(submitted.task);
+    assert_int_equal(submitted.kind, kind);
+    assert_int_equal(submitted.offset, 8192 + from);
+    assert_int_equal(submitted.len, LEN - from);
+    assert_ptr_equal(submitted.data, b->bytes + from);
 }
 
 /* A short read or write resumes where it stopped, rounded down to the direct I/O alignment, until
@@ -200,10 +200,10 @@ static void retries(void **state)
     end(5000);
     for (int i = 0; i < 10; i++) {
         end(i % 2 == 0 ? -EAGAIN : -ENOMEM);
-        assert_null(pending.task);
+        assert_null(submitted.task);
         assert_true(disk_deadline(b->disk) > now.mono_ns);
         disk_tick(b->disk, now);
-        assert_null(pending.task);
+        assert_null(submitted.task);
         now.mono_ns = disk_deadline(b->disk);
         disk_tick(b->disk, now);
         expect_pending(b, OP_WRITE, ALIGNMENT);
@@ -234,21 +234,22 @@ static void closes_last(void **state)
  * Closing a file does wait, because the reads belong to it. */
 static void waits_for_no_reads(void **state)
 {
-    enum { READS = 2 * DISK_READS_TURN, MORE = 4 };
+    enum { READS = 2 * DISK_READS_PER_STEP, MORE = 4 };
     static const enum op_kind more[MORE] = {OP_CLOSE_FILE, OP_WRITE, OP_RECEIVE, OP_CLOSE};
     struct fixture *b = *state;
-    struct op ops[READS + MORE], *first[DISK_READS_TURN + MORE - 1], *then[DISK_READS_TURN + 1];
+    struct op ops[READS + MORE], *first[DISK_READS_PER_STEP + MORE - 1],
+        *then[DISK_READS_PER_STEP + 1];
     for (int i = 0; i < READS + MORE; i++) {
         ops[i] = (struct op){.kind = i < READS ? OP_READ : more[i - READS]};
         queue_push(&b->done, &ops[i].link);
     }
-    for (int i = 0; i < DISK_READS_TURN; i++) {
+    for (int i = 0; i < DISK_READS_PER_STEP; i++) {
         first[i] = &ops[i];
-        then[i] = &ops[DISK_READS_TURN + i];
+        then[i] = &ops[DISK_READS_PER_STEP + i];
     }
-    then[DISK_READS_TURN] = &ops[READS];
+    then[DISK_READS_PER_STEP] = &ops[READS];
     for (int i = 1; i < MORE; i++)
-        first[DISK_READS_TURN + i - 1] = &ops[READS + i];
+        first[DISK_READS_PER_STEP + i - 1] = &ops[READS + i];
     expect_ended(b, first, KHO_COUNT_OF(first));
     expect_ended(b, then, KHO_COUNT_OF(then));
     assert_true(queue_empty(&b->done));

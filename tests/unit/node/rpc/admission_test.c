@@ -31,10 +31,10 @@ static uint32_t open_count(const struct serving *s)
 
 static void expect_notice(struct serving *s, int32_t conn, int status)
 {
-    struct wire_head header;
+    struct wire_header header;
     serving_expect(s, conn, 0, status, &header);
     assert_int_equal(header.type, WIRE_NOTICE);
-    assert_int_equal(header.length, KHO_FRAME_HEAD);
+    assert_int_equal(header.length, KHO_FRAME_HEADER);
 }
 
 /* At the connection limit, a new client replaces the least recently used connection that has

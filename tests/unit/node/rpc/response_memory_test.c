@@ -12,11 +12,14 @@ enum { KEYS = 400, LENGTH = 500 };
 
 static uint32_t buffers, fail_at = UINT32_MAX;
 
-struct reply_buffer *__real_share_buffer(struct share *share, uint32_t bytes, bool stream);
-struct reply_buffer *__wrap_share_buffer(struct share *share, uint32_t bytes, bool stream);
-struct reply_buffer *__wrap_share_buffer(struct share *share, uint32_t bytes, bool stream)
+struct response_buffer *__real_buffers_get(struct buffer_budget *buffer_budget, uint32_t bytes,
+                                           bool stream);
+struct response_buffer *__wrap_buffers_get(struct buffer_budget *buffer_budget, uint32_t bytes,
+                                           bool stream);
+struct response_buffer *__wrap_buffers_get(struct buffer_budget *buffer_budget, uint32_t bytes,
+                                           bool stream)
 {
-    return buffers++ == fail_at ? NULL : __real_share_buffer(share, bytes, stream);
+    return buffers++ == fail_at ? NULL : __real_buffers_get(buffer_budget, bytes, stream);
 }
 
 static struct serving_frame frame;
@@ -31,12 +34,12 @@ static const char *key_of(uint32_t i)
 static void put_all(struct serving *s)
 {
     static const uint8_t value[LENGTH];
-    struct wire_head header;
+    struct wire_header header;
     frame_begin(&frame);
     for (uint32_t i = 0; i < KEYS; i++)
         frame_add_record(&frame, 1, key_of(i), 1000 + i, value, LENGTH);
     uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE, 0);
-    serving_turn(s);
+    serving_step(s);
     serving_expect(s, 0, request, 0, &header);
 }
 
@@ -49,7 +52,7 @@ static void request_all(struct serving *s, int32_t conn, uint32_t collection)
     frame_seal(s, &frame, WIRE_READ, 0);
     serving_deliver(s, conn, frame.bytes, frame.len / 2);
     serving_deliver(s, conn, frame.bytes + frame.len / 2, frame.len - frame.len / 2);
-    serving_turn(s);
+    serving_step(s);
 }
 
 /* A failure to allocate any response buffer closes only the affected connection. In collection 1

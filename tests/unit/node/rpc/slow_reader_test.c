@@ -10,7 +10,7 @@ static void test_unread_bound(void **state)
     (void)state;
     struct serving *s = serving_ready();
     enum { READERS = 50, EACH = 5, BYTES = 200000, BUDGET = 32 << 20 };
-    struct wire_head header;
+    struct wire_header header;
     const uint8_t *body;
     large_fill();
     large_put(s, 0, "key-1", BYTES);
@@ -24,13 +24,13 @@ static void test_unread_bound(void **state)
             frame_add_read(&frame, s, 1, "key-1", KHO_READ_RECORD, false);
         serving_send(s, c, &frame, WIRE_READ, 0);
     }
-    serving_turn(s);
+    serving_step(s);
     uint64_t begun = fake->reads_begun - before;
     assert_true(begun >= BUDGET / 2 / KHO_FRAME_MAX);
     assert_true(begun <= BUDGET / KHO_FRAME_MAX);
     for (int32_t c = 1; c <= READERS; c += 2) {
         serving_release_send(s, c);
-        serving_turn(s);
+        serving_step(s);
     }
     serving_sleep(s, 40000);
     for (int32_t c = 1; c <= READERS; c++) {
@@ -52,7 +52,7 @@ static void test_unread_cached(void **state)
     (void)state;
     struct serving *s = serving_ready();
     enum { READERS = 50, FRAMES = 3, EACH = 90, BYTES = 10000, BUDGET = 32 << 20 };
-    struct wire_head header;
+    struct wire_header header;
     const uint8_t *body;
     uint32_t entries[READERS + 1] = {0};
     large_fill();
@@ -69,14 +69,14 @@ static void test_unread_cached(void **state)
             serving_send(s, c, &frame, WIRE_READ, 0);
         }
     }
-    serving_turn(s);
+    serving_step(s);
     /* Each frame may look up one more group of keys before the limit takes effect. */
     assert_true(fake->reads_begun - before <= BUDGET / BYTES + STORE_GROUP * FRAMES * READERS);
     assert_int_equal(fake->pinned, 0);
     for (int round = 0; round < 2; round++)
         for (int32_t c = 1; c <= READERS; c++) {
             serving_release_send(s, c);
-            serving_turn(s);
+            serving_step(s);
         }
     for (int32_t c = 1; c <= READERS; c++) {
         while (serving_response(s, c, &header, &body))

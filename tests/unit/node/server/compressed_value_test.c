@@ -35,7 +35,7 @@ static void record_spoil(struct record *record, enum spoil spoil)
     if (spoil == SPOIL_HASH)
         record->hash.bytes[5] ^= 1;
     if (spoil == SPOIL_CHUNK)
-        memset(packed + KHO_PIECE_HEAD, 0xFF, 40); /* Invalid LZ4 data. */
+        memset(packed + KHO_CHUNK_HEADER, 0xFF, 40); /* Invalid LZ4 data. */
     if (spoil == SPOIL_LENGTH)
         kho_store32(packed, kho_load32(packed) + 1);
     if (spoil == SPOIL_RAW)
@@ -70,7 +70,7 @@ static void test_write(void **state)
     (void)state;
     for (size_t l = 0; l < KHO_COUNT_OF(lens); l++) {
         struct serving *s = serving_ready();
-        struct wire_head header;
+        struct wire_header header;
         frame_begin(&frame);
         for (int spoil = SPOIL_KINDS - 1; spoil >= 0; spoil--) {
             struct record record = record_packed("key-1", lens[l]);
@@ -83,7 +83,7 @@ static void test_write(void **state)
         frame_add_packed(&frame, &good);
         uint32_t count = frame.count;
         uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE, 0);
-        serving_turn(s);
+        serving_step(s);
         const uint8_t *body = serving_expect(s, 0, request, 0, &header);
         assert_int_equal(header.count, count);
         if (lens[l] < 100000) {
@@ -97,11 +97,12 @@ static void test_write(void **state)
         frame_begin(&frame);
         frame_add_read(&frame, s, 1, "key-1", KHO_READ_RECORD, false);
         request = serving_send(s, 0, &frame, WIRE_READ, 0);
-        serving_turn(s);
+        serving_step(s);
         struct record read;
         body = serving_expect(s, 0, request, 0, &header);
-        assert_int_equal(record_decode(body + WIRE_READ_ANSWER,
-                                       header.length - KHO_FRAME_HEAD - WIRE_READ_ANSWER, &read),
+        assert_int_equal(record_decode(body + WIRE_READ_RESPONSE,
+                                       header.length - KHO_FRAME_HEADER - WIRE_READ_RESPONSE,
+                                       &read),
                          record_size(&good));
         assert_memory_equal(read.value, packed, good.stored_len);
         serving_destroy(s);
@@ -114,7 +115,7 @@ static void test_malformed(void **state)
     (void)state;
     for (int c = 0; c < 2; c++) {
         struct serving *s = serving_ready();
-        struct wire_head header;
+        struct wire_header header;
         struct record record = record_packed("key-1", 5000);
         if (c == 0)
             record.raw_len = record.stored_len;
@@ -123,7 +124,7 @@ static void test_malformed(void **state)
         frame_begin(&frame);
         frame_add_packed(&frame, &record);
         uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE, 0);
-        serving_turn(s);
+        serving_step(s);
         serving_expect(s, 0, request, KHO_EMALFORMED, &header);
         assert_int_equal(fake->count, 0);
         serving_destroy(s);
@@ -139,7 +140,7 @@ static void test_bound(void **state)
     memset(raw_value, 'z', sizeof raw_value);
     for (uint32_t more = 0; more < 2; more++) {
         struct serving *s = serving_ready();
-        struct wire_head header;
+        struct wire_header header;
         frame_begin(&frame);
         for (uint32_t i = 0; i < 4 + more; i++) {
             char key[] = {'k', 'e', 'y', '-', (char)('1' + i)};
@@ -157,7 +158,7 @@ static void test_bound(void **state)
             frame_add_packed(&frame, &record);
         }
         uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE, 0);
-        serving_turn(s);
+        serving_step(s);
         const uint8_t *body =
             serving_expect(s, 0, request, more == 0 ? 0 : KHO_EMALFORMED, &header);
         assert_int_equal(fake->count, more == 0 ? 4 : 0);
@@ -175,7 +176,7 @@ static void test_in_block(void **state)
     for (int spoil = 0; spoil < SPOIL_KINDS; spoil++) {
         static uint8_t raw[KHO_BLOCK_RAW_MAX];
         struct serving *s = serving_ready();
-        struct wire_head header;
+        struct wire_header header;
         struct record record = record_packed("key-1", 8000), text = record;
         record_spoil(&record, (enum spoil)spoil);
         text.codec = KHO_CODEC_NONE;
@@ -186,16 +187,16 @@ static void test_in_block(void **state)
         uint32_t raw_len = (uint32_t)record_encode(&record, raw);
         raw_len += (uint32_t)record_encode(&text, raw + raw_len);
         frame_begin(&frame);
-        uint8_t *to = frame_add(&frame, WIRE_BLOCK_HEAD + KHO_BLOCK_RAW_MAX);
-        int n = LZ4_compress_default((const char *)raw, (char *)to + WIRE_BLOCK_HEAD, (int)raw_len,
-                                     KHO_BLOCK_RAW_MAX);
-        struct wire_block_head block = {
+        uint8_t *to = frame_add(&frame, WIRE_BLOCK_HEADER + KHO_BLOCK_RAW_MAX);
+        int n = LZ4_compress_default((const char *)raw, (char *)to + WIRE_BLOCK_HEADER,
+                                     (int)raw_len, KHO_BLOCK_RAW_MAX);
+        struct wire_block_header block = {
             .raw_len = raw_len, .stored_len = (uint32_t)n, .records = 2};
-        wire_block_head_encode(&block, to);
+        wire_block_header_encode(&block, to);
         frame.len -= KHO_BLOCK_RAW_MAX - (uint32_t)n;
         frame.count = 2;
         uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE_BLOCKS, 0);
-        serving_turn(s);
+        serving_step(s);
         serving_expect(s, 0, request, KHO_EMALFORMED, &header);
         assert_int_equal(fake->count, 0);
         assert_int_equal(fake->blocks, 0);
@@ -206,7 +207,7 @@ static void test_in_block(void **state)
 static uint64_t large_begin(struct serving *s, const struct record *record)
 {
     frame_begin(&frame);
-    record_encode_head(record, frame_add(&frame, KHO_RECORD_HEAD + record->key_len));
+    record_encode_header(record, frame_add(&frame, KHO_RECORD_HEADER + record->key_len));
     return serving_send(s, 0, &frame, WIRE_WRITE_LARGE, KHO_FRAME_MORE);
 }
 
@@ -231,19 +232,20 @@ static void large_data(struct serving *s, uint64_t request, const struct record 
 static void test_large(void **state)
 {
     static const uint32_t lens[] = {300000, 1 << 20, KHO_VALUE_MAX};
-    static const uint32_t steps[] = {9973, 65536 + KHO_PIECE_HEAD, KHO_FRAME_MAX - KHO_FRAME_HEAD};
+    static const uint32_t steps[] = {9973, 65536 + KHO_CHUNK_HEADER,
+                                     KHO_FRAME_MAX - KHO_FRAME_HEADER};
     (void)state;
     for (size_t l = 0; l < KHO_COUNT_OF(lens); l++)
         for (size_t i = 0; i < KHO_COUNT_OF(steps); i++)
             for (int spoil = 0; spoil < SPOIL_KINDS; spoil++) {
                 struct serving *s = serving_ready();
-                struct wire_head header;
+                struct wire_header header;
                 uint64_t before = shard_stat(s->shard, STAT_memory_bytes);
                 struct record record = record_packed("key-1", lens[l]);
                 record_spoil(&record, (enum spoil)spoil);
                 uint64_t request = large_begin(s, &record);
                 large_data(s, request, &record, steps[i]);
-                serving_turn(s);
+                serving_step(s);
                 assert_int_equal(status_at(serving_expect(s, 0, request, 0, &header), 0),
                                  expected_of((enum spoil)spoil));
                 if (spoil == SPOIL_NOTHING)

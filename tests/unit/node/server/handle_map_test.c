@@ -10,7 +10,7 @@ static void test_no_map(void **state)
 {
     (void)state;
     struct serving *s = serving_create();
-    struct wire_head header;
+    struct wire_header header;
     size_t length;
     serving_connect(s, 0);
     for (uint8_t type = WIRE_PROBE; type < WIRE_TYPE_END; type++) {
@@ -18,18 +18,18 @@ static void test_no_map(void **state)
             continue;
         frame_begin(&frame);
         uint64_t request = serving_send(s, 0, &frame, type, 0);
-        serving_turn(s);
+        serving_step(s);
         serving_expect(s, 0, request, type == WIRE_MAP ? 0 : KHO_ENOMAP, &header);
         assert_int_equal(header.count, 0);
-        assert_int_equal(header.length, KHO_FRAME_HEAD);
+        assert_int_equal(header.length, KHO_FRAME_HEADER);
     }
     uint8_t *bytes = serving_map(1, 0, 0, 9, &length);
     uint64_t request = serving_push_map(s, 0, bytes, length, false, 0, 0);
-    serving_turn(s);
+    serving_step(s);
     serving_expect(s, 0, request, KHO_EINCARNATION, &header);
     bytes[60] ^= 1;
     request = serving_push_map(s, 0, bytes, length, false, 0, 0);
-    serving_turn(s);
+    serving_step(s);
     serving_expect(s, 0, request, KHO_ECHECKSUM, &header);
     free(bytes);
     serving_destroy(s);
@@ -41,7 +41,7 @@ static void test_epochs(void **state)
 {
     (void)state;
     struct serving *s = serving_create();
-    struct wire_head header;
+    struct wire_header header;
     serving_connect(s, 0);
     serving_use_map(s, 0, 5);
     struct {
@@ -60,21 +60,21 @@ static void test_epochs(void **state)
         frame_begin(&frame);
         frame_add_record(&frame, 1, "key-1", 100, "v", 1);
         uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE, 0);
-        serving_turn(s);
+        serving_step(s);
         const uint8_t *body = serving_expect(s, 0, request, cases[i].status, &header);
         assert_int_equal(header.epoch, 5);
         assert_int_equal(header.map_hash, saved.hash);
-        assert_int_equal(header.length - KHO_FRAME_HEAD,
+        assert_int_equal(header.length - KHO_FRAME_HEADER,
                          cases[i].status == KHO_EEPOCHOLD ? saved.length : 0);
         if (cases[i].status == KHO_EEPOCHOLD)
             assert_memory_equal(body, saved.bytes, saved.length);
         frame_begin(&frame);
         request = serving_send(s, 0, &frame, WIRE_STATUS, 0);
-        serving_turn(s);
+        serving_step(s);
         serving_expect(s, 0, request, cases[i].cluster == 1 ? 0 : KHO_ECLUSTER, &header);
         frame_begin(&frame);
         request = serving_send(s, 0, &frame, WIRE_MAP, 0);
-        serving_turn(s);
+        serving_step(s);
         serving_expect(s, 0, request, 0, &header);
         assert_int_equal(header.count, 1);
         s->map = saved;
@@ -89,38 +89,38 @@ static void test_map_push(void **state)
 {
     (void)state;
     struct serving *s = serving_create();
-    struct wire_head header;
+    struct wire_header header;
     size_t length;
     serving_connect(s, 0);
     uint8_t *first = serving_map(1, 0, 1, 0, &length); /* Node 1 is the map authority. */
     uint64_t request = serving_push_map(s, 0, first, length, true, 0, 0);
-    serving_turn(s);
-    serving_expect(s, 0, request, KHO_ENOTHOME, &header);
+    serving_step(s);
+    serving_expect(s, 0, request, KHO_ENOTAUTHORITY, &header);
     free(first);
     first = serving_map(1, 0, 0, 0, &length);
     request = serving_push_map(s, 0, first, length, true, 0, 0);
-    serving_turn(s);
+    serving_step(s);
     serving_expect(s, 0, request, 0, &header);
     uint64_t hash = store_map(fake)->hash;
     uint8_t *a = serving_map(2, 1, 0, 0, &length), *b = serving_map(2, 2, 0, 0, &length);
     request = serving_push_map(s, 0, a, length, true, 1, hash + 1);
-    serving_turn(s);
+    serving_step(s);
     serving_expect(s, 0, request, KHO_EEPOCHOLD, &header);
-    assert_int_equal(header.length, KHO_FRAME_HEAD + length);
+    assert_int_equal(header.length, KHO_FRAME_HEADER + length);
     fake->hold_map = true;
     request = serving_push_map(s, 0, a, length, true, 1, hash);
-    serving_turn(s);
+    serving_step(s);
     serving_expect_nothing(s, 0); /* The response waits until the map is durable. */
     uint64_t second = serving_push_map(s, 0, b, length, true, 1, hash);
-    serving_turn(s);
+    serving_step(s);
     serving_expect(s, 0, second, KHO_EBUSY, &header);
     fake_map_end(0);
-    serving_turn(s);
+    serving_step(s);
     serving_expect(s, 0, request, 0, &header);
     assert_int_equal(header.epoch, 2);
     second = serving_push_map(s, 0, b, length, true, 1, hash);
     request = serving_push_map(s, 0, a, length, true, 1, hash); /* A retry of the same map. */
-    serving_turn(s);
+    serving_step(s);
     serving_expect(s, 0, second, KHO_EEPOCHOLD, &header);
     serving_expect(s, 0, request, 0, &header);
     free(first);
@@ -135,7 +135,7 @@ static void test_authority_in_etcd(void **state)
 {
     (void)state;
     struct serving *s = serving_create();
-    struct wire_head header;
+    struct wire_header header;
     size_t length;
     serving_connect(s, 0);
     uint8_t *kept = serving_map(1, 0, 0, 0, &length), *next = serving_map(2, 0, 0, 0, &length);
@@ -146,18 +146,18 @@ static void test_authority_in_etcd(void **state)
     struct kho_id hash = map_hash(kept, length);
     memcpy(kept + 32, hash.bytes, 16);
     uint64_t request = serving_push_map(s, 0, kept, length, true, 0, 0);
-    serving_turn(s);
+    serving_step(s);
     /* The node itself commits the transfer of authority. */
     serving_expect(s, 0, request, 0, &header);
     assert_true(map_in_etcd(store_map(fake)));
     request = serving_push_map(s, 0, next, length, true, 1, store_map(fake)->hash);
-    serving_turn(s);
+    serving_step(s);
     serving_expect(s, 0, request, KHO_EETCD, &header);
     request = serving_push_map(s, 0, kept, length, true, 0, 0); /* A retry after a lost response. */
-    serving_turn(s);
+    serving_step(s);
     serving_expect(s, 0, request, 0, &header);
     request = serving_push_map(s, 0, next, length, false, 0, 0);
-    serving_turn(s);
+    serving_step(s);
     serving_expect(s, 0, request, 0, &header);
     assert_int_equal(store_map(fake)->epoch, 2);
     free(kept);
@@ -171,7 +171,7 @@ static void test_epoch_rises_in_flight(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
+    struct wire_header header;
     const uint8_t *body;
     serving_put(s, 0, "key-1", 100, "value", 5);
     fake->hold_commits = true;
@@ -186,15 +186,15 @@ static void test_epoch_rises_in_flight(void **state)
         frame_add_read(&frame, s, 1, "key-1", KHO_READ_RECORD, false);
     serving_send(s, 0, &frame, WIRE_READ, 0);
     frame_begin(&frame);
-    struct wire_list_ask ask = {.collection = 1, .partition_to = 8, .ask = KHO_LIST_RECORDS};
-    wire_list_ask_encode(&ask, frame_add(&frame, WIRE_LIST_ASK));
+    struct wire_list_request query = {.collection = 1, .partition_to = 8, .mode = KHO_LIST_RECORDS};
+    wire_list_request_encode(&query, frame_add(&frame, WIRE_LIST_REQUEST));
     serving_send(s, 0, &frame, WIRE_LIST, 0);
-    serving_turn(s);
+    serving_step(s);
     serving_connect(s, 1);
     serving_use_map(s, 1, 2);
     fake->hold_commits = false;
     fake_reads_end(1000);
-    serving_turn(s);
+    serving_step(s);
     int seen = 0;
     while (serving_response(s, 0, &header, &body)) {
         assert_int_equal(header.status, KHO_EEPOCHOLD);
@@ -213,25 +213,26 @@ static void test_other_shard(void **state)
 {
     (void)state;
     struct serving *s = serving_create_shards(2);
-    struct wire_head header;
+    struct wire_header header;
     char key[32];
     serving_connect(s, 0);
     serving_use_map(s, 0, 1);
     for (uint32_t n = 0, seen = 0; seen != 3; n++) {
-        struct wire_probe_answer response;
+        struct wire_probe_response response;
         uint32_t partition;
         snprintf(key, sizeof key, "key-%u", n);
-        struct wire_probe_ask ask = {.collection = 1, .hash = serving_hash(s, 1, key, &partition)};
+        struct wire_probe_request query = {.collection = 1,
+                                           .hash = serving_hash(s, 1, key, &partition)};
         if (partition == 7)
             continue;
         bool other = partition % 2 != 0;
         seen |= other ? 1 : 2;
-        ask.partition = partition;
+        query.partition = partition;
         frame_begin(&frame);
-        wire_probe_ask_encode(&ask, frame_add(&frame, WIRE_PROBE_ASK));
+        wire_probe_request_encode(&query, frame_add(&frame, WIRE_PROBE_REQUEST));
         uint64_t request = serving_send(s, 0, &frame, WIRE_PROBE, 0);
-        serving_turn(s);
-        wire_probe_answer_decode(serving_expect(s, 0, request, 0, &header), &response);
+        serving_step(s);
+        wire_probe_response_decode(serving_expect(s, 0, request, 0, &header), &response);
         assert_int_equal(response.state, other ? WIRE_UNKNOWN : WIRE_ABSENT);
     }
     serving_destroy(s);
@@ -243,7 +244,7 @@ static void test_map_spreads(void **state)
 {
     (void)state;
     struct serving *s = serving_create_shards(2);
-    struct wire_head header;
+    struct wire_header header;
     size_t length;
     serving_connect(s, 0);
     uint8_t *maps[3];
@@ -251,19 +252,19 @@ static void test_map_spreads(void **state)
     for (unsigned i = 0; i < 3; i++) {
         maps[i] = serving_map(i + 1, 0, 0, 0, &length);
         requests[i] = serving_push_map(s, 0, maps[i], length, false, 0, 0);
-        serving_turn(s);
+        serving_step(s);
         serving_expect_nothing(s, 0);
         assert_int_equal(shard_epoch(s->shard), i + 1);
     }
-    shard_map_spread(s->shard, 2, s->now);
-    serving_turn(s);
+    shard_map_propagated(s->shard, 2, s->now);
+    serving_step(s);
     serving_expect_nothing(s, 0);
-    shard_map_spread(s->shard, 3, s->now);
-    serving_turn(s);
+    shard_map_propagated(s->shard, 3, s->now);
+    serving_step(s);
     for (unsigned i = 0; i < 3; i++)
         serving_expect(s, 0, requests[i], 0, &header);
     requests[2] = serving_push_map(s, 0, maps[2], length, false, 0, 0);
-    serving_turn(s);
+    serving_step(s);
     serving_expect(s, 0, requests[2], 0, &header);
     for (unsigned i = 0; i < 3; i++)
         free(maps[i]);

@@ -30,7 +30,7 @@ static void block_add(struct rig_block *block, uint32_t number, uint64_t version
                             .value = value};
     uint8_t *at = block->raw + block->raw_len;
     block->raw_len += (uint32_t)record_encode(&record, at);
-    record.value = at + KHO_RECORD_HEAD + record.key_len;
+    record.value = at + KHO_RECORD_HEADER + record.key_len;
     block->entries[block->count++] =
         (struct store_entry){.record = record, .hash = key.hash, .partition = key.partition};
 }
@@ -110,7 +110,7 @@ static void block_declined(void **state)
     assert_int_equal(check(rig, 1, 7, 2, 3), 0);
     /* The block is accepted without the duplicate. */
     block.count--;
-    block.raw_len -= KHO_RECORD_HEAD + block.entries[block.count].record.key_len + 3;
+    block.raw_len -= KHO_RECORD_HEADER + block.entries[block.count].record.key_len + 3;
     assert_true(block_write(rig, &block, &sequence));
     rig_run(rig);
     for (uint32_t i = 100; i < 120; i++)
@@ -142,7 +142,7 @@ static void copied_blocks(void **state)
         block_add(&block, i, 1, 3);
     rig->now.wall_ms += rig->options.tombstone_ms + 1;
     for (uint32_t p = 0; p < RIG_PARTITIONS; p++)
-        assert_int_equal(store_drop(rig->store, p, T0 + 100, rig->now), 0);
+        assert_int_equal(store_purge(rig->store, p, T0 + 100, rig->now), 0);
     assert_false(block_write_as(rig, &block, true, &sequence));
 }
 
@@ -156,7 +156,7 @@ static void block_at_the_bound(void **state)
     for (uint32_t i = 0; i < 40; i++)
         put(rig, 1, i, 1, 3);
     rig_run(rig);
-    rig->world.memory_max = rig->world.memory_bytes;
+    rig->env.memory_max = rig->env.memory_bytes;
     for (uint32_t first = 0; first < 2; first++) {
         memset(&block, 0, sizeof block);
         for (uint32_t i = first; i < first + 40; i++)

@@ -10,7 +10,7 @@ static void corruption_everywhere(void **state)
     struct rig *rig = *state;
     put_twenty(rig);
     struct memory_disk *disk = &rig->disk;
-    uint32_t episodes = 0, harmless = 0;
+    uint32_t markers = 0, harmless = 0;
     for (uint32_t at = 0; at < 1024; at += 3) {
         struct memory_file *segment = memory_disk_file(disk, FILE_SEGMENT, 1);
         struct memory_file manifest = *memory_disk_file(disk, FILE_MANIFEST, 0);
@@ -20,10 +20,10 @@ static void corruption_everywhere(void **state)
         rig->last_event[0] = 0;
         rig_crash(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 1);
         assert_int_not_equal(rig->last_event[0], 0);
         if (!store_suspect(rig->store)) {
-            episodes++;
+            markers++;
             assert_int_equal(check(rig, 1, 5, 1, 100), KHO_EUNKNOWN);
             assert_int_equal(check(rig, 1, 7, 1, 100), KHO_EUNKNOWN);
         } else {
@@ -41,7 +41,7 @@ static void corruption_everywhere(void **state)
         free(saved);
     }
     /* The commit header, the block header and a record of about 170 bytes. */
-    assert_true(episodes > (192 + 192 + 100) / 3);
+    assert_true(markers > (192 + 192 + 100) / 3);
     assert_true(harmless > 100);
 }
 
@@ -54,21 +54,21 @@ static void corruption_repaired(void **state)
     put_twenty(rig);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), page(5) + 450, 1);
     rig_crash(rig);
-    struct wire_episode episode;
-    assert_int_equal(store_episodes(rig->store, &episode, 1), 1);
-    assert_int_equal(episode.kind, WIRE_EPISODE_ROT);
-    assert_int_equal(episode.partitions, RIG_PARTITIONS);
+    struct wire_marker marker;
+    assert_int_equal(store_markers(rig->store, &marker, 1), 1);
+    assert_int_equal(marker.kind, WIRE_MARKER_CORRUPTION);
+    assert_int_equal(marker.partitions, RIG_PARTITIONS);
     assert_int_equal(rig_probe(rig, &key, NULL), WIRE_UNKNOWN);
-    assert_int_equal(store_episode_of(rig->store, key.partition), episode.id);
+    assert_int_equal(store_unknown_marker(rig->store, key.partition), marker.id);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
     assert_int_equal(rig_put(rig, &key, T0 + 1, 6, 100, true, NULL), 0);
     rig_run(rig);
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
     assert_int_equal(rig_clear_markers(rig), 0);
     for (int pass = 0; pass < 2; pass++) {
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
         for (uint32_t i = 0; i < 20; i++)
             assert_int_equal(check(rig, 1, i, 1, 100), 0);
         rig_crash(rig);
@@ -90,17 +90,17 @@ static void corruption_found_by_read(void **state)
     assert_int_equal(check(rig, 1, 5, 1, 100), KHO_EUNKNOWN);
     assert_int_equal(rig_probe(rig, &key, &version), WIRE_VALUE_UNKNOWN);
     assert_int_equal(version.counter, T0 + 1);
-    struct wire_episode episode;
-    assert_int_equal(store_episodes(rig->store, &episode, 1), 1);
-    assert_int_equal(episode.partitions, 1);
-    assert_int_equal(episode.first_partition, key.partition);
-    assert_int_equal(store_episode_of(rig->store, key.partition), 0);
+    struct wire_marker marker;
+    assert_int_equal(store_markers(rig->store, &marker, 1), 1);
+    assert_int_equal(marker.partitions, 1);
+    assert_int_equal(marker.first_partition, key.partition);
+    assert_int_equal(store_unknown_marker(rig->store, key.partition), 0);
     for (uint32_t i = 0; i < 20; i++)
         assert_int_equal(check(rig, 1, i, 1, 100), i == 5 ? KHO_EUNKNOWN : 0);
     rig_crash(rig);
     assert_int_equal(rig_probe(rig, &key, NULL), WIRE_UNKNOWN);
-    assert_int_equal(store_episode_of(rig->store, key.partition), episode.id);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+    assert_int_equal(store_unknown_marker(rig->store, key.partition), marker.id);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
     assert_int_equal(rig_put(rig, &key, T0 + 1, 6, 100, true, NULL), 0);
     rig_run(rig);
     rig_map_build(rig, 2, 0, 1);
@@ -108,7 +108,7 @@ static void corruption_found_by_read(void **state)
     assert_int_equal(rig_clear_markers(rig), 0);
     assert_int_equal(check(rig, 1, 5, 1, 100), 0);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     assert_int_equal(check(rig, 1, 5, 1, 100), 0);
 }
 
@@ -170,8 +170,8 @@ static void corruption_found_at_shutdown(void **state)
     assert_int_equal(read.status, KHO_EDAMAGED);
     store_read_end(rig->store, &read);
     rig_kill(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
-    assert_int_not_equal(store_episode_of(rig->store, key.partition), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
+    assert_int_not_equal(store_unknown_marker(rig->store, key.partition), 0);
     assert_int_equal(rig_probe(rig, &key, NULL), WIRE_UNKNOWN);
 }
 
@@ -188,7 +188,7 @@ static void copy_heals(void **state)
     rig->disk.fail_error = -EIO;
     assert_int_equal(check(rig, 1, 5, 1, 100), -EIO);
     store_stats(rig->store, stats);
-    assert_int_equal(stats[STAT_values_unknown], 1);
+    assert_int_equal(stats[STAT_damaged_values], 1);
     assert_int_equal(stats[STAT_damaged_blocks], 1);
     assert_int_equal(rig_put(rig, &key, T0 + 1, 6, 99, true, NULL), KHO_ECONFLICT);
     assert_int_equal(rig_put(rig, &key, T0 + 1, 6, 100, true, NULL), 0);
@@ -196,7 +196,7 @@ static void copy_heals(void **state)
     assert_int_equal(check(rig, 1, 5, 1, 100), 0);
     memset(stats, 0, sizeof stats);
     store_stats(rig->store, stats);
-    assert_int_equal(stats[STAT_values_unknown], 0);
+    assert_int_equal(stats[STAT_damaged_values], 0);
 }
 
 /* A lost commit sets a new damage marker even if it directly follows a loss that was already
@@ -208,13 +208,13 @@ static void known_damage_grows(void **state)
     for (uint32_t pass = 0; pass < 3; pass++) {
         memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), page(5 + pass) + 20, 1);
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 1);
         assert_int_equal(check(rig, 1, 5 + pass, 1, 100), KHO_EUNKNOWN);
         rig_map_build(rig, 2 + pass, 0, 1);
         assert_int_equal(rig_map_set(rig), 0);
         assert_int_equal(rig_clear_markers(rig), 0);
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     }
     for (uint32_t i = 0; i < 20; i++)
         assert_int_equal(check(rig, 1, i, 1, 100), i >= 5 && i <= 7 ? KHO_ENOTFOUND : 0);
@@ -245,13 +245,13 @@ static void neighbour_of_known_damage(void **state)
     assert_int_equal(rig_map_set(rig), 0);
     assert_int_equal(rig_clear_markers(rig), 0);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     for (uint32_t i = 100; i < 103; i++)
         assert_int_equal(check(rig, 1, i, 1, 20000), 0);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), block + span + 30, 1);
     for (int pass = 0; pass < 2; pass++) {
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 1);
         assert_int_equal(check(rig, 1, 101, 1, 20000), KHO_EUNKNOWN);
     }
 }

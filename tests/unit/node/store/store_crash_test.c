@@ -49,7 +49,7 @@ static bool crash_run(struct rig *rig, uint64_t crash)
     bool crashed = rig->crashed;
     rig_crash(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     for (uint32_t i = 0; i < acknowledged; i++)
         assert_int_equal(check(rig, 1 + i % 2, i, 1, i % 10 == 0 ? 60000 : 200), 0);
     return crashed;
@@ -101,12 +101,12 @@ static void torn_tail(void **state)
         rig_fini(rig);
         rig_init(rig);
         torn_commit(rig, masks[m]);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
         assert_int_equal(check(rig, 1, 50, 1, 30000), KHO_ENOTFOUND);
         put(rig, 1, 60, 1, 100);
         rig_run(rig);
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
         assert_int_equal(check(rig, 1, 50, 1, 30000), KHO_ENOTFOUND);
         assert_int_equal(check(rig, 1, 60, 1, 100), 0);
     }
@@ -117,7 +117,7 @@ static void whole_tail(void **state)
 {
     struct rig *rig = *state;
     torn_commit(rig, UINT64_MAX);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     assert_int_equal(check(rig, 1, 50, 1, 30000), 0);
 }
 
@@ -127,16 +127,16 @@ static void garbage_tail(void **state)
 {
     struct rig *rig = *state;
     torn_commit(rig, 0xFFFFFFFFFFFFFFFE);
-    struct wire_episode episode;
+    struct wire_marker marker;
     assert_true(store_suspect(rig->store));
-    assert_int_equal(store_episodes(rig->store, &episode, 1), 1);
-    assert_int_equal(episode.kind, WIRE_EPISODE_SUSPECT);
-    assert_int_equal(episode.partitions, RIG_PARTITIONS);
-    assert_int_equal(store_episode_of(rig->store, 0), 0);
+    assert_int_equal(store_markers(rig->store, &marker, 1), 1);
+    assert_int_equal(marker.kind, WIRE_MARKER_SUSPECT);
+    assert_int_equal(marker.partitions, RIG_PARTITIONS);
+    assert_int_equal(store_unknown_marker(rig->store, 0), 0);
     rig_crash(rig);
     assert_true(store_suspect(rig->store));
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
-    assert_int_equal(rig_clear_markers(rig), KHO_EEPISODE);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
+    assert_int_equal(rig_clear_markers(rig), KHO_EDAMAGEMARKER);
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
     assert_int_equal(rig_clear_markers(rig), 0);
@@ -179,7 +179,7 @@ static void torn_last_footer(void **state)
         for (int starts = 0; starts < 2; starts++) {
             rig_crash(rig);
             assert_int_equal(store_phase(rig->store), STORE_READY);
-            assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+            assert_int_equal(store_markers(rig->store, NULL, 0), 0);
             for (uint32_t i = 0; i < records; i++)
                 assert_int_equal(check(rig, 1, i, 1, 30000), 0);
             put(rig, 1, records++, 1, 30000);

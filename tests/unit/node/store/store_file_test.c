@@ -25,7 +25,7 @@ static void manifest_fails(void **state)
     assert_int_equal(store_phase(rig->store), STORE_STOPPED);
     rig_crash(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
 }
 
 static void fail_next(struct rig *rig, enum op_kind kind, uint32_t after, int error)
@@ -72,7 +72,8 @@ static void no_handles(void **state)
             fail_next(rig, OP_OPEN, after, errors[e]);
             write_on(rig, 1);
             assert_int_equal(rig->disk.fail_count, 0);
-            assert_non_null(strstr(rig->last_event, "before it can be opened"));
+            assert_non_null(
+                strstr(rig->last_event, after == 0 ? "cannot create" : "cannot open the file"));
             assert_non_null(strstr(rig->last_event, after == 0 ? "segment-" : "'manifest'"));
             rig_map_build(rig, 2, 0, 1);
             fail_next(rig, OP_OPEN, 0, errors[e]);
@@ -102,7 +103,7 @@ static void no_quota(void **state)
         rig_map_build(rig, 3, 3, 1);
         fail_next(rig, kinds[k], 0, -EDQUOT);
         assert_int_equal(rig_map_set(rig), KHO_ENOSPACE);
-        assert_non_null(strstr(rig->last_event, "no room for the file 'manifest'"));
+        assert_non_null(strstr(rig->last_event, "no disk space for the file 'manifest'"));
         rig_pass(rig, 2000);
         assert_int_equal(rig_map_set(rig), 0);
         assert_int_equal(store_failed(rig->store), 0);
@@ -113,7 +114,7 @@ static void no_quota(void **state)
  * sync or rename (R4). */
 static void no_memory_to_sync(void **state)
 {
-    static const enum op_kind kinds[] = {OP_SYNC, OP_WRITE, OP_RENAME, OP_SYNC_FOLDER};
+    static const enum op_kind kinds[] = {OP_SYNC, OP_WRITE, OP_RENAME, OP_SYNC_DIR};
     static const int errors[] = {-EMFILE, -ENFILE, -ENOMEM};
     for (size_t e = 0; e < KHO_COUNT_OF(errors); e++)
         for (size_t k = 0; k < KHO_COUNT_OF(kinds); k++) {
@@ -144,14 +145,14 @@ static void segment_gone(void **state)
     for (int pass = 0; pass < 2; pass++) {
         rig_crash(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 1);
         assert_int_equal(check(rig, 1, 0, 1, 50000), KHO_EUNKNOWN);
     }
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
     assert_int_equal(rig_clear_markers(rig), 0);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     assert_int_equal(check(rig, 1, 199, 1, 50000), 0);
 }
 
@@ -165,12 +166,12 @@ static void current_segment_gone(void **state)
     memory_disk_remove(memory_disk_file(&rig->disk, FILE_SEGMENT, 1));
     rig_crash(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
     assert_true(store_durable(rig->store) > durable);
     put(rig, 1, 99, 1, 10);
     rig_run(rig);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
 }
 
 /* A truncated segment is reported as damage once, and the shard continues. */
@@ -183,13 +184,13 @@ static void truncated_segment(void **state)
     segment->used = segment->stable_used = page(10);
     rig_crash(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
-    assert_true(store_suspect(rig->store) || store_episode_of(rig->store, 0) != 0);
+    assert_true(store_suspect(rig->store) || store_unknown_marker(rig->store, 0) != 0);
     put(rig, 1, 99, 1, 10);
     rig_run(rig);
-    uint32_t episodes = store_episodes(rig->store, NULL, 0);
+    uint32_t markers = store_markers(rig->store, NULL, 0);
     rig_crash(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), episodes);
+    assert_int_equal(store_markers(rig->store, NULL, 0), markers);
 }
 
 /* A corrupt, missing or foreign manifest makes startup fail with a message that names the

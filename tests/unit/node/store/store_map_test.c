@@ -45,7 +45,7 @@ static void map_rules(void **state)
     another_map_build(rig, 4);
     assert_int_equal(rig_map_set(rig), KHO_ECLUSTER);
     rig_map_build(rig, 4, 0, 1);
-    rig->map[KHO_MAP_HEAD + 32] ^= 1;
+    rig->map[KHO_MAP_HEADER + 32] ^= 1;
     struct kho_id hash = map_hash(rig->map, rig->map_bytes);
     memcpy(rig->map + 32, hash.bytes, 16);
     assert_int_equal(rig_map_set(rig), KHO_EINCARNATION);
@@ -87,7 +87,7 @@ static int discard(struct rig *rig, const struct rig_key *key, uint64_t counter)
     struct version version;
     rig_probe(rig, key, &version);
     version.counter = counter;
-    return store_forget(rig->store, 1, key->partition, key->hash, version, rig->now);
+    return store_discard(rig->store, 1, key->partition, key->hash, version, rig->now);
 }
 
 /* A version can be discarded only if no write of it can still be acknowledged (R2). The request is
@@ -101,7 +101,7 @@ static void discard_refused(void **state)
     assert_int_equal(discard(rig, &key, T0 + 1), -ENOENT);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), page(5) + 450, 1);
     assert_int_equal(check(rig, 1, 5, 1, 100), KHO_EDAMAGED);
-    assert_int_equal(discard(rig, &key, T0 + 1), KHO_EEPISODE);
+    assert_int_equal(discard(rig, &key, T0 + 1), KHO_EDAMAGEMARKER);
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
     assert_int_equal(discard(rig, &key, T0 + 2), -ENOENT);
@@ -133,11 +133,11 @@ static void discards_version(void **state)
     assert_int_equal(rig_probe(rig, &key, NULL), WIRE_VALUE_UNKNOWN);
     assert_int_equal(discard(rig, &key, T0 + 1), 0);
     rig_run(rig);
-    assert_non_null(strstr(rig->last_event, "given up"));
+    assert_non_null(strstr(rig->last_event, "discarded version"));
     assert_int_equal(discard(rig, &key, T0 + 1), -ENOENT);
     assert_int_equal(rig_probe(rig, &key, NULL), WIRE_UNKNOWN);
     store_stats(rig->store, stats);
-    assert_int_equal(stats[STAT_values_unknown], 0);
+    assert_int_equal(stats[STAT_damaged_values], 0);
     assert_int_equal(stats[STAT_records], 19);
     assert_int_equal(rig_put(rig, &key, T0, 6, 100, true, NULL), 0);
     rig_run(rig);
@@ -153,7 +153,7 @@ static void emptied(void **state)
 {
     struct rig *rig = *state;
     struct rig_key key = rig_key(1, 1);
-    struct wire_episode episode;
+    struct wire_marker marker;
     struct file_found found[16];
     rig_ready(rig);
     put(rig, 1, 1, 1, 10);
@@ -164,10 +164,10 @@ static void emptied(void **state)
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
     assert_int_equal(rig_probe(rig, &key, NULL), WIRE_UNKNOWN);
-    assert_int_equal(store_episodes(rig->store, &episode, 1), 1);
-    assert_int_equal(episode.kind, WIRE_EPISODE_WIPED);
-    assert_int_equal(episode.partitions, RIG_PARTITIONS);
-    assert_int_equal(store_episode_close(rig->store, episode.id, 0, NULL, 0), KHO_EEPISODE);
+    assert_int_equal(store_markers(rig->store, &marker, 1), 1);
+    assert_int_equal(marker.kind, WIRE_MARKER_WIPED);
+    assert_int_equal(marker.partitions, RIG_PARTITIONS);
+    assert_int_equal(store_marker_clear(rig->store, marker.id, 0, NULL, 0), KHO_EDAMAGEMARKER);
     rig_map_build(rig, 3, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
     assert_int_equal(rig_clear_markers(rig), 0);
@@ -180,26 +180,26 @@ static void readmitted(void **state)
 {
     struct rig *rig = *state;
     struct rig_key key = rig_key(1, 1);
-    struct wire_episode episode;
+    struct wire_marker marker;
     rig_start(rig);
     rig_map_build(rig, 5, 5, 1);
     assert_int_equal(rig_map_set(rig), 0);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, &episode, 1), 1);
-    assert_int_equal(episode.kind, WIRE_EPISODE_WIPED);
-    assert_int_equal(episode.partitions, RIG_PARTITIONS);
+    assert_int_equal(store_markers(rig->store, &marker, 1), 1);
+    assert_int_equal(marker.kind, WIRE_MARKER_WIPED);
+    assert_int_equal(marker.partitions, RIG_PARTITIONS);
     assert_int_equal(rig_probe(rig, &key, NULL), WIRE_UNKNOWN);
     put(rig, 1, 1, 1, 10);
     rig_run(rig);
     assert_int_equal(rig_probe(rig, &key, NULL), WIRE_UNKNOWN);
-    assert_int_equal(store_episode_close(rig->store, episode.id, RIG_PARTITIONS, NULL, 0), -ENOENT);
+    assert_int_equal(store_marker_clear(rig->store, marker.id, RIG_PARTITIONS, NULL, 0), -ENOENT);
     assert_int_equal(rig_clear_markers(rig), 0);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     assert_int_equal(check(rig, 1, 1, 1, 10), 0);
     rig_map_build(rig, 6, 5, 1);
     assert_int_equal(rig_map_set(rig), 0);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
 }
 
 /* If a node becomes a replica again, its earlier data is permanently discarded, and later writes
@@ -259,17 +259,17 @@ static void former_replica_discards_in_flight(void **state)
 static void discards_some_partitions(void **state)
 {
     struct rig *rig = *state;
-    uint32_t odd = 0, corrupt = 0;
+    uint32_t odd = 0, corrupted = 0;
     rig_ready(rig);
     for (uint32_t i = 0; i < 40; i++) {
         put(rig, 1 + i % 2, i, 1, 100);
         rig_run(rig);
     }
-    while (rig_key(1, corrupt).partition % 2 == 0)
-        corrupt += 2;
-    memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), page(corrupt) + 450, 1);
-    assert_int_equal(check(rig, 1, corrupt, 1, 100), KHO_EDAMAGED);
-    assert_int_equal(rig_stat(rig, STAT_values_unknown), 1);
+    while (rig_key(1, corrupted).partition % 2 == 0)
+        corrupted += 2;
+    memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), page(corrupted) + 450, 1);
+    assert_int_equal(check(rig, 1, corrupted, 1, 100), KHO_EDAMAGED);
+    assert_int_equal(rig_stat(rig, STAT_damaged_values), 1);
     rig->odd_since = 2;
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
@@ -281,7 +281,7 @@ static void discards_some_partitions(void **state)
     }
     assert_in_range(odd, 1, 39);
     assert_int_equal(rig_stat(rig, STAT_records), 40 - odd);
-    assert_int_equal(rig_stat(rig, STAT_values_unknown), 0);
+    assert_int_equal(rig_stat(rig, STAT_damaged_values), 0);
     rig->one_collection = true;
     rig_map_build(rig, 3, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);

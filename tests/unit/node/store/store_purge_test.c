@@ -32,9 +32,9 @@ static void passes(struct rig *rig, uint32_t count)
         rig_pass(rig, PASS_MS / 100);
 }
 
-static struct wire_tombstones_answer reported(struct rig *rig, const struct rig_key *key)
+static struct wire_tombstones_response tombstones_of(struct rig *rig, const struct rig_key *key)
 {
-    struct wire_tombstones_answer response;
+    struct wire_tombstones_response response;
     store_tombstones(rig->store, key->collection, key->partition, T0 + DELETED, rig->now,
                      &response);
     return response;
@@ -64,23 +64,23 @@ static void older_versions_go(void **state)
 {
     struct rig *rig = *state;
     struct rig_key key = deleted(rig);
-    assert_int_equal(reported(rig, &key).count, 1);
-    assert_int_equal(reported(rig, &key).clean, 0);
+    assert_int_equal(tombstones_of(rig, &key).count, 1);
+    assert_int_equal(tombstones_of(rig, &key).purgeable, 0);
     passes(rig, 4);
-    assert_true(reported(rig, &key).clean >= T0 + DELETED);
+    assert_true(tombstones_of(rig, &key).purgeable >= T0 + DELETED);
     assert_true(rig_stat(rig, STAT_compacted_segments) > 0);
     /* A late write of an older version is acknowledged because of the tombstone, and changes
      * nothing. */
     assert_int_equal(rig_put(rig, &key, T0 + OLD + 1, 1, 100, false, NULL), 0);
     rig_run(rig);
-    assert_true(reported(rig, &key).clean >= T0 + DELETED);
+    assert_true(tombstones_of(rig, &key).purgeable >= T0 + DELETED);
     /* A new tombstone with a similar version has not been checked yet, so it lowers the purgeable
      * bound. */
     struct rig_key other = key;
     other.hash.high ^= 1;
     assert_int_equal(rig_put(rig, &other, T0 + DELETED - 1, 1, RIG_TOMBSTONE, false, NULL), 0);
     rig_run(rig);
-    assert_int_equal(reported(rig, &key).clean, T0 + DELETED - 2);
+    assert_int_equal(tombstones_of(rig, &key).purgeable, T0 + DELETED - 2);
 }
 
 /* A tombstone that is too young is not purgeable, however often it has been checked. */
@@ -92,7 +92,7 @@ static void young_ones_stay(void **state)
     rig_kill(rig);
     struct rig_key key = deleted(rig);
     passes(rig, 4);
-    assert_int_equal(reported(rig, &key).clean, 0);
+    assert_int_equal(tombstones_of(rig, &key).purgeable, 0);
 }
 
 /* A purged tombstone leaves the index and the digest. Neither a restart nor a copy brings it back,
@@ -104,17 +104,18 @@ static void purged_permanently(void **state)
     struct wire_digest_entry digest;
     struct rig_key key = deleted(rig);
     passes(rig, 4);
-    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now), KHO_EMALFORMED);
+    assert_int_equal(store_purge(rig->store, key.partition, T0 + DELETED, rig->now),
+                     KHO_EMALFORMED);
     watermark_raise(rig, 2);
     assert_int_equal(rig_probe(rig, &key, &version), WIRE_TOMBSTONE);
     for (int start = 0; start < 3; start++) {
         if (start == 0)
-            assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now), 0);
+            assert_int_equal(store_purge(rig->store, key.partition, T0 + DELETED, rig->now), 0);
         rig_run(rig);
         assert_int_equal(rig_probe(rig, &key, &version), WIRE_ABSENT);
         assert_int_equal(rig_stat(rig, STAT_tombstones), 0);
         assert_false(store_digest(rig->store, 1, key.partition, &digest));
-        assert_int_equal(reported(rig, &key).floor, T0 + DELETED);
+        assert_int_equal(tombstones_of(rig, &key).watermark, T0 + DELETED);
         assert_int_equal(rig_put(rig, &key, T0 + DELETED, 1, RIG_TOMBSTONE, true, NULL), 0);
         rig_run(rig);
         assert_int_equal(rig_probe(rig, &key, &version), WIRE_ABSENT);
@@ -136,7 +137,7 @@ static void written_meanwhile(void **state)
     rig->hold_commits = true;
     assert_int_equal(rig_put(rig, &key, T0 + DELETED + 1, 1, 100, false, NULL), 0);
     rig_run(rig);
-    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now), 0);
+    assert_int_equal(store_purge(rig->store, key.partition, T0 + DELETED, rig->now), 0);
     rig->hold_commits = false;
     rig_release(rig);
     rig_run(rig);
@@ -153,17 +154,17 @@ static void early_purge_is_refused(void **state)
     struct rig_key key = deleted(rig);
     uint32_t empty = (key.partition + 1) % RIG_PARTITIONS;
     watermark_raise(rig, 2);
-    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now),
+    assert_int_equal(store_purge(rig->store, key.partition, T0 + DELETED, rig->now),
                      KHO_ENOTPURGEABLE);
-    assert_int_equal(store_drop(rig->store, empty, T0 + DELETED, rig->now), KHO_ENOTPURGEABLE);
+    assert_int_equal(store_purge(rig->store, empty, T0 + DELETED, rig->now), KHO_ENOTPURGEABLE);
     rig_pass(rig, 1001);
-    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now),
+    assert_int_equal(store_purge(rig->store, key.partition, T0 + DELETED, rig->now),
                      KHO_ENOTPURGEABLE);
-    assert_int_equal(store_drop(rig->store, empty, T0 + DELETED, rig->now), 0);
+    assert_int_equal(store_purge(rig->store, empty, T0 + DELETED, rig->now), 0);
     assert_int_equal(rig_probe(rig, &key, &version), WIRE_TOMBSTONE);
-    assert_int_equal(reported(rig, &key).floor, 0);
+    assert_int_equal(tombstones_of(rig, &key).watermark, 0);
     passes(rig, 4);
-    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now), 0);
+    assert_int_equal(store_purge(rig->store, key.partition, T0 + DELETED, rig->now), 0);
     assert_int_equal(rig_probe(rig, &key, &version), WIRE_ABSENT);
 }
 
@@ -174,7 +175,7 @@ static void lowered_watermark_is_harmless(void **state)
     struct rig_key key = deleted(rig);
     passes(rig, 4);
     watermark_raise(rig, 2);
-    assert_int_equal(store_drop(rig->store, key.partition, T0 + DELETED, rig->now), 0);
+    assert_int_equal(store_purge(rig->store, key.partition, T0 + DELETED, rig->now), 0);
     rig->watermark = 0;
     rig_map_build(rig, 3, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);

@@ -7,16 +7,17 @@
 
 /* Rewrites the manifest of a stopped shard with this purge watermark and purge generation for every
  * partition. */
-static void watermarks_set(struct rig *rig, uint64_t floor, uint64_t drops)
+static void watermarks_set(struct rig *rig, uint64_t watermark, uint64_t purge_generation)
 {
     struct memory_file *file = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
-    struct shard_world world;
+    struct shard_env env;
     struct manifest manifest;
-    world_init(&world, 1u << 20, 1);
-    manifest_init(&manifest, &world);
+    env_init(&env, 1u << 20, 1);
+    manifest_init(&manifest, &env);
     assert_int_equal(manifest_decode(&manifest, file->data, file->size), 0);
     for (uint32_t p = 0; p < RIG_PARTITIONS; p++)
-        manifest.floors[p] = (struct floor){.floor = floor, .drops = drops};
+        manifest.watermarks[p] =
+            (struct watermark){.counter = watermark, .purge_generation = purge_generation};
     uint8_t bytes[4096] = {0};
     assert_true(manifest_length(&manifest) <= file->size);
     manifest_encode(&manifest, bytes);
@@ -33,7 +34,7 @@ static void watermarks_set(struct rig *rig, uint64_t floor, uint64_t drops)
 static void watermarks(void **state)
 {
     struct rig *rig = *state;
-    struct wire_probe_answer probe;
+    struct wire_probe_response probe;
     struct rig_key there = rig_key(1, 1), absent = rig_key(1, 2);
     rig_ready(rig);
     put(rig, 1, 1, 5, 10);
@@ -44,11 +45,12 @@ static void watermarks(void **state)
     rig_stop(rig);
     watermarks_set(rig, T0 + 100, 3);
     rig_crash(rig);
-    store_probe(rig->store, &(struct wire_probe_ask){1, absent.partition, absent.hash}, 1, &probe);
-    assert_int_equal(probe.floor, T0 + 100);
-    assert_int_equal(probe.drops, 3);
+    store_probe(rig->store, &(struct wire_probe_request){1, absent.partition, absent.hash}, 1,
+                &probe);
+    assert_int_equal(probe.watermark, T0 + 100);
+    assert_int_equal(probe.purge_generation, 3);
     assert_int_equal(rig_put(rig, &absent, T0 + 100, 1, 10, false, NULL), KHO_ESTALE);
-    assert_int_equal(rig_put(rig, &absent, T0 + 100, 1, 10, true, NULL), KHO_EDROPPED);
+    assert_int_equal(rig_put(rig, &absent, T0 + 100, 1, 10, true, NULL), KHO_EPURGED);
     assert_int_equal(rig_put(rig, &there, T0 + 50, 1, RIG_TOMBSTONE, false, NULL), KHO_ESTALE);
     assert_int_equal(rig_put(rig, &there, T0 + 50, 1, 10, false, NULL), 0);
     assert_int_equal(rig_put(rig, &absent, T0 + 101, 1, 10, false, NULL), 0);
@@ -209,7 +211,7 @@ static void memory_full(void **state)
     for (; count < 20000; count++) {
         struct rig_key key = rig_key(1, count);
         if (count == 2000)
-            rig->world.memory_max = rig->world.memory_bytes + 20000;
+            rig->env.memory_max = rig->env.memory_bytes + 20000;
         status = rig_put(rig, &key, T0 + 1, count + 1, 30, false, NULL);
         if (status == -EAGAIN) {
             rig_run(rig);
@@ -231,7 +233,7 @@ static void memory_full(void **state)
     assert_int_equal(check(rig, 1, 4, 2, RIG_TOMBSTONE), 0);
     for (uint32_t i = 5; i < count; i += 97)
         assert_int_equal(check(rig, 1, i, 1, 30), 0);
-    rig->world.memory_max *= 2;
+    rig->env.memory_max *= 2;
     rig_pass(rig, 2000);
     put(rig, 1, count, 1, 30);
     assert_int_equal(rig_stat(rig, STAT_memory_full), 1);

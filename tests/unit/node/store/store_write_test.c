@@ -36,7 +36,7 @@ static void write_restart_read(void **state)
         rig_crash(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
         assert_true(store_durable(rig->store) >= durable);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     }
 }
 
@@ -185,12 +185,12 @@ static void many_segments(void **state)
     rig_run(rig);
     store_stats(rig->store, stats);
     assert_true(stats[STAT_segments] > 3);
-    assert_int_equal(stats[STAT_written], 300);
+    assert_int_equal(stats[STAT_records_written], 300);
     for (int pass = 0; pass < 2; pass++) {
         for (uint32_t i = 0; i < 300; i++)
             assert_int_equal(check(rig, 1, i, 1, 50000), 0);
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     }
 }
 
@@ -250,13 +250,13 @@ static void listing(void **state)
         put(rig, 1, i, 1, i % 10 == 0 ? RIG_TOMBSTONE : 10);
     rig_run(rig);
     for (uint32_t p = 0; p < RIG_PARTITIONS; p++) {
-        struct key_tag from = {0};
+        struct key_fingerprint from = {0};
         struct wire_list_entry entry;
         while (store_next(rig->store, 1, p, from, &entry)) {
-            assert_true(key_tag_compare(entry.tag, from) >= 0);
+            assert_true(key_fingerprint_compare(entry.fingerprint, from) >= 0);
             found++;
             tombstones += entry.state == WIRE_TOMBSTONE;
-            from = entry.tag;
+            from = entry.fingerprint;
             from.high += from.low == UINT8_MAX;
             from.low++;
         }

@@ -19,8 +19,8 @@ static void poison(struct rig *rig, const struct rig_key *key, uint32_t len)
                             .stored_len = len,
                             .value = value,
                             .hash = content_hash(value, len)};
-    assert_int_equal(log_take(&rig->store->log, key->partition, key_tag(key->hash), &record, false,
-                              rig->now, &sequence),
+    assert_int_equal(log_append(&rig->store->log, key->partition, key_fingerprint(key->hash),
+                                &record, false, rig->now, &sequence),
                      0);
     free(value);
     rig_run(rig);

@@ -13,19 +13,19 @@
 static void test_quiet(void **state)
 {
     (void)state;
-    struct heal heal = {.every_ms = 5000};
+    struct schedule schedule = {.interval_ms = 5000};
     struct kho_repair_result nothing = {.partitions = 0};
-    assert_false(heal_begins(&heal, &nothing));
-    assert_false(heal_ended(&heal, &nothing, 0, 10));
-    assert_int_equal(heal.rest_ms, 5000);
-    assert_false(heal_ended(&heal, &nothing, 0, 1000));
-    assert_int_equal(heal.rest_ms, 20000);
-    assert_false(heal_ended(&heal, &nothing, 0, 60000));
-    assert_int_equal(heal.rest_ms, HEAL_REST_MAX_MS);
+    assert_false(schedule_repair_begins(&schedule, &nothing));
+    assert_false(schedule_repair_ended(&schedule, &nothing, 0, 10));
+    assert_int_equal(schedule.pause_ms, 5000);
+    assert_false(schedule_repair_ended(&schedule, &nothing, 0, 1000));
+    assert_int_equal(schedule.pause_ms, 20000);
+    assert_false(schedule_repair_ended(&schedule, &nothing, 0, 60000));
+    assert_int_equal(schedule.pause_ms, SCHEDULE_PAUSE_MAX_MS);
     /* An unreachable node also makes a check slow, but the daemon must notice its return soon. */
     nothing.nodes_unreached = 1;
-    assert_false(heal_ended(&heal, &nothing, KHO_EUNAVAILABLE, 5000));
-    assert_int_equal(heal.rest_ms, 5000);
+    assert_false(schedule_repair_ended(&schedule, &nothing, KHO_EUNAVAILABLE, 5000));
+    assert_int_equal(schedule.pause_ms, 5000);
 }
 
 /* A repair logs one line when it starts, however often it reports progress, and one when it
@@ -33,15 +33,15 @@ static void test_quiet(void **state)
 static void test_two_lines(void **state)
 {
     (void)state;
-    struct heal heal = {.every_ms = 5000};
+    struct schedule schedule = {.interval_ms = 5000};
     struct kho_repair_result r = {.partitions = 7, .partitions_differing = 7};
     for (int round = 0; round < 2; round++) {
-        assert_true(heal_begins(&heal, &r));
-        assert_false(heal_begins(&heal, &r));
+        assert_true(schedule_repair_begins(&schedule, &r));
+        assert_false(schedule_repair_begins(&schedule, &r));
         r.records_copied = 100;
-        assert_false(heal_begins(&heal, &r));
-        assert_true(heal_ended(&heal, &r, 0, 90000));
-        assert_int_equal(heal.rest_ms, 5000);
+        assert_false(schedule_repair_begins(&schedule, &r));
+        assert_true(schedule_repair_ended(&schedule, &r, 0, 90000));
+        assert_int_equal(schedule.pause_ms, 5000);
     }
 }
 
@@ -50,28 +50,28 @@ static void test_two_lines(void **state)
 static void test_unrepairable_damage(void **state)
 {
     (void)state;
-    struct heal heal = {.every_ms = 5000};
-    struct kho_repair_result r = {.partitions = 64, .episodes_found = 128};
-    assert_true(heal_begins(&heal, &r));
-    assert_true(heal_ended(&heal, &r, KHO_EOVERLAP, 100));
-    uint32_t rest = heal.rest_ms;
+    struct schedule schedule = {.interval_ms = 5000};
+    struct kho_repair_result r = {.partitions = 64, .markers_found = 128};
+    assert_true(schedule_repair_begins(&schedule, &r));
+    assert_true(schedule_repair_ended(&schedule, &r, KHO_EOVERLAP, 100));
+    uint32_t rest = schedule.pause_ms;
     for (int round = 0; round < 12; round++) {
-        assert_false(heal_begins(&heal, &r));
-        assert_false(heal_ended(&heal, &r, KHO_EOVERLAP, 100));
-        assert_true(heal.rest_ms > rest || rest == HEAL_REST_MAX_MS);
-        rest = heal.rest_ms;
+        assert_false(schedule_repair_begins(&schedule, &r));
+        assert_false(schedule_repair_ended(&schedule, &r, KHO_EOVERLAP, 100));
+        assert_true(schedule.pause_ms > rest || rest == SCHEDULE_PAUSE_MAX_MS);
+        rest = schedule.pause_ms;
     }
-    assert_int_equal(rest, HEAL_REST_MAX_MS);
-    r.episodes_found = 64;
-    assert_true(heal_begins(&heal, &r));
-    r.episodes_closed = 64;
-    assert_true(heal_ended(&heal, &r, 0, 100));
-    assert_int_equal(heal.rest_ms, 5000);
+    assert_int_equal(rest, SCHEDULE_PAUSE_MAX_MS);
+    r.markers_found = 64;
+    assert_true(schedule_repair_begins(&schedule, &r));
+    r.markers_cleared = 64;
+    assert_true(schedule_repair_ended(&schedule, &r, 0, 100));
+    assert_int_equal(schedule.pause_ms, 5000);
 }
 
 static struct kho_node_status node(const char *name, int status)
 {
-    static const char *const names[] = {"episodes"};
+    static const char *const names[] = {"damage_markers"};
     static const uint64_t none = 0;
     return (struct kho_node_status){.name = name,
                                     .zone = "",
@@ -87,30 +87,30 @@ static void test_nodes(void **state)
     (void)state;
     struct health health = {.count = 0};
     struct kho_node_status nodes[] = {node("a", 0), node("b", 0)};
-    assert_true(health_look(&health, nodes, 2, 1000));
+    assert_true(health_update(&health, nodes, 2, 1000));
     assert_false(health.nodes[0].changed || health.nodes[1].changed);
-    assert_false(health_look(&health, nodes, 2, 3000));
+    assert_false(health_update(&health, nodes, 2, 3000));
     nodes[1] = node("b", KHO_EDEADLINE);
-    assert_true(health_look(&health, nodes, 2, 5000));
+    assert_true(health_update(&health, nodes, 2, 5000));
     assert_true(health.nodes[1].changed);
     nodes[1] = node("b", KHO_EUNAVAILABLE);
-    assert_false(health_look(&health, nodes, 2, 7000));
+    assert_false(health_update(&health, nodes, 2, 7000));
     assert_false(health.nodes[1].changed);
     assert_int_equal(health.nodes[1].since_ms, 5000);
     nodes[1] = node("b", KHO_EINCARNATION); /* it was reinitialised */
-    assert_true(health_look(&health, nodes, 2, 8000));
+    assert_true(health_update(&health, nodes, 2, 8000));
     assert_true(health.nodes[1].changed);
     nodes[1] = node("b", 0);
-    assert_true(health_look(&health, nodes, 2, 9000));
+    assert_true(health_update(&health, nodes, 2, 9000));
     assert_true(health.nodes[1].changed);
     assert_int_equal(health.nodes[1].before_ms, 1000);
     /* New damage triggers a repair immediately. The repair reports it, so the node is not marked as
      * changed. */
     nodes[0].stats = (const uint64_t[]){1};
-    assert_true(health_look(&health, nodes, 2, 11000));
+    assert_true(health_update(&health, nodes, 2, 11000));
     assert_false(health.nodes[0].changed);
-    assert_false(health_look(&health, nodes, 2, 13000));
-    assert_true(health_look(&health, nodes, 1, 15000));
+    assert_false(health_update(&health, nodes, 2, 13000));
+    assert_true(health_update(&health, nodes, 1, 15000));
     health_fini(&health);
 }
 
@@ -119,7 +119,7 @@ static void check_health(struct health *health, const struct kho_node_status *no
                          uint64_t from_ms, uint64_t to_ms)
 {
     for (uint64_t ms = from_ms; ms <= to_ms; ms += 2000)
-        health_look(health, nodes, count, ms);
+        health_update(health, nodes, count, ms);
 }
 
 /* A node counts as lost after it has been continuously unreachable for the given time. The node
@@ -141,11 +141,11 @@ static void test_lost(void **state)
     assert_string_equal(health_lost(&health, 10000)->name, "d");
     /* If a replacement is blocked, the daemon tries another lost node, which may be what blocks
      * it. */
-    health_tried(&health, "d", KHO_EMOVING, 40000);
+    health_tried(&health, "d", KHO_EREBALANCING, 40000);
     assert_string_equal(health_lost(&health, 10000)->name, "b");
-    health_tried(&health, "b", KHO_EMOVING, 41000);
+    health_tried(&health, "b", KHO_EREBALANCING, 41000);
     assert_string_equal(health_lost(&health, 10000)->name, "d");
-    assert_int_equal(health_lost(&health, 10000)->given_up, KHO_EMOVING);
+    assert_int_equal(health_lost(&health, 10000)->replace_status, KHO_EREBALANCING);
     health_tried(&health, "b-2", 0, 41500);
     assert_int_equal(health_lost(&health, 10000)->tried_ms, 0);
     nodes[3].status = 0; /* reachable for one check */
@@ -196,16 +196,16 @@ static void test_lost_successor(void **state)
     for (size_t i = 0; i < 4; i++)
         nodes[i].zone = i < 2 ? nodes[i].name : "c";
     nodes[3].status = 0;
-    health_look(&health, nodes, 4, 1000);
-    health_look(&health, nodes, 4, 11000);
+    health_update(&health, nodes, 4, 1000);
+    health_update(&health, nodes, 4, 11000);
     assert_string_equal(health_lost(&health, 10000)->name, "c");
     health_tried(&health, "c", KHO_EUNAVAILABLE, 11000);
     nodes[3].status = KHO_EUNAVAILABLE;
     nodes[1].zone = "a";
     struct kho_node_status five[5] = {nodes[0], nodes[1], nodes[2], nodes[3], node("d", 0)};
     five[4].zone = "d";
-    health_look(&health, five, 5, 12000);
-    health_look(&health, five, 5, 22000);
+    health_update(&health, five, 5, 12000);
+    health_update(&health, five, 5, 22000);
     assert_string_equal(health_lost(&health, 10000)->name, "c-2");
     health_fini(&health);
 }

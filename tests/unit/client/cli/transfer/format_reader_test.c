@@ -219,7 +219,7 @@ static void test_large_array(void **state)
         assert_memory_equal(record.value, bytes + 1 + i * (ELEMENT_LEN + 1), ELEMENT_LEN);
     }
     assert_int_equal(format_reader_next(&reader, &record), 0);
-    assert_int_equal(reader.splitter.capacity, 2 * FORMAT_PIECE);
+    assert_int_equal(reader.splitter.capacity, 2 * FORMAT_CHUNK);
     format_reader_fini(&reader);
     free(bytes);
 }

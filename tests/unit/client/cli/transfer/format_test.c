@@ -63,7 +63,7 @@ static void feed(struct splitter *s, struct transcript *transcript, const char *
 {
     while (len > 0) {
         size_t capacity;
-        uint8_t *to = splitter_room(s, &capacity);
+        uint8_t *to = splitter_reserve(s, &capacity);
         assert_non_null(to);
         size_t part = len < capacity ? len : capacity;
         memcpy(to, bytes, part);
@@ -149,15 +149,15 @@ static void test_deb822_refusals(void **state)
 {
     (void)state;
     expect(&format_deb822, NULL, "Version: 1\n\nPackage: b\n",
-           "!f:1: the stanza that begins here has no field Package; name the key's with --key|"
+           "!f:1: the stanza that begins here has no field Package; name the key field with --key|"
            "b@3=Package: b|");
     expect(&format_deb822, NULL, "Package: a\nnonsense\n\nPackage: b\n",
-           "!f:2: the line is neither a field (\"Name: text\") nor the continuation of one (a "
-           "blank, then text); is the file of another --format?|b@4=Package: b|");
+           "!f:2: the line is neither a field (\"Name: text\") nor a continuation (a space, then "
+           "text); check --format|b@4=Package: b|");
     expect(&format_deb822, NULL, "Package: a\nPackage: b\n",
            "!f:2: the stanza has a second field Package; separate stanzas with an empty line|");
     expect(&format_deb822, NULL, "Package:\n a\n\nPackage: b\n",
-           "!f:1: the field Package has no text on its first line, and it is to be the key; choose "
+           "!f:1: the key field Package has no text on its first line; choose "
            "another field with --key|b@4=Package: b|");
 }
 
@@ -497,7 +497,7 @@ static void test_csv_refusals(void **state)
            "!f:2: a quote in the row that begins here is never closed, so the rest of the file is "
            "skipped; close it, or give --no-quotes|");
     expect(&format_csv, "b", "a,b\n1\n1,2\n",
-           "!f:2: the row has 1 column, and the key is to be column 2|2@3=1,2|");
+           "!f:2: the row has 1 column, but the key is in column 2|2@3=1,2|");
     expect(&format_csv, "c", "a,b\n1,2\n",
            "!f:1: the header row has no column \"c\"; give --key a column name or number, or "
            "--no-header if the file has no header|");
@@ -551,8 +551,8 @@ static void expect_damage(const char *file, size_t len, const char *before, cons
     assert_memory_equal(whole.text, before, strlen(before));
     const char *refusal = whole.text + strlen(before);
     assert_memory_equal(refusal, prefix, strlen(prefix));
-    assert_non_null(strstr(refusal, "the file is damaged or cut here; the records before it were "
-                                    "stored, take the others from another copy|"));
+    assert_non_null(strstr(refusal, "the file is damaged or truncated here; the earlier records "
+                                    "were stored; import the rest from another copy|"));
     assert_ptr_equal(strchr(refusal, '|') + 1, whole.text + whole.len);
     for (size_t read_size = 1; read_size < 60; read_size += 7) {
         split(&options, file, len, 0, read_size, &transcript);
@@ -583,8 +583,8 @@ static void test_records_damage(void **state)
         expect_damage(whole_records, len, first_two, "!f:8: the file ends ");
     for (size_t len = LAST_LINE; len < WHOLE_RECORDS; len++)
         expect_damage(whole_records, len, all_three, "!f:10: the file ends ");
-    expect_damage("end 0\nend 0\n", 12, "", "!f:2: something stands behind the last line");
-    expect_damage("end 1\n", 6, "", "!f:1: this last line names another number of records");
+    expect_damage("end 0\nend 0\n", 12, "", "!f:2: data follows the last line");
+    expect_damage("end 1\n", 6, "", "!f:1: the count in this last line differs from the number");
 }
 
 /* A malformed record header is refused with its cause. */
@@ -594,22 +594,29 @@ static void test_records_headers(void **state)
     static const struct {
         const char *file, *cause;
     } cases[] = {
-        {"1 1 bd1ae2ca08845530ad56a59fe3682db6\nkv\n", "!f:1: the record that begins here doesn't"},
-        {"1 1 BD1AE2CA08845530AD56A59FE3682DB7\nkv\n", "!f:1: the record that begins here doesn't"},
-        {"1 1 bd1ae2ca08845530ad56a59fe3682db7\nkv\r\n", "!f:1: the record that begins here doe"},
-        {"01 1 bd1ae2ca08845530ad56a59fe3682db7\nkv\n", "!f:1: this line isn't the head of a"},
-        {"1 01 bd1ae2ca08845530ad56a59fe3682db7\nkv\n", "!f:1: this line isn't the head of a"},
-        {"1  1 bd1ae2ca08845530ad56a59fe3682db7\nkv\n", "!f:1: this line isn't the head of a"},
-        {"+1 1 bd1ae2ca08845530ad56a59fe3682db7\nkv\n", "!f:1: this line isn't the head of a"},
-        {"1 1 bd1ae2ca08845530ad56a59fe3682db7\r\nkv\n", "!f:1: this line isn't the head of a"},
-        {"\n1 1 bd1ae2ca08845530ad56a59fe3682db7\nkv\n", "!f:1: this line isn't the head of a"},
-        {"{\"id\":\"a file of another format, whose lines are long\"}\n", "!f:1: this line isn't"},
-        {"0 1 bd1ae2ca08845530ad56a59fe3682db7\nv\n", "!f:1: a key has 1 to 1,024 bytes"},
-        {"1025 1 bd1ae2ca08845530ad56a59fe3682db7\n", "!f:1: a key has 1 to 1,024 bytes"},
+        {"1 1 bd1ae2ca08845530ad56a59fe3682db6\nkv\n",
+         "!f:1: the record that begins here does not match"},
+        {"1 1 BD1AE2CA08845530AD56A59FE3682DB7\nkv\n",
+         "!f:1: the record that begins here does not match"},
+        {"1 1 bd1ae2ca08845530ad56a59fe3682db7\nkv\r\n",
+         "!f:1: the record that begins here does not match"},
+        {"01 1 bd1ae2ca08845530ad56a59fe3682db7\nkv\n", "!f:1: this line is not a record header"},
+        {"1 01 bd1ae2ca08845530ad56a59fe3682db7\nkv\n", "!f:1: this line is not a record header"},
+        {"1  1 bd1ae2ca08845530ad56a59fe3682db7\nkv\n", "!f:1: this line is not a record header"},
+        {"+1 1 bd1ae2ca08845530ad56a59fe3682db7\nkv\n", "!f:1: this line is not a record header"},
+        {"1 1 bd1ae2ca08845530ad56a59fe3682db7\r\nkv\n", "!f:1: this line is not a record header"},
+        {"\n1 1 bd1ae2ca08845530ad56a59fe3682db7\nkv\n", "!f:1: this line is not a record header"},
+        {"{\"id\":\"a file of another format, whose lines are long\"}\n",
+         "!f:1: this line is not a record header"},
+        {"0 1 bd1ae2ca08845530ad56a59fe3682db7\nv\n",
+         "!f:1: the key length in this header is not between 1 and 1,024"},
+        {"1025 1 bd1ae2ca08845530ad56a59fe3682db7\n",
+         "!f:1: the key length in this header is not between 1 and 1,024"},
         {"1024 1 bd1ae2ca08845530ad56a59fe3682db7\n", "!f:1: the file ends within the record"},
-        {"1 16777217 bd1ae2ca08845530ad56a59fe3682db7\n", "!f:1: a value has at most 16 MiB"},
+        {"1 16777217 bd1ae2ca08845530ad56a59fe3682db7\n",
+         "!f:1: the value length in this header exceeds 16 MiB"},
         {"1 16777216 bd1ae2ca08845530ad56a59fe3682db7\n", "!f:1: the file ends within the rec"},
-        {"1 18446744073709551617 bd1ae2\nkv\n", "!f:1: this line isn't the head of a record"},
+        {"1 18446744073709551617 bd1ae2\nkv\n", "!f:1: this line is not a record header"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++)
         expect_damage(cases[i].file, strlen(cases[i].file), "", cases[i].cause);
@@ -637,7 +644,7 @@ static void test_overlong(void **state)
             strcat(strcat(strcat(file, dots), cases[i].close), cases[i].good);
             static struct transcript whole, transcript;
             split(&options, file, strlen(file), strlen(file), 1, &whole);
-            bool over = strstr(whole.text, "more than 20 bytes, the most that a value") != NULL;
+            bool over = strstr(whole.text, "exceeds the value size limit of 20 bytes") != NULL;
             assert_int_equal(over, size + 2 > 20);
             for (size_t read_size = 1; read_size < 40; read_size++) {
                 split(&options, file, strlen(file), 0, read_size, &transcript);
@@ -662,8 +669,8 @@ static void test_overlong_ends(void **state)
             const char *file = "P:.........................................";
             split(&options, file, strlen(file), 0, read_size, &transcript);
             assert_string_equal(transcript.text,
-                                "!f:1: the record that begins here has more than 8 bytes, the most "
-                                "that a value may have; split it, or store it by reference|");
+                                "!f:1: the record that begins here exceeds the value size limit of "
+                                "8 bytes; split it, or store it by reference|");
         }
     }
     struct splitter_options options = {.format = &format_deb822, .source = "f", .value_max = 24};
@@ -691,7 +698,7 @@ static void test_long_keys(void **state)
             at += (size_t)sprintf(file + at, "%s,1\n2,2\n", quoted ? "\"" : "");
             struct splitter_options options = {.format = &format_csv, .source = "f"};
             split(&options, file, at, at, 1, &transcript);
-            assert_int_equal(strstr(transcript.text, "a key has at most 1024") != NULL, len > 1024);
+            assert_int_equal(strstr(transcript.text, "but the limit is 1024") != NULL, len > 1024);
             assert_non_null(strstr(transcript.text, "2@3=2,2|"));
         }
     }
@@ -773,7 +780,7 @@ static void test_largest(void **state)
     splitter_init(&s, &options);
     while (left > 0) {
         size_t capacity;
-        uint8_t *to = splitter_room(&s, &capacity);
+        uint8_t *to = splitter_reserve(&s, &capacity);
         assert_non_null(to);
         size_t part = left < capacity ? left : capacity;
         for (size_t i = 0; i < part; i++, at++)
@@ -786,7 +793,7 @@ static void test_largest(void **state)
         }
     }
     assert_int_equal(records, 3);
-    assert_true(s.capacity <= (size_t)FORMAT_VALUE_MAX + 2 * (size_t)FORMAT_PIECE);
+    assert_true(s.capacity <= (size_t)FORMAT_VALUE_MAX + 2 * (size_t)FORMAT_CHUNK);
     splitter_fini(&s);
 }
 
@@ -808,7 +815,7 @@ static void test_largest_records(void **state)
     for (int n = 0; n < 3; n++) {
         size_t capacity, records = 0;
         for (size_t at = 0, len = lead_len + FORMAT_VALUE_MAX + 1; at < len;) {
-            uint8_t *to = splitter_room(&s, &capacity);
+            uint8_t *to = splitter_reserve(&s, &capacity);
             assert_non_null(to);
             const uint8_t *from = at < lead_len ? lead + at : value + at - lead_len;
             size_t left = (at < lead_len ? lead_len : len) - at,
@@ -826,7 +833,7 @@ static void test_largest_records(void **state)
         }
         assert_int_equal(records, 1);
     }
-    assert_true(s.capacity <= (size_t)FORMAT_VALUE_MAX + 2 * (size_t)FORMAT_PIECE);
+    assert_true(s.capacity <= (size_t)FORMAT_VALUE_MAX + 2 * (size_t)FORMAT_CHUNK);
     splitter_fini(&s);
     splitter_init(&s, &options);
     assert_int_equal(format_fit(&s, &record), FORMAT_FITS);

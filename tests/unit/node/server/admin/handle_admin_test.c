@@ -10,25 +10,25 @@ static void test_damage_markers(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
-    struct wire_episode episode;
-    fake->episode = 66;
+    struct wire_header header;
+    struct wire_marker marker;
+    fake->marker = 66;
     frame_begin(&frame);
-    uint64_t request = serving_send(s, 0, &frame, WIRE_EPISODES, 0);
-    serving_turn(s);
+    uint64_t request = serving_send(s, 0, &frame, WIRE_DAMAGE_MARKERS, 0);
+    serving_step(s);
     const uint8_t *body = serving_expect(s, 0, request, 0, &header);
     assert_int_equal(header.count, 1);
-    wire_episode_decode(body, &episode);
-    assert_int_equal(episode.id, 66);
+    wire_marker_decode(body, &marker);
+    assert_int_equal(marker.id, 66);
     frame_begin(&frame);
     for (uint32_t i = 2; i < 5; i++) {
-        uint8_t *at = frame_add(&frame, WIRE_EPISODE_CLOSE_ASK);
-        memset(at, 0, WIRE_EPISODE_CLOSE_ASK);
+        uint8_t *at = frame_add(&frame, WIRE_MARKER_CLEAR_REQUEST);
+        memset(at, 0, WIRE_MARKER_CLEAR_REQUEST);
         kho_store64(at, 66);
         kho_store32(at + 8, i);
     }
-    request = serving_send(s, 0, &frame, WIRE_EPISODE_CLOSE, 0);
-    serving_turn(s);
+    request = serving_send(s, 0, &frame, WIRE_MARKER_CLEAR, 0);
+    serving_step(s);
     body = serving_expect(s, 0, request, 0, &header);
     assert_int_equal(header.count, 3);
     assert_int_equal(status_at(body, 0), -ENOENT);
@@ -42,15 +42,15 @@ static void test_discard(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
+    struct wire_header header;
     frame_begin(&frame);
     for (uint32_t i = 4; i < 7; i++) {
-        struct wire_forget_ask ask = {
+        struct wire_discard_request query = {
             .collection = 1, .partition = 3, .hash = {.high = 77}, .version = {i, 9}};
-        wire_forget_ask_encode(&ask, frame_add(&frame, WIRE_FORGET_ASK));
+        wire_discard_request_encode(&query, frame_add(&frame, WIRE_DISCARD_REQUEST));
     }
-    uint64_t request = serving_send(s, 0, &frame, WIRE_FORGET, 0);
-    serving_turn(s);
+    uint64_t request = serving_send(s, 0, &frame, WIRE_DISCARD, 0);
+    serving_step(s);
     const uint8_t *body = serving_expect(s, 0, request, 0, &header);
     assert_int_equal(header.count, 3);
     assert_int_equal(status_at(body, 0), -ENOENT);
@@ -64,27 +64,27 @@ static void test_tombstones(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
-    struct wire_tombstones_answer reported;
+    struct wire_header header;
+    struct wire_tombstones_response reported;
     frame_begin(&frame);
     for (uint32_t i = 1; i < 3; i++) {
-        struct wire_tombstones_ask ask = {.collection = i, .partition = 7, .counter = i * 10};
-        wire_tombstones_ask_encode(&ask, frame_add(&frame, WIRE_TOMBSTONES_ASK));
+        struct wire_tombstones_request query = {.collection = i, .partition = 7, .counter = i * 10};
+        wire_tombstones_request_encode(&query, frame_add(&frame, WIRE_TOMBSTONES_REQUEST));
     }
     uint64_t request = serving_send(s, 0, &frame, WIRE_TOMBSTONES, 0);
-    serving_turn(s);
+    serving_step(s);
     const uint8_t *body = serving_expect(s, 0, request, 0, &header);
     assert_int_equal(header.count, 2);
-    wire_tombstones_answer_decode(body + WIRE_TOMBSTONES_ANSWER, &reported);
+    wire_tombstones_response_decode(body + WIRE_TOMBSTONES_RESPONSE, &reported);
     assert_true(reported.count == 20 && reported.sum_low == 1 && reported.sum_high == 2);
-    assert_true(reported.floor == 2 && reported.clean == 7);
+    assert_true(reported.watermark == 2 && reported.purgeable == 7);
     frame_begin(&frame);
     for (uint32_t i = 4; i < 6; i++) {
-        struct wire_drop_ask ask = {.partition = 3, .counter = i};
-        wire_drop_ask_encode(&ask, frame_add(&frame, WIRE_DROP_ASK));
+        struct wire_purge_request query = {.partition = 3, .counter = i};
+        wire_purge_request_encode(&query, frame_add(&frame, WIRE_PURGE_REQUEST));
     }
-    request = serving_send(s, 0, &frame, WIRE_DROP, 0);
-    serving_turn(s);
+    request = serving_send(s, 0, &frame, WIRE_PURGE, 0);
+    serving_step(s);
     body = serving_expect(s, 0, request, 0, &header);
     assert_int_equal(header.count, 2);
     assert_int_equal(status_at(body, 0), KHO_EMALFORMED);
@@ -97,17 +97,17 @@ static void test_status(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
+    struct wire_header header;
     serving_put(s, 0, "key-1", 100, "a", 1);
     frame_begin(&frame);
     uint64_t request = serving_send(s, 0, &frame, WIRE_STATUS, 0);
-    serving_turn(s);
+    serving_step(s);
     const uint8_t *body = serving_expect(s, 0, request, 0, &header);
     assert_int_equal(header.count, STAT_COUNT);
     assert_int_equal(kho_load64(body + STAT_records * 8), 1);
     assert_int_equal(kho_load64(body + STAT_connections * 8), 1);
     assert_int_equal(kho_load64(body + STAT_epoch * 8), 1);
-    assert_int_equal(kho_load64(body + STAT_durable * 8), 1);
+    assert_int_equal(kho_load64(body + STAT_durable_sequence * 8), 1);
     assert_int_equal(kho_load64(body + STAT_memory_max * 8), 128u << 20);
     serving_destroy(s);
 }

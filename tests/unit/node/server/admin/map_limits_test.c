@@ -49,7 +49,7 @@ static const struct map *draft_map(struct draft *d)
     return &d->map;
 }
 
-static int push(struct draft *current, struct draft *next, enum map_standing standing)
+static int push(struct draft *current, struct draft *next, enum map_trust standing)
 {
     const char *reason = NULL;
     int status = map_limits_check(current != NULL ? draft_map(current) : NULL, draft_map(next),
@@ -58,7 +58,7 @@ static int push(struct draft *current, struct draft *next, enum map_standing sta
     return status;
 }
 
-static int skip_to(uint64_t from, uint64_t to, enum map_standing standing)
+static int skip_to(uint64_t from, uint64_t to, enum map_trust standing)
 {
     struct draft current, next;
     draft_init(&current, from);
@@ -78,8 +78,8 @@ static void epochs_cannot_be_exhausted(void **state)
     assert_int_equal(skip_to(LIMIT - 1, LIMIT, MAP_PROPOSED), 0);
     assert_int_equal(skip_to(LIMIT, LIMIT + 1, MAP_PROPOSED), KHO_EBUSY);
     for (int standing = 0; standing < 3; standing++) {
-        assert_int_equal(skip_to(0, UINT32_MAX, (enum map_standing)standing), KHO_EMAPLIMIT);
-        assert_int_equal(skip_to(5, UINT32_MAX, (enum map_standing)standing), KHO_EMAPLIMIT);
+        assert_int_equal(skip_to(0, UINT32_MAX, (enum map_trust)standing), KHO_EMAPLIMIT);
+        assert_int_equal(skip_to(5, UINT32_MAX, (enum map_trust)standing), KHO_EMAPLIMIT);
     }
 }
 
@@ -95,13 +95,13 @@ static void every_node_can_catch_up(void **state)
     assert_int_equal(skip_to(1u << 31, (1u << 31) + 17, MAP_UNCONFIRMED), KHO_EMAPLIMIT);
 }
 
-static int watermark_to(uint64_t from, uint64_t to, enum map_standing standing)
+static int watermark_to(uint64_t from, uint64_t to, enum map_trust standing)
 {
     struct draft current, next;
     draft_init(&current, 5);
     draft_init(&next, 6);
-    current.parts.floor = from;
-    next.parts.floor = to;
+    current.parts.watermark = from;
+    next.parts.watermark = to;
     return push(&current, &next, standing);
 }
 

@@ -57,11 +57,11 @@ static uint8_t *frame_add_block(struct serving_frame *f, const struct packing *p
     int n =
         LZ4_compress_default((const char *)packing->raw, stored, (int)packing->len, sizeof stored);
     assert_true(n > 0);
-    struct wire_block_head header = {
+    struct wire_block_header header = {
         .raw_len = packing->len, .stored_len = (uint32_t)n, .records = packing->records};
-    uint8_t *to = frame_add(f, WIRE_BLOCK_HEAD + (uint32_t)n);
-    wire_block_head_encode(&header, to);
-    memcpy(to + WIRE_BLOCK_HEAD, stored, (size_t)n);
+    uint8_t *to = frame_add(f, WIRE_BLOCK_HEADER + (uint32_t)n);
+    wire_block_header_encode(&header, to);
+    memcpy(to + WIRE_BLOCK_HEADER, stored, (size_t)n);
     f->count = f->count - 1 + packing->records;
     return to;
 }
@@ -72,14 +72,14 @@ static void test_stored_unchanged(void **state)
     (void)state;
     struct serving *s = serving_ready();
     static struct packing packing;
-    struct wire_head header;
+    struct wire_header header;
     frame_begin(&frame);
     for (uint32_t b = 0; b < 2; b++) {
         packing_fill(s, &packing, b * RECORDS, RECORDS);
         frame_add_block(&frame, &packing);
     }
     uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE_BLOCKS, 0);
-    serving_turn(s);
+    serving_step(s);
     const uint8_t *body = serving_expect(s, 0, request, 0, &header);
     assert_int_equal(header.count, 2 * RECORDS);
     for (uint32_t i = 0; i < header.count; i++)
@@ -97,7 +97,7 @@ static void test_one_by_one(void **state)
     (void)state;
     struct serving *s = serving_ready();
     static struct packing packing;
-    struct wire_head header;
+    struct wire_header header;
     packing_fill(s, &packing, 0, RECORDS);
     packing_add(&packing, 9, "key-of-nowhere", 100, value_of(0), VALUE);
     uint32_t wrong = packing.len;
@@ -108,7 +108,7 @@ static void test_one_by_one(void **state)
     frame_begin(&frame);
     frame_add_block(&frame, &packing);
     uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE_BLOCKS, 0);
-    serving_turn(s);
+    serving_step(s);
     const uint8_t *body = serving_expect(s, 0, request, 0, &header);
     assert_int_equal(header.count, RECORDS + 2);
     for (uint32_t i = 0; i < RECORDS; i++)
@@ -125,7 +125,7 @@ static void test_one_by_one(void **state)
     packing_fill(s, &packing, 60, RECORDS);
     frame_add_block(&frame, &packing);
     request = serving_send(s, 0, &frame, WIRE_WRITE_BLOCKS, 0);
-    serving_turn(s);
+    serving_step(s);
     body = serving_expect(s, 0, request, 0, &header);
     for (uint32_t i = 0; i < header.count; i++)
         assert_int_equal(status_at(body, i), 0);
@@ -142,7 +142,7 @@ static void test_malformed(void **state)
     static struct packing packing;
     for (int c = 0; c < 10; c++) {
         struct serving *s = serving_ready();
-        struct wire_head header;
+        struct wire_header header;
         frame_begin(&frame);
         packing_fill(s, &packing, 0, RECORDS);
         frame_add_block(&frame, &packing);
@@ -161,7 +161,7 @@ static void test_malformed(void **state)
         if (c == 5)
             kho_store32(block + 12, 1); /* A reserved field is set. */
         if (c == 6)
-            memset(block + WIRE_BLOCK_HEAD, 0xFF, 64); /* Invalid LZ4 data. */
+            memset(block + WIRE_BLOCK_HEADER, 0xFF, 64); /* Invalid LZ4 data. */
         if (c == 7)
             frame.count++;
         if (c == 8)
@@ -170,7 +170,7 @@ static void test_malformed(void **state)
         if (c == 9)
             kho_store32(block + 4, 0);
         uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE_BLOCKS, 0);
-        serving_turn(s);
+        serving_step(s);
         serving_expect(s, 0, request, KHO_EMALFORMED, &header);
         assert_int_equal(fake->count, 0);
         serving_destroy(s);
@@ -184,12 +184,12 @@ static void test_copies(void **state)
     (void)state;
     struct serving *s = serving_ready();
     static struct packing packing;
-    struct wire_head header;
+    struct wire_header header;
     frame_begin(&frame);
     packing_fill(s, &packing, 0, RECORDS);
     frame_add_block(&frame, &packing);
     uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE_BLOCKS, KHO_FRAME_COPY);
-    serving_turn(s);
+    serving_step(s);
     const uint8_t *body = serving_expect(s, 0, request, 0, &header);
     for (uint32_t i = 0; i < RECORDS; i++)
         assert_int_equal(status_at(body, i), 0);

@@ -8,7 +8,7 @@ static void test_large(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
+    struct wire_header header;
     const uint8_t *body;
     large_fill();
     large_put(s, 0, "key-1", KHO_VALUE_MAX);
@@ -17,17 +17,17 @@ static void test_large(void **state)
     frame_begin(&frame);
     frame_add_read(&frame, s, 1, "key-2", KHO_READ_RECORD, false);
     frame_add_read(&frame, s, 1, "key-1", KHO_READ_RECORD, false);
-    frame_add_read(&frame, s, 1, "key-1", KHO_READ_HEAD, true);
+    frame_add_read(&frame, s, 1, "key-1", KHO_READ_HEADER, true);
     frame_add_read(&frame, s, 1, "key-1", KHO_READ_RECORD, false);
     uint64_t read = serving_send(s, 0, &frame, WIRE_READ, 0);
-    shard_turn_end(s->shard, s->now);
+    shard_step_end(s->shard, s->now);
     frame_begin(&frame);
     uint64_t probe = serving_send(s, 0, &frame, WIRE_STATUS, 0);
-    serving_turn(s);
+    serving_step(s);
     uint32_t responded = 0, bytes = 0, larges = 0;
     bool in_value = false, status_in_between = false, last = false;
     while (serving_response(s, 0, &header, &body)) {
-        uint32_t len = header.length - KHO_FRAME_HEAD;
+        uint32_t len = header.length - KHO_FRAME_HEADER;
         if (header.request == probe) {
             status_in_between = in_value;
             continue;
@@ -46,22 +46,22 @@ static void test_large(void **state)
         }
         assert_false(in_value);
         for (uint32_t at = 0; at < len;) {
-            struct wire_read_answer response;
-            wire_read_answer_decode(body + at, &response);
+            struct wire_read_response response;
+            wire_read_response_decode(body + at, &response);
             assert_int_equal(response.status, 0);
             assert_int_equal(response.state, WIRE_PRESENT);
-            at += WIRE_READ_ANSWER;
+            at += WIRE_READ_RESPONSE;
             responded++;
             if ((header.flags & KHO_FRAME_LARGE) != 0) {
-                assert_int_equal(response.record_len, KHO_RECORD_HEAD + 5 + KHO_VALUE_MAX);
-                assert_int_equal(len - at, KHO_RECORD_HEAD + 5);
+                assert_int_equal(response.record_len, KHO_RECORD_HEADER + 5 + KHO_VALUE_MAX);
+                assert_int_equal(len - at, KHO_RECORD_HEADER + 5);
                 in_value = true;
                 bytes = 0;
                 larges++;
                 break;
             }
             if (response.index == 2)
-                assert_int_equal(response.record_len, KHO_RECORD_HEAD + 5);
+                assert_int_equal(response.record_len, KHO_RECORD_HEADER + 5);
             at += response.record_len;
         }
     }
@@ -92,17 +92,17 @@ static void test_large_many_readers(void **state)
             serving_send(s, c, &frame, WIRE_READ, 0);
         }
     }
-    serving_turn(s);
+    serving_step(s);
     assert_true(fake->pinned <= 8); /* At most 20 MiB of values. */
     for (int32_t c = READERS; c >= 1; c--)
         serving_release_send(s, c);
-    serving_turn(s);
+    serving_step(s);
     for (int32_t c = 1; c <= READERS; c++) {
-        struct wire_head header;
+        struct wire_header header;
         const uint8_t *body;
         uint32_t bytes = 0, ended = 0;
         while (serving_response(s, c, &header, &body)) {
-            bytes += header.type == WIRE_DATA ? header.length - KHO_FRAME_HEAD : 0;
+            bytes += header.type == WIRE_DATA ? header.length - KHO_FRAME_HEADER : 0;
             ended += (header.flags & KHO_FRAME_MORE) == 0;
         }
         assert_int_equal(bytes, EACH * BYTES);
@@ -127,18 +127,18 @@ static void test_large_reader_gone(void **state)
     frame_begin(&frame);
     frame_add_read(&frame, s, 1, "key-1", KHO_READ_RECORD, false);
     serving_send(s, 1, &frame, WIRE_READ, 0);
-    serving_turn(s);
+    serving_step(s);
     /* Complete the sends of the frame that announces the value and of the first DATA header. */
-    while (c->held->len < KHO_FRAME_MAX - KHO_FRAME_HEAD) {
+    while (c->held->len < KHO_FRAME_MAX - KHO_FRAME_HEADER) {
         struct op *op = c->held;
         c->held = NULL;
         shard_completed(s->shard, op, s->now);
-        serving_turn(s);
+        serving_step(s);
         assert_non_null(c->held);
     }
     shard_disconnected(s->shard, 1, s->now);
     assert_int_equal(fake->kept, 1);
-    serving_turn(s);
+    serving_step(s);
     assert_true(c->closed);
     assert_int_equal(fake->pinned, 0);
     assert_int_equal(fake->kept, 0);
@@ -152,14 +152,14 @@ static void test_large_refused(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
+    struct wire_header header;
     char foreign[32];
     large_fill();
     serving_key(s, 0, false, foreign, sizeof foreign);
     uint64_t request = large_begin(s, 0, foreign, 1000);
     large_data(s, 0, request, 0, 600, false);
     large_data(s, 0, request, 600, 400, true);
-    serving_turn(s);
+    serving_step(s);
     assert_int_equal(status_at(serving_expect(s, 0, request, 0, &header), 0), KHO_ENOTREPLICA);
     uint32_t sizes[3][2] = {{600, false}, {1001, true}, {400, true}};
     for (int i = 0; i < 3; i++) {
@@ -168,7 +168,7 @@ static void test_large_refused(void **state)
         large_data(s, 1, request, 0, sizes[i][0], sizes[i][1]);
         if (i == 0)
             large_data(s, 1, request, 0, 600, true);
-        serving_turn(s);
+        serving_step(s);
         assert_true(s->conns[1].closed);
     }
     uint64_t before = shard_stat(s->shard, STAT_memory_bytes);
@@ -176,9 +176,9 @@ static void test_large_refused(void **state)
         serving_connect(s, 1);
         request = large_begin(s, 1, "key-1", KHO_VALUE_MAX);
         large_data(s, 1, request, 0, 1000, false);
-        serving_turn(s);
+        serving_step(s);
         shard_disconnected(s->shard, 1, s->now);
-        serving_turn(s);
+        serving_step(s);
         assert_true(s->conns[1].closed);
     }
     assert_int_equal(shard_stat(s->shard, STAT_memory_bytes), before);
@@ -194,18 +194,18 @@ static void test_large_bound(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
+    struct wire_header header;
     large_fill();
     serving_connect(s, 1);
     serving_connect(s, 2);
     /* With 128 MiB of memory the buffer budget is 32 MiB, of which 24 MiB are for large values. */
     uint64_t held = large_begin(s, 1, "key-1", KHO_VALUE_MAX);
     uint64_t busy = large_begin(s, 1, "key-2", KHO_VALUE_MAX);
-    serving_turn(s);
+    serving_step(s);
     assert_int_equal(status_at(serving_expect(s, 1, busy, 0, &header), 0), KHO_EBUSY);
     uint64_t waits = large_begin(s, 2, "key-2", KHO_VALUE_MAX);
     large_data(s, 2, waits, 0, 100000, false);
-    serving_turn(s);
+    serving_step(s);
     assert_false(s->conns[2].receiving);
     assert_true(s->conns[1].receiving);
     large_put(s, 0, "key-2", 1 << 20);
@@ -239,7 +239,7 @@ static void test_large_trickle(void **state)
     }
     assert_true(s->conns[1].open);
     uint64_t waits = large_begin(s, 2, "key-2", KHO_VALUE_MAX);
-    serving_turn(s);
+    serving_step(s);
     assert_false(s->conns[2].receiving);
     int seconds = 0;
     for (; s->conns[1].open && seconds < 60; at += 100, seconds++) {
@@ -247,7 +247,7 @@ static void test_large_trickle(void **state)
         serving_sleep(s, 1000);
     }
     assert_true(seconds >= 4 && seconds <= 7);
-    assert_non_null(strstr(s->event, "others waited"));
+    assert_non_null(strstr(s->event, "other clients waited for the memory"));
     assert_true(s->conns[2].receiving);
     large_end(s, 2, waits, 0, KHO_VALUE_MAX);
     serving_destroy(s);
@@ -265,7 +265,7 @@ static void test_large_stalled_senders(void **state)
     for (int32_t c = 1; c <= STALLED; c++)
         large_begin(s, c, "key-1", KHO_VALUE_MAX);
     uint64_t request = large_begin(s, LIVE, "key-2", KHO_VALUE_MAX);
-    serving_turn(s);
+    serving_step(s);
     assert_false(s->conns[LIVE].receiving);
     for (int second = 0; second < 6; second++)
         serving_sleep(s, 1000);
@@ -289,7 +289,7 @@ static void test_requests_without_reading(void **state)
         serving_sleep(s, 1000);
     }
     assert_true(s->conns[1].closed);
-    assert_non_null(strstr(s->event, "answers waited for it"));
+    assert_non_null(strstr(s->event, "it had unread responses"));
     serving_destroy(s);
 }
 

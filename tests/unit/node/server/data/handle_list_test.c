@@ -7,34 +7,34 @@
 
 /* Lists all pages, and checks the order of the entries and their records. Returns the number of
  * entries. */
-static uint32_t list_all(struct serving *s, uint8_t ask, uint32_t limit, uint32_t *ret_pages)
+static uint32_t list_all(struct serving *s, uint8_t mode, uint32_t limit, uint32_t *ret_pages)
 {
-    struct wire_list_ask list = {
-        .collection = 1, .partition_to = SERVING_PARTITIONS, .ask = ask, .limit = limit};
+    struct wire_list_request list = {
+        .collection = 1, .partition_to = SERVING_PARTITIONS, .mode = mode, .limit = limit};
     struct wire_list_entry before = {0};
     uint32_t entries = 0;
     bool done = false, first = true;
     *ret_pages = 0;
     while (!done) {
-        struct wire_head header = {.flags = KHO_FRAME_MORE};
-        struct wire_list_head page = {0};
+        struct wire_header header = {.flags = KHO_FRAME_MORE};
+        struct wire_list_header page = {0};
         const uint8_t *body;
         frame_begin(&frame);
-        wire_list_ask_encode(&list, frame_add(&frame, WIRE_LIST_ASK));
+        wire_list_request_encode(&list, frame_add(&frame, WIRE_LIST_REQUEST));
         serving_send(s, 0, &frame, WIRE_LIST, 0);
-        serving_turn(s);
+        serving_step(s);
         while (fake_reads_end(5) > 0)
-            serving_turn(s);
+            serving_step(s);
         while (serving_response(s, 0, &header, &body)) {
             assert_int_equal(header.status, 0);
-            wire_list_head_decode(body, &page);
-            body += WIRE_LIST_HEAD;
+            wire_list_header_decode(body, &page);
+            body += WIRE_LIST_HEADER;
             for (uint32_t i = 0; i < header.count; i++, entries++) {
                 struct wire_list_entry entry;
                 wire_list_entry_decode(body, &entry);
                 assert_true(first || entry.partition > before.partition ||
                             (entry.partition == before.partition &&
-                             key_tag_compare(entry.tag, before.tag) > 0));
+                             key_fingerprint_compare(entry.fingerprint, before.fingerprint) > 0));
                 first = false;
                 before = entry;
                 body += WIRE_LIST_ENTRY;
@@ -44,13 +44,13 @@ static uint32_t list_all(struct serving *s, uint8_t ask, uint32_t limit, uint32_
                                      entry.record_len);
                     assert_true(record_value_matches(&record));
                 }
-                assert_int_equal(entry.record_len > 0, ask == KHO_LIST_RECORDS);
+                assert_int_equal(entry.record_len > 0, mode == KHO_LIST_RECORDS);
                 body += entry.record_len;
             }
         }
         assert_int_equal(header.flags & KHO_FRAME_MORE, 0);
         list.partition_from = page.next_partition;
-        list.tag = page.next_tag;
+        list.fingerprint = page.next_fingerprint;
         done = page.done;
         (*ret_pages)++;
     }
@@ -97,24 +97,24 @@ static void test_list_window(void **state)
     fake->hold_reads = true;
     fake->last_read_first = true;
     for (int32_t c = 1; c <= 10; c++) {
-        struct wire_list_ask ask = {
-            .collection = 1, .partition_to = SERVING_PARTITIONS, .ask = KHO_LIST_RECORDS};
+        struct wire_list_request query = {
+            .collection = 1, .partition_to = SERVING_PARTITIONS, .mode = KHO_LIST_RECORDS};
         serving_connect(s, c);
         frame_begin(&frame);
-        wire_list_ask_encode(&ask, frame_add(&frame, WIRE_LIST_ASK));
+        wire_list_request_encode(&query, frame_add(&frame, WIRE_LIST_REQUEST));
         serving_send(s, c, &frame, WIRE_LIST, 0);
-        serving_turn(s);
+        serving_step(s);
         for (int i = 0; i < 20; i++) {
             fake_reads_end(3);
-            serving_turn(s);
-            assert_true(fake->pinned <= (uint32_t)c * SERVE_LIST_WINDOW);
+            serving_step(s);
+            assert_true(fake->pinned <= (uint32_t)c * SERVER_LIST_WINDOW);
         }
     }
     assert_int_equal(list_all(s, KHO_LIST_RECORDS, 0, &pages), 700);
     while (fake_reads_end(100) > 0)
-        serving_turn(s);
+        serving_step(s);
     for (int32_t c = 1; c <= 10; c++) {
-        struct wire_head header = {.flags = KHO_FRAME_MORE};
+        struct wire_header header = {.flags = KHO_FRAME_MORE};
         const uint8_t *body;
         uint32_t entries = 0;
         while (serving_response(s, c, &header, &body))
@@ -133,8 +133,8 @@ static void test_list_fills_connection(void **state)
     (void)state;
     enum { RECORDS = 700, LISTINGS = 8 };
     struct serving *s = serving_ready();
-    struct wire_list_ask ask = {
-        .collection = 1, .partition_to = SERVING_PARTITIONS, .ask = KHO_LIST_RECORDS};
+    struct wire_list_request query = {
+        .collection = 1, .partition_to = SERVING_PARTITIONS, .mode = KHO_LIST_RECORDS};
     char key[32];
     uint32_t entries = 0;
     for (uint32_t i = 0; i < RECORDS; i++) {
@@ -144,13 +144,13 @@ static void test_list_fills_connection(void **state)
     uint64_t before = fake->reads_begun;
     for (int i = 0; i < LISTINGS; i++) {
         frame_begin(&frame);
-        wire_list_ask_encode(&ask, frame_add(&frame, WIRE_LIST_ASK));
+        wire_list_request_encode(&query, frame_add(&frame, WIRE_LIST_REQUEST));
         serving_send(s, 0, &frame, WIRE_LIST, 0);
     }
     for (int step = 0; step < 100; step++) {
-        struct wire_head header;
+        struct wire_header header;
         const uint8_t *body;
-        serving_turn(s);
+        serving_step(s);
         while (serving_response(s, 0, &header, &body))
             entries += header.count;
     }
@@ -165,8 +165,8 @@ static void test_list_advances_with_few_units(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_list_ask ask = {
-        .collection = 1, .partition_to = SERVING_PARTITIONS, .ask = KHO_LIST_RECORDS};
+    struct wire_list_request query = {
+        .collection = 1, .partition_to = SERVING_PARTITIONS, .mode = KHO_LIST_RECORDS};
     char key[32];
     for (uint32_t i = 0; i < 10; i++) {
         serving_key(s, i, true, key, sizeof key);
@@ -174,24 +174,24 @@ static void test_list_advances_with_few_units(void **state)
     }
     fake->hold_reads = true;
     frame_begin(&frame);
-    wire_list_ask_encode(&ask, frame_add(&frame, WIRE_LIST_ASK));
+    wire_list_request_encode(&query, frame_add(&frame, WIRE_LIST_REQUEST));
     serving_send(s, 0, &frame, WIRE_LIST, 0);
-    serving_turn(s);
+    serving_step(s);
     assert_int_equal(fake->read_count, 10);
     /* Find the server, and with it the work units, through a read of the first listing. */
     struct read_slot *slot = KHO_CONTAINER_OF(fake->reads[0], struct read_slot, read);
-    struct serve *serve = serve_of(slot->request->conn);
+    struct server *server = server_of(slot->request->conn);
 
     frame_begin(&frame);
-    wire_list_ask_encode(&ask, frame_add(&frame, WIRE_LIST_ASK));
+    wire_list_request_encode(&query, frame_add(&frame, WIRE_LIST_REQUEST));
     serving_send(s, 0, &frame, WIRE_LIST, 0);
     for (int step = 0; step < 20; step++) {
-        serve->units = 4;
-        serve_work(serve);
+        server->units = 4;
+        dispatch_jobs(server);
     }
     assert_int_equal(fake->read_count, 20);
     while (fake_reads_end(100) > 0)
-        serving_turn(s);
+        serving_step(s);
     assert_int_equal(fake->pinned, 0);
     serving_destroy(s);
 }
@@ -202,33 +202,33 @@ static void test_list_flags(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
-    fake->episode = 5;
+    struct wire_header header;
+    fake->marker = 5;
     struct {
         uint32_t collection, from, to;
         int status;
         uint8_t flags;
     } cases[] = {{1, 0, 3, 0, 0},
-                 {1, 3, 4, 0, KHO_FRAME_EPISODE},
-                 {1, 0, 8, 0, KHO_FRAME_EPISODE},
+                 {1, 3, 4, 0, KHO_FRAME_DAMAGED},
+                 {1, 0, 8, 0, KHO_FRAME_DAMAGED},
                  {1, 5, 5, 0, 0},
                  {1, 0, 9, KHO_EMALFORMED, 0},
                  {1, 4, 3, KHO_EMALFORMED, 0},
                  {9, 0, 8, KHO_ENOCOLLECTION, 0}};
     for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
-        struct wire_list_ask ask = {.collection = cases[i].collection,
-                                    .partition_from = cases[i].from,
-                                    .partition_to = cases[i].to};
+        struct wire_list_request query = {.collection = cases[i].collection,
+                                          .partition_from = cases[i].from,
+                                          .partition_to = cases[i].to};
         frame_begin(&frame);
-        wire_list_ask_encode(&ask, frame_add(&frame, WIRE_LIST_ASK));
+        wire_list_request_encode(&query, frame_add(&frame, WIRE_LIST_REQUEST));
         uint64_t request = serving_send(s, 0, &frame, WIRE_LIST, 0);
-        serving_turn(s);
+        serving_step(s);
         const uint8_t *body = serving_expect(s, 0, request, cases[i].status, &header);
         assert_int_equal(header.flags & ~KHO_FRAME_QUIET, cases[i].flags);
-        struct wire_list_head page;
+        struct wire_list_header page;
         if (cases[i].status != 0)
             continue;
-        wire_list_head_decode(body, &page);
+        wire_list_header_decode(body, &page);
         assert_true(page.done);
     }
     serving_destroy(s);
@@ -240,30 +240,30 @@ static void test_digest(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
+    struct wire_header header;
     struct wire_digest_entry entry;
     serving_put(s, 0, "key-1", 100, "a", 1); /* partition 4 */
     serving_put(s, 0, "key-8", 100, "a", 1); /* partition 4 */
-    fake->episode = 66;                      /* partition 3 */
+    fake->marker = 66;                       /* partition 3 */
     for (int all = 0; all < 2; all++) {
         frame_begin(&frame);
-        uint8_t *at = frame_add(&frame, WIRE_DIGEST_ASK);
-        memset(at, 0, WIRE_DIGEST_ASK);
+        uint8_t *at = frame_add(&frame, WIRE_DIGEST_REQUEST);
+        memset(at, 0, WIRE_DIGEST_REQUEST);
         kho_store32(at, all ? KHO_ALL : 1);
         kho_store32(at + 8, SERVING_PARTITIONS);
         uint64_t request = serving_send(s, 0, &frame, WIRE_DIGEST, 0);
-        serving_turn(s);
+        serving_step(s);
         const uint8_t *body = serving_expect(s, 0, request, 0, &header);
         assert_int_equal(header.count, 2);
         wire_digest_entry_decode(body, &entry);
         assert_int_equal(entry.collection, KHO_ALL);
         assert_int_equal(entry.partition, 3);
-        assert_int_equal(entry.episode, 66);
+        assert_int_equal(entry.marker, 66);
         wire_digest_entry_decode(body + WIRE_DIGEST_ENTRY, &entry);
         assert_int_equal(entry.collection, 1);
         assert_int_equal(entry.partition, 4);
         assert_int_equal(entry.count, 2);
-        assert_int_equal(entry.episode, 0);
+        assert_int_equal(entry.marker, 0);
     }
     serving_destroy(s);
 }

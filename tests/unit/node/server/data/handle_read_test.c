@@ -6,28 +6,28 @@ static void test_probe(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
-    struct wire_probe_answer response;
+    struct wire_header header;
+    struct wire_probe_response response;
     uint32_t partition;
     serving_put(s, 0, "key-1", 100, "value", 5);
     struct key_hash hash = serving_hash(s, 1, "key-1", &partition);
-    struct wire_probe_ask requests[] = {{1, partition, hash},
-                                        {1, partition, {1, 2}},
-                                        {9, partition, hash},
-                                        {1, 7, hash},
-                                        {1, 8, hash}};
+    struct wire_probe_request requests[] = {{1, partition, hash},
+                                            {1, partition, {1, 2}},
+                                            {9, partition, hash},
+                                            {1, 7, hash},
+                                            {1, 8, hash}};
     uint8_t states[] = {WIRE_PRESENT, WIRE_ABSENT, WIRE_ABSENT, WIRE_UNKNOWN, WIRE_UNKNOWN};
     frame_begin(&frame);
     for (int i = 0; i < 5; i++)
-        wire_probe_ask_encode(&requests[i], frame_add(&frame, WIRE_PROBE_ASK));
+        wire_probe_request_encode(&requests[i], frame_add(&frame, WIRE_PROBE_REQUEST));
     fake->suspect = true;
     uint64_t request = serving_send(s, 0, &frame, WIRE_PROBE, 0);
-    serving_turn(s);
+    serving_step(s);
     const uint8_t *body = serving_expect(s, 0, request, 0, &header);
     assert_int_equal(header.count, 5);
     assert_int_equal(header.flags, KHO_FRAME_SUSPECT);
     for (int i = 0; i < 5; i++) {
-        wire_probe_answer_decode(body + (size_t)i * WIRE_PROBE_ANSWER, &response);
+        wire_probe_response_decode(body + (size_t)i * WIRE_PROBE_RESPONSE, &response);
         assert_int_equal(response.state, states[i]);
         assert_int_equal(response.version.counter, i == 0 ? 100 : 0);
     }
@@ -36,21 +36,21 @@ static void test_probe(void **state)
 
 static bool is_quiet(struct serving *s)
 {
-    struct wire_head header;
+    struct wire_header header;
     frame_begin(&frame);
     uint64_t request = serving_send(s, 0, &frame, WIRE_PROBE, 0);
-    serving_turn(s);
+    serving_step(s);
     (void)serving_expect(s, 0, request, 0, &header);
     return (header.flags & KHO_FRAME_QUIET) != 0;
 }
 
 static void read_one(struct serving *s, bool by_fingerprint)
 {
-    struct wire_head header;
+    struct wire_header header;
     frame_begin(&frame);
     frame_add_read(&frame, s, 1, "key", KHO_READ_RECORD, by_fingerprint);
     uint64_t request = serving_send(s, 0, &frame, WIRE_READ, 0);
-    serving_turn(s);
+    serving_step(s);
     (void)serving_expect(s, 0, request, 0, &header);
 }
 
@@ -101,28 +101,28 @@ static void test_reads_in_any_order(void **state)
         }
         requests[c] = serving_send(s, c, &frame, WIRE_READ, 0);
     }
-    serving_turn(s);
+    serving_step(s);
     assert_int_equal(fake->read_count, 512);
     while (fake->read_count > 0) {
         fake_reads_end(7);
-        serving_turn(s);
+        serving_step(s);
     }
     assert_int_equal(fake->reads_most, 512);
     for (int32_t c = 0; c < 6; c++) {
-        struct wire_head header = {.flags = KHO_FRAME_MORE};
+        struct wire_header header = {.flags = KHO_FRAME_MORE};
         const uint8_t *body;
         uint32_t responded = 0;
         while (serving_response(s, c, &header, &body)) {
             assert_int_equal(header.request, requests[c]);
-            const uint8_t *end = body + header.length - KHO_FRAME_HEAD;
+            const uint8_t *end = body + header.length - KHO_FRAME_HEADER;
             for (uint32_t i = 0; i < header.count; i++, responded++) {
-                struct wire_read_answer response;
+                struct wire_read_response response;
                 struct record record;
-                wire_read_answer_decode(body, &response);
-                body += WIRE_READ_ANSWER;
+                wire_read_response_decode(body, &response);
+                body += WIRE_READ_RESPONSE;
                 assert_true(response.index < COUNT && seen[c][response.index]++ == 0);
                 assert_int_equal(response.status, 0);
-                assert_int_equal(response.floor, 5);
+                assert_int_equal(response.watermark, 5);
                 bool there = response.index % 40 < 20;
                 assert_int_equal(response.state, there ? WIRE_PRESENT : WIRE_ABSENT);
                 if (there) {
@@ -148,10 +148,10 @@ static void test_read_statuses(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
+    struct wire_header header;
     char foreign[32];
     serving_key(s, 0, false, foreign, sizeof foreign);
-    fake->episode = 77;
+    fake->marker = 77;
     frame_begin(&frame);
     frame_add_read(&frame, s, 9, "key-1", KHO_READ_RECORD, false);
     frame_add_read(&frame, s, 1, foreign, KHO_READ_RECORD, false);
@@ -159,13 +159,13 @@ static void test_read_statuses(void **state)
     frame_add_read(&frame, s, 1, "key-5", KHO_READ_RECORD, false); /* partition 3 */
     frame_add_read(&frame, s, 1, "key-1", KHO_READ_RECORD, false);
     uint64_t request = serving_send(s, 0, &frame, WIRE_READ, 0);
-    serving_turn(s);
+    serving_step(s);
     const uint8_t *body = serving_expect(s, 0, request, 0, &header);
     int32_t expected[] = {KHO_ENOCOLLECTION, KHO_ENOTREPLICA, KHO_ENOTREPLICA, KHO_EUNKNOWN, 0};
     assert_int_equal(header.count, 5);
     for (uint32_t i = 0; i < 5; i++) {
-        struct wire_read_answer response;
-        wire_read_answer_decode(body + (size_t)i * WIRE_READ_ANSWER, &response);
+        struct wire_read_response response;
+        wire_read_response_decode(body + (size_t)i * WIRE_READ_RESPONSE, &response);
         assert_int_equal(response.index, i);
         assert_int_equal(response.status, expected[i]);
         assert_int_equal(response.state, i < 4 ? WIRE_UNKNOWN : WIRE_ABSENT);

@@ -15,7 +15,7 @@ static char stored[RAW];
 
 static void blocks(uint32_t count)
 {
-    fake->stream_block = (struct store_pulled_block){
+    fake->stream_block = (struct store_stream_block){
         .stored = (const uint8_t *)stored, .stored_len = 5000, .raw_len = RAW, .records = RECORDS};
     fake->stream_blocks = count;
     memset(stored, 'k', sizeof stored);
@@ -23,14 +23,14 @@ static void blocks(uint32_t count)
 
 static uint64_t request_stream(struct serving *s, uint32_t frame_max, uint32_t partitions)
 {
-    struct wire_pull_ask pull = {
+    struct wire_stream_request stream = {
         .from = {.segment = 3, .offset = 4096, .until = 8}, .limit = 1u << 20, .frame = frame_max};
     frame_begin(&frame);
-    uint8_t *to = frame_add(&frame, WIRE_PULL_ASK + partitions);
-    wire_pull_ask_encode(&pull, to);
+    uint8_t *to = frame_add(&frame, WIRE_STREAM_REQUEST + partitions);
+    wire_stream_request_encode(&stream, to);
     for (uint32_t i = 0; i < partitions; i++)
-        to[WIRE_PULL_ASK + i] = (uint8_t)i;
-    return serving_send(s, 0, &frame, WIRE_PULL, 0);
+        to[WIRE_STREAM_REQUEST + i] = (uint8_t)i;
+    return serving_send(s, 0, &frame, WIRE_STREAM, 0);
 }
 
 /* All blocks arrive unchanged, in frames that decompress to at most the requested size. The last
@@ -39,33 +39,33 @@ static void test_frames(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header = {.flags = KHO_FRAME_MORE};
-    struct wire_pull_head page = {0};
+    struct wire_header header = {.flags = KHO_FRAME_MORE};
+    struct wire_stream_header page = {0};
     const uint8_t *body;
     uint32_t count = 0;
     blocks(30);
-    fake->stream_stop = STORE_PULLED_WAITS;
+    fake->stream_stop = STORE_STREAM_WAIT;
     uint64_t request = request_stream(s, 3 * RAW + 100, SERVING_PARTITIONS);
-    serving_turn(s);
+    serving_step(s);
     assert_int_equal(fake->stream_request.from.offset, 4096);
     assert_int_equal(fake->stream_request.limit, 1u << 20);
     for (uint32_t i = 0; i < SERVING_PARTITIONS - 1; i++)
         assert_int_equal(fake->stream_wanted[i], i);
     /* The last partition belongs to other nodes. */
-    assert_int_equal(fake->stream_wanted[SERVING_PARTITIONS - 1], KHO_PULL_NOTHING);
+    assert_int_equal(fake->stream_wanted[SERVING_PARTITIONS - 1], KHO_STREAM_NOTHING);
     fake->stream_stop = 0;
-    fake_done((struct store_done){.kind = STORE_DONE_PULL, .owner = fake->stream_owner});
-    serving_turn(s);
+    fake_done((struct store_done){.kind = STORE_DONE_STREAM, .owner = fake->stream_owner});
+    serving_step(s);
     while (serving_response(s, 0, &header, &body)) {
-        uint32_t at = WIRE_PULL_HEAD, len = header.length - KHO_FRAME_HEAD, raw = 0;
+        uint32_t at = WIRE_STREAM_HEADER, len = header.length - KHO_FRAME_HEADER, raw = 0;
         assert_int_equal(header.request, request);
         assert_int_equal(header.status, 0);
-        wire_pull_head_decode(body, &page);
+        wire_stream_header_decode(body, &page);
         for (; at < len; count++) {
-            struct wire_block_head block;
-            int used = wire_block_head_decode(body + at, len - at, &block);
-            assert_int_equal(used, WIRE_BLOCK_HEAD + 5000);
-            assert_memory_equal(body + at + WIRE_BLOCK_HEAD, stored, 5000);
+            struct wire_block_header block;
+            int used = wire_block_header_decode(body + at, len - at, &block);
+            assert_int_equal(used, WIRE_BLOCK_HEADER + 5000);
+            assert_memory_equal(body + at + WIRE_BLOCK_HEADER, stored, 5000);
             at += (uint32_t)used;
             raw += block.raw_len;
         }
@@ -75,7 +75,7 @@ static void test_frames(void **state)
     assert_int_equal(count, 30);
     assert_int_equal(header.flags & KHO_FRAME_MORE, 0);
     assert_true(page.done);
-    assert_int_equal(page.looked, 12345);
+    assert_int_equal(page.scanned, 12345);
     assert_int_equal(page.next.segment, 4);
     assert_int_equal(page.next.until, 9);
     assert_null(fake->stream_owner);
@@ -88,27 +88,27 @@ static void test_one_at_a_time(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
+    struct wire_header header;
     blocks(1);
-    fake->stream_stop = STORE_PULLED_WAITS;
+    fake->stream_stop = STORE_STREAM_WAIT;
     uint64_t first = request_stream(s, RAW, SERVING_PARTITIONS);
-    uint64_t others[SERVE_PULLS_MAX];
-    for (int i = 0; i < SERVE_PULLS_MAX; i++)
+    uint64_t others[SERVER_STREAMS_MAX];
+    for (int i = 0; i < SERVER_STREAMS_MAX; i++)
         others[i] = request_stream(s, RAW, SERVING_PARTITIONS);
-    serving_turn(s);
-    serving_expect(s, 0, others[SERVE_PULLS_MAX - 1], KHO_EBUSY, &header);
+    serving_step(s);
+    serving_expect(s, 0, others[SERVER_STREAMS_MAX - 1], KHO_EBUSY, &header);
     serving_expect_nothing(s, 0);
     fake->stream_stop = 0;
-    fake_done((struct store_done){.kind = STORE_DONE_PULL, .owner = fake->stream_owner});
-    serving_turn(s);
+    fake_done((struct store_done){.kind = STORE_DONE_STREAM, .owner = fake->stream_owner});
+    serving_step(s);
     serving_expect(s, 0, first, 0, &header);
     assert_int_equal(header.count, RECORDS);
-    for (int i = 0; i < SERVE_PULLS_MAX - 1; i++)
+    for (int i = 0; i < SERVER_STREAMS_MAX - 1; i++)
         serving_expect(s, 0, others[i], 0, &header);
     /* If a stream fails, the client gets an error and the store is free for the next stream. */
-    fake->stream_stop = STORE_PULLED_FAILED;
+    fake->stream_stop = STORE_STREAM_FAILED;
     first = request_stream(s, RAW, SERVING_PARTITIONS);
-    serving_turn(s);
+    serving_step(s);
     serving_expect(s, 0, first, KHO_EBUSY, &header);
     assert_null(fake->stream_owner);
     serving_destroy(s);
@@ -120,13 +120,13 @@ static void test_client_gone(void **state)
     (void)state;
     struct serving *s = serving_ready();
     blocks(1);
-    fake->stream_stop = STORE_PULLED_WAITS;
+    fake->stream_stop = STORE_STREAM_WAIT;
     request_stream(s, RAW, SERVING_PARTITIONS);
     request_stream(s, RAW, SERVING_PARTITIONS);
-    serving_turn(s);
+    serving_step(s);
     assert_non_null(fake->stream_owner);
     shard_disconnected(s->shard, 0, s->now);
-    serving_turn(s);
+    serving_step(s);
     assert_null(fake->stream_owner);
     assert_true(s->conns[0].closed);
     serving_destroy(s);
@@ -145,7 +145,7 @@ static void test_malformed(void **state)
     for (size_t i = 0; i < KHO_COUNT_OF(wrong); i++) {
         struct serving *s = serving_ready();
         request_stream(s, wrong[i].frame, wrong[i].partitions);
-        serving_turn(s);
+        serving_step(s);
         assert_true(s->conns[0].closed);
         assert_null(fake->stream_owner);
         serving_destroy(s);

@@ -10,7 +10,7 @@ static void test_write_waits_for_commit(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
+    struct wire_header header;
     fake->hold_commits = true;
     frame_begin(&frame);
     frame_add_record(&frame, 1, "key-1", 100, "value", 5);
@@ -18,10 +18,10 @@ static void test_write_waits_for_commit(void **state)
     uint64_t write = serving_send(s, 0, &frame, WIRE_WRITE, 0);
     frame_begin(&frame);
     uint64_t flush = serving_send(s, 0, &frame, WIRE_FLUSH, 0);
-    serving_turn(s);
+    serving_step(s);
     serving_expect_nothing(s, 0);
     fake->hold_commits = false;
-    serving_turn(s);
+    serving_step(s);
     const uint8_t *body = serving_expect(s, 0, write, 0, &header);
     assert_int_equal(header.count, 2);
     assert_int_equal(status_at(body, 0), 0);
@@ -38,7 +38,7 @@ static void test_write_entries(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
+    struct wire_header header;
     char foreign[32];
     serving_key(s, 0, false, foreign, sizeof foreign);
     frame_begin(&frame);
@@ -49,7 +49,7 @@ static void test_write_entries(void **state)
     frame_add_record(&frame, 1, "key-2", 100, "value", 5);
     frame.bytes[at + 32] ^= 1; /* Corrupt the content hash. */
     uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE, 0);
-    serving_turn(s);
+    serving_step(s);
     const uint8_t *body = serving_expect(s, 0, request, 0, &header);
     int32_t expected[] = {0, KHO_ENOCOLLECTION, KHO_ENOTREPLICA, KHO_ECHECKSUM};
     assert_int_equal(header.count, 4);
@@ -60,7 +60,7 @@ static void test_write_entries(void **state)
     frame_begin(&frame);
     frame_add_record(&frame, 1, "key-1", 100, "other", 5);
     request = serving_send(s, 0, &frame, WIRE_WRITE, 0);
-    serving_turn(s);
+    serving_step(s);
     assert_int_equal(status_at(serving_expect(s, 0, request, 0, &header), 0), KHO_ECONFLICT);
     serving_destroy(s);
 }
@@ -70,7 +70,7 @@ static void test_separator(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
+    struct wire_header header;
     uint32_t whole, prefix;
     char key[64], partner[64];
     for (int i = 0;; i++) {
@@ -85,7 +85,7 @@ static void test_separator(void **state)
     frame_add_record(&frame, 2, key, 100, "a", 1);
     frame_add_record(&frame, 2, partner, 100, "b", 1);
     uint64_t request = serving_send(s, 0, &frame, WIRE_WRITE, 0);
-    serving_turn(s);
+    serving_step(s);
     serving_expect(s, 0, request, 0, &header);
     assert_int_equal(fake->records[0].partition, prefix);
     assert_int_equal(fake->records[1].partition, prefix);
@@ -98,7 +98,7 @@ static void test_disk_fails(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
+    struct wire_header header;
     serving_put(s, 0, "key-1", 100, "value", 5);
     fake->hold_commits = true;
     frame_begin(&frame);
@@ -107,10 +107,10 @@ static void test_disk_fails(void **state)
     uint64_t write = serving_send(s, 0, &frame, WIRE_WRITE, 0);
     frame_begin(&frame);
     uint64_t flush = serving_send(s, 0, &frame, WIRE_FLUSH, 0);
-    serving_turn(s);
+    serving_step(s);
     fake->failed = KHO_EREADONLY;
-    fake->no_room = true;
-    serving_turn(s);
+    fake->no_capacity = true;
+    serving_step(s);
     const uint8_t *body = serving_expect(s, 0, write, 0, &header);
     assert_int_equal(status_at(body, 0), KHO_EREADONLY);
     assert_int_equal(status_at(body, 1), KHO_ENOCOLLECTION);
@@ -121,10 +121,10 @@ static void test_disk_fails(void **state)
     frame_begin(&frame);
     frame_add_read(&frame, s, 1, "key-1", KHO_READ_RECORD, false);
     uint64_t read = serving_send(s, 0, &frame, WIRE_READ, 0);
-    serving_turn(s);
+    serving_step(s);
     /* The cached read is served before the write, which waits for a commit. */
-    struct wire_read_answer response;
-    wire_read_answer_decode(serving_expect(s, 0, read, 0, &header), &response);
+    struct wire_read_response response;
+    wire_read_response_decode(serving_expect(s, 0, read, 0, &header), &response);
     assert_int_equal(response.state, WIRE_PRESENT);
     body = serving_expect(s, 0, write, 0, &header);
     assert_int_equal(status_at(body, 0), KHO_EREADONLY);
@@ -137,9 +137,9 @@ static void test_writes_stalled(void **state)
 {
     (void)state;
     struct serving *s = serving_ready();
-    struct wire_head header;
+    struct wire_header header;
     serving_sleep(s, 2000);
-    fake->no_room = true;
+    fake->no_capacity = true;
     frame_begin(&frame);
     frame_add_record(&frame, 1, "key-1", 102, "v", 1);
     uint64_t write = serving_send(s, 0, &frame, WIRE_WRITE, 0);
@@ -148,7 +148,7 @@ static void test_writes_stalled(void **state)
     serving_sleep(s, 2000);
     assert_int_equal(shard_stat(s->shard, STAT_writes_stalled_ms), 11000);
     assert_non_null(strstr(s->event, "writes are stalled: none has completed for 10 s"));
-    fake->no_room = false;
+    fake->no_capacity = false;
     serving_sleep(s, 1000);
     assert_int_equal(status_at(serving_expect(s, 0, write, 0, &header), 0), 0);
     assert_int_equal(shard_stat(s->shard, STAT_writes_stalled_ms), 0);

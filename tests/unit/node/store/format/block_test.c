@@ -30,38 +30,38 @@ static uint32_t raw_fill(uint8_t *raw, uint32_t capacity, bool random, uint32_t 
     return used;
 }
 
-static uint32_t block_make(uint8_t *to, bool random, struct block_head *ret_header)
+static uint32_t block_make(uint8_t *to, bool random, struct block_header *ret_header)
 {
     static uint8_t raw[BLOCK_RAW_MAX];
     uint32_t records;
     uint32_t raw_len = raw_fill(raw, sizeof raw, random, &records);
-    struct block_head header = {
+    struct block_header header = {
         .sequence = 9, .segment = 5, .offset = 4288, .collection = 1, .records = records};
     header.raw_len = raw_len;
-    header.stored_len = block_pack(raw, raw_len, to + BLOCK_HEAD, &header.codec);
-    header.body_hash = hash128(to + BLOCK_HEAD, header.stored_len);
-    block_head_encode(&header, &OURS, to);
+    header.stored_len = block_pack(raw, raw_len, to + BLOCK_HEADER, &header.codec);
+    header.body_hash = hash128(to + BLOCK_HEADER, header.stored_len);
+    block_header_encode(&header, &OURS, to);
     *ret_header = header;
-    return BLOCK_HEAD + header.stored_len;
+    return BLOCK_HEADER + header.stored_len;
 }
 
 /* Headers and bodies, both compressed and uncompressed, survive encoding and decoding. */
 static void round_trip(void **state)
 {
-    static uint8_t block[BLOCK_HEAD + BLOCK_RAW_MAX], raw[BLOCK_RAW_MAX];
+    static uint8_t block[BLOCK_HEADER + BLOCK_RAW_MAX], raw[BLOCK_RAW_MAX];
     (void)state;
     for (int random = 0; random < 2; random++) {
-        struct block_head written, read;
+        struct block_header written, read;
         block_make(block, random != 0, &written);
         assert_int_equal(written.codec, random != 0 ? KHO_CODEC_NONE : KHO_CODEC_LZ4);
-        assert_int_equal(block_head_decode(block, &OURS, &read), 0);
+        assert_int_equal(block_header_decode(block, &OURS, &read), 0);
         assert_memory_equal(&read.body_hash, &written.body_hash, 16);
         assert_int_equal(read.sequence, 9);
         assert_int_equal(read.segment, 5);
         assert_int_equal(read.offset, 4288);
         assert_int_equal(read.records, written.records);
-        assert_true(block_body_matches(&read, block + BLOCK_HEAD));
-        assert_int_equal(block_unpack(&read, block + BLOCK_HEAD, raw), 0);
+        assert_true(block_body_matches(&read, block + BLOCK_HEADER));
+        assert_int_equal(block_unpack(&read, block + BLOCK_HEADER, raw), 0);
         struct record r;
         uint32_t offset = 0, count = 0;
         while (block_next(raw, read.raw_len, &offset, &r) == 1) {
@@ -109,18 +109,18 @@ static void compressed_values(void **state)
 /* A bit flip in any byte of the header or body is detected. */
 static void flips(void **state)
 {
-    static uint8_t block[BLOCK_HEAD + BLOCK_RAW_MAX];
-    struct block_head header, read;
+    static uint8_t block[BLOCK_HEADER + BLOCK_RAW_MAX];
+    struct block_header header, read;
     (void)state;
     uint32_t len = block_make(block, false, &header);
     for (uint32_t i = 0; i < len; i++)
         for (int bit = 0; bit < 8; bit += 7) {
             block[i] ^= (uint8_t)(1 << bit);
-            int error = block_head_decode(block, &OURS, &read);
-            if (i < BLOCK_HEAD)
+            int error = block_header_decode(block, &OURS, &read);
+            if (i < BLOCK_HEADER)
                 assert_true(error < 0);
             else
-                assert_true(error == 0 && !block_body_matches(&read, block + BLOCK_HEAD));
+                assert_true(error == 0 && !block_body_matches(&read, block + BLOCK_HEADER));
             block[i] ^= (uint8_t)(1 << bit);
         }
 }
@@ -129,23 +129,23 @@ static void flips(void **state)
  * error. */
 static void foreign(void **state)
 {
-    static uint8_t block[BLOCK_HEAD + BLOCK_RAW_MAX];
-    struct block_head header;
+    static uint8_t block[BLOCK_HEADER + BLOCK_RAW_MAX];
+    struct block_header header;
     struct identity other = OURS;
     (void)state;
     block_make(block, false, &header);
     other.cluster.bytes[3] = 1;
-    assert_int_equal(block_head_decode(block, &other, &header), KHO_ECLUSTER);
+    assert_int_equal(block_header_decode(block, &other, &header), KHO_ECLUSTER);
     other = OURS;
     other.incarnation.bytes[3] = 1;
-    assert_int_equal(block_head_decode(block, &other, &header), KHO_EINCARNATION);
+    assert_int_equal(block_header_decode(block, &other, &header), KHO_EINCARNATION);
     other = OURS;
     other.shard = 4;
-    assert_int_equal(block_head_decode(block, &other, &header), KHO_ESHARD);
+    assert_int_equal(block_header_decode(block, &other, &header), KHO_ESHARD);
     kho_store16(block + 6, BLOCK_FORMAT + 1);
     struct kho_id checksum = hash128(block, 176);
     memcpy(block + 176, checksum.bytes, 16);
-    assert_int_equal(block_head_decode(block, &OURS, &header), KHO_EVERSION);
+    assert_int_equal(block_header_decode(block, &OURS, &header), KHO_EVERSION);
 }
 
 /* Invalid header fields are refused even if the checksum is correct. */
@@ -155,25 +155,25 @@ static void hostile(void **state)
         uint32_t at, value;
     } bad[] = {{72, 0}, {72, 48},   {72, BLOCK_BODY_MAX + 1}, {76, 0}, {76, 20 << 10}, {80, 0},
                {84, 2}, {64, 4289}, {72, 17 << 10},           {88, 1}, {112, 1},       {168, 1}};
-    static uint8_t block[BLOCK_HEAD + BLOCK_RAW_MAX], copy[BLOCK_HEAD];
-    struct block_head header;
+    static uint8_t block[BLOCK_HEADER + BLOCK_RAW_MAX], copy[BLOCK_HEADER];
+    struct block_header header;
     (void)state;
     block_make(block, false, &header);
     for (size_t i = 0; i < KHO_COUNT_OF(bad); i++) {
-        memcpy(copy, block, BLOCK_HEAD);
+        memcpy(copy, block, BLOCK_HEADER);
         kho_store32(copy + bad[i].at, bad[i].value);
         struct kho_id checksum = hash128(copy, 176);
         memcpy(copy + 176, checksum.bytes, 16);
-        assert_int_equal(block_head_decode(copy, &OURS, &header), KHO_EMALFORMED);
+        assert_int_equal(block_header_decode(copy, &OURS, &header), KHO_EMALFORMED);
     }
     /* The body does not decompress to its declared length. */
     static uint8_t raw[BLOCK_RAW_MAX];
     block_make(block, false, &header);
     header.raw_len -= 1;
-    assert_int_equal(block_unpack(&header, block + BLOCK_HEAD, raw), KHO_EMALFORMED);
+    assert_int_equal(block_unpack(&header, block + BLOCK_HEADER, raw), KHO_EMALFORMED);
     header.raw_len += 1;
     header.stored_len -= 5;
-    assert_int_equal(block_unpack(&header, block + BLOCK_HEAD, raw), KHO_EMALFORMED);
+    assert_int_equal(block_unpack(&header, block + BLOCK_HEADER, raw), KHO_EMALFORMED);
 }
 
 int main(void)

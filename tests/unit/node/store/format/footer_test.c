@@ -19,12 +19,12 @@ struct shape {
 };
 
 struct fixture {
-    struct shard_world world;
-    struct footer_maker maker;
+    struct shard_env env;
+    struct footer_builder builder;
     struct kho_random random;
-    struct footer_entry *added;
+    struct footer_entry *noted;
     uint8_t *bytes;
-    struct footer_head head;
+    struct footer_header header;
 };
 
 static uint64_t below(struct fixture *b, uint64_t n)
@@ -36,12 +36,12 @@ static int setup(void **state)
 {
     struct fixture *b = calloc(1, sizeof *b);
     assert_non_null(b);
-    world_init(&b->world, 64u << 20, 1);
-    assert_int_equal(footer_maker_init(&b->maker, &b->world, FOOTER_ENTRIES), 0);
+    env_init(&b->env, 64u << 20, 1);
+    assert_int_equal(footer_builder_init(&b->builder, &b->env, FOOTER_ENTRIES), 0);
     kho_random_init(&b->random, 7);
-    b->added = calloc(FOOTER_ENTRIES_MAX, sizeof *b->added);
+    b->noted = calloc(FOOTER_ENTRIES_MAX, sizeof *b->noted);
     b->bytes = malloc(footer_bytes(FOOTER_ENTRIES_MAX, FOOTERS_MAX, ALIGNMENT));
-    assert_true(b->added != NULL && b->bytes != NULL);
+    assert_true(b->noted != NULL && b->bytes != NULL);
     *state = b;
     return 0;
 }
@@ -49,9 +49,9 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     struct fixture *b = *state;
-    footer_maker_fini(&b->maker);
-    assert_int_equal(b->world.memory_bytes, 0);
-    free(b->added);
+    footer_builder_fini(&b->builder);
+    assert_int_equal(b->env.memory_bytes, 0);
+    free(b->noted);
     free(b->bytes);
     free(b);
     return 0;
@@ -65,11 +65,11 @@ static struct footer_entry entry_draw(struct fixture *b, const struct shape *s)
     struct footer_entry e = {
         .collection = 1 + (uint32_t)below(b, s->collections),
         .partition = (uint32_t)(hash.low % s->partitions),
-        .tag = key_tag(hash),
+        .fingerprint = key_fingerprint(hash),
         .version = {.counter = (1700000000000ull << 20) + below(b, s->counter_range),
                     .writer = 77 + (uint32_t)(below(b, s->writers) * 2654435761u)},
         .tombstone = below(b, 8) == 0,
-        .place = (uint32_t)place_encode(
+        .location = (uint32_t)location_encode(
             0, FROM + BLOCK_ALIGN * (1 + below(b, (AT - FROM) / BLOCK_ALIGN - 1)), 6000),
     };
     e.value_bytes = e.tombstone ? 0 : (uint32_t)below(b, s->value_max + 1ull);
@@ -78,20 +78,21 @@ static struct footer_entry entry_draw(struct fixture *b, const struct shape *s)
 
 static void footer_make(struct fixture *b, const struct shape *s)
 {
-    footer_maker_commit(&b->maker, FROM, 40, 6);
+    footer_builder_commit(&b->builder, FROM, 40, 6);
     for (uint32_t i = 0; i < s->count; i++) {
-        b->added[i] = entry_draw(b, s);
-        footer_maker_add(&b->maker, &b->added[i]);
+        b->noted[i] = entry_draw(b, s);
+        footer_builder_add(&b->builder, &b->noted[i]);
     }
-    b->head = (struct footer_head){.segment = 9, .offset = AT, .last = 50, .predecessor = {{8}}};
-    footer_encode(&b->maker, &OURS, ALIGNMENT, &b->head, b->bytes);
+    b->header =
+        (struct footer_header){.segment = 9, .offset = AT, .last = 50, .predecessor = {{8}}};
+    footer_encode(&b->builder, &OURS, ALIGNMENT, &b->header, b->bytes);
 }
 
 static int footer_read(const struct fixture *b, struct footer *ret_footer)
 {
-    struct footer_head head;
-    int error = footer_head_decode(b->bytes, &OURS, &head);
-    return error != 0 ? error : footer_open(b->bytes, &head, ret_footer);
+    struct footer_header header;
+    int error = footer_header_decode(b->bytes, &OURS, &header);
+    return error != 0 ? error : footer_open(b->bytes, &header, ret_footer);
 }
 
 static int order_of(const struct footer_entry *a, const struct footer_entry *b)
@@ -100,7 +101,7 @@ static int order_of(const struct footer_entry *a, const struct footer_entry *b)
         return a->partition < b->partition ? -1 : 1;
     if (a->collection != b->collection)
         return a->collection < b->collection ? -1 : 1;
-    return key_tag_compare(a->tag, b->tag);
+    return key_fingerprint_compare(a->fingerprint, b->fingerprint);
 }
 
 static int by_order(const void *a, const void *b)
@@ -117,7 +118,7 @@ static void entry_same(const struct footer_entry *a, const struct footer_entry *
     assert_int_equal(order_of(a, b), 0);
     assert_int_equal(version_compare(a->version, b->version), 0);
     assert_int_equal(a->value_bytes, b->value_bytes);
-    assert_int_equal(a->place, b->place);
+    assert_int_equal(a->location, b->location);
     assert_int_equal(a->tombstone, b->tombstone);
 }
 
@@ -128,23 +129,24 @@ static void footer_same(struct fixture *b, uint32_t count)
     struct footer footer;
     struct footer_cursor cursor;
     struct footer_entry e;
-    struct key_tag tag;
+    struct key_fingerprint fingerprint;
     uint32_t at = 0;
     const struct footer_entry **sorted = calloc(count + 1, sizeof *sorted);
     assert_non_null(sorted);
     for (uint32_t i = 0; i < count; i++)
-        sorted[i] = &b->added[i];
+        sorted[i] = &b->noted[i];
     qsort(sorted, count, sizeof *sorted, by_order);
     assert_int_equal(footer_read(b, &footer), 0);
-    assert_int_equal(footer.head.entries, count);
-    assert_int_equal(footer.head.epoch, 6);
-    assert_int_equal(footer.head.first, 40);
+    assert_int_equal(footer.header.entries, count);
+    assert_int_equal(footer.header.epoch, 6);
+    assert_int_equal(footer.header.first, 40);
     footer_begin(&cursor, &footer);
     while (footer_run(&cursor)) {
         assert_int_equal(cursor.partition, sorted[at]->partition);
-        assert_true(footer_peek(&cursor, cursor.left - 1, &tag));
-        assert_int_equal(key_tag_compare(tag, sorted[at + cursor.left - 1]->tag), 0);
-        assert_false(footer_peek(&cursor, cursor.left, &tag));
+        assert_true(footer_peek(&cursor, cursor.left - 1, &fingerprint));
+        assert_int_equal(
+            key_fingerprint_compare(fingerprint, sorted[at + cursor.left - 1]->fingerprint), 0);
+        assert_false(footer_peek(&cursor, cursor.left, &fingerprint));
         while (cursor.left > 0) {
             footer_take(&cursor, &e);
             entry_same(&e, sorted[at++]);
@@ -168,9 +170,9 @@ static void round_trips(void **state)
     };
     struct fixture *b = *state;
     for (size_t i = 0; i < KHO_COUNT_OF(shapes); i++) {
-        footer_maker_reset(&b->maker);
+        footer_builder_reset(&b->builder);
         footer_make(b, &shapes[i]);
-        assert_true(b->head.length <= footer_bytes(shapes[i].count, 0, ALIGNMENT));
+        assert_true(b->header.length <= footer_bytes(shapes[i].count, 0, ALIGNMENT));
         footer_same(b, shapes[i].count);
     }
 }
@@ -179,22 +181,22 @@ static void round_trips(void **state)
 static void extremes(void **state)
 {
     struct fixture *b = *state;
-    footer_maker_commit(&b->maker, FROM, 40, 6);
+    footer_builder_commit(&b->builder, FROM, 40, 6);
     for (uint32_t i = 0; i < 2; i++) {
-        struct footer_entry *e = &b->added[i];
+        struct footer_entry *e = &b->noted[i];
         *e = (struct footer_entry){
             .collection = i == 0 ? 0 : UINT32_MAX,
             .partition = i == 0 ? 0 : KHO_PARTITIONS_MAX - 1,
-            .tag = {.high = i == 0 ? 0 : UINT64_MAX, .low = i == 0 ? 0 : UINT8_MAX},
+            .fingerprint = {.high = i == 0 ? 0 : UINT64_MAX, .low = i == 0 ? 0 : UINT8_MAX},
             .version = {.counter = i == 0 ? 1 : KHO_COUNTER_CEILING,
                         .writer = i == 0 ? 0 : UINT32_MAX},
             .value_bytes = i == 0 ? 0 : KHO_VALUE_MAX,
-            .place = (uint32_t)place_encode(0, i == 0 ? FROM + 64 : AT - 64,
-                                            BLOCK_HEAD + BLOCK_BODY_MAX)};
-        footer_maker_add(&b->maker, e);
+            .location = (uint32_t)location_encode(0, i == 0 ? FROM + 64 : AT - 64,
+                                                  BLOCK_HEADER + BLOCK_BODY_MAX)};
+        footer_builder_add(&b->builder, e);
     }
-    b->head = (struct footer_head){.segment = 9, .offset = AT, .last = 50};
-    footer_encode(&b->maker, &OURS, ALIGNMENT, &b->head, b->bytes);
+    b->header = (struct footer_header){.segment = 9, .offset = AT, .last = 50};
+    footer_encode(&b->builder, &OURS, ALIGNMENT, &b->header, b->bytes);
     footer_same(b, 2);
 }
 
@@ -206,9 +208,9 @@ static void nothing_overflows(void **state)
     struct footer footer;
     footer_make(b, &s);
     assert_int_equal(footer_read(b, &footer), 0);
-    footer_maker_commit(&b->maker, FROM, 40, 6);
-    b->head = (struct footer_head){.segment = 9, .offset = AT, .last = UINT64_MAX};
-    footer_encode(&b->maker, &OURS, ALIGNMENT, &b->head, b->bytes);
+    footer_builder_commit(&b->builder, FROM, 40, 6);
+    b->header = (struct footer_header){.segment = 9, .offset = AT, .last = UINT64_MAX};
+    footer_encode(&b->builder, &OURS, ALIGNMENT, &b->header, b->bytes);
     assert_int_equal(footer_read(b, &footer), KHO_EMALFORMED);
 }
 
@@ -221,25 +223,25 @@ static void lists_earlier_footers(void **state)
     struct footer footer;
     uint64_t from = FROM;
     for (uint32_t n = 0; n < 3; n++) {
-        footer_maker_commit(&b->maker, from, 40 + n, 6);
+        footer_builder_commit(&b->builder, from, 40 + n, 6);
         for (uint32_t i = 0; i < s.count; i++) {
-            b->added[i] = entry_draw(b, &s);
-            b->added[i].place = (uint32_t)place_encode(0, from + 192, 6000);
-            footer_maker_add(&b->maker, &b->added[i]);
+            b->noted[i] = entry_draw(b, &s);
+            b->noted[i].location = (uint32_t)location_encode(0, from + 192, 6000);
+            footer_builder_add(&b->builder, &b->noted[i]);
         }
-        b->head = (struct footer_head){.segment = 9, .offset = from + 4096, .last = 40 + n};
-        footer_encode(&b->maker, &OURS, ALIGNMENT, &b->head, b->bytes);
-        from = b->head.offset + b->head.length;
-        assert_false(footer_due(&b->maker, from + FOOTER_STRETCH));
+        b->header = (struct footer_header){.segment = 9, .offset = from + 4096, .last = 40 + n};
+        footer_encode(&b->builder, &OURS, ALIGNMENT, &b->header, b->bytes);
+        from = b->header.offset + b->header.length;
+        assert_false(footer_due(&b->builder, from + FOOTER_RANGE_BYTES));
     }
     assert_int_equal(footer_read(b, &footer), 0);
-    assert_int_equal(footer.head.footers, 2);
+    assert_int_equal(footer.header.footers, 2);
     struct footer_ref first = footer_ref_at(&footer, 0), second = footer_ref_at(&footer, 1);
     assert_int_equal(first.from, FROM);
     assert_int_equal(first.offset, FROM + 4096);
     assert_int_equal(first.entries, s.count);
     assert_int_equal(second.from, first.offset + first.length);
-    assert_int_equal(footer.head.from, second.offset + second.length);
+    assert_int_equal(footer.header.from, second.offset + second.length);
 }
 
 /* A footer is due after a set number of records or bytes, and is required before a commit that has
@@ -248,21 +250,21 @@ static void due(void **state)
 {
     struct fixture *b = *state;
     struct shape s = {0, 1, 16, 1, 0, 1 << 20, 300};
-    assert_true(footer_maker_takes(&b->maker, 6, FOOTER_ENTRIES_MAX));
-    footer_maker_commit(&b->maker, FROM, 40, 6);
-    assert_false(footer_due(&b->maker, FROM + FOOTER_STRETCH - 1));
-    assert_true(footer_due(&b->maker, FROM + FOOTER_STRETCH));
+    assert_true(footer_builder_accepts(&b->builder, 6, FOOTER_ENTRIES_MAX));
+    footer_builder_commit(&b->builder, FROM, 40, 6);
+    assert_false(footer_due(&b->builder, FROM + FOOTER_RANGE_BYTES - 1));
+    assert_true(footer_due(&b->builder, FROM + FOOTER_RANGE_BYTES));
     for (uint32_t i = 0; i < FOOTER_ENTRIES; i++) {
         struct footer_entry e = entry_draw(b, &s);
-        assert_false(footer_due(&b->maker, FROM + 4096));
-        footer_maker_add(&b->maker, &e);
+        assert_false(footer_due(&b->builder, FROM + 4096));
+        footer_builder_add(&b->builder, &e);
     }
-    assert_true(footer_due(&b->maker, FROM + 4096));
-    assert_true(footer_maker_takes(&b->maker, 6, FOOTER_ENTRIES_MAX - FOOTER_ENTRIES));
-    assert_false(footer_maker_takes(&b->maker, 6, FOOTER_ENTRIES_MAX - FOOTER_ENTRIES + 1));
-    assert_false(footer_maker_takes(&b->maker, 7, 1));
-    footer_maker_skip(&b->maker);
-    assert_true(footer_maker_takes(&b->maker, 7, 1));
+    assert_true(footer_due(&b->builder, FROM + 4096));
+    assert_true(footer_builder_accepts(&b->builder, 6, FOOTER_ENTRIES_MAX - FOOTER_ENTRIES));
+    assert_false(footer_builder_accepts(&b->builder, 6, FOOTER_ENTRIES_MAX - FOOTER_ENTRIES + 1));
+    assert_false(footer_builder_accepts(&b->builder, 7, 1));
+    footer_builder_skip(&b->builder);
+    assert_true(footer_builder_accepts(&b->builder, 7, 1));
 }
 
 /* Entries are sorted correctly even if the radix sort cannot distinguish them. This applies to keys
@@ -272,20 +274,20 @@ static void similar_keys(void **state)
 {
     struct fixture *b = *state;
     enum { ALIKE = 64 };
-    footer_maker_commit(&b->maker, FROM, 40, 6);
+    footer_builder_commit(&b->builder, FROM, 40, 6);
     for (uint32_t i = 0; i < ALIKE; i++) {
-        struct footer_entry *e = &b->added[i];
+        struct footer_entry *e = &b->noted[i];
         *e = (struct footer_entry){
             .collection = 1 + (ALIKE - i) % 4 * 8192,
             .partition = i % 2,
-            .tag = {.high = (0x3FFFFFFull << 38) - i % 8, .low = (uint8_t)(ALIKE - i)},
+            .fingerprint = {.high = (0x3FFFFFFull << 38) - i % 8, .low = (uint8_t)(ALIKE - i)},
             .version = {.counter = 1000 + i, .writer = 1},
             .value_bytes = i,
-            .place = (uint32_t)place_encode(0, FROM + 64, 6000)};
-        footer_maker_add(&b->maker, e);
+            .location = (uint32_t)location_encode(0, FROM + 64, 6000)};
+        footer_builder_add(&b->builder, e);
     }
-    b->head = (struct footer_head){.segment = 9, .offset = AT, .last = 50};
-    footer_encode(&b->maker, &OURS, ALIGNMENT, &b->head, b->bytes);
+    b->header = (struct footer_header){.segment = 9, .offset = AT, .last = 50};
+    footer_encode(&b->builder, &OURS, ALIGNMENT, &b->header, b->bytes);
     footer_same(b, ALIKE);
 }
 
@@ -295,8 +297,8 @@ static void most_footers(void **state)
     struct fixture *b = *state;
     struct footer_ref ref = {.offset = 8192, .length = 4096, .from = 4096};
     for (uint32_t i = 0; i < FOOTERS_MAX + 2; i++)
-        footer_maker_ref(&b->maker, &ref);
-    assert_int_equal(b->maker.ref_count, FOOTERS_MAX);
+        footer_builder_ref(&b->builder, &ref);
+    assert_int_equal(b->builder.ref_count, FOOTERS_MAX);
 }
 
 /* If memory runs out, initialising a footer builder fails and frees what it had allocated. */
@@ -305,17 +307,17 @@ static void builder_without_memory(void **state)
     uint64_t enough = 0;
     uint32_t refused = 0;
     (void)state;
-    for (uint64_t limit = 0; enough == 0; limit += 64u << 10) {
-        struct shard_world world;
-        struct footer_maker maker;
-        world_init(&world, limit, 1);
-        if (footer_maker_init(&maker, &world, FOOTER_ENTRIES) == 0)
-            enough = world.memory_bytes;
+    for (uint64_t capacity = 0; enough == 0; capacity += 64u << 10) {
+        struct shard_env env;
+        struct footer_builder builder;
+        env_init(&env, capacity, 1);
+        if (footer_builder_init(&builder, &env, FOOTER_ENTRIES) == 0)
+            enough = env.memory_bytes;
         else
             refused++;
-        footer_maker_fini(&maker);
-        footer_maker_fini(&maker); /* A second call is harmless. */
-        assert_int_equal(world.memory_bytes, 0);
+        footer_builder_fini(&builder);
+        footer_builder_fini(&builder); /* A second call is harmless. */
+        assert_int_equal(env.memory_bytes, 0);
     }
     assert_true(refused > 5 && enough > 0);
 }
@@ -326,8 +328,8 @@ static void hostile_refs(void **state)
 {
     static const struct {
         uint32_t at, value;
-    } bad[] = {{0, FROM},            /* The first footer is at the start of its own range. */
-               {4, FOOTER_HEAD - 1}, /* It is shorter than a header. */
+    } bad[] = {{0, FROM},              /* The first footer is at the start of its own range. */
+               {4, FOOTER_HEADER - 1}, /* It is shorter than a header. */
                {4, UINT32_MAX},
                {16 + 8, FROM},  /* The second range starts inside the first. */
                {16, 12 << 20}}; /* The second footer ends after the start of this footer's range. */
@@ -336,17 +338,17 @@ static void hostile_refs(void **state)
     struct footer_ref refs[2] = {{.offset = FROM + 4096, .length = 4096, .from = FROM},
                                  {.offset = FROM + 12288, .length = 4096, .from = FROM + 8192}};
     for (size_t i = 0; i <= KHO_COUNT_OF(bad); i++) {
-        footer_maker_reset(&b->maker);
+        footer_builder_reset(&b->builder);
         for (int k = 0; k < 2; k++)
-            footer_maker_ref(&b->maker, &refs[k]);
-        footer_maker_commit(&b->maker, FROM + 16384, 40, 6);
-        b->head = (struct footer_head){.segment = 9, .offset = FROM + 20480, .last = 50};
-        footer_encode(&b->maker, &OURS, ALIGNMENT, &b->head, b->bytes);
+            footer_builder_ref(&b->builder, &refs[k]);
+        footer_builder_commit(&b->builder, FROM + 16384, 40, 6);
+        b->header = (struct footer_header){.segment = 9, .offset = FROM + 20480, .last = 50};
+        footer_encode(&b->builder, &OURS, ALIGNMENT, &b->header, b->bytes);
         assert_int_equal(footer_read(b, &footer), 0);
         if (i == KHO_COUNT_OF(bad))
             break;
-        kho_store32(b->bytes + FOOTER_HEAD + bad[i].at, bad[i].value);
-        struct kho_id hash = hash128(b->bytes + FOOTER_HEAD, b->head.body);
+        kho_store32(b->bytes + FOOTER_HEADER + bad[i].at, bad[i].value);
+        struct kho_id hash = hash128(b->bytes + FOOTER_HEADER, b->header.body);
         memcpy(b->bytes + 160, hash.bytes, 16);
         struct kho_id checksum = hash128(b->bytes, 176);
         memcpy(b->bytes + 176, checksum.bytes, 16);
@@ -362,12 +364,12 @@ static void hostile_headers(void **state)
     struct shape s = {60, 1, 4, 1, 0, 1 << 20, 300};
     struct footer footer;
     footer_make(b, &s);
-    kho_store32(b->bytes + 108, b->head.length);
+    kho_store32(b->bytes + 108, b->header.length);
     struct kho_id checksum = hash128(b->bytes, 176);
     memcpy(b->bytes + 176, checksum.bytes, 16);
-    struct footer_head head;
-    assert_int_equal(footer_head_decode(b->bytes, &OURS, &head), KHO_EMALFORMED);
-    footer_maker_reset(&b->maker);
+    struct footer_header header;
+    assert_int_equal(footer_header_decode(b->bytes, &OURS, &header), KHO_EMALFORMED);
+    footer_builder_reset(&b->builder);
     footer_make(b, &s);
     for (int i = 0; i < 2; i++) {
         kho_store64(b->bytes + 120, i == 0 ? UINT64_MAX : KHO_COUNTER_MAX);
@@ -386,17 +388,17 @@ static void damage(void **state)
     struct footer footer;
     footer_make(b, &s);
     assert_int_equal(footer_read(b, &footer), 0);
-    for (uint32_t i = 0; i < b->head.length; i++) {
+    for (uint32_t i = 0; i < b->header.length; i++) {
         b->bytes[i] ^= (uint8_t)(1 << i % 8);
         assert_true(footer_read(b, &footer) < 0);
         b->bytes[i] ^= (uint8_t)(1 << i % 8);
     }
     struct identity other = OURS;
     other.incarnation.bytes[3] ^= 1;
-    assert_int_equal(footer_head_decode(b->bytes, &other, &b->head), KHO_EINCARNATION);
+    assert_int_equal(footer_header_decode(b->bytes, &other, &b->header), KHO_EINCARNATION);
     other = OURS;
     other.shard++;
-    assert_int_equal(footer_head_decode(b->bytes, &other, &b->head), KHO_ESHARD);
+    assert_int_equal(footer_header_decode(b->bytes, &other, &b->header), KHO_ESHARD);
 }
 
 /* A randomly modified footer with correct checksums is either refused or yields only entries within
@@ -407,28 +409,28 @@ static void hostile(void **state)
     struct shape s = {60, 3, 4, 3, 0, 1 << 20, 300};
     uint32_t refused = 0, taken = 0;
     footer_make(b, &s);
-    uint8_t *good = malloc(b->head.length);
+    uint8_t *good = malloc(b->header.length);
     assert_non_null(good);
-    memcpy(good, b->bytes, b->head.length);
+    memcpy(good, b->bytes, b->header.length);
     for (uint32_t round = 0; round < 20000; round++) {
         struct footer footer;
         struct footer_cursor cursor;
         struct footer_entry e;
-        memcpy(b->bytes, good, b->head.length);
-        uint32_t end = FOOTER_HEAD + b->head.body;
+        memcpy(b->bytes, good, b->header.length);
+        uint32_t end = FOOTER_HEADER + b->header.body;
         uint32_t at = round % 2 == 0 ? 48 + (uint32_t)below(b, 104)
-                                     : FOOTER_HEAD + (uint32_t)below(b, end - FOOTER_HEAD);
+                                     : FOOTER_HEADER + (uint32_t)below(b, end - FOOTER_HEADER);
         b->bytes[at] = (uint8_t)kho_random_next(&b->random);
         uint32_t body = kho_load32(b->bytes + 108);
-        if (body <= b->head.length - FOOTER_HEAD) {
-            struct kho_id hash = hash128(b->bytes + FOOTER_HEAD, body);
+        if (body <= b->header.length - FOOTER_HEADER) {
+            struct kho_id hash = hash128(b->bytes + FOOTER_HEADER, body);
             memcpy(b->bytes + 160, hash.bytes, 16);
         }
         struct kho_id checksum = hash128(b->bytes, 176);
         memcpy(b->bytes + 176, checksum.bytes, 16);
-        struct footer_head head;
-        if (footer_head_decode(b->bytes, &OURS, &head) != 0 || head.length > b->head.length ||
-            footer_open(b->bytes, &head, &footer) != 0) {
+        struct footer_header header;
+        if (footer_header_decode(b->bytes, &OURS, &header) != 0 ||
+            header.length > b->header.length || footer_open(b->bytes, &header, &footer) != 0) {
             refused++;
             continue;
         }
@@ -452,10 +454,10 @@ static void bytes_per_record(void **state)
     struct fixture *b = *state;
     struct shape s = {FOOTER_ENTRIES, 1, 4096, 1000, 0, 1ull << 30, 400};
     footer_make(b, &s);
-    assert_true(b->head.length <= 27u * FOOTER_ENTRIES);
+    assert_true(b->header.length <= 27u * FOOTER_ENTRIES);
     s.writers = 1;
     footer_make(b, &s);
-    assert_true(b->head.length <= 23u * FOOTER_ENTRIES);
+    assert_true(b->header.length <= 23u * FOOTER_ENTRIES);
 }
 
 int main(void)

@@ -8,7 +8,7 @@
 enum { SEGMENTS = 4 };
 
 struct encoded {
-    struct shard_world world;
+    struct shard_env env;
     uint8_t bytes[4096];
     size_t length;
 };
@@ -18,8 +18,8 @@ struct encoded {
 static void make(struct encoded *encoded, uint64_t base, const uint64_t *lasts)
 {
     struct manifest manifest;
-    world_init(&encoded->world, 1u << 20, 1);
-    manifest_init(&manifest, &encoded->world);
+    env_init(&encoded->env, 1u << 20, 1);
+    manifest_init(&manifest, &encoded->env);
     manifest.shard_count = 1;
     manifest.identity.cluster.bytes[0] = 1;
     manifest.next_segment = SEGMENTS + 1;
@@ -44,10 +44,10 @@ static void make(struct encoded *encoded, uint64_t base, const uint64_t *lasts)
 static int decode(struct encoded *encoded)
 {
     struct manifest manifest;
-    manifest_init(&manifest, &encoded->world);
+    manifest_init(&manifest, &encoded->env);
     int error = manifest_decode(&manifest, encoded->bytes, encoded->length);
     manifest_fini(&manifest);
-    assert_int_equal(encoded->world.memory_bytes, 0);
+    assert_int_equal(encoded->env.memory_bytes, 0);
     return error;
 }
 
@@ -98,7 +98,7 @@ static void copied_percent_is_stable(void **state)
 {
     static const uint64_t sizes[] = {100, 199, 1000064, UINT32_MAX};
     static struct encoded encoded;
-    uint8_t *segment = encoded.bytes + MANIFEST_HEAD, again[sizeof encoded.bytes];
+    uint8_t *segment = encoded.bytes + MANIFEST_HEADER, again[sizeof encoded.bytes];
     (void)state;
     make(&encoded, 0, (const uint64_t[]){10, 20, 20, 30});
     for (size_t i = 0; i < KHO_COUNT_OF(sizes) * 101; i++) {
@@ -106,7 +106,7 @@ static void copied_percent_is_stable(void **state)
         segment[21] = (uint8_t)(i % 101);
         kho_store64(segment + 64, sizes[i / 101]);
         reseal(&encoded);
-        manifest_init(&manifest, &encoded.world);
+        manifest_init(&manifest, &encoded.env);
         assert_int_equal(manifest_decode(&manifest, encoded.bytes, encoded.length), 0);
         manifest_encode(&manifest, again);
         manifest_fini(&manifest);

@@ -7,21 +7,21 @@ static const struct identity OURS = {.cluster = {{1}}, .incarnation = {{2}}, .sh
 enum { LENGTH = 16384, BLOCKS = 3, BODY = 4000, AT = 8192 };
 
 /* Builds a commit of three blocks with one random record each. */
-static void commit_make(uint8_t *to, struct commit_head *ret_header)
+static void commit_make(uint8_t *to, struct commit_header *ret_header)
 {
-    static uint8_t value[BODY - KHO_RECORD_HEAD - 1];
+    static uint8_t value[BODY - KHO_RECORD_HEADER - 1];
     struct kho_random random;
-    uint32_t offset = COMMIT_HEAD;
-    struct commit_head header = {.sequence = 12,
-                                 .segment = 5,
-                                 .offset = AT,
-                                 .durable = 10,
-                                 .epoch = 2,
-                                 .written_ms = 99,
-                                 .blocks = BLOCKS,
-                                 .records = BLOCKS,
-                                 .length = LENGTH,
-                                 .predecessor = {{7}}};
+    uint32_t offset = COMMIT_HEADER;
+    struct commit_header header = {.sequence = 12,
+                                   .segment = 5,
+                                   .offset = AT,
+                                   .durable = 10,
+                                   .epoch = 2,
+                                   .written_ms = 99,
+                                   .blocks = BLOCKS,
+                                   .records = BLOCKS,
+                                   .length = LENGTH,
+                                   .predecessor = {{7}}};
     struct kho_id checksum;
     memset(to, 0, LENGTH);
     kho_random_init(&random, 1);
@@ -36,41 +36,41 @@ static void commit_make(uint8_t *to, struct commit_head *ret_header)
                            .hash = content_hash(value, sizeof value),
                            .key = (const uint8_t *)"k",
                            .value = value};
-        record_encode(&r, to + offset + BLOCK_HEAD);
-        struct block_head block = {.sequence = 12,
-                                   .segment = 5,
-                                   .offset = AT + offset,
-                                   .collection = 1,
-                                   .raw_len = BODY,
-                                   .stored_len = BODY,
-                                   .records = 1};
-        block.body_hash = hash128(to + offset + BLOCK_HEAD, BODY);
-        block_head_encode(&block, &OURS, to + offset);
-        commit_hash_head(&header.heads_hash, to + offset);
+        record_encode(&r, to + offset + BLOCK_HEADER);
+        struct block_header block = {.sequence = 12,
+                                     .segment = 5,
+                                     .offset = AT + offset,
+                                     .collection = 1,
+                                     .raw_len = BODY,
+                                     .stored_len = BODY,
+                                     .records = 1};
+        block.body_hash = hash128(to + offset + BLOCK_HEADER, BODY);
+        block_header_encode(&block, &OURS, to + offset);
+        commit_hash_block_header(&header.headers_hash, to + offset);
         offset += (uint32_t)block_span(BODY);
     }
     header.zero_sectors = zero_sectors(to + SECTOR, LENGTH - SECTOR);
-    commit_head_encode(&header, &OURS, to, &checksum);
+    commit_header_encode(&header, &OURS, to, &checksum);
     *ret_header = header;
 }
 
 /* A segment header survives a round trip, and a bit flip in any of its bytes is detected. */
 static void segment_header_round_trip(void **state)
 {
-    uint8_t bytes[SEGMENT_HEAD];
-    struct segment_head header = {
+    uint8_t bytes[SEGMENT_HEADER];
+    struct segment_header header = {
         .segment = 7, .size = 32u << 20, .created_ms = 5, .alignment = 4096};
-    struct segment_head read;
+    struct segment_header read;
     (void)state;
-    segment_head_encode(&header, &OURS, bytes);
-    assert_int_equal(segment_head_decode(bytes, &OURS, &read), 0);
+    segment_header_encode(&header, &OURS, bytes);
+    assert_int_equal(segment_header_decode(bytes, &OURS, &read), 0);
     assert_int_equal(read.segment, header.segment);
     assert_int_equal(read.size, header.size);
     assert_int_equal(read.created_ms, header.created_ms);
     assert_int_equal(read.alignment, header.alignment);
-    for (uint32_t i = 0; i < SEGMENT_HEAD; i++) {
+    for (uint32_t i = 0; i < SEGMENT_HEADER; i++) {
         bytes[i] ^= 0x20;
-        assert_true(segment_head_decode(bytes, &OURS, &read) < 0);
+        assert_true(segment_header_decode(bytes, &OURS, &read) < 0);
         bytes[i] ^= 0x20;
     }
 }
@@ -88,19 +88,19 @@ static void segment_hostile(void **state)
                {56, SEGMENT_UNIT + SECTOR},
                {56, SEGMENT_BYTES_MAX + (uint64_t)SEGMENT_UNIT},
                {72, 1}};
-    uint8_t bytes[SEGMENT_HEAD];
-    struct segment_head header = {.segment = 7, .size = 32u << 20, .alignment = 4096};
-    struct segment_head read = {.segment = 99};
+    uint8_t bytes[SEGMENT_HEADER];
+    struct segment_header header = {.segment = 7, .size = 32u << 20, .alignment = 4096};
+    struct segment_header read = {.segment = 99};
     (void)state;
     for (size_t i = 0; i < KHO_COUNT_OF(bad); i++) {
-        segment_head_encode(&header, &OURS, bytes);
+        segment_header_encode(&header, &OURS, bytes);
         if (bad[i].at == 52)
             kho_store32(bytes + 52, (uint32_t)bad[i].value);
         else
             kho_store64(bytes + bad[i].at, bad[i].value);
-        struct kho_id hash = hash128(bytes, SEGMENT_HEAD - 16);
-        memcpy(bytes + SEGMENT_HEAD - 16, hash.bytes, 16);
-        assert_int_equal(segment_head_decode(bytes, &OURS, &read), KHO_EMALFORMED);
+        struct kho_id hash = hash128(bytes, SEGMENT_HEADER - 16);
+        memcpy(bytes + SEGMENT_HEADER - 16, hash.bytes, 16);
+        assert_int_equal(segment_header_decode(bytes, &OURS, &read), KHO_EMALFORMED);
         assert_int_equal(read.segment, 99);
     }
 }
@@ -109,43 +109,43 @@ static void segment_hostile(void **state)
 static void block_beyond_the_end(void **state)
 {
     static uint8_t bytes[LENGTH];
-    struct commit_head header;
+    struct commit_header header;
     struct commit_check check;
-    struct block_head block;
-    uint32_t last = COMMIT_HEAD + 2 * (uint32_t)block_span(BODY), offset = last;
+    struct block_header block;
+    uint32_t last = COMMIT_HEADER + 2 * (uint32_t)block_span(BODY), offset = last;
     (void)state;
     commit_make(bytes, &header);
-    assert_int_equal(block_head_decode(bytes + last, &OURS, &block), 0);
-    block.raw_len = block.stored_len = LENGTH - last - BLOCK_HEAD + 1;
-    block_head_encode(&block, &OURS, bytes + last);
+    assert_int_equal(block_header_decode(bytes + last, &OURS, &block), 0);
+    block.raw_len = block.stored_len = LENGTH - last - BLOCK_HEADER + 1;
+    block_header_encode(&block, &OURS, bytes + last);
     assert_int_equal(commit_next_block(bytes, &header, &OURS, &offset, &block), KHO_EMALFORMED);
     assert_int_equal(offset, last);
     commit_check(bytes, &header, &OURS, &check);
-    assert_false(check.whole);
+    assert_false(check.intact);
     assert_false(check.torn);
-    offset = LENGTH - BLOCK_HEAD + BLOCK_ALIGN;
+    offset = LENGTH - BLOCK_HEADER + BLOCK_ALIGN;
     assert_int_equal(commit_next_block(bytes, &header, &OURS, &offset, &block), KHO_EMALFORMED);
     /* A commit that declares more blocks than it holds is not intact either. */
     commit_make(bytes, &header);
     header.blocks++;
     commit_check(bytes, &header, &OURS, &check);
-    assert_false(check.whole);
+    assert_false(check.intact);
 }
 
 /* A commit header survives a round trip, and a bit flip in any of its bytes is detected. */
 static void commit_header_round_trip(void **state)
 {
     static uint8_t bytes[LENGTH];
-    struct commit_head header, read;
+    struct commit_header header, read;
     struct kho_id checksum;
     (void)state;
     commit_make(bytes, &header);
-    assert_int_equal(commit_head_decode(bytes, &OURS, &read, &checksum), 0);
+    assert_int_equal(commit_header_decode(bytes, &OURS, &read, &checksum), 0);
     assert_memory_equal(&read, &header, sizeof header);
-    assert_memory_equal(checksum.bytes, bytes + COMMIT_HEAD - 16, 16);
-    for (uint32_t i = 0; i < COMMIT_HEAD; i++) {
+    assert_memory_equal(checksum.bytes, bytes + COMMIT_HEADER - 16, 16);
+    for (uint32_t i = 0; i < COMMIT_HEADER; i++) {
         bytes[i] ^= 0x20;
-        assert_true(commit_head_decode(bytes, &OURS, &read, &checksum) < 0);
+        assert_true(commit_header_decode(bytes, &OURS, &read, &checksum) < 0);
         bytes[i] ^= 0x20;
     }
 }
@@ -154,16 +154,16 @@ static void commit_header_round_trip(void **state)
 static void flips(void **state)
 {
     static uint8_t bytes[LENGTH];
-    struct commit_head header;
+    struct commit_header header;
     struct commit_check check;
     (void)state;
     commit_make(bytes, &header);
     commit_check(bytes, &header, &OURS, &check);
-    assert_true(check.whole && check.heads && check.padding && !check.torn);
-    for (uint32_t i = COMMIT_HEAD; i < LENGTH; i++) {
+    assert_true(check.intact && check.headers && check.padding && !check.torn);
+    for (uint32_t i = COMMIT_HEADER; i < LENGTH; i++) {
         bytes[i] ^= 0x04;
         commit_check(bytes, &header, &OURS, &check);
-        assert_false(check.whole);
+        assert_false(check.intact);
         assert_false(check.torn);
         bytes[i] ^= 0x04;
     }
@@ -174,9 +174,9 @@ static void flips(void **state)
 static void torn(void **state)
 {
     static uint8_t whole[LENGTH], bytes[LENGTH];
-    struct commit_head header;
+    struct commit_header header;
     struct commit_check check;
-    uint32_t data = COMMIT_HEAD + 3 * (uint32_t)block_span(BODY);
+    uint32_t data = COMMIT_HEADER + 3 * (uint32_t)block_span(BODY);
     (void)state;
     commit_make(whole, &header);
     for (uint32_t from = SECTOR; from < data; from += SECTOR)
@@ -184,7 +184,7 @@ static void torn(void **state)
             memcpy(bytes, whole, LENGTH);
             memset(bytes + from, 0, (size_t)count * SECTOR);
             commit_check(bytes, &header, &OURS, &check);
-            assert_false(check.whole);
+            assert_false(check.intact);
             assert_true(check.torn);
         }
     /* The first block has a bit flip, and the last block has a missing sector. */
@@ -205,16 +205,16 @@ static void torn(void **state)
 static void empty_commit(void **state)
 {
     uint8_t bytes[4096] = {0};
-    struct commit_head header = {.sequence = 2, .segment = 1, .offset = 4096, .length = 4096};
+    struct commit_header header = {.sequence = 2, .segment = 1, .offset = 4096, .length = 4096};
     struct commit_check check;
     struct kho_id checksum;
     (void)state;
-    commit_head_encode(&header, &OURS, bytes, &checksum);
+    commit_header_encode(&header, &OURS, bytes, &checksum);
     commit_check(bytes, &header, &OURS, &check);
-    assert_true(check.whole);
+    assert_true(check.intact);
     bytes[4095] = 1;
     commit_check(bytes, &header, &OURS, &check);
-    assert_false(check.whole);
+    assert_false(check.intact);
 }
 
 /* A commit header with invalid fields is refused even if its checksum is correct. */
@@ -226,7 +226,7 @@ static void hostile(void **state)
                {64, 8193},       {52, 10000},     {136, 2}, {92, 100}, {140, 1},
                {12, 0x40000000}, {84, 0x40000000}}; /* Impossibly high counters. */
     static uint8_t bytes[LENGTH];
-    struct commit_head header;
+    struct commit_header header;
     struct kho_id checksum;
     (void)state;
     for (size_t i = 0; i < KHO_COUNT_OF(bad); i++) {
@@ -234,7 +234,7 @@ static void hostile(void **state)
         kho_store32(bytes + bad[i].at, bad[i].value);
         struct kho_id hash = hash128(bytes, 176);
         memcpy(bytes + 176, hash.bytes, 16);
-        assert_int_equal(commit_head_decode(bytes, &OURS, &header, &checksum), KHO_EMALFORMED);
+        assert_int_equal(commit_header_decode(bytes, &OURS, &header, &checksum), KHO_EMALFORMED);
     }
 }
 

@@ -19,7 +19,7 @@ struct model_entry {
 };
 
 struct fixture {
-    struct shard_world world;
+    struct shard_env env;
     struct index *index;
     struct kho_random random;
     uint32_t count;
@@ -30,16 +30,16 @@ static struct fixture *fixture_create(uint64_t memory_max, uint64_t seed)
 {
     struct fixture *f = calloc(1, sizeof *f);
     assert_non_null(f);
-    world_init(&f->world, memory_max, seed);
+    env_init(&f->env, memory_max, seed);
     kho_random_init(&f->random, seed);
-    assert_int_equal(index_create(&f->world, PARTITIONS, digest_seed, &f->index), 0);
+    assert_int_equal(index_create(&f->env, PARTITIONS, digest_seed, &f->index), 0);
     return f;
 }
 
 static void fixture_destroy(struct fixture *f)
 {
     index_destroy(f->index);
-    assert_int_equal(f->world.memory_bytes, 0);
+    assert_int_equal(f->env.memory_bytes, 0);
     free(f);
 }
 
@@ -51,22 +51,22 @@ static uint64_t below(struct fixture *f, uint64_t bound)
 /* Returns a random fingerprint. If `spread` is 0, it comes from the whole range. Otherwise the
  * fingerprints cluster at the top of the range, and if `spread` is 1 they differ only in their
  * lowest 8 bits. */
-static struct key_tag random_fingerprint(struct fixture *f, unsigned spread)
+static struct key_fingerprint random_fingerprint(struct fixture *f, unsigned spread)
 {
-    struct key_tag tag = {.high = kho_random_next(&f->random),
-                          .low = (uint8_t)below(f, spread == 1 ? 256 : 3)};
+    struct key_fingerprint fingerprint = {.high = kho_random_next(&f->random),
+                                          .low = (uint8_t)below(f, spread == 1 ? 256 : 3)};
     if (spread != 0)
-        tag.high = UINT64_MAX - tag.high % spread;
-    return tag;
+        fingerprint.high = UINT64_MAX - fingerprint.high % spread;
+    return fingerprint;
 }
 
 static struct model_entry *model_find(struct fixture *f, uint32_t collection, uint32_t partition,
-                                      struct key_tag tag)
+                                      struct key_fingerprint fingerprint)
 {
     for (uint32_t i = 0; i < f->count; i++) {
         struct model_entry *m = &f->model[i];
         if (m->collection == collection && m->partition == partition &&
-            key_tag_compare(m->entry.tag, tag) == 0)
+            key_fingerprint_compare(m->entry.fingerprint, fingerprint) == 0)
             return m;
     }
     return NULL;
@@ -74,15 +74,16 @@ static struct model_entry *model_find(struct fixture *f, uint32_t collection, ui
 
 /* Returns the first entry at or after `from`, or NULL. */
 static struct model_entry *model_next(struct fixture *f, uint32_t collection, uint32_t partition,
-                                      struct key_tag from)
+                                      struct key_fingerprint from)
 {
     struct model_entry *best = NULL;
     for (uint32_t i = 0; i < f->count; i++) {
         struct model_entry *m = &f->model[i];
         if (m->collection != collection || m->partition != partition ||
-            key_tag_compare(m->entry.tag, from) < 0)
+            key_fingerprint_compare(m->entry.fingerprint, from) < 0)
             continue;
-        if (best == NULL || key_tag_compare(m->entry.tag, best->entry.tag) < 0)
+        if (best == NULL ||
+            key_fingerprint_compare(m->entry.fingerprint, best->entry.fingerprint) < 0)
             best = m;
     }
     return best;
@@ -90,20 +91,20 @@ static struct model_entry *model_next(struct fixture *f, uint32_t collection, ui
 
 static void assert_entry_equal(const struct index_entry *a, const struct index_entry *b)
 {
-    assert_int_equal(key_tag_compare(a->tag, b->tag), 0);
+    assert_int_equal(key_fingerprint_compare(a->fingerprint, b->fingerprint), 0);
     assert_int_equal(version_compare(a->version, b->version), 0);
     assert_int_equal(a->tombstone, b->tombstone);
-    assert_int_equal(a->place, b->place);
+    assert_int_equal(a->location, b->location);
     assert_int_equal(a->value_bytes, b->value_bytes);
 }
 
-static struct index_entry random_entry(struct fixture *f, struct key_tag tag)
+static struct index_entry random_entry(struct fixture *f, struct key_fingerprint fingerprint)
 {
-    struct index_entry e = {.tag = tag,
+    struct index_entry e = {.fingerprint = fingerprint,
                             .version = {.counter = 1 + below(f, KHO_COUNTER_MAX),
                                         .writer = (uint32_t)kho_random_next(&f->random)},
                             .tombstone = below(f, 4) == 0,
-                            .place = below(f, PLACE_UNKNOWN + 1),
+                            .location = below(f, LOCATION_UNKNOWN + 1),
                             .value_bytes = (uint32_t)below(f, KHO_VALUE_MAX)};
     return e;
 }
@@ -117,7 +118,7 @@ static int put(struct index *index, uint32_t collection, uint32_t partition,
     bool there;
     int rc = index_put_higher(index, collection, partition, entry, &there, &old);
     if (rc == 0) {
-        assert_true(index_remove(index, collection, partition, entry->tag));
+        assert_true(index_remove(index, collection, partition, entry->fingerprint));
         rc = index_put_higher(index, collection, partition, entry, &there, &old);
     }
     return rc == 1 ? 0 : rc;
@@ -133,10 +134,10 @@ static void group_compare(struct fixture *f, unsigned spread)
     for (uint32_t i = 0; i < count; i++) {
         keys[i].collection = collections[below(f, KHO_COUNT_OF(collections))];
         keys[i].partition = (uint32_t)below(f, PARTITIONS);
-        keys[i].tag = random_fingerprint(f, spread);
+        keys[i].fingerprint = random_fingerprint(f, spread);
         if (f->count > 0 && below(f, 2) == 0) {
             const struct model_entry *m = &f->model[below(f, f->count)];
-            keys[i] = (struct index_key){m->collection, m->partition, m->entry.tag};
+            keys[i] = (struct index_key){m->collection, m->partition, m->entry.fingerprint};
         }
     }
     index_prefetch_puts(f->index, keys, count);
@@ -144,7 +145,7 @@ static void group_compare(struct fixture *f, unsigned spread)
     assert_int_equal(found >> count, 0);
     for (uint32_t i = 0; i < count; i++) {
         const struct model_entry *m =
-            model_find(f, keys[i].collection, keys[i].partition, keys[i].tag);
+            model_find(f, keys[i].collection, keys[i].partition, keys[i].fingerprint);
         assert_int_equal(found >> i & 1, m != NULL);
         if (m != NULL)
             assert_entry_equal(&got[i], &m->entry);
@@ -156,16 +157,16 @@ static void step(struct fixture *f, unsigned spread, unsigned growth)
     uint32_t collection = collections[below(f, KHO_COUNT_OF(collections))];
     uint32_t partition = (uint32_t)below(f, PARTITIONS);
     struct model_entry *known = f->count > 0 ? &f->model[below(f, f->count)] : NULL;
-    struct key_tag tag = random_fingerprint(f, spread);
+    struct key_fingerprint fingerprint = random_fingerprint(f, spread);
     if (known != NULL && below(f, 3) == 0) {
         collection = known->collection;
         partition = known->partition;
-        tag = known->entry.tag;
+        fingerprint = known->entry.fingerprint;
     }
-    struct model_entry *m = model_find(f, collection, partition, tag);
+    struct model_entry *m = model_find(f, collection, partition, fingerprint);
     uint64_t choice = below(f, 100);
     if (choice < growth) {
-        struct index_entry entry = random_entry(f, tag);
+        struct index_entry entry = random_entry(f, fingerprint);
         if (m == NULL && f->count == MODEL_MAX)
             return;
         assert_int_equal(put(f->index, collection, partition, &entry), 0);
@@ -173,25 +174,26 @@ static void step(struct fixture *f, unsigned spread, unsigned growth)
             m = &f->model[f->count++];
         *m = (struct model_entry){collection, partition, entry};
     } else if (choice < 85) {
-        assert_int_equal(index_remove(f->index, collection, partition, tag), m != NULL);
+        assert_int_equal(index_remove(f->index, collection, partition, fingerprint), m != NULL);
         if (m != NULL)
             *m = f->model[--f->count];
     } else if (choice < 90) {
-        uint64_t place = below(f, PLACE_UNKNOWN + 1);
-        assert_int_equal(index_repoint(f->index, collection, partition, tag, place), m != NULL);
+        uint64_t location = below(f, LOCATION_UNKNOWN + 1);
+        assert_int_equal(index_repoint(f->index, collection, partition, fingerprint, location),
+                         m != NULL);
         if (m != NULL)
-            m->entry.place = place;
+            m->entry.location = location;
     } else if (choice < 95) {
         struct index_entry got;
-        assert_int_equal(index_get(f->index, collection, partition, tag, &got), m != NULL);
+        assert_int_equal(index_get(f->index, collection, partition, fingerprint, &got), m != NULL);
         if (m != NULL)
             assert_entry_equal(&got, &m->entry);
         if (choice == 90)
             group_compare(f, spread);
     } else {
         struct index_entry got;
-        m = model_next(f, collection, partition, tag);
-        assert_int_equal(index_next(f->index, collection, partition, tag, &got), m != NULL);
+        m = model_next(f, collection, partition, fingerprint);
+        assert_int_equal(index_next(f->index, collection, partition, fingerprint, &got), m != NULL);
         if (m != NULL)
             assert_entry_equal(&got, &m->entry);
     }
@@ -200,8 +202,8 @@ static void step(struct fixture *f, unsigned spread, unsigned growth)
 static void sum_add(struct index_digest *digest, const struct index_entry *e)
 {
     uint8_t bytes[21];
-    kho_store64(bytes, e->tag.high);
-    bytes[8] = e->tag.low;
+    kho_store64(bytes, e->fingerprint.high);
+    bytes[8] = e->fingerprint.low;
     kho_store64(bytes + 9, e->version.counter | (uint64_t)e->tombstone << 63);
     kho_store32(bytes + 17, e->version.writer);
     XXH128_hash_t hash = XXH3_128bits_withSeed(bytes, sizeof bytes, digest_seed);
@@ -210,7 +212,7 @@ static void sum_add(struct index_digest *digest, const struct index_entry *e)
     digest->sum_high += hash.high64 + (digest->sum_low < low);
     digest->count++;
     digest->tombstones += e->tombstone;
-    digest->bytes += KHO_RECORD_HEAD + e->value_bytes;
+    digest->bytes += KHO_RECORD_HEADER + e->value_bytes;
 }
 
 static void assert_digest_equal(const struct index_digest *a, const struct index_digest *b)
@@ -231,20 +233,20 @@ static void check_whole(struct fixture *f)
     for (uint32_t c = 0; c < KHO_COUNT_OF(collections); c++)
         for (uint32_t p = 0; p < PARTITIONS; p++) {
             struct index_digest table = {0};
-            struct key_tag from = {0};
+            struct key_fingerprint from = {0};
             struct index_entry e, before = {0};
             while (index_next(f->index, collections[c], p, from, &e)) {
-                struct model_entry *m = model_find(f, collections[c], p, e.tag);
+                struct model_entry *m = model_find(f, collections[c], p, e.fingerprint);
                 assert_non_null(m);
                 assert_entry_equal(&e, &m->entry);
                 assert_true(e.version.counter <= index_ceiling(f->index, collections[c], p));
                 if (table.count > 0)
-                    assert_true(key_tag_compare(before.tag, e.tag) < 0);
+                    assert_true(key_fingerprint_compare(before.fingerprint, e.fingerprint) < 0);
                 sum_add(&table, &e);
                 sum_add(&totals, &e);
                 seen++;
                 before = e;
-                from = e.tag;
+                from = e.fingerprint;
                 if (++from.low == 0 && ++from.high == 0)
                     break;
             }
@@ -254,13 +256,13 @@ static void check_whole(struct fixture *f)
     assert_int_equal(seen, f->count);
     index_totals(f->index, &got);
     assert_digest_equal(&got, &totals);
-    assert_int_equal(f->world.memory_bytes, index_memory(f->index));
+    assert_int_equal(f->env.memory_bytes, index_memory(f->index));
 }
 
 static int compare_fingerprints(const void *a, const void *b)
 {
     const struct index_entry *x = a, *y = b;
-    return key_tag_compare(x->tag, y->tag);
+    return key_fingerprint_compare(x->fingerprint, y->fingerprint);
 }
 
 /* Inserts a sorted batch of existing and new keys into one table. The model takes the entries that
@@ -276,29 +278,30 @@ static void put_all(struct fixture *f, unsigned spread)
         const struct model_entry *m = f->count > 0 ? &f->model[below(f, f->count)] : NULL;
         bool known = m != NULL && m->collection == 1 && m->partition == partition;
         struct index_entry e =
-            random_entry(f, known ? m->entry.tag : random_fingerprint(f, spread));
+            random_entry(f, known ? m->entry.fingerprint : random_fingerprint(f, spread));
         if (known && below(f, 3) == 0)
             e.version = m->entry.version;
         if (below(f, 3) == 0)
-            e.place = PLACE_UNKNOWN;
+            e.location = LOCATION_UNKNOWN;
         entries[count++] = e;
     }
     qsort(entries, count, sizeof *entries, compare_fingerprints);
     for (uint32_t i = 0; i < count; i++)
-        if (kept == 0 || key_tag_compare(entries[kept - 1].tag, entries[i].tag) != 0)
+        if (kept == 0 ||
+            key_fingerprint_compare(entries[kept - 1].fingerprint, entries[i].fingerprint) != 0)
             entries[kept++] = entries[i];
     for (uint32_t i = 0; i < kept; i++) {
-        struct model_entry *m = model_find(f, 1, partition, entries[i].tag);
+        struct model_entry *m = model_find(f, 1, partition, entries[i].fingerprint);
         if (m != NULL && !index_replaces(&entries[i], &m->entry))
             continue;
         if (m == NULL) {
             assert_true(f->count < MODEL_MAX);
             m = &f->model[f->count++];
         } else {
-            expected -= m->entry.place == PLACE_UNKNOWN;
+            expected -= m->entry.location == LOCATION_UNKNOWN;
         }
         *m = (struct model_entry){1, partition, entries[i]};
-        expected += entries[i].place == PLACE_UNKNOWN;
+        expected += entries[i].location == LOCATION_UNKNOWN;
     }
     assert_int_equal(index_put_all(f->index, 1, partition, entries, kept, &unknown), 0);
     assert_int_equal(unknown, expected);
@@ -434,8 +437,8 @@ static void test_many_collections(void **state)
     enum { ALL = 4096, SHARDS = 4, COLLECTIONS = 1000, RECORDS = 3 };
     struct fixture *f = fixture_create(UINT64_MAX, 21);
     index_destroy(f->index);
-    f->world.memory_max = f->world.memory_bytes + (16u << 20);
-    assert_int_equal(index_create(&f->world, ALL, digest_seed, &f->index), 0);
+    f->env.memory_max = f->env.memory_bytes + (16u << 20);
+    assert_int_equal(index_create(&f->env, ALL, digest_seed, &f->index), 0);
     for (uint32_t i = 0; i < COLLECTIONS * RECORDS; i++) {
         struct index_entry e = random_entry(f, random_fingerprint(f, 0));
         uint32_t partition = 1 + SHARDS * (uint32_t)below(f, ALL / SHARDS);
@@ -476,7 +479,7 @@ static void test_full_memory(void **state)
             f->model[f->count++] = (struct model_entry){1, partition, e};
         if (rc != 0) {
             assert_int_equal(rc, KHO_EFULL);
-            assert_false(index_get(f->index, 1, partition, e.tag, &e));
+            assert_false(index_get(f->index, 1, partition, e.fingerprint, &e));
             /* A hash directory may have grown by one minimal slab before the bucket allocation
              * failed. */
             assert_true(index_memory(f->index) <= before + 4096);
@@ -485,11 +488,12 @@ static void test_full_memory(void **state)
     }
     assert_int_equal(f->count, MODEL_MAX);
     for (uint32_t i = 0; i < f->count; i++) {
-        assert_true(index_get(f->index, 1, f->model[i].partition, f->model[i].entry.tag, &e));
+        assert_true(
+            index_get(f->index, 1, f->model[i].partition, f->model[i].entry.fingerprint, &e));
         assert_entry_equal(&e, &f->model[i].entry);
     }
-    assert_true(f->world.memory_bytes <= f->world.memory_max);
-    assert_true(index_next(f->index, 1, 0, (struct key_tag){0}, &e));
+    assert_true(f->env.memory_bytes <= f->env.memory_max);
+    assert_true(index_next(f->index, 1, 0, (struct key_fingerprint){0}, &e));
     e.version.counter = KHO_COUNTER_MAX;
     assert_int_equal(put(f->index, 1, 0, &e), 0);
     fixture_destroy(f);
@@ -505,7 +509,7 @@ static void test_full_memory(void **state)
         index_unreserve(f->index, 1);
     }
     /* The reservations covered the entries and the slabs that were started for them. */
-    assert_true(f->world.memory_bytes <= f->world.memory_max);
+    assert_true(f->env.memory_bytes <= f->env.memory_max);
     fixture_destroy(f);
 }
 
@@ -524,7 +528,7 @@ static void test_put_all_full(void **state)
     assert_int_equal(index_put_all(f->index, 1, 2, entries, ENTRIES, &unknown), KHO_EFULL);
     for (uint32_t i = 0; i < ENTRIES; i++) {
         struct index_entry got;
-        if (index_get(f->index, 1, 2, entries[i].tag, &got))
+        if (index_get(f->index, 1, 2, entries[i].fingerprint, &got))
             f->model[f->count++] = (struct model_entry){1, 2, entries[i]};
     }
     assert_true(f->count > 1000 && f->count < ENTRIES);
@@ -532,7 +536,7 @@ static void test_put_all_full(void **state)
     fixture_destroy(f);
 
     f = fixture_create(UINT64_MAX, 16);
-    f->world.memory_max = f->world.memory_bytes;
+    f->env.memory_max = f->env.memory_bytes;
     assert_int_equal(index_put_all(f->index, 1, 2, entries, 1, &unknown), KHO_EFULL);
     check_whole(f);
     fixture_destroy(f);
@@ -548,10 +552,10 @@ static void test_any_bound(void **state)
     for (uint64_t limit = 0; limit < 40000; limit += 397) {
         struct fixture *f = calloc(1, sizeof *f);
         assert_non_null(f);
-        world_init(&f->world, limit, 1);
+        env_init(&f->env, limit, 1);
         kho_random_init(&f->random, limit);
-        if (index_create(&f->world, PARTITIONS, digest_seed, &f->index) != 0) {
-            assert_int_equal(f->world.memory_bytes, 0);
+        if (index_create(&f->env, PARTITIONS, digest_seed, &f->index) != 0) {
+            assert_int_equal(f->env.memory_bytes, 0);
             refused_at_creation++;
             free(f);
             continue;
@@ -582,9 +586,9 @@ static void test_reserve_beyond(void **state)
 {
     (void)state;
     struct fixture *f = fixture_create(1000000, 17);
-    f->world.memory_max = f->world.memory_bytes - 1;
+    f->env.memory_max = f->env.memory_bytes - 1;
     assert_int_equal(index_reserve(f->index, 1), KHO_EFULL);
-    f->world.memory_max = 1000000;
+    f->env.memory_max = 1000000;
     assert_int_equal(index_reserve(f->index, 1), 0);
     index_unreserve(f->index, 1);
     fixture_destroy(f);
@@ -600,29 +604,29 @@ static void test_prefetch_of_nothing(void **state)
     assert_int_equal(put(f->index, 2, 1, &e), 0);
     for (uint32_t collection = 0; collection <= 3; collection++)
         for (uint32_t partition = 0; partition <= PARTITIONS; partition++) {
-            struct index_key key = {collection, partition, e.tag};
+            struct index_key key = {collection, partition, e.fingerprint};
             index_prefetch(f->index, &key, 1);
             index_prefetch_puts(f->index, &key, 1);
             assert_int_equal(index_get_group(f->index, &key, 1, &got),
                              collection == 2 && partition == 1);
             if (partition < PARTITIONS)
-                assert_int_equal(index_get(f->index, collection, partition, e.tag, &got),
+                assert_int_equal(index_get(f->index, collection, partition, e.fingerprint, &got),
                                  collection == 2 && partition == 1);
         }
     fixture_destroy(f);
 }
 
-static struct index *index_fill(struct shard_world *world, struct kho_random *random,
+static struct index *index_fill(struct shard_env *env, struct kho_random *random,
                                 uint32_t partitions, uint32_t count)
 {
     struct index *index;
-    assert_int_equal(index_create(world, partitions, digest_seed, &index), 0);
+    assert_int_equal(index_create(env, partitions, digest_seed, &index), 0);
     for (uint32_t i = 0; i < count; i++) {
-        struct index_entry e = {
-            .tag = {.high = kho_random_next(random), .low = (uint8_t)kho_random_next(random)},
-            .version = {.counter = i + 1, .writer = 7},
-            .place = i,
-            .value_bytes = 300};
+        struct index_entry e = {.fingerprint = {.high = kho_random_next(random),
+                                                .low = (uint8_t)kho_random_next(random)},
+                                .version = {.counter = i + 1, .writer = 7},
+                                .location = i,
+                                .value_bytes = 300};
         uint32_t partition = (uint32_t)kho_random_below(random, partitions);
         assert_int_equal(put(index, 1, partition, &e), 0);
     }
@@ -637,15 +641,15 @@ static void test_bytes_per_record(void **state)
     enum { RECORDS = 1000000 };
     static const uint32_t partitions[] = {4096, 1};
     for (size_t i = 0; i < KHO_COUNT_OF(partitions); i++) {
-        struct shard_world world;
+        struct shard_env env;
         struct kho_random random;
-        world_init(&world, UINT64_MAX, 13);
+        env_init(&env, UINT64_MAX, 13);
         kho_random_init(&random, 13);
-        struct index *index = index_fill(&world, &random, partitions[i], RECORDS);
-        assert_int_equal(index_memory(index), world.memory_bytes);
+        struct index *index = index_fill(&env, &random, partitions[i], RECORDS);
+        assert_int_equal(index_memory(index), env.memory_bytes);
         assert_true(index_memory(index) < UINT64_C(33) * RECORDS);
         index_destroy(index);
-        assert_int_equal(world.memory_bytes, 0);
+        assert_int_equal(env.memory_bytes, 0);
     }
 }
 
@@ -655,19 +659,19 @@ static void test_bytes_of_many_at_once(void **state)
 {
     (void)state;
     enum { RECORDS = 1000000, TABLES = 4096, ROUNDS = 8, EACH = RECORDS / TABLES / ROUNDS };
-    struct shard_world world;
+    struct shard_env env;
     struct kho_random random;
     struct index *index;
     struct index_entry entries[EACH];
     int64_t unknown;
-    world_init(&world, UINT64_MAX, 17);
+    env_init(&env, UINT64_MAX, 17);
     kho_random_init(&random, 17);
-    assert_int_equal(index_create(&world, TABLES, digest_seed, &index), 0);
+    assert_int_equal(index_create(&env, TABLES, digest_seed, &index), 0);
     for (uint32_t i = 0; i < ROUNDS * TABLES; i++) {
         for (uint32_t n = 0; n < EACH; n++)
-            entries[n] = (struct index_entry){.tag = {.high = kho_random_next(&random)},
+            entries[n] = (struct index_entry){.fingerprint = {.high = kho_random_next(&random)},
                                               .version = {.counter = i + 1, .writer = 7},
-                                              .place = i,
+                                              .location = i,
                                               .value_bytes = 300};
         qsort(entries, EACH, sizeof *entries, compare_fingerprints);
         assert_int_equal(index_put_all(index, 1, i % TABLES, entries, EACH, &unknown), 0);
@@ -677,7 +681,7 @@ static void test_bytes_of_many_at_once(void **state)
     assert_int_equal(totals.count, ROUNDS * TABLES * EACH);
     assert_true(index_memory(index) < UINT64_C(33) * totals.count);
     index_destroy(index);
-    assert_int_equal(world.memory_bytes, 0);
+    assert_int_equal(env.memory_bytes, 0);
 }
 
 /* Memory use shrinks in proportion when half of the entries are removed at random, and again when
@@ -686,21 +690,21 @@ static void test_memory_follows(void **state)
 {
     (void)state;
     enum { RECORDS = 1000000, TABLES = 64 };
-    struct shard_world world;
+    struct shard_env env;
     struct kho_random random;
-    world_init(&world, UINT64_MAX, 14);
+    env_init(&env, UINT64_MAX, 14);
     kho_random_init(&random, 14);
-    struct index *index = index_fill(&world, &random, TABLES, RECORDS);
+    struct index *index = index_fill(&env, &random, TABLES, RECORDS);
     uint32_t left = 0;
     for (uint32_t p = 0; p < TABLES; p++) {
         struct index_entry e;
-        struct key_tag from = {0};
+        struct key_fingerprint from = {0};
         while (index_next(index, 1, p, from, &e)) {
             if (kho_random_below(&random, 2) == 0)
-                assert_true(index_remove(index, 1, p, e.tag));
+                assert_true(index_remove(index, 1, p, e.fingerprint));
             else
                 left++;
-            from = e.tag;
+            from = e.fingerprint;
             from.high += ++from.low == 0;
         }
     }
@@ -712,7 +716,7 @@ static void test_memory_follows(void **state)
     assert_true(totals.count < UINT64_C(6) * left / 10);
     assert_true(index_memory(index) < UINT64_C(38) * totals.count);
     index_destroy(index);
-    assert_int_equal(world.memory_bytes, 0);
+    assert_int_equal(env.memory_bytes, 0);
 }
 
 static bool count_and_mark(void *arg, uint32_t collection, uint32_t partition,
@@ -725,7 +729,7 @@ static bool count_and_mark(void *arg, uint32_t collection, uint32_t partition,
     if (!entry->tombstone)
         return false;
     counts[1]++;
-    entry->place = PLACE_UNKNOWN;
+    entry->location = LOCATION_UNKNOWN;
     return true;
 }
 
@@ -741,7 +745,7 @@ static void test_scan_repoints(void **state)
     index_scan(f->index, KHO_ALL, KHO_ALL, count_and_mark, counts);
     for (uint32_t i = 0; i < f->count; i++)
         if (f->model[i].entry.tombstone) {
-            f->model[i].entry.place = PLACE_UNKNOWN;
+            f->model[i].entry.location = LOCATION_UNKNOWN;
             tombstones++;
         }
     assert_int_equal(counts[0], f->count);
@@ -758,11 +762,11 @@ static void test_longest_value(void **state)
     struct index_entry e = random_entry(f, random_fingerprint(f, 0)), got;
     e.value_bytes = KHO_VALUE_MAX;
     assert_int_equal(put(f->index, 1, 0, &e), 0);
-    assert_true(index_get(f->index, 1, 0, e.tag, &got));
+    assert_true(index_get(f->index, 1, 0, e.fingerprint, &got));
     assert_int_equal(got.value_bytes, KHO_VALUE_MAX - 1);
     e.value_bytes = KHO_VALUE_MAX - 2;
     assert_int_equal(put(f->index, 1, 0, &e), 0);
-    assert_true(index_get(f->index, 1, 0, e.tag, &got));
+    assert_true(index_get(f->index, 1, 0, e.fingerprint, &got));
     assert_int_equal(got.value_bytes, KHO_VALUE_MAX - 2);
     fixture_destroy(f);
 }
@@ -775,28 +779,28 @@ static void test_put_higher(void **state)
     struct index_entry e = random_entry(f, random_fingerprint(f, 0)), got, old;
     bool there = true;
     e.version = (struct version){.counter = 100, .writer = 5};
-    e.place = 640;
+    e.location = 640;
     assert_int_equal(index_put_higher(f->index, 1, 0, &e, &there, &old), 1);
     assert_false(there);
     struct index_entry lower = e, unknown = e, again = e, higher = e;
     lower.version.writer = 4;
-    unknown.place = PLACE_UNKNOWN;
-    again.place = 1280;
+    unknown.location = LOCATION_UNKNOWN;
+    again.location = 1280;
     higher.version.counter = 101;
-    higher.place = PLACE_UNKNOWN;
+    higher.location = LOCATION_UNKNOWN;
     assert_int_equal(index_put_higher(f->index, 1, 0, &lower, &there, &old), 0);
     assert_true(there);
     assert_int_equal(index_put_higher(f->index, 1, 0, &unknown, &there, &old), 0);
-    assert_true(index_get(f->index, 1, 0, e.tag, &got));
+    assert_true(index_get(f->index, 1, 0, e.fingerprint, &got));
     assert_int_equal(got.version.writer, 5);
-    assert_int_equal(got.place, 640);
+    assert_int_equal(got.location, 640);
     assert_int_equal(index_put_higher(f->index, 1, 0, &again, &there, &old), 1);
-    assert_int_equal(old.place, 640);
+    assert_int_equal(old.location, 640);
     assert_int_equal(index_put_higher(f->index, 1, 0, &higher, &there, &old), 1);
-    assert_int_equal(old.place, 1280);
-    assert_true(index_get(f->index, 1, 0, e.tag, &got));
+    assert_int_equal(old.location, 1280);
+    assert_true(index_get(f->index, 1, 0, e.fingerprint, &got));
     assert_int_equal(got.version.counter, 101);
-    assert_int_equal(got.place, PLACE_UNKNOWN);
+    assert_int_equal(got.location, LOCATION_UNKNOWN);
     struct index_digest digest;
     assert_true(index_digest(f->index, 1, 0, &digest));
     assert_int_equal(digest.count, 1);

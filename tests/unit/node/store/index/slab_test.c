@@ -13,15 +13,15 @@ static const uint32_t sizes[POOLS] = {12, 132, 1932};
 
 /* Owner n (counted from 1) has at most one object, which is filled with its number. */
 struct fixture {
-    struct shard_world world;
+    struct shard_env env;
     struct kho_random random;
-    struct cells cells;
+    struct slab_allocator allocator;
     uint64_t moves;
-    cell_ref refs[OWNERS + 1];
+    slab_ref refs[OWNERS + 1];
     uint32_t pools[OWNERS + 1];
 };
 
-static void moved(void *arg, cell_ref owner, cell_ref from, cell_ref to)
+static void moved(void *arg, slab_ref owner, slab_ref from, slab_ref to)
 {
     struct fixture *f = arg;
     assert_in_range(owner, 1, OWNERS);
@@ -34,27 +34,27 @@ static struct fixture *fixture_create(uint64_t memory_max)
 {
     struct fixture *f = calloc(1, sizeof *f);
     assert_non_null(f);
-    world_init(&f->world, memory_max, 1);
+    env_init(&f->env, memory_max, 1);
     kho_random_init(&f->random, 1);
-    cells_init(&f->cells, &f->world, sizes, POOLS, moved, f);
+    slab_init(&f->allocator, &f->env, sizes, POOLS, moved, f);
     return f;
 }
 
 static void fixture_destroy(struct fixture *f)
 {
-    cells_fini(&f->cells);
-    assert_int_equal(f->world.memory_bytes, 0);
+    slab_fini(&f->allocator);
+    assert_int_equal(f->env.memory_bytes, 0);
     free(f);
 }
 
 static bool take(struct fixture *f, uint32_t owner, uint32_t pool)
 {
     assert_int_equal(f->refs[owner], 0);
-    cell_ref ref = cells_take(&f->cells, pool, owner);
+    slab_ref ref = slab_alloc(&f->allocator, pool, owner);
     if (ref == 0)
         return false;
-    assert_int_equal(cell_owner(cell_at(&f->cells, ref)), owner);
-    memset(cell_at(&f->cells, ref) + 4, (int)(owner & 0xFF), sizes[pool] - 4);
+    assert_int_equal(slab_object_owner(slab_object(&f->allocator, ref)), owner);
+    memset(slab_object(&f->allocator, ref) + 4, (int)(owner & 0xFF), sizes[pool] - 4);
     f->refs[owner] = ref;
     f->pools[owner] = pool;
     return true;
@@ -63,11 +63,11 @@ static bool take(struct fixture *f, uint32_t owner, uint32_t pool)
 static void give(struct fixture *f, uint32_t owner)
 {
     uint32_t size = sizes[f->pools[owner]];
-    const uint8_t *object = cell_at(&f->cells, f->refs[owner]);
-    assert_int_equal(cell_owner(object), owner);
+    const uint8_t *object = slab_object(&f->allocator, f->refs[owner]);
+    assert_int_equal(slab_object_owner(object), owner);
     for (uint32_t i = 4; i < size; i++)
         assert_int_equal(object[i], owner & 0xFF);
-    cells_give(&f->cells, f->refs[owner], f->pools[owner]);
+    slab_free(&f->allocator, f->refs[owner], f->pools[owner]);
     f->refs[owner] = 0;
 }
 
@@ -93,11 +93,11 @@ static void test_allocate_and_free(void **state)
             assert_true(take(f, owner, (uint32_t)kho_random_below(&f->random, POOLS)));
         else if (f->refs[owner] != 0 && (shrinking || step % 16 == 0))
             give(f, owner);
-        cells_settle(&f->cells);
+        slab_defragment(&f->allocator);
         if (step % 10000 == 9999) {
             uint64_t slack = POOLS * 3 * UINT64_C(65536);
-            assert_int_equal(f->cells.bytes, f->world.memory_bytes);
-            assert_true(f->cells.bytes <= bytes_in_use(f) * 11 / 10 + slack);
+            assert_int_equal(f->allocator.bytes, f->env.memory_bytes);
+            assert_true(f->allocator.bytes <= bytes_in_use(f) * 11 / 10 + slack);
         }
     }
     assert_true(f->moves > 1000);
@@ -108,7 +108,7 @@ static void test_allocate_and_free(void **state)
 }
 
 /* Memory freed by one size class can be reused by another, even at the memory limit. */
-static void test_sizes_share(void **state)
+static void test_reuse_across_size_classes(void **state)
 {
     (void)state;
     struct fixture *f = fixture_create(4u << 20);
@@ -120,12 +120,12 @@ static void test_sizes_share(void **state)
     for (uint32_t owner = 1; owner < large; owner++)
         if (owner % 4 != 0) {
             give(f, owner);
-            cells_settle(&f->cells);
+            slab_defragment(&f->allocator);
         }
     for (small = large; small <= OWNERS && take(f, small, 1); small++)
         continue;
     assert_true((small - large) * UINT64_C(132) > 2500000);
-    assert_true(f->world.memory_bytes <= f->world.memory_max);
+    assert_true(f->env.memory_bytes <= f->env.memory_max);
     for (uint32_t owner = 1; owner <= OWNERS; owner++)
         if (f->refs[owner] != 0)
             give(f, owner);
@@ -136,7 +136,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_allocate_and_free),
-        cmocka_unit_test(test_sizes_share),
+        cmocka_unit_test(test_reuse_across_size_classes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -84,10 +84,10 @@ static void blocks_of_a_commit(void **state)
 {
     struct rig *rig = *state;
     rig_ready(rig);
-    uint64_t first = store_sequence_taken(rig->store) + 1;
+    uint64_t first = store_sequence_accepted(rig->store) + 1;
     uint32_t blocks = 0;
-    for (; store_sequence_taken(rig->store) <= first; blocks++) {
-        assert_true(store_room(rig->store, 100, 1));
+    for (; store_sequence_accepted(rig->store) <= first; blocks++) {
+        assert_true(store_has_capacity(rig->store, 100, 1));
         assert_true(block_put(rig, blocks * 2, ONES));
     }
     assert_in_range(blocks, LOG_COMMIT_BLOCKS - 3, LOG_COMMIT_BLOCKS);
@@ -116,9 +116,9 @@ static void no_commit_free(void **state)
     }
     assert_int_equal(status, -EAGAIN);
     assert_true(queue_empty(&rig->store->log.free));
-    assert_true(log_place_for(&rig->store->log, 100000, 1, false));
+    assert_true(log_has_space(&rig->store->log, 100000, 1, false));
     assert_false(block_put(rig, 5000, ONES));
-    assert_false(store_room(rig->store, 100, 1));
+    assert_false(store_has_capacity(rig->store, 100, 1));
     rig->hold_commits = false;
     rig_release(rig);
     rig_run(rig);
@@ -134,10 +134,10 @@ static void records_of_a_commit(void **state)
 {
     struct rig *rig = *state;
     rig_ready(rig);
-    uint64_t first = store_sequence_taken(rig->store) + 1;
+    uint64_t first = store_sequence_accepted(rig->store) + 1;
     uint32_t count = 0;
-    for (; store_sequence_taken(rig->store) <= first; count++) {
-        assert_true(store_room(rig->store, 20000, 300));
+    for (; store_sequence_accepted(rig->store) <= first; count++) {
+        assert_true(store_has_capacity(rig->store, 20000, 300));
         assert_int_equal(put(rig, count, 3), 0);
     }
     assert_int_equal(count, LOG_COMMIT_RECORDS + 1);
@@ -153,10 +153,10 @@ static void no_memory_for_a_large_one(void **state)
     struct rig *rig = *state;
     rig->options.segment_bytes = 16u << 20;
     rig_ready(rig);
-    size_t most = rig->world.memory_max;
+    size_t most = rig->env.memory_max;
     assert_int_equal(put(rig, 1, 100), 0);
     rig_run(rig);
-    rig->world.memory_max = rig->world.memory_bytes + 100000;
+    rig->env.memory_max = rig->env.memory_bytes + 100000;
     struct rig_key key = rig_key(1, 1);
     assert_int_equal(rig_put(rig, &key, T0 + 9, 9, 3000000, false, NULL), KHO_EFULL);
     rig->hold_commits = true;
@@ -167,7 +167,7 @@ static void no_memory_for_a_large_one(void **state)
     rig_release(rig);
     rig_run(rig);
     assert_int_equal(rig_check(rig, &key, T0 + 2, 2, 100), 0);
-    rig->world.memory_max = most;
+    rig->env.memory_max = most;
     assert_int_equal(rig_put(rig, &key, T0 + 9, 9, 3000000, false, NULL), 0);
     rig_run(rig);
     rig_crash(rig);
@@ -250,7 +250,7 @@ static void footer_waits(void **state)
         for (uint32_t i = 0; i < 6; i++)
             assert_int_equal(check(rig, i, 100), 0);
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     }
 }
 
@@ -279,7 +279,7 @@ static void sealed_after_last_commit(void **state)
         rig_run(rig);
         assert_true(count < 200);
     }
-    const struct segment *s = manifest_segment(&rig->store->depot.manifest, first);
+    const struct segment *s = manifest_segment(&rig->store->shared.manifest, first);
     bool sealed = false;
     uint32_t ends = 0;
     for (; rig->held_count > 0; ends++) {
@@ -295,7 +295,7 @@ static void sealed_after_last_commit(void **state)
     rig->hold_commits = false;
     rig_run(rig);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     for (uint32_t i = 0; i < count; i++)
         assert_true(check(rig, i, 30000) == 0 || check(rig, i, 60000) == 0);
 }
@@ -311,14 +311,14 @@ static void preallocated_segment_reserved(void **state)
     int status;
     rig->options.segment_bytes = 1u << 20;
     rig_ready(rig);
-    for (; rig->store->log.spare == LOG_NO_SEGMENT; count++) {
+    for (; rig->store->log.next == LOG_NO_SEGMENT; count++) {
         assert_int_equal(put(rig, count, 30000), 0);
         rig_run(rig);
     }
     rig->disk.manifest_error = -ENOSPC;
-    rig->store->depot.manifest_dirty = true;
+    rig->store->shared.manifest_dirty = true;
     rig_pass(rig, 10);
-    assert_true(rig->store->depot.no_space);
+    assert_true(rig->store->shared.no_space);
     uint32_t current = rig->store->log.current;
     while ((status = put(rig, count, 30000)) == 0) {
         rig_run(rig);
@@ -327,7 +327,7 @@ static void preallocated_segment_reserved(void **state)
     }
     assert_int_equal(status, KHO_ENOSPACE);
     assert_int_equal(rig->store->log.current, current);
-    assert_true(rig->store->log.spare != LOG_NO_SEGMENT);
+    assert_true(rig->store->log.next != LOG_NO_SEGMENT);
     rig->disk.manifest_error = 0;
     rig_pass(rig, 2000);
     for (uint32_t end = count + 30; count < end; count++) {
@@ -362,15 +362,15 @@ static void no_space_for_empty_commit(void **state)
     uint64_t durable = 0;
     for (uint32_t marks = 0; durable != store_durable(rig->store); marks++) {
         durable = store_durable(rig->store);
-        rig->store->log.marked = 0;
+        rig->store->log.empty_sequence = 0;
         rig_pass(rig, 60);
         assert_true(marks < 20);
     }
-    assert_false(log_place_for(&rig->store->log, COMMIT_HEAD, 0, true));
-    assert_int_equal(rig->store->log.marked, durable);
+    assert_false(log_has_space(&rig->store->log, COMMIT_HEADER, 0, true));
+    assert_int_equal(rig->store->log.empty_sequence, durable);
     assert_int_equal(put(rig, count, 10), KHO_ENOSPACE);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     for (uint32_t i = 0; i < count; i++)
         assert_int_equal(check(rig, i, lens[i < counts[0] ? 0 : i < counts[1] ? 1 : 2]), 0);
 }
@@ -399,13 +399,13 @@ static void zeros_for_small_commits(void **state)
 {
     struct rig *rig = *state;
     uint32_t number = 0;
-    rig->options.calm_ms = 1000;
+    rig->options.write_idle_ms = 1000;
     rig_ready(rig);
     assert_in_range(zeroed_percent(rig, &number, 100000), 0, 10);
     uint32_t large = number;
     assert_int_equal(zeroed_percent(rig, &number, 3000), 100);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     for (uint32_t i = 0; i < number; i++)
         assert_int_equal(check(rig, i, i < large ? 100000 : 3000), 0);
 }

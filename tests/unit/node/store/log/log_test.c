@@ -26,7 +26,7 @@ static void group_commit(void **state)
         assert_int_equal(put(rig, i, 100, &sequence[i]), 0);
     for (uint32_t i = 0; i < 10; i++)
         assert_int_equal(sequence[i], before + 1);
-    assert_int_equal(store_sequence_taken(rig->store), before + 1);
+    assert_int_equal(store_sequence_accepted(rig->store), before + 1);
     rig_run(rig);
     assert_int_equal(store_durable(rig->store), before + 1);
     rig->hold_commits = true;
@@ -52,7 +52,7 @@ static void packed(void **state)
     uint64_t before = rig_stat(rig, STAT_commit_bytes), bytes = 0;
     for (uint32_t i = 0; i < 1000; i++) {
         assert_int_equal(put(rig, i, 300, NULL), 0);
-        bytes += KHO_RECORD_HEAD + 20 + 300;
+        bytes += KHO_RECORD_HEADER + 20 + 300;
     }
     rig_run(rig);
     assert_true(rig_stat(rig, STAT_commit_bytes) - before < bytes * 8 / 10);
@@ -67,18 +67,18 @@ static void capacity_is_honoured(void **state)
     rig->options.segment_bytes = 32u << 20;
     rig_ready(rig);
     rig->hold_commits = true;
-    while (store_room(rig->store, 5100, 1)) {
+    while (store_has_capacity(rig->store, 5100, 1)) {
         assert_int_equal(put(rig, taken, 5000, NULL), 0);
         if (++taken % 50 == 0)
             rig_run(rig);
         assert_true(taken < 20000);
     }
     assert_true(taken > 500);
-    assert_false(store_room(rig->store, 100000, 20));
+    assert_false(store_has_capacity(rig->store, 100000, 20));
     rig->hold_commits = false;
     rig_release(rig);
     rig_run(rig);
-    assert_true(store_room(rig->store, 100000, 20));
+    assert_true(store_has_capacity(rig->store, 100000, 20));
     for (uint32_t i = 0; i < taken; i += 17) {
         struct rig_key key = rig_key(1, i);
         assert_int_equal(rig_check(rig, &key, T0 + 1, i + 1, 5000), 0);
@@ -86,13 +86,13 @@ static void capacity_is_honoured(void **state)
 }
 
 /* Converts the records of a commit to footer entries. Returns their number. */
-static uint32_t commit_list(const uint8_t *commit, const struct commit_head *header,
+static uint32_t commit_list(const uint8_t *commit, const struct commit_header *header,
                             const struct identity *identity, struct footer_entry *to)
 {
-    uint32_t offset = COMMIT_HEAD, count = 0;
-    struct block_head block;
+    uint32_t offset = COMMIT_HEADER, count = 0;
+    struct block_header block;
     while (commit_next_block(commit, header, identity, &offset, &block) == 1) {
-        const uint8_t *body = commit + (block.offset - header->offset) + BLOCK_HEAD;
+        const uint8_t *body = commit + (block.offset - header->offset) + BLOCK_HEADER;
         uint8_t *raw = malloc(block.raw_len);
         uint32_t at = 0;
         struct record r;
@@ -105,10 +105,11 @@ static uint32_t commit_list(const uint8_t *commit, const struct commit_head *hea
                 .partition =
                     key_partition(r.collection, r.key, r.key_len, 77,
                                   r.collection == 2 ? '/' : KHO_NO_SEPARATOR, RIG_PARTITIONS, hash),
-                .tag = key_tag(hash),
+                .fingerprint = key_fingerprint(hash),
                 .version = r.version,
                 .value_bytes = r.raw_len,
-                .place = (uint32_t)place_encode(0, block.offset, BLOCK_HEAD + block.stored_len),
+                .location =
+                    (uint32_t)location_encode(0, block.offset, BLOCK_HEADER + block.stored_len),
                 .tombstone = record_is_tombstone(&r)};
         }
         free(raw);
@@ -123,11 +124,11 @@ static int entry_order(const struct footer_entry *a, const struct footer_entry *
         return a->partition < b->partition ? -1 : 1;
     if (a->collection != b->collection)
         return a->collection < b->collection ? -1 : 1;
-    return key_tag_compare(a->tag, b->tag);
+    return key_fingerprint_compare(a->fingerprint, b->fingerprint);
 }
 
 /* Asserts that the footer has exactly the entries in `listed`, with equal keys in log order. */
-static void footer_same(const uint8_t *bytes, const struct footer_head *header,
+static void footer_same(const uint8_t *bytes, const struct footer_header *header,
                         struct footer_entry *listed, uint32_t count)
 {
     struct footer footer;
@@ -150,7 +151,7 @@ static void footer_same(const uint8_t *bytes, const struct footer_head *header,
             assert_int_equal(entry_order(&e, &listed[at]), 0);
             assert_int_equal(version_compare(e.version, listed[at].version), 0);
             assert_int_equal(e.value_bytes, listed[at].value_bytes);
-            assert_int_equal(e.place, listed[at].place);
+            assert_int_equal(e.location, listed[at].location);
             assert_int_equal(e.tombstone, listed[at].tombstone);
         }
     assert_int_equal(at, count);
@@ -158,21 +159,21 @@ static void footer_same(const uint8_t *bytes, const struct footer_head *header,
 
 /* Checks the commits and footers of a segment file in disk order. Returns the number of commits,
  * and sets *ret_open to the number of records that no footer covers. */
-static uint32_t walk(struct rig *rig, uint64_t id, uint64_t *sequence, struct kho_id *predecessor,
-                     uint32_t *ret_footers, uint32_t *ret_open)
+static uint32_t block_iter(struct rig *rig, uint64_t id, uint64_t *sequence,
+                           struct kho_id *predecessor, uint32_t *ret_footers, uint32_t *ret_open)
 {
     static struct footer_entry listed[FOOTER_ENTRIES_MAX];
     const struct memory_file *f = memory_disk_file(&rig->disk, FILE_SEGMENT, id);
     struct identity identity = {.incarnation = rig->options.incarnation, .cluster = {{9, 9, 9, 9}}};
-    struct commit_head header;
+    struct commit_header header;
     struct kho_id checksum;
-    struct footer_head footer;
+    struct footer_header footer;
     uint64_t at = segment_start(4096), from = at, first = *sequence + 1;
     uint32_t commits = 0, count = 0;
     *ret_footers = 0;
     for (;;) {
         struct commit_check check;
-        if (footer_head_decode(f->stable + at, &identity, &footer) == 0) {
+        if (footer_header_decode(f->stable + at, &identity, &footer) == 0) {
             assert_int_equal(footer.from, from);
             assert_int_equal(footer.first, first);
             assert_int_equal(footer.last, *sequence);
@@ -186,7 +187,7 @@ static uint32_t walk(struct rig *rig, uint64_t id, uint64_t *sequence, struct kh
             first = *sequence + 1;
             ++*ret_footers;
         }
-        if (commit_head_decode(f->stable + at, &identity, &header, &checksum) != 0)
+        if (commit_header_decode(f->stable + at, &identity, &header, &checksum) != 0)
             break;
         count += commit_list(f->stable + at, &header, &identity, listed + count);
         assert_int_equal(header.sequence, ++*sequence);
@@ -196,7 +197,7 @@ static uint32_t walk(struct rig *rig, uint64_t id, uint64_t *sequence, struct kh
         assert_int_equal(header.epoch, 1);
         assert_true(header.length <= 3u << 20);
         commit_check(f->stable + at, &header, &identity, &check);
-        assert_true(check.whole);
+        assert_true(check.intact);
         *predecessor = checksum;
         at += header.length;
         if (header.length >= SEGMENT_LARGE + SEGMENT_PAGE)
@@ -235,7 +236,7 @@ static void chain_under(struct rig *rig, uint32_t alignment)
     uint64_t segments = rig_stat(rig, STAT_segments);
     assert_true(segments > 2);
     for (uint64_t id = 1; id <= segments; id++) {
-        commits += walk(rig, id, &sequence, &predecessor, &footers, &open);
+        commits += block_iter(rig, id, &sequence, &predecessor, &footers, &open);
         assert_true(footers > 2 || id + 1 >= segments);
         assert_true(open == 0 || id + 1 >= segments);
     }
@@ -319,21 +320,21 @@ static void capacity_includes_padding(void **state)
     for (uint32_t left = BOTH; left < 2 * BOTH; left += SECTOR) {
         struct log log = rig->store->log;
         queue_init(&log.ready);
-        log.spare = LOG_NO_SEGMENT;
-        log.position = manifest_segment(&log.depot->manifest, log.current)->size - left;
+        log.next = LOG_NO_SEGMENT;
+        log.position = manifest_segment(&log.shared->manifest, log.current)->size - left;
         /* `before` is the number of records already in the commit. */
         for (uint32_t before = 0; before <= 1; before++) {
-            struct commit commit = {.used = COMMIT_HEAD + before * 512, .entry_count = before};
-            log.gather = before > 0 ? &commit : NULL;
-            if (log_room(&log, BOTH, 2) != 0) {
+            struct commit commit = {.used = COMMIT_HEADER + before * 512, .entry_count = before};
+            log.filling = before > 0 ? &commit : NULL;
+            if (log_check_capacity(&log, BOTH, 2) != 0) {
                 refused++;
                 continue;
             }
             promised++;
             commit.used += (uint32_t)block_span(SIZE);
             commit.entry_count++;
-            log.gather = &commit;
-            assert_int_equal(log_place_check(&log, block_span(SIZE) + BLOCK_ALIGN, 1, false), 0);
+            log.filling = &commit;
+            assert_int_equal(log_check_space(&log, block_span(SIZE) + BLOCK_ALIGN, 1, false), 0);
         }
     }
     assert_true(promised > 0 && refused > 0);

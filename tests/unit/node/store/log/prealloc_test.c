@@ -8,9 +8,9 @@
 enum { SEGMENT = 1 << 20 };
 
 struct fixture {
-    struct shard_world world;
-    struct depot depot;
-    struct maker maker;
+    struct shard_env env;
+    struct store_state shared;
+    struct prealloc prealloc;
     struct segment made;
     bool done;
 };
@@ -19,14 +19,14 @@ static int setup(void **state)
 {
     struct fixture *b = calloc(1, sizeof *b);
     assert_non_null(b);
-    world_init(&b->world, 64 << 20, 1);
-    b->depot.world = &b->world;
-    b->depot.options.segment_bytes = SEGMENT;
-    b->depot.options.alignment = 4096;
-    b->depot.map.bytes = (const uint8_t *)"map";
-    manifest_init(&b->depot.manifest, &b->world);
-    maker_init(&b->maker, &b->depot);
-    maker_start(&b->maker);
+    env_init(&b->env, 64 << 20, 1);
+    b->shared.env = &b->env;
+    b->shared.options.segment_bytes = SEGMENT;
+    b->shared.options.alignment = 4096;
+    b->shared.map.bytes = (const uint8_t *)"map";
+    manifest_init(&b->shared.manifest, &b->env);
+    prealloc_init(&b->prealloc, &b->shared);
+    prealloc_start(&b->prealloc);
     *state = b;
     return 0;
 }
@@ -34,9 +34,9 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     struct fixture *b = *state;
-    maker_fini(&b->maker);
-    manifest_fini(&b->depot.manifest);
-    assert_int_equal(b->world.memory_bytes, 0);
+    prealloc_fini(&b->prealloc);
+    manifest_fini(&b->shared.manifest);
+    assert_int_equal(b->env.memory_bytes, 0);
     free(b);
     return 0;
 }
@@ -45,15 +45,15 @@ static int teardown(void **state)
  * operation's kind, or 0 if none is pending. */
 static uint8_t step_end(struct fixture *b, int error, struct op *ret_op)
 {
-    struct queue *link = queue_pop(&b->world.outbox);
+    struct queue *link = queue_pop(&b->env.outbox);
     if (link == NULL)
         return 0;
     struct op *op = KHO_CONTAINER_OF(link, struct op, link);
-    assert_true(queue_empty(&b->world.outbox));
+    assert_true(queue_empty(&b->env.outbox));
     *ret_op = *op;
     op->result = error != 0 ? error : op->kind == OP_WRITE ? (int32_t)op->len : 0;
-    b->depot.ops--;
-    if (maker_completed(&b->maker, op, (struct kho_now){0}, &b->made))
+    b->shared.ops--;
+    if (prealloc_completed(&b->prealloc, op, (struct kho_now){0}, &b->made))
         b->done = true;
     return ret_op->kind;
 }
@@ -78,10 +78,10 @@ static void expect(struct fixture *b, enum op_kind kind)
 static void expect_zeros(struct fixture *b, uint64_t from, uint64_t to)
 {
     struct op op;
-    for (uint64_t at = from; at < to; at += MAKER_CHUNK) {
+    for (uint64_t at = from; at < to; at += PREALLOC_CHUNK) {
         assert_int_equal(step(b, &op), OP_WRITE);
         assert_int_equal(op.offset, at);
-        assert_int_equal(op.len, MAKER_CHUNK);
+        assert_int_equal(op.len, PREALLOC_CHUNK);
     }
 }
 
@@ -93,10 +93,10 @@ static void expect_end(struct fixture *b)
     expect(b, OP_SYNC);
     expect(b, OP_RENAME);
     assert_false(b->done);
-    expect(b, OP_SYNC_FOLDER);
+    expect(b, OP_SYNC_DIR);
     assert_true(b->done);
     assert_int_equal(b->made.size, SEGMENT);
-    assert_false(maker_busy(&b->maker));
+    assert_false(prealloc_busy(&b->prealloc));
 }
 
 /* The preallocator zeroes only as much as the log requests, and continues when it requests more. */
@@ -106,17 +106,17 @@ static void throttled(void **state)
     struct op op;
     expect(b, OP_OPEN);
     expect(b, OP_ALLOCATE);
-    expect_zeros(b, 0, MAKER_CHUNK);
+    expect_zeros(b, 0, PREALLOC_CHUNK);
     assert_int_equal(step(b, &op), 0);
-    maker_pace(&b->maker, MAKER_CHUNK, false, (struct kho_now){0});
+    prealloc_throttle(&b->prealloc, PREALLOC_CHUNK, false, (struct kho_now){0});
     assert_int_equal(step(b, &op), 0);
-    maker_pace(&b->maker, 3 * MAKER_CHUNK - 1, false, (struct kho_now){0});
-    expect_zeros(b, MAKER_CHUNK, 3 * MAKER_CHUNK);
+    prealloc_throttle(&b->prealloc, 3 * PREALLOC_CHUNK - 1, false, (struct kho_now){0});
+    expect_zeros(b, PREALLOC_CHUNK, 3 * PREALLOC_CHUNK);
     assert_int_equal(step(b, &op), 0);
-    maker_pace(&b->maker, SEGMENT, false, (struct kho_now){0});
-    expect_zeros(b, 3 * MAKER_CHUNK, SEGMENT);
+    prealloc_throttle(&b->prealloc, SEGMENT, false, (struct kho_now){0});
+    expect_zeros(b, 3 * PREALLOC_CHUNK, SEGMENT);
     expect_end(b);
-    assert_int_equal(b->maker.zeroed_bytes, SEGMENT);
+    assert_int_equal(b->prealloc.zeroed_bytes, SEGMENT);
 }
 
 /* If the segment is needed immediately, zeroing stops, whether a write is in flight or zeroing is
@@ -127,16 +127,16 @@ static void needed_immediately(void **state)
     struct op op;
     expect(b, OP_OPEN);
     expect(b, OP_ALLOCATE);
-    maker_pace(&b->maker, SEGMENT, true, (struct kho_now){0});
-    expect_zeros(b, 0, MAKER_CHUNK);
+    prealloc_throttle(&b->prealloc, SEGMENT, true, (struct kho_now){0});
+    expect_zeros(b, 0, PREALLOC_CHUNK);
     expect_end(b);
-    maker_start(&b->maker);
+    prealloc_start(&b->prealloc);
     expect(b, OP_OPEN);
     expect(b, OP_ALLOCATE);
-    expect_zeros(b, 0, MAKER_CHUNK);
+    expect_zeros(b, 0, PREALLOC_CHUNK);
     assert_int_equal(step(b, &op), 0);
     b->done = false;
-    maker_pace(&b->maker, 0, true, (struct kho_now){0});
+    prealloc_throttle(&b->prealloc, 0, true, (struct kho_now){0});
     expect_end(b);
 }
 
@@ -145,16 +145,16 @@ static void before_the_map(void **state)
 {
     struct fixture *b = *state;
     struct op op;
-    b->depot.map.bytes = NULL;
+    b->shared.map.bytes = NULL;
     expect(b, OP_OPEN);
     expect(b, OP_ALLOCATE);
-    maker_pace(&b->maker, SEGMENT, false, (struct kho_now){0});
+    prealloc_throttle(&b->prealloc, SEGMENT, false, (struct kho_now){0});
     expect_zeros(b, 0, SEGMENT);
-    maker_pace(&b->maker, SEGMENT, false, (struct kho_now){0});
+    prealloc_throttle(&b->prealloc, SEGMENT, false, (struct kho_now){0});
     assert_int_equal(step(b, &op), 0);
-    assert_false(manifest_has_segments(&b->depot.manifest));
-    b->depot.map.bytes = (const uint8_t *)"map";
-    maker_pace(&b->maker, SEGMENT, false, (struct kho_now){0});
+    assert_false(manifest_has_segments(&b->shared.manifest));
+    b->shared.map.bytes = (const uint8_t *)"map";
+    prealloc_throttle(&b->prealloc, SEGMENT, false, (struct kho_now){0});
     expect_end(b);
 }
 
@@ -165,13 +165,13 @@ static void stopped(void **state)
     struct op op;
     expect(b, OP_OPEN);
     expect(b, OP_ALLOCATE);
-    expect_zeros(b, 0, MAKER_CHUNK);
+    expect_zeros(b, 0, PREALLOC_CHUNK);
     assert_int_equal(step(b, &op), 0);
-    assert_true(maker_busy(&b->maker));
-    maker_stop(&b->maker);
+    assert_true(prealloc_busy(&b->prealloc));
+    prealloc_stop(&b->prealloc);
     expect(b, OP_CLOSE_FILE);
     assert_int_equal(step(b, &op), 0);
-    assert_false(maker_busy(&b->maker));
+    assert_false(prealloc_busy(&b->prealloc));
     assert_false(b->done);
 }
 
@@ -181,15 +181,15 @@ static void recycle(struct fixture *b, uint64_t id)
 {
     struct segment segment = {.id = id, .size = SEGMENT, .alignment = 4096, .sealed = true};
     struct op op;
-    maker_pace(&b->maker, 0, true, (struct kho_now){0});
+    prealloc_throttle(&b->prealloc, 0, true, (struct kho_now){0});
     while (!b->done)
         assert_true(step(b, &op) != 0);
     b->done = false;
-    assert_int_equal(manifest_add_segment(&b->depot.manifest, &segment), 0);
-    assert_int_equal(manifest_retire(&b->depot.manifest, b->depot.manifest.newest), 0);
-    b->depot.kept = id;
-    maker_start(&b->maker);
-    assert_int_equal(b->depot.kept, 0);
+    assert_int_equal(manifest_add_segment(&b->shared.manifest, &segment), 0);
+    assert_int_equal(manifest_reclaim(&b->shared.manifest, b->shared.manifest.newest), 0);
+    b->shared.kept = id;
+    prealloc_start(&b->prealloc);
+    assert_int_equal(b->shared.kept, 0);
 }
 
 /* The file of a reclaimed segment gets the new segment's temporary name, and is zeroed before
@@ -202,18 +202,18 @@ static void recycled(void **state)
     assert_int_equal(step(b, &op), OP_RENAME);
     assert_int_equal(op.name.id, 77);
     assert_false(op.name.temporary);
-    assert_int_equal(op.target.id, b->maker.id);
+    assert_int_equal(op.target.id, b->prealloc.id);
     assert_true(op.target.temporary);
     assert_int_equal(step(b, &op), OP_OPEN);
     assert_int_equal(op.flags, OP_OPEN_DIRECT);
     assert_int_equal(step(b, &op), OP_ALLOCATE);
     assert_int_equal(op.flags, OP_ALLOCATE_ZEROS);
     assert_int_equal(op.len, SEGMENT);
-    maker_pace(&b->maker, SEGMENT, false, (struct kho_now){0});
+    prealloc_throttle(&b->prealloc, SEGMENT, false, (struct kho_now){0});
     expect_zeros(b, 0, SEGMENT);
     expect_end(b);
-    assert_int_equal(b->maker.recycled_segments, 1);
-    assert_false(manifest_is_retired(&b->depot.manifest, 77));
+    assert_int_equal(b->prealloc.recycled_segments, 1);
+    assert_false(manifest_is_reclaimed(&b->shared.manifest, 77));
 }
 
 /* If the reclaimed file is missing or the file system cannot zero it, the next segment uses a new
@@ -225,8 +225,8 @@ static void not_recycled(void **state)
     recycle(b, 77);
     assert_int_equal(step_fail(b, -ENOENT), OP_RENAME);
     assert_int_equal(step(b, &op), 0);
-    assert_false(maker_busy(&b->maker));
-    maker_start(&b->maker);
+    assert_false(prealloc_busy(&b->prealloc));
+    prealloc_start(&b->prealloc);
     expect(b, OP_OPEN);
     recycle(b, 78);
     expect(b, OP_RENAME);
@@ -234,13 +234,13 @@ static void not_recycled(void **state)
     assert_int_equal(step_fail(b, -EOPNOTSUPP), OP_ALLOCATE);
     expect(b, OP_CLOSE_FILE);
     expect(b, OP_UNLINK);
-    assert_false(maker_busy(&b->maker));
-    assert_true(b->depot.recycling_fails);
-    assert_false(b->depot.read_only);
-    maker_start(&b->maker);
+    assert_false(prealloc_busy(&b->prealloc));
+    assert_true(b->shared.recycling_fails);
+    assert_false(b->shared.read_only);
+    prealloc_start(&b->prealloc);
     assert_int_equal(step(b, &op), OP_OPEN);
     assert_int_equal(op.flags, OP_OPEN_CREATE | OP_OPEN_DIRECT);
-    assert_int_equal(b->maker.recycled_segments, 0);
+    assert_int_equal(b->prealloc.recycled_segments, 0);
 }
 
 /* An error that only a reused file can cause does not make the log read-only, and a file that
@@ -255,21 +255,21 @@ static void reuse_error_is_not_fatal(void **state)
     assert_int_equal(step_fail(b, -EINVAL), OP_ALLOCATE);
     expect(b, OP_CLOSE_FILE);
     expect(b, OP_UNLINK);
-    assert_true(b->depot.recycling_fails);
-    assert_false(b->depot.read_only);
-    b->depot.recycling_fails = false;
-    maker_start(&b->maker);
+    assert_true(b->shared.recycling_fails);
+    assert_false(b->shared.read_only);
+    b->shared.recycling_fails = false;
+    prealloc_start(&b->prealloc);
     expect(b, OP_OPEN);
     recycle(b, 78);
     assert_int_equal(step_fail(b, -ENOSPC), OP_RENAME);
     assert_int_equal(step(b, &op), 0);
-    assert_false(maker_busy(&b->maker));
-    assert_int_equal(b->depot.kept, 78);
-    assert_false(b->depot.read_only);
-    maker_start(&b->maker);
+    assert_false(prealloc_busy(&b->prealloc));
+    assert_int_equal(b->shared.kept, 78);
+    assert_false(b->shared.read_only);
+    prealloc_start(&b->prealloc);
     assert_int_equal(step(b, &op), OP_OPEN);
     assert_int_equal(op.flags, OP_OPEN_CREATE | OP_OPEN_DIRECT);
-    assert_int_equal(b->depot.kept, 78);
+    assert_int_equal(b->shared.kept, 78);
 }
 
 /* If zeroing a reused file fails with a general disk error, the effect is the same as for a new
@@ -287,26 +287,26 @@ static void recycled_fails(void **state)
         expect(b, OP_RENAME);
         expect(b, OP_OPEN);
         assert_int_equal(step_fail(b, errors[e]), OP_ALLOCATE);
-        assert_false(b->depot.recycling_fails);
-        assert_int_equal(b->depot.no_space, errors[e] != -EIO);
-        assert_int_equal(b->depot.read_only, errors[e] == -EIO);
+        assert_false(b->shared.recycling_fails);
+        assert_int_equal(b->shared.no_space, errors[e] != -EIO);
+        assert_int_equal(b->shared.read_only, errors[e] == -EIO);
         expect(b, OP_CLOSE_FILE);
         expect(b, OP_UNLINK);
-        assert_false(maker_busy(&b->maker));
+        assert_false(prealloc_busy(&b->prealloc));
     }
     teardown(state);
     setup(state);
     b = *state;
     recycle(b, 77);
-    b->depot.kept = 99;
+    b->shared.kept = 99;
     assert_int_equal(step_fail(b, -EIO), OP_RENAME);
-    assert_int_equal(b->depot.kept, 99);
-    assert_false(b->depot.recycling_fails);
-    maker_start(&b->maker);
-    maker_stop(&b->maker);
+    assert_int_equal(b->shared.kept, 99);
+    assert_false(b->shared.recycling_fails);
+    prealloc_start(&b->prealloc);
+    prealloc_stop(&b->prealloc);
     expect(b, OP_RENAME);
-    assert_false(maker_busy(&b->maker));
-    assert_false(b->depot.read_only);
+    assert_false(prealloc_busy(&b->prealloc));
+    assert_false(b->shared.read_only);
 }
 
 /* Running out of file descriptors is a transient error and is logged once. A file that was being
@@ -315,19 +315,19 @@ static void no_handle(void **state)
 {
     struct fixture *b = *state;
     assert_int_equal(step_fail(b, -EMFILE), OP_OPEN);
-    assert_false(maker_busy(&b->maker));
-    assert_int_equal(b->maker.again_ns, 1000000000);
-    maker_start(&b->maker);
+    assert_false(prealloc_busy(&b->prealloc));
+    assert_int_equal(b->prealloc.retry_ns, 1000000000);
+    prealloc_start(&b->prealloc);
     assert_int_equal(step_fail(b, -EMFILE), OP_OPEN);
-    assert_int_equal(b->world.event_count, 1);
-    maker_start(&b->maker);
+    assert_int_equal(b->env.event_count, 1);
+    prealloc_start(&b->prealloc);
     recycle(b, 77);
     expect(b, OP_RENAME);
     assert_int_equal(step_fail(b, -ENFILE), OP_OPEN);
     expect(b, OP_UNLINK);
-    assert_false(maker_busy(&b->maker));
-    assert_int_equal(b->world.event_count, 2);
-    assert_false(b->depot.read_only || b->depot.no_space || b->depot.recycling_fails);
+    assert_false(prealloc_busy(&b->prealloc));
+    assert_int_equal(b->env.event_count, 2);
+    assert_false(b->shared.read_only || b->shared.no_space || b->shared.recycling_fails);
 }
 
 /* A failure at any stage of preallocation is handled safely. If the disk is full, the file is
@@ -345,7 +345,7 @@ static void fails(void **state)
             uint8_t kind = 0;
             assert_int_equal(setup(state), 0);
             b = *state;
-            maker_pace(&b->maker, SEGMENT, false, (struct kho_now){0});
+            prealloc_throttle(&b->prealloc, SEGMENT, false, (struct kho_now){0});
             for (uint32_t i = 0; i < at && !b->done; i++)
                 step(b, &op);
             if (b->done) {
@@ -356,23 +356,23 @@ static void fails(void **state)
             /* A result of 1 is a short write, but means success for other operations. */
             bool failed = errors[e] < 0 || kind == OP_WRITE;
             if (failed) {
-                bool disk_full = errors[e] == -ENOSPC || errors[e] == -EDQUOT;
+                bool no_space = errors[e] == -ENOSPC || errors[e] == -EDQUOT;
                 tried++;
-                assert_int_equal(b->depot.no_space, disk_full);
-                assert_int_equal(b->depot.read_only, !disk_full);
+                assert_int_equal(b->shared.no_space, no_space);
+                assert_int_equal(b->shared.read_only, !no_space);
                 if (kind != OP_OPEN) {
                     expect(b, OP_CLOSE_FILE);
                     expect(b, OP_UNLINK);
                 }
-                assert_false(maker_busy(&b->maker));
+                assert_false(prealloc_busy(&b->prealloc));
                 assert_false(b->done);
                 /* Preallocation can be tried again, and the lack of space is logged only once. */
-                uint32_t events = b->world.event_count;
-                if (disk_full) {
-                    maker_start(&b->maker);
+                uint32_t events = b->env.event_count;
+                if (no_space) {
+                    prealloc_start(&b->prealloc);
                     assert_int_equal(step_fail(b, errors[e]), OP_OPEN);
-                    assert_int_equal(b->world.event_count, events);
-                    maker_start(&b->maker);
+                    assert_int_equal(b->env.event_count, events);
+                    prealloc_start(&b->prealloc);
                     expect(b, OP_OPEN);
                 }
             }
@@ -393,19 +393,19 @@ static void stopped_anywhere(void **state)
         struct op op = {0};
         assert_int_equal(setup(state), 0);
         b = *state;
-        maker_pace(&b->maker, SEGMENT, false, (struct kho_now){0});
+        prealloc_throttle(&b->prealloc, SEGMENT, false, (struct kho_now){0});
         for (uint32_t i = 0; i < at && !b->done; i++)
             step(b, &op);
         if (b->done)
             break;
-        maker_stop(&b->maker);
+        prealloc_stop(&b->prealloc);
         uint8_t kind = step(b, &op);
         assert_true(kind != 0);
         if (kind != OP_OPEN)
             expect(b, OP_CLOSE_FILE);
-        assert_false(maker_busy(&b->maker));
+        assert_false(prealloc_busy(&b->prealloc));
         assert_false(b->done);
-        assert_false(b->depot.read_only);
+        assert_false(b->shared.read_only);
         teardown(state);
     }
 }
@@ -418,14 +418,14 @@ static void no_memory(void **state)
     assert_int_equal(setup(state), 0);
     b = *state;
     struct op op;
-    maker_pace(&b->maker, SEGMENT, false, (struct kho_now){0});
+    prealloc_throttle(&b->prealloc, SEGMENT, false, (struct kho_now){0});
     while (!b->done)
         assert_true(step(b, &op) != 0);
-    b->world.memory_max = b->world.memory_bytes;
-    maker_start(&b->maker);
-    assert_false(maker_busy(&b->maker));
-    b->world.memory_max = 64 << 20;
-    maker_start(&b->maker);
+    b->env.memory_max = b->env.memory_bytes;
+    prealloc_start(&b->prealloc);
+    assert_false(prealloc_busy(&b->prealloc));
+    b->env.memory_max = 64 << 20;
+    prealloc_start(&b->prealloc);
     expect(b, OP_OPEN);
 }
 
@@ -439,21 +439,21 @@ static void no_memory_for_a_slot(void **state)
     for (size_t spare = 0; spare < 4096; spare += 64) {
         assert_int_equal(setup(state), 0);
         b = *state;
-        maker_stop(&b->maker);
-        while (maker_busy(&b->maker))
+        prealloc_stop(&b->prealloc);
+        while (prealloc_busy(&b->prealloc))
             step(b, &(struct op){0});
-        manifest_fini(&b->depot.manifest);
-        manifest_init(&b->depot.manifest, &b->world);
-        b->maker.stopping = false;
-        b->world.memory_max = b->world.memory_bytes + MAKER_CHUNK + spare;
-        maker_start(&b->maker);
-        begun += maker_busy(&b->maker);
-        slots += b->depot.manifest.segments.count;
-        if (!maker_busy(&b->maker))
-            assert_int_equal(b->world.memory_bytes + MAKER_CHUNK + spare, b->world.memory_max);
-        b->world.memory_max = 64 << 20;
-        if (!maker_busy(&b->maker))
-            maker_start(&b->maker);
+        manifest_fini(&b->shared.manifest);
+        manifest_init(&b->shared.manifest, &b->env);
+        b->prealloc.stopping = false;
+        b->env.memory_max = b->env.memory_bytes + PREALLOC_CHUNK + spare;
+        prealloc_start(&b->prealloc);
+        begun += prealloc_busy(&b->prealloc);
+        slots += b->shared.manifest.segments.count;
+        if (!prealloc_busy(&b->prealloc))
+            assert_int_equal(b->env.memory_bytes + PREALLOC_CHUNK + spare, b->env.memory_max);
+        b->env.memory_max = 64 << 20;
+        if (!prealloc_busy(&b->prealloc))
+            prealloc_start(&b->prealloc);
         expect(b, OP_OPEN);
         teardown(state);
     }
@@ -468,13 +468,13 @@ static void stopped_while_recycling(void **state)
     recycle(b, 77);
     expect(b, OP_RENAME);
     expect(b, OP_OPEN);
-    uint32_t events = b->world.event_count;
-    maker_stop(&b->maker);
+    uint32_t events = b->env.event_count;
+    prealloc_stop(&b->prealloc);
     expect(b, OP_ALLOCATE);
     expect(b, OP_CLOSE_FILE);
-    assert_false(maker_busy(&b->maker));
-    assert_false(b->depot.recycling_fails || b->depot.read_only || b->depot.no_space);
-    assert_int_equal(b->world.event_count, events);
+    assert_false(prealloc_busy(&b->prealloc));
+    assert_false(b->shared.recycling_fails || b->shared.read_only || b->shared.no_space);
+    assert_int_equal(b->env.event_count, events);
 }
 
 /* A shard that is already read-only logs nothing more if preallocation fails too. */
@@ -482,12 +482,12 @@ static void fails_behind_another(void **state)
 {
     struct fixture *b = *state;
     expect(b, OP_OPEN);
-    b->depot.read_only = true;
+    b->shared.read_only = true;
     assert_int_equal(step_fail(b, -EIO), OP_ALLOCATE);
-    assert_int_equal(b->world.event_count, 0);
+    assert_int_equal(b->env.event_count, 0);
     expect(b, OP_CLOSE_FILE);
     expect(b, OP_UNLINK);
-    assert_false(maker_busy(&b->maker));
+    assert_false(prealloc_busy(&b->prealloc));
 }
 
 int main(void)

@@ -118,8 +118,8 @@ static void recycling_crashes(void **state)
             else
                 rig_kill(rig);
             assert_int_equal(store_phase(rig->store), STORE_READY);
-            assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
-            uint64_t kept = rig->store->depot.kept != 0;
+            assert_int_equal(store_markers(rig->store, NULL, 0), 0);
+            uint64_t kept = rig->store->shared.kept != 0;
             assert_int_equal(segment_files(rig), rig_stat(rig, STAT_segments) + kept);
             /* The write in flight may or may not have survived. */
             bool all = true;
@@ -219,11 +219,11 @@ static void reads_in_flight(void **state)
     struct store_done done;
     rig->hold_fetches = true;
     assert_false(store_read(rig->store, &read, rig->now));
-    uint32_t slot = place_slot(read.place);
+    uint32_t slot = location_slot(read.location);
     settle(rig);
     uint64_t stuck = rig_stat(rig, STAT_segments);
     assert_int_equal(rig->held_count, 1);
-    assert_int_equal(place_slot(read.place), slot);
+    assert_int_equal(location_slot(read.location), slot);
     rig->hold_fetches = false;
     rig_release(rig);
     rig_run(rig);
@@ -279,7 +279,7 @@ static uint64_t block_of(struct rig *rig, uint32_t collection, uint32_t n)
     struct store_done done;
     if (store_read(rig->store, &read, rig->now))
         return 0;
-    uint64_t offset = place_slot(read.place) == 0 ? place_offset(read.place) : 0;
+    uint64_t offset = location_slot(read.location) == 0 ? location_offset(read.location) : 0;
     rig_run(rig);
     assert_true(store_next_done(rig->store, &done));
     store_read_end(rig->store, &read);
@@ -305,7 +305,7 @@ static void source_temporarily_unreadable(void **state)
     rig_pass(rig, 61000);
     settle(rig);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 1));
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     check_all(rig, &model);
 }
 
@@ -334,15 +334,15 @@ static void found_again(void **state)
     for (uint32_t i = 0; i < 2 * KEYS; i++)
         check(rig, &model, 1 + i % 2, i / 2);
     rig_run(rig);
-    assert_int_equal(manifest_segment(&rig->store->depot.manifest, 0)->live_records, 0);
-    assert_true(rig_stat(rig, STAT_values_unknown) > 0);
+    assert_int_equal(manifest_segment(&rig->store->shared.manifest, 0)->live_records, 0);
+    assert_true(rig_stat(rig, STAT_damaged_values) > 0);
     for (uint32_t i = 0; i < 2 * KEYS; i++)
         if (at[i] != 0)
             memory_disk_flip(file, at[i] + 200, 4);
     enable_compaction(rig);
     settle(rig);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 1));
-    assert_int_equal(rig_stat(rig, STAT_values_unknown), 0);
+    assert_int_equal(rig_stat(rig, STAT_damaged_values), 0);
     for (uint32_t i = 0; i < 2 * KEYS; i++)
         assert_int_equal(check(rig, &model, 1 + i % 2, i / 2), 0);
 }
@@ -354,7 +354,7 @@ static void corrupt_source(void **state)
 {
     struct rig *rig = *state;
     struct model model = {0};
-    struct wire_episode episode;
+    struct wire_marker marker;
     rig_ready(rig);
     fill(rig, &model, 8);
     rig_stop(rig);
@@ -367,11 +367,11 @@ static void corrupt_source(void **state)
     rig_pass(rig, 61000); /* Compaction retries once after a minute. */
     settle(rig);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 1));
-    assert_int_equal(store_episodes(rig->store, &episode, 1), 1);
+    assert_int_equal(store_markers(rig->store, &marker, 1), 1);
     assert_int_equal(rig_probe(rig, &key, NULL), WIRE_VALUE_UNKNOWN);
-    uint64_t unknown = rig_stat(rig, STAT_values_unknown);
+    uint64_t unknown = rig_stat(rig, STAT_damaged_values);
     assert_in_range(unknown, 1, 12);
-    assert_in_range(episode.partitions, 1, unknown);
+    assert_in_range(marker.partitions, 1, unknown);
     for (uint32_t i = 0; i < 2 * KEYS; i++) {
         int status = check(rig, &model, 1 + i % 2, i / 2);
         assert_true(status == 0 || status == KHO_EUNKNOWN);
@@ -379,7 +379,7 @@ static void corrupt_source(void **state)
     }
     assert_int_equal(unknown, 0);
     rig_crash(rig);
-    assert_true(store_episodes(rig->store, NULL, 0) > 0);
+    assert_true(store_markers(rig->store, NULL, 0) > 0);
     assert_int_equal(rig_stat(rig, STAT_damaged_blocks), 0);
     /* Repair restores the values and clears the marker under a higher epoch. */
     for (uint32_t i = 0; i < 2 * KEYS; i++) {
@@ -443,12 +443,12 @@ static void kept_file_deleted(void **state)
     enable_compaction(rig);
     fill(rig, &model, 36);
     settle(rig);
-    assert_true(rig->store->depot.kept != 0);
+    assert_true(rig->store->shared.kept != 0);
     assert_int_equal(segment_files(rig), rig_stat(rig, STAT_segments) + 1);
     rig->disk.free_bytes = 1u << 20;
     rig_pass(rig, 1100);
     settle(rig);
-    assert_true(rig->store->depot.kept == 0);
+    assert_true(rig->store->shared.kept == 0);
     assert_int_equal(segment_files(rig), rig_stat(rig, STAT_segments));
     check_all(rig, &model);
     rig_crash(rig);
@@ -467,7 +467,8 @@ static uint32_t copies_in_flight(const struct rig *rig, struct rig_key *ret_key)
             for (uint32_t n = 0; c->entries[k].copy && n < KEYS; n++) {
                 struct rig_key key = rig_key(1, n);
                 if (c->entries[k].collection != 1 || c->entries[k].partition != key.partition ||
-                    key_tag_compare(c->entries[k].tag, key_tag(key.hash)) != 0)
+                    key_fingerprint_compare(c->entries[k].fingerprint, key_fingerprint(key.hash)) !=
+                        0)
                     continue;
                 *ret_key = key;
                 copies++;
@@ -506,19 +507,19 @@ static void corrupted_while_copied(void **state)
                               .key_len = key.key_len};
     struct store_done done;
     assert_false(store_read(rig->store, &read, rig->now));
-    uint64_t id = manifest_segment(&rig->store->depot.manifest, place_slot(read.place))->id;
-    memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, id), place_offset(read.place) + 200,
-                     4);
+    uint64_t id = manifest_segment(&rig->store->shared.manifest, location_slot(read.location))->id;
+    memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, id),
+                     location_offset(read.location) + 200, 4);
     rig_run(rig);
     assert_true(store_next_done(rig->store, &done) && done.read == &read);
     assert_int_equal(read.status, KHO_EDAMAGED);
     store_read_end(rig->store, &read);
     assert_int_equal(rig_probe(rig, &key, NULL), WIRE_VALUE_UNKNOWN);
-    assert_true(rig_stat(rig, STAT_values_unknown) > 0);
+    assert_true(rig_stat(rig, STAT_damaged_values) > 0);
     rig->hold_commits = false;
     rig_release(rig);
     settle(rig);
-    assert_int_equal(rig_stat(rig, STAT_values_unknown), 0);
+    assert_int_equal(rig_stat(rig, STAT_damaged_values), 0);
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
     assert_int_equal(rig_clear_markers(rig), 0);
@@ -563,14 +564,14 @@ static bool holds_walk(const struct op *op)
  * yet in a commit. */
 static uint32_t copies_buffered(const struct rig *rig)
 {
-    const struct compact *compact = &rig->store->compact;
-    const struct regroup *regroup = &compact->regroup;
+    const struct compaction *compaction = &rig->store->compaction;
+    const struct recluster *recluster = &compaction->recluster;
     uint32_t odd = 0;
-    for (uint32_t p = 1; regroup->memory != NULL && p < RIG_PARTITIONS; p += 2)
-        odd += regroup->heads[p] != 0;
-    for (uint32_t i = 0; compact->memory != NULL && i < COMPACT_OUTS; i++)
-        for (uint32_t k = 0; k < compact->outs[i].count; k++)
-            odd += compact->outs[i].copies[k].partition % 2;
+    for (uint32_t p = 1; recluster->memory != NULL && p < RIG_PARTITIONS; p += 2)
+        odd += recluster->heads[p] != 0;
+    for (uint32_t i = 0; compaction->memory != NULL && i < COMPACT_OUTS; i++)
+        for (uint32_t k = 0; k < compaction->outs[i].count; k++)
+            odd += compaction->outs[i].copies[k].partition % 2;
     return odd;
 }
 
@@ -638,13 +639,13 @@ static void little_memory(void **state)
             rig_run(rig);
         }
     enable_compaction(rig);
-    size_t most = rig->world.memory_max;
+    size_t most = rig->env.memory_max;
     for (uint32_t i = 0; i < 60; i++) {
         /* At first reading fails for lack of memory, and later only writing does. */
-        rig->world.memory_max = rig->world.memory_bytes + i * 100000;
+        rig->env.memory_max = rig->env.memory_bytes + i * 100000;
         rig_pass(rig, 20);
     }
-    rig->world.memory_max = most;
+    rig->env.memory_max = most;
     settle(rig);
     assert_true(rig_stat(rig, STAT_compacted_segments) >= 2);
     for (uint32_t i = 0; i < 12; i++) {
@@ -652,7 +653,7 @@ static void little_memory(void **state)
         uint32_t round = i % 4 == 0 ? 0 : 4;
         assert_int_equal(rig_check(rig, &key, T0 + round, round + i, 2000000), 0);
     }
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
 }
 
 /* Checks a long shortage, with only `left` bytes of memory free. Compaction skips the segments with
@@ -686,14 +687,14 @@ static void left_for_memory(void **state, uint64_t left)
         rig_run(rig);
     }
     enable_compaction(rig);
-    size_t most = rig->world.memory_max;
-    rig->world.memory_max = rig->world.memory_bytes + left;
+    size_t most = rig->env.memory_max;
+    rig->env.memory_max = rig->env.memory_bytes + left;
     settle(rig);
     settle(rig);
     assert_true(rig_stat(rig, STAT_compacted_segments) >= 5);
-    assert_non_null(strstr(rig->last_event, "too large for the memory"));
+    assert_non_null(strstr(rig->last_event, "too large for the free memory"));
     assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 1));
-    rig->world.memory_max = most;
+    rig->env.memory_max = most;
     rig_pass(rig, 60000);
     settle(rig);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 1));
@@ -706,7 +707,7 @@ static void left_for_memory(void **state, uint64_t left)
         struct rig_key key = rig_key(2, i);
         assert_int_equal(rig_check(rig, &key, T0 + 2 * i, 2 * i, SMALL_LEN), 0);
     }
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
 }
 
 /* During a long memory shortage, compaction skips segments with large values and does the rest. */
@@ -736,11 +737,11 @@ static void writes_first(void **state)
         rig_run(rig);
     }
     enable_compaction(rig);
-    uint64_t taken = store_sequence_taken(rig->store);
+    uint64_t taken = store_sequence_accepted(rig->store);
     for (uint32_t i = 0; i < 20; i++)
         rig_pass(rig, 20);
     struct rig_key key;
-    assert_int_equal(store_sequence_taken(rig->store), taken);
+    assert_int_equal(store_sequence_accepted(rig->store), taken);
     assert_int_equal(copies_in_flight(rig, &key), 0);
     rig->hold_commits = false;
     rig_release(rig);
@@ -751,7 +752,7 @@ static void writes_first(void **state)
 
 static uint32_t unread_segments(const struct rig *rig)
 {
-    const struct manifest *manifest = &rig->store->depot.manifest;
+    const struct manifest *manifest = &rig->store->shared.manifest;
     uint32_t unread = 0;
     for (uint32_t i = 0; i < manifest->segments.count; i++) {
         const struct segment *s = manifest_segment(manifest, i);
@@ -773,14 +774,14 @@ static void unread_at_a_start(void **state)
     rig_stop(rig);
     rig->options.compact_rate = 1ull << 30;
     for (int times = 0; times < 4; times++) {
-        const struct manifest *manifest = &rig->store->depot.manifest;
+        const struct manifest *manifest = &rig->store->shared.manifest;
         struct memory_file *file = memory_disk_file(
             &rig->disk, FILE_SEGMENT, manifest_segment(manifest, manifest->oldest)->id);
         assert_non_null(file);
         file->name.id = file->stable_name.id += 1000;
         rig_crash(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
-        assert_true(store_episodes(rig->store, NULL, 0) > 0);
+        assert_true(store_markers(rig->store, NULL, 0) > 0);
         settle(rig);
         assert_true(times > 0 || rig_stat(rig, STAT_compacted_segments) > 0);
         assert_int_equal(unread_segments(rig), 1);
@@ -802,7 +803,7 @@ static void unread_at_a_start(void **state)
 /* Returns the total size of the blocks in all segments. */
 static uint64_t stored_sum(const struct rig *rig)
 {
-    const struct manifest *manifest = &rig->store->depot.manifest;
+    const struct manifest *manifest = &rig->store->shared.manifest;
     uint64_t sum = 0;
     for (uint32_t i = 0; i < manifest->segments.count; i++)
         sum += manifest_segment((struct manifest *)manifest, i)->stored;

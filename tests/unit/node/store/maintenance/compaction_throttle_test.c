@@ -20,7 +20,7 @@ static void slow_rate(struct rig *rig, struct model *model, bool far_more)
  * second. */
 static bool within_rate(const struct rig *rig, uint32_t tenths)
 {
-    return rig_stat(rig, STAT_compacted_in) <= tenths * (105u << 10) + (256u << 10);
+    return rig_stat(rig, STAT_compaction_read_bytes) <= tenths * (105u << 10) + (256u << 10);
 }
 
 static void check_throttled(struct rig *rig, bool far_more)
@@ -31,7 +31,7 @@ static void check_throttled(struct rig *rig, bool far_more)
         rig_pass(rig, 100);
         assert_true(within_rate(rig, i));
     }
-    assert_true(rig_stat(rig, STAT_compacted_in) > 0);
+    assert_true(rig_stat(rig, STAT_compaction_read_bytes) > 0);
     settle(rig);
     check_all(rig, &model);
 }
@@ -70,14 +70,14 @@ static void outrun_by_writes(void **state)
  * records and write `writes` records of 30,000 bytes. */
 static uint64_t compacted_under_load(struct rig *rig, struct model *model, uint32_t writes)
 {
-    uint64_t before = rig_stat(rig, STAT_compacted_in);
+    uint64_t before = rig_stat(rig, STAT_compaction_read_bytes);
     for (uint32_t tick = 0; tick < 1000; tick++) {
         assert_int_equal(check(rig, model, 2, 1), 0);
         if (tick % 200 < writes)
             put(rig, model, 1, 1, 30000);
         rig_pass(rig, 5);
     }
-    return rig_stat(rig, STAT_compacted_in) - before;
+    return rig_stat(rig, STAT_compaction_read_bytes) - before;
 }
 
 /* Under a read-only load compaction runs at a sixteenth of its rate, and it speeds up as writes
@@ -88,7 +88,7 @@ static void yields_to_load(void **state)
     struct rig *rig = *state;
     struct model model = {0};
     slow_rate(rig, &model, true);
-    rig->store->depot.options.compact_rate = RATE;
+    rig->store->shared.options.compact_rate = RATE;
     (void)compacted_under_load(rig, &model, 0); /* Let compaction notice the load. */
     assert_in_range(compacted_under_load(rig, &model, 0) / 5, RATE / 32, RATE / 8);
     assert_in_range(compacted_under_load(rig, &model, 1) / 5, RATE / 4, RATE * 5 / 4);
@@ -101,14 +101,14 @@ static void low_space_ends_pause(void **state)
     struct rig *rig = *state;
     struct model model = {0};
     slow_rate(rig, &model, true);
-    rig->store->depot.options.compact_rate = 100;
+    rig->store->shared.options.compact_rate = 100;
     settle(rig);
-    uint64_t before = rig_stat(rig, STAT_compacted_in);
+    uint64_t before = rig_stat(rig, STAT_compaction_read_bytes);
     settle(rig);
-    assert_int_equal(rig_stat(rig, STAT_compacted_in), before);
+    assert_int_equal(rig_stat(rig, STAT_compaction_read_bytes), before);
     rig->disk.free_bytes = 1u << 20;
     settle(rig);
-    assert_true(rig_stat(rig, STAT_compacted_in) > before);
+    assert_true(rig_stat(rig, STAT_compaction_read_bytes) > before);
     check_all(rig, &model);
 }
 
@@ -118,7 +118,7 @@ enum { SMALL_RECORDS = 12000, SMALL_LEN = 300 };
 static void small_records(struct rig *rig, uint32_t records)
 {
     rig_ready(rig);
-    rig->store->depot.options.compact_rate = 0;
+    rig->store->shared.options.compact_rate = 0;
     for (uint32_t i = 0; i < records; i++) {
         struct rig_key key = rig_key(1, i);
         assert_int_equal(rig_put(rig, &key, T0, i, SMALL_LEN, false, NULL), 0);
@@ -133,7 +133,7 @@ static uint64_t reclustered_under_load(struct rig *rig, uint32_t reads)
 {
     uint64_t before = 0;
     for (uint32_t second = 0; second < 2; second++) {
-        before = rig->store->compact.bytes_in;
+        before = rig->store->compaction.bytes_in;
         for (uint32_t k = 0; k < reads; k++) {
             struct rig_key key = rig_key(1, k);
             assert_int_equal(rig_check(rig, &key, T0, k, SMALL_LEN), 0);
@@ -141,7 +141,7 @@ static uint64_t reclustered_under_load(struct rig *rig, uint32_t reads)
         for (uint32_t i = 0; i < 1000; i++)
             rig_pass(rig, 1);
     }
-    return rig->store->compact.bytes_in - before;
+    return rig->store->compaction.bytes_in - before;
 }
 
 /* A light application load slows reclustering down, and without load it runs at its configured
@@ -151,7 +151,7 @@ static void recluster_yields_to_load(void **state)
     enum { RATE = 400 << 10 };
     struct rig *rig = *state;
     small_records(rig, SMALL_RECORDS);
-    rig->options.regroup_rate = rig->store->depot.options.regroup_rate = RATE;
+    rig->options.recluster_rate = rig->store->shared.options.recluster_rate = RATE;
     enable_compaction(rig);
     uint64_t alone = reclustered_under_load(rig, 0), beside = reclustered_under_load(rig, 300);
     assert_in_range(alone, RATE / 2, RATE * 3 / 2);
@@ -164,9 +164,9 @@ static void reclusters_when_idle(void **state)
     enum { RECORDS = SMALL_RECORDS, LEN = SMALL_LEN };
     struct rig *rig = *state;
     small_records(rig, SMALL_RECORDS);
-    uint64_t waits = rig_stat(rig, STAT_as_written);
+    uint64_t waits = rig_stat(rig, STAT_unclustered_bytes);
     assert_true(waits > 1u << 20);
-    rig->options.regroup_rate = rig->store->depot.options.regroup_rate = 8u << 20;
+    rig->options.recluster_rate = rig->store->shared.options.recluster_rate = 8u << 20;
     enable_compaction(rig);
     /* Reclustering waits while the load is heavy. */
     for (uint32_t i = 0; i < 2; i++) {
@@ -176,22 +176,22 @@ static void reclusters_when_idle(void **state)
         }
         rig_pass(rig, 1000);
     }
-    assert_int_equal(rig_stat(rig, STAT_as_written), waits);
+    assert_int_equal(rig_stat(rig, STAT_unclustered_bytes), waits);
     for (uint32_t i = 0; i < 500; i++)
         rig_pass(rig, 20);
-    assert_int_equal(rig_stat(rig, STAT_as_written), 0);
-    assert_true(rig_stat(rig, STAT_compacted_out) >= waits);
+    assert_int_equal(rig_stat(rig, STAT_unclustered_bytes), 0);
+    assert_true(rig_stat(rig, STAT_compaction_copied_bytes) >= waits);
     rig_stop(rig);
     rig_kill(rig);
-    assert_int_equal(rig_stat(rig, STAT_as_written), 0);
+    assert_int_equal(rig_stat(rig, STAT_unclustered_bytes), 0);
     for (uint32_t i = 0; i < 500; i++)
         rig_pass(rig, 20);
-    assert_int_equal(rig_stat(rig, STAT_compacted_out), 0);
+    assert_int_equal(rig_stat(rig, STAT_compaction_copied_bytes), 0);
     for (uint32_t i = 0; i < RECORDS; i++) {
         struct rig_key key = rig_key(1, i);
         assert_int_equal(rig_check(rig, &key, T0, i, LEN), 0);
     }
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
 }
 
 /* Other users take so much memory that the cache, which leaves an eighth free, is limited to 12
@@ -203,11 +203,11 @@ struct others {
 };
 static struct others warm_cache(struct rig *rig)
 {
-    struct shard_world *world = &rig->world;
+    struct shard_env *env = &rig->env;
     small_records(rig, MANY_RECORDS);
-    world->memory_max = 192u << 20;
-    struct others others = {.bytes = (168u << 20) - (12u << 20) - world->memory_bytes};
-    others.memory = world_allocate(world, others.bytes, 0);
+    env->memory_max = 192u << 20;
+    struct others others = {.bytes = (168u << 20) - (12u << 20) - env->memory_bytes};
+    others.memory = env_allocate(env, others.bytes, 0);
     assert_non_null(others.memory);
     for (uint32_t i = 0; i < MANY_RECORDS; i++) {
         struct rig_key key = rig_key(1, i);
@@ -224,15 +224,15 @@ static void reclusters_with_warm_cache(void **state)
     struct rig *rig = *state;
     bool sorts = false;
     struct others others = warm_cache(rig);
-    assert_true(rig_stat(rig, STAT_as_written) > 0);
-    rig->options.regroup_rate = rig->store->depot.options.regroup_rate = 8u << 20;
+    assert_true(rig_stat(rig, STAT_unclustered_bytes) > 0);
+    rig->options.recluster_rate = rig->store->shared.options.recluster_rate = 8u << 20;
     enable_compaction(rig);
     for (uint32_t i = 0; i < 1000; i++) {
         rig_pass(rig, 20);
-        sorts |= rig->store->compact.regroup.memory != NULL;
+        sorts |= rig->store->compaction.recluster.memory != NULL;
     }
-    world_release(&rig->world, others.memory, others.bytes);
-    assert_int_equal(rig_stat(rig, STAT_as_written), 0);
+    env_release(&rig->env, others.memory, others.bytes);
+    assert_int_equal(rig_stat(rig, STAT_unclustered_bytes), 0);
     assert_true(sorts);
 }
 
@@ -242,9 +242,9 @@ static void new_keys_with_a_warm_cache(void **state)
     struct rig *rig = *state;
     struct others others = warm_cache(rig);
     struct rig_key key = rig_key(1, MANY_RECORDS);
-    rig->world.memory_max = rig->world.memory_bytes / 15 * 16 - (1u << 20);
+    rig->env.memory_max = rig->env.memory_bytes / 15 * 16 - (1u << 20);
     int status = rig_put(rig, &key, T0, 0, SMALL_LEN, false, NULL);
-    world_release(&rig->world, others.memory, others.bytes);
+    env_release(&rig->env, others.memory, others.bytes);
     assert_int_equal(status, 0);
 }
 
@@ -270,10 +270,10 @@ static void smallest_records(void **state)
         enable_compaction(rig);
         for (int i = 0; i < 5; i++)
             settle(rig);
-        uint64_t compacted = rig_stat(rig, STAT_compacted_in);
+        uint64_t compacted = rig_stat(rig, STAT_compaction_read_bytes);
         for (int i = 0; i < 5; i++)
             settle(rig);
-        assert_int_equal(rig_stat(rig, STAT_compacted_in), compacted);
+        assert_int_equal(rig_stat(rig, STAT_compaction_read_bytes), compacted);
     }
 }
 
@@ -284,7 +284,7 @@ static void sealed_at_half(void **state)
     struct rig *rig = *state;
     rig->options.compact_dead_percent = 10;
     small_records(rig, SMALL_RECORDS);
-    struct manifest *manifest = &rig->store->depot.manifest;
+    struct manifest *manifest = &rig->store->shared.manifest;
     for (uint32_t i = 0; i < manifest->segments.count; i++) {
         struct segment *s = manifest_segment(manifest, i);
         if (!s->sealed)

@@ -23,7 +23,7 @@ static uint64_t reclaim_during_read(struct rig *rig, struct store_read *read, st
     rig_stop(rig);
     rig_kill(rig);
     rig->options.compact_rate = 1ull << 30;
-    rig->store->depot.options.compact_rate = rig->options.compact_rate;
+    rig->store->shared.options.compact_rate = rig->options.compact_rate;
     *key = rig_key(1, STAYS);
     *read = (struct store_read){.collection = 1,
                                 .partition = key->partition,
@@ -32,13 +32,14 @@ static uint64_t reclaim_during_read(struct rig *rig, struct store_read *read, st
                                 .key_len = key->key_len};
     rig->hold_fetches = true;
     assert_false(store_read(rig->store, read, rig->now));
-    const struct retire *retire = &rig->store->compact.retire;
-    uint64_t place = read->place;
+    const struct reclaim *reclaim = &rig->store->compaction.reclaim;
+    uint64_t location = read->location;
     for (uint32_t i = 0; i < 300; i++)
         rig_pass(rig, 20);
-    assert_true(retire_busy(retire) && retire->slot == place_slot(place) && retire->durable);
-    assert_true(retire->whole);
-    return place;
+    assert_true(reclaim_busy(reclaim) && reclaim->slot == location_slot(location) &&
+                reclaim->durable);
+    assert_true(reclaim->intact);
+    return location;
 }
 
 static void read_ends(struct rig *rig, struct store_read *read)
@@ -46,14 +47,14 @@ static void read_ends(struct rig *rig, struct store_read *read)
     struct store_done done;
     /* Stop compaction, so that the test can see the file's fate before the preallocator reuses
      * it. */
-    rig->store->depot.options.compact_rate = 0;
+    rig->store->shared.options.compact_rate = 0;
     rig->hold_fetches = false;
     rig_release(rig);
     rig_run(rig);
     assert_true(store_next_done(rig->store, &done) && done.read == read);
     store_read_end(rig->store, read);
     rig_run(rig);
-    assert_false(retire_busy(&rig->store->compact.retire));
+    assert_false(reclaim_busy(&rig->store->compaction.reclaim));
 }
 
 /* An undamaged file is kept for reuse. */
@@ -63,10 +64,10 @@ static void whole(void **state)
     struct store_read read;
     struct rig_key key;
     reclaim_during_read(rig, &read, &key);
-    uint64_t id = rig->store->compact.retire.id;
+    uint64_t id = rig->store->compaction.reclaim.id;
     read_ends(rig, &read);
     assert_int_equal(read.status, 0);
-    assert_int_equal(rig->store->depot.kept, id);
+    assert_int_equal(rig->store->shared.kept, id);
     assert_int_equal(check(rig, 1, STAYS, 0, BIG), 0);
 }
 
@@ -77,14 +78,15 @@ static void corrupt(void **state)
     struct rig *rig = *state;
     struct store_read read;
     struct rig_key key;
-    uint64_t place = reclaim_during_read(rig, &read, &key);
-    uint64_t id = rig->store->compact.retire.id;
-    memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, id), place_offset(place) + 300, 4);
+    uint64_t location = reclaim_during_read(rig, &read, &key);
+    uint64_t id = rig->store->compaction.reclaim.id;
+    memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, id),
+                     location_offset(location) + 300, 4);
     read_ends(rig, &read);
-    assert_int_equal(rig->store->depot.kept, 0);
+    assert_int_equal(rig->store->shared.kept, 0);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, id));
     /* No record was lost, because the only live one had been copied. */
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     assert_int_equal(check(rig, 1, STAYS, 0, BIG), 0);
 }
 
@@ -94,15 +96,15 @@ static void unreadable(void **state)
     struct rig *rig = *state;
     struct store_read read;
     struct rig_key key;
-    uint64_t place = reclaim_during_read(rig, &read, &key);
-    uint64_t id = rig->store->compact.retire.id;
+    uint64_t location = reclaim_during_read(rig, &read, &key);
+    uint64_t id = rig->store->compaction.reclaim.id;
     rig->disk.bad_segment = id;
-    rig->disk.bad_from = place_offset(place);
+    rig->disk.bad_from = location_offset(location);
     rig->disk.bad_to = rig->disk.bad_from + 512;
     read_ends(rig, &read);
-    assert_int_equal(rig->store->depot.kept, 0);
+    assert_int_equal(rig->store->shared.kept, 0);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, id));
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     assert_int_equal(check(rig, 1, STAYS, 0, BIG), 0);
 }
 

@@ -11,7 +11,7 @@ static uint8_t byte_of(uint32_t number)
 }
 
 /* Fills the buffer with records numbered from `first`. Returns how many fit. */
-static uint32_t fill(struct regroup *regroup, struct kho_random *random, uint32_t first)
+static uint32_t fill(struct recluster *recluster, struct kho_random *random, uint32_t first)
 {
     uint8_t bytes[SIZE_MAX_DRAWN];
     uint32_t number = first;
@@ -21,18 +21,18 @@ static uint32_t fill(struct regroup *regroup, struct kho_random *random, uint32_
                                 .value_bytes = size,
                                 .from = number};
         memset(bytes, byte_of(number), size);
-        if (!regroup_add(regroup, 1 + number % 3, bytes, size, &copy))
+        if (!recluster_add(recluster, 1 + number % 3, bytes, size, &copy))
             return number - first;
     }
 }
 
-static void check_all(struct regroup *regroup, uint32_t first, uint32_t count)
+static void check_all(struct recluster *recluster, uint32_t first, uint32_t count)
 {
-    const struct regroup_item *item;
+    const struct recluster_item *item;
     const uint8_t *bytes;
     uint32_t partition = 0, found = 0;
     uint64_t numbers = 0;
-    while ((item = regroup_first(regroup, &bytes)) != NULL) {
+    while ((item = recluster_peek(recluster, &bytes)) != NULL) {
         uint32_t number = (uint32_t)item->copy.from;
         assert_true(item->copy.partition >= partition);
         assert_true(number >= first && number < first + count);
@@ -43,7 +43,7 @@ static void check_all(struct regroup *regroup, uint32_t first, uint32_t count)
         partition = item->copy.partition;
         numbers += number - first;
         found++;
-        regroup_pass(regroup);
+        recluster_pop(recluster);
     }
     assert_int_equal(found, count);
     assert_int_equal(numbers, (uint64_t)count * (count - 1) / 2);
@@ -52,46 +52,46 @@ static void check_all(struct regroup *regroup, uint32_t first, uint32_t count)
 /* Records come out intact and sorted by partition, and the buffer can then be filled again. */
 static void by_partition(void **state)
 {
-    struct shard_world world;
+    struct shard_env env;
     struct kho_random random;
-    struct regroup regroup;
+    struct recluster recluster;
     (void)state;
     kho_random_init(&random, 1);
-    world_init(&world, 64u << 20, 1);
-    regroup_init(&regroup, &world, PARTITIONS);
-    assert_non_null(regroup.memory);
-    uint32_t count = fill(&regroup, &random, 0);
+    env_init(&env, 64u << 20, 1);
+    recluster_init(&recluster, &env, PARTITIONS);
+    assert_non_null(recluster.memory);
+    uint32_t count = fill(&recluster, &random, 0);
     assert_true(count > 1000);
-    check_all(&regroup, 0, count);
-    uint32_t again = fill(&regroup, &random, count);
+    check_all(&recluster, 0, count);
+    uint32_t again = fill(&recluster, &random, count);
     assert_true(again > 1000);
-    check_all(&regroup, count, again);
-    regroup_fini(&regroup);
-    assert_int_equal(world.memory_bytes, 0);
+    check_all(&recluster, count, again);
+    recluster_fini(&recluster);
+    assert_int_equal(env.memory_bytes, 0);
 }
 
 /* The buffer shrinks, or is not allocated at all, to leave memory for the index and for writes. */
 static void little_memory(void **state)
 {
-    struct shard_world world;
-    struct regroup regroup;
+    struct shard_env env;
+    struct recluster recluster;
     (void)state;
-    world_init(&world, 64u << 20, 1);
-    regroup_init(&regroup, &world, PARTITIONS);
-    uint32_t most = regroup.raw_max;
-    regroup_fini(&regroup);
-    void *others = world_allocate(&world, 54u << 20, 0);
-    regroup_init(&regroup, &world, PARTITIONS);
-    assert_non_null(regroup.memory);
-    assert_true(regroup.raw_max < most);
-    regroup_fini(&regroup);
-    void *more = world_allocate(&world, 2u << 20, 0);
-    regroup_init(&regroup, &world, PARTITIONS);
-    assert_null(regroup.memory);
-    regroup_fini(&regroup);
-    world_release(&world, more, 2u << 20);
-    world_release(&world, others, 54u << 20);
-    assert_int_equal(world.memory_bytes, 0);
+    env_init(&env, 64u << 20, 1);
+    recluster_init(&recluster, &env, PARTITIONS);
+    uint32_t most = recluster.raw_max;
+    recluster_fini(&recluster);
+    void *others = env_allocate(&env, 54u << 20, 0);
+    recluster_init(&recluster, &env, PARTITIONS);
+    assert_non_null(recluster.memory);
+    assert_true(recluster.raw_max < most);
+    recluster_fini(&recluster);
+    void *more = env_allocate(&env, 2u << 20, 0);
+    recluster_init(&recluster, &env, PARTITIONS);
+    assert_null(recluster.memory);
+    recluster_fini(&recluster);
+    env_release(&env, more, 2u << 20);
+    env_release(&env, others, 54u << 20);
+    assert_int_equal(env.memory_bytes, 0);
 }
 
 int main(void)

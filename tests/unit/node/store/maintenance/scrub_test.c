@@ -58,14 +58,15 @@ static uint64_t offset_of(struct rig *rig, uint32_t number, uint32_t *ret_slot)
 {
     struct rig_key key = rig_key(1, number);
     struct index_entry entry;
-    assert_true(index_get(rig->store->depot.index, 1, key.partition, key_tag(key.hash), &entry));
-    *ret_slot = place_slot(entry.place);
-    return place_offset(entry.place);
+    assert_true(
+        index_get(rig->store->shared.index, 1, key.partition, key_fingerprint(key.hash), &entry));
+    *ret_slot = location_slot(entry.location);
+    return location_offset(entry.location);
 }
 
 static struct memory_file *file_in(struct rig *rig, uint32_t slot)
 {
-    uint64_t id = manifest_segment(&rig->store->depot.manifest, slot)->id;
+    uint64_t id = manifest_segment(&rig->store->shared.manifest, slot)->id;
     return memory_disk_file(&rig->disk, FILE_SEGMENT, id);
 }
 
@@ -96,27 +97,27 @@ static void reads_all(void **state)
 static void body(void **state)
 {
     struct rig *rig = *state;
-    struct wire_episode episode;
+    struct wire_marker marker;
     struct rig_key key = rig_key(1, 3);
     uint32_t slot;
     uint64_t offset = offset_of(rig, 3, &slot);
-    memory_disk_flip(file_in(rig, slot), offset + BLOCK_HEAD + 7, 16);
+    memory_disk_flip(file_in(rig, slot), offset + BLOCK_HEADER + 7, 16);
     pass(rig);
-    assert_int_equal(store_episodes(rig->store, &episode, 1), 1);
+    assert_int_equal(store_markers(rig->store, &marker, 1), 1);
     assert_int_equal(rig_probe(rig, &key, NULL), WIRE_VALUE_UNKNOWN);
-    uint64_t unknown = rig_stat(rig, STAT_values_unknown);
+    uint64_t unknown = rig_stat(rig, STAT_damaged_values);
     assert_in_range(unknown, 1, 4);
-    assert_in_range(episode.partitions, 1, unknown);
+    assert_in_range(marker.partitions, 1, unknown);
     assert_int_equal(readable(rig), KEYS - unknown);
     assert_int_equal(rig_stat(rig, STAT_damaged_blocks), 1);
     assert_non_null(strstr(rig->last_event, "--compact-rate 0"));
-    rig->store->depot.options.compact_rate = 1u << 30;
+    rig->store->shared.options.compact_rate = 1u << 30;
     for (uint32_t i = 0; i < 100; i++)
         rig_pass(rig, 50);
     assert_int_equal(rig_stat(rig, STAT_compacted_segments), 1);
     assert_int_equal(rig_stat(rig, STAT_damaged_blocks), 0);
     assert_int_equal(readable(rig), KEYS - unknown);
-    assert_int_equal(store_episodes(rig->store, &episode, 1), 1);
+    assert_int_equal(store_markers(rig->store, &marker, 1), 1);
 }
 
 /* A corrupt commit header sets no damage marker if the segment is rewritten before the next
@@ -124,16 +125,16 @@ static void body(void **state)
 static void corrupt_commit_header(void **state)
 {
     struct rig *rig = *state;
-    rig->store->depot.options.compact_rate = 1u << 30;
+    rig->store->shared.options.compact_rate = 1u << 30;
     struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     memory_disk_flip(file, 4096 + 40, 1);
     pass(rig);
     assert_int_equal(rig_stat(rig, STAT_compacted_segments), 1);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 1));
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     assert_int_equal(readable(rig), KEYS);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     assert_int_equal(readable(rig), KEYS);
 }
 
@@ -142,19 +143,19 @@ static void corrupt_commit_header(void **state)
 static void unsealed(void **state)
 {
     struct rig *rig = *state;
-    struct wire_episode episode;
+    struct wire_marker marker;
     struct rig_key key = rig_key(1, KEYS - 1);
     uint32_t slot;
     uint64_t offset = offset_of(rig, KEYS - 1, &slot);
-    assert_false(manifest_segment(&rig->store->depot.manifest, slot)->sealed);
-    memory_disk_flip(file_in(rig, slot), offset + BLOCK_HEAD + 7, 16);
+    assert_false(manifest_segment(&rig->store->shared.manifest, slot)->sealed);
+    memory_disk_flip(file_in(rig, slot), offset + BLOCK_HEADER + 7, 16);
     pass(rig);
-    assert_int_equal(store_episodes(rig->store, &episode, 1), 1);
+    assert_int_equal(store_markers(rig->store, &marker, 1), 1);
     assert_int_equal(rig_probe(rig, &key, NULL), WIRE_VALUE_UNKNOWN);
-    rig->store->depot.options.compact_rate = 1u << 30;
+    rig->store->shared.options.compact_rate = 1u << 30;
     assert_int_equal(rig_put(rig, &key, T0 + 2, KEYS - 1, LEN, false, NULL), 0);
     rig_run(rig);
-    assert_true(manifest_segment(&rig->store->depot.manifest, slot)->sealed);
+    assert_true(manifest_segment(&rig->store->shared.manifest, slot)->sealed);
     for (uint32_t i = 0; i < 100; i++)
         rig_pass(rig, 50);
     assert_int_equal(rig_stat(rig, STAT_compacted_segments), 1);
@@ -221,7 +222,7 @@ static void transient_failure(void **state)
     pass(rig);
     assert_int_equal(rig->disk.fail_count, 0);
     assert_true(rig_stat(rig, STAT_scrubbed_bytes) > 0);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     assert_int_equal(readable(rig), KEYS);
 }
 

@@ -9,31 +9,31 @@
 
 enum { BLOCK = 1000, PINS_MAX = 8, LOCATIONS = 300 };
 
-static void block_fill(struct cache_block *block, uint64_t place)
+static void block_fill(struct cache_block *block, uint64_t location)
 {
     for (uint32_t i = 0; i < block->data_bytes; i++)
-        block->data[i] = (uint8_t)(place + i);
+        block->data[i] = (uint8_t)(location + i);
 }
 
-static void assert_block_holds(const struct cache_block *block, uint64_t place)
+static void assert_block_holds(const struct cache_block *block, uint64_t location)
 {
-    assert_int_equal(block->place, place);
+    assert_int_equal(block->location, location);
     for (uint32_t i = 0; i < block->data_bytes; i += 97)
-        assert_int_equal(block->data[i], (uint8_t)(place + i));
+        assert_int_equal(block->data[i], (uint8_t)(location + i));
 }
 
 /* Reads a block through the cache, as the store does. Returns true on a hit. */
-static bool touch(struct cache *cache, uint64_t place)
+static bool touch(struct cache *cache, uint64_t location)
 {
-    struct cache_block *block = cache_get(cache, place, false);
+    struct cache_block *block = cache_get(cache, location, false);
     bool hit = block != NULL;
     if (!hit) {
-        block = cache_add(cache, place, BLOCK);
+        block = cache_add(cache, location, BLOCK);
         assert_non_null(block);
-        block_fill(block, place);
+        block_fill(block, location);
         cache_publish(cache, block);
     }
-    assert_block_holds(block, place);
+    assert_block_holds(block, location);
     cache_unpin(cache, block);
     return hit;
 }
@@ -44,31 +44,31 @@ static void test_random_use(void **state)
 {
     (void)state;
     for (uint64_t seed = 1; seed <= 4; seed++) {
-        struct shard_world world;
+        struct shard_env env;
         struct kho_random random;
         struct cache *cache;
         struct cache_block *pinned[PINS_MAX] = {0};
         uint64_t locations[PINS_MAX] = {0};
         uint64_t bound = 40 * (BLOCK + sizeof(struct cache_block));
-        world_init(&world, UINT64_MAX, seed);
+        env_init(&env, UINT64_MAX, seed);
         kho_random_init(&random, seed);
-        assert_int_equal(cache_create(&world, bound, &cache), 0);
-        uint64_t fixed = world.memory_bytes;
+        assert_int_equal(cache_create(&env, bound, &cache), 0);
+        uint64_t fixed = env.memory_bytes;
         for (unsigned i = 0; i < 20000; i++) {
-            uint64_t place = kho_random_below(&random, LOCATIONS);
+            uint64_t location = kho_random_below(&random, LOCATIONS);
             uint64_t at = kho_random_below(&random, PINS_MAX);
             switch (kho_random_below(&random, 8)) {
             case 0:
-                cache_forget(cache, place);
-                assert_null(cache_get(cache, place, false));
+                cache_invalidate(cache, location);
+                assert_null(cache_get(cache, location, false));
                 break;
             case 1:
                 if (pinned[at] != NULL) {
                     assert_block_holds(pinned[at], locations[at]);
                     cache_unpin(cache, pinned[at]);
                 }
-                pinned[at] = cache_get(cache, place, false);
-                locations[at] = place;
+                pinned[at] = cache_get(cache, location, false);
+                locations[at] = location;
                 break;
             case 2:
                 /* A block may be pinned but never published, if two readers race or if it is
@@ -76,25 +76,25 @@ static void test_random_use(void **state)
                 if (pinned[at] != NULL)
                     break;
                 pinned[at] =
-                    cache_add(cache, place, 1 + (uint32_t)kho_random_below(&random, BLOCK));
+                    cache_add(cache, location, 1 + (uint32_t)kho_random_below(&random, BLOCK));
                 assert_non_null(pinned[at]);
-                locations[at] = place;
-                block_fill(pinned[at], place);
+                locations[at] = location;
+                block_fill(pinned[at], location);
                 if (kho_random_below(&random, 2) == 0)
                     cache_publish(cache, pinned[at]);
                 break;
             default:
-                touch(cache, place);
+                touch(cache, location);
             }
             assert_true(cache_bytes(cache) <=
                         bound + PINS_MAX * (BLOCK + sizeof(struct cache_block)));
-            assert_int_equal(world.memory_bytes, fixed + cache_bytes(cache));
+            assert_int_equal(env.memory_bytes, fixed + cache_bytes(cache));
         }
         for (unsigned i = 0; i < PINS_MAX / 2; i++)
             if (pinned[i] != NULL)
                 cache_unpin(cache, pinned[i]);
         cache_destroy(cache); /* Some blocks are still pinned, as in a simulated crash. */
-        assert_int_equal(world.memory_bytes, 0);
+        assert_int_equal(env.memory_bytes, 0);
     }
 }
 
@@ -102,18 +102,18 @@ static void test_random_use(void **state)
 static void test_scan_resistance(void **state)
 {
     (void)state;
-    struct shard_world world;
+    struct shard_env env;
     struct cache *cache;
-    world_init(&world, UINT64_MAX, 1);
-    assert_int_equal(cache_create(&world, 100 * (BLOCK + sizeof(struct cache_block)), &cache), 0);
+    env_init(&env, UINT64_MAX, 1);
+    assert_int_equal(cache_create(&env, 100 * (BLOCK + sizeof(struct cache_block)), &cache), 0);
     for (unsigned round = 0; round < 4; round++)
-        for (uint64_t place = 0; place < 50; place++)
-            touch(cache, place);
-    for (uint64_t place = 1000; place < 5000; place++)
-        touch(cache, place);
+        for (uint64_t location = 0; location < 50; location++)
+            touch(cache, location);
+    for (uint64_t location = 1000; location < 5000; location++)
+        touch(cache, location);
     unsigned hits = 0;
-    for (uint64_t place = 0; place < 50; place++)
-        hits += touch(cache, place);
+    for (uint64_t location = 0; location < 50; location++)
+        hits += touch(cache, location);
     assert_int_equal(hits, 50);
     cache_destroy(cache);
 }
@@ -124,22 +124,22 @@ static void test_sweep_of_neighbours(void **state)
 {
     (void)state;
     for (int sweep = 0; sweep < 2; sweep++) {
-        struct shard_world world;
+        struct shard_env env;
         struct cache *cache;
         uint64_t bound = 100 * (BLOCK + sizeof(struct cache_block));
-        world_init(&world, UINT64_MAX, 1);
-        assert_int_equal(cache_create(&world, bound, &cache), 0);
+        env_init(&env, UINT64_MAX, 1);
+        assert_int_equal(cache_create(&env, bound, &cache), 0);
         for (unsigned round = 0; round < 4; round++)
-            for (uint64_t place = 0; place < 50; place++)
-                touch(cache, place);
-        for (uint64_t place = 1000; place < 5000; place++) {
-            touch(cache, place);
+            for (uint64_t location = 0; location < 50; location++)
+                touch(cache, location);
+        for (uint64_t location = 1000; location < 5000; location++) {
+            touch(cache, location);
             for (unsigned i = 0; i < 30; i++)
-                cache_unpin(cache, cache_get(cache, place, sweep != 0));
+                cache_unpin(cache, cache_get(cache, location, sweep != 0));
         }
         unsigned hits = 0;
-        for (uint64_t place = 0; place < 50; place++)
-            hits += touch(cache, place);
+        for (uint64_t location = 0; location < 50; location++)
+            hits += touch(cache, location);
         assert_int_equal(hits, 50);
         cache_destroy(cache);
     }
@@ -160,29 +160,29 @@ static void test_memory_shared(void **state)
 {
     (void)state;
     enum { MIB = 1 << 20, ALL = 64 * MIB, LEFT = 24 * MIB, LEAST = ALL / 32 };
-    struct shard_world world;
+    struct shard_env env;
     struct cache *cache;
-    world_init(&world, ALL, 1);
-    assert_int_equal(cache_create(&world, ALL, &cache), 0);
+    env_init(&env, ALL, 1);
+    assert_int_equal(cache_create(&env, ALL, &cache), 0);
     for (uint64_t others = 0; others <= ALL - 3 * MIB; others += 5 * MIB) {
         shrink_all(cache);
-        for (uint64_t place = 0; place < ALL / BLOCK; place++)
-            touch(cache, place);
+        for (uint64_t location = 0; location < ALL / BLOCK; location++)
+            touch(cache, location);
         if (others + LEFT + LEAST <= ALL) {
-            assert_true(world.memory_bytes + LEFT <= ALL);
-            assert_true(world.memory_bytes + LEFT > ALL - 4 * BLOCK || cache_bytes(cache) > LEAST);
+            assert_true(env.memory_bytes + LEFT <= ALL);
+            assert_true(env.memory_bytes + LEFT > ALL - 4 * BLOCK || cache_bytes(cache) > LEAST);
         }
         assert_true(cache_bytes(cache) > LEAST / 2);
-        assert_true(world.memory_bytes <= ALL);
-        world.memory_bytes += 5 * MIB;
+        assert_true(env.memory_bytes <= ALL);
+        env.memory_bytes += 5 * MIB;
     }
     /* Pretend that all memory outside the cached blocks has been freed. */
-    world.memory_bytes = cache_bytes(cache);
+    env.memory_bytes = cache_bytes(cache);
     shrink_all(cache);
-    for (uint64_t place = 0; place < ALL / BLOCK; place++)
-        touch(cache, place);
+    for (uint64_t location = 0; location < ALL / BLOCK; location++)
+        touch(cache, location);
     assert_true(cache_bytes(cache) > ALL / 2);
-    world.memory_bytes += ALL;
+    env.memory_bytes += ALL;
     cache_destroy(cache);
 }
 
@@ -192,15 +192,15 @@ static void test_memory_short(void **state)
     (void)state;
     enum { LEAST = (64 << 20) / 32, PINS = LEAST / BLOCK + 100 };
     static struct cache_block *pinned[PINS];
-    struct shard_world world;
+    struct shard_env env;
     struct cache *cache;
-    world_init(&world, 64 << 20, 1);
-    assert_int_equal(cache_create(&world, 32 << 20, &cache), 0);
-    uint64_t taken = world.memory_max / 32 * 29 - world.memory_bytes;
-    world.memory_bytes += taken;
-    for (uint64_t place = 0; place < 5000; place++)
-        touch(cache, place);
-    assert_true(world.memory_bytes <= world.memory_max);
+    env_init(&env, 64 << 20, 1);
+    assert_int_equal(cache_create(&env, 32 << 20, &cache), 0);
+    uint64_t taken = env.memory_max / 32 * 29 - env.memory_bytes;
+    env.memory_bytes += taken;
+    for (uint64_t location = 0; location < 5000; location++)
+        touch(cache, location);
+    assert_true(env.memory_bytes <= env.memory_max);
     unsigned count = 0;
     while (count < PINS && (pinned[count] = cache_add(cache, 10000 + count, BLOCK)) != NULL) {
         block_fill(pinned[count], 10000 + count);
@@ -215,22 +215,22 @@ static void test_memory_short(void **state)
     assert_non_null(pinned[0] = cache_add(cache, 50000, BLOCK));
     cache_unpin(cache, pinned[0]);
     cache_destroy(cache);
-    assert_int_equal(world.memory_bytes, taken);
+    assert_int_equal(env.memory_bytes, taken);
 }
 
 /* An invalidated block stays readable while it is pinned but cannot be found. Reading its location
  * again creates a new block. */
-static void test_forget_while_pinned(void **state)
+static void test_invalidate_while_pinned(void **state)
 {
     (void)state;
-    struct shard_world world;
+    struct shard_env env;
     struct cache *cache;
-    world_init(&world, UINT64_MAX, 1);
-    assert_int_equal(cache_create(&world, 1 << 20, &cache), 0);
+    env_init(&env, UINT64_MAX, 1);
+    assert_int_equal(cache_create(&env, 1 << 20, &cache), 0);
     touch(cache, 7);
     struct cache_block *old = cache_get(cache, 7, false);
     assert_non_null(old);
-    cache_forget(cache, 7);
+    cache_invalidate(cache, 7);
     assert_null(cache_get(cache, 7, false));
     assert_block_holds(old, 7);
     assert_false(touch(cache, 7));
@@ -241,7 +241,7 @@ static void test_forget_while_pinned(void **state)
     cache_unpin(cache, new);
     assert_true(touch(cache, 7));
     cache_destroy(cache);
-    assert_int_equal(world.memory_bytes, 0);
+    assert_int_equal(env.memory_bytes, 0);
 }
 
 int main(void)
@@ -249,7 +249,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_random_use),          cmocka_unit_test(test_scan_resistance),
         cmocka_unit_test(test_sweep_of_neighbours), cmocka_unit_test(test_memory_shared),
-        cmocka_unit_test(test_memory_short),        cmocka_unit_test(test_forget_while_pinned),
+        cmocka_unit_test(test_memory_short),        cmocka_unit_test(test_invalidate_while_pinned),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

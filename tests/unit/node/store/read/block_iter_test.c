@@ -11,9 +11,9 @@ enum { ALIGNMENT = 4096, SIZE = 4 << 20, END = 3 << 20, BLOCKS = 40 };
 static const struct identity OURS = {.cluster = {{9, 9}}, .incarnation = {{1, 2, 3}}};
 
 struct fixture {
-    struct shard_world world;
-    struct depot depot;
-    struct walk walk;
+    struct shard_env env;
+    struct store_state shared;
+    struct block_iter block_iter;
     uint8_t *file;
     uint64_t offsets[BLOCKS];
     uint32_t lengths[BLOCKS];
@@ -24,16 +24,16 @@ struct fixture {
 static void block_put(struct fixture *b, uint64_t at, uint64_t segment, uint64_t offset,
                       uint32_t length)
 {
-    struct block_head header = {.sequence = 5,
-                                .segment = segment,
-                                .offset = offset,
-                                .collection = 1,
-                                .raw_len = length,
-                                .stored_len = length,
-                                .records = 1};
-    memset(b->file + at + BLOCK_HEAD, (int)(at / BLOCK_ALIGN), length);
-    header.body_hash = hash128(b->file + at + BLOCK_HEAD, length);
-    block_head_encode(&header, &OURS, b->file + at);
+    struct block_header header = {.sequence = 5,
+                                  .segment = segment,
+                                  .offset = offset,
+                                  .collection = 1,
+                                  .raw_len = length,
+                                  .stored_len = length,
+                                  .records = 1};
+    memset(b->file + at + BLOCK_HEADER, (int)(at / BLOCK_ALIGN), length);
+    header.body_hash = hash128(b->file + at + BLOCK_HEADER, length);
+    block_header_encode(&header, &OURS, b->file + at);
 }
 
 static int setup(void **state)
@@ -42,14 +42,14 @@ static int setup(void **state)
     struct segment segment = {
         .id = 7, .size = SIZE, .alignment = ALIGNMENT, .sealed = true, .end = END, .last = 9};
     assert_non_null(b);
-    world_init(&b->world, 64u << 20, 1);
+    env_init(&b->env, 64u << 20, 1);
     b->file = calloc(1, SIZE);
     assert_non_null(b->file);
-    b->depot.world = &b->world;
-    b->depot.options.alignment = ALIGNMENT;
-    manifest_init(&b->depot.manifest, &b->world);
-    b->depot.manifest.identity = OURS;
-    assert_int_equal(manifest_add_segment(&b->depot.manifest, &segment), 0);
+    b->shared.env = &b->env;
+    b->shared.options.alignment = ALIGNMENT;
+    manifest_init(&b->shared.manifest, &b->env);
+    b->shared.manifest.identity = OURS;
+    assert_int_equal(manifest_add_segment(&b->shared.manifest, &segment), 0);
     uint64_t at = ALIGNMENT + 192;
     for (uint32_t i = 0; i < BLOCKS; i++) {
         /* One block is larger than a single read, and some blocks are followed by padding. */
@@ -59,7 +59,7 @@ static int setup(void **state)
         at += block_span(b->lengths[i]) + (i % 3 == 0 ? 4096 : 0);
     }
     assert_true(at < END);
-    walk_init(&b->walk, &b->depot);
+    block_iter_init(&b->block_iter, &b->shared);
     *state = b;
     return 0;
 }
@@ -67,11 +67,11 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     struct fixture *b = *state;
-    struct walk never = {0};
-    walk_fini(&b->walk);
-    walk_fini(&never);
-    manifest_fini(&b->depot.manifest);
-    assert_int_equal(b->world.memory_bytes, 0);
+    struct block_iter never = {0};
+    block_iter_fini(&b->block_iter);
+    block_iter_fini(&never);
+    manifest_fini(&b->shared.manifest);
+    assert_int_equal(b->env.memory_bytes, 0);
     free(b->file);
     free(b);
     return 0;
@@ -80,26 +80,26 @@ static int teardown(void **state)
 /* Completes the read that the iterator is waiting for. */
 static void read_end(struct fixture *b)
 {
-    struct queue *link = queue_pop(&b->world.outbox);
+    struct queue *link = queue_pop(&b->env.outbox);
     assert_non_null(link);
     struct op *op = KHO_CONTAINER_OF(link, struct op, link);
-    b->depot.ops--;
+    b->shared.ops--;
     memcpy(op->data, b->file + op->offset, op->len);
     op->result = b->error != 0 ? b->error : (int32_t)op->len;
     b->error = 0;
     b->reads++;
-    walk_completed(&b->walk, op);
+    block_iter_completed(&b->block_iter, op);
 }
 
 /* Advances to the next block. Returns the iterator's status, which tells why if there is none. */
-static enum walk_found next(struct fixture *b, struct walk_block *ret_block)
+static enum block_iter_status next(struct fixture *b, struct block_iter_item *ret_block)
 {
     uint64_t budget = UINT64_MAX;
-    enum walk_found found;
-    while ((found = walk_look(&b->walk, &budget, ret_block)) == WALK_WAITS)
+    enum block_iter_status found;
+    while ((found = block_iter_peek(&b->block_iter, &budget, ret_block)) == BLOCK_ITER_WAITING)
         read_end(b);
-    if (found == WALK_BLOCK)
-        walk_pass(&b->walk, ret_block, &budget);
+    if (found == BLOCK_ITER_FOUND)
+        block_iter_advance(&b->block_iter, ret_block, &budget);
     return found;
 }
 
@@ -107,22 +107,22 @@ static enum walk_found next(struct fixture *b, struct walk_block *ret_block)
 static void all_blocks(void **state)
 {
     struct fixture *b = *state;
-    struct walk_block block;
-    b->file[b->offsets[5] + BLOCK_HEAD + 3] ^= 1;
+    struct block_iter_item block;
+    b->file[b->offsets[5] + BLOCK_HEADER + 3] ^= 1;
     b->file[b->offsets[9] + 60] ^= 1; /* A block with a corrupt header cannot be found. */
-    walk_open(&b->walk, 0);
+    block_iter_open(&b->block_iter, 0);
     for (uint32_t i = 0; i < BLOCKS; i++) {
         if (i == 9)
             continue;
-        assert_int_equal(next(b, &block), WALK_BLOCK);
-        assert_int_equal(block.head.offset, b->offsets[i]);
-        assert_int_equal(block.head.stored_len, b->lengths[i]);
-        assert_int_equal(block.whole, i != 5);
+        assert_int_equal(next(b, &block), BLOCK_ITER_FOUND);
+        assert_int_equal(block.header.offset, b->offsets[i]);
+        assert_int_equal(block.header.stored_len, b->lengths[i]);
+        assert_int_equal(block.intact, i != 5);
     }
-    assert_int_equal(next(b, &block), WALK_END);
-    assert_true(b->walk.passed <= END - ALIGNMENT);
-    walk_close(&b->walk);
-    assert_int_equal(walk_look(&b->walk, &(uint64_t){1}, &block), WALK_END);
+    assert_int_equal(next(b, &block), BLOCK_ITER_END);
+    assert_true(b->block_iter.passed <= END - ALIGNMENT);
+    block_iter_close(&b->block_iter);
+    assert_int_equal(block_iter_peek(&b->block_iter, &(uint64_t){1}, &block), BLOCK_ITER_END);
 }
 
 /* A block with a valid header is ignored if it names another segment or offset, or extends past the
@@ -130,44 +130,44 @@ static void all_blocks(void **state)
 static void others(void **state)
 {
     struct fixture *b = *state;
-    struct walk_block block;
+    struct block_iter_item block;
     memset(b->file + ALIGNMENT, 0, SIZE - ALIGNMENT);
     block_put(b, 8192, 7, 8192, 100);
     block_put(b, 12288, 8, 12288, 100);           /* Wrong segment. */
     block_put(b, 16384, 7, 8192, 100);            /* Wrong offset. */
     block_put(b, END - 4096, 7, END - 4096, 100); /* The last valid block. */
-    block_put(b, END - 2048, 7, END - 2048, 2048 - BLOCK_HEAD + 1);
-    walk_open(&b->walk, 0);
-    assert_int_equal(next(b, &block), WALK_BLOCK);
-    assert_int_equal(block.head.offset, 8192);
-    assert_int_equal(next(b, &block), WALK_BLOCK);
-    assert_int_equal(block.head.offset, END - 4096);
-    assert_int_equal(next(b, &block), WALK_END);
+    block_put(b, END - 2048, 7, END - 2048, 2048 - BLOCK_HEADER + 1);
+    block_iter_open(&b->block_iter, 0);
+    assert_int_equal(next(b, &block), BLOCK_ITER_FOUND);
+    assert_int_equal(block.header.offset, 8192);
+    assert_int_equal(next(b, &block), BLOCK_ITER_FOUND);
+    assert_int_equal(block.header.offset, END - 4096);
+    assert_int_equal(next(b, &block), BLOCK_ITER_END);
 }
 
 /* A step covers no more bytes than its budget, except to finish the current block. */
 static void obeys_budget(void **state)
 {
     struct fixture *b = *state;
-    struct walk_block block;
+    struct block_iter_item block;
     uint32_t blocks = 0, pauses = 0;
-    walk_open(&b->walk, 0);
+    block_iter_open(&b->block_iter, 0);
     for (;;) {
-        uint64_t budget = 10000, before = b->walk.passed;
-        enum walk_found found;
-        while ((found = walk_look(&b->walk, &budget, &block)) == WALK_BLOCK) {
+        uint64_t budget = 10000, before = b->block_iter.passed;
+        enum block_iter_status found;
+        while ((found = block_iter_peek(&b->block_iter, &budget, &block)) == BLOCK_ITER_FOUND) {
             assert_true(budget > 0);
             blocks++;
-            walk_pass(&b->walk, &block, &budget);
+            block_iter_advance(&b->block_iter, &block, &budget);
         }
-        assert_true(b->walk.passed - before < 10000 + block_span(2u << 20));
-        if (found == WALK_END)
+        assert_true(b->block_iter.passed - before < 10000 + block_span(2u << 20));
+        if (found == BLOCK_ITER_END)
             break;
-        if (found == WALK_WAITS) {
-            assert_int_equal(walk_look(&b->walk, &budget, &block), WALK_WAITS);
+        if (found == BLOCK_ITER_WAITING) {
+            assert_int_equal(block_iter_peek(&b->block_iter, &budget, &block), BLOCK_ITER_WAITING);
             read_end(b);
         } else {
-            assert_int_equal(found, WALK_PAUSES);
+            assert_int_equal(found, BLOCK_ITER_PAUSED);
             pauses++;
         }
     }
@@ -180,25 +180,25 @@ static void obeys_budget(void **state)
 static void failures(void **state)
 {
     struct fixture *b = *state;
-    struct walk_block block;
-    walk_open(&b->walk, 0);
+    struct block_iter_item block;
+    block_iter_open(&b->block_iter, 0);
     b->error = -EIO;
     for (uint32_t i = 0; i < BLOCKS; i++) /* Smaller reads succeed, so every block is found. */
-        assert_int_equal(next(b, &block), WALK_BLOCK);
-    assert_true(b->reads > WINDOW_READ / ALIGNMENT);
+        assert_int_equal(next(b, &block), BLOCK_ITER_FOUND);
+    assert_true(b->reads > READ_WINDOW_BYTES / ALIGNMENT);
     for (uint32_t after = 0; after < 2; after++) {
-        walk_open(&b->walk, 0);
+        block_iter_open(&b->block_iter, 0);
         for (uint32_t i = 0; i < after * 17; i++)
-            assert_int_equal(next(b, &block), WALK_BLOCK);
+            assert_int_equal(next(b, &block), BLOCK_ITER_FOUND);
         b->error = -ENOMEM;
-        assert_int_equal(next(b, &block), WALK_FAILED);
-        assert_int_equal(next(b, &block), WALK_FAILED);
-        assert_true(queue_empty(&b->world.outbox));
+        assert_int_equal(next(b, &block), BLOCK_ITER_FAILED);
+        assert_int_equal(next(b, &block), BLOCK_ITER_FAILED);
+        assert_true(queue_empty(&b->env.outbox));
     }
-    walk_open(&b->walk, 0);
+    block_iter_open(&b->block_iter, 0);
     for (uint32_t i = 0; i < BLOCKS; i++)
-        assert_int_equal(next(b, &block), WALK_BLOCK);
-    assert_int_equal(next(b, &block), WALK_END);
+        assert_int_equal(next(b, &block), BLOCK_ITER_FOUND);
+    assert_int_equal(next(b, &block), BLOCK_ITER_END);
 }
 
 /* If there is no memory for an oversized block, the iterator reports this, skips nothing, and
@@ -206,20 +206,20 @@ static void failures(void **state)
 static void no_memory(void **state)
 {
     struct fixture *b = *state;
-    struct walk_block block;
-    walk_open(&b->walk, 0);
+    struct block_iter_item block;
+    block_iter_open(&b->block_iter, 0);
     for (uint32_t i = 0; i < 17; i++)
-        assert_int_equal(next(b, &block), WALK_BLOCK);
-    b->world.memory_max = b->world.memory_bytes;
-    assert_int_equal(next(b, &block), WALK_NO_ROOM);
-    assert_int_equal(next(b, &block), WALK_NO_ROOM);
-    b->world.memory_max = 64u << 20;
+        assert_int_equal(next(b, &block), BLOCK_ITER_FOUND);
+    b->env.memory_max = b->env.memory_bytes;
+    assert_int_equal(next(b, &block), BLOCK_ITER_NO_MEMORY);
+    assert_int_equal(next(b, &block), BLOCK_ITER_NO_MEMORY);
+    b->env.memory_max = 64u << 20;
     for (uint32_t i = 17; i < BLOCKS; i++) {
-        assert_int_equal(next(b, &block), WALK_BLOCK);
-        assert_int_equal(block.head.offset, b->offsets[i]);
-        assert_true(block.whole);
+        assert_int_equal(next(b, &block), BLOCK_ITER_FOUND);
+        assert_int_equal(block.header.offset, b->offsets[i]);
+        assert_true(block.intact);
     }
-    assert_int_equal(next(b, &block), WALK_END);
+    assert_int_equal(next(b, &block), BLOCK_ITER_END);
 }
 
 int main(void)

@@ -6,8 +6,8 @@ enum { RECORDS = 60, CAPACITY = 32 << 10 };
 
 /* Builds a block of `records` records whose header claims `said` records. The key and value of each
  * record encode its number, and `counter_of` gives its version. */
-static struct directory *block_make(uint32_t records, uint32_t said,
-                                    uint64_t (*counter_of)(uint32_t))
+static struct block_lookup *block_make(uint32_t records, uint32_t said,
+                                       uint64_t (*counter_of)(uint32_t))
 {
     static uint8_t raw[BLOCK_RAW_MAX];
     static uint64_t memory[CAPACITY / 8];
@@ -26,21 +26,22 @@ static struct directory *block_make(uint32_t records, uint32_t said,
                            .value = value};
         used += (uint32_t)record_encode(&r, raw + used);
     }
-    assert_true(directory_bytes(said, used) <= sizeof memory);
-    struct directory *d = directory_init(memory, said, used);
-    memcpy(directory_raw(d), raw, used);
+    assert_true(block_lookup_bytes(said, used) <= sizeof memory);
+    struct block_lookup *d = block_lookup_init(memory, said, used);
+    memcpy(block_lookup_raw(d), raw, used);
     return d;
 }
 
 /* Returns the number of matching records, and sets *ret_mine if record `number` is among them. */
-static uint32_t search(const struct directory *d, uint32_t number, uint64_t counter, bool *ret_mine)
+static uint32_t search(const struct block_lookup *d, uint32_t number, uint64_t counter,
+                       bool *ret_mine)
 {
-    struct directory_search s =
-        directory_search(d, 1 + number % 2, (struct version){.counter = counter, .writer = 9});
+    struct block_lookup_search s =
+        block_lookup_search(d, 1 + number % 2, (struct version){.counter = counter, .writer = 9});
     struct record r;
     uint32_t found = 0;
     *ret_mine = false;
-    while (directory_next(d, &s, &r)) {
+    while (block_lookup_next(d, &s, &r)) {
         assert_int_equal(r.version.counter, counter);
         assert_int_equal(r.collection, 1 + number % 2);
         *ret_mine = *ret_mine || kho_load32(r.key) == number;
@@ -65,11 +66,11 @@ static void found(void **state)
     bool mine;
     (void)state;
     for (uint32_t records = 1; records <= RECORDS; records++) {
-        struct directory *d = block_make(records, records, counter_own);
-        directory_fill(d);
+        struct block_lookup *d = block_make(records, records, counter_own);
+        block_lookup_fill(d);
         for (uint32_t i = 0; i < records; i++) {
-            directory_prefetch_slot(d, (struct version){counter_own(i), 9});
-            directory_prefetch_record(d, (struct version){counter_own(i), 9}, 300);
+            block_lookup_prefetch_slot(d, (struct version){counter_own(i), 9});
+            block_lookup_prefetch_record(d, (struct version){counter_own(i), 9}, 300);
             assert_int_equal(search(d, i, counter_own(i), &mine), 1);
             assert_true(mine);
             assert_int_equal(search(d, i, counter_own(i) + 1, &mine), 0);
@@ -83,8 +84,8 @@ static void same_version(void **state)
 {
     bool mine;
     (void)state;
-    struct directory *d = block_make(RECORDS, RECORDS, counter_same);
-    directory_fill(d);
+    struct block_lookup *d = block_make(RECORDS, RECORDS, counter_same);
+    block_lookup_fill(d);
     for (uint32_t i = 0; i < RECORDS; i++) {
         assert_int_equal(search(d, i, 5, &mine), RECORDS / 2);
         assert_true(mine);
@@ -97,11 +98,11 @@ static void full(void **state)
     bool mine;
     (void)state;
     for (uint32_t records = 1; records <= RECORDS; records++) {
-        struct directory *d = block_make(records, records, counter_own);
-        directory_fill(d);
+        struct block_lookup *d = block_make(records, records, counter_own);
+        block_lookup_fill(d);
         for (uint64_t counter = 1; counter < 200; counter++) {
-            directory_prefetch_slot(d, (struct version){counter, 9});
-            directory_prefetch_record(d, (struct version){counter, 9}, 300);
+            block_lookup_prefetch_slot(d, (struct version){counter, 9});
+            block_lookup_prefetch_record(d, (struct version){counter, 9}, 300);
             assert_int_equal(search(d, 1, counter, &mine), 0);
         }
     }
@@ -114,17 +115,17 @@ static void broken(void **state)
     bool mine;
     (void)state;
     for (uint32_t said = RECORDS / 2; said <= RECORDS + 10; said += RECORDS / 2 + 10) {
-        struct directory *d = block_make(RECORDS, said, counter_own);
-        directory_fill(d);
+        struct block_lookup *d = block_make(RECORDS, said, counter_own);
+        block_lookup_fill(d);
         for (uint32_t i = 0; i < RECORDS; i++)
             assert_int_equal(search(d, i, counter_own(i), &mine), i < said);
     }
-    struct directory *d = block_make(RECORDS, RECORDS, counter_own);
-    uint8_t *at = directory_raw(d);
+    struct block_lookup *d = block_make(RECORDS, RECORDS, counter_own);
+    uint8_t *at = block_lookup_raw(d);
     for (uint32_t i = 0; i < 10; i++)
-        at += KHO_RECORD_HEAD + 4 + i;
+        at += KHO_RECORD_HEADER + 4 + i;
     kho_store32(at + 24, UINT32_MAX);
-    directory_fill(d);
+    block_lookup_fill(d);
     for (uint32_t i = 0; i < RECORDS; i++)
         assert_int_equal(search(d, i, counter_own(i), &mine), i < 10);
 }

@@ -6,12 +6,12 @@
 
 #include <errno.h>
 
-enum { ALIGNMENT = 4096, SIZE = 3 * WINDOW_READ };
+enum { ALIGNMENT = 4096, SIZE = 3 * READ_WINDOW_BYTES };
 
 struct fixture {
-    struct shard_world world;
-    struct depot depot;
-    struct window window;
+    struct shard_env env;
+    struct store_state shared;
+    struct read_window read_window;
     uint8_t file[SIZE];
     uint64_t bad; /* An unreadable offset, or 0 for none. */
 };
@@ -21,14 +21,14 @@ static int setup(void **state)
     struct fixture *b = calloc(1, sizeof *b);
     struct kho_random random;
     assert_non_null(b);
-    world_init(&b->world, 64u << 20, 1);
+    env_init(&b->env, 64u << 20, 1);
     kho_random_init(&random, 1);
     for (size_t i = 0; i < SIZE; i++)
         b->file[i] = (uint8_t)kho_random_next(&random);
-    b->depot.world = &b->world;
-    b->depot.options.alignment = ALIGNMENT;
-    window_init(&b->window, &b->depot);
-    window_open(&b->window, 3, SIZE);
+    b->shared.env = &b->env;
+    b->shared.options.alignment = ALIGNMENT;
+    read_window_init(&b->read_window, &b->shared);
+    read_window_open(&b->read_window, 3, SIZE);
     *state = b;
     return 0;
 }
@@ -36,10 +36,10 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     struct fixture *b = *state;
-    window_fini(&b->window);
-    assert_int_equal(b->world.memory_bytes, 0);
-    struct window never = {0};
-    window_fini(&never);
+    read_window_fini(&b->read_window);
+    assert_int_equal(b->env.memory_bytes, 0);
+    struct read_window never = {0};
+    read_window_fini(&never);
     free(b);
     return 0;
 }
@@ -50,15 +50,15 @@ static const uint8_t *need(struct fixture *b, uint64_t offset, size_t length, ui
 {
     const uint8_t *bytes = NULL;
     for (;;) {
-        int state = window_need(&b->window, offset, length, &bytes);
+        int state = read_window_need(&b->read_window, offset, length, &bytes);
         assert_true(state >= 0);
         if (state == 1)
             return bytes;
         for (bool there = false; !there;) {
-            struct queue *link = queue_pop(&b->world.outbox);
+            struct queue *link = queue_pop(&b->env.outbox);
             assert_non_null(link);
             struct op *op = KHO_CONTAINER_OF(link, struct op, link);
-            b->depot.ops--;
+            b->shared.ops--;
             assert_int_equal(op->offset % ALIGNMENT, 0);
             uint64_t left = SIZE - op->offset;
             uint32_t len = (uint32_t)kho_min(kho_min(op->len, left), cut);
@@ -66,7 +66,7 @@ static const uint8_t *need(struct fixture *b, uint64_t offset, size_t length, ui
             op->result = (int32_t)len;
             if (b->bad != 0 && op->offset <= b->bad && b->bad < op->offset + op->len)
                 op->result = -EIO;
-            there = window_completed(&b->window, op);
+            there = read_window_completed(&b->read_window, op);
         }
     }
 }
@@ -80,17 +80,17 @@ static void anywhere(void **state)
         size_t length;
     } requests[] = {{0, 64},
                     {100, 5000},
-                    {WINDOW_READ - 100, 200},
-                    {WINDOW_READ + 5000, 64},
+                    {READ_WINDOW_BYTES - 100, 200},
+                    {READ_WINDOW_BYTES + 5000, 64},
                     {50, 10},
-                    {0, 2 * WINDOW_READ},
-                    {2 * WINDOW_READ - 10, WINDOW_READ},
+                    {0, 2 * READ_WINDOW_BYTES},
+                    {2 * READ_WINDOW_BYTES - 10, READ_WINDOW_BYTES},
                     {SIZE - 1, 1}};
     struct fixture *b = *state;
     for (size_t i = 0; i < KHO_COUNT_OF(requests); i++)
         assert_memory_equal(need(b, requests[i].offset, requests[i].length, UINT32_MAX),
                             b->file + requests[i].offset, requests[i].length);
-    assert_false(b->window.holes);
+    assert_false(b->read_window.holes);
 }
 
 /* An unreadable sector loses only the alignment unit that contains it. */
@@ -98,14 +98,14 @@ static void hole(void **state)
 {
     struct fixture *b = *state;
     b->bad = 5 * ALIGNMENT + 17;
-    const uint8_t *bytes = need(b, 0, WINDOW_READ, UINT32_MAX);
-    assert_true(b->window.holes);
-    for (size_t at = 0; at < WINDOW_READ; at += ALIGNMENT) {
+    const uint8_t *bytes = need(b, 0, READ_WINDOW_BYTES, UINT32_MAX);
+    assert_true(b->read_window.holes);
+    for (size_t at = 0; at < READ_WINDOW_BYTES; at += ALIGNMENT) {
         if (at / ALIGNMENT != 5)
             assert_memory_equal(bytes + at, b->file + at, ALIGNMENT);
         else
             for (size_t i = 0; i < ALIGNMENT; i++)
-                assert_int_equal(bytes[at + i], WINDOW_HOLE);
+                assert_int_equal(bytes[at + i], READ_WINDOW_HOLE);
     }
 }
 
@@ -114,9 +114,9 @@ static void short_read(void **state)
 {
     struct fixture *b = *state;
     const uint8_t *bytes = need(b, 0, 3 * ALIGNMENT, ALIGNMENT + 100);
-    assert_true(b->window.holes);
+    assert_true(b->read_window.holes);
     assert_memory_equal(bytes, b->file, ALIGNMENT + 100);
-    assert_int_equal(bytes[ALIGNMENT + 100], WINDOW_HOLE);
+    assert_int_equal(bytes[ALIGNMENT + 100], READ_WINDOW_HOLE);
 }
 
 /* Without memory the window reads nothing and reports -ENOMEM, and it works again when memory
@@ -126,11 +126,12 @@ static void no_memory(void **state)
     struct fixture *b = *state;
     const uint8_t *bytes;
     need(b, 0, 100, UINT32_MAX);
-    b->world.memory_max = b->world.memory_bytes;
-    assert_int_equal(window_need(&b->window, 10, 2 * WINDOW_READ, &bytes), -ENOMEM);
-    assert_true(queue_empty(&b->world.outbox));
-    b->world.memory_max = 64u << 20;
-    assert_memory_equal(need(b, 10, 2 * WINDOW_READ, UINT32_MAX), b->file + 10, 2 * WINDOW_READ);
+    b->env.memory_max = b->env.memory_bytes;
+    assert_int_equal(read_window_need(&b->read_window, 10, 2 * READ_WINDOW_BYTES, &bytes), -ENOMEM);
+    assert_true(queue_empty(&b->env.outbox));
+    b->env.memory_max = 64u << 20;
+    assert_memory_equal(need(b, 10, 2 * READ_WINDOW_BYTES, UINT32_MAX), b->file + 10,
+                        2 * READ_WINDOW_BYTES);
 }
 
 int main(void)

@@ -41,7 +41,7 @@ static void blocks_find(struct fixture *s)
 {
     const struct memory_file *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
     s->block_count = 0;
-    for (uint64_t at = 0; at + BLOCK_HEAD <= file->used; at += BLOCK_ALIGN)
+    for (uint64_t at = 0; at + BLOCK_HEADER <= file->used; at += BLOCK_ALIGN)
         if (kho_load32(file->data + at) == BLOCK_MAGIC) {
             assert_true(s->block_count < BLOCKS_MAX);
             s->blocks[s->block_count++] = at;
@@ -161,13 +161,13 @@ static void damaged_among_neighbours(void **state)
 {
     struct fixture *s = *state;
     struct memory_file *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
-    memory_disk_flip(file, s->blocks[2] + BLOCK_HEAD + 100, 1);
+    memory_disk_flip(file, s->blocks[2] + BLOCK_HEADER + 100, 1);
     uint32_t lost = kho_load32(file->data + s->blocks[2] + 80);
     read_all(s);
     assert_int_equal(count_right(s, KHO_EDAMAGED), READS - lost);
     end_all(s);
     assert_int_equal(stat_of(s, STAT_damaged_blocks), 1);
-    assert_int_equal(stat_of(s, STAT_values_unknown), lost);
+    assert_int_equal(stat_of(s, STAT_damaged_values), lost);
 }
 
 /* Corrupt blocks that are found together cause only one scan of the index, which is expensive. */
@@ -177,7 +177,7 @@ static void damaged_together(void **state)
     struct memory_file *file = memory_disk_file(&s->rig.disk, FILE_SEGMENT, 1);
     uint32_t lost = 0;
     for (uint32_t i = 1; i < s->block_count; i++) {
-        memory_disk_flip(file, s->blocks[i] + BLOCK_HEAD + 100, 1);
+        memory_disk_flip(file, s->blocks[i] + BLOCK_HEADER + 100, 1);
         lost += kho_load32(file->data + s->blocks[i] + 80);
     }
     scans = 0;
@@ -186,7 +186,7 @@ static void damaged_together(void **state)
     assert_int_equal(count_right(s, KHO_EDAMAGED), READS - lost);
     end_all(s);
     assert_int_equal(stat_of(s, STAT_damaged_blocks), s->block_count - 1);
-    assert_int_equal(stat_of(s, STAT_values_unknown), lost);
+    assert_int_equal(stat_of(s, STAT_damaged_values), lost);
 }
 
 /* Returns the number of records in the blocks that overlap the sector. */
@@ -198,7 +198,7 @@ static uint32_t records_in(struct fixture *s, uint64_t sector)
     for (uint32_t i = 0; i < s->block_count; i++) {
         const uint8_t *header = file->data + s->blocks[i];
         if (s->blocks[i] < sector + alignment &&
-            s->blocks[i] + BLOCK_HEAD + kho_load32(header + 76) > sector)
+            s->blocks[i] + BLOCK_HEADER + kho_load32(header + 76) > sector)
             records += kho_load32(header + 80);
     }
     return records;
@@ -262,7 +262,7 @@ static void written_meanwhile(void **state)
                                      LENGTH / 2 + round, false, NULL),
                              0);
             if (i % 30 == 0)
-                store_turn_end(s->rig.store, s->rig.now);
+                store_step_end(s->rig.store, s->rig.now);
         }
         for (uint32_t i = 0; i < READS; i++)
             ended += store_read(s->rig.store, read_prepare(s, i), s->rig.now);
@@ -280,14 +280,14 @@ static void written_meanwhile(void **state)
 
 static void sweeps_end(struct fixture *s, bool others)
 {
-    struct shard_world *world = &s->rig.world;
+    struct shard_env *env = &s->rig.env;
     struct store_done done;
     uint32_t right = 0;
-    uint64_t max = world->memory_max;
-    world->memory_max = world->memory_bytes;
+    uint64_t max = env->memory_max;
+    env->memory_max = env->memory_bytes;
     for (uint32_t i = 0; i < READS; i++) {
         struct store_read *read = read_prepare(s, i);
-        read->sweep = !others || i % 2 == 0;
+        read->sequential = !others || i % 2 == 0;
         read->status = 1;
         assert_false(store_read(s->rig.store, read, s->rig.now));
     }
@@ -300,7 +300,7 @@ static void sweeps_end(struct fixture *s, bool others)
     for (uint32_t i = 0; i < READS; i++)
         if (s->reads[i].status != 1)
             store_read_end(s->rig.store, &s->reads[i]);
-    world->memory_max = max;
+    env->memory_max = max;
     rig_pass(&s->rig, 2000);
     while (store_next_done(s->rig.store, &done))
         store_read_end(s->rig.store, done.read);
@@ -324,13 +324,13 @@ static void sweeps_never_wait(void **state)
 static void memory_comes_back(void **state)
 {
     struct fixture *s = *state;
-    struct shard_world *world = &s->rig.world;
+    struct shard_env *env = &s->rig.env;
     struct store_done done;
-    uint64_t max = world->memory_max;
+    uint64_t max = env->memory_max;
     const size_t much = 4u << 20;
-    void *taken = world_allocate(world, much, 0);
+    void *taken = env_allocate(env, much, 0);
     assert_non_null(taken);
-    world->memory_max = world->memory_bytes;
+    env->memory_max = env->memory_bytes;
     for (uint32_t i = 0; i < READS; i++)
         assert_false(store_read(s->rig.store, read_prepare(s, i), s->rig.now));
     rig_run(&s->rig);
@@ -338,14 +338,14 @@ static void memory_comes_back(void **state)
     while (store_next_done(s->rig.store, &done))
         ended++;
     assert_in_range(ended, 1, READS - 1);
-    world_release(world, taken, much);
+    env_release(env, taken, much);
     rig_pass(&s->rig, 2000);
     while (store_next_done(s->rig.store, &done))
         ended++;
     assert_int_equal(ended, READS);
     assert_int_equal(count_right(s, 0), READS);
     end_all(s);
-    world->memory_max = max;
+    env->memory_max = max;
 }
 
 /* Without free memory, large values are read one at a time into a reserved buffer. A slow consumer
@@ -354,7 +354,7 @@ static void behind_a_large_one(void **state)
 {
     enum { LARGE_LENGTH = 2 << 20, LEFT = 3 << 19 };
     struct fixture *s = *state;
-    struct shard_world *world = &s->rig.world;
+    struct shard_env *env = &s->rig.env;
     struct store_read large[2];
     struct store_done done;
     for (uint32_t i = 0; i < 2; i++) {
@@ -363,7 +363,7 @@ static void behind_a_large_one(void **state)
         assert_int_equal(rig_put(&s->rig, key, T0 + i, i, LARGE_LENGTH, false, NULL), 0);
         rig_run(&s->rig);
     }
-    world->memory_max = world->memory_bytes + LEFT;
+    env->memory_max = env->memory_bytes + LEFT;
     for (uint32_t i = 0; i < 2; i++) {
         large[i] = *read_prepare(s, i);
         assert_false(store_read(s->rig.store, &large[i], s->rig.now));

@@ -19,7 +19,7 @@ struct received {
 static uint8_t wanted[RIG_PARTITIONS];
 static uint32_t scanned; /* The collection to stream, or 0 for all. */
 
-static void open_block(const struct store_pulled_block *block, struct received *received)
+static void open_block(const struct store_stream_block *block, struct received *received)
 {
     uint8_t raw[KHO_BLOCK_RAW_MAX];
     uint32_t offset = 0, records = 0;
@@ -49,33 +49,33 @@ static void open_block(const struct store_pulled_block *block, struct received *
  * error. */
 static int stream_all(struct rig *rig, struct received *received, uint64_t rest_ms)
 {
-    struct wire_pull_ask request = {.limit = PAGE,
-                                    .collection = scanned,
-                                    .everywhere =
-                                        memchr(wanted, KHO_PULL_NOTHING, sizeof wanted) == NULL};
-    struct wire_pull_head header = {0};
+    struct wire_stream_request request = {
+        .limit = PAGE,
+        .collection = scanned,
+        .all_partitions = memchr(wanted, KHO_STREAM_NOTHING, sizeof wanted) == NULL};
+    struct wire_stream_header header = {0};
     memset(received, 0, sizeof *received);
     while (!header.done) {
-        struct store_pulled_block block;
-        enum store_pulled result;
-        int error = store_pull(rig->store, rig, &request, wanted);
+        struct store_stream_block block;
+        enum store_stream_result next;
+        int error = store_stream_begin(rig->store, rig, &request, wanted);
         if (error != 0)
             return error;
-        assert_int_equal(store_pull(rig->store, received, &request, wanted), KHO_EBUSY);
+        assert_int_equal(store_stream_begin(rig->store, received, &request, wanted), KHO_EBUSY);
         uint32_t units = 100;
-        while ((result = store_pull_next(rig->store, &units, &block)) != STORE_PULLED_END) {
-            if (result == STORE_PULLED_BLOCK)
+        while ((next = store_stream_next(rig->store, &units, &block)) != STORE_STREAM_END) {
+            if (next == STORE_STREAM_BLOCK)
                 open_block(&block, received);
-            else if (result == STORE_PULLED_PAUSES)
+            else if (next == STORE_STREAM_YIELD)
                 units = 100;
-            else if (result == STORE_PULLED_WAITS)
+            else if (next == STORE_STREAM_WAIT)
                 rig_run(rig);
             else
                 break;
         }
-        store_pull_place(rig->store, &header);
-        store_pull_end(rig->store, rig, rig->now);
-        if (result == STORE_PULLED_FAILED)
+        store_stream_position(rig->store, &header);
+        store_stream_end(rig->store, rig, rig->now);
+        if (next == STORE_STREAM_FAILED)
             return KHO_EBUSY;
         request.from = header.next;
         received->pages++;
@@ -86,7 +86,7 @@ static int stream_all(struct rig *rig, struct received *received, uint64_t rest_
 
 static void want(uint32_t from, uint32_t to)
 {
-    memset(wanted, KHO_PULL_NOTHING, sizeof wanted);
+    memset(wanted, KHO_STREAM_NOTHING, sizeof wanted);
     memset(wanted + from, 0, to - from);
 }
 
@@ -138,7 +138,7 @@ static void every_record_once(void **state)
     struct rig *rig = *state;
     struct received received;
     fill(rig);
-    uint64_t memory = rig->world.memory_bytes;
+    uint64_t memory = rig->env.memory_bytes;
     for (uint32_t pass = 0; pass < 4; pass++) {
         want(0, RIG_PARTITIONS);
         assert_int_equal(stream_all(rig, &received, pass % 2 == 0 ? 1 : 2000), 0);
@@ -149,7 +149,7 @@ static void every_record_once(void **state)
         check(&received, 3, 9);
         rig_pass(rig, 2000);
         if (pass < 2)
-            assert_true(rig->world.memory_bytes <= memory);
+            assert_true(rig->env.memory_bytes <= memory);
         if (pass == 1)
             rig_crash(rig);
     }
@@ -163,10 +163,10 @@ static void every_record_once(void **state)
 static void as_stored(void **state)
 {
     struct rig *rig = *state;
-    struct wire_pull_ask request = {.limit = 64 << 20};
-    struct store_pulled_block block;
+    struct wire_stream_request request = {.limit = 64 << 20};
+    struct store_stream_block block;
     uint32_t units = 1u << 20, whole = 0, count = 0;
-    enum store_pulled result;
+    enum store_stream_result next;
     rig_ready(rig);
     for (uint32_t i = 0; i < KEYS; i++) {
         struct rig_key key = rig_key(1, i);
@@ -174,18 +174,19 @@ static void as_stored(void **state)
     }
     rig_run(rig);
     want(0, RIG_PARTITIONS);
-    assert_int_equal(store_pull(rig->store, rig, &request, wanted), 0);
-    while ((result = store_pull_next(rig->store, &units, &block)) != STORE_PULLED_END) {
-        const struct pull *pull = &rig->store->pull;
-        if (result == STORE_PULLED_WAITS)
+    assert_int_equal(store_stream_begin(rig->store, rig, &request, wanted), 0);
+    while ((next = store_stream_next(rig->store, &units, &block)) != STORE_STREAM_END) {
+        const struct stream *stream = &rig->store->stream;
+        if (next == STORE_STREAM_WAIT)
             rig_run(rig);
-        if (result != STORE_PULLED_BLOCK)
+        if (next != STORE_STREAM_BLOCK)
             continue;
         count++;
-        whole += block.stored >= pull->walk.window.buffer &&
-                 block.stored < pull->walk.window.buffer + pull->walk.window.room;
+        whole += block.stored >= stream->block_iter.read_window.buffer &&
+                 block.stored < stream->block_iter.read_window.buffer +
+                                    stream->block_iter.read_window.capacity;
     }
-    store_pull_end(rig->store, rig, rig->now);
+    store_stream_end(rig->store, rig, rig->now);
     assert_true(count > 10);
     assert_true(whole >= count - 2);
 }
@@ -204,19 +205,19 @@ static void beside_compaction(void **state)
         assert_int_equal(rig_put(rig, &large, T0 + i, i, 30000, false, NULL), 0);
         rig_run(rig);
     }
-    rig->store->depot.options.compact_rate = 1u << 30;
-    rig->store->depot.options.compact_dead_percent = 10;
-    struct wire_pull_ask request = {.limit = PAGE};
-    struct store_pulled_block block;
+    rig->store->shared.options.compact_rate = 1u << 30;
+    rig->store->shared.options.compact_dead_percent = 10;
+    struct wire_stream_request request = {.limit = PAGE};
+    struct store_stream_block block;
     uint32_t units = 1u << 20, waits = 0;
-    enum store_pulled result;
-    assert_int_equal(store_pull(rig->store, rig, &request, wanted), 0);
-    while ((result = store_pull_next(rig->store, &units, &block)) != STORE_PULLED_END)
-        for (uint32_t i = 0; result == STORE_PULLED_WAITS && i < 300; i++, waits++)
+    enum store_stream_result next;
+    assert_int_equal(store_stream_begin(rig->store, rig, &request, wanted), 0);
+    while ((next = store_stream_next(rig->store, &units, &block)) != STORE_STREAM_END)
+        for (uint32_t i = 0; next == STORE_STREAM_WAIT && i < 300; i++, waits++)
             rig_pass(rig, 20);
-    store_pull_end(rig->store, rig, rig->now);
+    store_stream_end(rig->store, rig, rig->now);
     assert_true(waits > 0);
-    assert_true(rig->store->compact.retire.segments > 0);
+    assert_true(rig->store->compaction.reclaim.segments > 0);
     assert_int_equal(stream_all(rig, &received, 1), 0);
     check(&received, 0, RIG_PARTITIONS);
 }
@@ -250,16 +251,16 @@ static void arbitrary_position(void **state)
     want(0, RIG_PARTITIONS);
     for (uint64_t segment = 0; segment < 4; segment++)
         for (size_t i = 0; i < KHO_COUNT_OF(offsets); i++) {
-            struct wire_pull_ask request = {.from = {segment, offsets[i], UINT64_MAX},
-                                            .limit = PAGE};
-            struct store_pulled_block block;
-            enum store_pulled result;
+            struct wire_stream_request request = {.from = {segment, offsets[i], UINT64_MAX},
+                                                  .limit = PAGE};
+            struct store_stream_block block;
+            enum store_stream_result next;
             uint32_t units = 1u << 20;
-            assert_int_equal(store_pull(rig->store, rig, &request, wanted), 0);
-            while ((result = store_pull_next(rig->store, &units, &block)) != STORE_PULLED_END)
-                if (result == STORE_PULLED_WAITS)
+            assert_int_equal(store_stream_begin(rig->store, rig, &request, wanted), 0);
+            while ((next = store_stream_next(rig->store, &units, &block)) != STORE_STREAM_END)
+                if (next == STORE_STREAM_WAIT)
                     rig_run(rig);
-            store_pull_end(rig->store, rig, rig->now);
+            store_stream_end(rig->store, rig, rig->now);
         }
 }
 

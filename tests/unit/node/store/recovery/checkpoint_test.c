@@ -31,13 +31,13 @@ static void start_over(struct rig *rig)
 
 /* Asserts that there is exactly one damage marker, that it has this kind, and that it covers all
  * partitions. */
-static void assert_marker(struct rig *rig, enum wire_episode_kind kind)
+static void assert_marker(struct rig *rig, enum wire_marker_kind kind)
 {
-    struct wire_episode episode;
+    struct wire_marker marker;
     assert_int_equal(store_phase(rig->store), STORE_READY);
-    assert_int_equal(store_episodes(rig->store, &episode, 1), 1);
-    assert_int_equal(episode.kind, kind);
-    assert_int_equal(episode.partitions, RIG_PARTITIONS);
+    assert_int_equal(store_markers(rig->store, &marker, 1), 1);
+    assert_int_equal(marker.kind, kind);
+    assert_int_equal(marker.partitions, RIG_PARTITIONS);
 }
 
 /* Clears the damage markers as repair would, and asserts that the next startup sets none again. */
@@ -47,7 +47,7 @@ static void repair(struct rig *rig)
     assert_int_equal(rig_map_set(rig), 0);
     assert_int_equal(rig_clear_markers(rig), 0);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
 }
 
 /* After a clean stop, zeros from any point of the log on are detected, even without a checkpoint.
@@ -65,7 +65,7 @@ static void clean_stop_leaves_no_window(void **state)
         if (i % 2 == 1)
             memory_disk_fill(manifest_file(rig), CHECKPOINT_AT, 4096, 0);
         rig_crash(rig);
-        assert_marker(rig, WIRE_EPISODE_ROT);
+        assert_marker(rig, WIRE_MARKER_CORRUPTION);
         assert_int_equal(check(rig, 1, 19, 1, 100), KHO_EUNKNOWN);
         assert_true(store_durable(rig->store) > MARKED);
         repair(rig);
@@ -97,7 +97,7 @@ static void restart_closes_the_window(void **state)
     assert_int_equal(checkpoint_on_disk(rig), MARKED);
     zero_from(rig, 1, page(19));
     rig_crash(rig);
-    assert_marker(rig, WIRE_EPISODE_ROT);
+    assert_marker(rig, WIRE_MARKER_CORRUPTION);
 }
 
 /* Steady writes move the checkpoint twice per second, in place. An idle shard writes none. */
@@ -105,7 +105,7 @@ static void steady_writes(void **state)
 {
     struct rig *rig = *state;
     rig_ready(rig);
-    uint64_t generation = rig->store->depot.manifest.generation;
+    uint64_t generation = rig->store->shared.manifest.generation;
     for (uint32_t i = 1; i <= 110; i++) {
         put(rig, 1, i, 1, 100);
         rig_run(rig);
@@ -115,7 +115,7 @@ static void steady_writes(void **state)
     rig_pass(rig, 60);
     rig_pass(rig, 340);
     assert_int_equal(checkpoint_on_disk(rig), 111);
-    assert_int_equal(rig->store->depot.manifest.generation, generation);
+    assert_int_equal(rig->store->shared.manifest.generation, generation);
     assert_int_equal(rig->store->checkpoint_due_ns, UINT64_MAX);
 }
 
@@ -202,7 +202,7 @@ static void damaged_checkpoint(void **state)
         else
             manifest_file(rig)->size = CHECKPOINT_AT;
         rig_kill(rig);
-        assert_marker(rig, WIRE_EPISODE_SUSPECT);
+        assert_marker(rig, WIRE_MARKER_SUSPECT);
         repair(rig);
         assert_int_equal(check(rig, 1, 19, 1, 100), 0);
     }
@@ -215,7 +215,7 @@ static void zeroed_segment_within_the_window(void **state)
     put_twenty(rig);
     zero_from(rig, 1, 0);
     rig_crash(rig);
-    assert_marker(rig, WIRE_EPISODE_SUSPECT);
+    assert_marker(rig, WIRE_MARKER_SUSPECT);
     assert_true(store_durable(rig->store) > MARKED);
     repair(rig);
 }
@@ -234,7 +234,7 @@ static void second_loss(void **state)
     rig_stop(rig);
     zero_from(rig, 2, page(0));
     rig_crash(rig);
-    assert_marker(rig, WIRE_EPISODE_ROT);
+    assert_marker(rig, WIRE_MARKER_CORRUPTION);
 }
 
 static bool is_footer(const struct op *op)
@@ -256,12 +256,12 @@ static void zeroed_and_interrupted_footers(void **state)
         memory_disk_fill(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), page(15), 4096, 0);
         rig_crash(rig);
         if (completed) {
-            assert_marker(rig, WIRE_EPISODE_SUSPECT);
+            assert_marker(rig, WIRE_MARKER_SUSPECT);
             repair(rig);
         }
         rig_stop(rig);
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
         assert_int_equal(rig_stat(rig, STAT_damaged_blocks), completed);
         assert_int_equal(check(rig, 1, 19, 1, 100), 0);
     }
@@ -283,7 +283,7 @@ static void old_manifest(void **state)
     rig_stop(rig);
     memcpy(manifest_file(rig)->data, old, sizeof old);
     rig_kill(rig);
-    assert_marker(rig, WIRE_EPISODE_ROT);
+    assert_marker(rig, WIRE_MARKER_CORRUPTION);
     assert_int_equal(check(rig, 1, 69, 1, 50000), KHO_EUNKNOWN);
     repair(rig);
 }
@@ -302,7 +302,7 @@ static void format_1(void **state)
     memcpy(bytes + 16, sum.digest, 16);
     manifest_file(rig)->size = CHECKPOINT_AT;
     rig_kill(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     assert_int_equal(check(rig, 1, 19, 1, 100), 0);
     assert_int_equal(kho_load16(manifest_file(rig)->data + 4), 2);
     assert_int_equal(kho_load16(manifest_file(rig)->data + 6), 1);

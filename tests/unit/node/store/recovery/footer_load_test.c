@@ -48,7 +48,7 @@ static int check(struct rig *rig, uint32_t number, uint32_t len)
 
 struct found {
     struct memory_file *file;
-    struct footer_head head;
+    struct footer_header header;
 };
 
 /* Finds the footers of all segments in disk order. Returns their number. */
@@ -58,11 +58,11 @@ static uint32_t footers_find(struct rig *rig, struct found *ret, uint32_t max)
     for (uint64_t id = 1; id < 20; id++) {
         struct memory_file *f = memory_disk_file(&rig->disk, FILE_SEGMENT, id);
         for (uint64_t at = 4096; f != NULL && at < f->used; at += 4096) {
-            struct footer_head head;
-            if (footer_head_decode(f->stable + at, &OURS, &head) != 0)
+            struct footer_header header;
+            if (footer_header_decode(f->stable + at, &OURS, &header) != 0)
                 continue;
             assert_true(count < max);
-            ret[count++] = (struct found){.file = f, .head = head};
+            ret[count++] = (struct found){.file = f, .header = header};
         }
     }
     return count;
@@ -73,7 +73,7 @@ static uint32_t footers_damage(struct rig *rig, uint64_t offset)
     static struct found found[400];
     uint32_t count = footers_find(rig, found, KHO_COUNT_OF(found));
     for (uint32_t i = 0; i < count; i++)
-        memory_disk_flip(found[i].file, found[i].head.offset + offset, 4);
+        memory_disk_flip(found[i].file, found[i].header.offset + offset, 4);
     return count;
 }
 
@@ -151,10 +151,10 @@ static void same_as_blocks(void **state)
     uint32_t count = footers_find(rig, found, KHO_COUNT_OF(found));
     assert_true(count > 30 && found[count - 1].file != found[0].file);
     for (uint32_t i = 0; i < count; i += 2)
-        memory_disk_flip(found[i].file, found[i].head.offset + FOOTER_HEAD + 50, 1);
+        memory_disk_flip(found[i].file, found[i].header.offset + FOOTER_HEADER + 50, 1);
     for (uint32_t pass = 0; pass < 2; pass++) {
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 1);
         assert_true(store_suspect(rig->store));
         assert_non_null(strstr(rig->last_event, "footer is damaged"));
         rig_map_build(rig, 2 + pass, 0, 1);
@@ -165,7 +165,7 @@ static void same_as_blocks(void **state)
         read_all(rig, written);
         /* For the second pass, also corrupt the headers of the remaining footers. */
         for (uint32_t i = 1; i < count; i += 2)
-            memory_disk_flip(found[i].file, found[i].head.offset + 70, 1);
+            memory_disk_flip(found[i].file, found[i].header.offset + 70, 1);
     }
 }
 
@@ -173,7 +173,7 @@ static void same_as_blocks(void **state)
  * and has many versions of one key. */
 static void one_large_table(void **state)
 {
-    enum { ENTRIES = 3 * GATHER_ENTRIES };
+    enum { ENTRIES = 3 * FOOTER_MERGE_ENTRIES };
     struct rig *rig = *state;
     struct digests before, after;
     struct rig_key key = {.collection = 2};
@@ -193,9 +193,9 @@ static void one_large_table(void **state)
     rig_pass(rig, 60);
     digests_take(rig, &before);
     assert_int_equal(before.entries[1][key.partition].count, ENTRIES - ENTRIES / 5);
-    memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), 4096 + COMMIT_HEAD + 1000, 1);
+    memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), 4096 + COMMIT_HEADER + 1000, 1);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     digests_take(rig, &after);
     assert_memory_equal(&after, &before, sizeof after);
     assert_int_equal(rig_check(rig, &key, T0 + ENTRIES, ENTRIES - 1, 20), 0);
@@ -206,7 +206,7 @@ static void one_large_table(void **state)
 static void many_footers(void **state)
 {
     enum { RECORDS = FOOTERS_MAX + 70 };
-    static struct footer_head heads[FOOTERS_MAX + 1];
+    static struct footer_header headers[FOOTERS_MAX + 1];
     static const uint32_t counts[] = {300, FOOTERS_MAX, RECORDS};
     struct rig *rig = *state;
     struct digests before, after;
@@ -223,13 +223,13 @@ static void many_footers(void **state)
         rig_crash(rig);
         digests_take(rig, &after);
         assert_memory_equal(&after, &before, sizeof after);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     }
     uint32_t found = 0;
     const struct memory_file *f = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     for (uint64_t at = 4096; at < f->used; at += SECTOR)
-        if (footer_head_decode(f->stable + at, &OURS, &heads[found]) == 0) {
-            assert_int_equal(heads[found].footers, found);
+        if (footer_header_decode(f->stable + at, &OURS, &headers[found]) == 0) {
+            assert_int_equal(headers[found].footers, found);
             found++;
         }
     assert_int_equal(found, FOOTERS_MAX);
@@ -264,11 +264,11 @@ static void no_entries(void **state)
         put(rig, i, 100);
     uint32_t count = footers_find(rig, found, KHO_COUNT_OF(found)), empty = 0;
     for (uint32_t i = 0; i < count; i++)
-        empty += found[i].head.entries == 0;
+        empty += found[i].header.entries == 0;
     assert_int_equal(empty, 1);
     for (uint32_t pass = 0; pass < 2; pass++) {
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
         for (uint32_t i = 0; i < 30; i++)
             assert_int_equal(check(rig, i, 100), 0);
     }
@@ -298,7 +298,7 @@ static void crash_during_recovery(void **state)
         rig->crash_at = UINT64_MAX;
         rig_crash(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
         digests_take(rig, &after);
         assert_memory_equal(&after, &before, sizeof after);
     }
@@ -316,20 +316,20 @@ static void corruption_under_a_footer(void **state)
     struct rig *rig = *state;
     struct rig_key key = rig_key(1, 7);
     struct version version;
-    struct wire_episode episode;
+    struct wire_marker marker;
     rig_ready(rig);
     for (uint32_t i = 0; i < 30; i++)
         put(rig, i, 100);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), 4096 + 7 * 4096 + 450, 1);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     assert_int_equal(rig_probe(rig, &key, &version), WIRE_PRESENT);
     assert_int_equal(version.counter, T0 + 1);
     assert_int_equal(check(rig, 7, 100), KHO_EDAMAGED);
     assert_int_equal(rig_probe(rig, &key, &version), WIRE_VALUE_UNKNOWN);
     assert_int_equal(version.counter, T0 + 1);
-    assert_int_equal(store_episodes(rig->store, &episode, 1), 1);
-    assert_int_equal(episode.partitions, 1);
+    assert_int_equal(store_markers(rig->store, &marker, 1), 1);
+    assert_int_equal(marker.partitions, 1);
     for (uint32_t i = 0; i < 30; i++)
         assert_int_equal(check(rig, i, 100), i == 7 ? KHO_EUNKNOWN : 0);
     /* The next startup marks the value as unknown immediately, because the damage is recorded. */
@@ -345,7 +345,7 @@ static void corruption_under_a_footer(void **state)
         for (uint32_t i = 0; i < 30; i++)
             assert_int_equal(check(rig, i, 100), 0);
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     }
 }
 
@@ -357,9 +357,9 @@ static void corruption_under_a_damaged_footer(void **state)
     for (uint32_t i = 0; i < 30; i++)
         put(rig, i, 100);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), 4096 + 7 * 4096 + 450, 1);
-    assert_int_equal(footers_damage(rig, FOOTER_HEAD + 9), 1);
+    assert_int_equal(footers_damage(rig, FOOTER_HEADER + 9), 1);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
     assert_false(store_suspect(rig->store));
     assert_int_equal(check(rig, 7, 100), KHO_EUNKNOWN);
 }
@@ -373,7 +373,7 @@ static void zeroed_under_a_footer(void **state)
         put(rig, i, 100);
     memory_disk_fill(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), 4096 + 7 * 4096, 4096, 0);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     for (uint32_t i = 0; i < 30; i++)
         assert_int_equal(check(rig, i, 100), i == 7 ? KHO_EDAMAGED : 0);
 }
@@ -406,13 +406,13 @@ static void no_space_for_a_lost_footer(void **state)
     assert_int_equal(rig->held_count, 1);
     rig->holds = NULL;
     rig_crash(rig);
-    assert_true(rig->store->depot.tail.count > 2200);
+    assert_true(rig->store->shared.tail.count > 2200);
     for (uint32_t pass = 0; pass < 2; pass++) {
         rig_pass(rig, 60); /* Write an empty commit. */
         for (uint32_t i = 0; i < 20; i++)
             put(rig, count++, 100);
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
         for (uint32_t i = 0; i < count; i++)
             assert_int_equal(check(rig, i, 100), 0);
     }
@@ -452,7 +452,7 @@ static void torn_footers(void **state)
         bool whole = last && behind && !torn;
         bool suspect = mask == ~1ull && !(last && behind);
         assert_int_equal(store_suspect(rig->store), suspect);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), suspect);
+        assert_int_equal(store_markers(rig->store, NULL, 0), suspect);
         for (uint32_t pass = 0; pass < 3; pass++) {
             for (uint32_t i = 0; i < 19; i++)
                 assert_int_equal(check(rig, i, 100), 0);
@@ -463,7 +463,7 @@ static void torn_footers(void **state)
             for (uint32_t i = pass * 30; i < pass * 30 + 30; i++)
                 put(rig, 100 + i, 100);
             rig_crash(rig);
-            assert_int_equal(store_episodes(rig->store, NULL, 0), suspect);
+            assert_int_equal(store_markers(rig->store, NULL, 0), suspect);
         }
     }
 }
@@ -484,7 +484,7 @@ static void footer_of_a_failed_commit(void **state)
     for (uint32_t pass = 0; pass < 3; pass++) {
         rig_crash(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
         for (uint32_t i = 0; i < 19; i++)
             assert_int_equal(check(rig, i, 100), 0);
         assert_int_equal(check(rig, 19, 100), KHO_ENOTFOUND);
@@ -510,7 +510,7 @@ static void footer_fails(void **state)
     assert_int_equal(store_failed(rig->store), KHO_EREADONLY);
     assert_int_equal(check(rig, 19, 100), 0);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     for (uint32_t i = 0; i < 20; i++)
         assert_int_equal(check(rig, i, 100), 0);
 }
@@ -530,9 +530,9 @@ static void former_replica(void **state)
         put(rig, i, 100);
     uint32_t count = footers_find(rig, found, KHO_COUNT_OF(found));
     assert_int_equal(count, 3);
-    assert_int_equal(found[1].head.epoch, 1);
-    assert_int_equal(found[1].head.entries, 10);
-    assert_int_equal(found[2].head.epoch, 4);
+    assert_int_equal(found[1].header.epoch, 1);
+    assert_int_equal(found[1].header.entries, 10);
+    assert_int_equal(found[2].header.epoch, 4);
     rig_crash(rig);
     for (uint32_t i = 0; i < 30; i++) {
         assert_int_equal(check(rig, i, 100), KHO_ENOTFOUND);
@@ -560,10 +560,10 @@ static void tail_goes_on(void **state)
     assert_int_equal(count, 6);
     uint64_t from = 4096;
     for (uint32_t i = 0; i < count; i++) {
-        assert_int_equal(found[i].head.from, from);
-        assert_int_equal(found[i].head.footers, i);
-        assert_int_equal(found[i].head.entries, 20);
-        from = found[i].head.offset + found[i].head.length;
+        assert_int_equal(found[i].header.from, from);
+        assert_int_equal(found[i].header.footers, i);
+        assert_int_equal(found[i].header.entries, 20);
+        from = found[i].header.offset + found[i].header.length;
     }
 }
 
@@ -587,7 +587,7 @@ static void transient_failures(void **state)
         rig->disk.fail_error = -EIO;
         rig_start(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
         digests_take(rig, &after);
         assert_memory_equal(&after, &before, sizeof after);
     }
@@ -621,7 +621,7 @@ static void intact_again(void **state)
     rig_crash(rig);
     block_readable(rig, 7, false);
     assert_int_equal(check(rig, 7, 100), -EIO);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
     rig_run(rig);
     block_readable(rig, 7, true);
     rig_crash(rig);
@@ -631,7 +631,7 @@ static void intact_again(void **state)
         put(rig, i, 100);
     for (uint32_t pass = 0; pass < 2; pass++) {
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
         for (uint32_t i = 0; i < 30; i++)
             assert_int_equal(check(rig, i, 100), 0);
     }
@@ -654,7 +654,7 @@ static void intact_again_then_corrupt(void **state)
     clear_markers(rig, 2);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), 4096 + 7 * 4096 + 450, 1);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
     assert_int_equal(check(rig, 7, 100), KHO_EUNKNOWN);
 }
 
@@ -664,23 +664,23 @@ static void unknown_value_gets_marker(void **state)
 {
     struct rig *rig = *state;
     struct rig_key key = rig_key(1, 7);
-    struct wire_episode episode;
+    struct wire_marker marker;
     struct version version;
     static struct found found[16];
     rig_ready(rig);
     for (uint32_t i = 0; i < 30; i++)
         put(rig, i, 100);
-    assert_int_equal(footers_damage(rig, FOOTER_HEAD + 9), 1);
+    assert_int_equal(footers_damage(rig, FOOTER_HEADER + 9), 1);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), 4096 + 7 * 4096 + 450, 1);
     rig_crash(rig);
     clear_markers(rig, 2);
     assert_int_equal(check(rig, 7, 100), KHO_ENOTFOUND);
-    assert_int_equal(footers_damage(rig, FOOTER_HEAD + 9), footers_find(rig, found, 16));
+    assert_int_equal(footers_damage(rig, FOOTER_HEADER + 9), footers_find(rig, found, 16));
     for (uint32_t pass = 0; pass < 2; pass++) {
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, &episode, 1), 1);
-        assert_int_equal(episode.partitions, 1);
-        assert_int_equal(episode.first_partition, key.partition);
+        assert_int_equal(store_markers(rig->store, &marker, 1), 1);
+        assert_int_equal(marker.partitions, 1);
+        assert_int_equal(marker.first_partition, key.partition);
         if (pass == 0)
             assert_int_equal(rig_probe(rig, &key, &version), WIRE_VALUE_UNKNOWN);
     }

@@ -50,7 +50,7 @@ static void no_commit(void **state)
     struct rig *rig = *state;
     for (uint32_t which = 0; which < 5; which++) {
         uint64_t offsets[16];
-        struct commit_head headers[16];
+        struct commit_header headers[16];
         reset_rig(rig);
         rig_ready(rig);
         for (uint32_t i = 0; i < 5; i++)
@@ -58,7 +58,7 @@ static void no_commit(void **state)
         power_off(rig);
         struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
         assert_int_equal(commits_find(file, offsets, headers, 16), 5);
-        struct commit_head *last = &headers[4];
+        struct commit_header *last = &headers[4];
         if (which == 0)
             last->length += SECTOR;
         else if (which == 1)
@@ -81,7 +81,7 @@ static void no_commit(void **state)
             for (uint32_t i = 0; i < 5; i++)
                 put(rig, 100 + pass * 5 + i, LEN);
             rig_crash(rig);
-            assert_int_equal(store_episodes(rig->store, NULL, 0), which < 4);
+            assert_int_equal(store_markers(rig->store, NULL, 0), which < 4);
         }
     }
 }
@@ -104,7 +104,7 @@ static void cut_while_reading(void **state)
     for (uint32_t pass = 0; pass < 2; pass++) {
         rig_crash(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
         assert_int_equal(check(rig, 0, LEN), 0);
         for (uint32_t i = 1; i < 4; i++)
             assert_int_equal(check(rig, i, 900000), KHO_ENOTFOUND);
@@ -116,7 +116,8 @@ static void cut_while_reading(void **state)
 /* --- Footers ---------------------------------------------------------------------------------- */
 
 /* Changes the footer field that `which` selects, and recomputes the checksums. */
-static void footer_forge(struct memory_file *file, const struct footer_head *header, uint32_t which)
+static void footer_forge(struct memory_file *file, const struct footer_header *header,
+                         uint32_t which)
 {
     uint8_t *bytes = file->data + header->offset;
     size_t last_run =
@@ -141,7 +142,7 @@ static void footer_forge(struct memory_file *file, const struct footer_head *hea
         kho_store64(bytes + FORGE_FROM, header->from - 4096);
         break;
     case 6: /* A partition that is not in the map. */
-        kho_store16(bytes + FOOTER_HEAD + last_run + 4, 1000);
+        kho_store16(bytes + FOOTER_HEADER + last_run + 4, 1000);
         break;
     case 7: /* Wrong preceding commit. */
         bytes[FORGE_PREDECESSOR] ^= 1;
@@ -177,7 +178,7 @@ static uint32_t write_with_footers(struct rig *rig, bool marked)
  * commit, it is reported as damage. */
 static void no_footer(void **state)
 {
-    static struct footer_head headers[128];
+    static struct footer_header headers[128];
     struct rig *rig = *state;
     uint32_t tried = 0, hidden = 0;
     for (uint32_t which = 0; which < FOOTER_FORGERIES; which++)
@@ -196,7 +197,7 @@ static void no_footer(void **state)
                  * predecessor breaks the chain to it. */
                 bool lies = (which == 3 || which == 7) && id == 2;
                 for (uint32_t pass = 0; pass < 2; pass++) {
-                    bool reported = store_episode_of(rig->store, 0) != 0;
+                    bool reported = store_unknown_marker(rig->store, 0) != 0;
                     if (reported && !lies)
                         fail_msg("forgery %u, segment %llu, footer %u of %u: %s", which,
                                  (unsigned long long)id, victim, count, rig->last_event);
@@ -219,7 +220,7 @@ static void no_footer(void **state)
  * their own footers. If the checkpoint says that they were written, the shard is suspect. */
 static void footers_never_came(void **state)
 {
-    static struct footer_head headers[128];
+    static struct footer_header headers[128];
     struct rig *rig = *state;
     for (uint32_t which = 0; which < 4; which++) {
         reset_rig(rig);
@@ -247,7 +248,7 @@ static void footers_never_came(void **state)
         for (uint32_t pass = 0; pass < 3; pass++) {
             rig_start(rig);
             assert_int_equal(store_phase(rig->store), STORE_READY);
-            assert_int_equal(store_episodes(rig->store, NULL, 0), which > 0);
+            assert_int_equal(store_markers(rig->store, NULL, 0), which > 0);
             assert_int_equal(store_suspect(rig->store), which > 0);
             expect_present(rig, 0, records);
             for (uint32_t i = 0; i < 12; i++)
@@ -286,7 +287,7 @@ static void no_proof_of_continuation(void **state)
         rig->held_count = 0;
         struct memory_file *next = memory_disk_file(&rig->disk, FILE_SEGMENT, 2);
         uint64_t offsets[4];
-        struct commit_head headers[4];
+        struct commit_header headers[4];
         assert_int_equal(commits_find(next, offsets, headers, 4), 1);
         if (which == 0) {
             memory_disk_remove(next);
@@ -329,16 +330,16 @@ static void much_damage(void **state)
     power_off(rig);
     struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     for (uint32_t i = 1; i < MANY; i += 2)
-        memory_disk_flip(file, 4096 + i * 4096 + COMMIT_HEAD + BLOCK_HEAD + 20, 1);
+        memory_disk_flip(file, 4096 + i * 4096 + COMMIT_HEADER + BLOCK_HEADER + 20, 1);
     for (uint32_t pass = 0; pass < 2; pass++) {
         uint64_t stats[STAT_COUNT] = {0};
         rig_start(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 1);
         store_stats(rig->store, stats);
         assert_int_equal(stats[STAT_damaged_blocks], MANY / 2);
         if (pass == 0)
-            assert_non_null(strstr(rig->last_event, "30 damaged places were found"));
+            assert_non_null(strstr(rig->last_event, "30 damaged ranges were found"));
         assert_int_equal(check(rig, 1, LEN), KHO_EUNKNOWN);
         power_off(rig);
     }
@@ -355,24 +356,24 @@ static void much_damage(void **state)
 /* It is safe to finalise a module that was never initialised, as a startup without memory does. */
 static void never_initialised(void **state)
 {
-    struct scan scan = {0};
-    struct restore restore = {0};
-    struct enter enter = {0};
-    struct ahead ahead = {0};
-    struct gather gather = {0};
-    struct maker maker = {0};
+    struct replay replay = {0};
+    struct footer_load footer_load = {0};
+    struct index_load index_load = {0};
+    struct readahead readahead = {0};
+    struct footer_merge footer_merge = {0};
+    struct prealloc prealloc = {0};
     struct log log = {0};
-    struct recover recover = {0};
+    struct recovery recovery = {0};
     (void)state;
-    scan_fini(&scan);
-    restore_fini(&restore);
-    enter_fini(&enter);
-    ahead_fini(&ahead);
-    gather_fini(&gather);
-    maker_fini(&maker);
+    replay_fini(&replay);
+    footer_load_fini(&footer_load);
+    index_load_fini(&index_load);
+    readahead_fini(&readahead);
+    footer_merge_fini(&footer_merge);
+    prealloc_fini(&prealloc);
     log_fini(&log);
-    recover_fini(&recover);
-    assert_null(scan.depot);
+    recovery_fini(&recovery);
+    assert_null(replay.shared);
 }
 
 int main(void)

@@ -4,13 +4,17 @@
 #include "node/store/recovery/readahead.h"
 #include "tests/lib/unit.h"
 
-enum { ALIGNMENT = 4096, RING = AHEAD_PIECES * AHEAD_READ, SIZE = RING + 3 * AHEAD_READ };
+enum {
+    ALIGNMENT = 4096,
+    RING = READAHEAD_CHUNKS * READAHEAD_CHUNK_BYTES,
+    SIZE = RING + 3 * READAHEAD_CHUNK_BYTES
+};
 enum { FILES = 2, HELD_MAX = 32 };
 
 struct fixture {
-    struct shard_world world;
-    struct depot depot;
-    struct ahead ahead;
+    struct shard_env env;
+    struct store_state shared;
+    struct readahead readahead;
     struct kho_random random;
     uint8_t *files[FILES];
     uint64_t bad[8]; /* Unreadable offsets in file 0. */
@@ -24,7 +28,7 @@ static int setup(void **state)
 {
     struct fixture *b = calloc(1, sizeof *b);
     assert_non_null(b);
-    world_init(&b->world, 64u << 20, 1);
+    env_init(&b->env, 64u << 20, 1);
     kho_random_init(&b->random, 5);
     for (int f = 0; f < FILES; f++) {
         b->files[f] = malloc(SIZE);
@@ -34,9 +38,9 @@ static int setup(void **state)
             memcpy(b->files[f] + i, &draw, 8);
         }
     }
-    b->depot.world = &b->world;
-    b->depot.options.alignment = ALIGNMENT;
-    ahead_init(&b->ahead, &b->depot);
+    b->shared.env = &b->env;
+    b->shared.options.alignment = ALIGNMENT;
+    readahead_init(&b->readahead, &b->shared);
     *state = b;
     return 0;
 }
@@ -44,7 +48,7 @@ static int setup(void **state)
 static void collect(struct fixture *b)
 {
     struct queue *link;
-    while ((link = queue_pop(&b->world.outbox)) != NULL) {
+    while ((link = queue_pop(&b->env.outbox)) != NULL) {
         assert_true(b->held_count < HELD_MAX);
         b->held[b->held_count++] = KHO_CONTAINER_OF(link, struct op, link);
     }
@@ -65,8 +69,8 @@ static void end(struct fixture *b, uint32_t which)
             op->result = -EIO;
     b->reads++;
     b->failed += op->result < 0;
-    b->depot.ops--;
-    ahead_completed(&b->ahead, op);
+    b->shared.ops--;
+    readahead_completed(&b->readahead, op);
     collect(b);
 }
 
@@ -75,16 +79,16 @@ static void end_all(struct fixture *b)
     collect(b);
     while (b->held_count > 0)
         end(b, 0);
-    assert_true(ahead_idle(&b->ahead));
+    assert_true(readahead_idle(&b->readahead));
 }
 
 static int teardown(void **state)
 {
     struct fixture *b = *state;
     end_all(b);
-    assert_int_equal(b->depot.ops, 0);
-    ahead_fini(&b->ahead);
-    assert_int_equal(b->world.memory_bytes, 0);
+    assert_int_equal(b->shared.ops, 0);
+    readahead_fini(&b->readahead);
+    assert_int_equal(b->env.memory_bytes, 0);
     for (int f = 0; f < FILES; f++)
         free(b->files[f]);
     free(b);
@@ -96,7 +100,7 @@ static const uint8_t *need(struct fixture *b, uint64_t offset, size_t length)
 {
     const uint8_t *bytes = NULL;
     for (;;) {
-        int there = ahead_need(&b->ahead, offset, length, &bytes);
+        int there = readahead_need(&b->readahead, offset, length, &bytes);
         collect(b);
         assert_true(there >= 0);
         if (there == 1)
@@ -114,8 +118,8 @@ static void any_order(void **state)
     struct fixture *b = *state;
     uint32_t requested = 0;
     for (uint32_t round = 0; round < 12; round++) {
-        ahead_open(&b->ahead, (int32_t)(round % FILES), 0, SIZE);
-        uint64_t before = b->ahead.bytes_read;
+        readahead_open(&b->readahead, (int32_t)(round % FILES), 0, SIZE);
+        uint64_t before = b->readahead.bytes_read;
         for (uint64_t at = 0; at < SIZE; requested++) {
             size_t length = lengths[kho_random_next(&b->random) % KHO_COUNT_OF(lengths)];
             length = (size_t)kho_min(length, SIZE - at);
@@ -123,7 +127,7 @@ static void any_order(void **state)
             at += kho_round_up(length, ALIGNMENT);
         }
         end_all(b);
-        assert_int_equal(b->ahead.bytes_read - before, SIZE);
+        assert_int_equal(b->readahead.bytes_read - before, SIZE);
     }
     print_message("%u ranges requested, %u disk reads\n", requested, b->reads);
     assert_true(requested > 50);
@@ -135,7 +139,7 @@ static void across_the_end(void **state)
 {
     struct fixture *b = *state;
     uint64_t at = RING - 2 * ALIGNMENT;
-    ahead_open(&b->ahead, 0, 0, SIZE);
+    readahead_open(&b->readahead, 0, 0, SIZE);
     need(b, 0, 64);
     for (int pass = 0; pass < 2; pass++) {
         assert_memory_equal(need(b, at, 4 * ALIGNMENT), b->files[0] + at, 4 * ALIGNMENT);
@@ -152,15 +156,15 @@ static void no_memory(void **state)
     struct fixture *b = *state;
     const uint8_t *bytes;
     uint64_t at = RING - ALIGNMENT;
-    ahead_open(&b->ahead, 0, 0, SIZE);
-    b->world.memory_max = ALIGNMENT;
-    assert_int_equal(ahead_need(&b->ahead, 0, 64, &bytes), -ENOMEM);
-    assert_true(queue_empty(&b->world.outbox));
-    b->world.memory_max = 64u << 20;
+    readahead_open(&b->readahead, 0, 0, SIZE);
+    b->env.memory_max = ALIGNMENT;
+    assert_int_equal(readahead_need(&b->readahead, 0, 64, &bytes), -ENOMEM);
+    assert_true(queue_empty(&b->env.outbox));
+    b->env.memory_max = 64u << 20;
     need(b, at, 64);
-    b->world.memory_max = b->world.memory_bytes;
-    assert_int_equal(ahead_need(&b->ahead, at, 3 * ALIGNMENT, &bytes), -ENOMEM);
-    b->world.memory_max = 64u << 20;
+    b->env.memory_max = b->env.memory_bytes;
+    assert_int_equal(readahead_need(&b->readahead, at, 3 * ALIGNMENT, &bytes), -ENOMEM);
+    b->env.memory_max = 64u << 20;
     assert_memory_equal(need(b, at, 3 * ALIGNMENT), b->files[0] + at, 3 * ALIGNMENT);
 }
 
@@ -171,18 +175,18 @@ static void another_file(void **state)
     struct fixture *b = *state;
     const uint8_t *bytes;
     for (uint32_t round = 0; round < 40; round++) {
-        uint64_t at = round % 3 * AHEAD_READ;
+        uint64_t at = round % 3 * READAHEAD_CHUNK_BYTES;
         b->bad_count = round % 2;
-        b->bad[0] = round % 5 * AHEAD_READ + 17;
-        ahead_open(&b->ahead, 0, 0, SIZE);
-        assert_true(ahead_need(&b->ahead, 0, 64, &bytes) >= 0);
+        b->bad[0] = round % 5 * READAHEAD_CHUNK_BYTES + 17;
+        readahead_open(&b->readahead, 0, 0, SIZE);
+        assert_true(readahead_need(&b->readahead, 0, 64, &bytes) >= 0);
         collect(b);
         for (uint32_t i = 0; i < round % 7; i++)
             end(b, (uint32_t)(kho_random_next(&b->random) % b->held_count));
-        ahead_open(&b->ahead, 1, 0, SIZE);
+        readahead_open(&b->readahead, 1, 0, SIZE);
         assert_memory_equal(need(b, at, 64), b->files[1] + at, 64);
-        assert_memory_equal(need(b, at + 5 * AHEAD_READ, AHEAD_READ),
-                            b->files[1] + at + 5 * AHEAD_READ, AHEAD_READ);
+        assert_memory_equal(need(b, at + 5 * READAHEAD_CHUNK_BYTES, READAHEAD_CHUNK_BYTES),
+                            b->files[1] + at + 5 * READAHEAD_CHUNK_BYTES, READAHEAD_CHUNK_BYTES);
         end_all(b);
     }
     assert_true(b->failed > 0);
@@ -193,11 +197,12 @@ static void left_behind(void **state)
 {
     struct fixture *b = *state;
     const uint8_t *bytes;
-    ahead_open(&b->ahead, 0, 0, SIZE);
-    assert_int_equal(ahead_need(&b->ahead, 0, 64, &bytes), 0);
-    assert_int_equal(ahead_need(&b->ahead, RING + AHEAD_READ, 64, &bytes), 0);
+    readahead_open(&b->readahead, 0, 0, SIZE);
+    assert_int_equal(readahead_need(&b->readahead, 0, 64, &bytes), 0);
+    assert_int_equal(readahead_need(&b->readahead, RING + READAHEAD_CHUNK_BYTES, 64, &bytes), 0);
     collect(b);
-    assert_memory_equal(need(b, RING + AHEAD_READ, 64), b->files[0] + RING + AHEAD_READ, 64);
+    assert_memory_equal(need(b, RING + READAHEAD_CHUNK_BYTES, 64),
+                        b->files[0] + RING + READAHEAD_CHUNK_BYTES, 64);
 }
 
 /* Each bad sector loses only its alignment unit, even at the boundary of a read or next to another
@@ -205,11 +210,17 @@ static void left_behind(void **state)
 static void holes(void **state)
 {
     struct fixture *b = *state;
-    const uint64_t bad[] = {0,          5 * ALIGNMENT + 100, 6 * ALIGNMENT, AHEAD_READ - 1,
-                            AHEAD_READ, 3 * AHEAD_READ + 77, RING + 9,      SIZE - 1};
+    const uint64_t bad[] = {0,
+                            5 * ALIGNMENT + 100,
+                            6 * ALIGNMENT,
+                            READAHEAD_CHUNK_BYTES - 1,
+                            READAHEAD_CHUNK_BYTES,
+                            3 * READAHEAD_CHUNK_BYTES + 77,
+                            RING + 9,
+                            SIZE - 1};
     memcpy(b->bad, bad, sizeof bad);
     b->bad_count = KHO_COUNT_OF(bad);
-    ahead_open(&b->ahead, 0, 0, SIZE);
+    readahead_open(&b->readahead, 0, 0, SIZE);
     uint32_t found = 0;
     for (uint64_t at = 0; at < SIZE; at += ALIGNMENT) {
         const uint8_t *bytes = need(b, at, ALIGNMENT);
@@ -218,7 +229,7 @@ static void holes(void **state)
             hole |= b->bad[i] / ALIGNMENT == at / ALIGNMENT;
         found += hole;
         for (uint32_t i = 0; hole && i < ALIGNMENT; i++)
-            assert_int_equal(bytes[i], AHEAD_HOLE);
+            assert_int_equal(bytes[i], READAHEAD_HOLE);
         if (!hole)
             assert_memory_equal(bytes, b->files[0] + at, ALIGNMENT);
     }
@@ -232,15 +243,15 @@ static void holes(void **state)
 static void stretches(void **state)
 {
     struct fixture *b = *state;
-    b->bad[0] = AHEAD_READ + 5;
+    b->bad[0] = READAHEAD_CHUNK_BYTES + 5;
     b->bad_count = 1;
     for (uint64_t i = 1; i <= 20; i++) {
-        uint64_t at = AHEAD_READ + 3 * i * ALIGNMENT + i;
-        ahead_open(&b->ahead, 0, at, at + ALIGNMENT);
+        uint64_t at = READAHEAD_CHUNK_BYTES + 3 * i * ALIGNMENT + i;
+        readahead_open(&b->readahead, 0, at, at + ALIGNMENT);
         assert_memory_equal(need(b, at, ALIGNMENT), b->files[0] + at, ALIGNMENT);
     }
     assert_int_equal(b->failed, 0);
-    assert_int_equal(b->ahead.bytes_read, 20 * 2 * ALIGNMENT);
+    assert_int_equal(b->readahead.bytes_read, 20 * 2 * ALIGNMENT);
 }
 
 int main(void)

@@ -45,13 +45,13 @@ static void manifest_fill(struct manifest *m)
     struct segment open = {.id = 8, .size = 4u << 20, .alignment = 512};
     assert_int_equal(manifest_add_segment(m, &sealed), 0);
     assert_int_equal(manifest_add_segment(m, &open), 0);
-    struct episode *e = manifest_open_episode(m, WIRE_EPISODE_ROT, 4, 1000, false);
-    manifest_episode_set(m, e, 3);
-    manifest_episode_set(m, e, 15);
+    struct damage_marker *e = manifest_open_marker(m, WIRE_MARKER_CORRUPTION, 4, 1000, false);
+    manifest_marker_set(m, e, 3);
+    manifest_marker_set(m, e, 15);
     struct damage damage = {
-        .segment = 1, .offset = 4096, .length = 192, .episode = e->id, .found_ms = 8};
+        .segment = 1, .offset = 4096, .length = 192, .marker = e->id, .found_ms = 8};
     manifest_add_damage(m, &damage);
-    m->floors[4] = (struct floor){.floor = 44, .drops = 2};
+    m->watermarks[4] = (struct watermark){.counter = 44, .purge_generation = 2};
     m->base = 3;
     m->base_checksum = (struct kho_id){{7, 7}};
 }
@@ -59,52 +59,52 @@ static void manifest_fill(struct manifest *m)
 /* The manifest survives a round trip, and a bit flip in any of its bytes is detected. */
 static void manifest_bytes(void **state)
 {
-    struct shard_world world;
+    struct shard_env env;
     struct manifest m, read;
     uint8_t bytes[2048], again[2048];
     (void)state;
-    world_init(&world, 1 << 20, 1);
-    manifest_init(&m, &world);
+    env_init(&env, 1 << 20, 1);
+    manifest_init(&m, &env);
     manifest_fill(&m);
     size_t length = manifest_length(&m);
     assert_true(length < sizeof bytes);
     manifest_encode(&m, bytes);
-    manifest_init(&read, &world);
+    manifest_init(&read, &env);
     assert_int_equal(manifest_decode(&read, bytes, length), 0);
     assert_int_equal(manifest_length(&read), length);
     manifest_encode(&read, again);
     assert_memory_equal(again, bytes, length);
-    assert_int_equal(manifest_hides(&read, 3), 1);
-    assert_int_equal(manifest_hides(&read, 4), 0);
+    assert_int_equal(manifest_unknown_marker(&read, 3), 1);
+    assert_int_equal(manifest_unknown_marker(&read, 4), 0);
     assert_true(manifest_damage_known(&read, 1, 4096, 192));
     assert_false(manifest_damage_known(&read, 1, 4096 + 192, 192));
-    assert_int_equal(read.floors[4].floor, 44);
+    assert_int_equal(read.watermarks[4].counter, 44);
     manifest_fini(&read);
     for (size_t i = 0; i < length; i++) {
         bytes[i] ^= 0x40;
-        manifest_init(&read, &world);
+        manifest_init(&read, &env);
         assert_true(manifest_decode(&read, bytes, length) < 0);
         manifest_fini(&read);
         bytes[i] ^= 0x40;
     }
     for (size_t cut = 0; cut < length; cut += 7) {
-        manifest_init(&read, &world);
+        manifest_init(&read, &env);
         assert_true(manifest_decode(&read, bytes, cut) < 0);
         manifest_fini(&read);
     }
     manifest_fini(&m);
-    assert_int_equal(world.memory_bytes, 0);
+    assert_int_equal(env.memory_bytes, 0);
 }
 
 /* A range that proves to be intact can be removed from the start, the end or the middle of a known
  * damaged range, or remove it entirely. */
 static void manifest_cuts_damage(void **state)
 {
-    struct shard_world world;
+    struct shard_env env;
     struct manifest m;
     (void)state;
-    world_init(&world, 1 << 20, 1);
-    manifest_init(&m, &world);
+    env_init(&env, 1 << 20, 1);
+    manifest_init(&m, &env);
     struct damage block = {.segment = 1, .offset = 4096, .length = 192};
     struct damage row = {.segment = 1, .offset = 8192, .length = 8192};
     struct damage rest = {.segment = 1, .offset = 1 << 20, .length = DAMAGE_TO_END};
@@ -128,19 +128,19 @@ static void manifest_cuts_damage(void **state)
     assert_false(manifest_damage_known(&m, 1, 2 << 20, 192));
     assert_true(manifest_damage_known(&m, 1, (2 << 20) + 4096, 1 << 30));
     manifest_fini(&m);
-    assert_int_equal(world.memory_bytes, 0);
+    assert_int_equal(env.memory_bytes, 0);
 }
 
 /* Reclaiming a segment leaves no gap in the log, because its predecessor or the manifest takes over
  * its sequence numbers. Free slots are reused, but segment IDs never are. */
 static void manifest_reclaims(void **state)
 {
-    struct shard_world world;
+    struct shard_env env;
     struct manifest m, read;
     uint8_t bytes[4096];
     (void)state;
-    world_init(&world, 1u << 20, 1);
-    manifest_init(&m, &world);
+    env_init(&env, 1u << 20, 1);
+    manifest_init(&m, &env);
     m.next_segment = 10;
     m.shard_count = 1;
     m.identity.cluster = (struct kho_id){{1}};
@@ -157,18 +157,18 @@ static void manifest_reclaims(void **state)
         assert_int_equal(manifest_add_segment(&m, &s), 0);
         manifest_add_damage(&m, &damage);
     }
-    assert_int_equal(manifest_retire(&m, 1), 0);
+    assert_int_equal(manifest_reclaim(&m, 1), 0);
     assert_int_equal(manifest_segment(&m, 0)->last, 20);
     assert_int_equal(manifest_segment(&m, 0)->last_checksum.bytes[0], 2);
     assert_int_equal(m.damages.count, 3);
-    assert_int_equal(manifest_retire(&m, 0), 0);
+    assert_int_equal(manifest_reclaim(&m, 0), 0);
     assert_int_equal(m.base, 20);
     assert_int_equal(m.base_checksum.bytes[0], 2);
-    assert_int_equal(manifest_retire(&m, 3), 0);
+    assert_int_equal(manifest_reclaim(&m, 3), 0);
     assert_int_equal(manifest_segment(&m, 2)->last, 40);
     assert_int_equal(m.newest, 2);
     manifest_free_slot(&m, 1);
-    manifest_retired_gone(&m, 2);
+    manifest_reclaimed_file_gone(&m, 2);
     struct segment next = {.id = 7, .size = 4u << 20, .alignment = 4096};
     uint32_t slot;
     assert_int_equal(manifest_take_slot(&m, &slot), 0);
@@ -177,14 +177,14 @@ static void manifest_reclaims(void **state)
     assert_int_equal(m.listed, 2);
     size_t length = manifest_length(&m);
     manifest_encode(&m, bytes);
-    manifest_init(&read, &world);
+    manifest_init(&read, &env);
     assert_int_equal(manifest_decode(&read, bytes, length), 0);
     assert_int_equal(read.listed, 2);
     assert_int_equal(manifest_segment(&read, 0)->id, 3);
     assert_int_equal(manifest_segment(&read, 1)->id, 7);
-    assert_true(manifest_is_retired(&read, 1));
-    assert_false(manifest_is_retired(&read, 2));
-    assert_true(manifest_is_retired(&read, 4));
+    assert_true(manifest_is_reclaimed(&read, 1));
+    assert_false(manifest_is_reclaimed(&read, 2));
+    assert_true(manifest_is_reclaimed(&read, 4));
     manifest_fini(&read);
     manifest_fini(&m);
 }
@@ -194,17 +194,17 @@ static void manifest_reclaims(void **state)
 static void reclaim(struct rig *rig, const uint64_t *ids, size_t count)
 {
     struct memory_file *file = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
-    struct shard_world world;
+    struct shard_env env;
     struct manifest m;
     uint8_t bytes[4096] = {0};
-    world_init(&world, 1u << 20, 1);
-    manifest_init(&m, &world);
+    env_init(&env, 1u << 20, 1);
+    manifest_init(&m, &env);
     assert_int_equal(manifest_decode(&m, file->data, file->size), 0);
     for (size_t i = 0; i < count; i++)
         for (uint32_t slot = 0; slot < m.segments.count; slot++)
             if (manifest_segment(&m, slot)->id == ids[i])
-                assert_int_equal(manifest_retire(&m, slot), 0);
-    assert_int_equal(m.retired.count, count);
+                assert_int_equal(manifest_reclaim(&m, slot), 0);
+    assert_int_equal(m.reclaimed.count, count);
     assert_true(manifest_length(&m) <= file->size);
     manifest_encode(&m, bytes);
     memory_disk_fill(file, 0, sizeof bytes, 0); /* Keep the checkpoint. */
@@ -237,7 +237,7 @@ static void reclaimed(void **state)
         reclaim(rig, sets[i], counts[i]);
         rig_kill(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
         store_stats(rig->store, stats);
         assert_int_equal(stats[STAT_damaged_blocks], 0);
         assert_int_equal(rig->disk.unlinked_early, 0);
@@ -249,11 +249,11 @@ static void reclaimed(void **state)
         assert_true(there > 0 && there < 90);
         put_commits(rig, 100, 5);
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
         for (uint32_t k = 100; k < 105; k++)
             assert_int_equal(check(rig, k, 100), 0);
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     }
 }
 
@@ -285,7 +285,7 @@ static void several_in_flight(void **state)
         rig->hold_commits = false;
         rig_crash(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
         bool whole = true;
         for (uint32_t i = 0; i < 3; i++) {
             whole = whole && reach[i] == WHOLE;
@@ -295,7 +295,7 @@ static void several_in_flight(void **state)
         /* The log continues, and the next startup finds no damage. */
         put_commits(rig, 20, 2);
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
         assert_int_equal(check(rig, 21, 100), 0);
         for (uint32_t i = 0; i < 3; i++)
             assert_int_equal(check(rig, i, 100), 0);
@@ -311,7 +311,7 @@ static void zeroed_commit(void **state)
     memory_disk_fill(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), 4096 + 2 * 4096, 4096, 0);
     for (int pass = 0; pass < 2; pass++) {
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 1);
         assert_false(store_suspect(rig->store));
         assert_int_equal(check(rig, 1, 100), KHO_EUNKNOWN);
     }
@@ -333,10 +333,10 @@ static void damage_before_empty_commit(void **state)
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), 3 * 4096 + 10, 1);
     rig_crash(rig);
     assert_false(store_suspect(rig->store));
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
     put_commits(rig, 10, 1);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
 }
 
 /* Damage to the last commit without a later empty commit makes the shard suspect, because the
@@ -384,7 +384,7 @@ static void garbage_far_behind(void **state)
     assert_true(store_suspect(rig->store));
     put_commits(rig, 10, 3);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
     for (uint32_t i = 0; i < 3; i++) {
         assert_int_equal(check(rig, i, 100), 0);
         assert_int_equal(check(rig, 10 + i, 100), 0);
@@ -404,7 +404,7 @@ static void unreadable_stretch(void **state)
     rig->disk.bad_to = rig->disk.bad_from + 1;
     rig_crash(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
     assert_false(store_suspect(rig->store));
     assert_int_equal(check(rig, 3, 100), KHO_EUNKNOWN);
     rig_map_build(rig, 2, 0, 1);
@@ -414,7 +414,7 @@ static void unreadable_stretch(void **state)
         assert_int_equal(check(rig, i, 100), i == 3 ? KHO_ENOTFOUND : 0);
     rig->disk.bad_segment = 0;
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     for (uint32_t i = 0; i < 8; i++)
         assert_int_equal(check(rig, i, 100), 0);
 }
@@ -435,7 +435,7 @@ static void transient_failure(void **state)
     rig_start(rig);
     assert_int_equal(rig->disk.fail_count, 0);
     assert_int_equal(store_phase(rig->store), STORE_READY);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     for (uint32_t i = 0; i < 8; i++)
         assert_int_equal(check(rig, i, 100), 0);
 }
@@ -447,37 +447,37 @@ static void strays(void **state)
     struct rig *rig = *state;
     rig_ready(rig);
     put_commits(rig, 0, 3);
-    struct memory_file *stray = NULL;
-    for (int i = 0; i < MEMORY_FILES && stray == NULL; i++)
+    struct memory_file *spare = NULL;
+    for (int i = 0; i < MEMORY_FILES && spare == NULL; i++)
         if (rig->disk.files[i].named == false)
-            stray = &rig->disk.files[i];
-    assert_non_null(stray);
+            spare = &rig->disk.files[i];
+    assert_non_null(spare);
     struct memory_file *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
-    free(stray->data);
-    free(stray->stable);
-    *stray = *segment;
-    stray->data = calloc(1, segment->room);
-    stray->stable = calloc(1, segment->room);
-    stray->name.id = stray->stable_name.id = 70;
-    memcpy(stray->data, segment->data, 4096);
-    memcpy(stray->stable, segment->data, 4096);
+    free(spare->data);
+    free(spare->stable);
+    *spare = *segment;
+    spare->data = calloc(1, segment->capacity);
+    spare->stable = calloc(1, segment->capacity);
+    spare->name.id = spare->stable_name.id = 70;
+    memcpy(spare->data, segment->data, 4096);
+    memcpy(spare->stable, segment->data, 4096);
     rig_crash(rig);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 70));
     assert_int_equal(check(rig, 1, 100), 0);
 
     for (int i = 0; i < MEMORY_FILES; i++)
         if (!rig->disk.files[i].named && !rig->disk.files[i].stable_named)
-            stray = &rig->disk.files[i];
+            spare = &rig->disk.files[i];
     segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
-    free(stray->data);
-    free(stray->stable);
-    *stray = *segment;
-    stray->data = calloc(1, segment->room);
-    stray->stable = calloc(1, segment->room);
-    stray->name.id = stray->stable_name.id = 71;
-    memcpy(stray->data, segment->data, 8192);
-    memcpy(stray->stable, segment->data, 8192);
-    stray->used = stray->stable_used = 8192;
+    free(spare->data);
+    free(spare->stable);
+    *spare = *segment;
+    spare->data = calloc(1, segment->capacity);
+    spare->stable = calloc(1, segment->capacity);
+    spare->name.id = spare->stable_name.id = 71;
+    memcpy(spare->data, segment->data, 8192);
+    memcpy(spare->stable, segment->data, 8192);
+    spare->used = spare->stable_used = 8192;
     rig_crash(rig);
     assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 71));
     assert_int_equal(check(rig, 1, 100), KHO_EUNKNOWN);
@@ -508,7 +508,7 @@ static void other_alignment(void **state)
         put_commits(rig, a * 10, 5);
         for (uint32_t i = 0; i < a * 10 + 5; i++)
             assert_int_equal(check(rig, i, 100), i % 10 < 5 ? 0 : KHO_ENOTFOUND);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     }
     rig_kill(rig);
     for (uint32_t i = 0; i < 35; i++)
@@ -566,12 +566,12 @@ static void last_footer_fails(void **state)
     assert_int_equal(stats[STAT_records], count); /* The commit in the next segment was applied. */
     rig_kill(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     for (uint32_t i = 1; i < count; i++)
         assert_int_equal(check(rig, i, 40000), 0);
     put_commits(rig, 100, 5);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
 }
 
 int main(void)

@@ -11,11 +11,11 @@ enum { RECORDS = 16, LEN = 3000 };
 static uint64_t allocations, fail_at;
 static bool none; /* If set, every allocation fails. */
 
-void *__real_world_allocate(struct shard_world *world, size_t size, size_t alignment);
-void *__wrap_world_allocate(struct shard_world *world, size_t size, size_t alignment);
-void *__wrap_world_allocate(struct shard_world *world, size_t size, size_t alignment)
+void *__real_env_allocate(struct shard_env *env, size_t size, size_t alignment);
+void *__wrap_env_allocate(struct shard_env *env, size_t size, size_t alignment);
+void *__wrap_env_allocate(struct shard_env *env, size_t size, size_t alignment)
 {
-    return none || ++allocations == fail_at ? NULL : __real_world_allocate(world, size, alignment);
+    return none || ++allocations == fail_at ? NULL : __real_env_allocate(env, size, alignment);
 }
 
 static int put(struct rig *rig, uint32_t number, uint32_t len)
@@ -50,8 +50,8 @@ static void stray_create(struct rig *rig, const struct memory_file *like)
     memory_disk_remove(stray);
     *stray = *like;
     stray->name.id = stray->stable_name.id = 70;
-    stray->data = calloc(1, like->room);
-    stray->stable = calloc(1, like->room);
+    stray->data = calloc(1, like->capacity);
+    stray->stable = calloc(1, like->capacity);
     assert_true(stray->data != NULL && stray->stable != NULL);
     memory_disk_fill(stray, 8192, 10, 7);
 }
@@ -83,8 +83,8 @@ static void blocks_make(struct rig *rig, enum contents contents)
     memory_disk_crash(&rig->disk);
     struct memory_file *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
     memory_disk_flip(segment, at[0] + 20, 1);
-    memory_disk_flip(segment, at[1] + COMMIT_HEAD + BLOCK_HEAD + 20, 1);
-    memory_disk_flip(segment, at[2] + COMMIT_HEAD + 20, 1);
+    memory_disk_flip(segment, at[1] + COMMIT_HEADER + BLOCK_HEADER + 20, 1);
+    memory_disk_flip(segment, at[2] + COMMIT_HEADER + 20, 1);
     if (contents == GARBAGE)
         memory_disk_flip(segment, 3u << 20, 1);
     stray_create(rig, segment);
@@ -108,7 +108,7 @@ static void footers_make(struct rig *rig)
     rig_crash(rig);
     assert_int_equal(check(rig, 0, 150000), KHO_EDAMAGED);
     rig_run(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
     store_destroy(rig->store);
     rig->store = NULL;
     memory_disk_crash(&rig->disk);
@@ -120,12 +120,12 @@ static int start(struct rig *rig, uint64_t n)
 {
     struct file_found files[MEMORY_FILES];
     size_t count = memory_disk_list(&rig->disk, files, MEMORY_FILES);
-    world_init(&rig->world, rig->options.memory_max, rig->options.seed);
+    env_init(&rig->env, rig->options.memory_max, rig->options.seed);
     allocations = 0;
     fail_at = n;
-    int error = store_create(&rig->options, &rig->world, &rig->store);
+    int error = store_create(&rig->options, &rig->env, &rig->store);
     if (error != 0) {
-        assert_int_equal(rig->world.memory_bytes, 0);
+        assert_int_equal(rig->env.memory_bytes, 0);
         rig->store = NULL;
         return error;
     }
@@ -139,7 +139,7 @@ static void end(struct rig *rig)
     fail_at = 0;
     store_destroy(rig->store);
     rig->store = NULL;
-    assert_int_equal(rig->world.memory_bytes, 0);
+    assert_int_equal(rig->env.memory_bytes, 0);
     memory_disk_crash(&rig->disk);
 }
 
@@ -190,7 +190,7 @@ static void starts(struct rig *rig, enum contents contents)
     }
     /* The failed startups have caused no additional damage. */
     assert_int_equal(start(rig, 0), STORE_READY);
-    assert_in_range(store_episodes(rig->store, NULL, 0), 1, 2);
+    assert_in_range(store_markers(rig->store, NULL, 0), 1, 2);
     assert_int_equal(store_suspect(rig->store), contents == GARBAGE);
     uint32_t all = contents == FOOTERS ? RECORDS : MANY + 3, there = repaired(rig, contents);
     assert_in_range(there, contents == FOOTERS ? all - 2 : all - 42, all - 1);
@@ -231,7 +231,7 @@ static void ever_less_memory(void **state)
         tried++;
         if (phase == STORE_READY) {
             served++;
-            assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+            assert_int_equal(store_markers(rig->store, NULL, 0), 1);
         } else {
             ended++;
             assert_true(phase == -ENOMEM || strstr(rig->last_event, "memory") != NULL);
@@ -324,7 +324,7 @@ static void apply_without_memory(void **state)
     rig_release(rig);
     rig_run(rig);
     assert_int_equal(store_durable(rig->store), durable);
-    assert_non_null(strstr(rig->last_event, "no memory for the index"));
+    assert_non_null(strstr(rig->last_event, "out of memory for the index"));
     rig->last_event[0] = 0;
     rig_pass(rig, 50);
     rig_pass(rig, 500);
@@ -358,16 +358,16 @@ static void apply_without_memory_at_shutdown(void **state)
         rig->hold_commits = false;
         rig_release(rig);
         uint64_t durable = store_durable(rig->store);
-        assert_true(durable < store_sequence_taken(rig->store));
+        assert_true(durable < store_sequence_accepted(rig->store));
         none = which == 0;
         rig_stop(rig);
         assert_int_equal(store_phase(rig->store), STORE_STOPPED);
         assert_int_equal(store_durable(rig->store) > durable, which == 1);
         if (which == 0)
-            assert_non_null(strstr(rig->last_event, "the next start finds them"));
+            assert_non_null(strstr(rig->last_event, "the next start will recover them"));
         none = false;
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
         for (uint32_t i = 100; i < 1300; i++)
             assert_int_equal(check(rig, i, 100), 0);
     }

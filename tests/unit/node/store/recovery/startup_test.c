@@ -47,8 +47,8 @@ static void stray_create(struct rig *rig, uint64_t id, uint64_t bytes)
     memory_disk_remove(to);
     *to = *from;
     to->name.id = to->stable_name.id = id;
-    to->data = calloc(1, from->room);
-    to->stable = calloc(1, from->room);
+    to->data = calloc(1, from->capacity);
+    to->stable = calloc(1, from->capacity);
     assert_true(to->data != NULL && to->stable != NULL);
     memcpy(to->data, from->data, bytes);
     memcpy(to->stable, from->data, bytes);
@@ -95,7 +95,7 @@ static void ops_fail(void **state)
                  {OP_READ, {-EIO, -ENOMEM}},
                  {OP_CLOSE_FILE, {-EIO}},
                  {OP_SYNC, {-EIO, -ENOSPC}},
-                 {OP_SYNC_FOLDER, {-EIO}},
+                 {OP_SYNC_DIR, {-EIO}},
                  {OP_UNLINK, {-EIO, -ENOENT}}};
     struct rig *rig = *state;
     uint32_t tried = 0, failed = 0, served = 0;
@@ -114,11 +114,11 @@ static void ops_fail(void **state)
                 if (store_phase(rig->store) == STORE_FAILED) {
                     failed++;
                     assert_true(fired);
-                    assert_true(strstr(rig->last_event, "can't start") != NULL ||
+                    assert_true(strstr(rig->last_event, "cannot start") != NULL ||
                                 strstr(rig->last_event, "replacing the file 'manifest'") != NULL);
                 } else {
                     served++;
-                    bool reported = store_episodes(rig->store, NULL, 0) > 0;
+                    bool reported = store_markers(rig->store, NULL, 0) > 0;
                     for (uint32_t i = 0; i < RECORDS; i++) {
                         int status = check(rig, i, LEN);
                         if (status != 0 &&
@@ -130,7 +130,7 @@ static void ops_fail(void **state)
                 /* The failure was transient, so the next startup finds the data. */
                 rig_crash(rig);
                 assert_int_equal(store_phase(rig->store), STORE_READY);
-                if (store_episodes(rig->store, NULL, 0) == 0)
+                if (store_markers(rig->store, NULL, 0) == 0)
                     expect_present(rig);
                 tried++;
                 if (!fired)
@@ -186,13 +186,13 @@ static void foreign_files(void **state)
     struct rig *rig = *state;
     directory_create(rig, false);
     rig->options.shard_count = 2;
-    fails_with(rig, "of another shard");
+    fails_with(rig, "belongs to another shard");
     rig->options.shard = 1;
-    fails_with(rig, "of another shard");
+    fails_with(rig, "belongs to another shard");
     rig->options.shard = 0;
     rig->options.shard_count = 1;
     rig->options.incarnation.bytes[1] ^= 1;
-    fails_with(rig, "of another data folder");
+    fails_with(rig, "belongs to another data directory");
     rig->options.incarnation.bytes[1] ^= 1;
 
     struct memory_file *manifest = memory_disk_file(&rig->disk, FILE_MANIFEST, 0);
@@ -213,7 +213,7 @@ static void foreign_files(void **state)
     map->data[8] ^= 1; /* Change the cluster ID. */
     struct kho_id hash = map_hash(map->data, kho_load32(map->data + 76));
     memcpy(map->data + 32, hash.bytes, 16);
-    fails_with(rig, "'map' is of another cluster");
+    fails_with(rig, "'map' belongs to another cluster");
     memcpy(map->data + 8, other[0], 24);
     hash = map_hash(map->data, kho_load32(map->data + 76));
     memcpy(map->data + 32, hash.bytes, 16);
@@ -224,7 +224,7 @@ static void foreign_files(void **state)
 }
 
 /* Encodes a map of the same cluster with twice as many partitions. Returns its size. */
-static size_t larger_map(const struct rig *rig, uint8_t *to, size_t room)
+static size_t larger_map(const struct rig *rig, uint8_t *to, size_t capacity)
 {
     struct map_node node = {.name = "a",
                             .incarnation = rig->options.incarnation,
@@ -254,7 +254,7 @@ static size_t larger_map(const struct rig *rig, uint8_t *to, size_t room)
                               .collections = &collection,
                               .table = table,
                               .since = since};
-    assert_true(map_size(&parts) <= room);
+    assert_true(map_size(&parts) <= capacity);
     map_encode(&parts, to);
     return map_size(&parts);
 }
@@ -268,10 +268,10 @@ static void another_maps_partitions(void **state)
     directory_create(rig, false);
     struct memory_file *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
     assert_true(map->size <= sizeof before && map->used <= sizeof before);
-    larger_map(rig, bytes, map->room);
+    larger_map(rig, bytes, map->capacity);
     memcpy(before, map->data, map->used);
-    memcpy(map->data, bytes, kho_min(map->room, sizeof bytes));
-    fails_with(rig, "'map' is of another cluster");
+    memcpy(map->data, bytes, kho_min(map->capacity, sizeof bytes));
+    fails_with(rig, "'map' belongs to another cluster");
     memcpy(map->data, before, map->used);
     rig_start(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
@@ -306,10 +306,10 @@ static void an_older_map(void **state)
         uint8_t newest[4096];
         map = memory_disk_file(&rig->disk, FILE_MAP, 0);
         size_t newest_used = map->used;
-        assert_true(newest_used <= sizeof newest && older_used <= map->room);
+        assert_true(newest_used <= sizeof newest && older_used <= map->capacity);
         memcpy(newest, map->data, newest_used);
         memcpy(map->data, older, older_used);
-        fails_with(rig, "'map' is older than records of this folder");
+        fails_with(rig, "'map' is older than records in this data directory");
         memcpy(map->data, newest, newest_used);
         rig_start(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
@@ -354,13 +354,13 @@ static void not_named(void **state)
     struct rig *rig = *state;
     directory_create(rig, false);
     struct memory_file *map = memory_disk_file(&rig->disk, FILE_MAP, 0);
-    map->data[KHO_MAP_HEAD + 32 + 5] ^= 1;
+    map->data[KHO_MAP_HEADER + 32 + 5] ^= 1;
     struct kho_id hash = map_hash(map->data, kho_load32(map->data + 76));
     memcpy(map->data + 32, hash.bytes, 16);
     rig->last_event[0] = 0;
     rig_start(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
-    assert_non_null(strstr(rig->last_event, "doesn't name this folder"));
+    assert_non_null(strstr(rig->last_event, "does not include this data directory"));
     struct rig_key key = rig_key(1, 3);
     assert_true(rig_probe(rig, &key, NULL) != WIRE_ABSENT);
 }
@@ -375,7 +375,7 @@ static void foreign_segments(void **state)
         struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
         struct identity identity = {.cluster = {{9, 9, 9, 9}},
                                     .incarnation = rig->options.incarnation};
-        struct segment_head header = {.segment = 1, .size = 1u << 20, .alignment = 4096};
+        struct segment_header header = {.segment = 1, .size = 1u << 20, .alignment = 4096};
         if (which == 0)
             identity.cluster.bytes[0] ^= 1;
         else if (which == 1)
@@ -384,17 +384,17 @@ static void foreign_segments(void **state)
             identity.shard = 1;
         else
             header.segment = 2;
-        segment_head_encode(&header, &identity, file->data);
+        segment_header_encode(&header, &identity, file->data);
         rig_start(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 1);
         for (uint32_t i = 0; i < RECORDS; i++)
             assert_int_equal(check(rig, i, LEN), KHO_EUNKNOWN);
         clear_markers(rig);
         assert_int_equal(check(rig, 0, LEN), KHO_ENOTFOUND);
         assert_int_equal(check(rig, RECORDS - 1, LEN), 0);
         /* Compaction deletes the file, and later writes survive. */
-        rig->options.compact_rate = rig->store->depot.options.compact_rate = 1ull << 30;
+        rig->options.compact_rate = rig->store->shared.options.compact_rate = 1ull << 30;
         for (uint32_t i = 0; i < 2 * RECORDS; i++) {
             put(rig, RECORDS + i, LEN);
             rig_pass(rig, 100);
@@ -472,7 +472,7 @@ static void misplaced(void **state)
         rig_start(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
         /* The unexpected bytes are reported, and no record is lost or invented. */
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 1);
         for (uint32_t i = 0; i < RECORDS; i++)
             assert_int_equal(check(rig, i, LEN), 0);
         assert_true(check(rig, RECORDS, LEN) != 0);
@@ -484,20 +484,20 @@ static void misplaced(void **state)
 static void reseal(struct memory_file *file, uint64_t at, const struct identity *identity,
                    uint32_t records, bool garble)
 {
-    struct commit_head header;
-    struct block_head block;
+    struct commit_header header;
+    struct block_header block;
     struct kho_id checksum;
     uint8_t *bytes = file->data + at;
-    assert_int_equal(commit_head_decode(bytes, identity, &header, &checksum), 0);
-    assert_int_equal(block_head_decode(bytes + COMMIT_HEAD, identity, &block), 0);
+    assert_int_equal(commit_header_decode(bytes, identity, &header, &checksum), 0);
+    assert_int_equal(block_header_decode(bytes + COMMIT_HEADER, identity, &block), 0);
     if (garble)
-        memset(bytes + COMMIT_HEAD + BLOCK_HEAD, 0xFF, 8);
+        memset(bytes + COMMIT_HEADER + BLOCK_HEADER, 0xFF, 8);
     block.records = records;
-    block.body_hash = hash128(bytes + COMMIT_HEAD + BLOCK_HEAD, block.stored_len);
-    block_head_encode(&block, identity, bytes + COMMIT_HEAD);
-    memset(&header.heads_hash, 0, sizeof header.heads_hash);
-    commit_hash_head(&header.heads_hash, bytes + COMMIT_HEAD);
-    commit_head_encode(&header, identity, bytes, &checksum);
+    block.body_hash = hash128(bytes + COMMIT_HEADER + BLOCK_HEADER, block.stored_len);
+    block_header_encode(&block, identity, bytes + COMMIT_HEADER);
+    memset(&header.headers_hash, 0, sizeof header.headers_hash);
+    commit_hash_block_header(&header.headers_hash, bytes + COMMIT_HEADER);
+    commit_header_encode(&header, identity, bytes, &checksum);
 }
 
 /* A block with correct checksums but invalid contents is detected as corrupt at startup and is
@@ -521,22 +521,24 @@ static void invalid_block_contents(void **state)
         struct identity identity = {.cluster = {{9, 9, 9, 9}},
                                     .incarnation = rig->options.incarnation};
         struct memory_file *file = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
-        struct block_head block;
-        struct commit_head commit;
+        struct block_header block;
+        struct commit_header commit;
         struct kho_id checksum;
         uint64_t at = 4096;
         for (int i = 0; i < 2; i++) {
-            assert_int_equal(commit_head_decode(file->data + at, &identity, &commit, &checksum), 0);
+            assert_int_equal(commit_header_decode(file->data + at, &identity, &commit, &checksum),
+                             0);
             at += commit.length;
         }
-        assert_int_equal(block_head_decode(file->data + at + COMMIT_HEAD, &identity, &block), 0);
+        assert_int_equal(block_header_decode(file->data + at + COMMIT_HEADER, &identity, &block),
+                         0);
         assert_int_equal(block.codec, packed ? KHO_CODEC_LZ4 : KHO_CODEC_NONE);
         /* The cases are invalid LZ4 data (0), invalid records (1), a record count that is too high
          * (2), and an unchanged block as a control (3). */
         reseal(file, at, &identity, which == 2 ? 2 : 1, which < 2);
         rig_start(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), which == 3 ? 0 : 1);
+        assert_int_equal(store_markers(rig->store, NULL, 0), which == 3 ? 0 : 1);
         if (which < 3)
             assert_int_equal(check(rig, 2, len), KHO_EUNKNOWN);
         else

@@ -63,7 +63,7 @@ static void hole_before_the_next_segment(void **state)
             rig->hold_commits = false;
             rig_crash(rig);
             assert_int_equal(store_phase(rig->store), STORE_READY);
-            assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+            assert_int_equal(store_markers(rig->store, NULL, 0), 0);
             assert_int_equal(check(rig, number, 60000), KHO_ENOTFOUND);
             assert_int_equal(check(rig, number + 1, 60000), KHO_ENOTFOUND);
             for (uint32_t i = 0; i < number; i++)
@@ -94,7 +94,7 @@ static void garbage_in_the_next_segment(void **state)
             rig_run(rig);
         }
         rig_crash(rig);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 1);
         for (uint32_t i = 0; i < number; i++)
             assert_int_equal(check(rig, i, 60000), 0);
         for (uint32_t i = 0; i < pass * 40 + 40; i++)
@@ -123,7 +123,7 @@ static void torn_tail_without_next_segment(void **state)
     memory_disk_remove(memory_disk_file(&rig->disk, FILE_SEGMENT, 2));
     rig_crash(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
     assert_int_equal(check(rig, 100, 60000), KHO_EUNKNOWN);
     for (uint32_t i = 200; i < 220; i++) {
         put(rig, i, 60000);
@@ -131,8 +131,8 @@ static void torn_tail_without_next_segment(void **state)
         assert_int_equal(store_failed(rig->store), 0);
     }
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
-    assert_int_equal(store_durable(rig->store), store_sequence_taken(rig->store));
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
+    assert_int_equal(store_durable(rig->store), store_sequence_accepted(rig->store));
     rig_map_build(rig, 2, 0, 1);
     assert_int_equal(rig_map_set(rig), 0);
     assert_int_equal(rig_clear_markers(rig), 0);
@@ -160,7 +160,7 @@ static void torn_tail_under_another_alignment(void **state)
     for (uint32_t pass = 0; pass < 3; pass++) {
         rig_crash(rig);
         assert_int_equal(store_phase(rig->store), STORE_READY);
-        assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+        assert_int_equal(store_markers(rig->store, NULL, 0), 0);
         put(rig, 200 + pass, 60000);
         rig_run(rig);
         for (uint32_t i = 0; i < 20; i++)
@@ -189,10 +189,10 @@ static void last_block_behind_known_damage(void **state)
     assert_int_equal(rig_map_set(rig), 0);
     assert_int_equal(rig_clear_markers(rig), 0);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), block + 2 * span + 30, 1);
     rig_crash(rig);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 1);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 1);
     assert_int_equal(check(rig, 102, 20000), KHO_EUNKNOWN);
 }
 
@@ -207,8 +207,8 @@ static void full_memory_updates_go_on(void **state)
         rig_run(rig);
     }
     /* This allocation stands in for an index that has grown to its limit. */
-    size_t keys = rig->world.memory_max / 16 * 15 - rig->world.memory_bytes;
-    void *index = world_allocate(&rig->world, keys, 0);
+    size_t keys = rig->env.memory_max / 16 * 15 - rig->env.memory_bytes;
+    void *index = env_allocate(&rig->env, keys, 0);
     assert_non_null(index);
     for (uint32_t i = 0; i < 800; i++)
         assert_int_equal(check(rig, i, 9000), 0);
@@ -219,7 +219,7 @@ static void full_memory_updates_go_on(void **state)
             assert_int_equal(status, 0);
             rig_run(rig);
         }
-    world_release(&rig->world, index, keys);
+    env_release(&rig->env, index, keys);
 }
 
 /* If a segment cannot be opened for lack of descriptors or permissions, startup fails instead of
@@ -244,7 +244,7 @@ static void open_refused(void **state)
     rig->disk.fail_count = 0;
     rig_crash(rig);
     assert_int_equal(store_phase(rig->store), STORE_READY);
-    assert_int_equal(store_episodes(rig->store, NULL, 0), 0);
+    assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     for (uint32_t i = 0; i < 5; i++)
         assert_int_equal(check(rig, i, 100), 0);
 }
@@ -280,7 +280,7 @@ static void below_an_unknown_value(void **state)
 static void next_segment_when_calm(void **state)
 {
     struct rig *rig = *state;
-    rig->options.calm_ms = 200;
+    rig->options.write_idle_ms = 200;
     rig_ready(rig);
     for (uint32_t i = 0; i < 20; i++) {
         put(rig, i, 60000);

@@ -1,6 +1,7 @@
-/* format_detect.c: see format_detect.h. Detection errs on the side of reading a file: whatever
- * passes here is still checked byte by byte by the reader and record by record by its format. */
-#include "client/cli/transfer/format_detect.h"
+/* format_file_type.c: see format_file_type.h. Detection errs on the side of reading a file:
+ * whatever passes here is still checked byte by byte by the reader and record by record by its
+ * format. */
+#include "client/cli/transfer/format_file_type.h"
 
 #include <ctype.h>
 #include <string.h>

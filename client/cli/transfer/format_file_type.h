@@ -1,8 +1,8 @@
-/* format_detect.h: recognises the encoding of a file, and the kinds of file that an import cannot
- * read, from the first bytes. A description completes the sentence "the file appears to be ..." and
- * includes the remedy. All returned strings are static. */
-#ifndef KHO_CLI_FORMAT_DETECT_H
-#define KHO_CLI_FORMAT_DETECT_H
+/* format_file_type.h: recognises the encoding of a file, and the kinds of file that an import
+ * cannot read, from the first bytes. A description completes the sentence "the file appears to be
+ * ..." and includes the remedy. All returned strings are static. */
+#ifndef KHO_CLIENT_CLI_TRANSFER_FORMAT_FILE_TYPE_H
+#define KHO_CLIENT_CLI_TRANSFER_FORMAT_FILE_TYPE_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -15,7 +15,7 @@ size_t detect_utf8_prefix(const uint8_t *bytes, size_t len);
 
 /* Returns true if `len` bytes from the start of a file are enough for the functions below, and
  * stores how many of them to pass. A first line of plain text is enough, so that a slow pipe is not
- * held up. The result does not depend on the pieces in which the bytes arrive. */
+ * held up. The result does not depend on the chunks in which the bytes arrive. */
 bool detect_sample(const uint8_t *bytes, size_t len, bool ended, size_t *ret_len);
 
 /* Describes a file that has the signature of an archive, a document or a database; else NULL. */

@@ -1,0 +1,106 @@
+/* help.c: see help.h. Help texts contain no line breaks within a paragraph. They are wrapped here,
+ * so that every line fits in PRINT_COLUMNS. */
+#include "client/cli/util/help.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include <base/base.h>
+
+#include "client/cli/util/print.h"
+
+enum { OPTION_COLUMN = 24, TERM_COLUMN = 16, NAME_LEN_MAX = 40 };
+
+void help_print_entry(FILE *file, const char *term, const char *text, size_t column)
+{
+    size_t used = 2 + strlen(term);
+    fprintf(file, "  %s", term);
+    if (used + 2 > column) {
+        fputc('\n', file);
+        used = 0;
+    }
+    fprintf(file, "%*s", (int)(column - used), "");
+    print_wrapped(file, column, column, "%s", text);
+}
+
+void help_print_text(const char *text)
+{
+    char *copy = must(strdup(text));
+    for (char *rest = copy, *line; (line = strsep(&rest, "\n")) != NULL;) {
+        const char *first = strsep(&line, "\t");
+        if (line != NULL)
+            help_print_entry(stdout, first, line, TERM_COLUMN);
+        else
+            print_wrapped(stdout, 0, 0, "%s", first);
+    }
+    free(copy);
+}
+
+void help_print_options(const char *title, const struct option_spec *specs)
+{
+    printf("\n%s:\n", title);
+    for (; specs->name != NULL; specs++) {
+        char term[64];
+        snprintf(term, sizeof term, "--%s%s%s", specs->name, specs->value != NULL ? " " : "",
+                 specs->value != NULL ? specs->value : "");
+        help_print_entry(stdout, term, specs->help, OPTION_COLUMN);
+    }
+}
+
+void help_print_command(const struct command *command)
+{
+    printf("Usage: kho %s%s%s\n\n", command->words, *command->arguments != '\0' ? " " : "",
+           command->arguments);
+    help_print_text(command->summary);
+    if (command->details != NULL) {
+        putchar('\n');
+        help_print_text(command->details);
+    }
+    if (command->options != NULL)
+        help_print_options("Options", command->options);
+    printf("\nExamples:\n");
+    for (const char *line = command->examples; *line != '\0';) {
+        int len = (int)strcspn(line, "\n");
+        printf("  %.*s\n", len, line);
+        line += len + (line[len] == '\n');
+    }
+    puts("\n'kho help' lists the global options, such as --cluster, --deadline and --json.");
+}
+
+/* Returns the number of insertions, deletions, substitutions and swaps of adjacent characters that
+ * turn `a` into `b`. Both have at most NAME_LEN_MAX characters. */
+static size_t edit_distance(const char *a, size_t a_len, const char *b, size_t b_len)
+{
+    /* cost[i][k] is the distance between the first i characters of a and the first k of b. */
+    size_t cost[NAME_LEN_MAX + 1][NAME_LEN_MAX + 1];
+    for (size_t i = 0; i <= a_len; i++) {
+        for (size_t k = 0; k <= b_len; k++) {
+            size_t best = i + k;
+            if (i > 0 && k > 0) {
+                best = kho_min(cost[i - 1][k], cost[i][k - 1]) + 1;
+                best = kho_min(best, cost[i - 1][k - 1] + (a[i - 1] != b[k - 1]));
+            }
+            if (i > 1 && k > 1 && a[i - 1] == b[k - 2] && a[i - 2] == b[k - 1])
+                best = kho_min(best, cost[i - 2][k - 2] + 1);
+            cost[i][k] = best;
+        }
+    }
+    return cost[a_len][b_len];
+}
+
+void suggestion_consider(struct suggestion *suggestion, const char *spelling, const char *name)
+{
+    const char *typed = suggestion->typed;
+    size_t typed_len = strlen(typed), len = strlen(spelling);
+    if (typed_len > NAME_LEN_MAX || len > NAME_LEN_MAX)
+        return;
+    size_t distance = edit_distance(typed, typed_len, spelling, len);
+    /* A prefix or an extension is close whatever its distance: "coll" or "delete". */
+    size_t common = kho_min(typed_len, len);
+    bool is_close = distance <= (typed_len <= 4 ? 1u : 2u) ||
+                    (common >= 3 && strncmp(typed, spelling, common) == 0);
+    if (is_close && (suggestion->best == NULL || distance < suggestion->distance)) {
+        suggestion->best = name;
+        suggestion->distance = distance;
+    }
+}

@@ -1,0 +1,27 @@
+/* help.h: prints the help of commands, and suggests a name for a mistyped one. */
+#ifndef KHO_CLIENT_CLI_UTIL_HELP_H
+#define KHO_CLIENT_CLI_UTIL_HELP_H
+
+#include <stdio.h>
+
+#include "client/cli/util/command.h"
+
+/* Prints one entry of a list: `term`, and `text` wrapped in a second column at `column`. */
+void help_print_entry(FILE *file, const char *term, const char *text, size_t column);
+/* Prints text on stdout, wrapping each of its lines. A line of the form "TERM\tTEXT" is printed as
+ * an entry of a list. */
+void help_print_text(const char *text);
+void help_print_options(const char *title, const struct option_spec *specs);
+void help_print_command(const struct command *command);
+
+/* The search for the name that is closest to what the user typed. Zero it and set `typed`. */
+struct suggestion {
+    const char *typed;
+    const char *best; /* NULL if no name is close enough */
+    size_t distance;  /* the edit distance of `best` */
+};
+/* Makes `name` the suggestion if `spelling` is close to what was typed, and closer than all earlier
+ * ones. `spelling` is the name itself or a part of it. `name` is borrowed. */
+void suggestion_consider(struct suggestion *suggestion, const char *spelling, const char *name);
+
+#endif
