@@ -550,11 +550,11 @@ int member_edit(struct client *client, struct map_update *change, struct map_upd
         return -EALREADY;
     /* Clear the result of an attempt on an earlier map. */
     member->result = (struct kho_node_change_result){0};
-    bool moving = client->map.previous_count > 0;
-    bool back = moving && member_is_moved(member, parts);
+    bool rebalancing = client->map.previous_count > 0;
+    bool back = rebalancing && member_is_moved(member, parts);
     bool no_data_moves =
         member->verb == KHO_NODE_SET_AUTHORITY || member->verb == KHO_NODE_SET_ADDRESS;
-    int dead = moving && !back && !no_data_moves
+    int dead = rebalancing && !back && !no_data_moves
                    ? member_replaces_dead(client, member, parts, member->change.now)
                    : 0;
     if (dead != 0)

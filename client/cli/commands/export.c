@@ -104,7 +104,7 @@ static void export_record(struct exporting *ex, const struct kho_result *result)
         record.value_len--;
     enum format_fit fit = ex->format == &format_records ? FORMAT_FITS /* it can hold any bytes */
                                                         : format_fit(&ex->validator, &record);
-    if (fit == FORMAT_UNFIT) {
+    if (fit == FORMAT_INVALID) {
         char cause[FORMAT_MESSAGE_MAX + 80];
         ex->invalid++;
         ex->exit = exit_worse(ex->exit, EXIT_OTHER);

@@ -397,17 +397,17 @@ enum format_fit format_fit(struct splitter *s, const struct format_record *recor
     const char *separator = s->options.format->separator;
     uint8_t lead[FORMAT_LEAD_MAX];
     if (s->options.format->lead != NULL && !feed(s, lead, s->options.format->lead(record, lead)))
-        return FORMAT_UNFIT;
+        return FORMAT_INVALID;
     if (record->value_len > 0 && !feed(s, record->value, record->value_len))
-        return FORMAT_UNFIT;
+        return FORMAT_INVALID;
     if (!feed(s, separator, strlen(separator)))
-        return FORMAT_UNFIT;
+        return FORMAT_INVALID;
     splitter_end(s);
     struct format_record got;
     if (splitter_next(s, &got) != 1)
-        return FORMAT_UNFIT;
+        return FORMAT_INVALID;
     if (!same_bytes(got.value, got.value_len, record->value, record->value_len))
-        return FORMAT_UNFIT;
+        return FORMAT_INVALID;
     if (s->options.format == &format_lines)
         return FORMAT_FITS; /* its keys are line numbers, which are not stored in the file */
     return same_bytes(got.key, got.key_len, record->key, record->key_len) ? FORMAT_FITS

@@ -236,7 +236,7 @@ int splitter_set_key(struct splitter *s, struct format_record *record, const uin
 enum format_fit {
     FORMAT_FITS,
     FORMAT_OTHER_KEY, /* the value is preserved, but an import would derive a different key */
-    FORMAT_UNFIT      /* the value is not preserved; s->message gives the reason, if known */
+    FORMAT_INVALID    /* the value is not preserved; s->message gives the reason, if known */
 };
 enum format_fit format_fit(struct splitter *s, const struct format_record *record);
 

@@ -195,8 +195,8 @@ static int map_use(struct recovery *recovery)
 }
 
 /* Reads a whole file into the buffer. Returns 1 if an op is in flight, 0 when done, or an error. */
-static int small_file(struct recovery *recovery, const struct file_found *found, int32_t file,
-                      bool completed)
+static int read_small_file(struct recovery *recovery, const struct file_found *found, int32_t file,
+                           bool completed)
 {
     int result = completed ? recovery->op.result : 0;
     if (!completed) {
@@ -236,7 +236,7 @@ static int phase_manifest(struct recovery *recovery, bool completed)
         recovery->fresh = true;
         return phase_begin(recovery, PHASE_DONE);
     }
-    int state = small_file(recovery, found, STORE_FILE_MANIFEST, completed);
+    int state = read_small_file(recovery, found, STORE_FILE_MANIFEST, completed);
     if (state > 0)
         return state;
     if (state < 0)
@@ -253,7 +253,7 @@ static int phase_map(struct recovery *recovery, bool completed)
             return fail_start(recovery, "the file 'map' is missing", -ENOENT, MAP_REMEDY);
         return phase_begin(recovery, PHASE_SEGMENTS);
     }
-    int state = small_file(recovery, found, STORE_FILE_MAP, completed);
+    int state = read_small_file(recovery, found, STORE_FILE_MAP, completed);
     if (state > 0)
         return state;
     if (state < 0)

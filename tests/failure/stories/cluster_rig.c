@@ -258,7 +258,7 @@ void cluster_rig_write_rejected(struct cluster_rig *t)
 {
     struct raw raw;
     struct wire_header header;
-    const uint8_t *answer;
+    const uint8_t *response;
     uint8_t body[KHO_RECORD_HEADER + 64];
     struct record record = {
         .collection = 99,
@@ -273,8 +273,8 @@ void cluster_rig_write_rejected(struct cluster_rig *t)
     int rc = raw_open(&raw, &t->cluster->nodes[0], &t->cluster->id, 0);
     if (rc == 0 && raw.hello.status == 0) {
         raw_send(&raw, WIRE_WRITE, 0, 1, raw.hello.epoch, raw.hello.map_hash, body, len);
-        rc = raw_receive(&raw, &header, &answer);
-        if (rc == 0 && header.status == 0 && (int32_t)kho_load32(answer) == 0)
+        rc = raw_receive(&raw, &header, &response);
+        if (rc == 0 && header.status == 0 && (int32_t)kho_load32(response) == 0)
             failure_violation("a write to a collection that does not exist was acknowledged");
     }
     cluster_rig_check(t);

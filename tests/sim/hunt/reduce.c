@@ -141,14 +141,14 @@ bool reduce(struct reduction *r, run_call run, const struct run_result *found,
     if (subprocess_init(&r->subprocess) != 0)
         return false;
     snprintf(r->first, sizeof r->first, "%s", found->failure);
-    struct limits asked = r->limits, before;
+    struct limits initial = r->limits, before;
     for (int pass = 0; pass < PASSES_MAX && !budget_spent(r); pass++) {
         before = r->limits;
         fewer_rounds(r);
         fewer_faults(r);
         fewer_calls(r);
-        r->any = memcmp(&asked.without, &r->limits.without, sizeof asked.without) == 0 &&
-                 asked.calls_max == r->limits.calls_max;
+        r->any = memcmp(&initial.without, &r->limits.without, sizeof initial.without) == 0 &&
+                 initial.calls_max == r->limits.calls_max;
         if (!r->any && limits_same(&before, &r->limits))
             break;
     }
