@@ -55,7 +55,7 @@ struct sim_item {
     X(torn_512)                                                                                    \
     X(torn_4096)                                                                                   \
     X(garbage)                                                                                     \
-    X(folder_lost)                                                                                 \
+    X(dir_entry_lost)                                                                              \
     X(stale)                                                                                       \
     X(lost_write)                                                                                  \
     X(misdirected_write)                                                                           \
@@ -70,11 +70,11 @@ struct sim_item {
     X(short_read)                                                                                  \
     X(short_write)                                                                                 \
     X(slow_disk)                                                                                   \
-    X(manifest_rot)                                                                                \
-    X(map_rot)                                                                                     \
+    X(manifest_corrupt)                                                                            \
+    X(map_corrupt)                                                                                 \
     X(truncate)                                                                                    \
     X(unlink)                                                                                      \
-    X(footer_rot)                                                                                  \
+    X(footer_corrupt)                                                                              \
     /* the network */                                                                              \
     X(delay)                                                                                       \
     X(reorder)                                                                                     \
@@ -92,8 +92,8 @@ struct sim_item {
     X(join)                                                                                        \
     X(leave)                                                                                       \
     /* etcd as map authority */                                                                    \
-    X(etcd_move)                                                                                   \
-    X(etcd_home)                                                                                   \
+    X(authority_to_etcd)                                                                           \
+    X(authority_to_node)                                                                           \
     X(etcd_away)                                                                                   \
     X(etcd_slow)                                                                                   \
     X(etcd_lost)                                                                                   \

@@ -7,7 +7,8 @@ void node_wipe(struct node *node)
     KHO_ASSERT(!node->up);
     for (uint32_t i = 0; i < node->shard_count; i++)
         vdisk_wipe(node->shards[i].disk);
-    sim_rng(node->cluster->sim, "folder", (uint64_t)node->index << 32 | node->generation, &rng);
+    sim_rng(node->cluster->sim, "incarnation", (uint64_t)node->index << 32 | node->generation,
+            &rng);
     node->incarnation = kho_random_id(&rng);
     sim_trace(node->cluster->sim, "fault: the data directory of %s is reinitialised", node->name);
 }

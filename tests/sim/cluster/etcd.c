@@ -63,7 +63,7 @@ struct vetcd *vetcd_create(struct sim *sim, vetcd_on_report on_report, void *own
     etcd->on_report = on_report;
     etcd->owner = owner;
     sim_rng(sim, "etcd's store", 0, &etcd->rng);
-    sim_rng(sim, "etcd's pace", 0, &etcd->timing_rng);
+    sim_rng(sim, "etcd latency", 0, &etcd->timing_rng);
     etcd->id = kho_random_next(&etcd->rng) | 1;
     etcd->now = 1 + rng_below(&etcd->rng, 1000); /* the store has other users too */
     queue_init(&etcd->requests);

@@ -100,7 +100,7 @@ static void directory_crash(struct vdisk *disk)
         lost |= !keep;
     }
     if (lost)
-        sim_fault(sim, SIM_FAULT_folder_lost);
+        sim_fault(sim, SIM_FAULT_dir_entry_lost);
     disk->change_count = 0;
     dir_assign(&disk->seen, &disk->stable);
 }

@@ -50,9 +50,9 @@ static const uint8_t rarity[SIM_FAULT_COUNT] = {
     [SIM_FAULT_sync_error] = 1,
     [SIM_FAULT_no_space] = 1,
     [SIM_FAULT_slow_disk] = 2,
-    [SIM_FAULT_manifest_rot] = 1,
-    [SIM_FAULT_map_rot] = 1,
-    [SIM_FAULT_footer_rot] = 8,
+    [SIM_FAULT_manifest_corrupt] = 1,
+    [SIM_FAULT_map_corrupt] = 1,
+    [SIM_FAULT_footer_corrupt] = 8,
     [SIM_FAULT_delay] = 16,
     [SIM_FAULT_drop] = 20,
     [SIM_FAULT_half_drop] = 20,
@@ -63,7 +63,7 @@ static const uint8_t rarity[SIM_FAULT_COUNT] = {
     [SIM_FAULT_repair] = 6,
     [SIM_FAULT_collection] = 2,
     [SIM_FAULT_member] = 4,
-    [SIM_FAULT_etcd_move] = 8,
+    [SIM_FAULT_authority_to_etcd] = 8,
     [SIM_FAULT_etcd_away] = 12,
     [SIM_FAULT_etcd_watch] = 12,
     [SIM_FAULT_etcd_stale] = 12,
@@ -86,8 +86,8 @@ static bool hard_to_trigger(enum sim_fault fault)
     case SIM_FAULT_sync_error:
     case SIM_FAULT_no_space:
     case SIM_FAULT_slow_disk:
-    case SIM_FAULT_manifest_rot:
-    case SIM_FAULT_map_rot:
+    case SIM_FAULT_manifest_corrupt:
+    case SIM_FAULT_map_corrupt:
     case SIM_FAULT_partition:
     case SIM_FAULT_one_way:
         return true;
@@ -115,8 +115,8 @@ static bool disables_node(enum sim_fault fault)
     case SIM_FAULT_sync_error:
     case SIM_FAULT_no_space:
     case SIM_FAULT_slow_disk:
-    case SIM_FAULT_manifest_rot:
-    case SIM_FAULT_map_rot:
+    case SIM_FAULT_manifest_corrupt:
+    case SIM_FAULT_map_corrupt:
     case SIM_FAULT_partition:
     case SIM_FAULT_one_way:
         return true;
@@ -267,11 +267,11 @@ static void injector_run(struct injector *t)
     case SIM_FAULT_zero:
         inject_zeroing(t);
         break;
-    case SIM_FAULT_manifest_rot:
-    case SIM_FAULT_map_rot:
+    case SIM_FAULT_manifest_corrupt:
+    case SIM_FAULT_map_corrupt:
         inject_file_damage(t);
         break;
-    case SIM_FAULT_footer_rot:
+    case SIM_FAULT_footer_corrupt:
         inject_footer_damage(t);
         break;
     case SIM_FAULT_delay:
@@ -311,7 +311,7 @@ static void injector_run(struct injector *t)
     case SIM_FAULT_member:
         admin_member(w);
         break;
-    case SIM_FAULT_etcd_move:
+    case SIM_FAULT_authority_to_etcd:
     case SIM_FAULT_etcd_away:
     case SIM_FAULT_etcd_watch:
     case SIM_FAULT_etcd_stale:

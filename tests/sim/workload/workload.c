@@ -43,7 +43,7 @@ static void shape_draw(const struct sim *sim, struct cluster_options *o)
     o->alignment = one_in(sim, "alignment", 3) ? 512 : 4096;
     o->commits_max = (uint32_t)draw(sim, "commits", 1, 4);
     o->footer_entries = (uint32_t)one_of(sim, "footer entries", 1, 10, 100);
-    o->empty_commit_ms = (uint32_t)one_of(sim, "idle mark", 5, 20, 100);
+    o->empty_commit_ms = (uint32_t)one_of(sim, "empty commit", 5, 20, 100);
     o->compact_rate = one_in(sim, "no compaction", 8)
                           ? 0
                           : (uint64_t)one_of(sim, "compaction rate", 1, 16, 256) << 20;
@@ -69,7 +69,7 @@ static void rebalance_plan(const struct sim *sim, struct plan *p, struct cluster
     o->replicas = 3;
     o->write_quorum = o->read_quorum = 2;
     p->depth = 1;
-    p->think_ns = draw(sim, "moving think", 50, 300) * SIM_MS;
+    p->think_ns = draw(sim, "rebalance think", 50, 300) * SIM_MS;
 }
 
 void plan_draw(struct sim *sim, struct plan *ret_plan, struct cluster_options *ret_options)
@@ -140,8 +140,9 @@ void plan_draw(struct sim *sim, struct plan *ret_plan, struct cluster_options *r
     if (!p->unsurvivable && one_in(sim, "memory", 16))
         memory_plan(p, o);
     if (o->ballast == 0 && !p->unsurvivable)
-        o->standbys = (uint32_t)draw(sim, "spares", 0, kho_min(2, o->nodes - o->replicas));
-    p->rebalancing = !p->unsurvivable && !p->churn && o->ballast == 0 && one_in(sim, "moving", 8);
+        o->standbys = (uint32_t)draw(sim, "standbys", 0, kho_min(2, o->nodes - o->replicas));
+    p->rebalancing =
+        !p->unsurvivable && !p->churn && o->ballast == 0 && one_in(sim, "rebalancing", 8);
     if (p->rebalancing)
         rebalance_plan(sim, p, o);
     if (o->nodes - o->standbys > o->replicas && !one_in(sim, "no zones", 4))

@@ -38,7 +38,7 @@ static void admin_call_check(const struct admin_call *admin_call, const struct c
     bool removed = a->verb == CLIENT_MEMBER && admin_call->verb == KHO_NODE_REMOVE &&
                    admin_call->known && a->status == -ENOENT;
     bool change = a->verb >= CLIENT_COLLECTION_CREATE && a->verb <= CLIENT_SET_AUTHORITY;
-    bool wiped = w->sim->faults[SIM_FAULT_wipe] + w->sim->faults[SIM_FAULT_manifest_rot] > 0;
+    bool wiped = w->sim->faults[SIM_FAULT_wipe] + w->sim->faults[SIM_FAULT_manifest_corrupt] > 0;
     bool lost = a->status == KHO_EETCDMAP && !wiped;
     if (change && (a->status == KHO_EEPOCHOLD || lost))
         sim_fail(w->sim, "an admin call fails with %s (verb %d)", kho_error_name(a->status),
@@ -78,7 +78,8 @@ static void admin_call_done(struct call_result *a, void *arg)
     if (!a->crashed && a->status == 0)
         map_changes_done(&w->map_changes, admin_call->change_id);
     if (a->verb == CLIENT_SET_AUTHORITY && !a->crashed && a->status == 0)
-        sim_fault(w->sim, admin_call->to_etcd ? SIM_FAULT_etcd_move : SIM_FAULT_etcd_home);
+        sim_fault(w->sim,
+                  admin_call->to_etcd ? SIM_FAULT_authority_to_etcd : SIM_FAULT_authority_to_node);
     w->rolled_back |= may_leave_partitions(verb, a);
     call_result_fini(a);
     free(admin_call);

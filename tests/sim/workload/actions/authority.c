@@ -9,12 +9,12 @@
 
 #include "tests/sim/workload/actions/admin.h"
 
-enum { SETTLE_S = 120, FIRST = SIM_FAULT_etcd_move, LAST = SIM_FAULT_etcd_stale };
+enum { SETTLE_S = 120, FIRST = SIM_FAULT_authority_to_etcd, LAST = SIM_FAULT_etcd_stale };
 
 void authority_plan(const struct sim *sim, struct plan *p, struct cluster_options *o)
 {
     struct kho_random rng;
-    sim_rng(sim, "decider", 0, &rng);
+    sim_rng(sim, "authority", 0, &rng);
     if (rng_below(&rng, 6) != 0 || p->unsurvivable || p->full)
         return;
     o->etcd = true;
@@ -91,7 +91,7 @@ static void switch_to_etcd(struct workload *w)
 void authority_begin(struct workload *w)
 {
     struct kho_random rng;
-    sim_rng(w->sim, "decider", 1, &rng);
+    sim_rng(w->sim, "authority", 1, &rng);
     for (int i = FIRST; i <= LAST; i++) {
         struct injector *t = &w->injectors[i];
         /* Few seeds have an etcd, so these faults are enabled more often than others. */
@@ -107,7 +107,7 @@ void authority_begin(struct workload *w)
     if (rng_below(&rng, 2) == 0)
         switch_to_etcd(w);
     else
-        fault_force(w, SIM_FAULT_etcd_move, SIM_S);
+        fault_force(w, SIM_FAULT_authority_to_etcd, SIM_S);
 }
 
 static uint32_t rate_of(const struct workload *w, enum sim_fault fault)
@@ -144,7 +144,7 @@ void inject_etcd_fault(struct injector *t)
     struct workload *w = t->workload;
     struct vetcd *etcd = w->cluster->etcd;
     switch (t->fault) {
-    case SIM_FAULT_etcd_move:
+    case SIM_FAULT_authority_to_etcd:
         admin_set_authority(w);
         break;
     case SIM_FAULT_etcd_away:

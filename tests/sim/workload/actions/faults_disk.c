@@ -36,7 +36,7 @@ void inject_file_damage(struct injector *t)
 {
     struct workload *w = t->workload;
     struct node *node = &w->cluster->nodes[w->weak];
-    bool manifest = t->fault == SIM_FAULT_manifest_rot;
+    bool manifest = t->fault == SIM_FAULT_manifest_corrupt;
     enum file_kind kind = manifest ? FILE_MANIFEST : FILE_MAP;
     const struct map *map = workload_map(w);
     if (!admin_may_wipe(w) || map == NULL || admin_map_elsewhere(w, map->epoch) == NULL)

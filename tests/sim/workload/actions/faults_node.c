@@ -17,12 +17,12 @@ bool fault_is_damaging(enum sim_fault fault)
     case SIM_FAULT_zero:
     case SIM_FAULT_truncate:
     case SIM_FAULT_unlink:
-    case SIM_FAULT_footer_rot:
+    case SIM_FAULT_footer_corrupt:
     case SIM_FAULT_garbage:
     case SIM_FAULT_read_error:
     case SIM_FAULT_wipe:
-    case SIM_FAULT_manifest_rot:
-    case SIM_FAULT_map_rot:
+    case SIM_FAULT_manifest_corrupt:
+    case SIM_FAULT_map_corrupt:
     case SIM_FAULT_latent:
     case SIM_FAULT_lost_write:
     case SIM_FAULT_clock_back:
